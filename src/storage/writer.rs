@@ -396,8 +396,8 @@ impl Writer {
     /// One step of background work. Returns whether there may be more.
     pub(super) fn maintain(&mut self) -> Result<bool, WriteError> {
         self.remove_obsolete()?;
-        let has_cut = self.cut()?;
-        Ok(self.fill()? || has_cut)
+        self.cut()?;
+        self.fill()
     }
 
     fn remove_obsolete(&mut self) -> Result<(), WriteError> {
@@ -410,18 +410,16 @@ impl Writer {
         Ok(())
     }
 
-    /// Deletes the oldest segments if no replica needs them: few at a time, since writes wait meanwhile. Returns whether it
-    /// has deleted any.
-    fn cut(&mut self) -> Result<bool, WriteError> {
+    /// Deletes the oldest segments if no replica needs them.
+    fn cut(&mut self) -> Result<(), WriteError> {
         let needed = self.index.oldest_needed(self.is_long()).unwrap_or(self.current.number);
         // The remaining log must begin with a summary.
         let based = self.segments.iter().map(|segment| (segment.number, segment.based));
         let keep_from = based
             .chain([(self.current.number, self.current.based)])
-            .skip(1)
-            .find(|(number, based)| *number <= needed && *based);
+            .rfind(|(number, based)| *number <= needed && *based);
         let Some((keep_from, _)) = keep_from else {
-            return Ok(false);
+            return Ok(());
         };
         while let Some(oldest) = self.segments.front().filter(|segment| segment.number < keep_from).copied() {
             let path = self.path.join(segment_name(oldest.number));
@@ -436,7 +434,7 @@ impl Writer {
             // Sync before the file is reused under another name, and before a later segment is removed.
             self.sync_dir()?;
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Allocates blocks ahead of the log's end, so that a sync only writes the record, and as a reserve for a full
