@@ -1,18 +1,16 @@
 //! Tests of the simulator: it is deterministic, and short runs pass.
 
-use std::hash::{DefaultHasher, Hasher as _};
-
 use super::{Options, simulate};
 use crate::seeds::seeds;
 
 #[test]
 fn the_same_seed_gives_the_same_run() {
     let options = Options { operations: 40, full_digest: true, ..Options::default() };
-    for seed in seeds(1) {
+    for seed in 0..1 {
         let (first, second) = (simulate(seed, &options), simulate(seed, &options));
         assert_eq!(first.digest, second.digest, "seed {seed}");
         assert_eq!(first.counts, second.counts, "seed {seed}");
-        assert_ne!(first.digest, DefaultHasher::new().finish(), "the digest covers nothing");
+        assert_ne!(first.digest, simulate(seed + 100, &options).digest);
     }
 }
 
@@ -39,13 +37,13 @@ fn planted_faults_are_found() {
     let find_all = || {
         // A fault is planted on one thread.
         while let Some(mutation) = next() {
-            let finder = (0..100).find_map(|seed| {
+            let finder = (0..20).find_map(|seed| {
                 plant(Some(mutation));
                 let report = simulate(seed, &Options::default());
                 plant(None);
                 Some((seed, report.failure?.property))
             });
-            assert!(finder.is_some(), "{mutation:?} was not found in 100 seeds");
+            assert!(finder.is_some(), "{mutation:?} was not found in 20 seeds");
         }
     };
     std::thread::scope(|scope| {

@@ -36,6 +36,8 @@ const GIVES_UP: f64 = 0.05;
 const ASKS_AGAIN: f64 = 0.1;
 /// The part of all refused commits of which another copy arrives later.
 const ARRIVES_TWICE: f64 = 0.3;
+/// A commit that met a lock always arrives again, and this soon: when its keys are free, but often still unchanged.
+const SOON_MS: u64 = 100;
 /// How long a client waits for its turn at a key.
 const MAX_WAIT: Duration = Duration::from_millis(200);
 /// How long a commit may be on its way. Participants begin to ask their home within this time.
@@ -298,16 +300,18 @@ impl Transactors {
             }
             Step::Commit(coordinator) if !self.all[index].asks_again && world.rng.random_bool(ASKS_AGAIN) => {
                 self.all[index].asks_again = true;
-                self.delay(world, index, coordinator, true);
+                self.delay(world, index, coordinator, true, MAX_DELAY_MS);
             }
             Step::Commit(coordinator) => {
                 self.ended(world, index, reply.as_ref());
                 match reply {
                     Some(Transacted::Committed { .. }) => {}
-                    Some(_) => {
+                    Some(refusal) => {
                         self.release(world, calls, index, &coordinator);
-                        if is_decided && world.rng.random_bool(ARRIVES_TWICE) {
-                            self.delay(world, index, coordinator, false);
+                        if refusal == Transacted::Aborted(Abort::Locked) {
+                            self.delay(world, index, coordinator, false, SOON_MS);
+                        } else if is_decided && world.rng.random_bool(ARRIVES_TWICE) {
+                            self.delay(world, index, coordinator, false, MAX_DELAY_MS);
                         }
                     }
                     None if planted(Mutation::ReleasedAfterCommit) => {
@@ -329,13 +333,13 @@ impl Transactors {
         if planted(Mutation::ReleasedAfterCommit) {
             self.release(world, calls, index, &coordinator);
         }
-        self.delay(world, index, coordinator, false);
+        self.delay(world, index, coordinator, false, MAX_DELAY_MS);
     }
 
     /// A copy of the commit arrives later.
-    fn delay(&mut self, world: &mut World, index: usize, commit: Coordinator, is_needed: bool) {
+    fn delay(&mut self, world: &mut World, index: usize, commit: Coordinator, is_needed: bool, most_ms: u64) {
         self.all[index].step = Step::Delayed { commit, is_needed };
-        let delay = world.ms(1, MAX_DELAY_MS);
+        let delay = world.ms(1, most_ms);
         world.alarm(delay, Alarm::Transactor(index));
     }
 
