@@ -87,20 +87,20 @@ async fn follow(
             }
             InvitationState::Expired => {
                 return Err(Failure::other(
-                    "nobody used the code in ten minutes: run this again for a new one",
+                    "the code expired unused after ten minutes: run this again for a new one",
                 ));
             }
             InvitationState::Forgotten => {
                 return Err(Failure::other(
                     "the node no longer has this invitation: it was restarted, or this command was suspended; its \
-                         code is void, but somebody may have used it before (`roundtable members` shows the nodes): run \
-                         this again for a new one",
+                     code is void, but somebody may have used it before (`roundtable members` shows the nodes): run \
+                     this again for a new one",
                 ));
             }
             InvitationState::Guessed { host } => {
                 let message = format!(
-                    "somebody guesses codes, last from {host}: nobody was let in; use a ticket instead \
-                         (`roundtable ticket --save FILE`)"
+                    "too many wrong codes, the last from {host}: no machine was let in; use a ticket instead \
+                     (`roundtable ticket --save FILE`)"
                 );
                 return Err(Failure::new(Code::Failed, message));
             }

@@ -23,7 +23,8 @@ use crate::wire::{NodeStatus, PartitionStatus};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 For a machine that is lost or stolen; a node that you still control should `leave`. The others treat it as crashed, and \
-rebuild its replicas. It keeps the data that it has. `roundtable help secret rotate` says who needs a new ticket.
+rebuild its replicas. Nothing on its disk is deleted; if it runs --in-memory, its copy ends with it. \
+`roundtable help secret rotate` says who needs a new ticket.
 
 If no member remembers the node, run `roundtable secret rotate`: only the nodes that it names can still come back.")]
 pub(in crate::cli) struct Expel {

@@ -82,7 +82,7 @@ fn warn(changed: &AccessChanged) {
     if !changed.unconfirmed.is_empty() {
         let names: Vec<_> = changed.unconfirmed.iter().map(|node| name(*node)).collect();
         note(&format!(
-            "not confirmed by {}: a member that is away learns of this when it is back",
+            "not confirmed by {}: a member that is away, or whose disk is full, saves the change when it can",
             names.join(", ")
         ));
     }

@@ -26,8 +26,8 @@ pub(in crate::cli) struct Secret {
 enum Sub {
     /// Give all members a new secret, while the swarm runs
     #[command(after_help = "\
-These go on: nodes, commands on their machines, logins, and tickets that were made with --rights. Other tickets and the \
-old --secret-file let no new node and no client in.
+Nodes, commands on their machines, logins, and tickets made with --rights keep working. New nodes and other clients \
+need the new ticket.
 
 This command names the members that are away. They get the new secret if they are back within 7 days. To keep one \
 out, use `expel`.")]

@@ -86,7 +86,7 @@ impl EventPrinter {
             ),
             NodeEvent::StorageFailed { reason } => format!("the disk failed: {reason}"),
             NodeEvent::SecretChanged => "the swarm has a new secret".to_owned(),
-NodeEvent::Expelled => "the other members have shut this node out".to_owned(),
+            NodeEvent::Expelled => "the other members have shut this node out".to_owned(),
             NodeEvent::Stopping => "stopping: asked by a client".to_owned(),
             NodeEvent::Draining { remaining } => format!("leaving: {remaining} replicas to move"),
             NodeEvent::NotLeft { reason } => format!("not left: {reason}"),
