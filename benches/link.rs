@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use roundtable::id::NodeId;
-use roundtable::net::{Identity, Inbound, LinkInfo, Net, NetConfig, PortPolicy, Responder, Role, Unhandled};
+use roundtable::net::{Identity, Inbound, LinkInfo, Net, NetConfig, PortPolicy, Responder, Unhandled};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -32,7 +32,7 @@ impl Inbound for Echo {
 
     fn link_down(&self, _: NodeId, _: &str) {}
 
-    fn request(&self, _: NodeId, _: Role, body: Bytes, respond: Responder, _: Unhandled) {
+    fn request(&self, _: NodeId, body: Bytes, respond: Responder, _: Unhandled) {
         respond.send(body.to_vec());
     }
 

@@ -86,9 +86,6 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// Without admin rights, if the swarm is open, or if no other member answers.
     pub async fn expel(&self, node: NodeId) -> Result<AccessChanged, Error> {
-        if self.rpc().home() == Some(node) {
-            return Err(Error::Refused("a node cannot expel itself".to_owned()));
-        }
         self.change_access(AccessChange::Rotate { expel: Some(node) }).await
     }
 

@@ -10,8 +10,7 @@ use super::*;
 use crate::hidden::Hidden;
 use crate::id::{NodeId, SwarmId};
 use crate::net::{
-    GuestStream, Guests, Identity, Inbound, LinkInfo, Net, NetConfig, PortPolicy, Responder, Role, Unhandled,
-    visit,
+    GuestStream, Guests, Identity, Inbound, LinkInfo, Net, NetConfig, PortPolicy, Responder, Unhandled, visit,
 };
 use crate::wire::{InvitationState, InvitationView, InviteRequest, Response};
 
@@ -28,7 +27,7 @@ impl Inbound for NoLinks {
 
     fn link_down(&self, _: NodeId, _: &str) {}
 
-    fn request(&self, _: NodeId, _: Role, _: Bytes, _: Responder, _: Unhandled) {}
+    fn request(&self, _: NodeId, _: Bytes, _: Responder, _: Unhandled) {}
 
     fn message(&self, _: NodeId, _: Bytes, _: Unhandled) {}
 }

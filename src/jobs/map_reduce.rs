@@ -76,8 +76,7 @@ impl Source {
     ) -> Result<Vec<Part<MapInput>>, JobError> {
         match self {
             Self::Dataset(manifest) => {
-                let bytes: u64 = manifest.blocks.iter().map(|block| u64::from(block.length)).sum();
-                let share = bytes / (MIN_TASKS_PER_NODE * placement.members().len().max(1) as u64);
+                let share = manifest.bytes() / (MIN_TASKS_PER_NODE * placement.members().len().max(1) as u64);
                 let task_bytes =
                     if shape.combine { share.clamp(TASK_BYTES, MAX_TASK_BYTES) } else { TASK_BYTES };
                 let sizes = Sizes { task_bytes, table_bytes: TASK_TABLE_BYTES };

@@ -682,7 +682,7 @@ fn handle(
             {
                 link.unanswered.fetch_add(1, Ordering::Relaxed);
                 let responder = Responder { link: Arc::clone(link), id, answered: false };
-                inbound.request(link.node, link.role, body, responder, unhandled);
+                inbound.request(link.node, body, responder, unhandled);
             } else {
                 link.push_control(Kind::Overloaded, id);
             }
@@ -734,7 +734,7 @@ mod tests {
     impl Inbound for Nothing {
         fn link_up(&self, _: &LinkInfo) {}
         fn link_down(&self, _: NodeId, _: &str) {}
-        fn request(&self, _: NodeId, _: Role, _: Bytes, _: Responder, _: Unhandled) {}
+        fn request(&self, _: NodeId, _: Bytes, _: Responder, _: Unhandled) {}
         fn message(&self, _: NodeId, _: Bytes, _: Unhandled) {}
     }
 

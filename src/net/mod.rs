@@ -183,7 +183,7 @@ pub trait Inbound: Send + Sync + 'static {
     /// The link with `node` is down, for this reason. Its pending calls have failed, and nothing more arrives from it.
     fn link_down(&self, node: NodeId, reason: &str);
     /// A request. Respond through `respond`, now or later.
-    fn request(&self, from: NodeId, role: Role, body: Bytes, respond: Responder, unhandled: Unhandled);
+    fn request(&self, from: NodeId, body: Bytes, respond: Responder, unhandled: Unhandled);
     /// A one-way message.
     fn message(&self, from: NodeId, body: Bytes, unhandled: Unhandled);
 }

@@ -35,7 +35,7 @@ impl Inbound for Handler {
         let _ = self.seen.try_send(Seen::Down { node, reason: reason.to_owned() });
     }
 
-    fn request(&self, _: NodeId, _: Role, body: Bytes, respond: Responder, _: Unhandled) {
+    fn request(&self, _: NodeId, body: Bytes, respond: Responder, _: Unhandled) {
         if self.holds {
             lock(&self.held).push(respond);
             self.holding.notify_one();

@@ -249,7 +249,7 @@ impl Inbound for ClientInbound {
 
     fn link_down(&self, _node: NodeId, _reason: &str) {}
 
-    fn request(&self, _from: NodeId, _role: Role, _body: Bytes, _respond: Responder, _: Unhandled) {}
+    fn request(&self, _from: NodeId, _body: Bytes, _respond: Responder, _: Unhandled) {}
 
     fn message(&self, _from: NodeId, _body: Bytes, _: Unhandled) {}
 }

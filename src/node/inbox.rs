@@ -345,7 +345,7 @@ impl Inbound for Inlet {
         self.wake.notify_one();
     }
 
-    fn request(&self, from: NodeId, _: Role, body: Bytes, respond: Responder, unhandled: Unhandled) {
+    fn request(&self, from: NodeId, body: Bytes, respond: Responder, unhandled: Unhandled) {
         let rights = respond.rights().clone();
         self.accept_request(from, &rights, &body, Respond::There(respond), Some(unhandled));
     }

@@ -83,7 +83,7 @@ impl Memory {
 
     /// Sets the size of a replica.
     pub(super) fn count(&mut self, partition: PartitionId, size: Size) {
-        let before = std::mem::replace(self.replicas.entry(partition).or_default(), size);
+        let before = self.replicas.insert(partition, size).unwrap_or_default();
         if before != size {
             self.exchange(before, size);
         }

@@ -429,7 +429,7 @@ impl Operation {
     }
 
     /// Whether only a node may request this, on behalf of its swarm.
-    pub fn is_for_members(&self) -> bool {
+    fn is_for_members(&self) -> bool {
         matches!(
             self,
             Self::Seal { .. }

@@ -28,7 +28,7 @@ struct Deaf;
 impl Inbound for Deaf {
     fn link_up(&self, _: &LinkInfo) {}
     fn link_down(&self, _: NodeId, _: &str) {}
-    fn request(&self, _: NodeId, _: Role, _: Bytes, _: Responder, _: Unhandled) {}
+    fn request(&self, _: NodeId, _: Bytes, _: Responder, _: Unhandled) {}
     fn message(&self, _: NodeId, _: Bytes, _: Unhandled) {}
 }
 

@@ -585,7 +585,7 @@ impl Inbound for Deaf {
 
     fn link_down(&self, _: NodeId, _: &str) {}
 
-    fn request(&self, _: NodeId, _: Role, _: Bytes, _: Responder, _: Unhandled) {}
+    fn request(&self, _: NodeId, _: Bytes, _: Responder, _: Unhandled) {}
 
     fn message(&self, _: NodeId, _: Bytes, _: Unhandled) {}
 }
