@@ -12,8 +12,22 @@ use serde::{Deserialize, Serialize};
 /// forgot its vote must not be mistaken for the node that cast it.
 ///
 /// Shown as a libp2p peer id (`12D3Koo...`).
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NodeId([u8; 32]);
+
+/// The order of the bytes. As two numbers, because each message looks up several nodes, and `memcmp` is not inlined.
+impl Ord for NodeId {
+    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+        let half = |node: &Self, at: usize| u128::from_be_bytes(node.0.as_chunks().0[at]);
+        (half(self, 0), half(self, 1)).cmp(&(half(other, 0), half(other, 1)))
+    }
+}
+
+impl PartialOrd for NodeId {
+    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 /// The prefix that turns an Ed25519 key into a libp2p peer id: identity multihash of a protobuf-encoded key.
 const PEER_ID_PREFIX: [u8; 6] = [0x00, 0x24, 0x08, 0x01, 0x12, 0x20];

@@ -8,6 +8,7 @@ use rand::rngs::StdRng;
 use super::durable::{Stored, Write};
 use super::group::{Damaged, Full, Group, date};
 use super::message::{Body, FRAME_BYTES, GroupMessage, RaftKind};
+use super::partitions::{PartitionMap, PartitionSet};
 use super::shared::Shared;
 use super::{
     Change, ChangeError, DriverConfig, GroupStatus, MemoryUse, Outcome, Output, RecoverError, Refusal,
@@ -28,7 +29,7 @@ const INQUIRE_DAMAGED: Duration = Duration::from_secs(5);
 pub struct Driver {
     shared: Shared,
     partitions: u32,
-    groups: BTreeMap<PartitionId, Group>,
+    groups: PartitionMap<Group>,
     /// Per partition, the highest id of a replica that was on this node and was deleted: late messages must not create
     /// it again.
     destroyed: BTreeMap<PartitionId, ReplicaId>,
@@ -36,9 +37,9 @@ pub struct Driver {
     /// them. What is left of them is kept for [`Driver::recover`].
     damaged: BTreeMap<PartitionId, Damaged>,
     /// Groups that this turn must handle.
-    touched: BTreeSet<PartitionId>,
+    touched: PartitionSet,
     /// Groups with work at the next tick; the others are handled with each heartbeat.
-    ticking: BTreeSet<PartitionId>,
+    ticking: PartitionSet,
     next_tick: Timestamp,
     ticks: usize,
 }
@@ -50,11 +51,11 @@ impl Driver {
         Self {
             shared: Shared::new(me, config, rng, now),
             partitions: 0,
-            groups: BTreeMap::new(),
+            groups: PartitionMap::default(),
             destroyed: BTreeMap::new(),
             damaged: BTreeMap::new(),
-            touched: BTreeSet::new(),
-            ticking: BTreeSet::new(),
+            touched: PartitionSet::default(),
+            ticking: PartitionSet::default(),
             next_tick,
             ticks: 0,
         }
@@ -122,7 +123,7 @@ impl Driver {
     /// Persists the current state of a partition, and again the log entries after it, so that all earlier writes can be
     /// deleted. Does nothing for a damaged replica, which has no newer state.
     pub fn persist_snapshot(&mut self, partition: PartitionId) {
-        if let Some(group) = self.groups.get_mut(&partition) {
+        if let Some(group) = self.groups.get_mut(partition) {
             group.keep_again(&mut self.shared);
         }
     }
@@ -150,7 +151,7 @@ impl Driver {
     }
 
     fn led(&self) -> Vec<PartitionId> {
-        self.groups.iter().filter(|(_, group)| group.is_leader()).map(|(partition, _)| *partition).collect()
+        self.groups.iter().filter(|(_, group)| group.is_leader()).map(|(partition, _)| partition).collect()
     }
 
     /// Sets the wall clock, in milliseconds of Unix time. Call this before [`Driver::recover`] and
@@ -184,7 +185,7 @@ impl Driver {
             .damaged
             .iter()
             .filter(|(_, damaged)| damaged.machine().is_some_and(|machine| !machine.is_empty()));
-        groups.map(|(partition, _)| *partition).chain(damaged.map(|(partition, _)| *partition)).next()
+        groups.map(|(partition, _)| partition).chain(damaged.map(|(partition, _)| *partition)).next()
     }
 
     /// Makes the replica on this node the first and only one of a new generation of its group, with everything in its
@@ -196,7 +197,7 @@ impl Driver {
     pub fn recover(&mut self, partition: PartitionId, now: Timestamp) -> Result<(), RecoverError> {
         self.advance_to(now);
         let old;
-        if let Some(group) = self.groups.get_mut(&partition) {
+        if let Some(group) = self.groups.get_mut(partition) {
             old = group.id();
             group.recover(&mut self.shared)?;
         } else {
@@ -230,7 +231,7 @@ impl Driver {
     ) -> Result<(), RecoverError> {
         self.advance_to(now);
         let mut old = None;
-        if let Some(group) = self.groups.get(&partition) {
+        if let Some(group) = self.groups.get(partition) {
             if !group.is_empty_and_alone(&self.shared) {
                 return Err(RecoverError::NotEmpty);
             }
@@ -258,7 +259,7 @@ impl Driver {
     /// Drops every group because this node's swarm no longer exists. Answers all open requests.
     pub fn dissolve(&mut self) {
         self.partitions = 0;
-        for (partition, mut group) in std::mem::take(&mut self.groups) {
+        for (partition, group) in std::mem::take(&mut self.groups).iter_mut() {
             group.close(&mut self.shared);
             self.shared.weigh(|memory| memory.forget(partition));
         }
@@ -282,7 +283,7 @@ impl Driver {
         partition: PartitionId,
         work: impl FnOnce(&mut Group, &mut Shared) -> T,
     ) -> Option<T> {
-        let group = self.groups.get_mut(&partition)?;
+        let group = self.groups.get_mut(partition)?;
         let result = work(group, &mut self.shared);
         if group.is_doomed() {
             self.destroy(partition);
@@ -293,13 +294,13 @@ impl Driver {
     }
 
     fn destroy(&mut self, partition: PartitionId) {
-        let Some(mut group) = self.groups.remove(&partition) else {
+        let Some(mut group) = self.groups.remove(partition) else {
             return;
         };
         group.close(&mut self.shared);
         self.shared.weigh(|memory| memory.forget(partition));
-        self.touched.remove(&partition);
-        self.ticking.remove(&partition);
+        self.touched.remove(partition);
+        self.ticking.remove(partition);
         self.note_destroyed(partition, group.id());
         self.shared.keep(Write::Destroy { partition, replica: group.id() });
         self.shared.outputs.push_back(Output::ReplicaRemoved { partition });
@@ -337,7 +338,7 @@ impl Driver {
     /// Starts a linearizable read.
     pub fn read(&mut self, partition: PartitionId, tag: u64, query: Query, now: Timestamp) {
         self.advance_to(now);
-        if let Some(answer) = self.groups.get(&partition).and_then(|group| group.get(&query, &self.shared)) {
+        if let Some(answer) = self.groups.get(partition).and_then(|group| group.get(&query, &self.shared)) {
             return self.shared.outcome(tag, Outcome::Answer { answer, stale: false });
         }
         let served = self.with(partition, |group, shared| group.read(tag, query, shared));
@@ -350,7 +351,7 @@ impl Driver {
             let answer = machine.query(query);
             return self.shared.outcome(tag, Outcome::Answer { answer, stale: true });
         }
-        let served = self.groups.get(&partition).map(|group| group.read_stale(tag, query, &mut self.shared));
+        let served = self.groups.get(partition).map(|group| group.read_stale(tag, query, &mut self.shared));
         self.refuse_unless(served, tag);
     }
 
@@ -377,7 +378,7 @@ impl Driver {
     /// Cancels a wait: it gets no outcome.
     pub fn cancel(&mut self, tag: u64) {
         if let Some(partition) = self.shared.waits.remove(&tag)
-            && let Some(group) = self.groups.get_mut(&partition)
+            && let Some(group) = self.groups.get_mut(partition)
         {
             group.cancel(tag);
         }
@@ -408,7 +409,7 @@ impl Driver {
         }
         if message.body == Body::Inquiry {
             let removed =
-                self.groups.get(&partition).filter(|group| group.has_removed(message.from)).map(Group::id);
+                self.groups.get(partition).filter(|group| group.has_removed(message.from)).map(Group::id);
             if let Some(me) = removed {
                 let answer = Group::message(partition, me, message.from, Body::Retired);
                 self.shared.send(from, answer);
@@ -422,7 +423,7 @@ impl Driver {
             // The disk cannot store it now; the sender will repeat it.
             return;
         }
-        if let Some(group) = self.groups.get(&partition) {
+        if let Some(group) = self.groups.get(partition) {
             if to == group.id() {
                 self.with(partition, |group, shared| group.receive(from, message, shared));
             } else if to > group.id() && !group.inquired_lately(self.shared.now) {
@@ -506,9 +507,9 @@ impl Driver {
     }
 
     fn link_changed(&mut self, node: NodeId, up: bool) {
-        for (partition, group) in &mut self.groups {
+        for (partition, group) in self.groups.iter_mut() {
             group.link_changed(node, up, &mut self.shared);
-            self.touched.insert(*partition);
+            self.touched.insert(partition);
         }
     }
 
@@ -595,8 +596,7 @@ impl Driver {
         }
         let before = self.ticks;
         self.ticks += passed as usize;
-        let handled: Vec<_> =
-            if beat { self.groups.keys().copied().collect() } else { self.ticking.iter().copied().collect() };
+        let handled: Vec<_> = if beat { self.groups.keys().collect() } else { self.ticking.to_vec() };
         let ticks = self.ticks;
         for partition in handled {
             self.with(partition, |group, shared| group.tick(ticks, beat, shared));
@@ -619,7 +619,7 @@ impl Driver {
             return Some(output);
         }
         while let Some(partition) = self.touched.pop_first() {
-            let Some(group) = self.groups.get_mut(&partition) else {
+            let Some(group) = self.groups.get_mut(partition) else {
                 continue;
             };
             group.drain(&mut self.shared);
@@ -630,7 +630,7 @@ impl Driver {
             } else if group.needs_tick(&self.shared) {
                 self.ticking.insert(partition);
             } else {
-                self.ticking.remove(&partition);
+                self.ticking.remove(partition);
             }
         }
         // First, so that the disk writes while other nodes work.
@@ -655,7 +655,7 @@ impl Driver {
 
     /// The status of this node's replica of a partition; `None` if there is none.
     pub fn group(&self, partition: PartitionId) -> Option<GroupStatus> {
-        match self.groups.get(&partition) {
+        match self.groups.get(partition) {
             Some(group) => Some(group.status(&self.shared)),
             None => Some(self.damaged.get(&partition)?.status.clone()),
         }
@@ -663,17 +663,17 @@ impl Driver {
 
     /// The leader of a partition, if this node has a replica of it, knows the leader, and is linked to it.
     pub fn leader(&self, partition: PartitionId) -> Option<NodeId> {
-        self.groups.get(&partition)?.leader(&self.shared)
+        self.groups.get(partition)?.leader(&self.shared)
     }
 
     /// The partitions with a replica on this node (perhaps without data yet).
     pub fn replicas(&self) -> impl Iterator<Item = PartitionId> + '_ {
-        self.groups.keys().copied()
+        self.groups.keys()
     }
 
     /// The state of a partition as applied on this node; `None` without a replica with data.
     pub fn state(&self, partition: PartitionId) -> Option<&StateMachine> {
-        self.groups.get(&partition)?.machine()
+        self.groups.get(partition)?.machine()
     }
 
     /// Number of messages that were dropped because no correct replica sends them.
@@ -697,6 +697,6 @@ impl Driver {
     /// The groups that this node believes it leads, each with its term.
     #[cfg(any(test, feature = "sim"))]
     pub(crate) fn leading(&self) -> impl Iterator<Item = (PartitionId, u64)> {
-        self.groups.iter().filter(|(_, group)| group.is_leader()).map(|(id, group)| (*id, group.term()))
+        self.groups.iter().filter(|(_, group)| group.is_leader()).map(|(id, group)| (id, group.term()))
     }
 }

@@ -12,8 +12,7 @@
 //! of the largest state are always counted, whether or not they exist. Otherwise a node would reach its limit only while
 //! it copies.
 
-use std::collections::BTreeMap;
-
+use super::partitions::PartitionMap;
 use crate::id::PartitionId;
 
 /// Copies of the largest state to count: one that is received, and what others keep while they are sent, exported or
@@ -37,7 +36,7 @@ pub(super) struct Size {
 #[derive(Debug)]
 pub(super) struct Memory {
     limit: usize,
-    replicas: BTreeMap<PartitionId, Size>,
+    replicas: PartitionMap<Size>,
     // Invariant: kept == sum over replicas of state + log.
     kept: usize,
     // Invariant: largest == maximum over replicas of state.
@@ -59,7 +58,7 @@ pub struct MemoryUse {
 impl Memory {
     /// No limit.
     pub(super) fn new() -> Self {
-        Self { limit: usize::MAX, replicas: BTreeMap::new(), kept: 0, largest: 0, full: false }
+        Self { limit: usize::MAX, replicas: PartitionMap::default(), kept: 0, largest: 0, full: false }
     }
 
     pub(super) fn set_limit(&mut self, bytes: usize) {
@@ -91,7 +90,7 @@ impl Memory {
 
     /// Removes a replica.
     pub(super) fn forget(&mut self, partition: PartitionId) {
-        if let Some(size) = self.replicas.remove(&partition) {
+        if let Some(size) = self.replicas.remove(partition) {
             self.exchange(size, Size::default());
         }
     }
