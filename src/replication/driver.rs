@@ -423,8 +423,12 @@ impl Driver {
             // The disk cannot store it now; the sender will repeat it.
             return;
         }
-        if let Some(group) = self.groups.get(partition) {
-            if to == group.id() {
+        if let Some(group) = self.groups.get_mut(partition) {
+            if to == group.id() && group.is_late_ack(&message) {
+                if group.receive_late_ack(from, message, &mut self.shared) {
+                    self.touched.insert(partition);
+                }
+            } else if to == group.id() {
                 self.with(partition, |group, shared| group.receive(from, message, shared));
             } else if to > group.id() && !group.inquired_lately(self.shared.now) {
                 // The group has added this node again under a new id, so it has removed the replica here. Only the

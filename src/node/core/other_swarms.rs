@@ -67,9 +67,9 @@ impl Core {
     /// The swarm to dissolve into. An empty swarm gives way to one with data; of two empty ones, the one with the
     /// larger id gives way.
     pub(super) fn swarm_to_give_way_to(&self) -> Option<SwarmId> {
-        let ours = self.swarm_id()?;
+        let ours = self.swarm_id().filter(|_| self.empty)?;
         let (theirs, their_empty) = self.other_swarm()?;
-        (self.empty && (!their_empty || ours > theirs)).then_some(theirs)
+        (!their_empty || ours > theirs).then_some(theirs)
     }
 
     pub(super) fn consider_dissolving(&mut self, now: Timestamp) {

@@ -83,6 +83,28 @@ impl Group {
         }
     }
 
+    /// Whether a follower acknowledges entries that a faster one has already committed. Half of all acknowledgements do.
+    pub(in crate::replication) fn is_late_ack(&self, message: &GroupMessage) -> bool {
+        let (Body::Raft(ack), raft) = (&message.body, &self.raw.raft) else { return false };
+        ack.kind == RaftKind::AppendResponse
+            && !ack.reject
+            && ack.term == raft.term
+            && ack.index <= raft.raft_log.committed
+            && self.lead.as_ref().is_some_and(|lead| lead.told_to_all < ack.index)
+    }
+
+    /// Receives such a message. Returns whether the group needs a turn: only if the core has more to send. The rest
+    /// waits for the tick that tells the follower of the commit.
+    pub(in crate::replication) fn receive_late_ack(
+        &mut self,
+        node: NodeId,
+        message: GroupMessage,
+        shared: &mut Shared,
+    ) -> bool {
+        self.receive(node, message, shared);
+        !self.raw.raft.msgs.is_empty()
+    }
+
     /// Whether the Raft core can handle the message: it panics on messages that no correct replica sends.
     fn is_sane(&self, message: &RaftMessage) -> bool {
         let raft = &self.raw.raft;
