@@ -5,7 +5,7 @@
 //! when its swarm dissolves into another. If it restarted, a node that isn't told which of the two swarms is meant
 //! could take a write for the retry of an older one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -27,13 +27,13 @@ pub(super) struct Session {
 #[derive(Debug, Default)]
 struct Window {
     next: u64,
-    // Invariant: all numbers are in `next - MAX_REMEMBERED..next`.
-    unsettled: BTreeSet<u64>,
+    // Invariant: ascending; all numbers are in `next - MAX_REMEMBERED..next`.
+    unsettled: VecDeque<u64>,
 }
 
 impl Window {
     fn settled_below(&self) -> u64 {
-        self.unsettled.first().copied().unwrap_or(self.next)
+        self.unsettled.front().copied().unwrap_or(self.next)
     }
 
     fn begin(&mut self) -> Option<u64> {
@@ -42,7 +42,7 @@ impl Window {
         }
         let sequence = self.next;
         self.next += 1;
-        self.unsettled.insert(sequence);
+        self.unsettled.push_back(sequence);
         Some(sequence)
     }
 }
@@ -109,7 +109,9 @@ impl Drop for InFlight {
     fn drop(&mut self) {
         let oldest = lock(&self.session.windows).get_mut(&self.partition).is_some_and(|window| {
             let oldest = window.settled_below() == self.sequence;
-            window.unsettled.remove(&self.sequence);
+            if let Ok(at) = window.unsettled.binary_search(&self.sequence) {
+                window.unsettled.remove(at);
+            }
             oldest
         });
         if oldest {

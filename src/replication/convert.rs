@@ -26,7 +26,8 @@ pub(super) fn from_core(message: &mut eraftpb::Message) -> Option<RaftMessage> {
         MessageType::MsgTimeoutNow => RaftKind::TimeoutNow,
         _ => return None,
     };
-    let entries = message.take_entries().into_iter().map(|entry| from_core_entry(&entry)).collect();
+    // By reference: `collect` would otherwise reuse the list, and then reallocate it for the smaller entries.
+    let entries = message.entries.iter_mut().map(take_core_entry).collect();
     Some(RaftMessage {
         kind,
         term: message.term,
@@ -72,13 +73,17 @@ pub(super) fn to_core(from: ReplicaId, to: ReplicaId, message: RaftMessage) -> e
 
 /// Converts an entry of the Raft core.
 pub(super) fn from_core_entry(entry: &eraftpb::Entry) -> LogEntry {
+    take_core_entry(&mut entry.clone())
+}
+
+fn take_core_entry(entry: &mut eraftpb::Entry) -> LogEntry {
     let config = entry.get_entry_type() != EntryType::EntryNormal;
     LogEntry {
         term: entry.term,
         config,
         // Drop the core's own encoding of a configuration change: `context` has all of it.
-        data: if config { Bytes::new() } else { entry.data.clone() },
-        context: entry.context.clone(),
+        data: if config { Bytes::new() } else { std::mem::take(&mut entry.data) },
+        context: std::mem::take(&mut entry.context),
     }
 }
 
@@ -113,13 +118,11 @@ pub(super) fn to_core_hard_state(state: HardState) -> eraftpb::HardState {
 }
 
 /// One message with all proposals of a turn, so that they are sent together.
-pub(super) fn proposals(me: ReplicaId, commands: Vec<Vec<u8>>) -> eraftpb::Message {
+pub(super) fn proposals(me: ReplicaId, commands: impl Iterator<Item = Bytes>) -> eraftpb::Message {
     let entries: Vec<_> = commands
-        .into_iter()
         .map(|data| {
             let mut entry = eraftpb::Entry::default();
-            // Without the encoder's spare capacity, because entries are kept for long.
-            entry.data = Bytes::copy_from_slice(&data);
+            entry.data = data;
             entry
         })
         .collect();

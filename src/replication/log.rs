@@ -200,16 +200,13 @@ impl Storage for Log {
             return Err(StorageError::Unavailable.into());
         }
         let limit = max_size.into().map_or(usize::MAX, |max| usize::try_from(max).unwrap_or(usize::MAX));
-        let mut taken = Vec::new();
+        let entries = self.entries.range(self.position(low)..self.position(high));
         let mut bytes = 0;
-        for entry in self.entries.range(self.position(low)..self.position(high)) {
+        let fitting = entries.clone().take_while(|entry| {
             bytes += bytes_of(entry);
-            if bytes > limit && !taken.is_empty() {
-                break;
-            }
-            taken.push(entry.clone());
-        }
-        Ok(taken)
+            bytes <= limit
+        });
+        Ok(entries.take(fitting.count().max(1)).cloned().collect())
     }
 
     fn term(&self, index: u64) -> raft::Result<u64> {

@@ -16,7 +16,7 @@
 //! for the copy to travel.
 
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::command::{Origin, PartitionTime, Reply};
@@ -44,6 +44,9 @@ const RESULTS_PER_ANSWER: usize = 16;
 /// sessions cost one log entry.
 const SWEEP_MS: u64 = 10_000;
 
+/// A session may always keep space for this many answers.
+const SPARE_ANSWERS: usize = 16;
+
 const _: () = assert!(MAX_DEADLINE.as_secs() * 3 <= SESSION_GUARD.as_secs());
 const _: () = assert!(SESSION_GUARD.as_secs() < SESSION_TTL.as_secs());
 
@@ -54,8 +57,36 @@ pub(super) struct Session {
     pub(super) floor: u64,
     /// Time of its last write.
     pub(super) seen: PartitionTime,
-    // Invariant: every number is >= floor, and there are at most MAX_REMEMBERED.
-    pub(super) answers: BTreeMap<u64, Reply>,
+    // Invariant: in the order of their numbers; every number is >= floor, and there are at most MAX_REMEMBERED.
+    pub(super) answers: VecDeque<(u64, Reply)>,
+}
+
+impl Session {
+    /// The position of an answer (`Ok`), or the one where it belongs (`Err`): nearly always at the end.
+    fn find(&self, sequence: u64) -> Result<usize, usize> {
+        if self.answers.back().is_none_or(|(last, _)| *last < sequence) {
+            return Err(self.answers.len());
+        }
+        self.answers.binary_search_by_key(&sequence, |(number, _)| *number)
+    }
+
+    /// `false`: it has an answer with this number.
+    fn add(&mut self, sequence: u64, reply: Reply) -> bool {
+        let Err(at) = self.find(sequence) else { return false };
+        self.answers.insert(at, (sequence, reply));
+        true
+    }
+
+    /// Forgets the answers below the floor, and returns their weight.
+    fn forget_settled(&mut self) -> usize {
+        let settled = self.answers.iter().take_while(|(number, _)| *number < self.floor).count();
+        let forgotten = self.answers.drain(..settled).map(|(_, reply)| weight(&reply)).sum();
+        // Only answers are counted as memory, not the space that a burst has left.
+        if self.answers.capacity() > SPARE_ANSWERS + 4 * self.answers.len() {
+            self.answers.shrink_to(SPARE_ANSWERS);
+        }
+        forgotten
+    }
 }
 
 /// The sessions of one partition.
@@ -102,12 +133,8 @@ impl Sessions {
         }
         session.floor = session.floor.max(origin.settled_below);
         // Before pruning: a client that contradicts itself still gets the true answer.
-        let answer = session.answers.get(&origin.sequence).cloned();
-        while let Some(oldest) = session.answers.first_entry()
-            && *oldest.key() < session.floor
-        {
-            self.remembered -= weight(&oldest.remove());
-        }
+        let answer = session.find(origin.sequence).ok().map(|at| session.answers[at].1.clone());
+        self.remembered -= session.forget_settled();
         if let Some(answer) = answer {
             return Err(answer);
         }
@@ -124,7 +151,7 @@ impl Sessions {
     pub(super) fn remember(&mut self, origin: Origin, reply: Reply) {
         let weight = weight(&reply);
         if let Some(session) = self.by_id.get_mut(&origin.session)
-            && session.answers.insert(origin.sequence, reply).is_none()
+            && session.add(origin.sequence, reply)
         {
             self.remembered += weight;
         }
@@ -148,7 +175,7 @@ impl Sessions {
 
     /// Restores a session from a snapshot. `false`: it exists already.
     pub(super) fn restore(&mut self, id: SessionId, floor: u64, seen: PartitionTime) -> bool {
-        let session = Session { floor, seen, answers: BTreeMap::new() };
+        let session = Session { floor, seen, answers: VecDeque::new() };
         self.idle.insert((seen, id));
         self.by_id.insert(id, session).is_none()
     }
@@ -162,7 +189,7 @@ impl Sessions {
             return false;
         }
         self.remembered += weight(&reply);
-        session.answers.insert(sequence, reply).is_none()
+        session.add(sequence, reply)
     }
 
     fn evict_idle(&mut self, now: PartitionTime) {
@@ -178,7 +205,7 @@ impl Sessions {
         if let Some((_, id)) = self.idle.pop_first()
             && let Some(session) = self.by_id.remove(&id)
         {
-            self.remembered -= session.answers.values().map(weight).sum::<usize>();
+            self.remembered -= session.answers.iter().map(|(_, reply)| weight(reply)).sum::<usize>();
         }
     }
 }

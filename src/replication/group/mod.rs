@@ -34,6 +34,7 @@ mod turn;
 
 use std::collections::{BTreeMap, VecDeque};
 
+use bytes::Bytes;
 use raft::{RawNode, StateRole};
 
 use super::config::{Roster, Voting};
@@ -82,7 +83,7 @@ pub(super) struct Group {
     campaign_at: Option<Timestamp>,
     campaigns: u32,
     lead: Option<Lead>,
-    batch: Vec<(Option<u64>, Vec<u8>)>,
+    batch: Vec<(Option<u64>, Bytes)>,
     batch_bytes: usize,
     pending: VecDeque<Pending>,
     pending_until: Option<Timestamp>,

@@ -13,6 +13,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use raft::eraftpb::{self, EntryType};
 
 use super::disk_full::ProposalsBlocked;
@@ -142,7 +143,8 @@ impl Group {
             return Err(Refusal::Overloaded);
         }
         self.batch_bytes += data.len();
-        self.batch.push((tag, data));
+        // Without the encoder's spare capacity, because entries are kept for long.
+        self.batch.push((tag, Bytes::copy_from_slice(&data)));
         Ok(())
     }
 
@@ -153,7 +155,7 @@ impl Group {
     /// would end those leases under the next leader.
     pub(super) fn stamp(&mut self, shared: &Shared) -> Option<PartitionTime> {
         let (now, half_beat) = (shared.now, shared.config.heartbeat / 2);
-        let quorum_until = self.heard_by_quorum()? + half_beat * QUORUM_HALF_BEATS;
+        let quorum_until = self.heard_by_quorum(now - half_beat)? + half_beat * QUORUM_HALF_BEATS;
         let state = self.machine.time();
         let lead = self.lead.as_mut()?;
         let step = now.since(lead.counted);
@@ -176,14 +178,17 @@ impl Group {
         Some(lead.stamp)
     }
 
-    /// The latest time since which a quorum has responded; only on a leader.
-    fn heard_by_quorum(&self) -> Option<Timestamp> {
+    /// The latest time since which a quorum has responded, but at most `until`; only on a leader.
+    fn heard_by_quorum(&self, until: Timestamp) -> Option<Timestamp> {
         let lead = self.lead.as_ref()?;
         let heard = |id: u64| match lead.heard.get(&ReplicaId(id)) {
             _ if id == self.id.0 => Timestamp::NEVER,
             // No response yet, but it voted for this leader.
             heard => heard.copied().unwrap_or(lead.since),
         };
+        if self.voting.has_quorum(|id| heard(id) >= until) {
+            return Some(until);
+        }
         let voters = self.voting.voters.iter().chain(&self.voting.outgoing);
         voters.map(|id| heard(*id)).filter(|moment| self.voting.has_quorum(|id| heard(id) >= *moment)).max()
     }
@@ -192,22 +197,23 @@ impl Group {
         if self.batch.is_empty() {
             return;
         }
-        let batch = std::mem::take(&mut self.batch);
+        let mut batch = std::mem::take(&mut self.batch);
         self.batch_bytes = 0;
-        let (mut tags, commands): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
         let term = self.raw.raft.term;
         let first = self.last_index() + 1;
         if planted(Mutation::AckBeforeMajority) {
-            self.answer_early(&mut tags, &commands, shared);
+            self.answer_early(&mut batch, shared);
         }
-        if self.is_leader() && self.raw.step(convert::proposals(self.id, commands)).is_ok() {
+        let proposals = convert::proposals(self.id, batch.iter_mut().map(|(_, data)| std::mem::take(data)));
+        let tags = batch.into_iter().map(|(tag, _)| tag);
+        if self.is_leader() && self.raw.step(proposals).is_ok() {
             // Proposals of an earlier term that are no longer in this log; they may still be in another.
             while self.pending.back().is_some_and(|pending| pending.index >= first) {
                 if let Some(tag) = self.pending.pop_back().and_then(|pending| pending.tag) {
                     shared.outcome(tag, Outcome::Unknown);
                 }
             }
-            let pending = tags.into_iter().zip(first..).map(|(tag, index)| Pending { index, term, tag });
+            let pending = tags.zip(first..).map(|(tag, index)| Pending { index, term, tag });
             self.pending.extend(pending);
             return;
         }
@@ -216,15 +222,15 @@ impl Group {
             lead.advancing = false;
         }
         let leader = self.leader(shared);
-        for tag in tags.into_iter().flatten() {
+        for tag in tags.flatten() {
             shared.refuse(tag, Refusal::NotLeader { leader });
         }
     }
 
     /// The planted fault: answers proposals as if they were committed.
-    fn answer_early(&self, tags: &mut [Option<u64>], commands: &[Vec<u8>], shared: &mut Shared) {
+    fn answer_early(&self, batch: &mut [(Option<u64>, Bytes)], shared: &mut Shared) {
         let mut machine = self.machine.clone();
-        for ((tag, data), index) in tags.iter_mut().zip(commands).zip(self.last_index() + 1..) {
+        for ((tag, data), index) in batch.iter_mut().zip(self.last_index() + 1..) {
             if let (Some(tag), Ok(command)) = (tag.take(), codec::decode(data)) {
                 shared.outcome(tag, Outcome::Reply(machine.apply(index, command)));
             }
@@ -377,17 +383,19 @@ impl Group {
         let expires = watched && self.machine.next_due().is_some_and(|due| due <= command.time);
         let releases = matches!(command.operation, Operation::Decide { .. } | Operation::Abandon { .. });
         let locks = matches!(command.operation, Operation::Prepare { .. } | Operation::Commit { .. });
-        let written = self.lead.as_ref().and_then(|_| command.operation.written_key()).map(<[u8]>::to_vec);
         let clears = matches!(command.operation, Operation::Clear { .. });
         let reply = if self.lead.as_ref().is_some_and(|lead| lead.recent.is_some()) {
             self.apply_recorded(index, command, shared)
         } else {
             self.machine.apply(index, command)
         };
-        if let (Reply::Locked, Some(key), Some(lead)) = (&reply, written, &mut self.lead)
+        if let (Reply::Locked, Some(lead)) = (&reply, &mut self.lead)
             && lead.wanted.len() < MAX_WANTED
+            // Rare: cheaper than a copy of every key.
+            && let Ok(Command { operation, .. }) = codec::decode(data)
+            && let Some(key) = operation.written_key()
         {
-            lead.wanted.insert(key, shared.now + WRITE_PRIORITY);
+            lead.wanted.insert(key.to_vec(), shared.now + WRITE_PRIORITY);
         }
         if watched && (expires || clears) {
             self.notify(None, shared);
