@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 
+use futures::future::Either;
 use rand::RngExt;
 
 use super::error::Error;
@@ -181,7 +182,8 @@ impl<'a, R: Rpc> Call<'a, R> {
         Self { outbox: Some(outbox), attempt_timeout, ..self }
     }
 
-    pub(super) async fn run(mut self) -> Result<Outcome, Error> {
+    /// By reference, because the future would otherwise hold the call twice.
+    pub(super) async fn run(&mut self) -> Result<Outcome, Error> {
         loop {
             let mut hops = 0;
             // One round: several nodes without a pause.
@@ -224,12 +226,12 @@ impl<'a, R: Rpc> Call<'a, R> {
         self.no_leader_since = None;
     }
 
-    fn give_up(self) -> Result<Outcome, Error> {
+    fn give_up(&self) -> Result<Outcome, Error> {
         match self.action {
             _ if self.maybe_applied => Err(Error::Unknown),
             // The deadline is the expected end of a wait.
             Action::Wait(_) | Action::WaitAt { .. } if self.was_answered => Ok(Outcome::Unchanged),
-            _ => Err(self.last),
+            _ => Err(self.last.clone()),
         }
     }
 
@@ -292,20 +294,33 @@ impl<'a, R: Rpc> Call<'a, R> {
         if remaining.is_zero() {
             return Next::Pause;
         }
-        let (request, timeout) = self.request(view.swarm, partition, remaining);
-        if let Err(error) = self.client.check_rights(&request) {
-            return Next::Fail(error);
-        }
-        // Only the first attempt is shared: a stuck one holds up the others' answers.
-        let answer = match self.outbox.take() {
-            Some(outbox) => Box::pin(outbox.call(node, request, timeout)).await,
-            None => router.rpc.call(node, request, timeout).await,
+        let answer = match self.send(node, view.swarm, partition, remaining) {
+            Ok(answer) => answer,
+            Err(error) => return Next::Fail(error),
         };
+        let answer = answer.await;
         let next = self.judge(node, view.swarm, partition, answer);
         if matches!(next, Next::Hop) {
             self.asked.tried.insert(node);
         }
         next
+    }
+
+    /// Not `async`, so that the request takes no space while the call waits.
+    fn send(
+        &mut self,
+        node: NodeId,
+        swarm: SwarmId,
+        partition: PartitionId,
+        remaining: Duration,
+    ) -> Result<impl Future<Output = Result<Response, RpcError>> + use<'a, R>, Error> {
+        let (request, timeout) = self.request(swarm, partition, remaining);
+        self.client.check_rights(&request)?;
+        // Only the first attempt is shared: a stuck one holds up the others' answers.
+        Ok(match self.outbox.take() {
+            Some(outbox) => Either::Left(Box::pin(outbox.call(node, request, timeout))),
+            None => Either::Right(self.client.rpc().call(node, request, timeout)),
+        })
     }
 
     /// Gives a write its sequence number for the swarm of `view`.

@@ -546,13 +546,21 @@ fn dialable(addresses: &[String]) -> Vec<Multiaddr> {
 }
 
 impl Rpc for Net {
-    async fn call(&self, to: NodeId, request: Request, timeout: Duration) -> Result<Response, RpcError> {
+    fn call(
+        &self,
+        to: NodeId,
+        request: Request,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<Response, RpcError>> {
+        // Outside the future, which then holds the value only once.
         let body = wire::encode(&request);
-        let response = Net::call(self, to, body, timeout).await.map_err(|error| match error {
-            CallError::NotSent(why) => RpcError::NotSent(why),
-            CallError::Lost(why) => RpcError::Lost(why),
-        })?;
-        wire::decode(&response).map_err(|_| RpcError::Lost("the response is malformed"))
+        async move {
+            let response = Net::call(self, to, body, timeout).await.map_err(|error| match error {
+                CallError::NotSent(why) => RpcError::NotSent(why),
+                CallError::Lost(why) => RpcError::Lost(why),
+            })?;
+            wire::decode(&response).map_err(|_| RpcError::Lost("the response is malformed"))
+        }
     }
 
     /// Members only: clients answer no requests.

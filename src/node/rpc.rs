@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::Either;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use super::inbox::{Input, InputBudget, MAX_QUEUED_LOCAL_BYTES, Respond};
@@ -47,19 +48,15 @@ impl NodeRpc {
             _ => Err(RpcError::NotSent("only the core answers this")),
         }
     }
-}
 
-impl Rpc for NodeRpc {
-    async fn call(&self, to: NodeId, request: Request, timeout: Duration) -> Result<Response, RpcError> {
-        if to != self.me {
-            return Rpc::call(&self.net, to, request, timeout).await;
-        }
+    /// Asks this node.
+    async fn call_here(&self, request: Box<Request>, timeout: Duration) -> Result<Response, RpcError> {
         if matches!(
-            request,
+            *request,
             Request::Blocks { .. } | Request::Channels(_) | Request::Invite(_) | Request::Work { .. }
         ) {
             // Boxed, like the wait below: every request would otherwise copy their space.
-            let answer = Box::pin(tokio::time::timeout(timeout, self.beside_core(request))).await;
+            let answer = Box::pin(tokio::time::timeout(timeout, self.beside_core(*request))).await;
             return answer.map_err(|_| RpcError::Lost("timed out"))?;
         }
         let bytes = u32::try_from(encoded_bytes(&request)).unwrap_or(u32::MAX).min(MAX_QUEUED_LOCAL_BYTES);
@@ -71,10 +68,25 @@ impl Rpc for NodeRpc {
         }
         let held = held.ok_or(RpcError::NotSent("the node's queue is full"))?;
         let (respond, response) = oneshot::channel();
-        let (request, respond, arrived) = (Box::new(request), Respond::Here(respond), Clock.now());
+        let (respond, arrived) = (Respond::Here(respond), Clock.now());
         let input = Input::Request { request, respond, arrived, held: Some(InputBudget::without_link(held)) };
         self.inputs.try_send(input).map_err(|_| RpcError::NotSent("the node's queue is full"))?;
         answered(timeout, response).await
+    }
+}
+
+impl Rpc for NodeRpc {
+    fn call(
+        &self,
+        to: NodeId,
+        request: Request,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<Response, RpcError>> {
+        if to == self.me {
+            Either::Left(self.call_here(Box::new(request), timeout))
+        } else {
+            Either::Right(Rpc::call(&self.net, to, request, timeout))
+        }
     }
 
     fn linked(&self) -> Vec<NodeId> {

@@ -362,7 +362,7 @@ async fn renew_batch<R: Rpc>(shared: Arc<Shared<R>>, outbox: Arc<Outbox>, batch:
     };
     let attempt_timeout = (client.deadline / ATTEMPT_SHARE).clamp(MIN_DEADLINE, MAX_ATTEMPT);
     let sent = client.now();
-    let call = Call::new(&client, Action::Write(operation)).through(&outbox, attempt_timeout);
+    let mut call = Call::new(&client, Action::Write(operation)).through(&outbox, attempt_timeout);
     let answer = match call.run().await {
         Ok(Outcome::Reply(reply)) => Ok(reply),
         Ok(_) => Err(unexpected()),

@@ -273,7 +273,7 @@ impl<R: Rpc> LockSession<R> {
             let client = self.client.with_deadline(remaining.min(MAX_DEADLINE));
             let watch = Watch::Claim { name: self.name.clone(), claim: self.claim };
             let told = tokio::select! {
-                told = Call::new(&client, Action::Wait(watch)).run() => told,
+                told = async { Call::new(&client, Action::Wait(watch)).run().await } => told,
                 // The renewals report the grant and the loss as well.
                 state = changed(&mut trust) => return state,
             };

@@ -172,7 +172,8 @@ impl<R: Rpc> Retry<R> {
         let calls = async move {
             let calls = keys.into_iter().map(|key| {
                 let turn = Watch::Turn { key, turn: client.turn, is_over: true };
-                Call::new(&client, Action::Wait(turn)).run()
+                let mut call = Call::new(&client, Action::Wait(turn));
+                async move { call.run().await }
             });
             drop(futures::future::join_all(calls).await);
         };
