@@ -176,7 +176,7 @@ async fn answer(
             }
         };
         let is_complete = timeout(COLLECT, collect).await.is_ok();
-        let mut output = Vec::new();
+        let mut output = Vec::with_capacity(USUAL_REPLY_BYTES * (replies.len() - next));
         while let Some(reply) = replies.get_mut(next).and_then(Option::take) {
             reply.encode(protocols[next], &mut output);
             next += 1;

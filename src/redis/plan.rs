@@ -91,6 +91,14 @@ impl Plan {
         Self::Update(Update::typed(key, run))
     }
 
+    /// A plan that only reads one key.
+    pub(super) fn read(
+        key: Vec<u8>,
+        run: impl Fn(&super::update::Slot) -> Result<Reply, Reply> + Send + Sync + 'static,
+    ) -> Self {
+        Self::Update(Update::read(key, run))
+    }
+
     /// Whether it has to do with all that its client has done before.
     fn runs_alone(&self) -> bool {
         match self {
@@ -122,8 +130,8 @@ impl Plan {
 /// at the same time, the plans of a lane one after the other. So plans with a common key keep their order.
 pub(super) fn schedule(plans: &[Plan]) -> Vec<Vec<Vec<usize>>> {
     let mut stages = Vec::new();
-    let mut lanes: Vec<Vec<usize>> = Vec::new();
-    let mut lane_of: HashMap<&[u8], usize> = HashMap::new();
+    let mut lanes: Vec<Vec<usize>> = Vec::with_capacity(plans.len());
+    let mut lane_of: HashMap<&[u8], usize> = HashMap::with_capacity(plans.len());
     for (number, plan) in plans.iter().enumerate() {
         if plan.runs_alone() {
             stages.push(std::mem::take(&mut lanes));

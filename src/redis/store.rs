@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt;
-use futures::stream;
+use futures::future::Either;
+use futures::stream::{self, FuturesUnordered};
 use tokio::sync::mpsc;
 
 use super::plan::{Plan, schedule};
@@ -20,7 +21,7 @@ use super::session::Shared;
 use super::transaction::{Effects, Read, Transaction, Unfinished, Watched};
 use super::update::{Slot, Update, answer_of};
 use crate::client::{Client, Error, Outcome, Retry, TransactionError, failure};
-use crate::state_machine::{self, Abort, Condition, Entry, Transacted};
+use crate::state_machine::{self, Abort, Condition, Entry, Operation, Transacted};
 use crate::time::Timestamp;
 use crate::wire::Rpc;
 
@@ -131,25 +132,28 @@ impl<'a, R: Rpc> Store<'a, R> {
             let lanes = lanes.into_iter().map(|lane| {
                 let lane: Vec<_> =
                     lane.into_iter().filter_map(|number| Some((number, plans[number].take()?))).collect();
-                let answers = answers.clone();
-                async move {
+                let answers = &answers;
+                // Boxed here, or it would be copied several times on its way.
+                Box::pin(async move {
                     for (number, plan) in lane {
                         // Fails only if the client is gone.
                         drop(answers.try_send((number, self.run(plan).await)));
                     }
-                }
+                })
             });
-            futures::future::join_all(lanes).await;
+            lanes.collect::<FuturesUnordered<_>>().count().await;
         }
     }
 
-    pub(super) async fn run(&self, plan: Plan) -> Reply {
+    pub(super) fn run(&self, plan: Plan) -> impl Future<Output = Reply> {
         match plan {
             Plan::Update(update) if update.keys().len() <= 1 => {
-                self.update(update).await.unwrap_or_else(|error| refusal(&error))
+                Either::Left(
+                    async move { self.update(&update).await.unwrap_or_else(|error| refusal(&error)) },
+                )
             }
             // Most commands are about one key, and should not pay for the size of this future.
-            plan => Box::pin(self.run_other(plan)).await,
+            plan => Either::Right(Box::pin(self.run_other(plan))),
         }
     }
 
@@ -164,7 +168,7 @@ impl<'a, R: Rpc> Store<'a, R> {
             }
             Plan::Scripts(command) => return self.script_command(command).await,
             Plan::Split { parts, join, changes } => {
-                let parts = parts.into_iter().map(|part| self.update(part));
+                let parts = parts.into_iter().map(|part| async move { self.update(&part).await });
                 let results: Vec<_> = stream::iter(parts).buffered(PARALLEL_KEYS).collect().await;
                 return joined(results, join, changes);
             }
@@ -186,32 +190,47 @@ impl<'a, R: Rpc> Store<'a, R> {
         self.until.store((self.client.now() + self.client.deadline()).as_micros(), Ordering::Relaxed);
     }
 
-    async fn update(&self, update: Update) -> Result<Reply, Error> {
+    async fn update(&self, update: &Update) -> Result<Reply, Error> {
         let reply = self.carry_out(update).await?;
         self.extend();
         Ok(reply)
     }
 
     /// Runs the function of a command on one key until no other client interferes.
-    async fn carry_out(&self, update: Update) -> Result<Reply, Error> {
+    async fn carry_out(&self, update: &Update) -> Result<Reply, Error> {
         if let Some(shortcut) = update.shortcut()
             && let Some(reply) = answer_of(&self.client()?.write(shortcut.clone()).await?)
         {
             return Ok(reply);
         }
         let [key] = update.keys() else { return Ok(Reply::Nil) };
-        let mut slot = Slot::default();
-        let reply = update.run(std::slice::from_mut(&mut slot));
-        if !slot.is_missing() {
-            write(&self.client()?, key.clone(), slot).await?;
-            return Ok(reply);
+        if update.only_reads() {
+            // It needs no turn, however many others change the key.
+            let mut slot = Slot::read(self.read_one(key).await?);
+            let reply = update.run(std::slice::from_mut(&mut slot));
+            let counted = self.count(reply.memory());
+            self.give_back(slot.bytes());
+            return counted.map(|()| reply);
         }
+        let (reply, operation) = {
+            let mut slot = Slot::default();
+            let reply = update.run(std::slice::from_mut(&mut slot));
+            (reply, (!slot.is_missing()).then(|| slot.into_operation(key.clone())))
+        };
+        match operation {
+            Some(operation) => write(&self.client()?, operation).await.map(|()| reply),
+            None => Box::pin(self.read_and_write(update, key)).await,
+        }
+    }
+
+    /// For a command whose change depends on what its key holds.
+    async fn read_and_write(&self, update: &Update, key: &[u8]) -> Result<Reply, Error> {
         let mut retry = Retry::new(&self.client()?);
         retry.begin(key).await.map_err(|_| Error::Locked)?;
         loop {
-            match self.try_once(&update, key, &retry.client()).await {
+            match self.try_once(update, key, &retry.client()).await {
                 Err(Error::Conflict { .. } | Error::Locked) => {
-                    Box::pin(retry.wait([key.as_slice()])).await.map_err(|_| Error::Locked)?;
+                    Box::pin(retry.wait([key])).await.map_err(|_| Error::Locked)?;
                 }
                 result => return result,
             }
@@ -221,14 +240,14 @@ impl<'a, R: Rpc> Store<'a, R> {
     /// Runs the function of a command on what its key holds now. `Conflict` or `Locked`: another client was
     /// faster, or goes first.
     async fn try_once(&self, update: &Update, key: &[u8], client: &Client<R>) -> Result<Reply, Error> {
-        let mut slot = Slot::read(self.read_one(key.to_vec()).await?);
+        let mut slot = Slot::read(self.read_one(key).await?);
         let read = slot.bytes();
         let reply = update.run(std::slice::from_mut(&mut slot));
         // The answer must fit before anything is changed.
         let answer = reply.memory();
         let mut result = self.count(answer);
         if result.is_ok() {
-            result = write(client, key.to_vec(), slot).await;
+            result = write(client, slot.into_operation(key.to_vec())).await;
             if result.is_err() {
                 self.give_back(answer);
             }
@@ -238,21 +257,22 @@ impl<'a, R: Rpc> Store<'a, R> {
     }
 
     async fn read_all(&self, keys: Vec<Vec<u8>>) -> Result<Read, Error> {
-        let entries = keys.into_iter().map(|key| async move { Ok((key.clone(), self.read_one(key).await?)) });
+        let entries =
+            keys.into_iter().map(|key| async move { self.read_one(&key).await.map(|entry| (key, entry)) });
         let entries: Vec<_> = stream::iter(entries).buffered(PARALLEL_KEYS).collect().await;
         entries.into_iter().collect()
     }
 
-    async fn read_one(&self, key: Vec<u8>) -> Result<Option<Entry>, Error> {
+    async fn read_one(&self, key: &[u8]) -> Result<Option<Entry>, Error> {
         loop {
-            let entry = self.client()?.get(key.clone()).await?;
+            let entry = self.client()?.get(key).await?;
             self.count(entry.as_ref().map_or(0, |entry| entry.value.len()))?;
             let Some(due) = entry.as_ref().filter(|entry| entry.ttl_ms == Some(0)) else {
                 return Ok(entry);
             };
             self.give_back(due.value.len());
             // Its time is over, but no command has removed it yet. This one does, so that no later read finds it.
-            match Box::pin(self.client()?.compare_and_delete(key.clone(), due.version)).await {
+            match Box::pin(self.client()?.compare_and_delete(key, due.version)).await {
                 Err(Error::Conflict { version: Some(_) }) => {}
                 // On a full disk, or for a client that may only read, it stays a while, but its time is over all the same.
                 Ok(()) | Err(Error::Conflict { version: None } | Error::StorageFull | Error::Denied(_)) => {
@@ -401,8 +421,8 @@ impl<'a, R: Rpc> Store<'a, R> {
 }
 
 /// Writes what a command has changed.
-async fn write<R: Rpc>(client: &Client<R>, key: Vec<u8>, slot: Slot) -> Result<(), Error> {
-    let Some(operation) = slot.into_operation(key) else { return Ok(()) };
+async fn write<R: Rpc>(client: &Client<R>, operation: Option<Operation>) -> Result<(), Error> {
+    let Some(operation) = operation else { return Ok(()) };
     match client.write(operation).await? {
         state_machine::Reply::Written { .. }
         | state_machine::Reply::Deleted { .. }

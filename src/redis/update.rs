@@ -242,7 +242,8 @@ pub(super) struct Update {
     keys: Vec<Vec<u8>>,
     run: Function,
     /// One operation that does the same, without reading first.
-    shortcut: Option<Operation>,
+    shortcut: Option<Box<Operation>>,
+    only_reads: bool,
     /// How often it may go through each byte of what the keys hold.
     passes: usize,
 }
@@ -250,7 +251,7 @@ pub(super) struct Update {
 impl Update {
     /// A function of one key.
     pub(super) fn one(key: Vec<u8>, run: impl Fn(&mut Slot) -> Reply + Send + Sync + 'static) -> Self {
-        Self { keys: vec![key], run: Box::new(move |slots| run(&mut slots[0])), shortcut: None, passes: 1 }
+        Self::several(vec![key], move |slots| run(&mut slots[0]))
     }
 
     /// The same for a function that needs a certain kind of value. `Err`: the answer if it finds another one.
@@ -261,17 +262,29 @@ impl Update {
         Self::one(key, move |slot| run(slot).unwrap_or_else(|refusal| refusal))
     }
 
+    /// The same for a function that changes nothing.
+    pub(super) fn read(
+        key: Vec<u8>,
+        run: impl Fn(&Slot) -> Result<Reply, Reply> + Send + Sync + 'static,
+    ) -> Self {
+        Self { only_reads: true, ..Self::typed(key, move |slot| run(slot)) }
+    }
+
+    pub(super) fn only_reads(&self) -> bool {
+        self.only_reads
+    }
+
     /// A function of several keys, which must be distinct.
     pub(super) fn several(
         keys: Vec<Vec<u8>>,
         run: impl Fn(&mut [Slot]) -> Reply + Send + Sync + 'static,
     ) -> Self {
-        Self { keys, run: Box::new(run), shortcut: None, passes: 1 }
+        Self { keys, run: Box::new(run), shortcut: None, only_reads: false, passes: 1 }
     }
 
     /// The same, by one operation: [`answer_of`] must translate its reply to that of the function.
     pub(super) fn or(self, shortcut: Operation) -> Self {
-        Self { shortcut: Some(shortcut), ..self }
+        Self { shortcut: Some(Box::new(shortcut)), ..self }
     }
 
     /// The same function, which goes through what the keys hold up to so many times.
@@ -288,7 +301,7 @@ impl Update {
     }
 
     pub(super) fn shortcut(&self) -> Option<&Operation> {
-        self.shortcut.as_ref()
+        self.shortcut.as_deref()
     }
 
     /// Runs the function on the keys, in their order.

@@ -30,7 +30,7 @@ pub(super) const COMMANDS: &[Command] = &[
         all(arguments, |fields| Reply::Array(fields.into_iter().map(|(_, value)| value).collect()))
     }),
     read("hlen", 2, ONE_KEY, |mut arguments| {
-        Ok(Plan::typed(arguments.word(), |slot| Ok(Reply::count(fields(hash(slot)?).count()))))
+        Ok(Plan::read(arguments.word(), |slot| Ok(Reply::count(fields(hash(slot)?).count()))))
     }),
     read("hexists", 3, ONE_KEY, exists),
     read("hstrlen", 3, ONE_KEY, length),
@@ -146,13 +146,13 @@ fn set_new(mut arguments: Arguments) -> Result<Plan, Reply> {
 
 fn get(mut arguments: Arguments) -> Result<Plan, Reply> {
     let (key, field) = (arguments.word(), arguments.word());
-    Ok(Plan::typed(key, move |slot| Ok(find(hash(slot)?, &field).map_or(Reply::Nil, Reply::bulk))))
+    Ok(Plan::read(key, move |slot| Ok(find(hash(slot)?, &field).map_or(Reply::Nil, Reply::bulk))))
 }
 
 fn get_many(mut arguments: Arguments) -> Result<Plan, Reply> {
     let key = arguments.word();
     let names: Vec<_> = arguments.words.collect();
-    Ok(Plan::typed(key, move |slot| {
+    Ok(Plan::read(key, move |slot| {
         let mut found: HashMap<&[u8], _> = names.iter().map(|name| (name.as_slice(), None)).collect();
         for (field, value) in fields(hash(slot)?) {
             if let Some(found) = found.get_mut(field) {
@@ -171,7 +171,7 @@ fn get_many(mut arguments: Arguments) -> Result<Plan, Reply> {
 
 /// A command that returns something of every field.
 fn all(mut arguments: Arguments, answer: fn(Vec<(Reply, Reply)>) -> Reply) -> Result<Plan, Reply> {
-    Ok(Plan::typed(arguments.word(), move |slot| Ok(answer(replies(fields(hash(slot)?))))))
+    Ok(Plan::read(arguments.word(), move |slot| Ok(answer(replies(fields(hash(slot)?))))))
 }
 
 fn replies<'a>(fields: impl IntoIterator<Item = Field<'a>>) -> Vec<(Reply, Reply)> {
@@ -180,12 +180,12 @@ fn replies<'a>(fields: impl IntoIterator<Item = Field<'a>>) -> Vec<(Reply, Reply
 
 fn exists(mut arguments: Arguments) -> Result<Plan, Reply> {
     let (key, field) = (arguments.word(), arguments.word());
-    Ok(Plan::typed(key, move |slot| Ok(Reply::Integer(i64::from(find(hash(slot)?, &field).is_some())))))
+    Ok(Plan::read(key, move |slot| Ok(Reply::Integer(i64::from(find(hash(slot)?, &field).is_some())))))
 }
 
 fn length(mut arguments: Arguments) -> Result<Plan, Reply> {
     let (key, field) = (arguments.word(), arguments.word());
-    Ok(Plan::typed(key, move |slot| Ok(Reply::count(find(hash(slot)?, &field).map_or(0, <[u8]>::len)))))
+    Ok(Plan::read(key, move |slot| Ok(Reply::count(find(hash(slot)?, &field).map_or(0, <[u8]>::len)))))
 }
 
 fn delete(mut arguments: Arguments) -> Result<Plan, Reply> {

@@ -35,7 +35,7 @@ fn value_of(slot: &Slot) -> Result<Reply, Reply> {
 }
 
 fn get(mut arguments: Arguments) -> Result<Plan, Reply> {
-    Ok(Plan::typed(arguments.word(), |slot| value_of(slot)))
+    Ok(Plan::read(arguments.word(), value_of))
 }
 
 /// On which condition a key is changed.
@@ -243,12 +243,12 @@ fn append(mut arguments: Arguments) -> Result<Plan, Reply> {
 }
 
 fn length(mut arguments: Arguments) -> Result<Plan, Reply> {
-    Ok(Plan::typed(arguments.word(), |slot| Ok(Reply::count(slot.string()?.map_or(0, <[u8]>::len)))))
+    Ok(Plan::read(arguments.word(), |slot| Ok(Reply::count(slot.string()?.map_or(0, <[u8]>::len)))))
 }
 
 fn range(mut arguments: Arguments) -> Result<Plan, Reply> {
     let (key, first, last) = (arguments.word(), arguments.number()?, arguments.number()?);
-    Ok(Plan::typed(key, move |slot| Ok(Reply::bulk(slice(slot.string()?.unwrap_or_default(), first, last)))))
+    Ok(Plan::read(key, move |slot| Ok(Reply::bulk(slice(slot.string()?.unwrap_or_default(), first, last)))))
 }
 
 /// The bytes from `first` to `last`, which is included. Negative positions count from the end.
