@@ -99,8 +99,6 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
 const FILES_PAUSE: Duration = Duration::from_millis(20);
 /// How often that is tried: for a minute. Then something holds the files for good.
 const FILES_TRIES: u32 = 3000;
-/// From this length on, freeing a file takes several milliseconds.
-const LARGE_FILE_BYTES: u64 = 32 * 1024 * 1024;
 
 /// Opens a file or directory. If this process or the machine has too many open ones, waits until some are closed:
 /// nothing is wrong with the disk. To the node, it is slow meanwhile.
@@ -176,15 +174,7 @@ impl Disk for RealDisk {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        // The system frees a file when it is closed, which takes long for a large one. The log must not wait for that.
-        let is_large = fs::metadata(path).is_ok_and(|file| file.len() >= LARGE_FILE_BYTES);
-        let open = is_large.then(|| fs::File::open(path));
-        fs::remove_file(path)?;
-        if let Some(Ok(file)) = open {
-            // Without a thread, it is closed here.
-            drop(std::thread::Builder::new().spawn(move || drop(file)));
-        }
-        Ok(())
+        super::reclaim::remove(path)
     }
 
     fn remove_dir(&self, path: &Path) -> io::Result<()> {

@@ -22,6 +22,7 @@ mod disk;
 mod format;
 mod index;
 mod reader;
+mod reclaim;
 mod replay;
 mod saver;
 mod segment;
