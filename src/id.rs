@@ -1,5 +1,6 @@
 //! Identifiers. Each is a newtype, so that the compiler rejects one in place of another.
 
+use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
@@ -15,16 +16,18 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NodeId([u8; 32]);
 
-/// The order of the bytes. As two numbers, because each message looks up several nodes, and `memcmp` is not inlined.
+/// The order of the bytes. Each message looks up several nodes, so the usual cases do without a call of `memcmp`.
 impl Ord for NodeId {
-    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
-        let half = |node: &Self, at: usize| u128::from_be_bytes(node.0.as_chunks().0[at]);
-        (half(self, 0), half(self, 1)).cmp(&(half(other, 0), half(other, 1)))
+    fn cmp(&self, other: &Self) -> Ordering {
+        match self.0[0].cmp(&other.0[0]) {
+            Ordering::Equal if self.0 != other.0 => self.0.cmp(&other.0),
+            order => order,
+        }
     }
 }
 
 impl PartialOrd for NodeId {
-    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }

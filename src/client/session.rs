@@ -20,7 +20,7 @@ use crate::sync::lock;
 pub(super) struct Session {
     id: SessionId,
     windows: Mutex<BTreeMap<PartitionId, Window>>,
-    /// Notified when the oldest write of a partition is settled.
+    /// Notified when a partition has a free number again.
     settled: Notify,
 }
 
@@ -36,8 +36,12 @@ impl Window {
         self.unsettled.front().copied().unwrap_or(self.next)
     }
 
+    fn is_full(&self) -> bool {
+        self.next - self.settled_below() >= MAX_REMEMBERED as u64
+    }
+
     fn begin(&mut self) -> Option<u64> {
-        if self.next - self.settled_below() >= MAX_REMEMBERED as u64 {
+        if self.is_full() {
             return None;
         }
         let sequence = self.next;
@@ -107,14 +111,14 @@ impl InFlight {
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        let oldest = lock(&self.session.windows).get_mut(&self.partition).is_some_and(|window| {
-            let oldest = window.settled_below() == self.sequence;
+        let frees = lock(&self.session.windows).get_mut(&self.partition).is_some_and(|window| {
+            let was_full = window.is_full();
             if let Ok(at) = window.unsettled.binary_search(&self.sequence) {
                 window.unsettled.remove(at);
             }
-            oldest
+            was_full && !window.is_full()
         });
-        if oldest {
+        if frees {
             self.session.settled.notify_waiters();
         }
     }

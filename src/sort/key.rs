@@ -150,9 +150,8 @@ pub(crate) fn prefix(key: &[u8]) -> u64 {
     if let Some(bytes) = key.first_chunk::<8>() {
         u64::from_be_bytes(*bytes)
     } else {
-        let mut bytes = [0; 8];
-        bytes[..key.len()].copy_from_slice(key);
-        u64::from_be_bytes(bytes)
+        // Not by a copy: that is a call, and the processor then waits for the bytes.
+        key.iter().zip((0..8).rev()).fold(0, |prefix, (byte, at)| prefix | u64::from(*byte) << (8 * at))
     }
 }
 
