@@ -184,7 +184,9 @@ impl Transactors {
             return;
         }
         self.names += 1;
-        let count = world.rng.random_range(1..=5);
+        // Large ones mostly conflict, so most are small.
+        let most = if self.names.is_multiple_of(8) { 8 } else { 5 };
+        let count = world.rng.random_range(1..=most);
         let keys: Vec<String> = (0..KEYS).map(key).sample(&mut world.rng, count);
         let transactor = &mut self.all[index];
         transactor.name = self.names;
