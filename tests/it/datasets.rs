@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt};
-use rand::rngs::StdRng;
+use rand::rngs::Xoshiro256PlusPlus;
 use rand::{Rng, SeedableRng};
 use roundtable::blocks::DatasetError;
 use roundtable::client::Client;
@@ -22,11 +22,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Lines of random letters; each seed gives others.
 pub(super) fn lines(bytes: usize, seed: u64) -> Vec<u8> {
-    let mut rng = StdRng::seed_from_u64(seed);
+    let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
     let mut data = Vec::with_capacity(bytes + 200);
     while data.len() < bytes {
-        let length = rng.next_u32() % 150;
-        data.extend((0..length).map(|_| b'a' + u8::try_from(rng.next_u32() % 26).unwrap()));
+        let mut line = vec![0; rng.next_u32() as usize % 150];
+        rng.fill_bytes(&mut line);
+        data.extend(line.iter().map(|byte| b'a' + byte % 26));
         data.push(b'\n');
     }
     data

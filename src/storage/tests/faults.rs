@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rand::rngs::StdRng;
+use rand::rngs::{StdRng, Xoshiro256PlusPlus};
 use rand::{RngExt, SeedableRng};
 
 use super::memory::MemoryDisk;
@@ -126,8 +126,15 @@ impl Workload {
     }
 }
 
+/// Fewer than `limit` random bytes, from a generator that is fast without optimisation, too.
+fn bytes(rng: &mut StdRng, limit: usize) -> Vec<u8> {
+    let mut bytes = vec![0; rng.random_range(0..limit)];
+    Xoshiro256PlusPlus::seed_from_u64(rng.random()).fill(&mut bytes[..]);
+    bytes
+}
+
 fn entry(rng: &mut StdRng) -> LogEntry {
-    let data: Vec<u8> = (0..rng.random_range(0..200)).map(|_| rng.random()).collect();
+    let data = bytes(rng, 200);
     LogEntry {
         term: rng.random_range(1..99),
         config: rng.random_bool(0.1),
@@ -137,7 +144,7 @@ fn entry(rng: &mut StdRng) -> LogEntry {
 }
 
 fn state(rng: &mut StdRng, index: u64) -> StoredSnapshot {
-    let data = (0..rng.random_range(0..3000)).map(|_| rng.random()).collect();
+    let data = bytes(rng, 3000);
     StoredSnapshot { index, term: rng.random_range(1..99), header: vec![2; 10], data }
 }
 
