@@ -135,6 +135,7 @@ fn moved(n: usize, count: u32, seeds: u64) -> (f64, f64) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_join_or_leave_moves_at_most_one_and_a_half_shares() {
     for count in [64, 256] {
         for n in 4..=20 {

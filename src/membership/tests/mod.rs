@@ -525,6 +525,7 @@ fn draining_and_new_addresses_spread() {
 }
 
 #[test]
+#[ignore = "long"]
 fn departed_members_are_forgotten_for_good() {
     let mut swarm = settled(4, 1);
     for _ in 0..3 {

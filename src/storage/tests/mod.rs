@@ -400,6 +400,10 @@ fn the_first_format_is_read() {
 #[tokio::test]
 #[ignore = "writes tests/data/format-1, which must never change: for the next format, copy this"]
 async fn write_the_first_format() {
+    // `--include-ignored` runs this, too.
+    if first_format_path().exists() {
+        return;
+    }
     let dir = DataDir::open(&first_format_path()).unwrap();
     dir.save("identity", &[7; 32]).unwrap();
     let (store, _) = Store::open(&dir, SWARM, StoreConfig { reserve_bytes: 0, ..small() }, |_| {}).unwrap();
