@@ -202,7 +202,9 @@ impl ConnectionHandler for Handler {
     type OutboundOpenInfo = ();
 
     fn listen_protocol(&self) -> SubstreamProtocol<Offer> {
-        let protocol = SubstreamProtocol::new(Offer(None), ());
+        // libp2p hashes the names of all offered protocols whenever it polls the connection.
+        let offered = if self.done { [None; 2] } else { [Channel::Requests, Channel::Messages].map(Some) };
+        let protocol = SubstreamProtocol::new(Offer(offered), ());
         // libp2p closes no connection while it negotiates a substream. A peer that was refused could keep the connection
         // open with these, and it counts in no budget any more.
         if self.done { protocol.with_timeout(Duration::ZERO) } else { protocol }
@@ -218,7 +220,7 @@ impl ConnectionHandler for Handler {
         }
         if let Some(channel) = self.to_open.pop() {
             return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest {
-                protocol: SubstreamProtocol::new(Offer(Some(channel)), ()),
+                protocol: SubstreamProtocol::new(Offer([Some(channel), None]), ()),
             });
         }
         let outcome = match (self.requests.take(), self.messages.take()) {
@@ -274,17 +276,16 @@ impl ConnectionHandler for Handler {
     }
 }
 
-/// The protocols of a substream: the one that we open, or all that we accept.
+/// The channels that a substream may become.
 #[derive(Debug, Clone)]
-pub(super) struct Offer(Option<Channel>);
+pub(super) struct Offer([Option<Channel>; 2]);
 
 impl UpgradeInfo for Offer {
     type Info = StreamProtocol;
     type InfoIter = iter::Flatten<std::array::IntoIter<Option<StreamProtocol>, 2>>;
 
     fn protocol_info(&self) -> Self::InfoIter {
-        let offered = |channel| (self.0.is_none() || self.0 == Some(channel)).then(|| channel.protocol());
-        [offered(Channel::Requests), offered(Channel::Messages)].into_iter().flatten()
+        self.0.map(|channel| channel.map(Channel::protocol)).into_iter().flatten()
     }
 }
 

@@ -148,6 +148,8 @@ pub(super) struct Core {
     started: Timestamp,
     /// The linked nodes, and their last hellos. Clients are not among them: a node may have thousands.
     peers: BTreeMap<NodeId, Option<Hello>>,
+    /// No peer is in another swarm than this one, so turns need not look for one. `None`: not known.
+    only_swarm: Option<SwarmId>,
     stage: Stage,
     /// Whether the swarm is not known to hold a key; see `other_swarms`.
     empty: bool,
@@ -187,6 +189,7 @@ impl Core {
             rng: StdRng::seed_from_u64(seed),
             started: now,
             peers: BTreeMap::new(),
+            only_swarm: None,
             stage: Stage::Searching(search),
             empty: true,
             next_attempt: now,
@@ -574,6 +577,7 @@ impl Core {
     }
 
     fn hello_from(&mut self, from: NodeId, hello: Hello, now: Timestamp) {
+        self.only_swarm = None;
         let Some(last) = self.peers.get_mut(&from) else { return };
         let before = last.as_ref().and_then(Hello::swarm);
         let after = hello.swarm();

@@ -54,7 +54,7 @@ impl Core {
 
     /// Another linked swarm of the same name, and whether it is not known to hold keys.
     fn other_swarm(&self) -> Option<(SwarmId, bool)> {
-        let ours = self.swarm_id()?;
+        let ours = self.swarm_id().filter(|ours| self.only_swarm != Some(*ours))?;
         self.peers
             .values()
             .flatten()
@@ -73,7 +73,10 @@ impl Core {
     }
 
     pub(super) fn consider_dissolving(&mut self, now: Timestamp) {
-        let Some((theirs, their_empty)) = self.other_swarm() else { return };
+        let Some((theirs, their_empty)) = self.other_swarm() else {
+            self.only_swarm = self.swarm_id();
+            return;
+        };
         if self.empty && self.replicas().iter().any(|replica| replica.keys > 0) {
             // Don't try: sealing would only delay clients that write.
             self.holds_data();
