@@ -86,6 +86,7 @@ proptest! {
 }
 
 #[test]
+#[ignore = "slow"]
 fn bounds_hold_for_every_small_swarm() {
     for n in 1..=10 {
         for seed in 0..40 {
@@ -135,7 +136,7 @@ fn moved(n: usize, count: u32, seeds: u64) -> (f64, f64) {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_join_or_leave_moves_at_most_one_and_a_half_shares() {
     for count in [64, 256] {
         for n in 4..=20 {

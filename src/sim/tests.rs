@@ -4,7 +4,7 @@ use super::{Options, simulate};
 use crate::seeds::seeds;
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn the_same_seed_gives_the_same_run() {
     let options = Options { operations: 40, full_digest: true, ..Options::default() };
     for seed in 0..1 {

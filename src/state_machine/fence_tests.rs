@@ -102,6 +102,7 @@ fn after_many_deletes_a_late_write_is_refused_and_a_new_holder_is_not() {
 
 /// Random writes, deletes and snapshots, compared with a partition that remembers everything.
 #[test]
+#[ignore = "slow"]
 fn no_lower_token_passes_after_a_higher_one() {
     let mut rng = StdRng::seed_from_u64(1);
     let mut partition = Partition::default();

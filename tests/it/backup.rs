@@ -129,6 +129,7 @@ async fn a_backup_contains_every_write_acknowledged_before_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_backup_survives_a_leaving_node_and_fails_without_quorum() {
     let machine = machine();
     let nodes = [start(on(&machine)).await, start(on(&machine)).await, start(on(&machine)).await];

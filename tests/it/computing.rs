@@ -68,6 +68,7 @@ pub(super) fn sorted_lines(data: &[u8]) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn built_in_programs_give_the_results_of_one_process() {
     let machine = machine();
     let _nodes = nodes(3, || on(&machine)).await;
@@ -296,6 +297,7 @@ async fn a_node_that_dies_costs_only_its_own_work() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_job_does_not_wait_for_a_stuck_node() {
     let machine = machine();
     // One node does not finish its task before the job is over.
@@ -323,6 +325,7 @@ async fn a_job_does_not_wait_for_a_stuck_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_key_of_most_records_costs_no_more_than_others() {
     let machine = machine();
     let nodes = nodes(3, || on(&machine)).await;

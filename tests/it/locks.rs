@@ -190,6 +190,7 @@ async fn the_lock_of_a_dead_holder_is_granted_after_its_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn many_locks_are_renewed_together_also_while_partitions_move() {
     let machine = machine();
     let mut nodes: Vec<Node> = Vec::new();

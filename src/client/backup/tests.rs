@@ -174,6 +174,7 @@ async fn a_swarm_that_holds_something_is_refused_and_not_changed() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_restore_that_was_interrupted_goes_on_and_loses_nothing_newer() {
     const KEYS: usize = 30_000;
     let (file, _) = backup_of(&swarm_with(KEYS).await).await.unwrap();

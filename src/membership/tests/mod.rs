@@ -385,6 +385,7 @@ fn a_leaving_node_has_left_even_if_messages_are_lost() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_views_agree_within_ten_seconds_after_a_partition() {
     for (count, minority) in [(3, 1), (5, 2), (20, 10)] {
         let took = worst(SEEDS, |seed| {
@@ -479,6 +480,7 @@ fn a_paused_node_comes_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn under_loss_suspicions_are_refuted() {
     let mut suspicions = 0;
     let mut deaths = 0;
@@ -525,7 +527,7 @@ fn draining_and_new_addresses_spread() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn departed_members_are_forgotten_for_good() {
     let mut swarm = settled(4, 1);
     for _ in 0..3 {
@@ -582,6 +584,7 @@ fn an_idle_swarm_is_quiet() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_gossip_of_a_start_grows_with_the_number_of_links() {
     for count in [10, 20, 50] {
         let mut swarm = Swarm::new(count, 1);

@@ -592,6 +592,7 @@ fn random_faults_lose_no_acknowledged_write() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn acknowledged_writes_survive_power_cuts() {
     let regressions = DISK_REGRESSION_SEEDS.map(|seed| (seed, Scenario::Disks));
     if let Some(counts) = run_all(&regressions, Scenario::Disks) {

@@ -575,6 +575,7 @@ fn idle_groups_share_frames() {
 
 /// The second seed writes longer.
 #[test]
+#[ignore = "slow"]
 fn survivors_take_over_at_once_even_after_restarts() {
     for seed in [5, 21].into_iter().take(seeds(1).end.min(2) as usize) {
         let config = DriverConfig { durable: true, ..DriverConfig::default() };

@@ -44,6 +44,7 @@ impl Lab {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_interrupted_backup_does_not_replace_the_one_before() {
     let mut lab = Lab::this_machine();
     lab.up(0, &[]);

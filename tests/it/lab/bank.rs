@@ -74,7 +74,7 @@ async fn assert_total(client: &Client<Net>) {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn transfers_are_whole_whatever_fails() {
     let seed = setting("ROUNDTABLE_LAB_SEED").map_or_else(rand::random, |seed| seed.parse().expect("a seed"));
     let Some(mut lab) = Lab::bridge(NODES) else { return };

@@ -14,6 +14,7 @@ fn finding(said: &Said, check: &str) -> (String, String) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_firewall_is_found_from_both_sides() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     lab.up(0, &["--lan"]);

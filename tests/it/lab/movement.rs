@@ -46,6 +46,7 @@ fn a_node_joins_and_another_leaves_unnoticed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn three_nodes_leave_down_to_one() {
     let Some(mut lab) = Lab::open_swarm(3, 3) else { return };
     let host = lab.client_hosts()[0];

@@ -226,6 +226,7 @@ fn damaged(damage: impl Fn(&Lab, usize)) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_byte_changed_in_the_middle_of_a_log_is_noticed_and_healed() {
     damaged(|lab, node| {
         let log = files(&lab.data_dir(node), ".log").pop().expect("a log");

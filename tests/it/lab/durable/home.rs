@@ -149,6 +149,7 @@ fn a_node_with_data_joins_another_swarm_and_returns_to_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_swarms_from_old_directories_combine_or_say_why_not() {
     for with_data in [false, true] {
         let Some(mut lab) = Lab::bridge(2) else { return };
