@@ -11,6 +11,7 @@ use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::calls::{Ask, Done};
+use super::checker::transactions::happened;
 use super::disk::Remains;
 use super::invariants::Violation;
 use super::run::{CONVERGED, Failure, Simulation};
@@ -168,6 +169,7 @@ impl Simulation {
                 // If its transaction was still open in what is left, it has been completed again.
                 Done::Answer(Answer::Entry(Some(entry))) => {
                     before.is_some_and(|before| entry.version < before.version || entry.value == before.value)
+                        || self.was_committed(&key, &entry.value)
                 }
                 Done::Answer(Answer::Entry(None)) => true,
                 _ => false,
@@ -177,6 +179,15 @@ impl Simulation {
             }
         }
         Ok(())
+    }
+
+    /// Whether a transaction that happened wrote this value, perhaps before later ones.
+    fn was_committed(&self, key: &[u8], value: &[u8]) -> bool {
+        let mut all = self.transactors.iter().flat_map(|all| happened(all.history()).unwrap_or_default());
+        all.any(|seen| {
+            seen.name.to_string().as_bytes() == value
+                && seen.writes.iter().any(|written| written.as_bytes() == key)
+        })
     }
 
     fn lost(&mut self, partition: PartitionId, known: &Known, key: &[u8], done: &Done) -> Failure {

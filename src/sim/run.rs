@@ -140,7 +140,7 @@ pub(super) struct Simulation {
     pub(super) asked: BTreeMap<u64, Option<Done>>,
     clients: Option<Clients>,
     contenders: Option<Contenders>,
-    transactors: Option<Transactors>,
+    pub(super) transactors: Option<Transactors>,
     storm: Option<Storm>,
     prober: Option<Prober>,
     recovery: Option<Duration>,
