@@ -7,7 +7,7 @@ use crate::seeds::seeds;
 #[ignore = "slow"]
 fn the_same_seed_gives_the_same_run() {
     let options = Options { operations: 40, full_digest: true, ..Options::default() };
-    for seed in 0..1 {
+    for seed in seeds(1) {
         let (first, second) = (simulate(seed, &options), simulate(seed, &options));
         assert_eq!(first.digest, second.digest, "seed {seed}");
         assert_eq!(first.counts, second.counts, "seed {seed}");
