@@ -14,6 +14,9 @@ const FILE_MODE: u32 = 0o600;
 /// Size of the largest device block, in bytes: the unit that a device may lose at once, and the alignment of writes
 /// past the page cache.
 pub(super) const BLOCK_BYTES: usize = 4096;
+/// Bytes of a large file that are written between two syncs. If the disk had much more to write at once, the log would
+/// wait for it.
+pub(crate) const SYNC_BYTES: u64 = 2 * 1024 * 1024;
 
 /// A file system.
 pub(super) trait Disk: fmt::Debug + Send + Sync {
@@ -56,6 +59,8 @@ pub(super) trait File: fmt::Debug + Send + Sync {
     fn set_size(&self, size: u64) -> io::Result<()>;
     /// Makes its contents and length durable.
     fn sync(&self) -> io::Result<()>;
+    /// See [`evict`].
+    fn evict(&self) {}
 }
 
 impl dyn File + '_ {
@@ -231,7 +236,22 @@ impl File for fs::File {
     fn sync(&self) -> io::Result<()> {
         self.sync_data()
     }
+
+    fn evict(&self) {
+        evict(self);
+    }
 }
+
+/// Removes the synced contents of a file from the page cache: nobody will read them soon. Gigabytes of them would push
+/// out what is needed, and a virtual machine may hold up its disk while it returns that much memory to its host.
+#[cfg(target_os = "linux")]
+pub(crate) fn evict(file: &fs::File) {
+    // Only advice.
+    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn evict(_file: &fs::File) {}
 
 #[cfg(test)]
 mod tests {

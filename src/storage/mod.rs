@@ -39,7 +39,7 @@ use std::time::Duration;
 
 pub use blocks::{BlockError, BlockLocation, BlockStore, DEFAULT_BLOCK_BUDGET};
 pub use dir::{DataDir, FORMAT, FileError, OpenError};
-pub(crate) use disk::is_full;
+pub(crate) use disk::{SYNC_BYTES, evict, is_full};
 pub use replay::Finding;
 pub use store::{Event, Store, SubmitError};
 

@@ -7,12 +7,9 @@ use std::path::Path;
 
 use super::StoreStats;
 use super::dir::UNFINISHED;
-use super::disk::{Disk, File};
+use super::disk::{Disk, File, SYNC_BYTES};
 use super::format::{self, SnapshotFile, StateDescription};
 use super::segment::WriteError;
-
-/// Bytes written between two syncs. If the disk had much more to write at once, the log would wait for it.
-const SYNC_BYTES: u64 = 2 * 1024 * 1024;
 
 /// Writes a snapshot with the data that `next` returns until `None`. `sequence` distinguishes the file from others of the
 /// replica at the same index. The contents are then on the disk; the name is, once the directory is synced.
@@ -57,6 +54,7 @@ fn fill<'d>(
     let (mut end, mut synced, mut data_checksum) = (begin, begin, 0);
     let mut sync = |written: u64| {
         file.sync().map_err(WriteError::of)?;
+        file.evict();
         stats.fsyncs += 1;
         stats.bytes_written += written;
         Ok(())
