@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::command::Command;
 use super::connect::{Session, Target, connect};
 use super::exit::{Code, Failure};
+use super::paced::Paced;
 use super::partial::Partial;
 use super::progress::bar;
 use super::render::{Output, note};
@@ -80,9 +81,11 @@ impl Backup {
         let summary = if to_stdout {
             session.client.backup(&mut tokio::io::stdout(), progress).await?
         } else {
-            let mut partial = Partial::create(&self.file).map_err(|error| unwritable(&self.file, &error))?;
-            let summary = session.client.backup(&mut partial.file, progress).await?;
-            partial.finish().await.map_err(|error| unwritable(&self.file, &error))?;
+            let unwritable = |error| unwritable(&self.file, &error);
+            let mut partial = Partial::create(&self.file).map_err(unwritable)?;
+            let mut file = Paced::new(&mut partial.file).await.map_err(unwritable)?;
+            let summary = session.client.backup(&mut file, progress).await?;
+            partial.finish().await.map_err(unwritable)?;
             summary
         };
         bar.finish_and_clear();

@@ -39,6 +39,7 @@ mod log;
 mod login;
 mod man;
 mod members;
+mod paced;
 mod partial;
 mod progress;
 mod put;

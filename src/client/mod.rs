@@ -370,7 +370,7 @@ impl<R: Rpc> Client<R> {
     /// tokens. Locks are not included.
     ///
     /// Each partition is a consistent snapshot, taken after the call: it contains every write acknowledged before.
-    /// Different partitions are snapshots of different times. At most a few partitions are in memory at once. The
+    /// Different partitions are snapshots of different times. The keys are written as they arrive. The
     /// output is complete only if this succeeds. The deadline applies to each step.
     ///
     /// # Errors

@@ -60,6 +60,7 @@ pub use session::{
 };
 
 pub use snapshot::{Frozen, Restoring};
+pub(crate) use snapshot::{Verified, Verifying};
 pub use transaction::{
     Abort, Change, Condition, Decision, HomeClock, MAX_PART_BYTES, MAX_PARTICIPANTS, MAX_TRANSACTION_KEYS,
     Part, Transacted, TransactionId, Verdict,

@@ -1,23 +1,20 @@
 //! Reads all partitions of a swarm for a backup.
 //!
 //! The leader of each partition creates an export, a consistent snapshot, and keeps it for a while. The client fetches
-//! it in pieces, verifies that it can be restored, and writes it. If the export expires or its node stops before the
-//! last piece, that partition starts again.
+//! it in pieces, verifies that each can be restored, and writes it at once. If the export expires or its node stops
+//! before the last piece, that partition starts again.
 
 use std::io;
 
-use futures::{StreamExt, stream};
 use tokio::io::AsyncWrite;
 
 use super::super::call::{Action, Call, Outcome, PartitionRef, unexpected};
 use super::super::{Client, Error};
 use super::file::{Header, Writer};
 use crate::id::{NodeId, PartitionId, SwarmId, Version};
-use crate::state_machine::{Operation, StateMachine};
+use crate::state_machine::{Operation, Verified, Verifying};
 use crate::wire::{Refusal, Request, Response, Rpc, RpcError};
 
-/// Partitions fetched in parallel, and so in memory.
-const CONCURRENT_PARTITIONS: usize = 4;
 /// Exports of one partition to try before the backup fails.
 const MAX_TRIES: u32 = 5;
 /// Pause before a request for a piece is retried.
@@ -30,7 +27,7 @@ pub struct BackupProgress {
     pub partitions: u32,
     /// Partitions of the swarm.
     pub of: u32,
-    /// Keys written.
+    /// Keys of these partitions.
     pub keys: u64,
     /// Bytes written.
     pub bytes: u64,
@@ -75,13 +72,6 @@ pub enum BackupError {
     Io(#[from] io::Error),
 }
 
-/// A consistent snapshot of a partition.
-struct Fetched {
-    snapshot: Vec<u8>,
-    keys: u64,
-    highest: Version,
-}
-
 pub(in crate::client) async fn backup<R: Rpc, W: AsyncWrite + Unpin + Send>(
     client: &Client<R>,
     file: &mut W,
@@ -93,23 +83,16 @@ pub(in crate::client) async fn backup<R: Rpc, W: AsyncWrite + Unpin + Send>(
     let mut done = BackupProgress { of: view.partitions, ..BackupProgress::default() };
     let mut highest = Version(0);
     progress(done);
-    let swarm = view.swarm;
-    let mut partitions = stream::iter(0..view.partitions)
-        .map(|partition| {
-            let partition = PartitionId(partition);
-            async move {
-                let fetched = fetch(client, PartitionRef { swarm, partition }).await;
-                fetched.map_err(|error| BackupError::Partition { partition, error })
-            }
-        })
-        .buffered(CONCURRENT_PARTITIONS);
-    while let Some(fetched) = partitions.next().await {
-        let Fetched { snapshot, keys, highest: handed_out } = fetched?;
-        writer.partition(&snapshot).await?;
-        highest = highest.max(handed_out);
+    for partition in (0..view.partitions).map(PartitionId) {
+        let written = |bytes| {
+            done.bytes += bytes;
+            progress(done);
+        };
+        let copied =
+            copy(client, PartitionRef { swarm: view.swarm, partition }, &mut writer, written).await?;
+        highest = highest.max(copied.highest);
         done.partitions += 1;
-        done.keys += keys;
-        done.bytes += snapshot.len() as u64;
+        done.keys += copied.keys;
         progress(done);
     }
     let bytes = writer.end().await?;
@@ -117,34 +100,47 @@ pub(in crate::client) async fn backup<R: Rpc, W: AsyncWrite + Unpin + Send>(
     Ok(BackupSummary { swarm, name, partitions, keys: done.keys, bytes, highest })
 }
 
-async fn fetch<R: Rpc>(client: &Client<R>, place: PartitionRef) -> Result<Fetched, Error> {
+/// Adds a partition to the file. Calls `written` with the length of each piece.
+async fn copy<R: Rpc, W: AsyncWrite + Unpin + Send>(
+    client: &Client<R>,
+    place: PartitionRef,
+    writer: &mut Writer<'_, W>,
+    mut written: impl FnMut(u64) + Send,
+) -> Result<Verified, BackupError> {
+    let failed = |error| BackupError::Partition { partition: place.partition, error };
     for _ in 0..MAX_TRIES {
-        // Changes nothing, but advances the partition's time, which stands still without writes: the export counts the
-        // remaining times to live by it.
-        let operation = Operation::RaiseVersions { above: Version(0) };
-        Call::new(client, Action::WritePartition { place, operation }).run().await?;
-        let exported = match Call::new(client, Action::Export { place }).run().await {
-            // Other partitions of this backup use the node's capacity for exports until they are fetched.
-            Err(Error::Overloaded) => continue,
-            exported => exported?,
-        };
-        let Outcome::Exported { node, export } = exported else {
-            return Err(unexpected());
-        };
-        let mut snapshot = Vec::new();
-        let is_complete = loop {
-            match piece(client, node, export, snapshot.len() as u64).await? {
-                Some(piece) if piece.is_empty() => break true,
-                Some(piece) => snapshot.extend_from_slice(&piece),
-                None => break false,
-            }
-        };
-        // Verify it as a restore would read it.
-        if is_complete && let Ok(state) = StateMachine::restore(&snapshot) {
-            return Ok(Fetched { snapshot, keys: state.len() as u64, highest: state.highest() });
+        let Some((node, export)) = export(client, place).await.map_err(failed)? else { continue };
+        let (mut verifying, mut offset) = (Verifying::default(), 0);
+        while let Some(piece) = piece(client, node, export, offset).await.map_err(failed)?
+            && !piece.is_empty()
+            && verifying.push(&piece).is_ok()
+        {
+            writer.piece(&piece).await?;
+            offset += piece.len() as u64;
+            written(piece.len() as u64);
         }
+        // Only a snapshot that arrived whole ends with its checksum.
+        if let Ok(verified) = verifying.finish() {
+            writer.end_partition().await?;
+            return Ok(verified);
+        }
+        writer.begin_again().await?;
     }
-    Err(Error::TimedOut)
+    Err(failed(Error::TimedOut))
+}
+
+/// Creates an export, and returns its node and id. `None`: other backups use the node's capacity for exports.
+async fn export<R: Rpc>(client: &Client<R>, place: PartitionRef) -> Result<Option<(NodeId, u64)>, Error> {
+    // Changes nothing, but advances the partition's time, which stands still without writes: the export counts the
+    // remaining times to live by it.
+    let operation = Operation::RaiseVersions { above: Version(0) };
+    Call::new(client, Action::WritePartition { place, operation }).run().await?;
+    match Call::new(client, Action::Export { place }).run().await {
+        Ok(Outcome::Exported { node, export }) => Ok(Some((node, export))),
+        Ok(_) => Err(unexpected()),
+        Err(Error::Overloaded) => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 /// The next bytes of an export; `None` if it is gone.

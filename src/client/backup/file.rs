@@ -2,9 +2,12 @@
 //!
 //! ```text
 //! "roundtable backup\n" | format u16 | length u32, header
-//! of each partition, from the first to the last: length u64, snapshot (it ends with its own checksum)
+//! of each partition, from the first to the last: any number of (length u64, piece of its snapshot), then END
 //! SHA-256 over everything before
 //! ```
+//!
+//! Pieces are written as they arrive, perhaps to a pipe. So [`AGAIN`] in the place of a length takes back those of a
+//! snapshot that could not be fetched to its end.
 //!
 //! Little endian; the header is bincode of [`Header`]. Nothing follows the checksum. The reader treats the file as
 //! hostile: it allocates memory for bytes that exist, not for a length that the file claims.
@@ -18,12 +21,19 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use crate::codec;
 use crate::id::{PartitionId, SwarmId};
 use crate::ring::PartitionCount;
-use crate::state_machine::StateMachine;
+use crate::state_machine::{Restoring, StateMachine};
+use crate::wire::MAX_PIECE_BYTES;
 
 /// First bytes of every backup.
 const MAGIC: &[u8; 18] = b"roundtable backup\n";
-/// The format that this build writes, and the only one that it reads.
-const FORMAT: u16 = 1;
+/// The format that this build writes.
+const FORMAT: u16 = 2;
+/// It also reads this one, in which each snapshot is one piece without [`END`].
+const FORMAT_WITHOUT_PIECES: u16 = 1;
+/// In the place of a length: the partition is complete.
+const END: u64 = 0;
+/// In the place of a length: the partition begins again.
+const AGAIN: u64 = u64::MAX;
 /// Longest header, in bytes.
 const MAX_HEADER_BYTES: u32 = 4096;
 const CHECKSUM_BYTES: usize = 32;
@@ -73,10 +83,19 @@ impl<'a, W: AsyncWrite + Unpin> Writer<'a, W> {
         Ok(writer)
     }
 
-    /// Adds the snapshot of the next partition.
-    pub(super) async fn partition(&mut self, snapshot: &[u8]) -> io::Result<()> {
-        self.put(&(snapshot.len() as u64).to_le_bytes()).await?;
-        self.put(snapshot).await
+    /// Adds a piece of the current partition's snapshot. It must not be empty, and must be valid as far as it goes.
+    pub(super) async fn piece(&mut self, piece: &[u8]) -> io::Result<()> {
+        self.put(&(piece.len() as u64).to_le_bytes()).await?;
+        self.put(piece).await
+    }
+
+    /// Takes back the pieces of the current partition.
+    pub(super) async fn begin_again(&mut self) -> io::Result<()> {
+        self.put(&AGAIN.to_le_bytes()).await
+    }
+
+    pub(super) async fn end_partition(&mut self) -> io::Result<()> {
+        self.put(&END.to_le_bytes()).await
     }
 
     /// Ends the file. Returns its length in bytes.
@@ -98,6 +117,7 @@ impl<'a, W: AsyncWrite + Unpin> Writer<'a, W> {
 pub(super) struct Reader<'a, R> {
     inner: &'a mut R,
     hash: Sha256,
+    format: u16,
     header: Header,
     next: u32,
 }
@@ -105,16 +125,16 @@ pub(super) struct Reader<'a, R> {
 impl<'a, R: AsyncRead + Unpin> Reader<'a, R> {
     pub(super) async fn begin(inner: &'a mut R) -> Result<Self, FileError> {
         let header = Header { swarm: SwarmId(0), name: String::new(), partitions: 0 };
-        let mut reader = Self { inner, hash: Sha256::new(), header, next: 0 };
+        let mut reader = Self { inner, hash: Sha256::new(), format: FORMAT, header, next: 0 };
         let mut magic = Vec::new();
         (&mut *reader.inner).take(MAGIC.len() as u64).read_to_end(&mut magic).await?;
         if magic != MAGIC {
             return Err(FileError::NotABackup);
         }
         reader.hash.update(&magic);
-        let format = u16::from_le_bytes(reader.array().await?);
-        if format != FORMAT {
-            return Err(FileError::Format(format));
+        reader.format = u16::from_le_bytes(reader.array().await?);
+        if !(FORMAT_WITHOUT_PIECES..=FORMAT).contains(&reader.format) {
+            return Err(FileError::Format(reader.format));
         }
         let length = u32::from_le_bytes(reader.array().await?);
         if length > MAX_HEADER_BYTES {
@@ -133,18 +153,32 @@ impl<'a, R: AsyncRead + Unpin> Reader<'a, R> {
         &self.header
     }
 
-    /// The next partition and the length of its snapshot in bytes; `None` after the last.
+    /// The next partition and the bytes of its pieces; `None` after the last.
     pub(super) async fn next(&mut self) -> Result<Option<(PartitionId, StateMachine, u64)>, FileError> {
         if self.next == self.header.partitions {
             return Ok(None);
         }
         let partition = PartitionId(self.next);
         self.next += 1;
-        let length = u64::from_le_bytes(self.array().await?);
-        let snapshot = self.take(length).await?;
-        let state = StateMachine::restore(&snapshot)
-            .map_err(|_| FileError::Damaged("a partition is not what was written"))?;
-        Ok(Some((partition, state, length)))
+        let damaged = |_| FileError::Damaged("a partition is not what was written");
+        let (mut restoring, mut bytes) = (Restoring::default(), 0);
+        loop {
+            match u64::from_le_bytes(self.array().await?) {
+                END => break,
+                AGAIN => restoring = Restoring::default(),
+                length => {
+                    for read in (0..length).step_by(MAX_PIECE_BYTES) {
+                        let piece = self.take((length - read).min(MAX_PIECE_BYTES as u64)).await?;
+                        restoring.push(&piece).map_err(damaged)?;
+                    }
+                    bytes += length;
+                }
+            }
+            if self.format == FORMAT_WITHOUT_PIECES {
+                break;
+            }
+        }
+        Ok(Some((partition, restoring.finish().map_err(damaged)?, bytes)))
     }
 
     /// Verifies, after the last partition, that the whole file is what was written. Returns its checksum.

@@ -3,6 +3,7 @@
 use std::io::Cursor;
 use std::time::Duration;
 
+use sha2::{Digest as _, Sha256};
 use tokio::time::sleep;
 
 use super::super::tests::{MS, Net, NodeBehaviour};
@@ -109,6 +110,47 @@ async fn answers_that_are_lost_and_exports_that_go_away_are_asked_for_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_partition_is_written_as_it_arrives_and_begins_again_if_its_export_goes() {
+    let net = Net::of(OLD, 1);
+    let old = net.client();
+    for key in 0..300 {
+        old.put(format!("key{key}"), format!("value{key}")).await.unwrap();
+    }
+    let (undisturbed, _) = backup_of(&old).await.unwrap();
+    let (mut file, mut lost_at) = (Vec::new(), None);
+    let lose_once = |progress: BackupProgress| {
+        if lost_at.is_none() && progress.bytes > undisturbed.len() as u64 / 2 {
+            lost_at = Some(progress.partitions);
+            net.lose_exports(1);
+        }
+    };
+    assert_eq!(old.backup(&mut file, lose_once).await.unwrap().keys, 300);
+    assert_eq!(lost_at, Some(0));
+    assert!(file.len() > undisturbed.len() * 3 / 2);
+    let new = Net::of(NEW, 3).client_drawing(2);
+    assert_eq!(put_back(&new, &file).await.unwrap().keys, 300);
+    assert_all_there(&new, 300).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_of_the_first_format_is_restored() {
+    let net = Net::of(OLD, 2);
+    net.client().put("key0", "value0").await.unwrap();
+    let header = crate::codec::encode(&(OLD, "name", 2_u32));
+    let mut file = b"roundtable backup\n\x01\0".to_vec();
+    file.extend(u32::try_from(header.len()).unwrap().to_le_bytes());
+    file.extend(header);
+    for snapshot in net.states().iter().map(StateMachine::snapshot) {
+        file.extend((snapshot.len() as u64).to_le_bytes());
+        file.extend(snapshot);
+    }
+    file.extend(Sha256::digest(&file));
+    let new = Net::of(NEW, 3).client_drawing(2);
+    put_back(&new, &file).await.unwrap();
+    assert_all_there(&new, 1).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_export_that_is_always_gone_ends_the_backup() {
     let net = Net::of(OLD, 2);
     let client = net.client();
@@ -148,9 +190,9 @@ async fn a_file_that_is_not_what_was_written_is_refused_before_anything_is_chang
     assert_eq!(net.states(), untouched);
     // The format follows the magic.
     let mut later = file.clone();
-    later[18] = 2;
+    later[18] = 3;
     let error = put_back(&new, &later).await.unwrap_err();
-    assert!(matches!(error, RestoreError::File(FileError::Format(2))), "{error}");
+    assert!(matches!(error, RestoreError::File(FileError::Format(3))), "{error}");
     let error = put_back(&new, b"something else entirely").await.unwrap_err();
     assert!(matches!(error, RestoreError::File(FileError::NotABackup)), "{error}");
     assert_eq!(net.states(), untouched);

@@ -28,6 +28,7 @@ use crate::codec::DecodeError;
 use crate::id::{FencingToken, SessionId, Version};
 pub use read::Restoring;
 pub(super) use read::read;
+pub(crate) use read::{Verified, Verifying};
 pub use write::Frozen;
 pub(super) use write::write;
 

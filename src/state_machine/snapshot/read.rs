@@ -11,7 +11,7 @@ use super::{
 };
 use crate::codec::{DecodeError, decode};
 use crate::dataset::Manifest;
-use crate::id::SessionId;
+use crate::id::{SessionId, Version};
 use crate::state_machine::kv::Slot;
 use crate::state_machine::lock::{Claim, ClaimEntry};
 use crate::state_machine::transaction::{Part, Prepared, TransactionId};
@@ -33,6 +33,8 @@ pub struct Restoring {
     /// What the header claims; `None`: it has not arrived.
     claimed: Option<Claimed>,
     fences_found: u64,
+    /// Keys that were read, and that [`Verifying`] has dropped.
+    keys_dropped: usize,
     /// The last record.
     last: Option<Rank<Vec<u8>>>,
     /// What arrived and is not read yet: the beginning of a record, and what may be the checksum.
@@ -63,7 +65,7 @@ impl Restoring {
     /// Reads the next piece, of any length.
     ///
     /// # Errors
-    /// If this is no snapshot: then drop it.
+    /// If this is no snapshot: then push no more. [`finish`](Self::finish) fails as well.
     pub fn push(&mut self, piece: &[u8]) -> Result<(), DecodeError> {
         let mut arrived = mem::take(&mut self.rest);
         arrived.extend_from_slice(piece);
@@ -92,7 +94,7 @@ impl Restoring {
         if self.fences_found != claimed.fences {
             return Err(malformed("snapshot lacks fencing tokens"));
         }
-        check(&self.state, &claimed)?;
+        check(&self.state, self.keys_dropped, &claimed)?;
         Ok(self.state)
     }
 
@@ -227,10 +229,36 @@ impl Restoring {
     }
 }
 
+/// Reads a snapshot as [`Restoring`] does, but keeps no keys: a partition of any size needs little memory.
+#[derive(Debug, Default)]
+pub(crate) struct Verifying(Restoring);
+
+/// What a valid snapshot contains.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Verified {
+    pub(crate) keys: u64,
+    /// See [`StateMachine::highest`].
+    pub(crate) highest: Version,
+}
+
+impl Verifying {
+    /// See [`Restoring::push`].
+    pub(crate) fn push(&mut self, piece: &[u8]) -> Result<(), DecodeError> {
+        self.0.push(piece)?;
+        self.0.keys_dropped += mem::take(&mut self.0.state.keys).len();
+        Ok(())
+    }
+
+    /// See [`Restoring::finish`].
+    pub(crate) fn finish(self) -> Result<Verified, DecodeError> {
+        Ok(Verified { keys: self.0.keys_dropped as u64, highest: self.0.finish()?.highest() })
+    }
+}
+
 /// Checks that a state has as much of everything as its snapshot claims.
-fn check(state: &StateMachine, claimed: &Claimed) -> Result<(), DecodeError> {
+fn check(state: &StateMachine, keys_dropped: usize, claimed: &Claimed) -> Result<(), DecodeError> {
     let found = [
-        (state.keys.len(), claimed.keys),
+        (state.keys.len() + keys_dropped, claimed.keys),
         (state.locks.len(), claimed.claims),
         (state.sessions.len(), claimed.sessions),
         (state.key_locks.len(), claimed.prepared),
@@ -239,7 +267,7 @@ fn check(state: &StateMachine, claimed: &Claimed) -> Result<(), DecodeError> {
     if found.iter().any(|(count, claimed)| *count as u64 != *claimed) || !state.locks.is_whole() {
         return Err(malformed("snapshot lacks records"));
     }
-    if state.sealed.is_some() && !state.is_empty() {
+    if state.sealed.is_some() && (claimed.keys > 0 || !state.is_empty()) {
         return Err(malformed("snapshot is sealed and holds keys"));
     }
     Ok(())

@@ -72,3 +72,18 @@ fn a_record_that_claims_to_be_endless_is_refused_at_once() {
     let error = restoring.push(&[&[FORMAT][..], &[0xff; 60]].concat()).unwrap_err().to_string();
     assert!(error.contains("maximum length"), "{error}");
 }
+
+#[test]
+fn a_snapshot_is_verified_without_its_keys() {
+    let verify = |snapshot: &[u8]| {
+        let mut verifying = Verifying::default();
+        snapshot.chunks(1000).try_for_each(|piece| verifying.push(piece))?;
+        verifying.finish()
+    };
+    let state = filled(300);
+    let mut snapshot = state.snapshot();
+    assert_eq!(verify(&snapshot).unwrap(), Verified { keys: 300, highest: state.highest() });
+    verify(&snapshot[..20_000]).unwrap_err();
+    snapshot[20_000] ^= 1;
+    verify(&snapshot).unwrap_err();
+}
