@@ -21,6 +21,7 @@ mod fence;
 mod fence_tests;
 #[cfg(test)]
 mod fuzz;
+mod garbage;
 mod import;
 #[cfg(test)]
 mod import_tests;

@@ -72,6 +72,11 @@ pub(in crate::state_machine) struct Chunk {
 }
 
 impl Chunks {
+    /// Number of chunks.
+    pub(super) fn chunks(&self) -> usize {
+        self.edges.len()
+    }
+
     /// Number of items.
     pub(super) fn len(&self) -> usize {
         self.len

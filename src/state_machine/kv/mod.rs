@@ -7,11 +7,12 @@ mod chunks;
 mod item;
 
 use std::collections::{BTreeSet, BinaryHeap};
+use std::mem;
 use std::sync::Arc;
 
 use super::command::PartitionTime;
 use super::query::{Answer, Entry, KeyBytes, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES};
-use super::{Kind, integer};
+use super::{Kind, garbage, integer};
 use crate::id::{FencingToken, Version};
 pub(super) use chunks::Chunk;
 use chunks::Chunks;
@@ -71,6 +72,14 @@ impl PartialEq for Keys {
 }
 
 impl Eq for Keys {}
+
+impl Drop for Keys {
+    fn drop(&mut self) {
+        if self.items.chunks() >= garbage::MANY_CHUNKS {
+            garbage::free((mem::take(&mut self.items), mem::take(&mut self.due)));
+        }
+    }
+}
 
 impl Keys {
     pub(super) fn get(&self, key: &[u8]) -> Option<Slot<'_>> {

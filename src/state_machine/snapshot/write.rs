@@ -1,6 +1,7 @@
 //! Encodes a state piece by piece.
 
 use std::fmt;
+use std::mem;
 use std::sync::Arc;
 use std::vec;
 
@@ -15,7 +16,7 @@ use crate::mutation::{Mutation, planted};
 use crate::state_machine::kv::{Chunk, Slot};
 use crate::state_machine::lock::ClaimEntry;
 use crate::state_machine::transaction::Prepared;
-use crate::state_machine::{Kind, StateMachine};
+use crate::state_machine::{Kind, StateMachine, garbage};
 
 /// Approximate bytes of a key's record in addition to key and value.
 const KEY_RECORD_BYTES: usize = 32;
@@ -86,7 +87,7 @@ impl Frozen {
         // Growing the buffer would need the memory of a large state twice more.
         self.buffer.reserve(bytes + self.others.len());
         while self.encode_more() {}
-        self.buffer
+        mem::take(&mut self.buffer)
     }
 
     /// Adds some bytes to the buffer; `false`: everything is encoded.
@@ -109,6 +110,14 @@ impl Frozen {
             hash.update(&self.buffer[from..]);
         }
         self.hash.is_some()
+    }
+}
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        if self.chunks.len() >= garbage::MANY_CHUNKS {
+            garbage::free(mem::take(&mut self.chunks));
+        }
     }
 }
 
