@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Many nodes and many clients on this machine.
-#   benches/room.sh [PART...]     all by default: start idle restarts crowd flood
+#   benches/room.sh [PART...]     all by default: start idle restarts crowd flood large
+#   VALUE_BYTES=100 benches/room.sh large
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . benches/nodes.bash
@@ -34,7 +35,7 @@ idle() {
 }
 
 durable() {
-    "$bin" --runtime-dir "$work/run" up --data-dir "$work/node$1" >"$work/node$1.log" 2>&1 &
+    "$bin" --runtime-dir "$work/run" up --data-dir "$work/node$1" "${@:2}" >"$work/node$1.log" 2>&1 &
     pids[$1]=$!
     disown
 }
@@ -112,5 +113,70 @@ flood() {
     stop_nodes
 }
 
-[ $# -gt 0 ] || set -- start idle restarts crowd flood
+waits() { ${WAITS:-cargo bench --quiet --bench waits --} "$@"; }
+
+# Runs a command in this shell, and prints how long other requests waited meanwhile.
+watched() {
+    local input watcher
+    printf '%s: ' "$1"
+    mkfifo "$work/watched"
+    waits "$work/run" <"$work/watched" &
+    watcher=$!
+    exec {input}>"$work/watched"
+    sleep 1
+    "${@:2}" >/dev/null {input}>&-
+    # What is no longer needed is freed afterwards, and the allocator returns it within 10 s.
+    sleep 12
+    exec {input}>&-
+    wait $watcher
+    rm "$work/watched"
+}
+
+snapshots() { find "$work"/node$1/ -name '*.state' -size +1000M 2>/dev/null || true; }
+roomy() { durable "$@" --partitions 1 --memory-limit 6GiB; }
+
+overwrite_until_saved() {
+    local before
+    before=$(snapshots 0)
+    while [ "$(snapshots 0)" = "$before" ]; do
+        # Large values make the log long enough for a snapshot.
+        rt bench --keys 1 --value-size 50000 --clients 1 --seconds 2 --keep &
+        rt bench "$@" --clients 1 --seconds 2 --keep
+        wait $!
+    done
+}
+
+copy_to_two() {
+    roomy 1
+    roomy 2
+    until_spare
+}
+
+move_to_a_fourth() {
+    roomy 3 --weight 65536
+    until [ -n "$(snapshots 3)" ] && [ "$(snapshots '?' | wc -l)" = 3 ]; do sleep 0.5; done
+}
+
+large() {
+    local bytes=${VALUE_BYTES:-20000}
+    local data=(--keys $((2 ** 30 / (bytes + 12) + 1)) --value-size "$bytes")
+    echo "== 1 GiB in one partition, in values of $bytes bytes"
+    # Builds it, if necessary, before anything is measured.
+    waits >/dev/null
+    roomy 0
+    until rt put watched value >/dev/null 2>&1; do sleep 0.2; done
+    rt bench --op get "${data[@]}" --seconds 1 --keep --timeout 60s >/dev/null
+    # A snapshot that has begun is not watched from its start.
+    while compgen -G "$work/node0/*/*.state.*" >/dev/null; do sleep 0.5; done
+    rt status | grep keys
+    watched "left alone" true
+    watched "overwritten and saved" overwrite_until_saved "${data[@]}"
+    watched "copied to two nodes" copy_to_two
+    watched "backed up" rt backup "$work/backup"
+    watched "moved to a fourth node" move_to_a_fourth
+    echo "peak memory of each node, MB: $(peaks)"
+    stop_nodes
+}
+
+[ $# -gt 0 ] || set -- start idle restarts crowd flood large
 for part; do "$part"; done
