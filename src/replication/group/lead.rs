@@ -67,6 +67,8 @@ pub(super) struct Lead {
     pub(super) memory_full: BTreeSet<ReplicaId>,
     /// Replicas that have received a snapshot and lack the entries after it.
     pub(super) catching_up: BTreeMap<ReplicaId, CatchingUp>,
+    /// Replicas that get these entries a part at a time, with the fewest that each has lacked: see `backlog`.
+    pub(super) paced: BTreeMap<ReplicaId, u64>,
     /// Replicas whose nodes can never hold the state, each with the time when its node last reported that.
     pub(super) too_large_for: BTreeMap<ReplicaId, Timestamp>,
     /// Replicas that were offered the leadership in this round, because this node's disk is full.
@@ -106,6 +108,7 @@ impl Lead {
             disks: BTreeMap::new(),
             memory_full: BTreeSet::new(),
             catching_up: BTreeMap::new(),
+            paced: BTreeMap::new(),
             too_large_for: BTreeMap::new(),
             offered: BTreeSet::new(),
             next_offers_at: now,
@@ -130,6 +133,7 @@ impl Group {
         }
         self.offer_leadership(shared);
         self.watch_catching_up(shared);
+        self.pace_backlogs();
         let Some(lead) = &mut self.lead else {
             return;
         };

@@ -10,12 +10,14 @@
 //! - `changes`: configuration changes, leadership transfers, removed replicas;
 //! - `elections`: votes and campaigns;
 //! - `transfers`: sends and receives snapshots for replicas that lag too far;
+//! - `backlog`: sends them the entries after the snapshot, a part at a time;
 //! - `saving`: snapshots on the disk;
 //! - `messages`: checks the messages of other replicas;
 //! - `disk_full`: leadership and proposals while disks are full;
 //! - `recovery`: restores a replica after a restart, and recovers a group that lost its majority;
 //! - `lead`: the state of a leader; `status`: the status for callers.
 
+mod backlog;
 mod changes;
 mod contention;
 mod disk_full;

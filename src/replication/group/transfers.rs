@@ -88,6 +88,9 @@ impl Group {
             shared.send(node, Self::message(self.partition, self.id, to, Body::SnapshotChunk(chunk)));
         }
         self.outgoing.insert(to, outgoing);
+        if let Some(lead) = &mut self.lead {
+            lead.paced.insert(to, u64::MAX);
+        }
     }
 
     pub(super) fn end_outgoing(&mut self, to: ReplicaId, status: SnapshotStatus, shared: &mut Shared) {

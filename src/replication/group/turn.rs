@@ -254,6 +254,7 @@ impl Group {
             if stepped_down { Refusal::NoQuorum } else { Refusal::NotLeader { leader: self.leader(shared) } };
         self.refuse_reads(refusal, shared);
         self.lead = None;
+        self.stop_pacing();
         self.pending_until = Some(shared.now + PENDING_GRACE);
         for id in self.outgoing.keys().copied().collect::<Vec<_>>() {
             self.end_outgoing(id, SnapshotStatus::Failure, shared);
