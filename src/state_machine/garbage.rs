@@ -5,46 +5,59 @@
 //!
 //! **Method.** Whatever holds many keys hands them over when it is dropped, so no caller can forget it. This is the only
 //! thread below the edge of the node. Nothing can observe it, so a simulation stays deterministic.
+//!
+//! **Slowly.** The allocator merges free pages later, on whichever thread calls it. After a gigabyte was freed at once,
+//! that held up the node for a third of a second.
 
 use std::sync::LazyLock;
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
+use std::time::Duration;
 
 /// From this number of chunks on, freeing their keys takes about a millisecond.
 pub(super) const MANY_CHUNKS: usize = 256;
 /// Most values that wait. Further ones are freed at once.
 const MAX_WAITING: usize = 16;
+/// Chunks freed between two pauses: a gigabyte takes some seconds.
+const CHUNKS_AT_A_TIME: usize = 8;
+const PAUSE: Duration = Duration::from_millis(1);
 
-static WAITING: LazyLock<SyncSender<Box<dyn Send>>> = LazyLock::new(|| {
-    let (sender, garbage) = sync_channel(MAX_WAITING);
+/// Frees a chunk with each step.
+type Garbage = Box<dyn Iterator<Item = ()> + Send>;
+
+static WAITING: LazyLock<SyncSender<Garbage>> = LazyLock::new(|| {
+    let (sender, waiting) = sync_channel(MAX_WAITING);
     // Without the thread, nothing can be sent, and each caller frees its own.
-    drop(thread::Builder::new().name("garbage".to_owned()).spawn(move || garbage.iter().for_each(drop)));
+    drop(thread::Builder::new().name("garbage".to_owned()).spawn(move || collect(&waiting)));
     sender
 });
 
-/// Drops a value soon.
-pub(super) fn free(garbage: impl Send + 'static) {
-    drop(WAITING.try_send(Box::new(garbage)));
+/// Drops chunks, or other things of that size, soon.
+pub(super) fn free(chunks: impl Iterator + Send + 'static) {
+    drop(WAITING.try_send(Box::new(chunks.map(drop))));
+}
+
+fn collect(waiting: &Receiver<Garbage>) {
+    for mut garbage in waiting {
+        while garbage.by_ref().take(CHUNKS_AT_A_TIME).count() > 0 {
+            // Garbage must not pile up, as no memory limit counts it: if more arrives, the rest goes at once.
+            if let Ok(next) = waiting.recv_timeout(PAUSE) {
+                garbage = next;
+            }
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::iter;
     use std::sync::Arc;
-    use std::sync::mpsc::{Receiver, channel};
+    use std::sync::mpsc::channel;
 
     use super::*;
     use crate::id::Version;
     use crate::state_machine::StateMachine;
     use crate::state_machine::kv::Slot;
-
-    /// Holds up the thread that drops it, until the sender is gone.
-    struct Gate(Receiver<()>);
-
-    impl Drop for Gate {
-        fn drop(&mut self) {
-            self.0.recv().unwrap_err();
-        }
-    }
 
     #[test]
     fn many_keys_are_freed_but_not_by_the_thread_that_drops_them() {
@@ -54,12 +67,14 @@ mod tests {
             state.keys.insert(&key.to_be_bytes(), Slot::new(&value, Version(1)));
         }
         let (frozen, chunk) = (state.freeze(), Arc::downgrade(&state.keys.share()[0]));
-        let ((open, gate), (last, freed)) = (channel(), channel::<()>());
-        WAITING.send(Box::new(Gate(gate))).unwrap();
+        let ((open, gate), (last, freed)) = (sync_channel(0), channel::<()>());
+        WAITING.send(Box::new(gate.into_iter())).unwrap();
+        // Returns when the thread has reached the gate, where it then waits for more.
+        open.send(()).unwrap();
         drop((state, frozen));
         assert_eq!(chunk.strong_count(), 2);
         drop(open);
-        WAITING.send(Box::new(last)).unwrap();
+        WAITING.send(Box::new(iter::once(last).map(drop))).unwrap();
         freed.recv().unwrap_err();
         assert_eq!(chunk.strong_count(), 0);
     }

@@ -22,7 +22,7 @@ use super::item::Item;
 use crate::sort::prefix;
 
 /// A chunk with this many items is split.
-const MAX_ITEMS: usize = 256;
+pub(super) const MAX_ITEMS: usize = 256;
 /// Items of a block.
 const BLOCK_ITEMS: usize = 16;
 /// A chunk with more bytes is split, unless it has only one item.
@@ -75,6 +75,10 @@ impl Chunks {
     /// Number of chunks.
     pub(super) fn chunks(&self) -> usize {
         self.edges.len()
+    }
+
+    pub(super) fn into_chunks(self) -> impl Iterator<Item = Arc<Chunk>> {
+        self.edges.into_iter().map(|edge| edge.chunk)
     }
 
     /// Number of items.

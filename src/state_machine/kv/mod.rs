@@ -15,7 +15,7 @@ use super::query::{Answer, Entry, KeyBytes, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES};
 use super::{Kind, garbage, integer};
 use crate::id::{FencingToken, Version};
 pub(super) use chunks::Chunk;
-use chunks::Chunks;
+use chunks::{Chunks, MAX_ITEMS};
 use item::Item;
 
 /// The value of a key and its metadata.
@@ -76,7 +76,8 @@ impl Eq for Keys {}
 impl Drop for Keys {
     fn drop(&mut self) {
         if self.items.chunks() >= garbage::MANY_CHUNKS {
-            garbage::free((mem::take(&mut self.items), mem::take(&mut self.due)));
+            let due = mem::take(&mut self.due).into_iter().step_by(MAX_ITEMS);
+            garbage::free(mem::take(&mut self.items).into_chunks().map(drop).chain(due.map(drop)));
         }
     }
 }
