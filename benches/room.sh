@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Many nodes and many clients on this machine.
 #   benches/room.sh [PART...]     all by default: start idle restarts crowd flood large
-#   VALUE_BYTES=100 benches/room.sh large
+#   VALUE_BYTES=100 WRITERS=8 benches/room.sh large
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . benches/nodes.bash
@@ -169,12 +169,17 @@ large() {
     # A snapshot that has begun is not watched from its start.
     while compgen -G "$work/node0/*/*.state.*" >/dev/null; do sleep 0.5; done
     rt status | grep keys
-    watched "left alone" true
+    if [ -n "${WRITERS:-}" ]; then
+        "$bin" --runtime-dir "$work/run" bench "${data[@]}" --clients "$WRITERS" --seconds 3600 --keep >/dev/null &
+        # After the four nodes, to be stopped with them.
+        pids[4]=$!
+        disown
+    fi
+    watched "nothing else" true
     watched "overwritten and saved" overwrite_until_saved "${data[@]}"
     watched "copied to two nodes" copy_to_two
     watched "backed up" rt backup "$work/backup"
     watched "moved to a fourth node" move_to_a_fourth
-    echo "peak memory of each node, MB: $(peaks)"
     stop_nodes
 }
 

@@ -29,9 +29,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let connection = Connection::builder().runtime_directory(directory).connect().await?;
     let client = connection.client();
     // A put or get does not notice a follower that stands still, but that node's other partitions would.
+    let mut view = client.view().await?;
     let ask_all = async || {
-        let view = client.view().await?;
-        try_join_all(view.members.iter().map(|member| client.view_of(member.node))).await
+        let all = try_join_all(view.members.iter().map(|member| client.view_of(member.node)));
+        // Only `view` tells the client of new members.
+        (view, _) = tokio::try_join!(client.view(), all)?;
+        Ok(())
     };
     let (began, ended) = (Instant::now(), Cell::new(false));
     let (input, put, get, node) = tokio::join!(
@@ -53,7 +56,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 /// Repeats a request. Returns the longest time that it took, in milliseconds.
 async fn longest<T>(
     ended: &Cell<bool>,
-    request: impl AsyncFn() -> Result<T, client::Error>,
+    mut request: impl AsyncFnMut() -> Result<T, client::Error>,
 ) -> Result<u128, client::Error> {
     let mut longest = Duration::ZERO;
     while !ended.get() {
