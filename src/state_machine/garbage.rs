@@ -63,19 +63,27 @@ mod tests {
     fn many_keys_are_freed_but_not_by_the_thread_that_drops_them() {
         let mut state = StateMachine::default();
         let value = vec![7; 40_000];
-        for key in 0..MANY_CHUNKS {
-            state.keys.insert(&key.to_be_bytes(), Slot::new(&value, Version(1)));
-        }
-        let (frozen, chunk) = (state.freeze(), Arc::downgrade(&state.keys.share()[0]));
+        let fill = |state: &mut StateMachine| {
+            for key in 0..MANY_CHUNKS {
+                state.keys.insert(&key.to_be_bytes(), Slot::new(&value, Version(1)));
+            }
+        };
+        fill(&mut state);
+        let first_chunk = |state: &StateMachine| Arc::downgrade(&state.keys.share()[0]);
+        let (outdated, old) = (state.freeze(), first_chunk(&state));
+        fill(&mut state);
+        let (current, new) = (state.freeze(), first_chunk(&state));
         let ((open, gate), (last, freed)) = (sync_channel(0), channel::<()>());
         WAITING.send(Box::new(gate.into_iter())).unwrap();
         // Returns when the thread has reached the gate, where it then waits for more.
         open.send(()).unwrap();
-        drop((state, frozen));
-        assert_eq!(chunk.strong_count(), 2);
+        drop(current);
+        assert_eq!(new.strong_count(), 1, "the partition need not copy it any more");
+        drop((state, outdated));
+        assert_eq!((old.strong_count(), new.strong_count()), (1, 1));
         drop(open);
         WAITING.send(Box::new(iter::once(last).map(drop))).unwrap();
         freed.recv().unwrap_err();
-        assert_eq!(chunk.strong_count(), 0);
+        assert_eq!((old.strong_count(), new.strong_count()), (0, 0));
     }
 }

@@ -115,8 +115,10 @@ impl Frozen {
 
 impl Drop for Frozen {
     fn drop(&mut self) {
-        if self.chunks.len() >= garbage::MANY_CHUNKS {
-            garbage::free(mem::take(&mut self.chunks));
+        // Shared chunks are released at once: until then, the partition copies each one that it changes.
+        let own: Vec<_> = self.chunks.by_ref().filter(|chunk| Arc::strong_count(chunk) == 1).collect();
+        if own.len() >= garbage::MANY_CHUNKS {
+            garbage::free(own.into_iter());
         }
     }
 }
