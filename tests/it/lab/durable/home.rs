@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use super::super::network::address;
 use super::super::start::secret_file;
 use super::disk::SmallDisk;
-use super::{LIMIT, Lab};
+use super::{LIMIT, Lab, within};
 
 impl Lab {
     /// The directory in which the nodes of a host keep their data.
@@ -65,6 +65,10 @@ fn a_swarm_that_was_stopped_is_there_tomorrow() {
     lab.says(0, "to begin with nothing instead, stop this node and run `roundtable up --new`");
     lab.up_with(1, &[]);
     lab.says(1, "back in the swarm");
+    // A node says that before it has found the others.
+    for node in [lab.id(0), lab.id(1)] {
+        within(LIMIT, "a quorum is back", || (lab.cli(0, &["status", &node]).code == Some(0)).then_some(()));
+    }
     assert_eq!(lab.get(0, "greeting"), "hello");
     assert_eq!(lab.kept(0), ["1", "2", "3"]);
 }
