@@ -242,7 +242,7 @@ impl File for fs::File {
     }
 }
 
-/// Removes the synced contents of a file from the page cache: nobody will read them soon. Gigabytes of them would push
+/// Removes the synced contents of a file from the page cache: they are not read soon. Gigabytes of them would push
 /// out what is needed, and a virtual machine may hold up its disk while it returns that much memory to its host.
 #[cfg(target_os = "linux")]
 pub(crate) fn evict(file: &fs::File) {
