@@ -1,4 +1,4 @@
-//! The typed API: every operation on the store, the same for a member, an outside client and the simulator.
+//! The typed API: every operation on the store, the same for a member and an outside client.
 //!
 //! **Guarantee.** Operations on a key are linearizable. A write that succeeds was applied exactly once, however often
 //! it was sent. One that fails says whether it may have been applied ([`Error::outcome`]).
@@ -99,7 +99,7 @@ struct Shared<R> {
 
 impl<R: Rpc> Client<R> {
     /// Creates a client over a network. `rng` draws the session id, which must be unique in the life of a swarm: seed
-    /// it from the system, except in the simulator.
+    /// it from the system, except in tests.
     pub fn new(rpc: R, clock: Clock, mut rng: StdRng) -> Self {
         let session = Arc::new(Session::new(SessionId(rng.random())));
         let router = Router::new(rpc, Arc::clone(&clock), rng);

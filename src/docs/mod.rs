@@ -12,11 +12,12 @@
 //! - [`architecture`]: the ring and its Raft groups, and the path of a write, a read, a lock, a dataset and a job;
 //! - [`consistency`]: what reads, writes and locks guarantee, and why;
 //! - [`transactions`]: the protocol that changes keys of several partitions at once, and why it is safe;
-//! - [`protocol`]: the wire format, and every limit;
+//! - [`protocol`]: the wire format;
+//! - [`limits`]: the largest key, value, transaction, lease and so on;
 //! - [`storage`]: the data directory, and what a crash or a damaged disk does to it;
 //! - [`programs`]: WebAssembly programs, their interface and their limits;
-//! - [`testing`]: the simulator, the lab, and what they found;
-//! - [`performance`]: what an operation costs, and how costs grow;
+//! - [`testing`]: the simulator, the lab, and which test checks which guarantee;
+//! - [`performance`]: how costs grow, and how long clients wait;
 //! - [`comparison`]: speed, memory and failover beside etcd, Redis, ZooKeeper and NATS;
 //! - [`glossary`]: what Roundtable's terms mean.
 
@@ -43,6 +44,7 @@ chapter!(architecture, "architecture.md");
 chapter!(consistency, "consistency.md");
 chapter!(transactions, "transactions.md");
 chapter!(protocol, "protocol.md");
+chapter!(limits, "limits.md");
 chapter!(storage, "storage.md");
 chapter!(programs, "programs.md");
 chapter!(testing, "testing.md");
@@ -67,7 +69,7 @@ pub mod performance {}
 #[cfg(test)]
 mod tests {
     use std::fs;
-    use std::path::Path;
+    use std::path::{Path, PathBuf};
 
     /// rustdoc checks the links of `links.md`; these are the web page's.
     #[test]
@@ -101,20 +103,82 @@ mod tests {
         }
     }
 
-    /// The tables of limits say where each one is. A constant or module that is renamed must be renamed there.
     #[test]
-    fn limits_are_where_the_protocol_chapter_says() {
-        let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-        let spans = include_str!("protocol.md").split('`').skip(1).step_by(2);
-        for (path, name) in spans.filter_map(|span| span.rsplit_once("::")) {
-            let module = sources.join(path.replace("::", "/"));
-            let found = if name.starts_with(|first: char| first.is_uppercase()) {
-                let module = if module.exists() { module } else { module.with_extension("rs") };
-                text_of(&module).contains(name)
-            } else {
-                module.join(name).exists() || module.join(name).with_extension("rs").exists()
-            };
-            assert!(found, "there is no {path}::{name}");
+    fn limits_have_the_values_that_their_chapter_says() {
+        let rows = table(include_str!("limits.md"), "| limit |");
+        assert!(rows.len() > 20, "{rows:?}");
+        for row in rows {
+            let (path, name) = row[2].trim_matches('`').rsplit_once("::").unwrap();
+            let code = text_of(&module(path));
+            let definitions: Vec<&str> = code.split(&format!("const {name}: ")).skip(1).collect();
+            let [definition] = definitions[..] else { panic!("{}: not exactly one", row[2]) };
+            let expression = definition.split(['=', ';']).nth(1).unwrap();
+            assert_eq!(quantity(row[1]), product(expression), "{row:?}:{expression}");
+        }
+    }
+
+    /// A count, bytes or milliseconds, from `10,000`, `4 KiB` or `1 h`.
+    fn quantity(text: &str) -> u64 {
+        let (number, unit) = text.split_once(' ').unwrap_or((text, ""));
+        let factor = match unit {
+            "" | "B" | "ms" => 1,
+            "KiB" => 1 << 10,
+            "MiB" => 1 << 20,
+            "s" => 1000,
+            "min" => 60_000,
+            "h" => 3_600_000,
+            _ => panic!("the unit of {text}"),
+        };
+        number.replace(',', "").parse::<u64>().unwrap() * factor
+    }
+
+    /// The same, from `4 * 1024` or `Duration::from_secs(10 * 60)`.
+    fn product(expression: &str) -> u64 {
+        let expression = expression.replace("Duration::from_secs(", "1000 * ").replace([')', '_', ' '], "");
+        expression.split('*').map(|factor| factor.parse::<u64>().expect(&expression)).product()
+    }
+
+    #[test]
+    fn modules_use_only_the_layers_below_them() {
+        let rows = table(include_str!("architecture.md"), "| modules |");
+        let layers: Vec<Vec<&str>> =
+            rows.iter().map(|row| row[0].split('`').skip(1).step_by(2).collect()).collect();
+        for entry in fs::read_dir(module("")).unwrap() {
+            let path = entry.unwrap().path();
+            let name = path.file_stem().unwrap().to_str().unwrap();
+            if ["bin", "docs", "lib", "main"].contains(&name) {
+                continue;
+            }
+            let layer = layers.iter().position(|layer| layer.contains(&name));
+            let layer = layer.unwrap_or_else(|| panic!("architecture.md lacks the module `{name}`"));
+            let above = layers[..layer].concat();
+            for file in files(&path).into_iter().filter(|file| !is_for_tests(file)) {
+                let text = fs::read_to_string(&file).unwrap();
+                let code =
+                    text.lines().take_while(|line| !(line.contains("mod test") && line.ends_with('{')));
+                let lines = code.filter(|line| !line.trim_start().starts_with("//"));
+                for path in lines.flat_map(|line| line.split("crate::").skip(1)) {
+                    let used = path.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap();
+                    assert!(!above.contains(&used), "{} uses `{used}`, which is above it", file.display());
+                }
+            }
+        }
+        for name in layers.concat() {
+            assert!(module(name).exists(), "there is no module `{name}`");
+        }
+    }
+
+    /// Tests may use any module.
+    fn is_for_tests(file: &Path) -> bool {
+        let path = file.strip_prefix(module("")).unwrap().to_str().unwrap();
+        ["tests", "testing", "fuzz"].iter().any(|word| path.contains(word))
+    }
+
+    #[test]
+    fn the_files_that_the_architecture_chapter_names_exist() {
+        let spans = include_str!("architecture.md").split('`').skip(1).step_by(2);
+        for path in spans.map(Path::new).filter(|path| is_rust(path)) {
+            assert!(module("").join(path).exists(), "there is no {}", path.display());
         }
     }
 
@@ -130,14 +194,34 @@ mod tests {
         }
     }
 
+    /// The cells of the table whose first line begins with `head`.
+    fn table<'a>(text: &'a str, head: &str) -> Vec<Vec<&'a str>> {
+        let rows = text.lines().skip_while(|line| !line.starts_with(head)).skip(2);
+        let rows = rows.map_while(|line| line.strip_prefix('|'));
+        rows.map(|row| row.split('|').map(str::trim).collect()).collect()
+    }
+
+    /// The folder or file of a module.
+    fn module(path: &str) -> PathBuf {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(path.replace("::", "/"));
+        if folder.exists() { folder } else { folder.with_extension("rs") }
+    }
+
+    fn is_rust(path: &Path) -> bool {
+        path.extension().is_some_and(|extension| extension == "rs")
+    }
+
+    /// This Rust file, or those below this folder.
+    fn files(path: &Path) -> Vec<PathBuf> {
+        if path.is_dir() {
+            fs::read_dir(path).unwrap().flat_map(|entry| files(&entry.unwrap().path())).collect()
+        } else {
+            Vec::from_iter(is_rust(path).then(|| path.to_owned()))
+        }
+    }
+
     /// The Rust code of a file or a folder.
     fn text_of(path: &Path) -> String {
-        if path.is_dir() {
-            fs::read_dir(path).unwrap().map(|entry| text_of(&entry.unwrap().path())).collect()
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            fs::read_to_string(path).unwrap()
-        } else {
-            String::new()
-        }
+        files(path).iter().map(|file| fs::read_to_string(file).unwrap()).collect()
     }
 }

@@ -85,7 +85,7 @@ impl Lab {
 
 #[test]
 fn the_quick_start_is_as_readme_says() {
-    let [before, after, _] = &blocks(README)[..] else { panic!("a new block: run it") };
+    let [before, after, _, chat] = &blocks(README)[..] else { panic!("a new block: run it") };
     let mut lab = Lab::this_machine();
     for node in 0..3 {
         lab.up_with(node, &[]);
@@ -93,13 +93,14 @@ fn the_quick_start_is_as_readme_says() {
     lab.settled();
     let home = files(&lab);
     lab.follow(&home, &[], before);
+    lab.follow(&home, &[], chat);
     lab.kill(0);
     lab.follow(&home, &[], after);
 }
 
 #[test]
 fn a_second_machine_joins_as_readme_says() {
-    let [_, _, up] = &blocks(README)[..] else { panic!("a new block: run it") };
+    let [_, _, up, _] = &blocks(README)[..] else { panic!("a new block: run it") };
     let Some(mut lab) = Lab::bridge(2) else { return };
     let (typed, shown) = up[0];
     lab.up_with(0, &flags(typed));
