@@ -142,6 +142,7 @@ pub mod http;
 pub mod id;
 pub mod invite;
 pub mod jobs;
+mod level;
 pub mod membership;
 #[cfg(feature = "mutations")]
 pub mod mutation;
@@ -167,5 +168,6 @@ pub mod time;
 pub mod wasm;
 pub mod wire;
 
+pub use level::Level;
 #[cfg(feature = "sim")]
 pub use node::sim;

@@ -46,6 +46,8 @@ pub enum Mutation {
     CommitForgottenEarly,
     /// A client that does not know whether its commit arrived tells the participants to release their keys.
     ReleasedAfterCommit,
+    /// A leader proposes an entry of its program's level before the upgrade is finished.
+    EntryBeforeFinish,
 }
 
 /// Whether this fault is planted on this thread.
@@ -77,7 +79,7 @@ mod planting {
 
     impl Mutation {
         /// All faults.
-        pub const ALL: [Self; 16] = [
+        pub const ALL: [Self; 17] = [
             Self::AckBeforeMajority,
             Self::StaleLease,
             Self::ExpiryByOwnClock,
@@ -94,6 +96,7 @@ mod planting {
             Self::RefusalNotRecorded,
             Self::CommitForgottenEarly,
             Self::ReleasedAfterCommit,
+            Self::EntryBeforeFinish,
         ];
     }
 }

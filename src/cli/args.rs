@@ -83,6 +83,7 @@ const UNLISTED: &[Entry] = &[
     command::<super::access::Expel>("expel"),
     command::<super::access::Secret>("secret"),
     command::<super::serve::Serve>("serve"),
+    command::<super::upgrade::Upgrade>("upgrade"),
     command::<super::version::Version>("version"),
     guide::<super::completions::Completions>("completions"),
     guide::<super::man::Man>("man"),

@@ -8,7 +8,9 @@ use super::connect::{Target, connect};
 use super::exit::Failure;
 use super::render::{Output, Table};
 use super::spare::{Spare, statuses};
+use super::upgrade::{level_text, program_json, program_text};
 use super::view::{alive, leads, memory_json, memory_text, name, plain_address, standing};
+use crate::client::UpgradeStatus;
 use crate::id::NodeId;
 use crate::wire::{MemoryStatus, NodeStatus, SwarmView};
 
@@ -22,9 +24,10 @@ impl Command for Members {
         let view = session.client.view().await?;
         let statuses = statuses(&session.client, &view).await;
         let spare = Spare::judge(&view, &statuses);
+        let upgrade = session.client.upgrade_of(&view, &statuses).await;
         output.answer(
-            || format!("{}\n{}", members_text(&view, &statuses, output), spare.text()),
-            || spare.beside(members_json(&view, &statuses)),
+            || format!("{}\n{}", listing(&view, &statuses, Some(&upgrade), output), spare.text()),
+            || spare.beside(members_json(&view, &statuses, &upgrade)),
         )?;
         Ok(())
     }
@@ -32,24 +35,37 @@ impl Command for Members {
 
 /// The members as a table.
 pub(super) fn members_text(view: &SwarmView, statuses: &[NodeStatus], output: Output) -> String {
+    listing(view, statuses, None, output)
+}
+
+/// The same, with programs and the level if they are known.
+fn listing(
+    view: &SwarmView,
+    statuses: &[NodeStatus],
+    upgrade: Option<&UpgradeStatus>,
+    output: Output,
+) -> String {
     let leads = leads(view);
-    let mut table = Table::new(&["NODE", "STATE", "ADDRESS", "WEIGHT", "LEADS", "MEMORY"]);
+    let columns = ["NODE", "STATE", "ADDRESS", "WEIGHT", "LEADS", "MEMORY"];
+    let mut table = Table::new(&[&columns[..], upgrade.map_or(&[], |_| &["PROGRAM"])].concat());
     for member in &view.members {
         let memory = memory_of(member.node, statuses);
         let here = if member.node == view.node { " *" } else { "" };
-        table.row([
+        let cells = [
             name(member.node) + here,
             standing(member).to_owned(),
             member.addresses.first().map_or_else(|| "-".to_owned(), |address| plain_address(address)),
             member.weight.to_string(),
             leads.get(&member.node).copied().unwrap_or(0).to_string(),
             memory.map_or_else(|| "-".to_owned(), memory_text),
-        ]);
+        ];
+        table.row(cells.into_iter().chain(upgrade.map(|upgrade| program_text(upgrade, member.node))));
     }
     let alive = alive(view);
     let led = view.leaders.iter().flatten().count();
+    let level = upgrade.map_or_else(String::new, |upgrade| format!("\n{}", level_text(upgrade)));
     format!(
-        "{}\n\nswarm `{}` {}: {alive} alive, {led} of {} partitions have a leader; * answered",
+        "{}\n\nswarm `{}` {}: {alive} alive, {led} of {} partitions have a leader; * answered{level}",
         table.render(output),
         view.name,
         view.swarm,
@@ -62,7 +78,7 @@ fn memory_of(node: NodeId, statuses: &[NodeStatus]) -> Option<&MemoryStatus> {
     statuses.iter().find(|status| status.node == node).map(|status| &status.memory)
 }
 
-fn members_json(view: &SwarmView, statuses: &[NodeStatus]) -> Value {
+fn members_json(view: &SwarmView, statuses: &[NodeStatus], upgrade: &UpgradeStatus) -> Value {
     let leads = leads(view);
     let members: Vec<Value> = view
         .members
@@ -76,6 +92,7 @@ fn members_json(view: &SwarmView, statuses: &[NodeStatus]) -> Value {
                 "on_ring": member.on_ring,
                 "leads": leads.get(&member.node).copied().unwrap_or(0),
                 "memory": memory_of(member.node, statuses).map(memory_json),
+                "program": program_json(upgrade, member.node),
             })
         })
         .collect();
@@ -83,6 +100,7 @@ fn members_json(view: &SwarmView, statuses: &[NodeStatus]) -> Value {
         "swarm": view.swarm.to_string(),
         "name": view.name,
         "partitions": view.partitions,
+        "level": upgrade.level,
         "answered_by": view.node.to_string(),
         "alive": alive(view),
         "members": members,

@@ -58,6 +58,7 @@ mod status;
 mod stop;
 mod txn;
 mod up;
+mod upgrade;
 mod version;
 mod watch;
 mod r#where;

@@ -15,10 +15,10 @@ pub(super) struct Version {}
 impl Command for Version {
     async fn run(self, _: &Target, output: Output) -> Result<(), Failure> {
         let version = env!("CARGO_PKG_VERSION");
-        let protocol = crate::wire::PROTOCOL_VERSION;
+        let (protocol, level) = (crate::wire::PROTOCOL_VERSION, crate::Level::LATEST);
         output.answer(
-            || format!("roundtable {version}, protocol {protocol}"),
-            || json!({"version": version, "protocol": protocol}),
+            || format!("roundtable {version}, protocol {protocol}, level {level}"),
+            || json!({"version": version, "protocol": protocol, "level": level}),
         )?;
         Ok(())
     }

@@ -20,6 +20,7 @@ mod session;
 #[cfg(test)]
 pub(crate) mod tests;
 mod transaction;
+mod upgrade;
 mod watch;
 
 use std::fmt;
@@ -50,6 +51,7 @@ pub(crate) use transaction::Retry;
 pub use transaction::{Attempt, Committed, Transaction, TransactionError};
 #[cfg(any(test, feature = "sim"))]
 pub(crate) use transaction::{Coordinator, Next, Parts};
+pub use upgrade::{NodeProgram, UpgradeError, UpgradeStatus};
 pub use watch::{Changes, KeyChange};
 
 use crate::id::{NodeId, PartitionId, SessionId, SwarmId, Version};

@@ -1,11 +1,12 @@
 //! Admission: on a new connection, both ends first prove that they belong to the swarm.
 //!
 //! The Noise handshake already fails for processes of other swarms (see `identity::prologue`). Admission checks the
-//! rest: both ends have the same protocol version, each has the secret of its ticket *now* (the proof includes fresh
+//! rest: both ends have a level in common, each has the secret of its ticket *now* (the proof includes fresh
 //! nonces and both ids, so a recorded one is useless), the access list allows that ticket, and each node has only one link.
 //!
 //! Each end sends a hello, a proof and a verdict. The link is up when both verdicts are positive. In every version, the
-//! hello begins with a mark and the version, so that two versions can report each other.
+//! hello begins with a mark and the version, so that two versions can report each other. The name of the substream says
+//! whether it is that of protocol 15, which has level 1, or one with levels.
 
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use hmac::{Hmac, Mac};
@@ -14,14 +15,19 @@ use sha2::Sha256;
 use super::Role;
 use crate::access::{AccessList, CheckKey, Credentials, Rejection, Rights, TicketId};
 use crate::id::NodeId;
+use crate::level::Level;
 use crate::time::Clock;
+use crate::wire::PROTOCOL_VERSION;
 
 /// First bytes of the hello in every version.
 const MARK: [u8; 4] = *b"RTBL";
 /// Maximum length of a hello of another version, which is read and ignored.
 const MAX_HELLO_BYTES: usize = 1024;
-/// Length of this version's hello after the header: role, nonce, instance, id of the ticket.
+/// Length of a hello of protocol 15 after the header: role, nonce, instance, id of the ticket. Later ones go on with the
+/// lowest and the highest level.
 const HELLO_BYTES: usize = 1 + 32 + 16 + 32;
+/// The last protocol version without levels.
+pub(super) const WITHOUT_LEVELS: u8 = 15;
 
 /// Random for each start: distinguishes a node's process from another one with a copy of its key.
 pub(super) type Instance = [u8; 16];
@@ -33,6 +39,27 @@ pub(super) struct LocalNode {
     pub(super) instance: Instance,
     pub(super) role: Role,
     pub(super) version: u8,
+    /// The lowest level of a member that it links with. Clients may have any.
+    pub(super) lowest: Level,
+}
+
+impl LocalNode {
+    pub(super) fn has_levels(&self) -> bool {
+        self.version > WITHOUT_LEVELS
+    }
+
+    /// The level of a link with a peer that has sent this hello.
+    fn level_with(&self, role: Role, hello: &[u8]) -> Result<Level, AdmissionError> {
+        let (lowest, highest) = match hello[HELLO_BYTES..] {
+            [lowest, highest] => (Level(lowest), Level(highest)),
+            _ => (Level::ONE, Level::ONE),
+        };
+        let (level, needed) = (highest.min(Level::LATEST), lowest.max(self.lowest));
+        if level < needed && (role, self.role) == (Role::Member, Role::Member) {
+            return Err(AdmissionError::Finished { older: level, swarm: needed });
+        }
+        Ok(level.max(Level::ONE))
+    }
 }
 
 /// The other end, after its proof.
@@ -41,6 +68,8 @@ pub(super) struct Peer {
     pub(super) role: Role,
     pub(super) instance: Instance,
     pub(super) credentials: Credentials,
+    /// The highest level that both ends know.
+    pub(super) level: Level,
 }
 
 impl Peer {
@@ -103,6 +132,11 @@ impl Verdict {
 pub(super) enum AdmissionError {
     #[error("it speaks protocol version {theirs}, this program speaks version {ours}")]
     OtherVersion { ours: u8, theirs: u8 },
+    #[error(
+        "the versions of the two programs differ: one has level {older}, and the other's swarm is at level {swarm}; \
+         upgrade the older one"
+    )]
+    Finished { older: Level, swarm: Level },
     #[error("it is not Roundtable")]
     NotRoundtable,
     #[error("the connection broke ({0})")]
@@ -132,9 +166,24 @@ async fn introduce_with<S>(
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
-    let ours = [&[us.role as u8][..], &our_nonce, &us.instance, &list.id().0].concat();
-    let theirs = exchange_hellos(stream, us.version, &ours).await?;
-    let role = Role::from_byte(theirs[0]).ok_or(AdmissionError::NotRoundtable)?;
+    let mut ours = [&[us.role as u8][..], &our_nonce, &us.instance, &list.id().0].concat();
+    if us.has_levels() {
+        ours.extend([us.lowest.0, Level::LATEST.0]);
+    }
+    // A member of protocol 15 can report a refusal only as another version, but its clients are welcome.
+    let hears_first = !us.has_levels() && us.lowest > Level::ONE;
+    if !hears_first {
+        say_hello(stream, us.version, &ours).await?;
+    }
+    let theirs = hear_hello(stream, us.version, ours.len()).await;
+    let met = theirs.and_then(|theirs| {
+        let role = Role::from_byte(theirs[0]).ok_or(AdmissionError::NotRoundtable)?;
+        Ok((role, us.level_with(role, &theirs)?, theirs))
+    });
+    if hears_first {
+        say_hello(stream, if met.is_ok() { us.version } else { PROTOCOL_VERSION }, &ours).await?;
+    }
+    let (role, level, theirs) = met?;
     let instance = std::array::from_fn(|at| theirs[33 + at]);
     let ticket = TicketId(std::array::from_fn(|at| theirs[49 + at]));
 
@@ -151,21 +200,21 @@ where
     }
     let knows = mac(list.secret().check_key(), &received).verify_slice(&tag).is_ok().then(|| list.id());
     let credentials = Credentials { node: peer, ticket, knows, at_ms: Clock::unix_ms() };
-    Ok(Ok(Peer { role, instance, credentials }))
+    Ok(Ok(Peer { role, instance, credentials, level }))
 }
 
-async fn exchange_hellos<S>(
-    stream: &mut S,
-    ours: u8,
-    hello: &[u8],
-) -> Result<[u8; HELLO_BYTES], AdmissionError>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
+async fn say_hello(stream: &mut (impl AsyncWrite + Unpin), version: u8, hello: &[u8]) -> std::io::Result<()> {
     let length = u16::try_from(hello.len()).unwrap_or(u16::MAX).to_le_bytes();
-    stream.write_all(&[&MARK[..], &[ours], &length, hello].concat()).await?;
-    stream.flush().await?;
+    stream.write_all(&[&MARK[..], &[version], &length, hello].concat()).await?;
+    stream.flush().await
+}
 
+/// Reads a hello, which must have our version and the length of ours.
+async fn hear_hello(
+    stream: &mut (impl AsyncRead + Unpin),
+    ours: u8,
+    bytes: usize,
+) -> Result<Vec<u8>, AdmissionError> {
     let mut header = [0; 7];
     stream.read_exact(&mut header).await?;
     let [mark @ .., version, low, high] = header;
@@ -178,10 +227,10 @@ where
         stream.read_exact(&mut vec![0; length.min(MAX_HELLO_BYTES)]).await?;
         return Err(AdmissionError::OtherVersion { ours, theirs: version });
     }
-    if length != HELLO_BYTES {
+    if length != bytes {
         return Err(AdmissionError::NotRoundtable);
     }
-    let mut hello = [0; HELLO_BYTES];
+    let mut hello = vec![0; bytes];
     stream.read_exact(&mut hello).await?;
     Ok(hello)
 }
@@ -220,7 +269,13 @@ mod tests {
     const SECRET: Secret = Secret::from_bytes([7; 32]);
 
     fn node(seed: u8, role: Role) -> LocalNode {
-        LocalNode { node: NodeId::from_public_key([seed; 32]), instance: [seed; 16], role, version: 1 }
+        LocalNode {
+            node: NodeId::from_public_key([seed; 32]),
+            instance: [seed; 16],
+            role,
+            version: PROTOCOL_VERSION,
+            lowest: Level::ONE,
+        }
     }
 
     /// What a member thinks of another end, and what that end thinks of the member.
@@ -249,7 +304,7 @@ mod tests {
         assert_eq!(meet(&list, Role::Member, &ticket).await[0], Err(Verdict::OnlyClient));
     }
 
-    /// An exchange of this version, computed by another implementation: hello, proof and verdict of both ends.
+    /// An exchange of protocol 15, computed by another implementation: hello, proof and verdict of both ends.
     const RECORDED_VERSION: u8 = 15;
     const OURS: [&str; 4] = [
         "5254424c0f5100011111111111111111111111111111111111111111111111111111111111111111010101010101010101010101010101012feb1d338fb6630fdba84d0042cdb5da843e087a8e3d8e8e3994f5f4c828108a",

@@ -4,7 +4,6 @@
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::future::Future;
-use std::iter;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -23,7 +22,7 @@ use libp2p::swarm::{
     ConnectionDenied, ConnectionHandler, ConnectionHandlerEvent, ConnectionId, FromSwarm, NetworkBehaviour,
     StreamUpgradeError, SubstreamProtocol, THandler, THandlerInEvent, THandlerOutEvent, ToSwarm,
 };
-use libp2p::{PeerId, Stream, StreamProtocol, mdns};
+use libp2p::{PeerId, Stream, mdns};
 
 use super::arrivals::{Arrival, Arrivals, REPLACED};
 
@@ -46,6 +45,7 @@ impl Behaviour {
         mdns: Option<mdns::tokio::Behaviour>,
         arrivals: Arc<Arrivals>,
         deadline: Duration,
+        has_levels: bool,
     ) -> Self {
         // `arrivals` limits connections before their proof, and the registry limits links.
         let limits =
@@ -53,7 +53,7 @@ impl Behaviour {
         Self {
             limits: connection_limits::Behaviour::new(limits),
             mdns: mdns.into(),
-            channels: Channels { arrivals, deadline, events: VecDeque::new() },
+            channels: Channels { arrivals, deadline, has_levels, events: VecDeque::new() },
         }
     }
 }
@@ -68,12 +68,34 @@ pub(super) enum Channel {
     Messages,
 }
 
-impl Channel {
-    fn protocol(self) -> StreamProtocol {
-        StreamProtocol::new(match self {
+/// A name under which a substream is opened. Both ends send their hello at once, so the name says which one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Name {
+    /// Requests, after a hello with levels.
+    Leveled,
+    /// Requests, after the hello of protocol 15.
+    Requests,
+    Messages,
+}
+
+impl AsRef<str> for Name {
+    fn as_ref(&self) -> &str {
+        match self {
+            Self::Leveled => "/roundtable/requests/2",
             Self::Requests => "/roundtable/requests",
             Self::Messages => "/roundtable/messages",
-        })
+        }
+    }
+}
+
+impl Channel {
+    /// Its names, the preferred one first.
+    fn names(self, has_levels: bool) -> &'static [Name] {
+        match self {
+            Self::Requests if has_levels => &[Name::Leveled, Name::Requests],
+            Self::Requests => &[Name::Requests],
+            Self::Messages => &[Name::Messages],
+        }
     }
 }
 
@@ -82,6 +104,8 @@ impl Channel {
 pub(super) struct Channels {
     arrivals: Arc<Arrivals>,
     deadline: Duration,
+    /// Whether this program speaks a protocol with levels.
+    has_levels: bool,
     /// At most one event per connection, whose number is limited.
     events: VecDeque<ChannelsEvent>,
 }
@@ -107,6 +131,8 @@ pub(super) enum NotOpened {
 pub(super) struct Opened {
     pub(super) requests: Stream,
     pub(super) messages: Stream,
+    /// Whether both ends speak a protocol with levels.
+    pub(super) has_levels: bool,
     /// The connection's part of the budget until the other end has proved itself; `None`: we dialled.
     pub(super) arrival: Option<Arrival>,
 }
@@ -122,7 +148,7 @@ impl NetworkBehaviour for Channels {
         _: &Multiaddr,
         from: &Multiaddr,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        Ok(Handler::new(Vec::new(), Some(self.arrivals.enter(from)), self.deadline))
+        Ok(Handler::new(Vec::new(), Some(self.arrivals.enter(from)), self.deadline, self.has_levels))
     }
 
     fn handle_established_outbound_connection(
@@ -133,7 +159,7 @@ impl NetworkBehaviour for Channels {
         _: Endpoint,
         _: PortUse,
     ) -> Result<THandler<Self>, ConnectionDenied> {
-        Ok(Handler::new(vec![Channel::Messages, Channel::Requests], None, self.deadline))
+        Ok(Handler::new(vec![Channel::Messages, Channel::Requests], None, self.deadline, self.has_levels))
     }
 
     fn on_swarm_event(&mut self, _: FromSwarm<'_>) {}
@@ -159,7 +185,9 @@ impl NetworkBehaviour for Channels {
 /// long as they do: dropping them closes it.
 pub(super) struct Handler {
     to_open: Vec<Channel>,
-    requests: Option<Stream>,
+    has_levels: bool,
+    /// With whether its hello has levels.
+    requests: Option<(Stream, bool)>,
     messages: Option<Stream>,
     arrival: Option<Arrival>,
     failure: Option<NotOpened>,
@@ -168,9 +196,10 @@ pub(super) struct Handler {
 }
 
 impl Handler {
-    fn new(to_open: Vec<Channel>, arrival: Option<Arrival>, deadline: Duration) -> Self {
+    fn new(to_open: Vec<Channel>, arrival: Option<Arrival>, deadline: Duration, has_levels: bool) -> Self {
         Self {
             to_open,
+            has_levels,
             requests: None,
             messages: None,
             arrival,
@@ -181,15 +210,14 @@ impl Handler {
     }
 
     /// Keeps the first stream of each channel and drops any others.
-    fn opened(&mut self, stream: Stream, channel: Channel) {
-        if self.done {
-            return;
+    fn opened(&mut self, stream: Stream, name: Name) {
+        match name {
+            _ if self.done => {}
+            Name::Leveled | Name::Requests => {
+                _ = self.requests.get_or_insert((stream, name == Name::Leveled));
+            }
+            Name::Messages => _ = self.messages.get_or_insert(stream),
         }
-        let slot = match channel {
-            Channel::Requests => &mut self.requests,
-            Channel::Messages => &mut self.messages,
-        };
-        slot.get_or_insert(stream);
     }
 }
 
@@ -203,7 +231,8 @@ impl ConnectionHandler for Handler {
 
     fn listen_protocol(&self) -> SubstreamProtocol<Offer> {
         // libp2p hashes the names of all offered protocols whenever it polls the connection.
-        let offered = if self.done { [None; 2] } else { [Channel::Requests, Channel::Messages].map(Some) };
+        let channels = if self.done { &[][..] } else { &[Channel::Requests, Channel::Messages] };
+        let offered = channels.iter().flat_map(|channel| channel.names(self.has_levels)).copied().collect();
         let protocol = SubstreamProtocol::new(Offer(offered), ());
         // libp2p closes no connection while it negotiates a substream. A peer that was refused could keep the connection
         // open with these, and it counts in no budget any more.
@@ -220,12 +249,12 @@ impl ConnectionHandler for Handler {
         }
         if let Some(channel) = self.to_open.pop() {
             return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest {
-                protocol: SubstreamProtocol::new(Offer([Some(channel), None]), ()),
+                protocol: SubstreamProtocol::new(Offer(channel.names(self.has_levels).to_vec()), ()),
             });
         }
         let outcome = match (self.requests.take(), self.messages.take()) {
-            (Some(requests), Some(messages)) => {
-                Ok(Opened { requests, messages, arrival: self.arrival.take() })
+            (Some((requests, has_levels)), Some(messages)) => {
+                Ok(Opened { requests, messages, has_levels, arrival: self.arrival.take() })
             }
             (requests, messages) => {
                 if self.arrival.as_mut().is_some_and(|arrival| arrival.poll_replaced(cx).is_ready()) {
@@ -254,13 +283,13 @@ impl ConnectionHandler for Handler {
     fn on_connection_event(&mut self, event: ConnectionEvent<'_, Offer, Offer>) {
         match event {
             ConnectionEvent::FullyNegotiatedInbound(FullyNegotiatedInbound {
-                protocol: (stream, channel),
+                protocol: (stream, name),
                 ..
             })
             | ConnectionEvent::FullyNegotiatedOutbound(FullyNegotiatedOutbound {
-                protocol: (stream, channel),
+                protocol: (stream, name),
                 ..
-            }) => self.opened(stream, channel),
+            }) => self.opened(stream, name),
             ConnectionEvent::DialUpgradeError(DialUpgradeError { error, .. }) => {
                 self.failure = Some(match error {
                     StreamUpgradeError::NegotiationFailed => NotOpened::Stranger,
@@ -276,40 +305,36 @@ impl ConnectionHandler for Handler {
     }
 }
 
-/// The channels that a substream may become.
+/// The names that a substream may get.
 #[derive(Debug, Clone)]
-pub(super) struct Offer([Option<Channel>; 2]);
+pub(super) struct Offer(Vec<Name>);
 
 impl UpgradeInfo for Offer {
-    type Info = StreamProtocol;
-    type InfoIter = iter::Flatten<std::array::IntoIter<Option<StreamProtocol>, 2>>;
+    type Info = Name;
+    type InfoIter = Vec<Name>;
 
     fn protocol_info(&self) -> Self::InfoIter {
-        self.0.map(|channel| channel.map(Channel::protocol)).into_iter().flatten()
+        self.0.clone()
     }
 }
 
-fn named(protocol: &StreamProtocol) -> Channel {
-    if *protocol == Channel::Requests.protocol() { Channel::Requests } else { Channel::Messages }
-}
-
 impl InboundUpgrade<Stream> for Offer {
-    type Output = (Stream, Channel);
+    type Output = (Stream, Name);
     type Error = Infallible;
     type Future = Ready<Result<Self::Output, Infallible>>;
 
-    fn upgrade_inbound(self, stream: Stream, protocol: StreamProtocol) -> Self::Future {
-        ready(Ok((stream, named(&protocol))))
+    fn upgrade_inbound(self, stream: Stream, name: Name) -> Self::Future {
+        ready(Ok((stream, name)))
     }
 }
 
 impl OutboundUpgrade<Stream> for Offer {
-    type Output = (Stream, Channel);
+    type Output = (Stream, Name);
     type Error = Infallible;
     type Future = Ready<Result<Self::Output, Infallible>>;
 
-    fn upgrade_outbound(self, stream: Stream, protocol: StreamProtocol) -> Self::Future {
-        ready(Ok((stream, named(&protocol))))
+    fn upgrade_outbound(self, stream: Stream, name: Name) -> Self::Future {
+        ready(Ok((stream, name)))
     }
 }
 
@@ -319,7 +344,7 @@ mod tests {
 
     #[tokio::test]
     async fn substreams_do_not_keep_a_refused_connection_open() {
-        let mut handler = Handler::new(Vec::new(), None, Duration::ZERO);
+        let mut handler = Handler::new(Vec::new(), None, Duration::ZERO, true);
         assert!(handler.connection_keep_alive());
         assert!(!handler.listen_protocol().timeout().is_zero());
         let refused = std::future::poll_fn(|context| handler.poll(context)).await;

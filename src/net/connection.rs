@@ -9,7 +9,7 @@ use libp2p::swarm::ConnectionId;
 use libp2p::{Multiaddr, PeerId, Stream};
 use tokio::time::Instant;
 
-use super::admission::{self, AdmissionError, Verdict};
+use super::admission::{self, AdmissionError, LocalNode, Verdict, WITHOUT_LEVELS};
 use super::arrivals::{Arrival, REPLACED};
 use super::behaviour::Opened;
 use super::book::{Failure, Target};
@@ -37,13 +37,13 @@ pub(super) struct Connection {
 
 /// Admits or refuses a connection, and runs its link.
 pub(super) async fn serve(shared: Arc<Shared>, connection: Connection, opened: Opened) {
-    let Opened { mut requests, messages, mut arrival } = opened;
+    let Opened { mut requests, messages, has_levels, mut arrival } = opened;
     let Some(node) = NodeId::from_peer_id_bytes(&connection.peer.to_bytes()) else {
         shared.refuse(&connection, NO_PEER);
         return;
     };
     let admitted = tokio::select! {
-        admitted = tokio::time::timeout(ADMISSION_LIMIT, admit(&shared, &connection, node, &mut requests)) => {
+        admitted = tokio::time::timeout(ADMISSION_LIMIT, admit(&shared, &connection, node, &mut requests, has_levels)) => {
             admitted.unwrap_or_else(|_| Err(Denial::Broken("it did not finish the admission".to_owned())))
         }
         () = replaced(&mut arrival) => Err(Denial::Broken(REPLACED.to_owned())),
@@ -112,9 +112,9 @@ impl From<AdmissionError> for Denial {
     fn from(error: AdmissionError) -> Self {
         match error {
             AdmissionError::Broken(_) => Self::Broken(error.to_string()),
-            AdmissionError::OtherVersion { .. } | AdmissionError::NotRoundtable => {
-                Self::Stranger(error.to_string())
-            }
+            AdmissionError::OtherVersion { .. }
+            | AdmissionError::Finished { .. }
+            | AdmissionError::NotRoundtable => Self::Stranger(error.to_string()),
         }
     }
 }
@@ -124,9 +124,12 @@ async fn admit(
     connection: &Connection,
     node: NodeId,
     stream: &mut Stream,
+    has_levels: bool,
 ) -> Result<(admission::Peer, Rights, super::registry::Claim), Denial> {
     let list = shared.access.towards(node);
-    let introduced = admission::introduce(stream, &shared.us, &list, node).await?;
+    let version = if has_levels { shared.us.version } else { shared.us.version.min(WITHOUT_LEVELS) };
+    let us = LocalNode { version, lowest: *lock(&shared.lowest), ..shared.us.clone() };
+    let introduced = admission::introduce(stream, &us, &list, node).await?;
     let claimed = async {
         let peer = introduced?;
         let rights = shared.rights_of(&peer, &list)?;

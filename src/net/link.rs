@@ -194,6 +194,7 @@ impl Link {
             address: self.address.clone(),
             inbound: self.inbound,
             age: self.since.elapsed(),
+            level: self.peer.level,
         }
     }
 
@@ -743,7 +744,7 @@ mod tests {
         let node = NodeId::from_public_key([1; 32]);
         let ticket = crate::access::TicketId([0; 32]);
         let credentials = crate::access::Credentials { node, ticket, knows: None, at_ms: 0 };
-        let peer = Peer { role: Role::Client, instance: [0; 16], credentials };
+        let peer = Peer { role: Role::Client, instance: [0; 16], credentials, level: crate::Level::LATEST };
         let link = Link::new(peer, Rights::Admin, String::new(), true, &QueueBudget::new(1 << 20));
         let (requests, mut their_requests) = tokio::io::duplex(1024);
         let (messages, _their_messages) = tokio::io::duplex(1024);

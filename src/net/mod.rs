@@ -56,8 +56,9 @@ pub use ticket::{Ticket, TicketError};
 
 use crate::access::AccessList;
 use crate::id::NodeId;
+use crate::level::{Level, UNFINISHED};
 use crate::sync::lock;
-use crate::wire::{self, PROTOCOL_VERSION, Request, Response, Rpc, RpcError};
+use crate::wire::{self, PROTOCOL_VERSION, Refusal, Request, Response, Rpc, RpcError};
 use access::Access;
 use admission::LocalNode;
 use book::Book;
@@ -150,7 +151,7 @@ pub struct NetConfig {
     pub client_queues: usize,
     /// Talks to processes that don't know the secret yet. `None`: nobody does.
     pub guests: Option<Arc<dyn Guests>>,
-    /// The protocol version; other versions are refused. Differs from [`PROTOCOL_VERSION`] only in tests.
+    /// The highest protocol version. Differs from [`PROTOCOL_VERSION`] only in tests.
     pub protocol_version: u8,
 }
 
@@ -201,6 +202,8 @@ pub struct LinkInfo {
     pub inbound: bool,
     /// How long the link has been up.
     pub age: Duration,
+    /// The highest level that both ends know.
+    pub level: Level,
 }
 
 /// An event to report to the user.
@@ -343,6 +346,8 @@ pub struct Net {
 /// State shared by handles and tasks.
 struct Shared {
     us: LocalNode,
+    /// The lowest level of a member that this process links with.
+    lowest: Mutex<Level>,
     access: Access,
     inbound: Arc<dyn Inbound>,
     heartbeat: Heartbeat,
@@ -377,10 +382,12 @@ impl Net {
             instance: rand::random(),
             role: config.role,
             version: config.protocol_version,
+            lowest: Level::ONE,
         };
         let kill = CancellationToken::new();
         let alive = Arc::new(kill.clone().drop_guard());
         let shared = Arc::new(Shared {
+            lowest: Mutex::new(us.lowest),
             access: Access::new(&config),
             inbound,
             heartbeat: config.heartbeat,
@@ -486,6 +493,16 @@ impl Net {
         }
     }
 
+    /// From now on, links only with members of at least this level. Clients may have any.
+    pub(crate) fn require(&self, lowest: Level) {
+        *lock(&self.shared.lowest) = lowest;
+        for link in self.shared.registry.links() {
+            if link.role == Role::Member && link.peer.level < lowest {
+                link.close("the versions of the two programs differ, and the swarm's upgrade is finished");
+            }
+        }
+    }
+
     /// Whether `node` is linked.
     pub fn is_linked(&self, node: NodeId) -> bool {
         self.link(node).is_some()
@@ -503,10 +520,12 @@ impl Net {
     /// # Errors
     /// [`CallError`] says whether the request may have been applied.
     pub async fn call(&self, to: NodeId, body: Vec<u8>, timeout: Duration) -> Result<Bytes, CallError> {
-        // Clients answer no requests, and must not see those for members.
-        let link =
-            self.link(to).filter(|link| link.role == Role::Member).ok_or(CallError::NotSent("no link"))?;
-        link.call(&body, timeout).await
+        self.member(to).ok_or(CallError::NotSent("no link"))?.call(&body, timeout).await
+    }
+
+    /// The link with a member. Clients answer no requests, and must not see those for members.
+    fn member(&self, node: NodeId) -> Option<Arc<Link>> {
+        self.link(node).filter(|link| link.role == Role::Member)
     }
 
     /// Queues a one-way message. It arrives after all earlier ones, or never if the link goes down.
@@ -553,9 +572,13 @@ impl Rpc for Net {
         timeout: Duration,
     ) -> impl Future<Output = Result<Response, RpcError>> {
         // Outside the future, which then holds the value only once.
-        let body = wire::encode(&request);
+        let (body, level) = (wire::encode(&request), request.level());
         async move {
-            let response = Net::call(self, to, body, timeout).await.map_err(|error| match error {
+            let link = self.member(to).ok_or(RpcError::NotSent("no link"))?;
+            if level > link.peer.level {
+                return Ok(Response::Refused(Refusal::BadRequest(UNFINISHED.to_owned())));
+            }
+            let response = link.call(&body, timeout).await.map_err(|error| match error {
                 CallError::NotSent(why) => RpcError::NotSent(why),
                 CallError::Lost(why) => RpcError::Lost(why),
             })?;
@@ -573,7 +596,7 @@ impl Rpc for Net {
     }
 
     fn is_linked(&self, node: NodeId) -> bool {
-        self.link(node).is_some_and(|link| link.role == Role::Member)
+        self.member(node).is_some()
     }
 
     fn request_link(&self, node: NodeId, addresses: &[String]) {

@@ -86,7 +86,12 @@ pub(super) async fn start(config: &NetConfig, shared: Arc<Shared>) -> Result<(),
     let arrivals = Arrivals::new(config.budget.arrivals, rand::random());
     let transport = transport(config, &shared)?;
     let transport = Guarded { transport, arrivals: Arc::clone(&arrivals), limit: HANDSHAKE_LIMIT }.boxed();
-    let swarm = Swarm::new(transport, Behaviour::new(mdns, arrivals, ADMISSION_LIMIT), us, settings);
+    let swarm = Swarm::new(
+        transport,
+        Behaviour::new(mdns, arrivals, ADMISSION_LIMIT, shared.us.has_levels()),
+        us,
+        settings,
+    );
     let mut task = SwarmTask {
         swarm,
         port_guards: Vec::new(),

@@ -301,6 +301,38 @@ async fn another_protocol_version_is_refused_and_reported_by_both() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_link_has_the_level_of_the_older_program_and_carries_no_request_above_it() {
+    let (mut new, mut newer) = (start(config()).await, start(config()).await);
+    let old = start(NetConfig { protocol_version: 15, ..config() }).await;
+    new.net.dial(&old.address()).unwrap();
+    new.until_up(old.id()).await;
+    old.net.dial(&newer.address()).unwrap();
+    newer.until_up(old.id()).await;
+    new.net.dial(&newer.address()).unwrap();
+    new.until_up(newer.id()).await;
+    let level = |of: &Peer, with: &Peer| of.net.link(with.id()).unwrap().info().level;
+    assert_eq!(
+        [level(&new, &old), level(&newer, &old), level(&new, &newer)],
+        [Level::ONE, Level::ONE, Level::TWO]
+    );
+    let refused = Rpc::call(&new.net, old.id(), wire::Describe.into(), SOON).await;
+    assert_eq!(refused, Ok(Response::Refused(Refusal::BadRequest(UNFINISHED.to_owned()))));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_finished_node_takes_older_clients_and_tells_older_members_that_the_versions_differ() {
+    let mut finished = start(config()).await;
+    finished.net.require(Level::TWO);
+    let mut member = start(NetConfig { protocol_version: 15, ..config() }).await;
+    member.net.dial(&finished.address()).unwrap();
+    assert_eq!(member.refusal().await, "it speaks protocol version 16, this program speaks version 15");
+    assert!(finished.refusal().await.contains("the versions of the two programs differ"));
+    let client = start(NetConfig { protocol_version: 15, role: Role::Client, ..config() }).await;
+    client.net.dial(&finished.address()).unwrap();
+    finished.until_up(client.id()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn garbage_on_the_port_is_ignored() {
     let (mut a, mut b) = (start(config()).await, start(config()).await);
     let garbage = [

@@ -24,6 +24,7 @@ use crate::compute::Program;
 use crate::hidden::Hidden;
 use crate::id::NodeId;
 use crate::jobs::{MIN_JOB_MEMORY, Programs, ProgramsError, WorkQueue};
+use crate::level::Level;
 use crate::net::{
     Guests, Identity, LinkBudget, Net, NetConfig, NetError, NetEvent, PortPolicy, Secret, Ticket, TicketError,
 };
@@ -336,6 +337,7 @@ impl NodeBuilder {
             durable: data.is_some(),
             batch_snapshot_bytes: DriverConfig::default().batch_snapshot_bytes,
             incarnation: 1,
+            program: Level::LATEST,
         };
         let addresses = core_config.addresses.clone();
         let mut core =

@@ -2,7 +2,7 @@
 //!
 //! The node's task counts them when it answers, so nothing is shared and no request waits for a lock.
 
-use crate::state_machine::{Operation, Query, Reply};
+use crate::state_machine::{Change, KeyWrite, Query, Reply, Target};
 use crate::time::Timestamp;
 use crate::wire::{
     LATENCY_BOUNDS_US, Latency, Request, RequestKind, RequestMetrics, RequestOutcome, Response,
@@ -59,20 +59,19 @@ impl Counters {
 
 fn kind(request: &Request) -> Option<RequestKind> {
     Some(match request {
-        Request::Write { operation, .. } => match operation {
-            Operation::Put { .. }
-            | Operation::CompareAndSwap { .. }
-            | Operation::Increment { .. }
-            | Operation::Expire { .. }
-            | Operation::PutFenced { .. } => RequestKind::Put,
-            Operation::Delete { .. }
-            | Operation::CompareAndDelete { .. }
-            | Operation::DeleteFenced { .. } => RequestKind::Delete,
-            Operation::Acquire { .. }
-            | Operation::Renew { .. }
-            | Operation::Release { .. }
-            | Operation::SetNote { .. } => RequestKind::Lock,
-            _ => RequestKind::Other,
+        Request::Write { operation, .. } => match operation.effect().target {
+            Target::Key { write: KeyWrite::Delete, .. } | Target::AllKeys(_) => RequestKind::Delete,
+            Target::Part(part, _) if part.changes.is_empty() => RequestKind::Get,
+            Target::Part(part, _)
+                if part.changes.iter().all(|(_, to)| matches!(to, Change::Delete { .. })) =>
+            {
+                RequestKind::Delete
+            }
+            Target::Key { .. } | Target::Part(..) => RequestKind::Put,
+            Target::Lock(_) => RequestKind::Lock,
+            Target::Held(_) | Target::Imported(_) | Target::Dataset { .. } | Target::Records => {
+                RequestKind::Other
+            }
         },
         Request::Read { query, .. } => match query {
             Query::Get { .. } => RequestKind::Get,
@@ -111,7 +110,8 @@ fn outcome(response: &Response) -> RequestOutcome {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::{PartitionId, SwarmId, Version};
+    use crate::id::{PartitionId, SessionId, SwarmId, Version};
+    use crate::state_machine::{Operation, Origin, Part};
     use crate::wire::{Consistency, Refusal};
 
     #[test]
@@ -140,6 +140,26 @@ mod tests {
         assert_eq!(gets.latency.buckets[..3], [1, 1, 0]);
         assert_eq!(gets.latency.buckets.last(), Some(&1));
         assert!(report[1..].iter().all(|metrics| metrics.outcomes == [0; 5]));
+    }
+
+    #[test]
+    fn a_transaction_counts_as_what_it_does_to_its_keys() {
+        let counted = |operation| {
+            let origin = Origin { session: SessionId(1), sequence: 0, settled_below: 0 };
+            let (swarm, partition) = (SwarmId(1), PartitionId(0));
+            kind(&Request::Write { swarm, partition, origin, turn: 0, operation, forwarded: false }).unwrap()
+        };
+        let changing = |changes: Vec<Change>| {
+            let changes = changes.into_iter().map(|change| (b"k".to_vec().into(), change)).collect();
+            counted(Operation::Transact { part: Part { conditions: Vec::new(), changes } })
+        };
+        let (delete, splice) =
+            (Change::Delete { token: None }, Change::Splice { at: 0, removed: 0, inserted: vec![1] });
+        assert_eq!(changing(vec![]), RequestKind::Get);
+        assert_eq!(changing(vec![delete.clone()]), RequestKind::Delete);
+        assert_eq!(changing(vec![delete, splice]), RequestKind::Put);
+        let append = Operation::CompareAndReplace { key: vec![1], expected: Version(1), value: vec![1] };
+        assert_eq!(counted(append), RequestKind::Put);
     }
 
     #[test]

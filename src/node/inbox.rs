@@ -21,6 +21,7 @@ use crate::codec::{MAX_MESSAGE_BYTES, decode, encode};
 use crate::id::{NodeId, SwarmId};
 use crate::invite::InvitationService;
 use crate::jobs::WorkQueue;
+use crate::level::Level;
 use crate::net::{Inbound, LinkInfo, Net, Responder, Role, Unhandled};
 use crate::state_machine::MAX_DEADLINE;
 use crate::sync::lock;
@@ -139,17 +140,17 @@ pub(super) struct LinkChanges(Mutex<BTreeMap<NodeId, LinkChange>>);
 pub(super) struct LinkChange {
     /// The link that the core knows is gone.
     pub(super) down: bool,
-    /// There is a (new) link.
-    pub(super) up: bool,
+    /// There is a (new) link, of this level.
+    pub(super) up: Option<Level>,
 }
 
 impl LinkChanges {
-    pub(super) fn up(&self, node: NodeId) {
-        self.change(node, |change| change.up = true);
+    pub(super) fn up(&self, node: NodeId, level: Level) {
+        self.change(node, |change| change.up = Some(level));
     }
 
     fn down(&self, node: NodeId) {
-        self.change(node, |change| *change = LinkChange { down: true, up: false });
+        self.change(node, |change| *change = LinkChange { down: true, up: None });
     }
 
     fn change(&self, node: NodeId, change: impl FnOnce(&mut LinkChange)) {
@@ -335,7 +336,7 @@ fn take_share(budget: &Arc<Semaphore>, bytes: usize) -> Option<OwnedSemaphorePer
 impl Inbound for Inlet {
     fn link_up(&self, link: &LinkInfo) {
         if link.role == Role::Member {
-            self.links.up(link.node);
+            self.links.up(link.node, link.level);
             self.wake.notify_one();
         }
     }

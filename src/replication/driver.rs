@@ -14,6 +14,7 @@ use super::{
     Change, ChangeError, DriverConfig, GroupStatus, MemoryUse, Outcome, Output, RecoverError, Refusal,
 };
 use crate::id::{NodeId, PartitionId, ReplicaId, Version};
+use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::state_machine::{Operation, Origin, Query, StateMachine, Watch};
 use crate::time::Timestamp;
@@ -66,10 +67,18 @@ impl Driver {
     /// # Panics
     /// Never: the Raft core accepts the configuration of a first replica.
     pub fn create(&mut self, partitions: u32, now: Timestamp) {
+        self.create_at(Level::ONE, partitions, now);
+    }
+
+    /// [`Driver::create`] for a swarm of this level.
+    ///
+    /// # Panics
+    /// Never, for the same reason.
+    pub fn create_at(&mut self, level: Level, partitions: u32, now: Timestamp) {
         self.advance_to(now);
         self.partitions = partitions;
         for partition in (0..partitions).map(PartitionId) {
-            let group = Group::first(partition, &mut self.shared)
+            let group = Group::first(partition, level, &mut self.shared)
                 .expect("the configuration of a first replica is valid");
             self.groups.insert(partition, group);
             self.touched.insert(partition);
@@ -333,6 +342,13 @@ impl Driver {
             group.propose(tag, origin, turn, operation, shared);
         });
         self.refuse_unless(served, tag);
+    }
+
+    /// Proposes a level for a group that this node leads; the [`state`](Driver::state) shows when it has it. Every
+    /// replica must be on a member of that level.
+    pub fn raise_level(&mut self, partition: PartitionId, to: Level, now: Timestamp) {
+        self.advance_to(now);
+        self.with(partition, |group, shared| group.raise_level(to, shared));
     }
 
     /// Starts a linearizable read.

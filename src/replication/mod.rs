@@ -220,6 +220,9 @@ pub enum Refusal {
         "versions cannot be raised that far above the date: is the clock of the partition's leader right?"
     )]
     TooFarAhead,
+    /// The operation is above the partition's level.
+    #[error("{}", crate::level::UNFINISHED)]
+    Unfinished,
 }
 
 /// A change of the members of a group. A node holds at most one replica of a group.

@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
 use std::time::Duration;
 
-use futures::StreamExt as _;
 use serde_json::{Value, json};
 
 use super::units;
@@ -18,8 +17,6 @@ use crate::wire::{NodeStatus, PartitionStatus, Rpc, SwarmState, SwarmView};
 
 /// How long a member has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
-/// Members asked concurrently.
-const ASKED_AT_ONCE: usize = 64;
 /// First pause between two checks of a [`Watch`]; doubles up to [`MAX_PAUSE`] while nothing changes.
 const MIN_PAUSE: Duration = Duration::from_secs(2);
 /// Longest pause between two checks.
@@ -55,14 +52,7 @@ pub(crate) enum Why {
 
 /// The statuses of all present members that answer.
 pub(crate) async fn statuses<R: Rpc>(client: &Client<R>, view: &SwarmView) -> Vec<NodeStatus> {
-    let client = &client.with_deadline(ANSWER_LIMIT);
-    let there = view.members.iter().filter(|member| member.state.is_present());
-    futures::stream::iter(there.map(|member| member.node))
-        .map(|node| async move { client.status(node).await.ok() })
-        .buffer_unordered(ASKED_AT_ONCE)
-        .filter_map(std::future::ready)
-        .collect()
-        .await
+    client.statuses(view, ANSWER_LIMIT).await
 }
 
 impl Spare {

@@ -11,9 +11,10 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::invariants::disk_stops_nothing;
+use super::invariants::{disk_stops_nothing, within_level};
 use super::world::{Event, World};
 use crate::id::{NodeId, PartitionId, SwarmId};
+use crate::level::Level;
 use crate::node::core::{Output, Remembered, Resume};
 use crate::replication::{HardState, LargeSnapshot, Stored, StoredSnapshot, Write};
 use crate::ring::PartitionCount;
@@ -47,6 +48,7 @@ impl Remains {
 #[derive(Debug, Default)]
 pub(super) struct Disk {
     swarm: Option<SwarmFile>,
+    pub(super) level: Level,
     stored: Stored,
     /// Batches that are not written yet.
     under_way: VecDeque<(u64, Vec<Write>)>,
@@ -199,6 +201,7 @@ impl Disk {
         Some(Resume {
             swarm: swarm.id,
             partitions: swarm.partitions,
+            level: self.level,
             incarnation: (self.starts + 1) * INCARNATIONS_PER_START,
             members: swarm.members.clone(),
             stored: self.stored.clone(),
@@ -214,8 +217,15 @@ impl World {
         let Some(machine) = self.machines.get_mut(&node) else { return };
         let life = machine.life;
         let Some(disk) = &mut machine.disk else { return };
+        if disk.level < Level::LATEST
+            && let Err(violation) =
+                within_level::check(node, "data", within_level::stored(&output), disk.level)
+        {
+            return self.violate(violation);
+        }
         match output {
-            Output::Begin { swarm, partitions } => {
+            Output::Begin { swarm, partitions, level } => {
+                disk.level = level;
                 machine.pace.begin();
                 disk.begin(swarm, partitions);
             }
@@ -240,6 +250,21 @@ impl World {
                 disk.saved.remove(&id);
             }
             _ => {}
+        }
+    }
+
+    /// Saves the level of a node's swarm, unless its disk accepts nothing now.
+    pub(super) fn save_level(&mut self, node: NodeId, level: Level) {
+        let now = self.now;
+        let Some(machine) = self.machines.get_mut(&node) else { return };
+        if let Some(disk) = &mut machine.disk {
+            if now < disk.stuck_until {
+                return;
+            }
+            disk.level = level;
+        }
+        if let Some(core) = &mut machine.core {
+            core.level_saved(level, machine.clock.show(now));
         }
     }
 

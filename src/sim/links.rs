@@ -6,6 +6,7 @@ use super::machine::{Forwarded, Machine};
 use super::network::{Lane, SILENCE_MS};
 use super::world::{Event, World};
 use crate::id::NodeId;
+use crate::level::Level;
 
 impl World {
     fn link_up(&mut self, at: NodeId, peer: NodeId, epoch: u64) {
@@ -20,7 +21,28 @@ impl World {
         if let Some(machine) = self.machines.get_mut(&at) {
             machine.links.insert(peer, epoch);
         }
-        self.with(at, |core, now| core.link_up(peer, now));
+        let level = self.level_between(at, peer);
+        self.with(at, |core, now| core.link_up(peer, level, now));
+    }
+
+    fn level_between(&self, a: NodeId, b: NodeId) -> Level {
+        self.machines[&a].program.min(self.machines[&b].program)
+    }
+
+    /// `at` closes its links below this level, and refuses such links from now on.
+    pub(super) fn require(&mut self, at: NodeId, lowest: Level) {
+        let Some(machine) = self.machines.get_mut(&at) else { return };
+        machine.lowest = lowest;
+        for peer in self.network.peers(at) {
+            if self.level_between(at, peer) < lowest
+                && let Some(epoch) = self.network.disconnect(at, peer)
+            {
+                self.count("older members shut out");
+                self.schedule(Duration::ZERO, Event::LinkDown { at, peer, epoch });
+                self.schedule(Duration::ZERO, Event::LinkDown { at: peer, peer: at, epoch });
+                self.schedule(Duration::from_secs(1), Event::Connect { a: at, b: peer });
+            }
+        }
     }
 
     pub(super) fn link_down(&mut self, at: NodeId, peer: NodeId, epoch: u64) {
@@ -65,8 +87,10 @@ impl World {
         if is_gone(a) || is_gone(b) || self.network.link(a, b).is_some() {
             return;
         }
+        let level = self.level_between(a, b);
         let is_ready = |node| {
-            self.machines.get(&node).is_some_and(|machine: &Machine| machine.is_up() && !machine.is_paused)
+            let machine = &self.machines[&node];
+            machine.is_up() && !machine.is_paused && machine.lowest <= level
         };
         if !is_ready(a) || !is_ready(b) || self.network.is_blocked(a, b) || self.network.is_blocked(b, a) {
             let again = self.ms(100, 1_000);

@@ -8,6 +8,7 @@ use super::disk::Disk;
 use super::network::Transmission;
 use super::world::Event;
 use crate::id::NodeId;
+use crate::level::Level;
 use crate::node::core::Core;
 use crate::node::pace::DiskPace;
 use crate::time::Timestamp;
@@ -27,6 +28,10 @@ pub(in crate::node) struct Machine {
     /// `None`: the machine is down.
     pub(in crate::node) core: Option<Core>,
     pub(in crate::node) clock: MachineClock,
+    /// The level of the program that it runs, or starts next.
+    pub(in crate::node) program: Level,
+    /// The lowest level of a peer that it links with.
+    pub(super) lowest: Level,
     /// `None`: the node keeps nothing across a restart.
     pub(super) disk: Option<Disk>,
     /// When the core must be called next, in world time.
@@ -51,10 +56,12 @@ pub(in crate::node) struct Machine {
 }
 
 impl Machine {
-    pub(super) fn new(clock: MachineClock, disk: Option<Disk>) -> Self {
+    pub(super) fn new(clock: MachineClock, disk: Option<Disk>, program: Level) -> Self {
         Self {
             core: None,
             clock,
+            program,
+            lowest: Level::ONE,
             disk,
             due: Timestamp::NEVER,
             pace: DiskPace::default(),

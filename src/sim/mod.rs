@@ -15,7 +15,8 @@
 //!
 //! - `world`: machines, network and one queue of events, with the faults as methods; `network`, `machine`, `disk`,
 //!   `clock`: its parts;
-//! - `storm`: which faults strike when; `disaster`: loss of majorities, after all other checks;
+//! - `storm`: which faults strike when; `disaster`: loss of majorities, after all other checks; `upgrade`:
+//!   machines change their programs meanwhile, in every fourth run;
 //! - `calls`, `clients`, `contenders`, `transactors`: the users of the swarm;
 //! - `invariants`: one property per file; `checker`: whether operations were linearizable, transactions strictly
 //!   serializable, locks exclusive and fair, and a set lost nothing.
@@ -36,6 +37,7 @@ mod storm;
 #[cfg(test)]
 mod tests;
 mod transactors;
+mod upgrade;
 pub(super) mod world;
 
 pub use run::{Failure, Options, Report, simulate};

@@ -18,8 +18,10 @@ use super::invariants::{
 };
 use super::storm::{Durability, Storm};
 use super::transactors::Transactors;
+use super::upgrade::FINISHED;
 use super::world::{Alarm, MAX_GAIN_PPM, Setting, StepOutcome, World};
 use crate::id::{PartitionId, SessionId};
+use crate::level::Level;
 use crate::state_machine::{Answer, Operation, Origin, Query, Reply};
 
 /// The most time until the swarm is created and every replica is where it belongs.
@@ -218,6 +220,10 @@ impl Simulation {
     fn create(&mut self) -> Result<(), Failure> {
         let durable =
             [Durability::None, Durability::All, Durability::Some][self.world.rng.random_range(0..3)];
+        let durable = if self.upgrades() { Durability::All } else { durable };
+        if self.upgrades() {
+            self.world.program = Level::ONE;
+        }
         let count = self.world.rng.random_range(3..=6);
         for _ in 0..count {
             let durable = durable.draw(&mut self.world);
@@ -232,7 +238,15 @@ impl Simulation {
         self.contenders = Some(Contenders::new(&mut self.world, &nodes));
         self.transactors = Some(Transactors::new(&mut self.world, &nodes));
         self.storm = Some(Storm::new(&mut self.world, durable));
+        if self.upgrades() {
+            self.world.alarm(Duration::from_secs(2), Alarm::Upgrade);
+        }
         Ok(())
+    }
+
+    /// Whether the swarm begins with the old program.
+    fn upgrades(&self) -> bool {
+        self.seed % 4 == 3
     }
 
     fn storm(&mut self) -> Result<(), Failure> {
@@ -253,6 +267,10 @@ impl Simulation {
     /// Heals everything; the clients continue for a while.
     fn heal(&mut self) -> Result<(), Failure> {
         let Some(storm) = &mut self.storm else { return Ok(()) };
+        self.world.program = Level::LATEST;
+        for node in self.world.older() {
+            self.world.replace(node, Level::LATEST);
+        }
         let healed = storm.end(&mut self.world);
         self.prober = Some(Prober {
             available: Available::new(self.world.setting.partitions, healed),
@@ -279,6 +297,13 @@ impl Simulation {
         }
         self.settle(CONVERGED)?;
         self.convergence = Some(self.world.now.since(healed));
+        if self.upgrades()
+            && let Some(node) = self.world.up().pop()
+        {
+            self.world.finish(node);
+            self.run_for(FINISHED)?;
+        }
+        self.world.check_finished()?;
         if let Some(clients) = &mut self.clients {
             clients.close();
         }
@@ -418,6 +443,11 @@ impl Simulation {
             StepOutcome::Alarm(Alarm::Renew(index)) => {
                 if let Some(contenders) = &mut self.contenders {
                     contenders.renew(world, calls, index);
+                }
+            }
+            StepOutcome::Alarm(Alarm::Upgrade) => {
+                if self.storm.as_ref().is_some_and(|storm| !storm.is_over) {
+                    world.upgrade();
                 }
             }
             StepOutcome::Alarm(Alarm::Fault) => {

@@ -25,6 +25,16 @@ fn nothing_is_violated() {
     }
 }
 
+#[test]
+fn nothing_is_violated_during_an_upgrade() {
+    let options = Options { operations: 400, ..Options::default() };
+    for seed in seeds(1).into_iter().map(|seed| seed | 3) {
+        let report = simulate(seed, &options);
+        assert_eq!(report.failure, None, "seed {seed} (ROUNDTABLE_SEED={seed})");
+        assert!(report.counts.contains_key("programs replaced"), "{report:?}");
+    }
+}
+
 /// Every planted fault is found within a few seeds. Otherwise, a run without violations would prove nothing.
 /// `ROUNDTABLE_MUTATION` names one of them.
 #[cfg(feature = "mutations")]

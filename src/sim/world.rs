@@ -13,10 +13,11 @@ use rand::{RngExt, SeedableRng};
 
 use super::clock::MachineClock;
 use super::disk::Disk;
-use super::invariants::{Judge, Violation};
+use super::invariants::{Judge, Violation, within_level};
 use super::machine::{Forwarded, Machine};
 use super::network::{Lane, Network, SILENCE_MS, Transmission};
 use crate::id::{NodeId, PartitionId, SwarmId};
+use crate::level::Level;
 use crate::node::core::{Core, CoreConfig, Creation, NodeEvent, Output};
 use crate::node::pace::DiskPace;
 use crate::ring::{PartitionCount, RingPosition};
@@ -89,6 +90,8 @@ pub(in crate::node) enum Alarm {
     Contender(usize),
     /// A contender renews its lease.
     Renew(usize),
+    /// The next step of an upgrade.
+    Upgrade,
     /// The next fault.
     Fault,
     /// A lasting fault ends.
@@ -157,6 +160,8 @@ pub(in crate::node) struct World {
     pub(in crate::node) rng: StdRng,
     pub(in crate::node) now: Timestamp,
     pub(in crate::node) setting: Setting,
+    /// The level of the program on new machines.
+    pub(in crate::node) program: Level,
     queue: BTreeMap<(Timestamp, u64), Event>,
     sequence: u64,
     pub(in crate::node) machines: BTreeMap<NodeId, Machine>,
@@ -178,6 +183,7 @@ impl World {
             rng: StdRng::seed_from_u64(seed),
             now: Timestamp::from_micros(1_000_000),
             setting,
+            program: Level::LATEST,
             queue: BTreeMap::new(),
             sequence: 0,
             machines: BTreeMap::new(),
@@ -227,7 +233,7 @@ impl World {
         let most = self.setting.gain_ppm;
         let clock = MachineClock::new(self.rng.random_range(0..1 << 36), self.rng.random_range(-most..=most));
         let disk = durable.then(Disk::new);
-        self.machines.insert(me, Machine::new(clock, disk));
+        self.machines.insert(me, Machine::new(clock, disk, self.program));
         self.boot(me, joining);
         me
     }
@@ -251,10 +257,12 @@ impl World {
             // Every other time, all of them count as large.
             batch_snapshot_bytes: if machine.life.is_multiple_of(2) { usize::MAX } else { 0 },
             incarnation: 1,
+            program: machine.program,
         };
         let resume = machine.disk.as_mut().and_then(Disk::open);
         // A node that was told to leave and crashed returns as a normal member.
         machine.is_leaving = false;
+        machine.lowest = Level::ONE;
         machine.life += 1;
         machine.core = Some(Core::new(me, config, resume, seed, machine.clock.show(now)));
         for other in self.machines.keys().copied().filter(|other| *other != me).collect::<Vec<_>>() {
@@ -549,7 +557,12 @@ impl World {
 
     fn deliver(&mut self, from: NodeId, to: NodeId, transmission: Transmission) {
         match transmission {
-            Transmission::Message(message) => self.with(to, |core, now| core.message(from, message, now)),
+            Transmission::Message(message) => {
+                match within_level::check(to, "a message", message.level(), self.machines[&to].program) {
+                    Ok(()) => self.with(to, |core, now| core.message(from, message, now)),
+                    Err(violation) => self.violate(violation),
+                }
+            }
             Transmission::Request { tag, request } => {
                 self.request(to, Asker::Node { node: from, tag }, request);
             }
@@ -644,6 +657,8 @@ impl World {
                     self.with(node, |core, now| core.attempt_ended(from, into, false, now));
                     return;
                 }
+                Output::Require(level) => self.require(node, level),
+                Output::SaveLevel(level) => self.save_level(node, level),
                 // Links need no upkeep here.
                 Output::Keep { .. } | Output::Forget { .. } => {}
                 Output::Begin { .. }

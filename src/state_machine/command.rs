@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::MAX_VERSION_FLOOR;
+use super::effect::{Step, Target, Write};
 use super::import::{ImportState, Imported, MAX_IMPORTED, MAX_IMPORTED_BYTES, check_items};
 use super::lock::{
     Claim, LockMode, MAX_HOLDERS, MAX_LEASE_MS, MAX_RENEWED, MIN_LEASE_MS, check_lease, check_note,
@@ -11,6 +12,7 @@ use super::transaction::{Decision, MAX_PARTICIPANTS, MAX_TRANSACTION_KEYS, Part,
 use crate::codec::at_most as at_most_elements;
 use crate::dataset::{MAX_BLOCK_BYTES, MAX_BLOCKS, Manifest};
 use crate::id::{DatasetId, FencingToken, PartitionId, SessionId, SwarmId, Version};
+use crate::level::Level;
 
 /// Longest key, in bytes; the shortest is 1.
 pub const MAX_KEY_BYTES: usize = 4 * 1024;
@@ -49,7 +51,7 @@ pub struct Origin {
     pub settled_below: u64,
 }
 
-/// A change to a partition's state.
+/// A change to a partition's state. An entry has the same effect for ever: a new rule needs a new operation, at the end.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operation {
     /// Set a key. Answered by [`Reply::Written`].
@@ -318,133 +320,25 @@ pub enum Operation {
         /// The transaction.
         id: TransactionId,
     },
+    /// Accept operations of this level from now on. Proposed by the leader, once every replica is on a member of that
+    /// level. Answered by [`Reply::Advanced`].
+    RaiseLevel {
+        /// The level; no effect if the partition has it.
+        to: Level,
+    },
 }
 
 impl Operation {
-    /// The key that a write changes, if it is only one.
-    pub fn written_key(&self) -> Option<&[u8]> {
-        match self {
-            Self::Put { key, .. }
-            | Self::Delete { key }
-            | Self::CompareAndSwap { key, .. }
-            | Self::CompareAndReplace { key, .. }
-            | Self::CompareAndDelete { key, .. }
-            | Self::Increment { key, .. }
-            | Self::Expire { key, .. }
-            | Self::PutFenced { key, .. }
-            | Self::DeleteFenced { key, .. } => Some(key),
-            Self::Transact { part } => match part.changes.as_slice() {
-                [(key, _)] => Some(key),
-                _ => None,
-            },
-            _ => None,
-        }
-    }
-
-    /// The highest fencing token of its writes.
-    pub fn highest_token(&self) -> Option<FencingToken> {
-        match self {
-            Self::PutFenced { token, .. } | Self::DeleteFenced { token, .. } => Some(*token),
-            Self::Transact { part } | Self::Prepare { part, .. } | Self::Commit { part, .. } => {
-                part.tokens().max()
-            }
-            _ => None,
-        }
-    }
-
-    /// The keys that must all belong to the partition.
-    pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
-        let (part, items) = match self {
-            Self::Transact { part } | Self::Prepare { part, .. } | Self::Commit { part, .. } => {
-                (Some(part), &[][..])
-            }
-            Self::Import { items, .. } => (None, items.as_slice()),
-            _ => (None, &[][..]),
-        };
-        let parts = part.into_iter().flat_map(Part::keys);
-        self.key().into_iter().chain(parts).chain(items.iter().filter_map(Imported::key))
-    }
-
-    /// The key, or the name of the lock or dataset, if the operation has one: it selects the partition.
-    pub fn key(&self) -> Option<&[u8]> {
-        match self {
-            Self::Put { key, .. }
-            | Self::Delete { key }
-            | Self::CompareAndSwap { key, .. }
-            | Self::CompareAndDelete { key, .. }
-            | Self::CompareAndReplace { key, .. }
-            | Self::Clear { key }
-            | Self::Increment { key, .. }
-            | Self::Expire { key, .. }
-            | Self::PutFenced { key, .. }
-            | Self::DeleteFenced { key, .. }
-            | Self::Acquire { name: key, .. }
-            | Self::Renew { name: key, .. }
-            | Self::Release { name: key, .. }
-            | Self::SetNote { name: key, .. }
-            | Self::SealDataset { name: key, .. }
-            | Self::RemoveDataset { name: key, .. } => Some(key),
-            Self::Transact { part } | Self::Prepare { part, .. } | Self::Commit { part, .. } => part.key(),
-            Self::Advance
-            | Self::Seal { .. }
-            | Self::Unseal { .. }
-            | Self::Dissolve { .. }
-            | Self::RaiseVersions { .. }
-            | Self::Import { .. }
-            | Self::Abandon { .. }
-            | Self::Decide { .. }
-            | Self::Inquire { .. }
-            | Self::Settle { .. }
-            | Self::Refuse { .. } => None,
-        }
-    }
-
     /// Estimated memory for the sequences in the operation, which may be far more than their encoded length.
     pub(crate) fn held_bytes(&self) -> usize {
-        match self {
-            Self::Import { items, .. } => size_of_val(items.as_slice()),
-            Self::Renew { numbers, .. } => size_of_val(numbers.as_slice()),
-            Self::SealDataset { manifest, .. } => size_of_val(manifest.blocks.as_slice()),
-            Self::Transact { part } | Self::Prepare { part, .. } => part.held_bytes(),
-            Self::Commit { part, participants, .. } => {
-                part.held_bytes() + size_of_val(participants.as_slice())
-            }
-            Self::Decide { decisions } => size_of_val(decisions.as_slice()),
-            Self::Settle { confirmed } => size_of_val(confirmed.as_slice()),
-            _ => 0,
+        match self.effect().target {
+            Target::Imported(items) => size_of_val(items),
+            Target::Part(part, Step::Whole | Step::Prepare) => part.held_bytes(),
+            Target::Part(part, Step::Commit(participants)) => part.held_bytes() + size_of_val(participants),
+            Target::Held(decisions) => size_of_val(decisions),
+            Target::Key { .. } | Target::AllKeys(_) => 0,
+            Target::Lock(_) | Target::Dataset { .. } | Target::Records => self.own_limits().0,
         }
-    }
-
-    /// Whether the operation can be repeated without a session.
-    pub fn is_idempotent(&self) -> bool {
-        self.is_for_members()
-            || matches!(
-                self,
-                Self::RaiseVersions { .. }
-                    | Self::Import { .. }
-                    | Self::Prepare { .. }
-                    | Self::Abandon { .. }
-                    | Self::Commit { .. }
-            )
-    }
-
-    /// Whether only a node may request this, on behalf of its swarm.
-    fn is_for_members(&self) -> bool {
-        matches!(
-            self,
-            Self::Seal { .. }
-                | Self::Unseal { .. }
-                | Self::Dissolve { .. }
-                | Self::Decide { .. }
-                | Self::Inquire { .. }
-                | Self::Settle { .. }
-                | Self::Refuse { .. }
-        )
-    }
-
-    /// Whether the operation may add data to the partition: a sealed partition refuses it.
-    pub fn is_about_content(&self) -> bool {
-        self.key().is_some() || matches!(self, Self::Import { .. })
     }
 
     /// Checks that the operation is within the limits; call it before sending and before proposing.
@@ -455,27 +349,64 @@ impl Operation {
         if let Some(key) = self.key() {
             check_key(key)?;
         }
-        match self {
-            Self::Put { value, ttl_ms, .. }
-            | Self::CompareAndSwap { value, ttl_ms, .. }
-            | Self::PutFenced { value, ttl_ms, .. } => {
+        match self.effect().target {
+            Target::Key { write: Write::Set { value, ttl_ms }, .. } => {
                 at_most("value", value.len(), MAX_VALUE_BYTES)?;
-                check_ttl(*ttl_ms)
+                check_ttl(ttl_ms)
             }
-            Self::CompareAndReplace { value, .. } => at_most("value", value.len(), MAX_VALUE_BYTES),
-            Self::Expire { ttl_ms, .. } => check_ttl(*ttl_ms),
+            Target::Key { write: Write::Expire { ttl_ms }, .. } => check_ttl(ttl_ms),
+            Target::Key { write: Write::Increment | Write::Delete, .. }
+            | Target::AllKeys(_)
+            | Target::Held(_) => Ok(()),
+            Target::Part(part, _) => part.check(),
+            Target::Imported(items) => check_items(items),
+            Target::Lock(_) | Target::Dataset { .. } | Target::Records => self.own_limits().1,
+        }
+    }
+
+    /// For the fields that the effect doesn't show: the memory of their sequences, and whether they are within the limits.
+    fn own_limits(&self) -> (usize, Result<(), LimitError>) {
+        let unless = |exceeds: bool, error| if exceeds { Err(error) } else { Ok(()) };
+        match self {
             Self::Acquire { mode, lease_ms, note, .. } => {
-                mode.check()?;
-                check_lease(*lease_ms)?;
-                check_note(note)
+                (0, mode.check().and_then(|()| check_lease(*lease_ms)).and_then(|()| check_note(note)))
             }
-            Self::SetNote { note, .. } => check_note(note),
-            Self::RaiseVersions { above } if above.0 > MAX_VERSION_FLOOR => Err(LimitError::VersionFloor),
-            Self::Import { items, .. } => check_items(items),
-            Self::SealDataset { manifest, .. } if !manifest.is_sound() => Err(LimitError::Blocks),
-            Self::Renew { numbers, .. } if numbers.len() > MAX_RENEWED => Err(LimitError::Renewals),
-            Self::Transact { part } | Self::Prepare { part, .. } | Self::Commit { part, .. } => part.check(),
-            _ => Ok(()),
+            Self::SetNote { note, .. } => (0, check_note(note)),
+            Self::Renew { numbers, .. } => {
+                (size_of_val(numbers.as_slice()), unless(numbers.len() > MAX_RENEWED, LimitError::Renewals))
+            }
+            Self::SealDataset { manifest, .. } => {
+                (size_of_val(manifest.blocks.as_slice()), unless(!manifest.is_sound(), LimitError::Blocks))
+            }
+            Self::RaiseVersions { above } => {
+                (0, unless(above.0 > MAX_VERSION_FLOOR, LimitError::VersionFloor))
+            }
+            Self::Settle { confirmed } => (size_of_val(confirmed.as_slice()), Ok(())),
+            Self::Put { .. }
+            | Self::Delete { .. }
+            | Self::CompareAndSwap { .. }
+            | Self::Increment { .. }
+            | Self::Expire { .. }
+            | Self::Advance
+            | Self::Seal { .. }
+            | Self::Unseal { .. }
+            | Self::Dissolve { .. }
+            | Self::Release { .. }
+            | Self::PutFenced { .. }
+            | Self::DeleteFenced { .. }
+            | Self::Import { .. }
+            | Self::RemoveDataset { .. }
+            | Self::CompareAndDelete { .. }
+            | Self::Transact { .. }
+            | Self::Prepare { .. }
+            | Self::Abandon { .. }
+            | Self::Commit { .. }
+            | Self::Decide { .. }
+            | Self::Inquire { .. }
+            | Self::CompareAndReplace { .. }
+            | Self::Clear { .. }
+            | Self::Refuse { .. }
+            | Self::RaiseLevel { .. } => (0, Ok(())),
         }
     }
 }

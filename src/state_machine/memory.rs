@@ -1,6 +1,7 @@
 //! The memory that a partition's state needs, and which operations need more of it.
 
 use super::command::Reply;
+use super::effect::{Step, Target, Write};
 use super::kv::Slot;
 use super::transaction::{Change, Part};
 use super::{Operation, StateMachine};
@@ -30,40 +31,20 @@ impl StateMachine {
     /// Whether the operation needs additional memory. No lock operation counts: locks are small, and end with their
     /// holders. Nor does a delete: the memory for the tokens of deleted keys is limited.
     pub fn needs_memory(&self, operation: &Operation) -> bool {
-        match operation {
-            Operation::Put { key, value, .. }
-            | Operation::CompareAndSwap { key, value, .. }
-            | Operation::CompareAndReplace { key, value, .. }
-            | Operation::PutFenced { key, value, .. } => {
+        match operation.effect().target {
+            Target::Key { key, write: Write::Set { value, .. }, .. } => {
                 self.keys.get(key).is_none_or(|Slot { value: old, .. }| old.len() < value.len())
             }
-            Operation::Increment { key, .. } => self.keys.get(key).is_none(),
-            Operation::Transact { part } => self.part_needs_memory(part),
+            Target::Key { key, write: Write::Increment, .. } => self.keys.get(key).is_none(),
+            Target::Part(part, Step::Whole) => self.part_needs_memory(part),
             // Locks and decisions take memory, whatever they are about.
-            Operation::Import { .. }
-            | Operation::SealDataset { .. }
-            | Operation::Prepare { .. }
-            | Operation::Commit { .. } => true,
-            Operation::Delete { .. }
-            | Operation::DeleteFenced { .. }
-            | Operation::CompareAndDelete { .. }
-            | Operation::Clear { .. }
-            | Operation::Expire { .. }
-            | Operation::Advance
-            | Operation::Seal { .. }
-            | Operation::Unseal { .. }
-            | Operation::Dissolve { .. }
-            | Operation::RaiseVersions { .. }
-            | Operation::Acquire { .. }
-            | Operation::Renew { .. }
-            | Operation::Release { .. }
-            | Operation::SetNote { .. }
-            | Operation::RemoveDataset { .. }
-            | Operation::Abandon { .. }
-            | Operation::Decide { .. }
-            | Operation::Inquire { .. }
-            | Operation::Refuse { .. }
-            | Operation::Settle { .. } => false,
+            Target::Part(_, Step::Prepare | Step::Commit(_)) | Target::Imported(_) => true,
+            Target::Dataset { adds, .. } => adds,
+            Target::Key { write: Write::Expire { .. } | Write::Delete, .. }
+            | Target::AllKeys(_)
+            | Target::Held(_)
+            | Target::Lock(_)
+            | Target::Records => false,
         }
     }
 

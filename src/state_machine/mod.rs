@@ -16,6 +16,7 @@
 
 mod command;
 mod datasets;
+mod effect;
 mod fence;
 #[cfg(test)]
 mod fence_tests;
@@ -46,6 +47,7 @@ pub use command::{
     Command, LimitError, MAX_KEY_BYTES, MAX_VALUE_BYTES, Operation, Origin, PartitionTime, Reply,
 };
 pub use datasets::{MAX_DATASETS, MAX_LISTED_DATASETS, MAX_MANIFEST_BYTES, SealedDataset};
+pub(crate) use effect::{Sender, Step, Target, Write as KeyWrite};
 pub use fence::MAX_DELETED_BYTES;
 pub use import::{ImportState, Imported, MAX_IMPORTED, MAX_IMPORTED_BYTES};
 pub use kind::{KeyEvent, Kind, push_string, strings};
@@ -71,6 +73,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::DecodeError;
 use crate::id::{FencingToken, SwarmId, Version};
+use crate::level::Level;
 use datasets::Datasets;
 use fence::Fences;
 use kv::{Keys, Slot};
@@ -84,6 +87,8 @@ pub const MAX_VERSION_FLOOR: u64 = 1 << 60;
 /// The state of one partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StateMachine {
+    /// The highest level of the operations that its leader accepts. Never decreases.
+    level: Level,
     time: PartitionTime,
     /// Index of the command applied last.
     applied: u64,
@@ -118,6 +123,16 @@ struct Seal {
 }
 
 impl StateMachine {
+    /// An empty state of this level.
+    pub fn at(level: Level) -> Self {
+        Self { level, ..Self::default() }
+    }
+
+    /// The highest level of the operations that the partition accepts.
+    pub fn level(&self) -> Level {
+        self.level
+    }
+
     /// Applies the command at `index` of the log.
     ///
     /// Indexes must grow from call to call. Any command can be applied; the proposer checks its limits
@@ -178,6 +193,14 @@ impl StateMachine {
         self.fences.highest()
     }
 
+    /// The highest fencing token that a key was written with, if that is known.
+    pub(crate) fn fence(&self, key: &[u8]) -> Option<FencingToken> {
+        match self.check_token(key, FencingToken(0)) {
+            Err(Reply::Fenced { current }) => Some(current),
+            _ => None,
+        }
+    }
+
     /// Raises every later version and token by `leap`: for a state that was cut off from its majority, which may have
     /// assigned more versions than this state knows. `leap` must exceed the number that it can have assigned.
     ///
@@ -233,6 +256,10 @@ impl StateMachine {
             Operation::Increment { key, by } => self.increment(&key, by, version),
             Operation::Expire { key, ttl_ms } => self.expire(&key, ttl_ms, version),
             Operation::Advance => Reply::Advanced,
+            Operation::RaiseLevel { to } => {
+                self.level = self.level.max(to);
+                Reply::Advanced
+            }
             Operation::Seal { into, attempt, epoch } => self.seal(into, attempt, epoch.unwrap_or(version)),
             Operation::Unseal { attempt } => {
                 if self.sealed_by(attempt).is_some_and(|seal| !seal.dissolved) {
@@ -492,7 +519,12 @@ impl StateMachine {
 
     /// The state as it is now, to be encoded piece by piece while this one changes.
     pub fn freeze(&self) -> Frozen {
-        Frozen::new(self)
+        Frozen::new(self, self.level)
+    }
+
+    /// [`StateMachine::freeze`] for a backup: without the level, so that older programs can read it.
+    pub fn export(&self) -> Frozen {
+        Frozen::new(self, Level::ONE)
     }
 
     /// The whole state, encoded for [`StateMachine::restore`]. Equal states have equal snapshots. Takes a second per GiB:

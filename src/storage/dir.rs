@@ -8,9 +8,10 @@ use std::sync::Arc;
 use super::disk::{Disk, File, Lock, RealDisk, is_full};
 use super::format;
 use crate::id::SwarmId;
+use crate::level::Level;
 
-/// The format that this version writes, and the newest that it reads.
-pub const FORMAT: u32 = 1;
+/// The newest format that this version reads. The format of a directory is the [`Level`] of its swarm.
+pub const FORMAT: u32 = Level::LATEST.get() as u32;
 /// Text of the file `format`, before the number.
 const FORMAT_TEXT: &str = "roundtable data directory, format ";
 const FORMAT_FILE: &str = "format";
@@ -67,15 +68,16 @@ impl DataDir {
             .ok_or_else(|| OpenError::Locked { path: path.to_owned() })?;
         let names: BTreeSet<String> = disk.list(path).map_err(io)?.into_iter().collect();
         let dir = Self { inner: Arc::new(Inner { disk, path: path.to_owned(), _lock: lock }) };
-        if names.contains(FORMAT_FILE) {
+        let has_format = names.contains(FORMAT_FILE);
+        if has_format {
             check_format(&*dir.inner.disk, path)?;
         } else {
-            dir.replace(FORMAT_FILE, format!("{FORMAT_TEXT}{FORMAT}\n").as_bytes()).map_err(io)?;
+            dir.write_format(Level::ONE).map_err(io)?;
         }
         for name in names {
             if name.ends_with(REMOVED) {
                 dir.inner.disk.remove_dir(&path.join(name)).map_err(io)?;
-            } else if name.ends_with(UNFINISHED) && name != FORMAT_UNFINISHED {
+            } else if name.ends_with(UNFINISHED) && (has_format || name != FORMAT_UNFINISHED) {
                 dir.inner.disk.remove(&path.join(name)).map_err(io)?;
             }
         }
@@ -89,7 +91,11 @@ impl DataDir {
     pub fn check(path: &Path) -> Result<(), OpenError> {
         let names = RealDisk.list(path).map_err(|source| OpenError::Io { path: path.to_owned(), source })?;
         is_ours(&names, path)?;
-        if names.iter().any(|name| name == FORMAT_FILE) { check_format(&RealDisk, path) } else { Ok(()) }
+        if names.iter().any(|name| name == FORMAT_FILE) {
+            check_format(&RealDisk, path).map(drop)
+        } else {
+            Ok(())
+        }
     }
 
     /// Reads a small file of a directory, which another process may have open; `None` if it was never kept.
@@ -99,6 +105,21 @@ impl DataDir {
     pub fn peek(path: &Path, name: &str) -> Result<Option<Vec<u8>>, FileError> {
         check(name)?;
         load(&RealDisk, &path.join(name))
+    }
+
+    /// The level of the data: programs below it refuse the directory.
+    pub(crate) fn level(&self) -> Result<Level, OpenError> {
+        check_format(&*self.inner.disk, &self.inner.path)
+    }
+
+    /// Sets the level, durably and atomically.
+    pub(crate) fn set_level(&self, level: Level) -> Result<(), FileError> {
+        self.write_format(level)
+            .map_err(|source| FileError::Io { path: self.inner.path.join(FORMAT_FILE), source })
+    }
+
+    fn write_format(&self, level: Level) -> io::Result<()> {
+        self.replace(FORMAT_FILE, format!("{FORMAT_TEXT}{level}\n").as_bytes())
     }
 
     /// The path of the directory.
@@ -259,7 +280,7 @@ fn is_ours(names: &[String], path: &Path) -> Result<(), OpenError> {
     }
 }
 
-fn check_format(disk: &dyn Disk, dir: &Path) -> Result<(), OpenError> {
+fn check_format(disk: &dyn Disk, dir: &Path) -> Result<Level, OpenError> {
     let path = dir.join(FORMAT_FILE);
     let io = |source| OpenError::Io { path: path.clone(), source };
     let file = disk.open(&path).map_err(io)?;
@@ -269,8 +290,10 @@ fn check_format(disk: &dyn Disk, dir: &Path) -> Result<(), OpenError> {
         .and_then(|text| text.strip_prefix(FORMAT_TEXT)?.strip_suffix('\n')?.parse::<u32>().ok());
     match number {
         Some(found) if found > FORMAT => Err(OpenError::Newer { path: dir.to_owned(), found, known: FORMAT }),
-        Some(FORMAT) => Ok(()),
-        _ => Err(OpenError::Unreadable { path }),
+        found => {
+            let level = found.and_then(|found| u8::try_from(found).ok()).map(Level);
+            level.filter(|level| *level >= Level::ONE).ok_or(OpenError::Unreadable { path })
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use super::{BlockRequest, ChannelRequest, NodeRequest, Request};
 use crate::access::{AccessList, CheckKey, Grant, Need, Rights, TicketId};
 use crate::hidden::Hidden;
 use crate::id::NodeId;
-use crate::state_machine::{Operation, Query, Watch};
+use crate::state_machine::{Operation, Query, Sender, Target, Watch};
 
 /// A request about the [`AccessList`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,9 +67,12 @@ impl Rights {
             }
             Request::Read { query, .. } => need_of_query(query),
             Request::Wait { watch, .. } => need_of_watch(watch),
-            Request::Node(NodeRequest::View(_) | NodeRequest::Status(_) | NodeRequest::Metrics(_)) => {
-                Need::Nothing
-            }
+            Request::Node(
+                NodeRequest::View(_)
+                | NodeRequest::Status(_)
+                | NodeRequest::Metrics(_)
+                | NodeRequest::Describe(_),
+            ) => Need::Nothing,
             Request::Blocks { request: BlockRequest::Get { .. } | BlockRequest::Held { .. }, .. }
             | Request::Channels(ChannelRequest::Receive { .. }) => Need::READ_ALL,
             Request::Channels(ChannelRequest::Publish(message)) => Need::Write(&message.channel),
@@ -84,41 +87,19 @@ impl Rights {
     }
 
     fn allow_operation(&self, operation: &Operation) -> bool {
-        self.cover(match operation {
-            Operation::Put { key, .. }
-            | Operation::Delete { key }
-            | Operation::CompareAndSwap { key, .. }
-            | Operation::CompareAndDelete { key, .. }
-            | Operation::CompareAndReplace { key, .. }
-            | Operation::Increment { key, .. }
-            | Operation::Expire { key, .. }
-            | Operation::PutFenced { key, .. }
-            | Operation::DeleteFenced { key, .. }
-            | Operation::Acquire { name: key, .. }
-            | Operation::Renew { name: key, .. }
-            | Operation::Release { name: key, .. }
-            | Operation::SetNote { name: key, .. } => Need::Write(key),
+        let effect = operation.effect();
+        self.cover(match (effect.sender, effect.target) {
+            (Sender::Member | Sender::Leader, _) => Need::Member,
+            (Sender::Admin, _) | (_, Target::Imported(_) | Target::Records) => Need::Admin,
+            (_, Target::Key { key, .. } | Target::Lock(key)) => Need::Write(key),
             // Reading several keys at one moment is a transaction, too.
-            Operation::Transact { part }
-            | Operation::Prepare { part, .. }
-            | Operation::Commit { part, .. } => {
+            (_, Target::Part(part, _)) => {
                 return part.conditions.iter().all(|(key, _)| self.cover(Need::Read(key)))
                     && part.changes.iter().all(|(key, _)| self.cover(Need::Write(key)));
             }
             // Only its client knows the id of a transaction.
-            Operation::Abandon { .. } => Need::Nothing,
-            Operation::Clear { .. } | Operation::SealDataset { .. } | Operation::RemoveDataset { .. } => {
-                Need::WRITE_ALL
-            }
-            Operation::RaiseVersions { .. } | Operation::Import { .. } => Need::Admin,
-            Operation::Advance
-            | Operation::Seal { .. }
-            | Operation::Unseal { .. }
-            | Operation::Dissolve { .. }
-            | Operation::Decide { .. }
-            | Operation::Inquire { .. }
-            | Operation::Settle { .. }
-            | Operation::Refuse { .. } => Need::Member,
+            (_, Target::Held(_)) => Need::Nothing,
+            (_, Target::AllKeys(_) | Target::Dataset { .. }) => Need::WRITE_ALL,
         })
     }
 }

@@ -1,4 +1,5 @@
-//! Requests, responses and messages. Any change here needs a new [`PROTOCOL_VERSION`].
+//! Requests, responses and messages. What is released never changes: a new variant goes to the end of its enum, and
+//! belongs to the next [`Level`].
 
 use serde::{Deserialize, Serialize};
 
@@ -6,19 +7,20 @@ use super::access::{AccessRequest, AccessResponse};
 use super::blocks::{BlockRequest, BlockResponse};
 use super::channels::{ChannelRequest, ChannelResponse};
 use super::invite::{InvitationView, InviteRequest};
-use super::node::{NodeRequest, NodeResponse};
+use super::node::{Facts, NodeRequest, NodeResponse};
 use super::work::{WorkRequest, WorkResponse};
 use crate::access::Rights;
 use crate::codec::at_most;
 use crate::id::{NodeId, PartitionId, SwarmId, Version};
+use crate::level::Level;
 use crate::replication::{GroupMessage, MAX_FRAME_MESSAGES};
 use crate::ring::MAX_PARTITIONS;
 use crate::state_machine::{
     Answer, Decision, MAX_RENEWED, Operation, Origin, Query, Reply, TransactionId, Watch,
 };
 
-/// The protocol version of this build. Peers refuse to connect to another version.
-pub const PROTOCOL_VERSION: u8 = 15;
+/// The protocol version of this build. Peers of this version agree on a [`Level`]; those of version 15 have level 1.
+pub const PROTOCOL_VERSION: u8 = 16;
 
 /// Maximum duration of a [`Request::Wait`], in milliseconds: the longest that a vanished client occupies the leader.
 pub const MAX_WAIT_MS: u32 = 30_000;
@@ -175,6 +177,25 @@ impl Request {
             | Self::Channels(_)
             | Self::Invite(_)
             | Self::Access(_) => Recipient::ThisNode,
+        }
+    }
+
+    /// The level that the request belongs to. A node of a lower one is not asked, and the response belongs to no higher
+    /// one: so clients of every level understand what they get.
+    pub fn level(&self) -> Level {
+        match self {
+            Self::Write { operation, .. } => operation.effect().level,
+            Self::Node(request) => request.level(),
+            Self::Read { .. }
+            | Self::Renew { .. }
+            | Self::Wait { .. }
+            | Self::Export { .. }
+            | Self::Piece { .. }
+            | Self::Blocks { .. }
+            | Self::Work { .. }
+            | Self::Channels(_)
+            | Self::Invite(_)
+            | Self::Access(_) => Level::ONE,
         }
     }
 
@@ -438,6 +459,13 @@ pub enum Message {
         /// Passed on by a member between two leaders that have no link. Must not be passed on again.
         forwarded: bool,
     },
+    /// What the sender tells about itself: on each new link, after a change, and with every hello.
+    Facts {
+        /// Members of other swarms ignore the message.
+        swarm: SwarmId,
+        /// The facts.
+        facts: Facts,
+    },
 }
 
 /// A message about one transaction to the leader of a partition.
@@ -507,13 +535,32 @@ pub struct Hello {
 }
 
 impl Message {
+    /// The level that the message belongs to: it is not sent over a link of a lower one.
+    pub fn level(&self) -> Level {
+        match self {
+            // Entries and snapshots have the level of their partition, which all its replicas know.
+            Self::Groups { .. }
+            | Self::Hello(_)
+            | Self::Gossip { .. }
+            | Self::Leading { .. }
+            | Self::Stopping { .. }
+            | Self::Dissolved { .. }
+            | Self::Transactions { .. } => Level::ONE,
+            Self::Facts { .. } => Level::TWO,
+        }
+    }
+
     /// Estimated memory for a received message, where it may be far more than its encoded length.
     pub(crate) fn held_bytes(&self) -> usize {
         match self {
             Self::Groups { messages, .. } => messages.iter().map(GroupMessage::held_bytes).sum(),
             Self::Leading { leads, .. } => size_of_val(leads.as_slice()),
             Self::Transactions { notices, .. } => size_of_val(notices.as_slice()),
-            Self::Hello(_) | Self::Gossip { .. } | Self::Stopping { .. } | Self::Dissolved { .. } => 0,
+            Self::Hello(_)
+            | Self::Gossip { .. }
+            | Self::Stopping { .. }
+            | Self::Dissolved { .. }
+            | Self::Facts { .. } => 0,
         }
     }
 }

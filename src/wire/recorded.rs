@@ -1,6 +1,4 @@
-//! Recorded encodings from the first build of this protocol version: builds of one version must understand each other.
-//!
-//! If a test fails, the encoding has changed: increase [`PROTOCOL_VERSION`] and record it again.
+//! Recorded encodings of level 1. They stay for ever: if a test fails, released programs no longer understand this one.
 
 use std::fmt::Debug;
 
@@ -12,7 +10,6 @@ use crate::id::{PartitionId, ReplicaId, SessionId, SwarmId, Version};
 use crate::replication::{Body, GroupMessage, LogEntry, RaftKind, RaftMessage};
 use crate::state_machine::{Answer, Entry, Kind, Operation, Origin, Query, Reply};
 
-const RECORDED_VERSION: u8 = 15;
 const SWARM: SwarmId = SwarmId(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10);
 const PARTITION: PartitionId = PartitionId(300);
 
@@ -26,7 +23,6 @@ fn encoded<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) -> St
 #[test]
 fn messages_keep_their_encoding() {
     let mut encodings = Vec::new();
-    assert_eq!(PROTOCOL_VERSION, RECORDED_VERSION);
     let state = SwarmState::Created { swarm: SWARM, partitions: 64 };
     encodings.push(encoded(&Message::Hello(Hello { state, empty: false, issued: Version(70_000) })));
     encodings.push(encoded(&Message::Leading { swarm: SWARM, leads: vec![(PARTITION, 7)] }));

@@ -3,8 +3,9 @@
 use super::{Core, NodeEvent, Output, Rest, Stage};
 use crate::hidden::Hidden;
 use crate::id::{PartitionId, SwarmId};
+use crate::level::Level;
 use crate::time::Timestamp;
-use crate::wire::{Member, MemoryStatus, NodeMetrics, NodeStatus, Refusal, SwarmView};
+use crate::wire::{Description, Member, MemoryStatus, NodeMetrics, NodeStatus, Refusal, SwarmView};
 
 impl Member for Core {
     fn view(&self, now: Timestamp) -> Result<SwarmView, Refusal> {
@@ -101,6 +102,26 @@ impl Member for Core {
         }
         // The partition's versions and tokens have leapt ahead; the others should know before they get such a token.
         self.say_hello();
+        Ok(())
+    }
+
+    fn describe(&self) -> Result<Description, Refusal> {
+        match &self.stage {
+            Stage::Serving(swarm) => Ok(swarm.describe()),
+            Stage::Searching(_) | Stage::Left => Err(Refusal::NotServing),
+        }
+    }
+
+    fn finish(&mut self, swarm: SwarmId, level: Level) -> Result<(), Refusal> {
+        let older = self.linked_members(swarm).into_iter().find(|node| self.link_level(*node) < level);
+        if let Some(node) = older.or((self.config.program < level).then_some(self.me)) {
+            return Err(Refusal::BadRequest(format!("{node} runs a program below level {level}")));
+        }
+        match &mut self.stage {
+            Stage::Serving(ours) if ours.id() == swarm => ours.finish(level),
+            Stage::Serving(_) => return Err(Refusal::OtherSwarm),
+            Stage::Searching(_) | Stage::Left => return Err(Refusal::NotServing),
+        }
         Ok(())
     }
 }

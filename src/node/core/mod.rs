@@ -6,6 +6,7 @@
 
 mod event;
 mod member;
+mod older;
 mod other_swarms;
 mod search;
 mod swarm;
@@ -25,6 +26,7 @@ pub(super) use warnings::WarningLimiter;
 
 use crate::hidden::Hidden;
 use crate::id::{NodeId, PartitionId, SwarmId, Version};
+use crate::level::Level;
 use crate::replication::{self, Stored};
 use crate::ring::PartitionCount;
 use crate::time::Timestamp;
@@ -71,6 +73,8 @@ pub(super) struct CoreConfig {
     pub(super) batch_snapshot_bytes: usize,
     /// The node's incarnation as a member: higher than any before a restart.
     pub(super) incarnation: u64,
+    /// The level of the program: the latest, except in the simulator.
+    pub(super) program: Level,
 }
 
 /// What a node resumes from after a restart.
@@ -78,6 +82,7 @@ pub(super) struct CoreConfig {
 pub(super) struct Resume {
     pub(super) swarm: SwarmId,
     pub(super) partitions: PartitionCount,
+    pub(super) level: Level,
     /// Higher than any before the restart.
     pub(super) incarnation: u64,
     pub(super) members: Vec<Remembered>,
@@ -103,7 +108,11 @@ pub(super) enum Output {
     /// Send a message over the link to a peer; it may be lost.
     Send { to: NodeId, message: Message },
     /// Persist that the node is in this swarm, before anything else of the swarm.
-    Begin { swarm: SwarmId, partitions: PartitionCount },
+    Begin { swarm: SwarmId, partitions: PartitionCount, level: Level },
+    /// Persist the swarm's level; report with [`Core::level_saved`]. If the disk is full, this output comes again.
+    SaveLevel(Level),
+    /// Link only with members of at least this level.
+    Require(Level),
     /// Persist that the node is no longer in the swarm. If it `left`, drop its identity as well.
     Abandon { left: bool, holds: HeldData },
     /// Persist these members, to look for them after a restart.
@@ -148,6 +157,8 @@ pub(super) struct Core {
     started: Timestamp,
     /// The linked nodes, and their last hellos. Clients are not among them: a node may have thousands.
     peers: BTreeMap<NodeId, Option<Hello>>,
+    /// The level of the link with each of them.
+    link_levels: BTreeMap<NodeId, Level>,
     /// No peer is in another swarm than this one, so turns need not look for one. `None`: not known.
     only_swarm: Option<SwarmId>,
     stage: Stage,
@@ -189,6 +200,7 @@ impl Core {
             rng: StdRng::seed_from_u64(seed),
             started: now,
             peers: BTreeMap::new(),
+            link_levels: BTreeMap::new(),
             only_swarm: None,
             stage: Stage::Searching(search),
             empty: true,
@@ -211,9 +223,9 @@ impl Core {
     }
 
     fn resume(&mut self, resume: Resume, now: Timestamp) {
-        let Resume { swarm: id, partitions, incarnation, members, stored, findings } = resume;
+        let Resume { swarm: id, partitions, level, incarnation, members, stored, findings } = resume;
         self.config.incarnation = incarnation;
-        let mut swarm = self.new_swarm(id, partitions, now);
+        let mut swarm = self.new_swarm(id, partitions, level, now);
         for finding in findings {
             self.outputs.push_back(Output::Event(NodeEvent::StorageFinding { finding }));
         }
@@ -257,8 +269,9 @@ impl Core {
     }
 
     /// A link to another node is up.
-    pub(super) fn link_up(&mut self, node: NodeId, now: Timestamp) {
+    pub(super) fn link_up(&mut self, node: NodeId, level: Level, now: Timestamp) {
         self.peers.insert(node, None);
+        self.link_levels.insert(node, level);
         if let Stage::Searching(search) = &mut self.stage {
             search.peer_up(node, now);
         }
@@ -268,6 +281,7 @@ impl Core {
 
     /// The link to another node is gone.
     pub(super) fn link_down(&mut self, node: NodeId, now: Timestamp) {
+        self.link_levels.remove(&node);
         if self.peers.remove(&node).is_none() {
             return;
         }
@@ -305,6 +319,7 @@ impl Core {
             Message::Transactions { swarm: id, notices, forwarded } if id == swarm.id() => {
                 swarm.transaction_notices(notices, forwarded, now);
             }
+            Message::Facts { swarm: id, facts } if id == swarm.id() => swarm.hear_facts(from, facts, now),
             Message::Stopping { swarm: id } if id == swarm.id() => swarm.other_stopping(from),
             _ => {}
         }
@@ -340,6 +355,14 @@ impl Core {
         if let Stage::Serving(swarm) = &mut self.stage {
             swarm.persisted(batch, now);
         }
+    }
+
+    /// The level of an [`Output::SaveLevel`] is on the disk, or the node has none.
+    pub(super) fn level_saved(&mut self, level: Level, now: Timestamp) {
+        if let Stage::Serving(swarm) = &mut self.stage {
+            swarm.level_saved(level, now);
+        }
+        self.shut_out_older();
     }
 
     /// The snapshot of an [`Output::Save`] is on the disk.
@@ -451,6 +474,7 @@ impl Core {
             if let Stage::Serving(swarm) = &mut self.stage {
                 swarm.note_issued(swarm.issued());
                 swarm.repeat_leads();
+                swarm.repeat_facts();
             }
             self.say_hello();
             self.look_for_seals(now);
@@ -478,10 +502,18 @@ impl Core {
 
     /// The next output; `None`: wait for an input.
     pub(super) fn poll_output(&mut self, now: Timestamp) -> Option<Output> {
-        if self.outputs.is_empty() {
-            self.advance(now);
+        loop {
+            if self.outputs.is_empty() {
+                self.advance(now);
+            }
+            let mut output = self.outputs.pop_front()?;
+            if let Output::Send { to, message } = &mut output
+                && !self.fit(*to, message)
+            {
+                continue;
+            }
+            return Some(output);
         }
-        self.outputs.pop_front()
     }
 
     /// The id of the node's swarm, if it has one.
@@ -533,16 +565,17 @@ impl Core {
 
     fn create(&mut self, now: Timestamp) {
         let id = SwarmId::new(self.rng.random());
-        let mut swarm = self.new_swarm(id, self.config.partitions, now);
+        let level = self.common_level();
+        let mut swarm = self.new_swarm(id, self.config.partitions, level, now);
         swarm.create(now);
-        self.begin(id, self.config.partitions);
+        self.begin(id, self.config.partitions, level);
         self.outputs.push_back(Output::Event(NodeEvent::Created(id)));
         self.serve(swarm, now);
     }
 
-    fn begin(&mut self, swarm: SwarmId, partitions: PartitionCount) {
+    fn begin(&mut self, swarm: SwarmId, partitions: PartitionCount, level: Level) {
         if self.config.durable {
-            self.outputs.push_back(Output::Begin { swarm, partitions });
+            self.outputs.push_back(Output::Begin { swarm, partitions, level });
         }
     }
 
@@ -553,14 +586,21 @@ impl Core {
     }
 
     fn join(&mut self, id: SwarmId, partitions: PartitionCount, now: Timestamp) {
-        let swarm = self.new_swarm(id, partitions, now);
-        self.begin(id, partitions);
+        // The members tell their level next.
+        let swarm = self.new_swarm(id, partitions, Level::ONE, now);
+        self.begin(id, partitions, Level::ONE);
         self.outputs.push_back(Output::Event(NodeEvent::Joined(id)));
         self.serve(swarm, now);
     }
 
-    fn new_swarm(&mut self, id: SwarmId, partitions: PartitionCount, now: Timestamp) -> Box<Swarm> {
-        Box::new(Swarm::new(self.me, id, partitions, &self.config, self.rng.next_u64(), now))
+    fn new_swarm(
+        &mut self,
+        id: SwarmId,
+        partitions: PartitionCount,
+        level: Level,
+        now: Timestamp,
+    ) -> Box<Swarm> {
+        Box::new(Swarm::new(self.me, id, partitions, level, &self.config, self.rng.next_u64(), now))
     }
 
     fn serve(&mut self, swarm: Box<Swarm>, now: Timestamp) {
@@ -576,8 +616,11 @@ impl Core {
         }
     }
 
-    fn hello_from(&mut self, from: NodeId, hello: Hello, now: Timestamp) {
+    fn hello_from(&mut self, from: NodeId, mut hello: Hello, now: Timestamp) {
         self.only_swarm = None;
+        let is_older = self.is_older(from);
+        // Its swarm can't dissolve into this one.
+        hello.empty &= !is_older;
         let Some(last) = self.peers.get_mut(&from) else { return };
         let before = last.as_ref().and_then(Hello::swarm);
         let after = hello.swarm();
@@ -587,6 +630,9 @@ impl Core {
             return;
         }
         *last = Some(hello.clone());
+        if is_older {
+            return self.shut_out_older();
+        }
         if let Stage::Serving(swarm) = &mut self.stage
             && after == Some(swarm.id())
         {
@@ -619,6 +665,7 @@ impl Core {
     /// Starts a new search for a swarm.
     fn search(&mut self, holds: HeldData, now: Timestamp) {
         self.abandon(false, holds);
+        self.outputs.push_back(Output::Require(Level::ONE));
         let window = self.config.discovery_window.max(SECOND_WINDOW);
         let may_create = self.config.creation == Creation::Free;
         let mut search = SwarmSearch::new(self.me, may_create, window, now);

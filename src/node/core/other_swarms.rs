@@ -49,6 +49,7 @@ impl Core {
     pub(crate) fn holds_data(&mut self) {
         if std::mem::replace(&mut self.empty, false) {
             self.say_hello();
+            self.shut_out_older();
         }
     }
 

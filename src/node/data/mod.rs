@@ -31,6 +31,7 @@ use crate::access::AccessList;
 use crate::codec::{DecodeError, decode, encode};
 use crate::hidden::Hidden;
 use crate::id::{PartitionId, SwarmId};
+use crate::level::Level;
 use crate::net::{Identity, Secret};
 use crate::replication::{LargeSnapshot, Write};
 use crate::ring::PartitionCount;
@@ -60,6 +61,8 @@ const MIN_FREE_BYTES: u64 = 16 * 1024 * 1024;
 #[derive(Debug)]
 pub(super) struct Data {
     dir: DataDir,
+    /// As the directory has it.
+    level: Level,
     config: StoreConfig,
     swarm: Option<SwarmFile>,
     /// The node's previous swarm, until it enters another one.
@@ -200,6 +203,7 @@ impl Data {
     fn read(path: &Path, progress: impl FnMut(Progress)) -> Result<OpenedData, DataError> {
         let dir = DataDir::open(path)?;
         let mut data = Self {
+            level: dir.level()?,
             dir,
             config: StoreConfig::default(),
             swarm: None,
@@ -243,6 +247,7 @@ impl Data {
             resume: Resume {
                 swarm: file.swarm,
                 partitions,
+                level: data.level,
                 incarnation: file.starts * INCARNATIONS_PER_START,
                 members: file.members.clone(),
                 stored: recovered.stored,
@@ -353,6 +358,7 @@ impl Data {
         access: Option<&AccessList>,
         swarm: SwarmId,
         partitions: PartitionCount,
+        level: Level,
     ) -> Result<(), DataError> {
         let mut file = SwarmFile {
             name: name.to_owned(),
@@ -369,9 +375,15 @@ impl Data {
         let owner = Arc::clone(&self.owner);
         let mut owner = lock(&owner);
         *owner = Some(swarm);
-        if self.previous.is_some_and(|previous| previous.swarm == swarm || previous.holds == HeldData::Data) {
+        // A restart must not find the previous swarm with the level of this one.
+        if level != self.level
+            || self
+                .previous
+                .is_some_and(|previous| previous.swarm == swarm || previous.holds == HeldData::Data)
+        {
             self.retire_previous()?;
         }
+        self.set_level(level).map_err(|error| DataError::from(error).or_full(self.dir.path()))?;
         let store = match self.enter(&file) {
             Err(DataError::Full { .. }) if self.previous.is_some() => {
                 self.retire_previous()?;
@@ -384,6 +396,15 @@ impl Data {
         }
         self.swarm = Some(file);
         self.store = Some(store);
+        Ok(())
+    }
+
+    /// Saves the level of the swarm. Blocks for some milliseconds.
+    pub(super) fn set_level(&mut self, level: Level) -> Result<(), FileError> {
+        if level != self.level {
+            self.dir.set_level(level)?;
+            self.level = level;
+        }
         Ok(())
     }
 

@@ -12,7 +12,7 @@ fn open(home: &TempDir) -> Result<OpenedData, DataError> {
 }
 
 fn begin(data: &mut Data, swarm: SwarmId) {
-    data.begin("test", None, swarm, PartitionCount::new(1).unwrap()).unwrap();
+    data.begin("test", None, swarm, PartitionCount::new(1).unwrap(), Level::LATEST).unwrap();
 }
 
 /// Persists a replica's vote.

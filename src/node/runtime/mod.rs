@@ -294,12 +294,12 @@ impl Runtime {
     fn handle_links(&mut self) -> Vec<NodeId> {
         let mut broken = Vec::new();
         for (node, change) in self.inbox.links.take() {
-            if change.up {
+            if let Some(level) = change.up {
                 let now = self.clock.now();
                 if change.down {
                     self.core.link_down(node, now);
                 }
-                self.core.link_up(node, now);
+                self.core.link_up(node, level, now);
                 self.tell_access(node);
             } else {
                 broken.push(node);
@@ -429,6 +429,16 @@ impl Runtime {
                 Output::Event(event) => self.event(event),
                 Output::Seal { from, partitions, into, attempt, purpose } => {
                     self.seal(from, partitions, into, attempt, purpose);
+                }
+                Output::Require(level) => self.net.require(level),
+                Output::SaveLevel(level) => {
+                    match self.data.as_mut().map_or(Ok(()), |data| data.set_level(level)) {
+                        Ok(()) => self.core.level_saved(level, now),
+                        Err(error) if error.is_full() => {
+                            tracing::warn!(%error, "the upgrade waits for free disk space");
+                        }
+                        Err(error) => return Err(error.to_string()),
+                    }
                 }
                 Output::Left => self.shared.left.cancel(),
                 Output::Begin { .. }
@@ -560,8 +570,8 @@ async fn next_disk_event(data: &mut Option<Data>) -> storage::Event {
 /// Persists an output. An error says why that failed.
 fn keep(data: &mut Data, name: &str, net: &Net, output: Output) -> Result<(), String> {
     let result = match output {
-        Output::Begin { swarm, partitions } => {
-            data.begin(name, net.access_list().as_deref(), swarm, partitions)
+        Output::Begin { swarm, partitions, level } => {
+            data.begin(name, net.access_list().as_deref(), swarm, partitions, level)
         }
         Output::Abandon { left, holds } => data.abandon(left, holds),
         Output::Remember { members } => {

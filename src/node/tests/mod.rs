@@ -7,6 +7,7 @@
 mod disks;
 mod secrets;
 mod starts;
+mod upgrades;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

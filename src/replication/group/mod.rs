@@ -46,6 +46,7 @@ use super::shared::Shared;
 use super::snapshot::{Arrived, Incoming, Outgoing};
 use super::{DriverConfig, Outcome, Refusal};
 use crate::id::{NodeId, PartitionId, ReplicaId};
+use crate::level::Level;
 use crate::state_machine::StateMachine;
 use crate::time::Timestamp;
 #[cfg(test)]
@@ -125,7 +126,7 @@ type GroupResult = Result<Group, raft::Error>;
 
 impl Group {
     /// The first replica of a new group: its only voter, which leads at once.
-    pub(super) fn first(partition: PartitionId, shared: &mut Shared) -> GroupResult {
+    pub(super) fn first(partition: PartitionId, level: Level, shared: &mut Shared) -> GroupResult {
         let roster = Roster {
             replicas: BTreeMap::from([(ReplicaId(1), shared.me)]),
             last_replica: 1,
@@ -134,6 +135,7 @@ impl Group {
         let voting = Voting { voters: vec![1], ..Voting::default() };
         let log = Log::first(&voting);
         let mut group = Self::make(partition, ReplicaId(1), log, roster, voting, shared)?;
+        group.machine = StateMachine::at(level);
         group.begin_alone(shared)?;
         Ok(group)
     }

@@ -8,6 +8,8 @@
 //! - *A much higher token is refused.* [`MAX_AHEAD`] allows for numbers that were issued since the last message. After
 //!   a recovery, a partition's numbers leap, and others may refuse its tokens for some seconds; clients repeat the
 //!   write.
+//!   A key whose own fence is that high takes any token: it is from protocol 6, which accepted tokens from elsewhere,
+//!   such as times.
 //! - *A grant continues above that number.* So the next holder of a lock can write what earlier tokens have written, no
 //!   matter which lock those were from, or whether they were invented.
 //!
@@ -44,7 +46,11 @@ impl Group {
     /// Checks the numbers in a client's operation.
     pub(super) fn check_numbers(&self, operation: &Operation, shared: &Shared) -> Result<(), Refusal> {
         let known = Self::highest_token(shared.issued.max(self.machine.highest()));
-        if operation.highest_token().is_some_and(|token| token.0 > known) {
+        let is_beyond = |token: FencingToken| token.0 > known;
+        if operation
+            .tokens()
+            .any(|(key, token)| is_beyond(token) && !self.machine.fence(key).is_some_and(is_beyond))
+        {
             return Err(Refusal::UnknownToken);
         }
         match operation {

@@ -20,10 +20,11 @@ use super::disk_full::ProposalsBlocked;
 use super::{Group, Shared};
 use crate::codec::{self, DecodeError};
 use crate::id::ReplicaId;
+use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::replication::{Outcome, Output, Refusal, convert};
 use crate::state_machine::{
-    Abort, Command, MAX_PART_BYTES, Operation, Origin, PartitionTime, Reply, Transacted,
+    Abort, Command, MAX_PART_BYTES, Operation, Origin, PartitionTime, Reply, Step, Target, Transacted,
 };
 use crate::time::Timestamp;
 
@@ -119,7 +120,34 @@ impl Group {
         part.conditions.iter().any(|(key, _)| lead.wanted.contains_key(key.as_slice()))
     }
 
+    /// Proposes a level. The caller knows that every replica is on a member of that level.
+    pub(in crate::replication) fn raise_level(&mut self, to: Level, shared: &mut Shared) {
+        let is_free = self.lead.as_ref().is_some_and(|lead| !lead.advancing)
+            && self.raw.raft.lead_transferee.is_none()
+            && self.proposals_blocked(shared).is_none();
+        if is_free
+            && self.append(None, None, Operation::RaiseLevel { to }, shared).is_ok()
+            && let Some(lead) = &mut self.lead
+        {
+            lead.advancing = true;
+        }
+    }
+
+    /// Adds a command to this turn's proposals, unless it is above the partition's level.
     pub(super) fn enqueue(
+        &mut self,
+        tag: Option<u64>,
+        origin: Option<Origin>,
+        operation: Operation,
+        shared: &mut Shared,
+    ) -> Result<(), Refusal> {
+        if operation.effect().level > self.machine.level() {
+            return Err(Refusal::Unfinished);
+        }
+        self.append(tag, origin, operation, shared)
+    }
+
+    fn append(
         &mut self,
         tag: Option<u64>,
         origin: Option<Origin>,
@@ -381,9 +409,10 @@ impl Group {
         let watched = self.lead.as_ref().is_some_and(|lead| lead.watcher_count > 0);
         let keys = if watched { self.machine.changed_by(&command.operation) } else { Vec::new() };
         let expires = watched && self.machine.next_due().is_some_and(|due| due <= command.time);
-        let releases = matches!(command.operation, Operation::Decide { .. } | Operation::Abandon { .. });
-        let locks = matches!(command.operation, Operation::Prepare { .. } | Operation::Commit { .. });
-        let clears = matches!(command.operation, Operation::Clear { .. });
+        let target = command.operation.effect().target;
+        let releases = matches!(target, Target::Held(_));
+        let locks = matches!(target, Target::Part(_, Step::Prepare | Step::Commit(_)));
+        let clears = matches!(target, Target::AllKeys(_));
         let reply = if self.lead.as_ref().is_some_and(|lead| lead.recent.is_some()) {
             self.apply_recorded(index, command, shared)
         } else {

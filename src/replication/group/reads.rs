@@ -271,7 +271,7 @@ impl Group {
                 self.block(Read { tag, ask: Ask::ExportAfter(newest) }, shared);
             }
             Ask::ExportAfter(_) => {
-                shared.outcome(tag, Outcome::Export(self.machine.freeze()));
+                shared.outcome(tag, Outcome::Export(self.machine.export()));
             }
             Ask::Wait(Watch::Prefix { prefix, after }) => {
                 self.watch_changes(tag, Wanted::Keys(prefix), after, shared);

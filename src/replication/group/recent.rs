@@ -15,8 +15,8 @@ use std::time::Duration;
 use super::{Group, Shared};
 use crate::replication::{Outcome, Refusal};
 use crate::state_machine::{
-    Answer, Command, Entry, KeyBytes, KeyEvent, MAX_EVENTS, MAX_SCAN_BYTES, Operation, Position, Query,
-    Reply, StateMachine,
+    Answer, Command, Entry, KeyBytes, KeyEvent, MAX_EVENTS, MAX_SCAN_BYTES, Position, Query, Reply,
+    StateMachine, Target,
 };
 use crate::time::Timestamp;
 
@@ -205,7 +205,7 @@ impl Group {
 
     /// Applies a command, and records the keys that it changes.
     pub(super) fn apply_recorded(&mut self, index: u64, command: Command, shared: &mut Shared) -> Reply {
-        if matches!(command.operation, Operation::Import { .. } | Operation::Clear { .. }) {
+        if matches!(command.operation.effect().target, Target::Imported(_) | Target::AllKeys(_)) {
             let reply = self.machine.apply(index, command);
             self.forget_changes(index, shared);
             return reply;

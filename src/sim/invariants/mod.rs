@@ -1,7 +1,7 @@
 //! The invariants, one property per file.
 //!
 //! After every step, the node that took it is checked ([`Judge::look`]): [`one_leader`], [`committed_stays`],
-//! [`quorums_intersect`]; and the disks: [`disk_stops_nothing`]. After the heal: [`available`], [`rings_agree`],
+//! [`quorums_intersect`]; and the disks: [`disk_stops_nothing`], [`within_level`]. After the heal: [`available`], [`rings_agree`],
 //! [`no_removed_voter`], [`replicas_agree`], [`leaders_known`], [`transactions_end`].
 
 pub(in crate::node) mod available;
@@ -14,6 +14,7 @@ mod quorums_intersect;
 pub(in crate::node) mod replicas_agree;
 pub(in crate::node) mod rings_agree;
 pub(in crate::node) mod transactions_end;
+pub(in crate::node) mod within_level;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -40,6 +40,8 @@ const FORMAT_WITH_DATASETS: u8 = 4;
 const FORMAT_WITH_TRANSACTIONS: u8 = 5;
 /// First byte of a snapshot with values that are no strings, for the same reason.
 const FORMAT_WITH_KINDS: u8 = 6;
+/// First byte of the snapshot of a partition of level 2, whatever it holds.
+const FORMAT_OF_LEVEL_TWO: u8 = 7;
 /// The SHA-1 of everything before it. It detects damage, not forgery: a node that can send snapshots can write keys
 /// anyway.
 const CHECKSUM_BYTES: usize = 20;

@@ -6,12 +6,13 @@ use bincode::config;
 use sha1::{Digest, Sha1};
 
 use super::{
-    CHECKSUM_BYTES, FORMAT, FORMAT_WITH_DATASETS, FORMAT_WITH_KINDS, FORMAT_WITH_TRANSACTIONS, LENGTH_BYTES,
-    Record, malformed,
+    CHECKSUM_BYTES, FORMAT, FORMAT_OF_LEVEL_TWO, FORMAT_WITH_DATASETS, FORMAT_WITH_KINDS,
+    FORMAT_WITH_TRANSACTIONS, LENGTH_BYTES, Record, malformed,
 };
 use crate::codec::{DecodeError, decode};
 use crate::dataset::Manifest;
 use crate::id::{SessionId, Version};
+use crate::level::Level;
 use crate::state_machine::kv::Slot;
 use crate::state_machine::lock::{Claim, ClaimEntry};
 use crate::state_machine::transaction::{Part, Prepared, TransactionId};
@@ -109,7 +110,7 @@ impl Restoring {
         if self.format == 0 {
             match records.split_first() {
                 None => return Ok(0),
-                Some((format @ FORMAT..=FORMAT_WITH_KINDS, rest)) => {
+                Some((format @ FORMAT..=FORMAT_OF_LEVEL_TWO, rest)) => {
                     (self.format, records) = (*format, rest);
                 }
                 Some(_) => return Err(malformed("unknown snapshot format")),
@@ -154,8 +155,9 @@ impl Restoring {
         if version_offset > MAX_VERSION_FLOOR {
             return Err(malformed("snapshot has a version floor above the limit"));
         }
+        let level = if self.format >= FORMAT_OF_LEVEL_TWO { Level::TWO } else { Level::ONE };
         self.state =
-            StateMachine { time, applied, version_offset, import, sealed, ..StateMachine::default() };
+            StateMachine { time, applied, version_offset, import, sealed, ..StateMachine::at(level) };
         self.state.locks.restore_last_token(last_token);
         self.claimed = Some(Claimed { keys, fences, claims, sessions, ..Claimed::default() });
         Ok(())

@@ -8,10 +8,12 @@ use std::vec;
 use sha1::{Digest, Sha1};
 
 use super::{
-    FORMAT, FORMAT_WITH_DATASETS, FORMAT_WITH_KINDS, FORMAT_WITH_TRANSACTIONS, LENGTH_BYTES, Record,
+    FORMAT, FORMAT_OF_LEVEL_TWO, FORMAT_WITH_DATASETS, FORMAT_WITH_KINDS, FORMAT_WITH_TRANSACTIONS,
+    LENGTH_BYTES, Record,
 };
 use crate::codec::{encode, encode_into};
 use crate::id::FencingToken;
+use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::state_machine::kv::{Chunk, Slot};
 use crate::state_machine::lock::ClaimEntry;
@@ -43,9 +45,10 @@ pub struct Frozen {
 }
 
 impl Frozen {
-    pub(in crate::state_machine) fn new(state: &StateMachine) -> Self {
+    pub(in crate::state_machine) fn new(state: &StateMachine, level: Level) -> Self {
         let mut buffer = Vec::new();
         buffer.push(match state.datasets.is_empty() {
+            _ if level >= Level::TWO => FORMAT_OF_LEVEL_TWO,
             _ if has_kinds(state) => FORMAT_WITH_KINDS,
             _ if has_transactions(state) => FORMAT_WITH_TRANSACTIONS,
             true => FORMAT,
@@ -140,7 +143,7 @@ impl Eq for Frozen {}
 
 /// The whole snapshot.
 pub(in crate::state_machine) fn write(state: &StateMachine) -> Vec<u8> {
-    Frozen::new(state).into_bytes(state.keys.bytes() + (1 + state.keys.len()) * KEY_RECORD_BYTES)
+    state.freeze().into_bytes(state.keys.bytes() + (1 + state.keys.len()) * KEY_RECORD_BYTES)
 }
 
 /// Whether a value is no string, or could become one by a transaction that is not decided.

@@ -215,9 +215,9 @@ impl Part {
         size_of_val(self.conditions.as_slice()) + size_of_val(self.changes.as_slice())
     }
 
-    /// The fencing tokens of its changes.
-    pub(super) fn tokens(&self) -> impl Iterator<Item = FencingToken> {
-        self.changes.iter().filter_map(|(_, change)| change.token())
+    /// The keys that it changes with a fencing token, each with the token.
+    pub(super) fn tokens(&self) -> impl Iterator<Item = (&[u8], FencingToken)> {
+        self.changes.iter().filter_map(|(key, change)| Some((key.as_slice(), change.token()?)))
     }
 
     /// Bytes of keys and values.

@@ -8,6 +8,7 @@ use crate::id::{PartitionId, Version};
 use crate::mutation::{Mutation, planted};
 use crate::state_machine::StateMachine;
 use crate::state_machine::command::{MAX_VALUE_BYTES, Operation, PartitionTime, Reply};
+use crate::state_machine::effect::{Step, Target, Write};
 use crate::state_machine::import::Imported;
 use crate::state_machine::kind::KeyEvent;
 use crate::state_machine::kv::Slot;
@@ -19,14 +20,19 @@ impl StateMachine {
         if self.key_locks.is_empty() {
             return false;
         }
-        match operation {
-            Operation::Transact { part } => self.key_locks.refuses(part),
-            Operation::Import { items, .. } => {
+        match operation.effect().target {
+            Target::Key { key, .. } => self.key_locks.refuses_write(key),
+            Target::Part(part, Step::Whole) => self.key_locks.refuses(part),
+            Target::Imported(items) => {
                 items.iter().filter_map(Imported::key).any(|key| self.key_locks.refuses_write(key))
             }
-            // All keys.
-            Operation::Clear { .. } => true,
-            operation => operation.written_key().is_some_and(|key| self.key_locks.refuses_write(key)),
+            Target::AllKeys(_) => true,
+            // The steps of a transaction abort it instead.
+            Target::Part(_, Step::Prepare | Step::Commit(_))
+            | Target::Held(_)
+            | Target::Lock(_)
+            | Target::Dataset { .. }
+            | Target::Records => false,
         }
     }
 
@@ -258,23 +264,29 @@ impl StateMachine {
         let changes = |part: &Part| {
             part.changes.iter().map(|(key, change)| (key.to_vec(), change.event())).collect::<Vec<_>>()
         };
-        match operation {
-            Operation::Transact { part } | Operation::Commit { part, .. } => changes(part),
-            Operation::Decide { decisions } => {
+        match operation.effect().target {
+            Target::Key { key, write, .. } => {
+                let event = match write {
+                    Write::Increment => Some(KeyEvent::Incremented),
+                    Write::Expire { ttl_ms } => Some(KeyEvent::of_ttl(ttl_ms)),
+                    Write::Set { .. } | Write::Delete => None,
+                };
+                vec![(key.to_vec(), event)]
+            }
+            Target::Part(part, Step::Whole | Step::Commit(_)) => changes(part),
+            Target::Held(decisions) => {
                 let held = decisions.iter().filter_map(|decision| self.key_locks.get(&decision.id));
                 held.flat_map(|held| changes(&held.part)).collect()
             }
-            Operation::Import { items, .. } => {
+            Target::Imported(items) => {
                 items.iter().filter_map(Imported::key).map(|key| (key.to_vec(), None)).collect()
             }
-            operation => {
-                let event = match operation {
-                    Operation::Increment { .. } => Some(KeyEvent::Incremented),
-                    Operation::Expire { ttl_ms, .. } => Some(KeyEvent::of_ttl(*ttl_ms)),
-                    _ => None,
-                };
-                operation.key().map(|key| (key.to_vec(), event)).into_iter().collect()
-            }
+            Target::Lock(name) => vec![(name.to_vec(), None)],
+            // The caller tells everybody of a change of all keys.
+            Target::AllKeys(_)
+            | Target::Part(_, Step::Prepare)
+            | Target::Dataset { .. }
+            | Target::Records => Vec::new(),
         }
     }
 

@@ -9,6 +9,7 @@ mod recover;
 mod status;
 mod stop;
 mod ticket;
+mod upgrade;
 mod view;
 
 use serde::{Deserialize, Serialize};
@@ -17,11 +18,13 @@ pub use metrics::{
     JobMetrics, LATENCY_BOUNDS_US, Latency, NodeMetrics, RequestKind, RequestMetrics, RequestOutcome,
 };
 pub use status::{MemoryStatus, NodeStatus, PartitionStatus, StorageStatus};
+pub use upgrade::{Description, Facts};
 pub use view::{MAX_SHOWN_MEMBERS, MemberView, SwarmView};
 
 use super::{Refusal, Request, Response};
 use crate::hidden::Hidden;
 use crate::id::{PartitionId, SwarmId};
+use crate::level::Level;
 use crate::time::Timestamp;
 
 /// A request that one node answers itself.
@@ -31,6 +34,9 @@ pub trait Ask {
 
     /// Whether the request changes anything. If its answer is lost, the change may have happened.
     const CHANGES: bool = false;
+
+    /// The level that the request belongs to: programs below it are not asked.
+    const LEVEL: Level = Level::ONE;
 
     /// Lets a member answer the request.
     ///
@@ -80,6 +86,22 @@ pub trait Member {
         empty: bool,
         now: Timestamp,
     ) -> Result<(), Refusal>;
+
+    /// The levels of the node and of its replicas.
+    ///
+    /// # Errors
+    /// If the node has no swarm.
+    fn describe(&self) -> Result<Description, Refusal> {
+        Err(Refusal::NotServing)
+    }
+
+    /// Starts to raise the level of the swarm.
+    ///
+    /// # Errors
+    /// If the node, or a member that it is linked with, runs a program below that level.
+    fn finish(&mut self, _swarm: SwarmId, _level: Level) -> Result<(), Refusal> {
+        Err(Refusal::NotServing)
+    }
 }
 
 /// An [`Ask`] in the list of requests, which can therefore be sent.
@@ -106,6 +128,13 @@ macro_rules! requests {
         }
 
         impl NodeRequest {
+            /// The level that the request and its answer belong to.
+            pub fn level(&self) -> Level {
+                match self {
+                    $(Self::$name(_) => <$name as Ask>::LEVEL,)*
+                }
+            }
+
             /// Lets a member answer the request.
             pub fn answer(self, member: &mut impl Member, now: Timestamp) -> Response {
                 match self {
@@ -154,4 +183,8 @@ requests! {
     recover::Recover,
     /// What the node has counted since its start.
     metrics::Metrics,
+    /// The node's levels and facts.
+    upgrade::Describe,
+    /// Raise the level of the swarm.
+    upgrade::Finish,
 }

@@ -133,6 +133,8 @@ struct Lab {
     ended: Vec<Process>,
     /// Additional environment variables of a node.
     environment: BTreeMap<usize, Vec<(&'static str, OsString)>>,
+    /// The program of a node, where it is not the one under test.
+    programs: BTreeMap<usize, PathBuf>,
     /// How many seconds the clocks of a node are ahead of this machine's.
     clocks: BTreeMap<usize, u64>,
     /// Memory limits of nodes, where they are lower than the machine's memory.
@@ -182,6 +184,7 @@ impl Lab {
             nodes: BTreeMap::new(),
             ended: Vec::new(),
             environment: BTreeMap::new(),
+            programs: BTreeMap::new(),
             clocks: BTreeMap::new(),
             memory: BTreeMap::new(),
             hosts,
@@ -230,6 +233,9 @@ impl Lab {
     /// memory is limited.
     fn node_command(&self, node: usize) -> Command {
         let host = self.host_of(node);
+        if let Some(program) = self.programs.get(&node) {
+            return self.command(host, program);
+        }
         if let Some(group) = self.memory.get(&node) {
             let mut command = self.command(host, Path::new("sh"));
             command.args(["-c", "echo $$ > \"$0\" && exec \"$@\""]).arg(group.processes()).arg(binary());

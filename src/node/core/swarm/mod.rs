@@ -10,6 +10,7 @@ mod placement;
 mod reconcile;
 mod requests;
 mod transactions;
+mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -22,11 +23,12 @@ pub(crate) use placement::Remembered;
 
 use super::{CoreConfig, HeldData, NodeEvent, Output, WarningLimiter};
 use crate::id::{NodeId, PartitionId, SwarmId, Version};
+use crate::level::Level;
 use crate::membership::{Me, MemberState, Membership, MembershipConfig};
 use crate::replication::{self, Driver, DriverConfig, GroupMessage, MemoryUse, Role, Stored};
 use crate::ring::{PartitionCount, Ring};
 use crate::time::Timestamp;
-use crate::wire::{MemoryStatus, Message, Response};
+use crate::wire::{Facts, MemoryStatus, Message, Response};
 use export::Exports;
 use leaving::Leaving;
 use placement::{SETTLE, STEP_INTERVAL};
@@ -46,6 +48,11 @@ pub(crate) struct Swarm {
     partitions: PartitionCount,
     replicas: usize,
     replace_after: Duration,
+    /// The level of this program.
+    program: Level,
+    /// What this node tells the others about itself, and what they have told.
+    facts: Facts,
+    told: BTreeMap<NodeId, Facts>,
     membership: Membership,
     ring: Ring,
     /// The members and weights that the ring was built from.
@@ -99,6 +106,7 @@ impl Swarm {
         me: NodeId,
         id: SwarmId,
         partitions: PartitionCount,
+        level: Level,
         config: &CoreConfig,
         seed: u64,
         now: Timestamp,
@@ -126,6 +134,9 @@ impl Swarm {
             partitions,
             replicas: config.replicas,
             replace_after: config.replace_after,
+            program: config.program,
+            facts: Facts { level },
+            told: BTreeMap::new(),
             membership,
             ring: Ring::new([(me, config.weight)], partitions, config.replicas),
             placed: vec![(me, config.weight)],
@@ -155,7 +166,7 @@ impl Swarm {
 
     /// Creates the swarm, with this node as its first member.
     pub(crate) fn create(&mut self, now: Timestamp) {
-        self.driver.create(self.partitions.get(), now);
+        self.driver.create_at(self.level(), self.partitions.get(), now);
     }
 
     /// Resumes the swarm after a restart.
@@ -239,6 +250,7 @@ impl Swarm {
         self.linked.insert(node);
         self.membership.link_up(node);
         self.driver.link_up(node, now);
+        self.tell_facts(node);
         let leads: Vec<_> = self.my_leads().collect();
         if !leads.is_empty() {
             let message = Message::Leading { swarm: self.id, leads };

@@ -161,6 +161,7 @@ impl Swarm {
                 unsettled = true;
                 continue;
             }
+            unsettled |= self.raise(partition, &group, now);
             let view = group_view(&group);
             moving += usize::from(!view.learners.is_empty());
             // A node that lost its replica gets another one, once the lost one is removed.
@@ -171,8 +172,12 @@ impl Swarm {
             // A node with a full disk can store nothing, and must not lead.
             let is_full =
                 |node: NodeId| group.progress.iter().any(|replica| replica.full && replica.node == node);
-            let stays =
-                |node| self.linked.contains(&node) && !self.others_stopping.contains(&node) && !is_full(node);
+            let stays = |node| {
+                self.linked.contains(&node)
+                    && !self.others_stopping.contains(&node)
+                    && !is_full(node)
+                    && self.has_level(node)
+            };
             let step = next_step(self.me, &view, &targets, stays);
             unsettled |= step.is_some() || !view.learners.is_empty();
             let base = group.config;

@@ -286,9 +286,9 @@ impl Swarm {
                 replication::Refusal::NoQuorum => Refusal::NoQuorum,
                 replication::Refusal::Overloaded => Refusal::Overloaded,
                 replication::Refusal::NoReplica => Refusal::NotLeader { leader: None },
-                replication::Refusal::TooLarge | replication::Refusal::TooFarAhead => {
-                    Refusal::BadRequest(refusal.to_string())
-                }
+                replication::Refusal::TooLarge
+                | replication::Refusal::TooFarAhead
+                | replication::Refusal::Unfinished => Refusal::BadRequest(refusal.to_string()),
                 replication::Refusal::UnknownToken => Refusal::UnknownToken,
                 replication::Refusal::StorageFull if self.disk.stalled && !self.disk.full => {
                     Refusal::Overloaded

@@ -8,6 +8,7 @@ mod home;
 mod loss;
 mod many;
 mod restart;
+mod upgrade;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

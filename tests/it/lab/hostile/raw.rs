@@ -17,7 +17,6 @@ use libp2p::identity::Keypair;
 use libp2p::{noise, tcp, yamux};
 use roundtable::id::NodeId;
 use roundtable::net::Ticket;
-use roundtable::wire::PROTOCOL_VERSION;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -35,6 +34,8 @@ const REQUEST: u8 = 1;
 /// The kind of a message frame.
 const MESSAGE: u8 = 5;
 const WELCOME: u8 = 0;
+/// The version of the hello without levels.
+const PROTOCOL: u8 = 15;
 const MEMBER: u8 = 1;
 
 type Wish = oneshot::Sender<SubstreamBox>;
@@ -118,14 +119,9 @@ impl Raw {
         let secret = ticket.secret.as_ref().expect("one").as_bytes();
         let derived = |purpose: &str| Sha256::new().chain_update(purpose).chain_update(secret).finalize();
         let key = SigningKey::from_bytes(&derived("roundtable signing key\0").into());
-        let hello = [
-            b"RTBL",
-            &[PROTOCOL_VERSION, 81, 0, MEMBER][..],
-            &nonce,
-            &instance,
-            key.verifying_key().as_bytes(),
-        ]
-        .concat();
+        let hello =
+            [b"RTBL", &[PROTOCOL, 81, 0, MEMBER][..], &nonce, &instance, key.verifying_key().as_bytes()]
+                .concat();
         let mut said = Introduction { hello, proof: Vec::new() };
         if let Some(replayed) = replayed {
             said.hello.clone_from(&replayed.hello);

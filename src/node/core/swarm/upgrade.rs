@@ -1,0 +1,84 @@
+//! Finishes an upgrade, without a central node.
+//!
+//! 1. A member is asked to finish, or hears that another member has a higher level. It saves that level, so that no older
+//!    program starts with its directory any more, and then tells the others.
+//! 2. Each leader raises its partition once all its replicas are on members that have told it so. It adds no replica on
+//!    another member. So no disk ever holds anything above its level.
+//!
+//! Members repeat their facts with every hello, so one that has saved the level is enough to complete a finish.
+
+use super::Swarm;
+use crate::id::{NodeId, PartitionId};
+use crate::level::Level;
+use crate::mutation::{Mutation, planted};
+use crate::node::core::Output;
+use crate::replication::GroupStatus;
+use crate::time::Timestamp;
+use crate::wire::{Description, Facts, Message};
+
+impl Swarm {
+    /// The level of the swarm, as it is on this node's disk.
+    pub(crate) fn level(&self) -> Level {
+        self.facts.level
+    }
+
+    /// Starts to save a level, if it is higher and this program knows it.
+    pub(crate) fn finish(&mut self, level: Level) {
+        if self.level() < level && level <= self.program {
+            self.outputs.push_back(Output::SaveLevel(level));
+        }
+    }
+
+    /// The level is on the disk.
+    pub(crate) fn level_saved(&mut self, level: Level, now: Timestamp) {
+        if self.level() < level {
+            self.facts.level = level;
+            self.repeat_facts();
+            self.reconcile_soon(now);
+        }
+    }
+
+    /// A member has told its facts.
+    pub(crate) fn hear_facts(&mut self, from: NodeId, facts: Facts, now: Timestamp) {
+        self.finish(facts.level);
+        if self.told.get(&from) != Some(&facts) {
+            self.told.insert(from, facts);
+            self.reconcile_soon(now + super::STEP_INTERVAL);
+        }
+    }
+
+    /// Tells all linked members this node's facts, and forgets those of nodes that are no members any more.
+    pub(crate) fn repeat_facts(&mut self) {
+        self.told.retain(|node, _| self.linked.contains(node) || self.membership.member(*node).is_some());
+        for node in self.linked.clone() {
+            self.tell_facts(node);
+        }
+    }
+
+    pub(super) fn tell_facts(&mut self, to: NodeId) {
+        let message = Message::Facts { swarm: self.id, facts: self.facts.clone() };
+        self.outputs.push_back(Output::Send { to, message });
+    }
+
+    /// Whether a member is known to have this node's level on its disk.
+    pub(super) fn has_level(&self, node: NodeId) -> bool {
+        node == self.me || self.told.get(&node).map_or(Level::ONE, |facts| facts.level) >= self.level()
+    }
+
+    /// Raises a partition that this node leads, and whose replicas are not changing. Returns whether that is under way.
+    pub(super) fn raise(&mut self, partition: PartitionId, group: &GroupStatus, now: Timestamp) -> bool {
+        let level = if planted(Mutation::EntryBeforeFinish) { self.program } else { self.level() };
+        let is_due = self.driver.state(partition).is_some_and(|state| state.level() < level)
+            && group.voters.iter().chain(&group.learners).all(|node| self.has_level(*node));
+        if is_due {
+            self.driver.raise_level(partition, level, now);
+        }
+        is_due
+    }
+
+    pub(crate) fn describe(&self) -> Description {
+        let level_of = |partition| Some((partition, self.driver.state(partition)?.level()));
+        let partitions = self.driver.replicas().filter_map(level_of).collect();
+        Description { program: self.program, facts: self.facts.clone(), partitions }
+    }
+}

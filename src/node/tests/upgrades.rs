@@ -1,0 +1,122 @@
+//! Swarms with old and new programs.
+
+use super::*;
+use crate::level::{Level, UNFINISHED};
+use crate::replication;
+use crate::wire::Member as _;
+
+const SOON: Duration = Duration::from_secs(20);
+
+impl Scenario {
+    /// Three durable nodes with the old program.
+    fn old_swarm(&mut self) -> Vec<NodeId> {
+        self.world.program = Level::ONE;
+        let nodes = (0..3).map(|_| self.start_durable()).collect();
+        self.settle();
+        nodes
+    }
+
+    fn replace(&mut self, node: NodeId, program: Level) {
+        self.world.replace(node, program);
+        self.run_until(SOON, "it is back", |scenario| scenario.world.core(node).is_some());
+        self.settle();
+    }
+
+    fn level_of(&self, node: NodeId) -> Level {
+        self.world.core(node).unwrap().level()
+    }
+
+    fn finished(&mut self) {
+        self.run_until(SOON, "the upgrade is finished", |scenario| scenario.world.check_finished().is_ok());
+    }
+
+    /// The response of a leader to an operation of level 2.
+    fn new_operation(&mut self, node: NodeId) -> replication::Outcome {
+        let mut outcome = None;
+        let now = self.world.machines[&node].clock.show(self.world.now);
+        let core = self.world.machines.get_mut(&node).unwrap().core.as_mut().unwrap();
+        let driver = core.serving().unwrap().driver();
+        let (partition, _) = driver.leading().next().unwrap();
+        driver.propose(partition, 1, None, Operation::RaiseLevel { to: Level::TWO }, now);
+        while let Some(output) = driver.poll_output() {
+            if let replication::Output::Outcome { result, .. } = output {
+                outcome = Some(result);
+            }
+        }
+        outcome.unwrap()
+    }
+}
+
+#[test]
+fn a_new_operation_is_refused_until_the_upgrade_is_finished() {
+    let mut scenario = Scenario::new(0);
+    let nodes = scenario.old_swarm();
+    for node in &nodes {
+        scenario.replace(*node, Level::TWO);
+    }
+    let replication::Outcome::Refused(refusal) = scenario.new_operation(nodes[0]) else { panic!("accepted") };
+    assert_eq!(refusal.to_string(), UNFINISHED);
+    assert!(nodes.iter().all(|node| scenario.level_of(*node) == Level::ONE));
+}
+
+#[test]
+fn one_node_that_has_saved_the_level_completes_the_finish_after_its_crash() {
+    for seed in seeds(3) {
+        let mut scenario = Scenario::new(seed);
+        let nodes = scenario.old_swarm();
+        scenario.put(&nodes, "key", "old");
+        scenario.replace(nodes[0], Level::TWO);
+        let swarm = scenario.swarm_of(nodes[0]);
+        scenario.world.with(nodes[0], |core, _| assert!(core.finish(swarm, Level::TWO).is_err()));
+        scenario.replace(nodes[1], Level::TWO);
+        scenario.replace(nodes[2], Level::TWO);
+        scenario.cut(&nodes[..1], &nodes[1..]);
+        scenario.world.finish(nodes[0]);
+        scenario.world.replace(nodes[0], Level::TWO);
+        assert_eq!(scenario.level_of(nodes[1]), Level::ONE);
+        scenario.world.heal();
+        scenario.finished();
+    }
+}
+
+#[test]
+fn a_partition_waits_for_a_node_that_went_back_during_the_finish() {
+    for seed in seeds(2) {
+        let mut scenario = Scenario::new(seed);
+        let nodes = scenario.old_swarm();
+        for node in &nodes {
+            scenario.replace(*node, Level::TWO);
+        }
+        scenario.world.replace(nodes[2], Level::ONE);
+        scenario.world.finish(nodes[0]);
+        scenario
+            .run_until(SOON, "it is shut out", |it| it.world.counts.contains_key("older members shut out"));
+        assert!(matches!(scenario.put(&nodes[..2], "key", "value"), Reply::Written { .. }));
+        let levels = scenario.world.core(nodes[0]).unwrap().describe().unwrap().partitions;
+        assert!(levels.iter().all(|(_, level)| *level == Level::ONE), "{levels:?}");
+        scenario.replace(nodes[2], Level::TWO);
+        scenario.finished();
+    }
+}
+
+#[test]
+fn a_new_swarm_needs_no_finish_and_takes_no_older_member() {
+    let mut scenario = Scenario::new(0);
+    scenario.swarm(3);
+    scenario.finished();
+    scenario.world.program = Level::ONE;
+    let old = scenario.world.start(true, true);
+    scenario
+        .run_until(SOON, "it is shut out", |it| it.world.counts.get("older members shut out") == Some(&3));
+    assert_eq!(scenario.world.core(old).unwrap().swarm_id(), None);
+}
+
+#[test]
+fn old_and_new_programs_that_start_together_create_a_swarm_for_both() {
+    for seed in seeds(4) {
+        let mut scenario = Scenario::new(seed);
+        let new = scenario.start_durable();
+        scenario.old_swarm();
+        assert_eq!(scenario.level_of(new), Level::ONE);
+    }
+}

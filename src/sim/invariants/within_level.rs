@@ -1,0 +1,40 @@
+//! **Property.** A disk holds nothing above the level in its directory, and a program gets no message above its own: so
+//! an older program can take a node's place until the upgrade is finished there.
+
+use super::Violation;
+use crate::codec::decode;
+use crate::id::NodeId;
+use crate::level::Level;
+use crate::node::core::Output;
+use crate::replication::Write;
+use crate::state_machine::{Command, StateMachine};
+
+/// Checks something that a node stores or gets.
+pub(in crate::node) fn check(node: NodeId, what: &str, level: Level, limit: Level) -> Result<(), Violation> {
+    if level <= limit {
+        return Ok(());
+    }
+    Err(Violation::new(
+        "nothing is above its level",
+        format!("{node:?} of level {limit} has {what} of level {level}"),
+    ))
+}
+
+/// The highest level of what an output puts on the disk.
+pub(in crate::node) fn stored(output: &Output) -> Level {
+    let of_state = |bytes: &[u8]| StateMachine::restore(bytes).expect("a valid snapshot").level();
+    let of_write = |write: &Write| match write {
+        Write::Append { entries, .. } => {
+            let commands =
+                entries.iter().filter(|entry| !entry.config).map(|entry| decode::<Command>(&entry.data));
+            commands.flatten().map(|command| command.operation.effect().level).max()
+        }
+        Write::State { state, .. } => Some(of_state(&state.data)),
+        Write::HardState { .. } | Write::Saved { .. } | Write::Destroy { .. } => None,
+    };
+    match output {
+        Output::Persist { writes, .. } => writes.iter().filter_map(of_write).max().unwrap_or_default(),
+        Output::Save(snapshot) => of_state(&snapshot.clone().stored().data),
+        _ => Level::ONE,
+    }
+}

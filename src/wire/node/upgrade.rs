@@ -1,0 +1,64 @@
+//! What members tell about themselves, and the end of an upgrade.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Ask, Member};
+use crate::codec::at_most;
+use crate::id::{PartitionId, SwarmId};
+use crate::level::Level;
+use crate::ring::MAX_PARTITIONS;
+use crate::time::Timestamp;
+use crate::wire::Refusal;
+
+/// What a member tells the others about itself, beside what gossip carries.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Facts {
+    /// The level of its swarm, as it is on its disk.
+    pub level: Level,
+}
+
+/// Ask for a member's levels and facts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Describe;
+
+impl Ask for Describe {
+    type Answer = Description;
+    const LEVEL: Level = Level::TWO;
+
+    fn answer(self, member: &mut impl Member, _now: Timestamp) -> Result<Description, Refusal> {
+        member.describe()
+    }
+}
+
+/// A member as it describes itself.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Description {
+    /// The level of its program.
+    pub program: Level,
+    /// What it tells other members.
+    pub facts: Facts,
+    /// The level of each partition that it has a replica of.
+    #[serde(deserialize_with = "at_most::<_, _, { MAX_PARTITIONS as usize }>")]
+    pub partitions: Vec<(PartitionId, Level)>,
+}
+
+/// Raise the level of the swarm, for good. The node answers at once; it and the other members do the rest by themselves.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Finish {
+    /// The swarm.
+    pub swarm: SwarmId,
+    /// The level, which the program of every member must know.
+    pub level: Level,
+}
+
+impl Ask for Finish {
+    type Answer = ();
+    const CHANGES: bool = true;
+    const LEVEL: Level = Level::TWO;
+
+    fn answer(self, member: &mut impl Member, _now: Timestamp) -> Result<(), Refusal> {
+        member.finish(self.swarm, self.level)
+    }
+}

@@ -1,0 +1,226 @@
+//! Upgrades from the released programs themselves. `ROUNDTABLE_RELEASED` names the directory in which `.ci/released` has
+//! built them; without it, these tests are skipped.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::super::judge::History;
+use super::super::load::{Load, Work};
+use super::{FLAGS, LIMIT, Lab, now, say, setting, within};
+use crate::lab::{Said, measured};
+
+const NODES: usize = 3;
+/// Operations between one step and the next.
+const SOME: usize = 200;
+/// The longest that an operation may take while nodes are replaced.
+const PAUSE_LIMIT: Duration = Duration::from_millis(500);
+
+/// The program of a released commit.
+fn released(commit: &str) -> Option<PathBuf> {
+    let directory = setting("ROUNDTABLE_RELEASED");
+    if directory.is_none() {
+        say("skipped: ROUNDTABLE_RELEASED is not set; `.ci/released` builds the released programs");
+    }
+    Some(Path::new(&directory?).join(commit).join("bin/roundtable"))
+}
+
+/// Every file of a directory, with its contents.
+fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut found = BTreeMap::new();
+    for path in std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.is_dir() {
+            found.extend(files(&path));
+        } else {
+            found.insert(path.clone(), std::fs::read(path).unwrap());
+        }
+    }
+    found
+}
+
+/// A swarm that the old program has created, under load.
+struct Upgrade {
+    load: Load,
+    lab: Lab,
+    old: PathBuf,
+}
+
+impl Upgrade {
+    fn begin() -> Option<Self> {
+        let old = released("e20d971")?;
+        let mut lab = Lab::bridge(NODES + 1)?;
+        for node in 0..NODES {
+            lab.programs.insert(node, old.clone());
+            lab.up_durable_with(node, &[&FLAGS[..], &["--partitions", "8"]].concat());
+        }
+        lab.settled();
+        let mut load = lab.load(lab.client_hosts()[0], &lab.addresses(), 8, Work::Mixed);
+        load.goes_on(SOME);
+        Some(Self { load, lab, old })
+    }
+
+    /// Starts a node that doesn't run, and waits until it is in its place.
+    fn start(&mut self, node: usize, is_old: bool) {
+        self.lab.programs.remove(&node);
+        self.lab.programs.extend(is_old.then(|| (node, self.old.clone())));
+        self.lab.up_durable(node);
+        self.lab.settled();
+        self.load.goes_on(SOME);
+    }
+
+    fn replace(&mut self, node: usize, is_old: bool) {
+        self.lab.stop(node);
+        self.start(node, is_old);
+    }
+
+    /// Runs the old command on the host of node 0.
+    fn old_cli(&self, words: &[&str]) -> Said {
+        let mut command = self.lab.command(0, &self.old);
+        command.args(words);
+        Lab::said(command)
+    }
+
+    /// The level of the swarm, and those of the programs.
+    fn levels(&self) -> (u64, Vec<u64>) {
+        let members = self.lab.json(0, &["members"]).unwrap();
+        let programs = members["members"].as_array().unwrap().iter();
+        let mut programs: Vec<_> =
+            programs.filter_map(|member| member["program"]["level"].as_u64()).collect();
+        programs.sort_unstable();
+        (members["level"].as_u64().unwrap(), programs)
+    }
+
+    fn finish(&mut self) {
+        let said = self.lab.cli(0, &["upgrade", "finish"]);
+        assert!(said.code == Some(0) && said.out.ends_with("the swarm is at level 2\n"), "{said:?}");
+        self.load.goes_on(SOME);
+    }
+
+    /// Stops the load, and checks what it saw.
+    fn judge(self) -> (Lab, History) {
+        let Self { lab, load, .. } = self;
+        let mut history = History::default();
+        history.add(load.stop());
+        let at_the_end = lab.each_key(lab.client_hosts()[0], &lab.addresses(), Work::ReadEachOnce);
+        history.assert_nothing_lost(&at_the_end);
+        history.assert_linearizable(&at_the_end);
+        assert_eq!(lab.heard("are rebuilt") + lab.heard("cannot read") + lab.heard("message refused"), 0);
+        (lab, history)
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn nodes_are_replaced_put_back_replaced_and_finished_without_a_failed_operation() {
+    let Some(mut upgrade) = Upgrade::begin() else { return };
+    let begin = now();
+    upgrade.replace(0, false);
+    assert_eq!(upgrade.levels(), (1, vec![1, 1, 2]));
+    let early = upgrade.lab.cli(0, &["upgrade", "finish"]);
+    assert!(early.code == Some(1) && early.err.contains("nothing was changed: restart .."), "{early:?}");
+    for (node, is_old) in
+        [(1, false), (2, false), (0, true), (1, true), (2, true), (0, false), (1, false), (2, false)]
+    {
+        upgrade.replace(node, is_old);
+    }
+    assert_eq!(upgrade.levels(), (1, vec![2, 2, 2]));
+    upgrade.finish();
+    assert_eq!(upgrade.levels(), (2, vec![2, 2, 2]));
+
+    let backup = upgrade.lab.file("old.backup");
+    let commands: [&[&str]; 5] = [
+        &["put", "k", "v"],
+        &["incr", "n"],
+        &["lock", "l", "--", "true"],
+        &["members"],
+        &["backup", backup.to_str().unwrap()],
+    ];
+    for words in commands {
+        let said = upgrade.old_cli(words);
+        assert_eq!(said.code, Some(0), "{words:?}: {said:?}");
+    }
+    let old = upgrade.old.clone();
+    let (mut lab, history) = upgrade.judge();
+    history.assert_no_error();
+    measured("the longest operation in a rolling upgrade", history.slowest_since(begin).0, PAUSE_LIMIT);
+
+    // A new node with the old program.
+    lab.programs.insert(NODES, old.clone());
+    let first = lab.addresses().remove(0);
+    lab.up(NODES, &["--lan", "--open", "--join", &first]);
+    lab.says(NODES, "it speaks protocol version 16, this program speaks version 15");
+    lab.says(0, "the versions of the two programs differ");
+
+    lab.stop(2);
+    let before = files(&lab.data_dir(2));
+    lab.programs.insert(2, old);
+    lab.up_durable(2);
+    lab.says(2, "has format 2, this version of Roundtable knows 1");
+    assert!(!lab.node(2).ended(LIMIT).success());
+    assert!(files(&lab.data_dir(2)) == before, "the old program changed the directory");
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_upgrade_survives_killed_leaders_snapshots_in_both_directions_and_a_crash_in_the_finish() {
+    let Some(mut upgrade) = Upgrade::begin() else { return };
+    // A new node gets its replicas as snapshots: from old leaders, then from new ones, to an old program.
+    upgrade.start(NODES, false);
+    for node in 0..NODES {
+        upgrade.lab.kill(node);
+        upgrade.start(node, false);
+    }
+    assert_eq!(upgrade.lab.cli(NODES, &["leave"]).code, Some(0));
+    upgrade.lab.gone(NODES);
+    upgrade.start(NODES, true);
+    assert_eq!(upgrade.levels(), (1, vec![1, 2, 2, 2]));
+    upgrade.lab.kill(0);
+    upgrade.start(0, true);
+    for node in [0, NODES] {
+        upgrade.lab.kill(node);
+        upgrade.start(node, false);
+    }
+
+    // The state after a crash of all nodes, when the first has saved the level and told nobody.
+    upgrade.lab.kill_all();
+    std::fs::write(upgrade.lab.data_dir(1).join("format"), "roundtable data directory, format 2\n").unwrap();
+    for node in 0..=NODES {
+        upgrade.lab.up_durable(node);
+    }
+    upgrade.lab.ready(1);
+    upgrade.lab.kill(2);
+    upgrade.start(2, false);
+    within(LIMIT, "the members complete the finish", || {
+        (upgrade.lab.json(0, &["upgrade"])?["finished"] == json!(true)).then_some(())
+    });
+    upgrade.finish();
+    upgrade.judge();
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_empty_swarm_of_the_new_program_dissolves_into_an_old_one() {
+    let Some(old) = released("e20d971") else { return };
+    let Some(mut lab) = Lab::bridge(2) else { return };
+    lab.cut(&[0], &[1]);
+    lab.programs.insert(0, old.clone());
+    lab.up_durable(0);
+    lab.up_durable(1);
+    lab.ready(0);
+    lab.ready(1);
+    lab.put(0, "key", "kept");
+    lab.heal();
+    let first = lab.addresses().remove(0);
+    lab.stop(1);
+    lab.up_durable_with(1, &["--lan", "--open", "--join", &first]);
+    lab.says(1, "joined the swarm");
+    lab.settled();
+    // Its directory is one of level 1 again.
+    lab.stop(1);
+    lab.programs.insert(1, old);
+    lab.up_durable(1);
+    lab.settled();
+    assert_eq!(lab.get(1, "key"), "kept");
+}
