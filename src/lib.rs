@@ -163,6 +163,7 @@ pub mod storage;
 mod sync;
 mod tags;
 pub mod tcp;
+mod text;
 pub mod time;
 #[cfg(feature = "wasm")]
 pub mod wasm;

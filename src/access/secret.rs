@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use crate::hidden::Hidden;
 
 /// Maximum length of a secret file, in bytes.
-const MAX_SECRET_FILE_BYTES: u64 = 4096;
+const MAX_SECRET_FILE_BYTES: usize = 4096;
 /// Bytes that all secrets of a swarm have in common.
 const COMMON_BYTES: usize = 16;
 /// Characters of a [`TicketId`] that users see.
@@ -82,11 +82,11 @@ impl Secret {
     /// # Errors
     /// If the file cannot be read or contains no secret.
     pub fn from_file(path: &Path) -> Result<Self, SecretError> {
-        let io = |source| SecretError::File { path: path.display().to_string(), source };
-        if std::fs::metadata(path).map_err(io)?.len() > MAX_SECRET_FILE_BYTES {
-            return Err(SecretError::Malformed);
+        match crate::text::from_file(path, MAX_SECRET_FILE_BYTES) {
+            Ok(text) => text.parse(),
+            Err(error) if error.kind() == std::io::ErrorKind::FileTooLarge => Err(SecretError::Malformed),
+            Err(source) => Err(SecretError::File { path: path.display().to_string(), source }),
         }
-        std::fs::read_to_string(path).map_err(io)?.parse()
     }
 }
 

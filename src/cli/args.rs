@@ -10,6 +10,7 @@ use clap::{Args, FromArgMatches as _};
 use super::command::{Entry, Ready, command, guide};
 use super::connect::Target;
 use super::render::Format;
+use super::variables;
 
 /// All commands, grouped by purpose. To add a command, add its file and a line here.
 const COMMANDS: &[(&str, &[Entry])] = &[
@@ -178,11 +179,16 @@ pub(super) struct Invocation {
 /// What to print instead: help, the version, or a usage error.
 pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocation, clap::Error> {
     let args: Vec<OsString> = args.into_iter().collect();
-    let mut definition = definition();
-    let matches = match definition.try_get_matches_from_mut(&args) {
+    let mut definition = variables::applied(definition());
+    let matches = definition.try_get_matches_from_mut(&args).or_else(|error| {
+        let joined = super::code::joined(&args).filter(|_| error.use_stderr());
+        joined.map_or(Err(error), |args| definition.try_get_matches_from_mut(args))
+    });
+    let matches = match matches {
         Ok(matches) => matches,
-        Err(error) => return Err(explained(error, &args, &mut definition)),
+        Err(error) => return Err(explained(variables::named(error, &definition), &args, &mut definition)),
     };
+    variables::check(&definition, &matches)?;
     let Global { target, format, log_format, threads } = Global::from_arg_matches(&matches)?;
     let given = matches.subcommand().and_then(|(name, matches)| Some((entry(name)?, matches)));
     let Some((entry, matches)) = given else {

@@ -1,5 +1,6 @@
 //! The code of an invitation among the addresses and tickets that a user gives: it is exchanged for a ticket.
 
+use std::ffi::OsString;
 use std::time::Duration;
 
 use super::exit::{Code as Exit, Failure};
@@ -14,6 +15,15 @@ const LIMIT: Duration = Duration::from_secs(30);
 /// Whether there is a code among these.
 pub(super) fn has_code(given: &[Hidden<String>]) -> bool {
     given.iter().any(|Hidden(text)| Code::looks_like(text))
+}
+
+/// The command line with one argument for a code that was typed with spaces, after `login` or `--join`.
+pub(super) fn joined(args: &[OsString]) -> Option<Vec<OsString>> {
+    args.windows(4).enumerate().find_map(|(at, words)| {
+        let code = words[1..].join("-".as_ref());
+        let is_code = (words[0] == "login" || words[0] == "--join") && Code::looks_like(code.to_str()?);
+        is_code.then(|| [&args[..=at], &[code], &args[at + 4..]].concat())
+    })
 }
 
 /// Replaces a code by the ticket that it stands for, which comes first then. Addresses beside it say where the other
@@ -47,5 +57,20 @@ impl From<RedeemError> for Failure {
             _ => (Exit::Unreachable, ""),
         };
         Self::new(code, format!("not let in: {error}{more}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_code_may_be_typed_as_three_arguments() {
+        let words = |line: &str| line.split(' ').map(OsString::from).collect::<Vec<_>>();
+        let typed = words("roundtable up --join 4 violin harbor --lan");
+        assert_eq!(joined(&typed), Some(words("roundtable up --join 4-violin-harbor --lan")));
+        assert!(crate::cli::args::parse(typed).is_ok());
+        assert!(crate::cli::args::parse(words("roundtable login 4 violin harbor")).is_ok());
+        assert_eq!(joined(&words("roundtable put 4 violin harbor")), None);
     }
 }

@@ -10,6 +10,7 @@ use super::exit::{Code, Failure};
 use super::given::given;
 use super::render::note;
 use super::units::parse_positive_duration;
+use super::variables::bare;
 use super::{login, state};
 use crate::client::{Error, LockError};
 use crate::hidden::Hidden;
@@ -130,7 +131,7 @@ pub(super) fn secret(target: &Target) -> Result<Option<Secret>, Failure> {
     let read = match &target.secret_file {
         Some(file) => Secret::from_file(file),
         None => match std::env::var(SECRET_VARIABLE) {
-            Ok(text) if !text.is_empty() => text.parse(),
+            Ok(text) if !bare(&text).is_empty() => bare(&text).parse(),
             _ => return Ok(None),
         },
     };

@@ -1,17 +1,17 @@
 //! Addresses and tickets that a user gives: typed, in a file (`@FILE`), or on standard input (`-`). A ticket on the
 //! command line would be visible in the list of processes and in the shell's history.
 
-use std::fs::File;
-use std::io::{self, BufRead as _, Read as _, Write as _};
+use std::io::{self, Write as _};
 use std::path::Path;
 use std::sync::OnceLock;
 
 use super::exit::{Code, Failure};
+use super::variables::bare;
 use crate::hidden::Hidden;
-use crate::private;
+use crate::{invite, private, text};
 
 /// Longest file with addresses and tickets, in bytes.
-const MAX_FILE_BYTES: u64 = 64 * 1024;
+const MAX_FILE_BYTES: usize = 64 * 1024;
 
 /// The first line of standard input. A command may connect several times, but can read it only once.
 static FIRST_LINE: OnceLock<Hidden<String>> = OnceLock::new();
@@ -23,11 +23,12 @@ static FIRST_LINE: OnceLock<Hidden<String>> = OnceLock::new();
 pub(super) fn given(typed: &[Hidden<String>]) -> Result<Vec<Hidden<String>>, Failure> {
     let mut found = Vec::new();
     for Hidden(text) in typed {
+        let text = bare(text);
         match text.strip_prefix('@') {
             Some(path) => found.extend(in_file(Path::new(path))?),
             None if text == "-" => found.push(first_line()?),
             None if text.is_empty() => {}
-            None => found.push(Hidden(text.clone())),
+            None => found.push(Hidden(text.to_owned())),
         }
     }
     Ok(found)
@@ -43,10 +44,9 @@ pub(super) fn read_ahead(typed: &[Hidden<String>]) -> Result<(), Failure> {
 
 fn in_file(path: &Path) -> Result<Vec<Hidden<String>>, Failure> {
     let usage = |why: &dyn std::fmt::Display| Failure::new(Code::Usage, format!("{}: {why}", path.display()));
-    let mut text = String::new();
-    let read = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_string(&mut text));
-    if read.map_err(|error| usage(&error))? as u64 > MAX_FILE_BYTES {
-        return Err(usage(&"too long for a file with a ticket"));
+    let text = text::from_file(path, MAX_FILE_BYTES).map_err(|error| usage(&error))?;
+    if invite::Code::looks_like(&text) {
+        return Ok(vec![Hidden(text)]);
     }
     let lines: Vec<Hidden<String>> = text.split_whitespace().map(|word| Hidden(word.to_owned())).collect();
     if lines.is_empty() { Err(usage(&"the file is empty: write a ticket into it")) } else { Ok(lines) }
@@ -57,9 +57,7 @@ fn first_line() -> Result<Hidden<String>, Failure> {
     if let Some(line) = FIRST_LINE.get() {
         return Ok(line.clone());
     }
-    let mut line = String::new();
-    io::stdin().lock().take(MAX_FILE_BYTES).read_line(&mut line)?;
-    match line.trim() {
+    match text::first_line(&mut io::stdin().lock(), MAX_FILE_BYTES)?.trim() {
         "" => Err(Failure::new(Code::Usage, "standard input has no ticket in its first line")),
         line => Ok(FIRST_LINE.get_or_init(|| Hidden(line.to_owned())).clone()),
     }
@@ -112,6 +110,15 @@ mod tests {
         }
         let file = format!("@{}", path.display());
         assert_eq!(texts(&[&file, "", "db1:7400"]).expect("read"), ["rt1abc", "db1:7400"]);
+    }
+
+    #[test]
+    fn a_ticket_is_read_as_windows_saves_it() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        for bytes in text::tests::saved("rt1abc\r\n") {
+            std::fs::write(&file, bytes).expect("written");
+            assert_eq!(texts(&[&format!("@{}\r", file.path().display())]).expect("read"), ["rt1abc"]);
+        }
     }
 
     #[test]

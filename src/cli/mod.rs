@@ -59,6 +59,7 @@ mod stop;
 mod txn;
 mod up;
 mod upgrade;
+mod variables;
 mod version;
 mod watch;
 mod r#where;

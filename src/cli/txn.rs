@@ -1,6 +1,6 @@
 //! `txn`: changes several keys at one moment, or none.
 
-use std::io::Read as _;
+use std::io::Read;
 use std::time::Duration;
 
 use clap::Args;
@@ -15,10 +15,11 @@ use super::units::parse_positive_duration;
 use super::words::split;
 use crate::client::{Change, Committed, Condition, TransactionError};
 use crate::id::{FencingToken, Version};
-use crate::state_machine::MAX_PART_BYTES;
+use crate::state_machine::{MAX_PART_BYTES, MAX_TRANSACTION_KEYS};
+use crate::text::Reader;
 
 /// Longest input, in bytes.
-const MAX_INPUT_BYTES: u64 = 16 * MAX_PART_BYTES as u64;
+const MAX_INPUT_BYTES: usize = 16 * MAX_PART_BYTES;
 
 /// Change several keys at once, or none
 #[derive(Debug, Args)]
@@ -55,13 +56,7 @@ enum Step {
 
 impl Command for Txn {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
-        let mut text = String::new();
-        let read = std::io::stdin().lock().take(MAX_INPUT_BYTES + 1).read_to_string(&mut text)?;
-        if read as u64 > MAX_INPUT_BYTES {
-            let message = format!("the input is longer than {MAX_INPUT_BYTES} bytes; nothing was changed");
-            return Err(Failure::new(Code::Usage, message));
-        }
-        let steps = parse(&text).map_err(|mistake| Failure::new(Code::Usage, mistake))?;
+        let steps = parse(std::io::stdin()).map_err(|mistake| Failure::new(Code::Usage, mistake))?;
         let session = connect(target).await?;
         let mut transaction = session.client.transaction();
         for step in steps.clone() {
@@ -150,15 +145,27 @@ fn as_json(steps: &[Step], committed: &Committed) -> Value {
 ///
 /// # Errors
 /// A sentence that names the line.
-fn parse(text: &str) -> Result<Vec<Step>, String> {
-    let mut steps = Vec::new();
-    for (number, line) in (1..).zip(text.lines()) {
-        let line = line.trim();
-        if !line.is_empty() && !line.starts_with('#') {
-            steps.push(
-                step(line).map_err(|mistake| format!("line {number}: {mistake}; nothing was changed"))?,
-            );
+fn parse(input: impl Read + Send) -> Result<Vec<Step>, String> {
+    let mut reader =
+        Reader::new(input).map_err(|error| format!("standard input: {error}; nothing was changed"))?;
+    let (mut steps, mut bytes) = (Vec::new(), 0);
+    for number in 1_u64.. {
+        let wrong = |mistake: String| format!("line {number}: {mistake}; nothing was changed");
+        let Some(line) = reader.line(MAX_PART_BYTES).map_err(|error| wrong(error.to_string()))? else {
+            break;
+        };
+        bytes += line.len() + 1;
+        if bytes > MAX_INPUT_BYTES {
+            return Err(wrong(format!("the input is longer than {MAX_INPUT_BYTES} bytes")));
         }
+        let line = line.trim();
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        if steps.len() == MAX_TRANSACTION_KEYS {
+            return Err(wrong(format!("a transaction has at most {MAX_TRANSACTION_KEYS} steps")));
+        }
+        steps.push(step(line).map_err(wrong)?);
     }
     if steps.is_empty() {
         return Err("no steps on standard input; `roundtable help txn` shows them".to_owned());
@@ -220,12 +227,29 @@ mod tests {
     fn every_step_of_the_help_is_understood() {
         let text = "# seats\nif exists a\nif absent a\nif version a 12\nif value a 'x y'\n\nget a\n\
                     put a b --ttl 30m --token 7\ndel a\nincr a\nincr a -5\n";
-        let steps = parse(text).expect("valid");
+        let steps = parse(text.as_bytes()).expect("valid");
         assert_eq!(steps.len(), 9);
         assert_eq!(steps[3], Step::If(b"a".to_vec(), Condition::Value(b"x y".to_vec())));
         let put = Change::Put { value: b"b".to_vec(), ttl_ms: Some(1_800_000), token: Some(FencingToken(7)) };
         assert_eq!(steps[5], Step::Change(b"a".to_vec(), put));
         assert_eq!(steps[8], Step::Change(b"a".to_vec(), Change::Increment { by: -5 }));
+    }
+
+    #[test]
+    fn steps_are_read_as_windows_saves_them() {
+        for bytes in crate::text::tests::saved("get é\r\n\r\nget b\r\n") {
+            assert_eq!(parse(bytes.as_slice()), Ok(vec![Step::Get("é".into()), Step::Get("b".into())]));
+        }
+    }
+
+    #[test]
+    fn too_many_steps_are_refused_before_the_rest_is_read() {
+        let most = "get a\n".repeat(MAX_TRANSACTION_KEYS);
+        assert_eq!(parse(most.as_bytes()).expect("valid").len(), MAX_TRANSACTION_KEYS);
+        let endless = most.as_bytes().chain(&b"get b\n"[..]).chain(std::io::repeat(b'\n'));
+        assert!(
+            parse(endless).expect_err("too many").contains("line 10001: a transaction has at most 10000")
+        );
     }
 
     #[test]
@@ -238,14 +262,14 @@ mod tests {
             ("put 'a b", "quote"),
             ("# nothing", "no steps"),
         ] {
-            let mistake = parse(text).expect_err(text);
+            let mistake = parse(text.as_bytes()).expect_err(text);
             assert!(mistake.contains(hint), "{text}: {mistake}");
         }
     }
 
     #[test]
     fn a_condition_that_does_not_hold_is_named_by_its_key() {
-        let steps = parse("if exists a\nput c d\nif absent b").expect("valid");
+        let steps = parse(&b"if exists a\nput c d\nif absent b"[..]).expect("valid");
         let error = TransactionError::Condition { number: 1, found: Some(Version(12)) };
         let failure = failure(&error, &steps);
         assert_eq!(failure.code, Code::Conflict);

@@ -16,6 +16,8 @@ use rand::RngExt;
 
 /// Shortest token in a file, in bytes.
 const MIN_TOKEN_BYTES: usize = 16;
+/// Longest file with a token, in bytes.
+const MAX_TOKEN_FILE_BYTES: usize = 64 * 1024;
 /// Length of a random token, in letters and digits: more than 160 bits.
 const RANDOM_TOKEN_LENGTH: usize = 28;
 
@@ -35,7 +37,7 @@ impl Token {
     /// # Errors
     /// If the file cannot be read, or if its text is too short or not only letters, digits, `-`, `_` and `.`.
     pub fn from_file(file: &Path) -> io::Result<Self> {
-        let text = std::fs::read_to_string(file)?;
+        let text = crate::text::from_file(file, MAX_TOKEN_FILE_BYTES)?;
         let text = text.trim();
         let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
         if text.len() < MIN_TOKEN_BYTES || !text.bytes().all(fits) {

@@ -26,7 +26,8 @@ impl Code {
 
     /// Whether a text looks like a code, and not like an address or a ticket: a number and two words.
     pub fn looks_like(text: &str) -> bool {
-        let parts: Vec<&str> = parts(text).collect();
+        let text = plain(text);
+        let parts: Vec<&str> = parts(&text).collect();
         let [number, words @ ..] = parts.as_slice() else { return false };
         let is_word = |word: &&str| word.bytes().all(|letter| letter.is_ascii_alphabetic());
         number.bytes().all(|digit| digit.is_ascii_digit()) && words.len() == 2 && words.iter().all(is_word)
@@ -43,8 +44,13 @@ pub(super) fn words(numbers: [u8; 2]) -> [&'static str; 2] {
     numbers.map(|number| WORDS[usize::from(number)])
 }
 
+/// In small letters, with the dashes and spaces of any keyboard as those of ASCII.
+fn plain(text: &str) -> String {
+    text.chars().map(|character| crate::text::narrow(character).to_ascii_lowercase()).collect()
+}
+
 fn parts(text: &str) -> impl Iterator<Item = &str> {
-    text.split(['-', ' ']).map(str::trim).filter(|part| !part.is_empty())
+    text.split(['-', '_', ' ']).filter(|part| !part.is_empty())
 }
 
 impl fmt::Display for Code {
@@ -63,7 +69,7 @@ impl FromStr for Code {
     type Err = CodeError;
 
     fn from_str(text: &str) -> Result<Self, CodeError> {
-        let text = text.to_ascii_lowercase();
+        let text = plain(text);
         let parts: Vec<&str> = parts(&text).collect();
         let [first, one, other] = parts[..] else { return Err(CodeError::Parts) };
         let invitation = first.parse().ok().filter(|number| (1..=MAX_NUMBER).contains(number));
@@ -94,8 +100,11 @@ mod tests {
     #[test]
     fn a_code_is_read_as_people_type_it() {
         let code: Code = "4-violin-harbor".parse().unwrap();
-        for typed in [" 4 Violin Harbor\n", "4-vio-har", "04-violin harb"] {
+        for typed in
+            [" 4 Violin Harbor\n", "4-vio-har", "04-violin harb", "4–violin—harbor", "４\u{3000}ｖｉｏ－har"]
+        {
             assert_eq!(typed.parse(), Ok(code), "{typed}");
+            assert!(Code::looks_like(typed), "{typed}");
         }
         assert_eq!(code.to_string(), "4-violin-harbor");
         assert_eq!(format!("{code:?}"), "Code(4-..)");

@@ -24,7 +24,7 @@ use crate::time::Timestamp;
 /// Time in which a client must give the password.
 const LOGIN_LIMIT: Duration = Duration::from_secs(10);
 /// Longest file with a password.
-const MAX_PASSWORD_FILE_BYTES: u64 = 64 * 1024;
+const MAX_PASSWORD_FILE_BYTES: usize = 64 * 1024;
 
 /// The password of a server. Only its hash is kept, and compared.
 #[derive(Clone, PartialEq, Eq)]
@@ -42,10 +42,7 @@ impl Password {
     /// If the file cannot be read, is longer than 64 KiB or holds no password.
     pub fn from_file(path: &Path) -> std::io::Result<Self> {
         let wrong = |why: &str| std::io::Error::new(std::io::ErrorKind::InvalidData, why.to_owned());
-        if std::fs::metadata(path)?.len() > MAX_PASSWORD_FILE_BYTES {
-            return Err(wrong("too long for a password"));
-        }
-        let text = std::fs::read(path)?;
+        let text = crate::text::Reader::new(std::fs::File::open(path)?)?.bytes(MAX_PASSWORD_FILE_BYTES)?;
         match text.trim_ascii() {
             [] => Err(wrong("the file is empty: write a password into it")),
             password => Ok(Self::new(password)),

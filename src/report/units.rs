@@ -3,26 +3,63 @@
 use std::time::Duration;
 
 use crate::id::PartitionId;
+use crate::text::narrow;
 
-/// Parses `250ms`, `5s`, `2m`, `1h`, `7d`; a number alone is seconds.
+/// The names of each unit of time, and its seconds.
+const TIME_UNITS: [(&[&str], f64); 8] = [
+    (&["ns", "nsec"], 0.000_000_001),
+    (&["us", "µs", "μs", "usec"], 0.000_001),
+    (&["ms", "msec", "millisecond", "milliseconds"], 0.001),
+    (&["s", "sec", "secs", "second", "seconds"], 1.0),
+    (&["m", "min", "mins", "minute", "minutes"], 60.0),
+    (&["h", "hr", "hrs", "hour", "hours"], 3_600.0),
+    (&["d", "day", "days"], 86_400.0),
+    (&["w", "week", "weeks"], 604_800.0),
+];
+
+/// Parses `250ms`, `5s`, `30min`, `1.5h`, `7 days` and sums such as `1h30m`; a number alone is seconds.
 ///
 /// # Errors
 /// A sentence with examples.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("`{text}` is not a duration: use for example 250ms, 5s, 2m, 1h or 7d");
-    let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let seconds_per_unit = match unit.trim() {
-        "us" => 0.000_001,
-        "ms" => 0.001,
-        "" | "s" => 1.0,
-        "m" => 60.0,
-        "h" => 3_600.0,
-        "d" => 86_400.0,
-        _ => return Err(wrong()),
-    };
-    let number: f64 = number.parse().map_err(|_| wrong())?;
-    Duration::try_from_secs_f64(number * seconds_per_unit).map_err(|_| wrong())
+    let shown = text.escape_debug();
+    let wrong = || format!("`{shown}` is not a duration: use for example 250ms, 5s, 2m, 1h30m or 7d");
+    let amounts = amounts(text).ok_or_else(wrong)?;
+    let mut sum = Duration::ZERO;
+    let mut larger = f64::INFINITY;
+    for (number, unit) in &amounts {
+        let unit = match unit.as_str() {
+            "" if amounts.len() == 1 => "s".to_owned(),
+            // Months, in systemd.
+            "M" if amounts.len() == 1 => return Err(wrong()),
+            unit => unit.to_lowercase(),
+        };
+        let found = TIME_UNITS.iter().find(|(names, seconds)| names.contains(&&*unit) && *seconds < larger);
+        larger = found.ok_or_else(wrong)?.1;
+        let number: f64 = number.parse().map_err(|_| wrong())?;
+        let part = Duration::try_from_secs_f64(number * larger).map_err(|_| wrong())?;
+        sum = sum.checked_add(part).ok_or_else(wrong)?;
+    }
+    Ok(sum)
+}
+
+/// The numbers of a text, each with the letters after it; at least one.
+fn amounts(text: &str) -> Option<Vec<(String, String)>> {
+    let text: String = text.chars().map(narrow).collect();
+    let mut rest = text.trim();
+    let mut amounts = Vec::new();
+    while amounts.len() < TIME_UNITS.len() {
+        let after = rest.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.' || c == '_');
+        let number = rest[..rest.len() - after.len()].replace('_', "");
+        let after = after.trim_start();
+        rest = after.trim_start_matches(char::is_alphabetic);
+        amounts.push((number, after[..after.len() - rest.len()].to_owned()));
+        rest = rest.trim_start();
+        if rest.is_empty() {
+            return Some(amounts);
+        }
+    }
+    None
 }
 
 /// Parses a duration that must not be zero.
@@ -36,28 +73,31 @@ pub(crate) fn parse_positive_duration(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Parses `512MiB`, `20GiB`, `1TiB`, also `KB`, `MB`, `GB`, `TB` (powers of 1000); a number alone is bytes.
+/// Parses `512MiB`, `1.5 GiB`, `2Gi` and `2g` (powers of 1024) and `2GB` (powers of 1000), in capital or small letters;
+/// a number alone is bytes.
 ///
 /// # Errors
 /// A sentence with examples.
 pub(crate) fn parse_bytes(text: &str) -> Result<u64, String> {
-    let wrong = || format!("`{text}` is not a size: use for example 512MiB, 20GiB or 1TB");
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits);
-    let unit: u64 = match unit.trim() {
-        "" | "B" => 1,
-        "KB" => 1000,
-        "MB" => 1_000_000,
-        "GB" => 1_000_000_000,
-        "TB" => 1_000_000_000_000,
-        "KiB" => 1 << 10,
-        "MiB" => 1 << 20,
-        "GiB" => 1 << 30,
-        "TiB" => 1 << 40,
-        _ => return Err(wrong()),
+    let size = || {
+        let [(number, unit)] = amounts(text)?.try_into().ok()?;
+        let unit = unit.to_ascii_lowercase();
+        let scaled = (1..).zip(['k', 'm', 'g', 't', 'p']).find_map(|(power, letter)| {
+            match unit.strip_prefix(letter)? {
+                "" | "i" | "ib" => Some(1024_u128.pow(power)),
+                "b" => Some(1000_u128.pow(power)),
+                _ => None,
+            }
+        });
+        let is_bytes = matches!(&*unit, "" | "b" | "byte" | "bytes") && !number.contains('.');
+        let (whole, fraction) = number.split_once('.').unwrap_or((&number, ""));
+        let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
+        let divisor = 10_u128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
+        u64::try_from(digits.checked_mul(scaled.or(is_bytes.then_some(1))?)? / divisor).ok()
     };
-    let number: u64 = number.parse().map_err(|_| wrong())?;
-    number.checked_mul(unit).ok_or_else(wrong)
+    size().ok_or_else(|| {
+        format!("`{}` is not a size: use for example 512MiB, 20GiB or 1TB", text.escape_debug())
+    })
 }
 
 /// Formats a duration with at most three significant digits: `830us`, `12.4ms`, `5s`, `2m 5s`, `3h 20m`.
@@ -163,6 +203,14 @@ mod tests {
             ("1h", 3_600_000),
             ("7d", 604_800_000),
             ("0s", 0),
+            ("1h30m", 5_400_000),
+            ("2m 5s", 125_000),
+            ("30min", 1_800_000),
+            ("1H", 3_600_000),
+            ("10 s\r", 10_000),
+            ("2 weeks", 1_209_600_000),
+            ("3000µs", 3),
+            ("５ｓ", 5_000),
         ] {
             assert_eq!(parse_duration(text), Ok(Duration::from_millis(millis)), "{text}");
         }
@@ -170,7 +218,19 @@ mod tests {
 
     #[test]
     fn an_invalid_duration_is_refused_with_an_example() {
-        for text in ["", "s", "5 weeks", "-1s", "1.2.3s", "99999999999999999999999d"] {
+        for text in [
+            "",
+            "s",
+            "5 months",
+            "1M",
+            "1h30",
+            "1 5s",
+            "5s 5s",
+            "1,5h",
+            "-1s",
+            "1.2.3s",
+            "99999999999999999999999d",
+        ] {
             let error = parse_duration(text).expect_err(text);
             assert!(error.contains("250ms"), "{error}");
         }
@@ -179,10 +239,21 @@ mod tests {
 
     #[test]
     fn sizes_are_read_in_every_unit() {
-        for (text, bytes) in [("0", 0), ("12B", 12), ("3KB", 3000), ("2MiB", 2 << 20), ("20GiB", 20 << 30)] {
+        for (text, bytes) in [
+            ("0", 0),
+            ("12B", 12),
+            ("3KB", 3000),
+            ("2MiB", 2 << 20),
+            ("20GiB", 20 << 30),
+            ("2g", 2 << 30),
+            ("2Gi", 2 << 30),
+            ("512mb", 512_000_000),
+            ("1.5 GiB", 3 << 29),
+            ("1_000 B\r", 1000),
+        ] {
             assert_eq!(parse_bytes(text), Ok(bytes), "{text}");
         }
-        for text in ["", "GiB", "1.5GiB", "-1", "3 pounds", "99999999TiB"] {
+        for text in ["", "GiB", "1.5", "1,5GiB", "1.2.3g", "1g 2m", "-1", "3 pounds", "99999999TiB"] {
             assert!(parse_bytes(text).expect_err(text).contains("20GiB"));
         }
     }
@@ -202,6 +273,7 @@ mod tests {
             (172_800_000_000, "2d"),
         ] {
             assert_eq!(duration(Duration::from_micros(micros)), text);
+            assert_eq!(parse_duration(text), Ok(Duration::from_micros(micros)));
         }
     }
 

@@ -14,7 +14,6 @@ use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::builder::FalseyValueParser;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
 use serde_json::json;
@@ -80,13 +79,13 @@ pub(super) struct Up {
     )]
     join: Vec<Hidden<String>>,
     /// Listen on all interfaces, and be found by multicast DNS
-    #[arg(long, env = "ROUNDTABLE_LAN", hide_env_values = true, value_parser = FalseyValueParser::new())]
+    #[arg(long, env = "ROUNDTABLE_LAN", hide_env_values = true)]
     lan: bool,
     /// Use no secret: everyone who reaches this machine may join, read and write
-    #[arg(long, env = "ROUNDTABLE_OPEN", hide_env_values = true, value_parser = FalseyValueParser::new())]
+    #[arg(long, env = "ROUNDTABLE_OPEN", hide_env_values = true)]
     open: bool,
     /// Do not look for nodes by multicast DNS
-    #[arg(long, env = "ROUNDTABLE_NO_MDNS", hide_env_values = true, value_parser = FalseyValueParser::new())]
+    #[arg(long, env = "ROUNDTABLE_NO_MDNS", hide_env_values = true)]
     no_mdns: bool,
     /// Listen on this address only (repeatable), for example /ip4/10.0.0.5/tcp/7400
     #[arg(
@@ -104,7 +103,7 @@ pub(super) struct Up {
     #[arg(long, value_name = "DIR", env = "ROUNDTABLE_DATA_DIR", hide_env_values = true)]
     data_dir: Option<PathBuf>,
     /// Keep nothing on disk, for a cache or a test: data is lost when the last node stops
-    #[arg(long, env = "ROUNDTABLE_IN_MEMORY", hide_env_values = true, value_parser = FalseyValueParser::new())]
+    #[arg(long, env = "ROUNDTABLE_IN_MEMORY", hide_env_values = true)]
     in_memory: bool,
     /// Begin with nothing: sets the data of earlier nodes aside, and deletes none of it
     #[arg(long)]

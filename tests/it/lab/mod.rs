@@ -32,6 +32,7 @@ mod network;
 mod page;
 mod process;
 mod recovery;
+mod settings;
 mod start;
 
 use std::collections::BTreeMap;

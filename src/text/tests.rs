@@ -1,0 +1,109 @@
+use std::io::Write as _;
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
+
+use super::*;
+
+fn gzip(bytes: &[u8]) -> Vec<u8> {
+    let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
+    packed.write_all(bytes).unwrap();
+    packed.finish().unwrap()
+}
+
+fn utf16(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
+    text.encode_utf16().flat_map(unit).collect()
+}
+
+/// A text in each encoding with a mark, and compressed.
+pub(crate) fn saved(text: &str) -> Vec<Vec<u8>> {
+    let marked = format!("\u{feff}{text}");
+    let (little, big) = (utf16(&marked, u16::to_le_bytes), utf16(&marked, u16::to_be_bytes));
+    let (first, second) = text.as_bytes().split_at(text.len() / 2);
+    vec![text.into(), marked.into(), gzip(&little), little, big, [gzip(first), gzip(second)].concat()]
+}
+
+/// Returns at most so many bytes at once.
+pub(crate) struct Trickle<'a>(pub(crate) &'a [u8], pub(crate) usize);
+
+impl Read for Trickle<'_> {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        (&mut self.0).take(self.1 as u64).read(bytes)
+    }
+}
+
+fn all(bytes: &[u8]) -> io::Result<Vec<u8>> {
+    Reader::new(bytes)?.bytes(1000)
+}
+
+#[test]
+fn every_form_gives_the_same_lines_in_pieces_of_any_size() {
+    for bytes in saved("北京 🦀\r\n\nZoë\nlast") {
+        for piece in [1, 2, 3, 5, 1000] {
+            let mut reader = Reader::new(Trickle(&bytes, piece)).unwrap();
+            let lines: Vec<_> = std::iter::from_fn(|| reader.line(11).unwrap()).collect();
+            assert_eq!(lines, ["北京 🦀", "", "Zoë", "last"], "{bytes:?} in pieces of {piece}");
+        }
+    }
+    for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+        assert_eq!(all(&utf16("a,北\nb,2\n", unit)).unwrap(), "a,北\nb,2\n".as_bytes());
+    }
+}
+
+#[test]
+fn other_bytes_pass_unchanged() {
+    for bytes in [&b""[..], b"\xff", b"Zo\xeb\r\n", b"one\0two\n\0three\0"] {
+        assert_eq!(all(bytes).unwrap(), bytes);
+    }
+}
+
+#[test]
+fn what_is_damaged_or_no_text_is_refused_with_the_cause() {
+    let packed = gzip(b"some text\n");
+    for (bytes, cause) in [
+        (&packed[..packed.len() - 3], "gzip"),
+        (b"\xff\xfea\0b", "UTF-16"),
+        (b"\xff\xfe\x00\xdca\0", "UTF-16"),
+        (b"PK\x03\x04....", "save it as CSV"),
+        (&gzip(&[b'a'; 1001]), "more than 1000 bytes"),
+    ] {
+        let error = all(bytes).unwrap_err().to_string();
+        assert!(error.contains(cause), "{error}");
+    }
+    assert!(Reader::new(&b"12345\n"[..]).unwrap().line(4).is_err());
+    assert!(Reader::new(&b"Zo\xeb\n"[..]).unwrap().line(4).is_err());
+}
+
+#[test]
+fn a_short_line_is_returned_before_more_is_typed() {
+    struct Waiting;
+    impl Read for Waiting {
+        fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+            panic!("this would wait")
+        }
+    }
+    assert_eq!(Reader::new(b"a\n".chain(Waiting)).unwrap().line(9).unwrap().unwrap(), "a");
+}
+
+#[test]
+fn the_first_line_leaves_the_rest() {
+    let text = "\u{feff}rt1abc\r\nput a 1\r\n";
+    for bytes in [text.into(), utf16(text, u16::to_le_bytes), utf16(text, u16::to_be_bytes)] {
+        let mut source = bytes.as_slice();
+        assert_eq!(first_line(&mut source, 100).unwrap(), "rt1abc");
+        assert_eq!(all(source).unwrap(), b"put a 1\r\n");
+    }
+}
+
+#[test]
+fn secrets_tokens_and_passwords_are_read_in_every_form() {
+    let (file, digits) = (tempfile::NamedTempFile::new().unwrap(), "5a".repeat(32));
+    for bytes in saved(&format!("{digits}\r\n")) {
+        std::fs::write(&file, bytes).unwrap();
+        let secret = crate::access::Secret::from_file(file.path()).unwrap();
+        assert_eq!(secret.id(), digits.parse::<crate::access::Secret>().unwrap().id());
+        crate::http::Token::from_file(file.path()).unwrap();
+        let password = crate::redis::Password::from_file(file.path()).unwrap();
+        assert_eq!(password, crate::redis::Password::new(&digits));
+    }
+}
