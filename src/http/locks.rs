@@ -7,12 +7,14 @@
 //! any member. If it stops renewing, the lock is free when its lease is over. The lease counts from the moment *before* the
 //! client sent its last request; the `token` protects from a client that slept longer, see [`Client::put_fenced`].
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt};
 use hyper::StatusCode;
 use serde_json::{Value, json};
 
+use super::connections::Connection;
 use super::request::Parameters;
 use super::response::{Answer, Problem, json_answer};
 use crate::client::{ClaimTerms, Client, DEFAULT_LEASE, Error, claim_of};
@@ -53,6 +55,7 @@ pub(super) async fn show<R: Rpc>(
 /// Takes a lock, after waiting for it if the request says so.
 pub(super) async fn acquire<R: Rpc>(
     client: &Client<R>,
+    connection: &Arc<Connection>,
     name: Vec<u8>,
     mut parameters: Parameters,
 ) -> Result<Answer, Problem> {
@@ -61,6 +64,7 @@ pub(super) async fn acquire<R: Rpc>(
     let note = parameters.bytes("note").unwrap_or_default();
     let named = claim_text(&mut parameters)?;
     parameters.finish()?;
+    let _lasting = if wait.is_zero() { None } else { Some(connection.lasting()?) };
     let is_own = named.is_none();
     let text = named.unwrap_or_else(|| format!("{:032x}", rand::random::<u128>()));
     let terms = ClaimTerms { claim: claim_of(&name, text.as_bytes()), name, lease, wait, note, is_own };

@@ -28,6 +28,7 @@
 //! ```
 
 mod access;
+mod connections;
 mod health;
 mod io;
 mod keys;
@@ -39,7 +40,6 @@ mod response;
 mod routes;
 mod watch;
 
-use std::collections::HashMap;
 use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -60,6 +60,7 @@ use crate::hidden::Hidden;
 use crate::net::LinkBudget;
 use crate::tcp;
 use crate::wire::Rpc;
+use connections::{Connection, Connections};
 use io::{Socket, Timers};
 use live::Feed;
 
@@ -113,8 +114,6 @@ impl Listener {
             client: client.clone(),
             access,
             feed: Feed::new(client.clone()),
-            // Endless answers leave half of the connections to others.
-            streams: Arc::new(Semaphore::new(LinkBudget::of_this_process().http.div_ceil(2))),
             prefixes: Arc::new(Semaphore::new(MAX_PREFIX_WATCHES)),
             lists: Semaphore::new(MAX_LISTS),
             stop: stop.clone(),
@@ -186,7 +185,6 @@ struct Site<R> {
     client: Client<R>,
     access: Access,
     feed: Feed<R>,
-    streams: Arc<Semaphore>,
     prefixes: Arc<Semaphore>,
     lists: Semaphore,
     stop: CancellationToken,
@@ -194,25 +192,20 @@ struct Site<R> {
 
 async fn accept<R: Rpc>(socket: TcpListener, site: Arc<Site<R>>) {
     let mut connections = JoinSet::new();
-    let mut peers = HashMap::new();
     // Further ones wait.
     let most = LinkBudget::of_this_process().http;
-    // No client keeps the others out alone.
-    let most_from_one = most.div_ceil(4);
+    let mut shares = Connections::new(most);
     loop {
         let accepted = tokio::select! {
             () = site.stop.cancelled() => break,
-            Some(ended) = connections.join_next_with_id() => {
-                peers.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
-                continue;
-            }
+            Some(_) = connections.join_next() => continue,
             accepted = socket.accept(), if connections.len() < most => accepted,
         };
         match accepted {
-            Ok((_, peer)) if peers.values().filter(|ip| **ip == peer.ip()).count() >= most_from_one => {}
             Ok((stream, peer)) => {
-                let task = connections.spawn(serve(stream, Arc::clone(&site)));
-                peers.insert(task.id(), peer.ip());
+                if let Some(counted) = shares.admit(peer.ip()) {
+                    connections.spawn(serve(stream, Arc::clone(&site), counted));
+                }
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept an HTTP connection");
@@ -224,12 +217,12 @@ async fn accept<R: Rpc>(socket: TcpListener, site: Arc<Site<R>>) {
     connections.join_all().await;
 }
 
-async fn serve<R: Rpc>(stream: TcpStream, site: Arc<Site<R>>) {
+async fn serve<R: Rpc>(stream: TcpStream, site: Arc<Site<R>>, counted: Arc<Connection>) {
     tcp::prepare(&stream, KEEPALIVE);
     let stop = site.stop.clone();
     let answer = service_fn(move |request| {
-        let site = Arc::clone(&site);
-        async move { Ok::<_, Infallible>(routes::answer(&site, request).await) }
+        let (site, counted) = (Arc::clone(&site), Arc::clone(&counted));
+        async move { Ok::<_, Infallible>(routes::answer(&site, &counted, request).await) }
     });
     let connection = http1::Builder::new()
         .timer(Timers)

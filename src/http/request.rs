@@ -4,7 +4,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use hyper::body::{Body as _, Bytes, Incoming};
-use hyper::header::{HeaderMap, HeaderName};
+use hyper::header::{HeaderMap, HeaderName, IF_NONE_MATCH};
 
 use super::response::Problem;
 use crate::id::Version;
@@ -102,7 +102,9 @@ pub(super) enum Tag {
 pub(super) fn tag(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Tag>, Problem> {
     let Some(value) = headers.get(name) else { return Ok(None) };
     let text = value.to_str().unwrap_or_default().trim();
-    let version = || text.strip_prefix('"')?.strip_suffix('"')?.parse().ok().map(Version);
+    // A proxy that compresses a value marks its tag as weak. HTTP compares such tags only in `If-None-Match`.
+    let strong = text.strip_prefix("W/").filter(|_| name == IF_NONE_MATCH).unwrap_or(text);
+    let version = || strong.strip_prefix('"')?.strip_suffix('"')?.parse().ok().map(Version);
     match version() {
         _ if text == "*" => Ok(Some(Tag::Any)),
         Some(version) => Ok(Some(Tag::Version(version))),

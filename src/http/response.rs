@@ -89,6 +89,8 @@ pub(super) fn tagged(mut answer: Answer, version: Version) -> Answer {
 /// Server-sent events.
 pub(super) fn events(stream: BoxStream<'static, Bytes>) -> Answer {
     let mut answer = whole(StatusCode::OK, "text/event-stream", Bytes::new());
+    // Otherwise nginx keeps events until its buffer is full.
+    answer.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
     *answer.body_mut() = Body::Stream(stream);
     answer
 }

@@ -1,11 +1,14 @@
 //! Which request does what. `openapi.json` describes the same, and a test compares them.
 
+use std::sync::Arc;
+
 use futures::StreamExt;
 use hyper::body::{Body as _, Incoming};
 use hyper::header::{ALLOW, HeaderValue};
 use hyper::{Method, Request, StatusCode};
 
 use super::access::{Denied, given_token};
+use super::connections::Connection;
 use super::request::{Parameters, decoded};
 use super::response::{Answer, Body, Problem, whole};
 use super::{Site, health, keys, live, locks, metrics, watch};
@@ -78,12 +81,20 @@ impl Resource {
 }
 
 /// Answers a request.
-pub(super) async fn answer<R: Rpc>(site: &Site<R>, request: Request<Incoming>) -> Answer {
-    guarded(site, request).await.unwrap_or_else(Problem::answer)
+pub(super) async fn answer<R: Rpc>(
+    site: &Site<R>,
+    connection: &Arc<Connection>,
+    request: Request<Incoming>,
+) -> Answer {
+    guarded(site, connection, request).await.unwrap_or_else(Problem::answer)
 }
 
 /// Finds out who asks. What a ticket has begun ends when it is revoked.
-async fn guarded<R: Rpc>(site: &Site<R>, request: Request<Incoming>) -> Result<Answer, Problem> {
+async fn guarded<R: Rpc>(
+    site: &Site<R>,
+    connection: &Arc<Connection>,
+    request: Request<Incoming>,
+) -> Result<Answer, Problem> {
     let resource = Resource::at(request.uri().path())?;
     let bearer = match site.access.check(request.headers()) {
         _ if resource.as_ref().is_some_and(Resource::is_public) => None,
@@ -97,7 +108,7 @@ async fn guarded<R: Rpc>(site: &Site<R>, request: Request<Incoming>) -> Result<A
     let answer = tokio::select! {
         biased;
         () = Bearer::revoked(bearer.clone()) => return Err(Error::Unknown.into()),
-        answer = routed(site, resource, bearer.as_ref(), request) => answer?,
+        answer = routed(site, connection, resource, bearer.as_ref(), request) => answer?,
     };
     Ok(answer.map(|body| match body {
         Body::Stream(stream) => Body::Stream(stream.take_until(Bearer::revoked(bearer)).boxed()),
@@ -107,6 +118,7 @@ async fn guarded<R: Rpc>(site: &Site<R>, request: Request<Incoming>) -> Result<A
 
 async fn routed<R: Rpc>(
     site: &Site<R>,
+    connection: &Arc<Connection>,
     resource: Option<Resource>,
     bearer: Option<&Bearer>,
     request: Request<Incoming>,
@@ -145,7 +157,7 @@ async fn routed<R: Rpc>(
         Resource::Ready => Ok(health::ready(client).await),
         Resource::Metrics => counted(site).await,
         Resource::Swarm => site.feed.once().await,
-        Resource::Feed => site.feed.follow(site),
+        Resource::Feed => Ok(site.feed.follow(site, connection.lasting()?)),
         Resource::Keys => {
             // Each holds a page of every partition.
             let _turn = site.lists.acquire().await;
@@ -159,10 +171,12 @@ async fn routed<R: Rpc>(
         }
         Resource::Key(key) => keys::delete(client, key, &head.headers, parameters).await,
         Resource::Location(key) => keys::location(client, &key, parameters).await,
-        Resource::Watch => watch::follow(site, bearer, parameters),
+        Resource::Watch => watch::follow(site, connection, bearer, parameters),
         Resource::Locks => locks::list(client, parameters).await,
         Resource::Lock(name) if method == Method::GET => locks::show(client, name, parameters).await,
-        Resource::Lock(name) if method == Method::POST => locks::acquire(client, name, parameters).await,
+        Resource::Lock(name) if method == Method::POST => {
+            locks::acquire(client, connection, name, parameters).await
+        }
         Resource::Lock(name) if method == Method::PUT => locks::renew(client, name, parameters).await,
         Resource::Lock(name) => locks::release(client, name, parameters).await,
     }

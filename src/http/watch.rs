@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::Site;
+use super::connections::{Connection, Lasting};
 use super::request::Parameters;
 use super::response::{Answer, Problem, event, events};
 use crate::access::Need;
@@ -24,6 +25,7 @@ const HEARTBEAT: Duration = Duration::from_secs(15);
 /// Streams all keys with a prefix, then their changes: events `put` and `deleted`, and `listed` between the two.
 pub(super) fn follow<R: Rpc>(
     site: &Site<R>,
+    connection: &Arc<Connection>,
     bearer: Option<&Bearer>,
     mut parameters: Parameters,
 ) -> Result<Answer, Problem> {
@@ -42,7 +44,7 @@ pub(super) fn follow<R: Rpc>(
         let permit = permit(&site.prefixes)?;
         holding(permit, site.client.watch(prefix.unwrap_or_default()))
     };
-    stream_of(site, changes.map(|change| told(&change)).boxed())
+    Ok(stream_of(site, connection.lasting()?, changes.map(|change| told(&change)).boxed()))
 }
 
 /// A change as an event.
@@ -61,15 +63,14 @@ fn told(change: &Result<KeyChange, Error>) -> Bytes {
 }
 
 /// An endless answer: it ends with the server, and tells now and then that it goes on.
-pub(super) fn stream_of<R>(site: &Site<R>, news: BoxStream<'static, Bytes>) -> Result<Answer, Problem> {
-    let permit = permit(&site.streams)?;
+pub(super) fn stream_of<R>(site: &Site<R>, lasting: Lasting, news: BoxStream<'static, Bytes>) -> Answer {
     let stop = site.stop.clone();
     let news = with_heartbeat(news).take_until(stop.cancelled_owned());
-    Ok(events(holding(permit, news.boxed())))
+    events(holding(lasting, news.boxed()))
 }
 
 /// Keeps the permit as long as the stream.
-fn holding<T: 'static>(permit: OwnedSemaphorePermit, stream: BoxStream<'static, T>) -> BoxStream<'static, T> {
+fn holding<T: 'static>(permit: impl Send + 'static, stream: BoxStream<'static, T>) -> BoxStream<'static, T> {
     let hold = move |item| {
         let _ = &permit;
         item

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use roundtable::access::Rights;
 use roundtable::http::{Access, Address, Listener, Server};
+use roundtable::net::LinkBudget;
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
@@ -98,6 +99,8 @@ async fn keys_are_read_and_written_under_the_conditions_of_http() {
     assert!(read.header("roundtable-ttl-ms").unwrap().parse::<u64>().unwrap() > 3_000_000);
     let known = format!("If-None-Match: {}", changed.header("etag").unwrap());
     assert_eq!(ask(&server, &format!("GET {key}"), &[&known], "").await.status, 304);
+    let weak = known.replace(": ", ": W/");
+    assert_eq!(ask(&server, &format!("GET {key}"), &[&weak], "").await.status, 304);
     assert_eq!(ask(&server, &format!("HEAD {key}"), &[], "").await.header("content-length"), Some("6"));
 
     assert_eq!(ask(&server, &format!("DELETE {key}"), &[], "").await.json()["existed"], true);
@@ -186,6 +189,50 @@ async fn a_watch_tells_every_change_also_when_leaders_change() {
         told.insert(event(&mut watch, "put", "job/after/").await["key"].to_string());
     }
     drop((first, second));
+}
+
+/// Behind a proxy, all clients have one address.
+#[tokio::test(flavor = "multi_thread")]
+async fn watches_and_waits_from_one_address_leave_room_for_other_requests() {
+    let machine = machine();
+    let node = start(on(&machine)).await;
+    let server = serve(&node).await;
+    let client = client_of(&node);
+    let lasting = LinkBudget::of_this_process().http.div_ceil(2);
+    let held = client.lock("taken").acquire().await.unwrap();
+    let _waits = connect(&server, "POST /v1/locks/taken?wait=1m", &[&token(&server)], "").await;
+    let waits = async { while client.lock_state("taken").await.unwrap().unwrap().waiters.is_empty() {} };
+    within("one waits", waits).await;
+    let mut watches = Vec::new();
+    for _ in 1..lasting {
+        let mut watch = connect(&server, "GET /v1/watch?key=k", &[&token(&server)], "").await;
+        let mut line = String::new();
+        while !line.starts_with("x-accel-buffering: no") {
+            line.clear();
+            assert_ne!(within("its head", watch.read_line(&mut line)).await.unwrap(), 0, "{}", watches.len());
+            assert_ne!(line, "\r\n", "nginx would keep the events");
+        }
+        watches.push(watch);
+    }
+    assert_eq!(ask(&server, "HEAD /v1/watch?key=k", &[], "").await.status, 503);
+    assert_eq!(bare(&server, "GET /livez", &[], "").await.status, 200);
+    assert_eq!(ask(&server, "PUT /v1/kv/k", &[], "told").await.status, 200);
+    event(watches.last_mut().unwrap(), "put", "told").await;
+    drop(held);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_connections_from_one_address_get_a_share() {
+    let machine = machine();
+    let node = start(on(&machine)).await;
+    let server = serve(&node).await;
+    let mut idle = Vec::new();
+    for _ in 0..=LinkBudget::of_this_process().http.div_ceil(4) {
+        idle.push(TcpStream::connect(server.address()).await.unwrap());
+    }
+    let mut last = idle.pop().unwrap();
+    assert_eq!(within("the last is closed", last.read(&mut [0])).await.unwrap(), 0);
+    assert_eq!(idle[0].try_read(&mut [0]).unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -15,6 +15,7 @@ use hyper::header::{CONTENT_SECURITY_POLICY, HeaderValue, REFERRER_POLICY};
 use serde_json::{Value, json};
 use tokio::sync::{Notify, watch};
 
+use super::connections::Lasting;
 use super::response::{Answer, Problem, event, json_answer, whole};
 use super::{Site, locks};
 use crate::client::{Client, Error};
@@ -122,7 +123,7 @@ impl<R: Rpc> Feed<R> {
     }
 
     /// A snapshot each second, as server-sent events.
-    pub(super) fn follow(&self, site: &Site<R>) -> Result<Answer, Problem> {
+    pub(super) fn follow(&self, site: &Site<R>, lasting: Lasting) -> Answer {
         let mut latest = self.subscribe();
         // What is known already comes at once.
         latest.mark_changed();
@@ -135,7 +136,7 @@ impl<R: Rpc> Feed<R> {
                 }
             }
         });
-        super::watch::stream_of(site, news.boxed())
+        super::watch::stream_of(site, lasting, news.boxed())
     }
 
     fn subscribe(&self) -> watch::Receiver<Option<Arc<Value>>> {
