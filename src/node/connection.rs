@@ -85,7 +85,10 @@ impl ConnectionBuilder {
         let mut config = NetConfig::new(Identity::generate(), swarm.as_str());
         config.role = Role::Client;
         config.secret = self.secret.or_else(|| tickets.first()?.secret.clone());
-        if config.secret.is_none()
+        // A service keeps the secret with which it began, also after `secret rotate`; its node knows the present one.
+        let is_local =
+            self.join.is_empty() && neighbours.first().is_some_and(|node| node.is_of(config.secret.as_ref()));
+        if (config.secret.is_none() || is_local)
             && let Some(rendezvous) = rendezvous
             && let Some(first) = neighbours.first().and_then(Registration::secret)
         {

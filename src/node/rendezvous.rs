@@ -94,7 +94,7 @@ impl Registration {
     }
 
     /// Whether the node has this secret, or an earlier or later one of the same swarm.
-    fn is_of(&self, secret: Option<&Secret>) -> bool {
+    pub(super) fn is_of(&self, secret: Option<&Secret>) -> bool {
         self.secret().as_ref().map(Secret::common_half) == secret.map(Secret::common_half)
     }
 }

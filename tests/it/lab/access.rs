@@ -73,3 +73,16 @@ fn rotation_and_expulsion_under_load_lose_nothing() {
     lab.done(0, &["revoke", login.expect("the ticket of the laptop")]);
     assert_eq!(lab.cli(laptop, &["members", "--timeout", "1s"]).code, Some(6));
 }
+
+/// As in a container, where the node and its health check have the same variables.
+#[test]
+fn commands_beside_a_node_work_with_the_secret_from_before_a_rotation() {
+    let mut lab = Lab::this_machine();
+    let secret = super::start::secret_file(&lab, "first");
+    lab.up(0, &["--secret-file", &secret]);
+    lab.ready(0);
+    lab.done(0, &["secret", "rotate", "--secret-file", &secret]);
+    lab.done(0, &["status", "--secret-file", &secret]);
+    let other = super::start::secret_file(&lab, "other");
+    assert_eq!(lab.cli(0, &["status", "--secret-file", &other, "--timeout", "1s"]).code, Some(6));
+}
