@@ -128,6 +128,9 @@
 //! - [`cli`]: the command line;
 //! - `sim` (feature `sim`): whole nodes in simulated time, under faults, and the checkers.
 
+#[cfg(not(unix))]
+compile_error!("Roundtable needs Linux or macOS: on Windows, build and run it in WSL");
+
 pub mod access;
 pub mod blocks;
 mod channels;

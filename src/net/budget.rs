@@ -20,6 +20,8 @@ const MAX_REDIS: usize = 10_000;
 const MAX_HTTP: usize = 1024;
 /// Files that a node needs for its log, datasets and jobs.
 const OTHER_FILES: usize = 512;
+/// The soft limit of open files that macOS always grants.
+const OPEN_MAX: u64 = 10_240;
 
 /// The most links and connections of a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,8 +58,9 @@ impl LinkBudget {
     pub fn of_this_process() -> Self {
         let limit = getrlimit(Resource::Nofile);
         if limit.current != limit.maximum {
-            // Some systems refuse this if there is no hard limit; then the lower one stays.
-            let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
+            // macOS has no hard limit by default, and refuses a soft one above `OPEN_MAX`.
+            let current = limit.maximum.unwrap_or(limit.current.unwrap_or_default().max(OPEN_MAX));
+            let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(current), ..limit });
         }
         Self::of(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX))
     }

@@ -12,6 +12,11 @@ use super::durable::HardState;
 use super::message::{LogEntry, RaftKind, RaftMessage};
 use crate::id::ReplicaId;
 
+/// Converts the bytes of an entry: they are `Bytes` with one codec, and `Vec<u8>` with the other.
+pub(super) fn field<T: From<U>, U>(bytes: U) -> T {
+    bytes.into()
+}
+
 /// Converts a message of the Raft core; `None` if its kind is not sent between nodes.
 pub(super) fn from_core(message: &mut eraftpb::Message) -> Option<RaftMessage> {
     let kind = match message.get_msg_type() {
@@ -82,8 +87,8 @@ fn take_core_entry(entry: &mut eraftpb::Entry) -> LogEntry {
         term: entry.term,
         config,
         // Drop the core's own encoding of a configuration change: `context` has all of it.
-        data: if config { Bytes::new() } else { std::mem::take(&mut entry.data) },
-        context: std::mem::take(&mut entry.context),
+        data: if config { Bytes::new() } else { field(std::mem::take(&mut entry.data)) },
+        context: field(std::mem::take(&mut entry.context)),
     }
 }
 
@@ -97,8 +102,8 @@ pub(super) fn to_core_entries(
         core.set_entry_type(if entry.config { EntryType::EntryConfChangeV2 } else { EntryType::EntryNormal });
         core.term = entry.term;
         core.index = index;
-        core.data = entry.data;
-        core.context = entry.context;
+        core.data = field(entry.data);
+        core.context = field(entry.context);
         core
     })
 }
@@ -122,7 +127,7 @@ pub(super) fn proposals(me: ReplicaId, commands: impl Iterator<Item = Bytes>) ->
     let entries: Vec<_> = commands
         .map(|data| {
             let mut entry = eraftpb::Entry::default();
-            entry.data = data;
+            entry.data = field(data);
             entry
         })
         .collect();

@@ -148,8 +148,8 @@ impl Log {
     /// by now.
     pub(super) fn unshare(&mut self) {
         for entry in &mut self.entries {
-            entry.data = Bytes::copy_from_slice(&entry.data);
-            entry.context = Bytes::copy_from_slice(&entry.context);
+            entry.data = convert::field(Bytes::copy_from_slice(&entry.data));
+            entry.context = convert::field(Bytes::copy_from_slice(&entry.context));
         }
     }
 
