@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use super::{Lab, measured, say, setting};
+use super::{Lab, measured, say};
 
-/// Resident memory of an idle node.
+/// What an idle node has allocated. Its program doesn't count: that is much larger in a debug build.
 const MEMORY_LIMIT_KIB: u64 = 40 * 1024;
 /// From the start of a node that joins until it is a member.
 const READY_LIMIT: Duration = Duration::from_secs(1);
 
 #[test]
-#[ignore = "long"]
-fn an_idle_node_is_small_and_soon_ready() {
+#[ignore = "slow"]
+fn an_idle_node_is_small() {
     let Some(mut lab) = Lab::bridge(3) else { return };
     lab.up(0, &["--lan", "--open"]);
     lab.ready(0);
@@ -22,9 +22,8 @@ fn an_idle_node_is_small_and_soon_ready() {
     }
     lab.settled();
     for node in 0..3 {
-        let resident = lab.node(node).resident_kib();
-        say(&format!("node {node}: {resident} KiB resident (limit {MEMORY_LIMIT_KIB})"));
-        let strict = setting("ROUNDTABLE_LAB_STRICT").is_some();
-        assert!(!strict || resident <= MEMORY_LIMIT_KIB, "{resident} KiB resident");
+        let allocated = lab.node(node).allocated_kib();
+        say(&format!("node {node}: {allocated} KiB allocated (limit {MEMORY_LIMIT_KIB})"));
+        assert!(allocated <= MEMORY_LIMIT_KIB, "{allocated} KiB allocated");
     }
 }

@@ -5,8 +5,8 @@
 //! they see; [`judge`] decides whether it was correct. Without network namespaces, the tests that need them are
 //! skipped, with a line that says so.
 //!
-//! Correctness is always asserted. Times and memory are always printed, and asserted against their limits only with
-//! `ROUNDTABLE_LAB_STRICT=1`; `ROUNDTABLE_LAB_BIN` should name a release binary then.
+//! Correctness is always asserted. Times are always printed, and asserted against their limits only with
+//! `ROUNDTABLE_LAB_STRICT=1`, which `benches/lab.sh` sets.
 //! `ROUNDTABLE_LAB_ROUNDS` sets how often tests repeat their rounds.
 
 mod access;
