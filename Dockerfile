@@ -21,12 +21,12 @@ COPY src src
 COPY benches benches
 # On arm64 pages may have 64 KiB, and jemalloc must know the largest size when it is built.
 RUN if [ "$(uname -m)" = aarch64 ]; then export JEMALLOC_SYS_WITH_LG_PAGE=16; fi \
-    && cargo build --release --locked --features full --bin roundtable && strip target/release/roundtable
+    && cargo build --profile dist --locked --features full --bin roundtable && strip target/dist/roundtable
 
 FROM debian:bookworm-slim
 RUN useradd --system --no-create-home --uid 10001 roundtable \
     && install -d -o roundtable -g roundtable -m 0700 /run/roundtable /data
-COPY --from=build /build/target/release/roundtable /usr/local/bin/roundtable
+COPY --from=build /build/target/dist/roundtable /usr/local/bin/roundtable
 USER roundtable
 # Lets `docker exec ... roundtable members` find the node.
 ENV ROUNDTABLE_RUNTIME_DIR=/run/roundtable

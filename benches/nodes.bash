@@ -3,8 +3,7 @@
 #
 # `work`: a directory that is removed at exit. `pids`: the running nodes. `rt`: runs a command as their client.
 
-bin=${ROUNDTABLE_BIN:-target/release/roundtable}
-[ -x "$bin" ] || cargo build --release --features full
+bin=${ROUNDTABLE_BIN:-$(.ci/dist)}
 work=$(mktemp -d)
 chmod 700 "$work"
 original_tmpdir=${TMPDIR-}

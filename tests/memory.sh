@@ -4,12 +4,12 @@
 # and Redis with as many keys of the same size, if `redis-server` is installed. The cost is the resident memory, less
 # that of the empty process, divided by the number of keys.
 #
-#   cargo build --release --features full && tests/memory.sh        KEYS=100000 for a quick look, BIN=... for another build
+#   tests/memory.sh        KEYS=100000 for a quick look, BIN=... for another build
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 KEYS=${KEYS:-1000000}
-BIN=${BIN:-target/release/roundtable}
+BIN=${BIN:-$(.ci/dist)}
 # Fixed: if all nodes came back at other ports at once, none would find another.
 FIRST_PORT=${FIRST_PORT:-7451}
 WORK=$(mktemp -d /var/tmp/roundtable-memory.XXXXXX)

@@ -2,7 +2,7 @@
 //! up.
 //!
 //! ```sh
-//! ROUNDTABLE_LARGE_MIB=1024 cargo test --release --test it large:: -- --ignored --nocapture
+//! ROUNDTABLE_LARGE_MIB=1024 cargo test --profile dist --test it large:: -- --ignored --nocapture
 //! ```
 
 use std::sync::Arc;
