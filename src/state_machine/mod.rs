@@ -4,6 +4,9 @@
 //! [`StateMachine::snapshot`]s, and gave the same replies. So nothing here reads a clock, uses randomness, or depends
 //! on the order of a hash map; each command carries its timestamp.
 //!
+//! **A command has the same effect for ever**, limits and evictions included: later programs replay today's logs. Change a
+//! rule before the command is proposed, or with a new operation. `tests/data/released` has the logs of released programs.
+//!
 //! **Expiry** happens only when a command is applied: the command first advances the partition's time, then removes
 //! what is due, then does its work. Reads do not expire anything. The leader keeps reads punctual by proposing
 //! [`Operation::Advance`] when something is due.
@@ -34,6 +37,7 @@ mod lock;
 #[cfg(test)]
 mod lock_tests;
 mod memory;
+mod protocol_6;
 mod query;
 mod session;
 mod snapshot;
@@ -55,6 +59,7 @@ pub use lock::{
     Claim, ClaimState, ClaimView, LockMode, LockView, MAX_CLAIMS, MAX_HOLDERS, MAX_LEASE_MS, MAX_LISTED,
     MAX_NOTE_BYTES, MAX_RENEWED, MAX_WAITERS, MIN_LEASE_MS,
 };
+pub(crate) use protocol_6::Translator;
 pub use query::{
     Answer, Entry, KeyBytes, MAX_EVENTS, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, Position, Query, Watch,
 };
@@ -138,6 +143,16 @@ impl StateMachine {
     /// Indexes must grow from call to call. Any command can be applied; the proposer checks its limits
     /// ([`Operation::check`]).
     pub fn apply(&mut self, index: u64, command: Command) -> Reply {
+        self.apply_with(index, command, |_, operation| operation)
+    }
+
+    /// The same, with a last word on the operation, if it is executed.
+    fn apply_with(
+        &mut self,
+        index: u64,
+        command: Command,
+        replace: impl FnOnce(&Self, Operation) -> Operation,
+    ) -> Reply {
         self.time = self.time.max(command.time);
         self.applied = index;
         let version = self.version_at(index);
@@ -159,7 +174,7 @@ impl StateMachine {
             if self.is_locked_for(&command.operation) {
                 return Reply::Locked;
             }
-            return self.execute(version, command.operation);
+            return self.execute(version, replace(self, command.operation));
         };
         if let Err(answer) = self.sessions.admit(origin, self.time) {
             return answer;
@@ -168,7 +183,7 @@ impl StateMachine {
             // Not remembered: the same write succeeds once the key is free.
             return Reply::Locked;
         }
-        let reply = self.execute(version, command.operation);
+        let reply = self.execute(version, replace(self, command.operation));
         self.sessions.remember(origin, reply.clone());
         reply
     }

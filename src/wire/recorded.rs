@@ -20,6 +20,27 @@ fn encoded<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) -> St
     bytes.iter().fold(String::new(), |text, byte| format!("{text}{byte:02x}"))
 }
 
+/// Each line of the file has a value as e20d971 encodes and prints it. Together they have the variants of every enum.
+#[test]
+fn every_released_variant_keeps_its_encoding_and_its_level() {
+    fn read<T: Serialize + DeserializeOwned + PartialEq + Debug>(hex: &str, printed: &str) -> T {
+        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
+        let bytes: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
+        let value: T = decode(&bytes).expect(printed);
+        assert_eq!((format!("{value:?}").as_str(), encoded(&value).as_str()), (printed, hex));
+        value
+    }
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/released/e20d971/wire.txt");
+    for line in std::fs::read_to_string(path).unwrap().lines() {
+        match line.splitn(3, ' ').collect::<Vec<_>>()[..] {
+            ["request", hex, printed] => assert_eq!(read::<Request>(hex, printed).level(), crate::Level::ONE),
+            ["message", hex, printed] => assert_eq!(read::<Message>(hex, printed).level(), crate::Level::ONE),
+            ["response", hex, printed] => drop(read::<Response>(hex, printed)),
+            _ => panic!("{line}"),
+        }
+    }
+}
+
 #[test]
 fn messages_keep_their_encoding() {
     let mut encodings = Vec::new();

@@ -31,6 +31,7 @@ mod redis_bank;
 mod redis_history;
 #[cfg(feature = "lua")]
 mod redis_scripts;
+mod released;
 mod skew;
 mod sorting;
 mod swarm;

@@ -99,14 +99,21 @@ impl Data {
         decode(&bytes?).ok()
     }
 
+    /// Whether a start was ever saved here.
+    pub(super) fn has_start(&self) -> bool {
+        !matches!(self.dir.load(START_FILE), Ok(None))
+    }
+
     /// Saves how the node was started. Blocks for some milliseconds.
     pub(in crate::node) fn keep_start(&self, start: &LastStart) -> Result<(), DataError> {
+        // Without the file, the next start would take new entries for those of protocol 6.
+        let is_needed = self.swarm.as_ref().is_some_and(|file| self.is_of_protocol_6(file.swarm));
         match self.dir.save(START_FILE, &encode(start)) {
-            Err(error) if error.is_full() => {
+            Err(error) if error.is_full() && !is_needed => {
                 tracing::warn!(%error, "the next start will not know how this node listens");
                 Ok(())
             }
-            kept => Ok(kept?),
+            kept => kept.map_err(|error| DataError::from(error).or_full(self.dir.path())),
         }
     }
 }

@@ -10,6 +10,7 @@
 //! so.
 
 mod kept;
+mod protocol_6;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fs;
@@ -200,7 +201,7 @@ impl Data {
         Self::read(path, progress).map_err(|error| error.or_full(path))
     }
 
-    fn read(path: &Path, progress: impl FnMut(Progress)) -> Result<OpenedData, DataError> {
+    fn read(path: &Path, mut progress: impl FnMut(Progress)) -> Result<OpenedData, DataError> {
         let dir = DataDir::open(path)?;
         let mut data = Self {
             level: dir.level()?,
@@ -231,7 +232,12 @@ impl Data {
             Err(error) if error.is_full() => data.save_later(),
             result => result?,
         }
-        let (store, recovered) = Store::open(&data.dir, file.swarm, data.config.clone(), progress)?;
+        let mut open = || Store::open(&data.dir, file.swarm, data.config.clone(), &mut progress);
+        let (mut store, mut recovered) = open()?;
+        if data.is_of_protocol_6(file.swarm) && data.translate(&store, &recovered.stored)? {
+            drop((store, recovered));
+            (store, recovered) = open()?;
+        }
         if recovered.stored.replicas.is_empty() && file.members.is_empty() && recovered.findings.is_empty() {
             drop(store);
             data.remove(file.swarm)?;

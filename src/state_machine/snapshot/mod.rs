@@ -27,8 +27,8 @@ use super::transaction::{Record as DecisionRecord, TransactionId};
 use crate::codec::DecodeError;
 use crate::id::{FencingToken, SessionId, Version};
 pub use read::Restoring;
-pub(super) use read::read;
 pub(crate) use read::{Verified, Verifying};
+pub(super) use read::{fences, read};
 pub use write::Frozen;
 pub(super) use write::write;
 

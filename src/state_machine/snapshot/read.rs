@@ -1,5 +1,6 @@
 //! Builds a state from the pieces of its snapshot.
 
+use std::collections::BTreeMap;
 use std::mem;
 
 use bincode::config;
@@ -11,12 +12,12 @@ use super::{
 };
 use crate::codec::{DecodeError, decode};
 use crate::dataset::Manifest;
-use crate::id::{SessionId, Version};
+use crate::id::{FencingToken, SessionId, Version};
 use crate::level::Level;
 use crate::state_machine::kv::Slot;
 use crate::state_machine::lock::{Claim, ClaimEntry};
 use crate::state_machine::transaction::{Part, Prepared, TransactionId};
-use crate::state_machine::{MAX_SESSIONS, MAX_VERSION_FLOOR, StateMachine};
+use crate::state_machine::{MAX_SESSIONS, MAX_VERSION_FLOOR, Reply, StateMachine};
 
 /// Longest record. Each has at most the data of one command, which is part of a message.
 const MAX_RECORD_BYTES: usize = 2 * crate::codec::MAX_MESSAGE_BYTES;
@@ -60,6 +61,18 @@ pub(in crate::state_machine) fn read(bytes: &[u8]) -> Result<StateMachine, Decod
     let mut restoring = Restoring::default();
     bytes.chunks(STEP_BYTES).try_for_each(|piece| restoring.push(piece))?;
     restoring.finish()
+}
+
+/// The [`Record::Fence`]s of a valid snapshot, also those that a state would forget.
+pub(in crate::state_machine) fn fences(bytes: &[u8]) -> Result<BTreeMap<Vec<u8>, FencingToken>, DecodeError> {
+    let mut records = bytes.get(1..bytes.len().saturating_sub(CHECKSUM_BYTES)).unwrap_or_default();
+    let mut fences = BTreeMap::new();
+    while let Some(record) = next(&mut records)? {
+        if let Record::Fence { key, token } = record {
+            fences.insert(key.to_vec(), token);
+        }
+    }
+    Ok(fences)
 }
 
 impl Restoring {
@@ -344,9 +357,28 @@ fn next<'a>(rest: &mut &'a [u8]) -> Result<Option<Record<'a>>, DecodeError> {
     };
     *rest = after;
     // Needs no limit: the record borrows from `body`.
-    let (record, read) = bincode::serde::borrow_decode_from_slice(body, config::standard())?;
+    let decoded = bincode::serde::borrow_decode_from_slice(body, config::standard());
+    let (record, read) = decoded.or_else(|error| too_many_fenced(body).ok_or(error))?;
     if read != body.len() {
         return Err(DecodeError::TrailingBytes(body.len() - read));
     }
     Ok(Some(record))
+}
+
+/// Reads a [`Record::Answer`] of protocol 6 with the reply `TooManyFenced`. Another refusal, with a field, has its number.
+fn too_many_fenced(body: &[u8]) -> Option<(Record<'static>, usize)> {
+    let (6, sequence, 22): (u32, u64, u32) = decode(body).ok()? else { return None };
+    Some((Record::Answer { sequence, reply: Reply::TokenTooOld { oldest: FencingToken(0) } }, body.len()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_remembered_refusal_of_protocol_6_is_read_as_a_refusal() {
+        let record = next(&mut &[3, 0, 0, 0, 6, 9, 22][..]).unwrap();
+        assert!(matches!(record, Some(Record::Answer { sequence: 9, reply: Reply::TokenTooOld { .. } })));
+        assert!(next(&mut &[3, 0, 0, 0, 6, 9, 21][..]).is_err());
+    }
 }

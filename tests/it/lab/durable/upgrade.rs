@@ -82,14 +82,17 @@ impl Upgrade {
         Lab::said(command)
     }
 
-    /// The level of the swarm, and those of the programs.
-    fn levels(&self) -> (u64, Vec<u64>) {
-        let members = self.lab.json(0, &["members"]).unwrap();
-        let programs = members["members"].as_array().unwrap().iter();
-        let mut programs: Vec<_> =
-            programs.filter_map(|member| member["program"]["level"].as_u64()).collect();
-        programs.sort_unstable();
-        (members["level"].as_u64().unwrap(), programs)
+    /// Checks the level of the swarm, and those of the programs, once all have answered.
+    fn assert_levels(&self, swarm: u64, programs: &[u64]) {
+        let levels = within(LIMIT, "all members answer", || {
+            let members = self.lab.json(0, &["members"])?;
+            let alive = members["members"].as_array()?.iter().filter(|member| member["state"] == "alive");
+            let mut programs: Vec<_> =
+                alive.map(|member| member["program"]["level"].as_u64()).collect::<Option<_>>()?;
+            programs.sort_unstable();
+            Some((members["level"].as_u64()?, programs))
+        });
+        assert_eq!(levels, (swarm, programs.to_vec()));
     }
 
     fn finish(&mut self) {
@@ -117,7 +120,7 @@ fn nodes_are_replaced_put_back_replaced_and_finished_without_a_failed_operation(
     let Some(mut upgrade) = Upgrade::begin() else { return };
     let begin = now();
     upgrade.replace(0, false);
-    assert_eq!(upgrade.levels(), (1, vec![1, 1, 2]));
+    upgrade.assert_levels(1, &[1, 1, 2]);
     let early = upgrade.lab.cli(0, &["upgrade", "finish"]);
     assert!(early.code == Some(1) && early.err.contains("nothing was changed: restart .."), "{early:?}");
     for (node, is_old) in
@@ -125,9 +128,9 @@ fn nodes_are_replaced_put_back_replaced_and_finished_without_a_failed_operation(
     {
         upgrade.replace(node, is_old);
     }
-    assert_eq!(upgrade.levels(), (1, vec![2, 2, 2]));
+    upgrade.assert_levels(1, &[2, 2, 2]);
     upgrade.finish();
-    assert_eq!(upgrade.levels(), (2, vec![2, 2, 2]));
+    upgrade.assert_levels(2, &[2, 2, 2]);
 
     let backup = upgrade.lab.file("old.backup");
     let commands: [&[&str]; 5] = [
@@ -175,7 +178,7 @@ fn an_upgrade_survives_killed_leaders_snapshots_in_both_directions_and_a_crash_i
     assert_eq!(upgrade.lab.cli(NODES, &["leave"]).code, Some(0));
     upgrade.lab.gone(NODES);
     upgrade.start(NODES, true);
-    assert_eq!(upgrade.levels(), (1, vec![1, 2, 2, 2]));
+    upgrade.assert_levels(1, &[1, 2, 2, 2]);
     upgrade.lab.kill(0);
     upgrade.start(0, true);
     for node in [0, NODES] {

@@ -1,0 +1,297 @@
+//! Writes a data directory and a backup with every operation of a released commit, and the state that this commit gets
+//! from that log. It is built as an example of that commit: see `../README.md`.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use roundtable::dataset::{Format, Manifest};
+use roundtable::id::{DatasetId, FencingToken, NodeId, PartitionId, SessionId, SwarmId, Version};
+#[cfg(not(protocol_6))]
+use roundtable::net::Unhandled;
+use roundtable::net::{Identity, Inbound, LinkInfo, Net, NetConfig, Responder};
+use roundtable::node::Node;
+#[cfg(not(protocol_6))]
+use roundtable::ring::{PartitionCount, RingPosition};
+#[cfg(protocol_6)]
+use roundtable::ring::{PartitionCount, Token as RingPosition};
+use roundtable::state_machine::*;
+use roundtable::storage::{DataDir, Store, StoreConfig};
+use roundtable::wire::{Request, Response, Rpc, decode};
+
+const SESSION: SessionId = SessionId(7);
+const HOUR: Option<u64> = Some(3_600_000);
+
+struct Deaf;
+
+impl Inbound for Deaf {
+    fn link_up(&self, _: &LinkInfo) {}
+    fn link_down(&self, _: NodeId, _: &str) {}
+    fn request(
+        &self,
+        _: NodeId,
+        #[cfg(protocol_6)] _: roundtable::net::Role,
+        _: Bytes,
+        _: Responder,
+        #[cfg(not(protocol_6))] _: Unhandled,
+    ) {
+    }
+    fn message(&self, _: NodeId, _: Bytes, #[cfg(not(protocol_6))] _: Unhandled) {}
+}
+
+/// Sends operations as a member, which may send all.
+struct Writer {
+    net: Net,
+    node: NodeId,
+    swarm: SwarmId,
+    sequence: u64,
+}
+
+impl Writer {
+    async fn to(&mut self, partition: u32, operation: Operation) -> Reply {
+        self.sequence += 1;
+        let request = Request::Write {
+            swarm: self.swarm,
+            partition: PartitionId(partition),
+            origin: Origin { session: SESSION, sequence: self.sequence, settled_below: self.sequence },
+            #[cfg(not(protocol_6))]
+            turn: 0,
+            operation,
+            forwarded: false,
+        };
+        match Rpc::call(&self.net, self.node, request.clone(), Duration::from_secs(60)).await {
+            Ok(Response::Reply(reply)) => reply,
+            other => panic!("{request:?}: {other:?}"),
+        }
+    }
+
+    async fn send(&mut self, operation: Operation) -> Reply {
+        self.to(0, operation).await
+    }
+
+    async fn put(&mut self, name: &str, value: &str, ttl_ms: Option<u64>) -> Version {
+        match self.send(Operation::Put { key: key(name), value: value.into(), ttl_ms }).await {
+            Reply::Written { version } => version,
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+/// `name/N`, with the first number that puts it into the partition.
+fn key_in(partition: u32, name: &str) -> Vec<u8> {
+    let of = |key: &Vec<u8>| PartitionCount::new(2).unwrap().partition_of(RingPosition::of_key(key));
+    (0..).map(|number| format!("{name}/{number}").into_bytes()).find(|key| of(key).0 == partition).unwrap()
+}
+
+fn key(name: &str) -> Vec<u8> {
+    key_in(0, name)
+}
+
+async fn seals_and_imports(writer: &mut Writer) {
+    writer.send(Operation::Seal { into: SwarmId(1), attempt: 1, epoch: None }).await;
+    writer.send(Operation::Dissolve { attempt: 2, epoch: Version(1) }).await;
+    writer.send(Operation::Unseal { attempt: 1 }).await;
+    #[cfg(protocol_6)]
+    writer.send(Operation::Raise { above: Version(1000) }).await;
+    #[cfg(not(protocol_6))]
+    writer.send(Operation::RaiseVersions { above: Version(1000) }).await;
+    let items = vec![
+        Imported::Key { key: key("imported"), value: b"from a backup".to_vec(), ttl_ms: HOUR },
+        Imported::Fence { key: key("imported"), token: FencingToken(5) },
+        Imported::Fence { key: key("imported-deleted"), token: FencingToken(6) },
+    ];
+    writer.send(Operation::Import { backup: 9, number: 0, items }).await;
+}
+
+async fn keys(writer: &mut Writer) {
+    let version = writer.put("swapped", "first", None).await;
+    for expected in [Some(version), Some(version), None] {
+        let value = format!("after {expected:?}").into_bytes();
+        writer.send(Operation::CompareAndSwap { key: key("swapped"), expected, value, ttl_ms: HOUR }).await;
+    }
+    writer.put("deleted", "", None).await;
+    writer.send(Operation::Delete { key: key("deleted") }).await;
+    for (name, before, after) in
+        [("persisted", HOUR, None), ("expiring", None, HOUR), ("expired", None, Some(1))]
+    {
+        writer.put(name, name, before).await;
+        writer.send(Operation::Expire { key: key(name), ttl_ms: after }).await;
+    }
+    // The leader proposes `Advance`.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    for value in ["7", "007", "+5", "00", "-0", "-01", " 1", "text", "9223372036854775806"] {
+        let name = format!("counter {value}");
+        writer.put(&name, value, HOUR).await;
+        for _ in 0..2 {
+            writer.send(Operation::Increment { key: key(&name), by: 1 }).await;
+        }
+    }
+    writer.send(Operation::Increment { key: key("counter"), by: -3 }).await;
+    for token in [20, 10].map(FencingToken) {
+        let value = token.0.to_string().into_bytes();
+        writer.send(Operation::PutFenced { key: key("fenced"), value, ttl_ms: None, token }).await;
+        writer.send(Operation::DeleteFenced { key: key("fenced-deleted"), token }).await;
+    }
+    #[cfg(protocol_6)]
+    {
+        let (value, token) = (b"a time".to_vec(), FencingToken(1_700_000_000_000));
+        writer.send(Operation::PutFenced { key: key("outside"), value, ttl_ms: None, token }).await;
+    }
+}
+
+async fn locks_and_datasets(writer: &mut Writer) {
+    let claim = |number| Claim { session: SESSION, number };
+    let acquire = |name: &str, number, mode, lease_ms| {
+        let (name, note) = (key(name), b"a note".to_vec());
+        Operation::Acquire { name, claim: claim(number), mode, lease_ms, wait: true, note }
+    };
+    for number in 1..=3 {
+        writer.send(acquire("exclusive", number, LockMode::Exclusive, 600_000)).await;
+        writer.send(acquire("shared", 10 + number, LockMode::Shared, 600_000)).await;
+        writer.send(acquire("permits", 20 + number, LockMode::Permit { of: 2 }, 600_000)).await;
+    }
+    writer.send(Operation::Release { name: key("exclusive"), claim: claim(1) }).await;
+    writer.send(Operation::Renew { name: key("shared"), session: SESSION, numbers: vec![11, 99] }).await;
+    // The same claim again, with another lease.
+    writer.send(acquire("exclusive", 2, LockMode::Exclusive, 500_000)).await;
+    let (name, claim, note) = (key("exclusive"), claim(2), b"another note".to_vec());
+    #[cfg(protocol_6)]
+    writer.send(Operation::Proclaim { name, claim, note }).await;
+    #[cfg(not(protocol_6))]
+    writer.send(Operation::SetNote { name, claim, note }).await;
+    for (name, id) in [("dataset", 1), ("removed", 2), ("dataset", 3)] {
+        let manifest = Manifest { id: DatasetId(id), format: Format::Lines, blocks: Vec::new() };
+        writer.send(Operation::SealDataset { name: key(name), manifest }).await;
+    }
+    writer.send(Operation::RemoveDataset { name: key("removed"), id: None }).await;
+}
+
+/// Returns one more step, for a transaction that is open when the node stops.
+#[cfg(not(protocol_6))]
+async fn transactions(writer: &mut Writer) -> Operation {
+    writer.to(1, Operation::Put { key: key_in(1, "cleared"), value: Vec::new(), ttl_ms: None }).await;
+    writer.to(1, Operation::Clear { key: key_in(1, "cleared") }).await;
+    let expected = writer.put("replaced", "first", HOUR).await;
+    writer
+        .send(Operation::CompareAndReplace { key: key("replaced"), expected, value: b"second".to_vec() })
+        .await;
+    let expected = writer.put("compared", "", None).await;
+    writer.send(Operation::CompareAndDelete { key: key("compared"), expected }).await;
+
+    let version = writer.put("t/5", "spliced", None).await;
+    writer.put("t/6", "expiring", None).await;
+    let mut hash = Vec::new();
+    push_string(&mut hash, b"field");
+    push_string(&mut hash, b"value");
+    let changes = [
+        Change::Put { value: b"put".to_vec(), ttl_ms: HOUR, token: Some(FencingToken(30)) },
+        Change::Delete { token: Some(FencingToken(31)) },
+        Change::Increment { by: 4 },
+        Change::Replace { value: b"replaced".to_vec() },
+        Change::PutKind { kind: Kind::Hash, value: hash, ttl_ms: None, token: None },
+        Change::Splice { at: 1, removed: 2, inserted: b"xyz".to_vec() },
+        Change::Expire { ttl_ms: HOUR },
+    ];
+    let conditions = [
+        ("t/5", Condition::Version(version)),
+        ("t/6", Condition::Value(b"expiring".to_vec())),
+        ("t/6", Condition::Exists),
+        ("t/0", Condition::Absent),
+    ];
+    let part = Part {
+        conditions: conditions.map(|(name, condition)| (key(name).into(), condition)).into(),
+        changes: (0..)
+            .zip(changes)
+            .map(|(number, change)| (key(&format!("t/{number}")).into(), change))
+            .collect(),
+    };
+    // The second time, its conditions fail.
+    for _ in 0..2 {
+        writer.send(Operation::Transact { part: part.clone() }).await;
+    }
+
+    let id =
+        |random| TransactionId { expiry: PartitionTime(30_000), home: PartitionId(0), generation: 0, random };
+    let adding = |partition, number| Part {
+        conditions: Vec::new(),
+        changes: vec![(key_in(partition, &format!("account {number}")).into(), Change::Increment { by: 1 })],
+    };
+    let prepare = |number| Operation::Prepare { id: id(number), part: adding(1, number) };
+    let Reply::Transaction(Transacted::Prepared { lock, .. }) = writer.to(1, prepare(1)).await else {
+        panic!()
+    };
+    writer
+        .send(Operation::Commit { id: id(1), part: adding(0, 1), participants: vec![(PartitionId(1), lock)] })
+        .await;
+    writer
+        .to(
+            1,
+            Operation::Decide { decisions: vec![Decision { id: id(1), verdict: Verdict::Commit { lock } }] },
+        )
+        .await;
+    writer.send(Operation::Settle { confirmed: vec![(id(1), PartitionId(1))] }).await;
+    writer.to(1, prepare(2)).await;
+    writer.to(1, Operation::Abandon { id: id(2) }).await;
+    writer.send(Operation::Inquire { id: id(3), from: PartitionId(1) }).await;
+    writer.send(Operation::Refuse { id: id(4) }).await;
+    prepare(5)
+}
+
+/// Replays the log, and writes each partition's state as `PARTITION-INDEX.state`.
+fn write_states(to: &Path, swarm: SwarmId) {
+    let dir = DataDir::open(&to.join("data")).unwrap();
+    let (_, recovered) = Store::open(&dir, swarm, StoreConfig::default(), |_| {}).unwrap();
+    for (partition, replica) in recovered.stored.replicas {
+        let mut state = StateMachine::restore(&replica.state.as_ref().unwrap().data).unwrap();
+        for (index, entry) in (replica.first..).zip(&replica.entries) {
+            if !entry.config && !entry.data.is_empty() {
+                state.apply(index, decode(&entry.data).unwrap());
+            }
+        }
+        std::fs::write(to.join(format!("{}-{}.state", partition.0, replica.last())), state.snapshot())
+            .unwrap();
+    }
+}
+
+#[tokio::main]
+async fn main() {
+    let to = PathBuf::from(std::env::args_os().nth(1).expect("a new directory"));
+    let node = Node::builder().open(true).partitions(2).port(0).data_dir(to.join("data"));
+    let node = node.runtime_directory(to.join("run")).start().await.unwrap();
+    node.ready().await;
+    let swarm = node.swarm().unwrap();
+    let (net, _events) =
+        Net::start(NetConfig::new(Identity::generate(), "default"), Arc::new(Deaf)).await.unwrap();
+    net.dial(&node.addresses()[0]).unwrap();
+    while !net.is_linked(node.id()) {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    let mut writer = Writer { net, node: node.id(), swarm, sequence: 0 };
+    seals_and_imports(&mut writer).await;
+    keys(&mut writer).await;
+    locks_and_datasets(&mut writer).await;
+    #[cfg(not(protocol_6))]
+    let open = transactions(&mut writer).await;
+    let mut backup = Vec::new();
+    node.client().backup(&mut backup, |_| {}).await.unwrap();
+    std::fs::write(to.join("backup"), backup).unwrap();
+    #[cfg(not(protocol_6))]
+    writer.to(1, open).await;
+    node.stop().await;
+    drop(node);
+    write_states(&to, swarm);
+
+    // What need not be kept: the zeros after the log's last record, and what only a running node needs.
+    for file in
+        std::fs::read_dir(to.join("data").join(swarm.to_string())).unwrap().map(|file| file.unwrap().path())
+    {
+        let bytes = std::fs::read(&file).unwrap();
+        if file.extension().is_some_and(|extension| extension == "log") {
+            let end = bytes.iter().rposition(|byte| *byte != 0).unwrap();
+            std::fs::write(&file, &bytes[..bytes.len().min(end + 64)]).unwrap();
+        }
+    }
+    std::fs::remove_file(to.join("data/lock")).unwrap();
+    std::fs::remove_dir_all(to.join("run")).unwrap();
+}

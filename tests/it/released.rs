@@ -1,0 +1,134 @@
+//! What the released programs wrote, with every operation that they had, means the same today: see `tests/data`.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::Cursor;
+use std::path::{Path, PathBuf};
+
+use futures::TryStreamExt as _;
+use roundtable::client::Error;
+use roundtable::id::{FencingToken, PartitionId};
+use roundtable::node::Node;
+use roundtable::state_machine::{Answer, Query, StateMachine};
+use roundtable::storage::{DataDir, Store, StoreConfig};
+use roundtable::wire::decode;
+
+use super::first_format::copy;
+use super::swarm::{client_of, machine, on, start};
+
+const RELEASED: [&str; 2] = ["898ac0d", "e20d971"];
+
+fn fixture(commit: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/released").join(commit)
+}
+
+/// The snapshot that a commit took of each partition at the end of its log, and the index there.
+fn snapshots(commit: &str) -> BTreeMap<PartitionId, (u64, Vec<u8>)> {
+    let paths = fs::read_dir(fixture(commit)).unwrap().map(|file| file.unwrap().path());
+    let snapshot = |path: PathBuf| {
+        let (partition, index) = path.file_name()?.to_str()?.strip_suffix(".state")?.split_once('-')?;
+        Some((PartitionId(partition.parse().ok()?), (index.parse().ok()?, fs::read(&path).ok()?)))
+    };
+    let snapshots: BTreeMap<_, _> = paths.filter_map(snapshot).collect();
+    assert_eq!(snapshots.len(), 2);
+    snapshots
+}
+
+/// The state of a partition in a directory, after the entry at `last`.
+fn replayed(dir: &Path, partition: PartitionId, last: u64) -> StateMachine {
+    let dir = DataDir::open(dir).unwrap();
+    let (_, recovered) = Store::open(&dir, dir.swarms().unwrap()[0], StoreConfig::default(), |_| {}).unwrap();
+    let replica = &recovered.stored.replicas[&partition];
+    let mut state = StateMachine::restore(&replica.state.as_ref().unwrap().data).unwrap();
+    for (index, entry) in (replica.first..=last).zip(&replica.entries) {
+        if !entry.config && !entry.data.is_empty() {
+            state.apply(index, decode(&entry.data).unwrap());
+        }
+    }
+    state
+}
+
+/// Checks that a node has the keys of a commit, with their kinds, times to live and fences.
+async fn assert_has_the_keys(node: &Node, commit: &str) {
+    let mut expected = BTreeMap::new();
+    for (_, snapshot) in snapshots(commit).into_values() {
+        let all = Query::Scan { prefix: Vec::new(), after: Vec::new(), limit: 1000 };
+        let Answer::Page { entries, .. } = StateMachine::restore(&snapshot).unwrap().query(&all) else {
+            panic!()
+        };
+        expected.extend(entries.into_iter().map(|(key, entry)| (key.to_vec(), entry)));
+    }
+    let client = client_of(node);
+    let found: BTreeMap<_, _> = client.scan("").try_collect().await.unwrap();
+    assert!(found.keys().eq(expected.keys()), "{commit}: {found:?}");
+    for ((key, found), expected) in found.iter().zip(expected.values()) {
+        let shown =
+            |entry: &roundtable::client::Entry| (entry.value.clone(), entry.kind, entry.ttl_ms.is_some());
+        assert_eq!(shown(found), shown(expected), "{commit}: {}", key.escape_ascii());
+    }
+    let named = |prefix: &str| found.iter().find(|(key, _)| key.starts_with(prefix.as_bytes()));
+    let counter: &[u8] = if commit == "898ac0d" { b"9" } else { b"007" };
+    assert_eq!(named("counter 007/").unwrap().1.value, counter);
+    let late = client.put_fenced(named("fenced/").unwrap().0.clone(), "", FencingToken(19)).await;
+    assert_eq!(late, Err(Error::Fenced { current: FencingToken(20) }));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_of_each_release_gives_the_whole_state_that_it_gave_then() {
+    for commit in RELEASED {
+        let machine = machine();
+        let dir = machine.path().join("data");
+        copy(&fixture(commit).join("data"), &dir);
+        // The second start finds what the first has left.
+        for _ in 0..2 {
+            start(on(&machine).data_dir(&dir)).await.stop().await;
+            for (partition, (last, snapshot)) in snapshots(commit) {
+                let state = replayed(&dir, partition, last);
+                assert_eq!(state, StateMachine::restore(&snapshot).unwrap(), "{commit}, {partition:?}");
+                assert!(commit == "898ac0d" || state.snapshot() == snapshot, "{commit} can't read it");
+            }
+        }
+        assert_eq!(fs::read(dir.join("format")).unwrap(), b"roundtable data directory, format 1\n");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_backup_of_each_release_is_restored_whole() {
+    for commit in RELEASED {
+        let machine = machine();
+        let node = start(on(&machine).partitions(3)).await;
+        let mut backup = Cursor::new(fs::read(fixture(commit).join("backup")).unwrap());
+        client_of(&node).restore(&mut backup, |_| {}).await.unwrap();
+        assert_has_the_keys(&node, commit).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_directory_of_each_release_is_upgraded_and_keeps_its_keys() {
+    for commit in RELEASED {
+        let machine = machine();
+        let dir = machine.path().join("data");
+        copy(&fixture(commit).join("data"), &dir);
+        let node = start(on(&machine).data_dir(&dir)).await;
+        assert_has_the_keys(&node, commit).await;
+        let client = client_of(&node);
+        for (key, entry) in client.scan("outside/").try_collect::<Vec<_>>().await.unwrap() {
+            let next_day = FencingToken(1_700_086_400_000);
+            client.put_fenced(key, entry.value, next_day).await.unwrap();
+        }
+        // New entries have today's rule, also in an old swarm.
+        client.put("new", "007").await.unwrap();
+        assert_eq!(client.increment("new", 1).await, Err(Error::NotAnInteger));
+        assert!(!client.upgrade_status().await.unwrap().is_finished());
+        assert!(client.finish_upgrade().await.unwrap().is_finished());
+        node.stop().await;
+
+        let node = start(on(&machine).data_dir(&dir)).await;
+        let client = client_of(&node);
+        assert_eq!(client.get("new").await.unwrap().unwrap().value, b"007");
+        client.delete("new").await.unwrap();
+        assert_has_the_keys(&node, commit).await;
+        assert!(client.upgrade_status().await.unwrap().is_finished());
+        node.stop().await;
+    }
+}
