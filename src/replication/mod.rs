@@ -34,6 +34,7 @@ mod group;
 mod log;
 mod memory;
 mod message;
+mod pace;
 mod partitions;
 mod shared;
 mod snapshot;

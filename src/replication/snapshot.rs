@@ -3,6 +3,7 @@
 //!
 //! Go-back-N: the receiver accepts pieces in order only and reports how far it got. Without progress the sender repeats
 //! the next piece, more and more rarely, and gives up after a while. Once that piece has arrived, it repeats the others. The snapshot ends with a checksum of the whole.
+//! [`Pace`] decides how much is sent ahead.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,22 +13,20 @@ use serde::{Deserialize, Serialize};
 
 use super::config::{Roster, Voting};
 use super::message::SnapshotChunk;
+use super::pace::{PIECE_BYTES, Pace};
 use crate::codec::DecodeError;
 use crate::id::{NodeId, ReplicaId};
 use crate::state_machine::{Frozen, Restoring, StateMachine};
 use crate::time::Timestamp;
 
-/// Bytes of one piece; the last one may be shorter.
-pub(super) const PIECE_BYTES: usize = 256 * 1024;
-/// Pieces sent ahead of the receiver's confirmation.
-const WINDOW_PIECES: usize = 4;
 /// Largest snapshot header that a node accepts, in bytes.
 pub(super) const MAX_HEADER_BYTES: usize = 64 * 1024;
 /// Snapshots that a node sends concurrently; others wait for the next heartbeat.
 pub(super) const MAX_OUTGOING: usize = 4;
 /// Snapshots that a node receives concurrently.
 pub(super) const MAX_INCOMING: usize = 8;
-/// Without progress for this long, the sender repeats the first piece that is not confirmed; then after twice the time.
+/// Without progress for this long and a round trip, the sender repeats the first piece that is not confirmed; then after
+/// twice the time.
 const RESEND_AFTER: Duration = Duration::from_millis(400);
 /// Without progress for this long, both sides give up.
 pub(super) const ABANDON_AFTER: Duration = Duration::from_secs(10);
@@ -81,9 +80,11 @@ pub(super) struct Outgoing {
     bytes: usize,
     /// What is not encoded yet.
     frozen: Frozen,
-    /// The pieces that are encoded and not confirmed.
-    // Invariant: at most WINDOW_PIECES; all but the snapshot's last have PIECE_BYTES.
-    window: VecDeque<Bytes>,
+    /// What is encoded, and in no piece yet.
+    encoded: Bytes,
+    /// The pieces that are not confirmed, and when each was first sent.
+    window: VecDeque<(Bytes, Timestamp)>,
+    pace: Pace,
     /// The length of the pieces before the window.
     confirmed: u64,
     progress_at: Timestamp,
@@ -109,7 +110,9 @@ impl Outgoing {
             header: crate::codec::encode(header),
             bytes: state.bytes(),
             frozen: state.freeze(),
+            encoded: Bytes::new(),
             window: VecDeque::new(),
+            pace: Pace::new(),
             confirmed: 0,
             progress_at: now,
             sent_at: now,
@@ -127,10 +130,25 @@ impl Outgoing {
     pub(super) fn next_chunks(&mut self, now: Timestamp) -> Vec<SnapshotChunk> {
         let sent = if self.is_repeating { 0 } else { self.window.len() };
         self.is_repeating = false;
-        while self.window.len() < WINDOW_PIECES && !self.frozen.is_finished() {
-            self.window.push_back(self.frozen.next_piece(PIECE_BYTES).into());
+        while let Some(bytes) = self.pace.next_piece(self.bytes_before(self.window.len()))
+            && !self.is_cut()
+        {
+            if self.encoded.is_empty() {
+                self.encoded = self.frozen.next_piece(PIECE_BYTES).into();
+            }
+            self.window.push_back((self.encoded.split_to(bytes.min(self.encoded.len())), now));
         }
         self.chunks_from(sent, now)
+    }
+
+    /// Whether the last piece was made.
+    fn is_cut(&self) -> bool {
+        self.encoded.is_empty() && self.frozen.is_finished()
+    }
+
+    /// The length of the window's pieces before this one.
+    fn bytes_before(&self, position: usize) -> usize {
+        self.window.iter().take(position).map(|(piece, _)| piece.len()).sum()
     }
 
     fn chunks_from(&mut self, position: usize, now: Timestamp) -> Vec<SnapshotChunk> {
@@ -138,29 +156,30 @@ impl Outgoing {
             self.sent_at = now;
         }
         let pieces = self.window.iter().enumerate().skip(position);
-        pieces.map(|(position, data)| self.chunk(position, data.clone())).collect()
+        pieces.map(|(position, (data, _))| self.chunk(position, data.clone())).collect()
     }
 
     fn chunk(&self, position: usize, data: Bytes) -> SnapshotChunk {
-        let offset = self.confirmed + (position * PIECE_BYTES) as u64;
+        let offset = self.confirmed + self.bytes_before(position) as u64;
         SnapshotChunk {
             transfer: self.transfer,
             header: if offset == 0 { self.header.clone() } else { Vec::new() },
             offset,
-            is_last: position + 1 >= self.window.len() && self.frozen.is_finished(),
+            is_last: position + 1 >= self.window.len() && self.is_cut(),
             data,
         }
     }
 
     /// The receiver has this many bytes.
     pub(super) fn confirm(&mut self, received: u64, now: Timestamp) {
-        while let Some(first) = self.window.front()
+        while let Some((first, sent_at)) = self.window.front()
             && self.confirmed + first.len() as u64 <= received
         {
             self.confirmed += first.len() as u64;
+            self.pace.confirmed(first.len(), now.since(*sent_at));
             self.window.pop_front();
             self.progress_at = now;
-            self.pause = RESEND_AFTER;
+            self.pause = RESEND_AFTER + self.pace.round_trip().min(RESEND_AFTER);
         }
         if self.window.is_empty() {
             // It has everything, and is still there to install it.
@@ -177,7 +196,7 @@ impl Outgoing {
             return Ok(None);
         }
         self.sent_at = now;
-        let Some(first) = self.window.front().cloned() else {
+        let Some((first, _)) = self.window.front().cloned() else {
             // Asks whether it is installed.
             return Ok(Some(self.chunk(0, Bytes::new())));
         };

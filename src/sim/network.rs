@@ -6,6 +6,8 @@
 //! *blocked* direction holds its transmissions until it is unblocked, or until the receiver, which hears nothing,
 //! gives up the link. Single messages, but not requests, may also be lost, as in a full queue.
 //!
+//! A node may be behind a *slow* link: all that is sent to it waits in one queue, which drains at the link's bandwidth.
+//!
 //! An *unruly* network also duplicates and reorders the groups' messages. No real link does that, but consensus must
 //! not depend on it.
 
@@ -15,6 +17,7 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
+use crate::codec::encoded_bytes;
 use crate::id::NodeId;
 use crate::time::Timestamp;
 use crate::wire::{Message, Request, Response};
@@ -76,9 +79,39 @@ struct Stream {
     held_until: Timestamp,
 }
 
+/// The link through which everything reaches a node.
+#[derive(Debug, Default)]
+pub(in crate::node) struct SlowLink {
+    pub(in crate::node) bytes_per_second: u64,
+    /// The bytes that were sent through it.
+    pub(in crate::node) carried: u64,
+    /// The longest time that a transmission took in its queue.
+    pub(in crate::node) longest_wait: Duration,
+    /// When its queue will be empty.
+    pub(in crate::node) free_at: Timestamp,
+}
+
+impl SlowLink {
+    /// Queues a transmission, and returns when it is through.
+    fn carry(&mut self, transmission: &Transmission, now: Timestamp) -> Timestamp {
+        let bytes = match transmission {
+            Transmission::Message(message) => encoded_bytes(message),
+            Transmission::Request { request, .. } => encoded_bytes(request),
+            Transmission::Response { response, .. } => encoded_bytes(response),
+        } as u64;
+        self.carried += bytes;
+        self.free_at =
+            self.free_at.max(now) + Duration::from_micros(bytes * 1_000_000 / self.bytes_per_second);
+        self.longest_wait = self.longest_wait.max(self.free_at.since(now));
+        self.free_at
+    }
+}
+
 #[derive(Debug)]
 pub(in crate::node) struct Network {
     pub(in crate::node) conditions: LinkConditions,
+    /// The nodes that are behind a slow link.
+    pub(in crate::node) slow: BTreeMap<NodeId, SlowLink>,
     /// Directed: nothing gets from the first to the second.
     blocked: BTreeSet<(NodeId, NodeId)>,
     /// Existing links, by their smaller and larger end, each with a unique number.
@@ -91,6 +124,7 @@ impl Network {
     pub(in crate::node) fn new() -> Self {
         Self {
             conditions: LinkConditions::fair(),
+            slow: BTreeMap::new(),
             blocked: BTreeSet::new(),
             links: BTreeMap::new(),
             epochs: 0,
@@ -185,7 +219,8 @@ impl Network {
         if rng.random_bool(conditions.straggling) {
             latency *= rng.random_range(2..100);
         }
-        let due = now + Duration::from_micros(latency);
+        let through = self.slow.get_mut(&to).map_or(now, |link| link.carry(&transmission, now));
+        let due = through + Duration::from_micros(latency);
         let stream = self.streams.entry((from, to, lane)).or_default();
         let overtakes =
             conditions.unruly && matches!(transmission, Transmission::Message(Message::Groups { .. }));

@@ -5,6 +5,7 @@
 //! panic names the one that failed.
 
 mod disks;
+mod networks;
 mod secrets;
 mod starts;
 mod upgrades;

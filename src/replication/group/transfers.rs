@@ -21,6 +21,7 @@ use super::{Group, Shared};
 use crate::codec;
 use crate::id::{NodeId, ReplicaId};
 use crate::replication::message::{Body, SnapshotAck, SnapshotChunk, SnapshotState};
+use crate::replication::pace::PIECE_BYTES;
 use crate::replication::snapshot::{
     self, ABANDON_AFTER, Arrived, Incoming, Outgoing, SnapshotHeader, TimedOut,
 };
@@ -220,7 +221,7 @@ impl Group {
         chunk: &SnapshotChunk,
         shared: &mut Shared,
     ) -> Option<SnapshotState> {
-        if chunk.data.len() > snapshot::PIECE_BYTES || chunk.header.len() > snapshot::MAX_HEADER_BYTES {
+        if chunk.data.len() > PIECE_BYTES || chunk.header.len() > snapshot::MAX_HEADER_BYTES {
             return None;
         }
         if self.finished_transfer == Some(chunk.transfer) {
