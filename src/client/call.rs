@@ -236,6 +236,9 @@ impl<'a, R: Rpc> Call<'a, R> {
     }
 
     async fn rest(&mut self) {
+        if self.no_quorum_since.or(self.no_leader_since).is_some() {
+            self.client.shared.router.dial_more();
+        }
         let jitter = lock(&self.client.shared.router.rng).random_range(0.5..1.0);
         let pause = self.pause.mul_f64(jitter).min(self.remaining());
         tokio::time::sleep(pause).await;

@@ -158,11 +158,20 @@ impl<R: Rpc> Router<R> {
 
     /// Requests links to some members of the last view: the linked ones may all be gone.
     pub(super) fn dial_members(&self) {
+        self.dial(MEMBERS_TO_DIAL);
+    }
+
+    /// Requests further links, as far as a client may have them: a linked node can't reach a leader, but another one may.
+    pub(super) fn dial_more(&self) {
+        self.dial(CLIENT_LINKS.saturating_sub(self.rpc.linked().len()));
+    }
+
+    fn dial(&self, count: usize) {
         let Some(view) = self.cached() else { return };
         let linked = self.rpc.linked();
         let is_new = |member: &&MemberView| member.state.is_present() && !linked.contains(&member.node);
         let members: Vec<_> = view.members.iter().filter(is_new).collect();
-        let chosen: Vec<_> = members.sample(&mut lock(&self.rng), MEMBERS_TO_DIAL).collect();
+        let chosen: Vec<_> = members.sample(&mut lock(&self.rng), count).collect();
         for member in chosen {
             self.rpc.request_link(member.node, &member.addresses);
         }
