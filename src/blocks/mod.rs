@@ -8,6 +8,7 @@
 //! reads idle blocks to find damage in time. All of it runs over any [`Rpc`](crate::wire::Rpc), so also without a node.
 
 mod dataset;
+mod patience;
 mod placement;
 mod reader;
 mod repair;

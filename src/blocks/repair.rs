@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
-use super::{Blocks, Placement};
+use super::{Blocks, Placement, patience};
 use crate::client::Client;
 use crate::dataset::BlockId;
 use crate::id::{DatasetId, NodeId, SwarmId};
@@ -285,7 +285,7 @@ impl<R: Rpc> Repair<R> {
 
     async fn ask(&self, swarm: SwarmId, node: NodeId, request: BlockRequest) -> Option<BlockResponse> {
         let request = Request::Blocks { swarm, request };
-        match self.client.rpc().call(node, request, ANSWER_LIMIT).await {
+        match patience::call(self.client.rpc(), node, request, ANSWER_LIMIT).await {
             Ok(Response::Blocks(response)) => Some(response),
             _ => None,
         }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
-use super::{DatasetError, Placement};
+use super::{DatasetError, Placement, patience};
 use crate::access::Rights;
 use crate::client::{Client, Error};
 use crate::dataset::{BlockId, BlockInfo};
@@ -85,7 +85,8 @@ impl<R: Rpc> BlockTransfer<R> {
             let linked = replicas.iter().filter(|node| linked.contains(node)).count();
             // Once a majority has it, don't wait for unlinked replicas.
             while stored < needed || stored < linked {
-                let limit = if stored >= needed { LAGGARD_GRACE } else { until.since(self.client.now()) };
+                // Each put ends by itself.
+                let limit = if stored >= needed { LAGGARD_GRACE } else { Duration::MAX };
                 match tokio::time::timeout(limit, puts.next()).await {
                     Ok(Some(Answered::Yes(BlockResponse::Stored))) => stored += 1,
                     Ok(Some(Answered::Yes(BlockResponse::Refused(refusal)))) => reason = Some(refusal),
@@ -173,7 +174,7 @@ impl<R: Rpc> BlockTransfer<R> {
     ) -> Answered {
         let rpc = self.client.rpc();
         let request = Request::Blocks { swarm: placement.swarm(), request };
-        match rpc.call(node, request, limit).await {
+        match patience::call(rpc, node, request, limit).await {
             Ok(Response::Blocks(response)) => Answered::Yes(response),
             // Storing or fetching a block twice does no harm.
             Ok(Response::Refused(Refusal::Overloaded | Refusal::NotServing)) | Err(RpcError::Lost(_)) => {

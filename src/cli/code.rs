@@ -26,6 +26,11 @@ pub(super) fn joined(args: &[OsString]) -> Option<Vec<OsString>> {
     })
 }
 
+/// The error for a text that was probably meant as a code, and is none.
+pub(super) fn mistyped(given: &[Hidden<String>]) -> Option<Failure> {
+    given.iter().any(|Hidden(text)| Code::resembles(text)).then(|| CodeError::Parts.into())
+}
+
 /// Replaces a code by the ticket that it stands for, which comes first then. Addresses beside it say where the other
 /// machine is; without them, multicast DNS finds it.
 pub(super) async fn redeemed(mut given: Vec<Hidden<String>>) -> Result<Vec<Hidden<String>>, Failure> {

@@ -15,7 +15,7 @@ use super::{login, state};
 use crate::client::{Error, LockError};
 use crate::hidden::Hidden;
 use crate::id::NodeId;
-use crate::net::{Net, Secret};
+use crate::net::{Net, Secret, Ticket};
 use crate::node::{ConnectError, Connection, ConnectionBuilder, StartError, running_here};
 
 /// The environment variable that holds a secret itself.
@@ -88,11 +88,15 @@ impl Session {
 pub(super) async fn connect(target: &Target) -> Result<Session, Failure> {
     let (connection, login) = choose(target)?;
     // The user may mean the node here, and not know that it is down.
-    if let Some(name) = login.filter(|_| state::has_node()) {
+    if let Some(Ticket { name, .. }) = login.as_ref().filter(|_| state::has_node()) {
         note(&format!("no node runs on this machine: using the swarm `{name}` of `roundtable login`"));
     }
     let connection = connection.connect().await?;
-    Ok(Session { client: connection.client().with_deadline(target.timeout), connection })
+    let client = connection.client().with_deadline(target.timeout);
+    if let Some(ticket) = login {
+        login::refresh(&ticket, &client).await;
+    }
+    Ok(Session { client, connection })
 }
 
 /// Describes the connection that [`connect`] makes.
@@ -100,8 +104,8 @@ pub(super) fn connection(target: &Target) -> Result<ConnectionBuilder, Failure> 
     Ok(choose(target)?.0)
 }
 
-/// A connection, and the name of the swarm if it is that of `login`.
-fn choose(target: &Target) -> Result<(ConnectionBuilder, Option<String>), Failure> {
+/// A connection, and the ticket of `login` if it uses that.
+fn choose(target: &Target) -> Result<(ConnectionBuilder, Option<Ticket>), Failure> {
     let mut servers = given(&target.server)?;
     let mut login = None;
     if has_code(&servers) {
@@ -113,7 +117,7 @@ fn choose(target: &Target) -> Result<(ConnectionBuilder, Option<String>), Failur
         && let Some(ticket) = login::saved(&target.swarm)?
     {
         servers.push(ticket.to_string().into());
-        login = Some(ticket.name);
+        login = Some(ticket);
     }
     let servers = servers.into_iter().map(|Hidden(server)| server);
     let mut connection = Connection::builder().swarm(&target.swarm).join(servers).timeout(target.timeout);
@@ -148,6 +152,10 @@ impl From<ConnectError> for Failure {
             error @ ConnectError::NoNode { .. } => Self::new(
                 Code::Unreachable,
                 format!("{error}: `roundtable up` starts one, `roundtable login` uses a swarm elsewhere"),
+            ),
+            error @ ConnectError::SeveralSwarms { .. } => Self::new(
+                Code::Usage,
+                format!("{error}: no request was sent; choose one with --server ADDRESS, or stop the other"),
             ),
             error => Self::new(Code::Unreachable, format!("{error}: no request was sent")),
         }

@@ -3,13 +3,14 @@
 
 use std::io;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
 
-use super::code::redeemed;
+use super::code::{mistyped, redeemed};
 use super::command::Command;
-use super::connect::Target;
+use super::connect::{Client, Target};
 use super::exit::{Code, Failure};
 use super::given::{given, write_private};
 use super::render::Output;
@@ -17,7 +18,7 @@ use super::{access, state};
 use crate::access::{MAX_NOTE_BYTES, Rights};
 use crate::hidden::Hidden;
 use crate::membership::MemberState;
-use crate::net::Ticket;
+use crate::net::{Ticket, canonical};
 use crate::node::{Connection, DEFAULT_SWARM, StartError, running_here};
 use crate::private;
 use crate::wire::SwarmView;
@@ -26,6 +27,8 @@ use crate::wire::SwarmView;
 const FILE: &str = "login";
 /// Addresses in it: enough for a swarm of which some nodes have gone.
 const MAX_ADDRESSES: usize = 16;
+/// How long a command waits for the list of members, to bring these addresses up to date.
+const REFRESH_LIMIT: Duration = Duration::from_millis(500);
 
 /// Use a swarm elsewhere from now on, without --server
 #[derive(Debug, Args)]
@@ -61,12 +64,15 @@ impl Command for Login {
         let found = redeemed(given(&typed)?).await?;
         let ticket = found.iter().find(|Hidden(text)| Ticket::looks_like(text));
         let Some(Hidden(ticket)) = ticket else {
-            return Err(Failure::new(
-                Code::Usage,
-                "give the code that `roundtable invite` shows, or a ticket",
-            ));
+            let other =
+                || Failure::new(Code::Usage, "give the code that `roundtable invite` shows, or a ticket");
+            return Err(mistyped(&found).unwrap_or_else(other));
         };
         let mut ticket: Ticket = ticket.parse().map_err(StartError::from)?;
+        // The user's own way to the swarm may be the only one.
+        let typed = found.iter().filter_map(|Hidden(text)| canonical(text).ok());
+        let typed: Vec<String> = typed.filter(|address| !ticket.addresses.contains(address)).collect();
+        ticket.addresses.splice(..0, typed);
         let connection =
             Connection::builder().join([ticket.to_string()]).timeout(target.timeout).connect().await?;
         let client = connection.client().with_deadline(target.timeout);
@@ -109,6 +115,19 @@ pub(super) fn saved(swarm: &str) -> Result<Option<Ticket>, Failure> {
     Ok(is_meant.then_some(ticket))
 }
 
+/// Saves the addresses of new members: in the end, all nodes of the login's day may be gone. The command works without.
+pub(super) async fn refresh(ticket: &Ticket, client: &Client) {
+    let Ok(view) = client.with_deadline(REFRESH_LIMIT).view().await else { return };
+    let fresh = with_members(ticket.clone(), &view);
+    // The user may have logged in elsewhere meanwhile.
+    if fresh != *ticket
+        && saved(&ticket.name).is_ok_and(|saved| saved.as_ref() == Some(ticket))
+        && let Some(Err(error)) = path().map(|path| write_private(&path, &Hidden(fresh.to_string())))
+    {
+        tracing::debug!(%error, "the addresses of the login are not brought up to date");
+    }
+}
+
 /// Who logs in, for `ticket --list`.
 fn login_note() -> String {
     let user = std::env::var("USER").map(|user| format!(" of {user}"));
@@ -124,17 +143,25 @@ fn path() -> Option<PathBuf> {
     Some(state::directory()?.join(FILE))
 }
 
-/// A ticket with the addresses of all members: the inviter's node may leave.
+/// A ticket with the addresses of all members: the inviter's node may leave. If there is no room, the last address goes
+/// that is no member's and no name.
 pub(super) fn with_members(mut ticket: Ticket, view: &SwarmView) -> Ticket {
     let alive = view.members.iter().filter(|member| member.state == MemberState::Alive);
-    let others = alive.filter_map(|member| {
+    let best = alive.filter_map(|member| {
         let known = Ticket::of_node(&ticket.name, None, None, &member.addresses);
         known.addresses.into_iter().next()
     });
-    for address in others.collect::<Vec<_>>() {
-        if !ticket.addresses.contains(&address) && ticket.addresses.len() < MAX_ADDRESSES {
-            ticket.addresses.push(address);
+    let best: Vec<String> = best.collect();
+    let is_spare = |address: &String| !best.contains(address) && !address.starts_with("/dns");
+    for address in &best {
+        if ticket.addresses.contains(address) {
+            continue;
         }
+        if ticket.addresses.len() >= MAX_ADDRESSES {
+            let Some(spare) = ticket.addresses.iter().rposition(is_spare) else { break };
+            ticket.addresses.remove(spare);
+        }
+        ticket.addresses.push(address.clone());
     }
     ticket
 }
@@ -151,5 +178,14 @@ mod tests {
         view.members[3].state = MemberState::Dead;
         let addresses = with_members(ticket, &view).addresses;
         assert_eq!(addresses, [2, 1, 3].map(|host| format!("/ip4/10.0.0.{host}/tcp/7400")));
+    }
+
+    #[test]
+    fn addresses_of_former_members_make_room() {
+        let mut old: Vec<String> = (1..16).map(|host| format!("/ip4/10.9.0.{host}/tcp/7400")).collect();
+        old.push("/dns/db/tcp/7400".to_owned());
+        let ticket = with_members(Ticket::of_node("default", None, None, &old), &view(2));
+        assert_eq!(ticket.addresses[13..], [&old[15], "/ip4/10.0.0.1/tcp/7400", "/ip4/10.0.0.2/tcp/7400"]);
+        assert_eq!(with_members(ticket.clone(), &view(2)), ticket);
     }
 }

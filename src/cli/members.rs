@@ -1,5 +1,7 @@
 //! `members`: shows the swarm's members as one node sees them.
 
+use std::collections::BTreeSet;
+
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -12,6 +14,7 @@ use super::upgrade::{level_text, program_json, program_text};
 use super::view::{alive, leads, memory_json, memory_text, name, plain_address, standing};
 use crate::client::UpgradeStatus;
 use crate::id::NodeId;
+use crate::membership::MemberState;
 use crate::wire::{MemoryStatus, NodeStatus, SwarmView};
 
 /// Show the swarm's members
@@ -26,7 +29,10 @@ impl Command for Members {
         let spare = Spare::judge(&view, &statuses);
         let upgrade = session.client.upgrade_of(&view, &statuses).await;
         output.answer(
-            || format!("{}\n{}", listing(&view, &statuses, Some(&upgrade), output), spare.text()),
+            || {
+                let listing = listing(&view, &statuses, Some(&upgrade), output);
+                format!("{listing}{}\n{}", unlinked_text(&view, &statuses), spare.text())
+            },
             || spare.beside(members_json(&view, &statuses, &upgrade)),
         )?;
         Ok(())
@@ -73,6 +79,31 @@ fn listing(
     )
 }
 
+/// The pairs of living members without a link, as far as one of the two has answered.
+fn unlinked(view: &SwarmView, statuses: &[NodeStatus]) -> BTreeSet<[NodeId; 2]> {
+    let alive: Vec<NodeId> =
+        view.members.iter().filter(|it| it.state == MemberState::Alive).map(|member| member.node).collect();
+    let mut pairs = BTreeSet::new();
+    for NodeStatus { node, links, .. } in statuses.iter().filter(|status| alive.contains(&status.node)) {
+        let others = alive.iter().filter(|other| *other != node && !links.contains(other));
+        pairs.extend(others.map(|other| [*node.min(other), *node.max(other)]));
+    }
+    pairs
+}
+
+/// A line about them, if there are any.
+fn unlinked_text(view: &SwarmView, statuses: &[NodeStatus]) -> String {
+    let pairs = unlinked(view, statuses);
+    let Some([one, other]) = pairs.first() else { return String::new() };
+    let more = if pairs.len() > 1 { format!(" ({} such pairs)", pairs.len()) } else { String::new() };
+    format!(
+        "\nno link between {} and {}{more}: a node behind a forwarded port needs --announce; `roundtable doctor` there \
+         tells more",
+        name(*one),
+        name(*other)
+    )
+}
+
 /// A member's memory, if it answered.
 fn memory_of(node: NodeId, statuses: &[NodeStatus]) -> Option<&MemoryStatus> {
     statuses.iter().find(|status| status.node == node).map(|status| &status.memory)
@@ -104,5 +135,6 @@ fn members_json(view: &SwarmView, statuses: &[NodeStatus], upgrade: &UpgradeStat
         "answered_by": view.node.to_string(),
         "alive": alive(view),
         "members": members,
+        "unlinked": unlinked(view, statuses).iter().map(|pair| pair.map(|node| node.to_string())).collect::<Vec<_>>(),
     })
 }

@@ -33,6 +33,13 @@ impl Code {
         number.bytes().all(|digit| digit.is_ascii_digit()) && words.len() == 2 && words.iter().all(is_word)
     }
 
+    /// Whether a text may be a mistyped code. It may be the name of a host too.
+    pub(crate) fn resembles(text: &str) -> bool {
+        let begins_like = text.trim().starts_with(|first: char| first.is_ascii_digit());
+        let is_word = |part: &&str| WORDS.contains(part);
+        !text.contains(['.', ':', '/']) && (begins_like || parts(text).filter(is_word).count() >= 2)
+    }
+
     /// The secret part.
     pub(super) fn password(self) -> String {
         words(self.words).join("-")
@@ -83,7 +90,9 @@ impl FromStr for Code {
 #[non_exhaustive]
 pub enum CodeError {
     /// It doesn't have a number and two words.
-    #[error("a code has a number and two words, as in 4-violin-harbor")]
+    #[error(
+        "a code has a number and two words, as in 4-violin-harbor: read it again where `roundtable invite` shows it"
+    )]
     Parts,
     /// One of the words is in no code.
     #[error("no code has the word `{0}`: read it again; the first three letters are enough")]

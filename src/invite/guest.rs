@@ -18,7 +18,8 @@ use super::exchange::{Denial, Ends, Exchange, FromGuest, FromMember};
 use crate::codec::{decode, encode};
 use crate::hidden::Hidden;
 use crate::id::{NodeId, SwarmId};
-use crate::net::{GuestStream, Identity, nearby, visit};
+use crate::net::{GuestStream, Identity, UnknownHost, nearby, visit};
+use crate::report::view::plain_address;
 use crate::sync::lock;
 
 /// Pause before a node that doesn't know the invitation, or doesn't answer, is asked again.
@@ -73,6 +74,14 @@ pub enum RedeemError {
         /// Number of nodes that answered.
         asked: usize,
     },
+    /// No node answered at the addresses that the caller gave. The code is still good.
+    #[error("cannot reach {address}: {reason}")]
+    Unreachable {
+        /// One of the addresses.
+        address: String,
+        /// Why not, in words for users.
+        reason: String,
+    },
     /// Multicast DNS doesn't work.
     #[error("cannot look for nodes on the network: {0}; give the address of the other machine too")]
     Discovery(#[from] io::Error),
@@ -84,6 +93,7 @@ enum Answer {
     Failed(RedeemError),
     /// It has no such invitation, or the connection broke before the code was at stake.
     Nothing,
+    Unreachable(io::Error),
 }
 
 /// Gets the ticket for a code, from the node at one of these addresses or, without any, from one on the local network.
@@ -101,6 +111,8 @@ pub async fn redeem(code: Code, addresses: &[String], limit: Duration) -> Result
     let mut visits = FuturesUnordered::new();
     let mut until = Instant::now() + limit;
     let mut failure = None;
+    let mut unreachable = None;
+    let mut unknown = BTreeSet::new();
     loop {
         tokio::select! {
             Some(address) = found.next(), if known.len() < MAX_ADDRESSES => {
@@ -118,9 +130,25 @@ pub async fn redeem(code: Code, addresses: &[String], limit: Duration) -> Result
                     failure = Some(error);
                 }
                 Answer::Nothing => visits.push(guest.visit(address, RETRY)),
+                Answer::Unreachable(error) => {
+                    let reason = if matches!(error.get_ref(), Some(inner) if inner.is::<UnknownHost>()) {
+                        unknown.insert(address.clone());
+                        error.to_string()
+                    } else {
+                        format!("{error}: see that a node runs there with --lan, and that its port is open")
+                    };
+                    if addresses.contains(&address) {
+                        unreachable = Some(RedeemError::Unreachable { address: plain_address(&address), reason });
+                        if addresses.iter().all(|given| unknown.contains(given)) {
+                            until = Instant::now();
+                        }
+                    }
+                    visits.push(guest.visit(address, RETRY));
+                }
             },
             () = sleep_until(until) => {
                 let asked = lock(&guest.nodes).len();
+                let failure = failure.or(unreachable.filter(|_| asked == 0));
                 return Err(failure.unwrap_or(RedeemError::NotFound { number: code.number, asked }));
             }
         }
@@ -152,7 +180,7 @@ impl Guest {
             Ok(stream) => stream,
             Err(error) => {
                 tracing::debug!(%address, %error, "no node answers a guest there");
-                return (address, Answer::Nothing);
+                return (address, Answer::Unreachable(error));
             }
         };
         let node = stream.them;

@@ -14,8 +14,13 @@ const MAX_LABEL_BYTES: usize = 63;
 
 /// Parses an address to dial into a TCP multiaddress, which may end with `/p2p/...`.
 pub(super) fn parse(text: &str) -> Result<Multiaddr, AddressError> {
+    parse_with_port(text, DEFAULT_PORT)
+}
+
+/// As [`parse`], with this port if the text has none.
+pub(super) fn parse_with_port(text: &str, port: u16) -> Result<Multiaddr, AddressError> {
     let error = |why| AddressError { address: shown(text), why };
-    let address = parse_any(text, DEFAULT_PORT).map_err(error)?;
+    let address = parse_any(text, port).map_err(error)?;
     let mut parts = address.iter();
     let dialable = match parts.next() {
         Some(Protocol::Ip4(ip)) => !ip.is_unspecified(),
@@ -65,6 +70,27 @@ fn shown(text: &str) -> String {
 /// The multiaddress of a TCP port.
 pub(super) fn tcp(ip: IpAddr, port: u16) -> Multiaddr {
     Multiaddr::from(ip).with(Protocol::Tcp(port))
+}
+
+/// The IP address in an address; `None`: it has a name.
+pub(super) fn ip_of(address: &Multiaddr) -> Option<IpAddr> {
+    match address.iter().next()? {
+        Protocol::Ip4(ip) => Some(ip.into()),
+        Protocol::Ip6(ip) => Some(ip.into()),
+        _ => None,
+    }
+}
+
+pub(super) fn port_of(address: &Multiaddr) -> Option<u16> {
+    match address.iter().nth(1)? {
+        Protocol::Tcp(port) => Some(port),
+        _ => None,
+    }
+}
+
+/// The multiaddress of an address that a user typed.
+pub(crate) fn canonical(text: &str) -> Result<String, AddressError> {
+    Ok(without_peer(&parse(text)?).to_string())
 }
 
 /// The address without the peer id.

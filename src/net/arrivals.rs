@@ -17,7 +17,6 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use libp2p::PeerId;
 use libp2p::core::muxing::StreamMuxerBox;
@@ -29,7 +28,7 @@ use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
-use super::cause::SlowHandshake;
+use super::cause::{OtherNode, SlowHandshake};
 use crate::sync::lock;
 
 /// Why a connection ended without an error of its own.
@@ -119,7 +118,9 @@ pub(super) fn source(address: &Multiaddr) -> Option<IpAddr> {
     })
 }
 
-/// A transport whose handshakes have a time limit, and whose incoming connections count as [`Arrivals`] meanwhile.
+/// A transport whose handshakes have a time limit, and whose incoming connections count as [`Arrivals`] meanwhile. A
+/// dial that leads to another node fails here: libp2p would notice only after it has dropped the dials of all other
+/// addresses.
 pub(super) struct Guarded {
     pub(super) transport: Boxed<(PeerId, StreamMuxerBox)>,
     pub(super) arrivals: Arc<Arrivals>,
@@ -151,7 +152,19 @@ impl Transport for Guarded {
         options: DialOpts,
     ) -> Result<Self::Dial, TransportError<io::Error>> {
         let limit = self.limit;
-        self.transport.dial(address, options).map(|handshake| in_time(handshake, limit).boxed())
+        let meant = address.iter().last().and_then(|last| match last {
+            Protocol::P2p(peer) => Some(peer),
+            _ => None,
+        });
+        let handshake = self.transport.dial(address, options)?;
+        Ok(Box::pin(async move {
+            match in_time(handshake, limit).await? {
+                (peer, _) if meant.is_some_and(|meant| meant != peer) => {
+                    Err(io::Error::other(OtherNode(peer)))
+                }
+                connection => Ok(connection),
+            }
+        }))
     }
 
     fn poll(
@@ -180,6 +193,8 @@ impl Transport for Guarded {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
+
     use super::*;
 
     fn from(host: u8) -> Multiaddr {

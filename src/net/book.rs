@@ -3,7 +3,8 @@
 //! libp2p forgets an address after one failed dial and never dials by itself, so a swarm that was split would stay
 //! split. Here, every request remains until it is withdrawn or expires. It pauses while the node is linked, and is
 //! retried with an exponential backoff with jitter. An address from a user pauses while the node that answered there is
-//! linked; when that node is gone, another one may answer. The book does no I/O: time and randomness are arguments.
+//! linked; when that node is gone, another one may answer. To dial a name is to look it up: each of its addresses then
+//! has a request of its own, as long as the name has it. The book does no I/O: time and randomness are arguments.
 //!
 //! If two nodes dialled each other at the same time, they would have to drop one connection. So the smaller one dials
 //! at once, and the other one a little later. This only saves work: if both dial, admission keeps one connection.
@@ -72,6 +73,8 @@ struct DialRequest {
     kept: bool,
     /// For an address: the node that answered there last.
     answered_by: Option<NodeId>,
+    /// For an address: the name that it was found under; `None`: a user gave it.
+    name: Option<Multiaddr>,
     /// Dial until this time.
     wanted_until: Option<Instant>,
     /// Addresses from a user or from the swarm.
@@ -166,6 +169,7 @@ impl Book {
     pub(super) fn dial(&mut self, address: Multiaddr, now: Instant) {
         if let Some(request) = self.request(Target::Address(address.clone())) {
             request.kept = true;
+            request.name = None;
             request.addresses = vec![address];
             request.reset_failures();
             request.next_dial = Some(now);
@@ -175,6 +179,34 @@ impl Book {
     /// Ends [`dial`](Self::dial).
     pub(super) fn undial(&mut self, address: &Multiaddr) {
         self.requests.remove(&Target::Address(address.clone()));
+        self.requests.retain(|_, request| request.name.as_ref() != Some(address));
+    }
+
+    /// The dial of a name has found these addresses.
+    pub(super) fn resolved(&mut self, name: &Multiaddr, found: &[Multiaddr], now: Instant) {
+        let target = Target::Address(name.clone());
+        if !self.requests.contains_key(&target) {
+            return;
+        }
+        self.requests.retain(|_, request| {
+            request.name.as_ref() != Some(name) || request.addresses.iter().any(|it| found.contains(it))
+        });
+        for address in found {
+            if let Some(request) = self.request(Target::Address(address.clone()))
+                && !request.kept
+            {
+                (request.kept, request.name) = (true, Some(name.clone()));
+                (request.addresses, request.next_dial) = (vec![address.clone()], Some(now));
+            }
+        }
+        // It is looked up as often as an address is dialled that doesn't answer.
+        self.failed(&target, Failure::Unreachable, now);
+    }
+
+    /// What the user gave to reach this address.
+    pub(super) fn typed(&self, address: &Multiaddr) -> Multiaddr {
+        let request = self.requests.get(&Target::Address(address.clone()));
+        request.and_then(|request| request.name.as_ref()).unwrap_or(address).clone()
     }
 
     /// Adds an address of `node` from discovery.
@@ -262,19 +294,30 @@ impl Book {
         }
     }
 
-    /// A dial led to this process itself. If the target is an address, it is dropped.
+    /// A dial led to this process itself. If the target is an address, it is not dialled again.
     pub(super) fn reached_ourselves(&mut self, target: &Target, now: Instant) {
         match target {
-            Target::Address(_) => drop(self.requests.remove(target)),
+            // The request stays, without a dial, so that the next lookup of a name doesn't add it again.
+            Target::Address(_) => {
+                if let Some(request) = self.requests.get_mut(target) {
+                    (request.dialling, request.answered_by) = (None, Some(self.us));
+                }
+            }
             Target::Node(_) => self.failed(target, Failure::Stranger, now),
         }
     }
 
-    /// Whether an address ever led to a link.
-    pub(super) fn has_answered(&self, address: &Multiaddr) -> bool {
-        self.requests
-            .get(&Target::Address(address.clone()))
-            .is_some_and(|request| request.answered_by.is_some())
+    /// Whether the user should learn that an address doesn't answer. If it ever led to a link, it was correct, and there
+    /// is nothing to fix. Of a name's addresses, the first speaks for all, once all have failed.
+    pub(super) fn is_worth_reporting(&self, address: &Multiaddr) -> bool {
+        let typed = self.typed(address);
+        let is_meant =
+            |request: &&DialRequest| request.name.as_ref().or(request.addresses.first()) == Some(&typed);
+        let given = self.requests.iter().filter(|(target, _)| matches!(target, Target::Address(_)));
+        let meant: Vec<_> = given.map(|(_, request)| request).filter(is_meant).collect();
+        let first = meant.iter().find(|request| request.name.is_some());
+        meant.iter().all(|request| request.answered_by.is_none() && request.failures > 0)
+            && first.is_none_or(|first| first.addresses.contains(address))
     }
 
     /// A dial failed.
@@ -595,6 +638,33 @@ mod tests {
         assert!(book.next_deadline().unwrap() > now + MAX_BACKOFF * 5);
         book.link_down(node(2), now);
         assert!(book.next_deadline().unwrap() <= now + MAX_BACKOFF);
+    }
+
+    #[test]
+    fn a_name_stands_for_all_the_addresses_that_it_has_now() {
+        let mut now = start();
+        let mut book = Book::new(node(1), 0);
+        let name: Multiaddr = "/dns/seeds/tcp/7400".parse().unwrap();
+        let target = |port| Target::Address(address(port));
+        book.dial(name.clone(), now);
+        // Looks the name up, and returns the addresses that are due then.
+        let mut round = |book: &mut Book, ports: &[u16]| {
+            now += MAX_ADDRESS_BACKOFF * 2;
+            assert!(book.due(now, 100).iter().any(|(target, _)| *target == Target::Address(name.clone())));
+            book.resolved(&name, &ports.iter().copied().map(address).collect::<Vec<_>>(), now);
+            (book.due(now, 100).into_iter().map(|(target, _)| target).collect::<Vec<_>>(), now)
+        };
+        let (due, now) = round(&mut book, &[1, 2]);
+        assert_eq!(due, [target(1), target(2)]);
+        book.failed(&target(1), Failure::Unreachable, now);
+        assert!(!book.is_worth_reporting(&address(1)), "the other one may answer");
+        book.failed(&target(2), Failure::Unreachable, now);
+        assert!(book.is_worth_reporting(&address(1)) && !book.is_worth_reporting(&address(2)));
+        book.reached_ourselves(&target(1), now);
+        assert_eq!(round(&mut book, &[1, 3]).0, [target(3)]);
+        assert_eq!((book.typed(&address(3)), book.typed(&address(2))), (name.clone(), address(2)));
+        book.undial(&name);
+        assert!(book.requests.is_empty());
     }
 
     #[test]

@@ -10,7 +10,7 @@ use libp2p::{Multiaddr, noise};
 use super::DIAL_LIMIT;
 use super::book::Failure;
 
-pub(super) const STRANGER: &str = "it has another secret or swarm name, or is not Roundtable";
+pub(crate) const STRANGER: &str = "it has another secret or swarm name, or is not Roundtable";
 pub(super) const HUNG_UP: &str = "it closed the connection in the handshake";
 pub(super) const SLOW: &str = "it accepted the connection, but is too busy or hangs";
 pub(super) const NO_PEER: &str = "the program there is not Roundtable";
@@ -35,6 +35,27 @@ pub(super) enum Cause {
 #[derive(Debug, thiserror::Error)]
 #[error("{SLOW}")]
 pub(super) struct SlowHandshake;
+
+/// A connection was not made. libp2p's wrappers hide the error that they wrap, but show its source.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct NotConnected(#[source] pub(super) io::Error);
+
+/// An address led to another node than the one that was dialled.
+#[derive(Debug, thiserror::Error)]
+#[error("another node answers there: {0}")]
+pub(super) struct OtherNode(pub(super) libp2p::PeerId);
+
+/// The node that answered instead, if that is why a dial failed.
+pub(super) fn other_node(mut error: &io::Error) -> Option<libp2p::PeerId> {
+    loop {
+        let inner = error.get_ref()?;
+        match inner.downcast_ref() {
+            Some(OtherNode(peer)) => return Some(*peer),
+            None => error = inner.downcast_ref()?,
+        }
+    }
+}
 
 impl Cause {
     pub(super) fn failure(&self) -> Failure {

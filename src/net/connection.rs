@@ -74,6 +74,9 @@ pub(super) async fn serve(shared: Arc<Shared>, connection: Connection, opened: O
         return shared.refuse(&connection, reason);
     }
     lock(&shared.book).link_up(node, peer.role == Role::Member, Instant::now());
+    if peer.role == Role::Member && shared.us.role == Role::Member {
+        shared.note_route(&connection.address);
+    }
     shared.dial_succeeded(&connection, node);
     shared.inbound.link_up(&link.info());
     let end = {
@@ -163,19 +166,20 @@ impl Shared {
         let Some(target) = &connection.target else { return };
         lock(&self.book).succeeded(target, node, Instant::now());
         if let Target::Address(address) = target {
-            self.forget_report(&address.to_string());
-            self.emit(NetEvent::Reached { address: address.to_string(), node });
+            let address = lock(&self.book).typed(address).to_string();
+            self.forget_report(&address);
+            self.emit(NetEvent::Reached { address, node });
         }
     }
 
-    pub(super) fn dial_failed(&self, typed: &Multiaddr, failure: Failure, reason: &str) {
+    pub(super) fn dial_failed(&self, address: &Multiaddr, failure: Failure, reason: &str) {
+        let typed = lock(&self.book).typed(address).to_string();
         match failure {
-            // The address was correct, but its node is gone: the user has nothing to fix.
-            Failure::Unreachable if lock(&self.book).has_answered(typed) => {}
-            Failure::Stranger => self.refused(&typed.to_string(), reason),
-            Failure::Unreachable => self.emit_once(&typed.to_string(), reason, |address, reason| {
-                NetEvent::DialFailed { address, reason }
-            }),
+            Failure::Stranger => self.refused(&typed, reason),
+            Failure::Unreachable if !lock(&self.book).is_worth_reporting(address) => {}
+            Failure::Unreachable => {
+                self.emit_once(&typed, reason, |address, reason| NetEvent::DialFailed { address, reason });
+            }
         }
     }
 

@@ -27,9 +27,8 @@ use libp2p::swarm::SwarmEvent;
 use libp2p::tcp::tokio::{TcpStream, Transport as Tcp};
 use libp2p::{PeerId, Swarm, mdns, noise};
 
-use super::address;
 use super::arrivals::source;
-use super::{DIAL_LIMIT, Identity};
+use super::{DIAL_LIMIT, Identity, Interfaces, address, names};
 use crate::id::NodeId;
 
 /// First bytes of a guest's connection. Those of other connections begin with the length of multistream's name, 19.
@@ -124,8 +123,8 @@ fn handshake_of(keypair: &Keypair) -> io::Result<noise::Config> {
 /// If the address is invalid, or no node answers there within a few seconds.
 pub async fn visit(identity: &Identity, address: &str) -> io::Result<GuestStream> {
     let address = address::parse(address).map_err(io::Error::other)?;
+    let mut stream = TcpStream(names::connect(&address).await?);
     let handshake = async {
-        let mut stream = TcpStream(tokio::net::TcpStream::connect(socket(&address)?).await?);
         stream.write_all(&MARK).await?;
         let handshake = handshake_of(&identity.keypair())?;
         let (peer, stream) = handshake.upgrade_outbound(stream, "").await.map_err(io::Error::other)?;
@@ -133,13 +132,6 @@ pub async fn visit(identity: &Identity, address: &str) -> io::Result<GuestStream
         Ok(GuestStream { us, them: node(peer)?, host, source, stream })
     };
     tokio::time::timeout(DIAL_LIMIT, handshake).await.map_err(|_| io::ErrorKind::TimedOut)?
-}
-
-fn socket(address: &Multiaddr) -> io::Result<(String, u16)> {
-    match address.iter().nth(1) {
-        Some(Protocol::Tcp(port)) => Ok((host(address), port)),
-        _ => Err(io::ErrorKind::InvalidInput.into()),
-    }
 }
 
 /// The IP address or name in an address.
@@ -158,7 +150,8 @@ fn host(address: &Multiaddr) -> String {
 /// If the system reports no network interfaces.
 pub fn nearby() -> io::Result<BoxStream<'static, String>> {
     let us = Keypair::generate_ed25519().public().to_peer_id();
-    let config = mdns::Config { query_interval: ASK_INTERVAL, ..mdns::Config::default() };
+    let enable_ipv6 = Interfaces::read().is_ipv6_only();
+    let config = mdns::Config { query_interval: ASK_INTERVAL, enable_ipv6, ..mdns::Config::default() };
     let discovery = mdns::tokio::Behaviour::new(config, us)?;
     // It only listens, so it announces nothing.
     let nowhere = DummyTransport::<(PeerId, StreamMuxerBox)>::new().boxed();
@@ -203,7 +196,7 @@ impl Reception {
     }
 }
 
-/// TCP, with a reception: guests are served there, and all other connections pass.
+/// TCP, with a reception: guests are served there, and all other connections pass. It dials names too.
 pub(super) struct WithGuests {
     pub(super) transport: Tcp,
     pub(super) reception: Option<Reception>,
@@ -213,7 +206,7 @@ impl Transport for WithGuests {
     type Output = TcpStream;
     type Error = io::Error;
     type ListenerUpgrade = BoxFuture<'static, io::Result<TcpStream>>;
-    type Dial = <Tcp as Transport>::Dial;
+    type Dial = BoxFuture<'static, io::Result<TcpStream>>;
 
     fn listen_on(&mut self, id: ListenerId, address: Multiaddr) -> Result<(), TransportError<io::Error>> {
         self.transport.listen_on(id, address)
@@ -223,12 +216,8 @@ impl Transport for WithGuests {
         self.transport.remove_listener(id)
     }
 
-    fn dial(
-        &mut self,
-        address: Multiaddr,
-        options: DialOpts,
-    ) -> Result<Self::Dial, TransportError<io::Error>> {
-        self.transport.dial(address, options)
+    fn dial(&mut self, address: Multiaddr, _: DialOpts) -> Result<Self::Dial, TransportError<io::Error>> {
+        Ok(async move { names::connect(&address).await.map(TcpStream) }.boxed())
     }
 
     fn poll(

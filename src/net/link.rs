@@ -129,6 +129,8 @@ pub(super) struct Link {
     unhandled: Arc<Semaphore>,
     /// Number of successful reads on both substreams. It grows as long as the peer is alive.
     reads: AtomicU64,
+    /// Bytes read and written on the substream of requests.
+    carried: AtomicU64,
     /// Number of writes on both substreams.
     writes: AtomicU64,
     stop: Mutex<Option<Stop>>,
@@ -180,6 +182,7 @@ impl Link {
             unanswered: AtomicUsize::new(0),
             unhandled: Arc::new(Semaphore::new(MAX_UNHANDLED)),
             reads: AtomicU64::new(0),
+            carried: AtomicU64::new(0),
             writes: AtomicU64::new(0),
             stop: Mutex::new(None),
             stopping: CancellationToken::new(),
@@ -201,6 +204,16 @@ impl Link {
     /// Grows as long as the peer is alive.
     pub(super) fn reads(&self) -> u64 {
         self.reads.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn carried(&self) -> u64 {
+        self.carried.load(Ordering::Relaxed)
+    }
+
+    fn note_carried(&self, channel: Channel, bytes: usize) {
+        if channel == Channel::Requests {
+            self.carried.fetch_add(bytes as u64, Ordering::Relaxed);
+        }
     }
 
     /// Number of calls that wait for a response.
@@ -443,7 +456,7 @@ where
     for (stream, channel) in [(requests, Channel::Requests), (messages, Channel::Messages)] {
         let (reader, writer) = stream.split();
         let (reading, writing, inbound) = (Arc::clone(link), Arc::clone(link), Arc::clone(inbound));
-        tasks.spawn(async move { (channel, read(reader, reading, inbound).await) });
+        tasks.spawn(async move { (channel, read(reader, reading, channel, inbound).await) });
         tasks.spawn(async move { (channel, write(writer, &writing, channel).await) });
     }
     let reason = supervise(link, &mut tasks, rhythm).await;
@@ -590,6 +603,7 @@ async fn write<W: AsyncWrite + Unpin>(mut writer: W, link: &Link, channel: Chann
             while !rest.is_empty() {
                 let written = writer.write(rest).await?;
                 outbox.note_written(written);
+                link.note_carried(channel, written);
                 rest = &rest[written..];
                 if written == 0 {
                     return Err(io::ErrorKind::WriteZero.into());
@@ -625,7 +639,12 @@ pub(crate) async fn stand_back() {
     .await;
 }
 
-async fn read<R: AsyncRead + Unpin>(mut reader: R, link: Arc<Link>, inbound: Arc<dyn Inbound>) -> End {
+async fn read<R: AsyncRead + Unpin>(
+    mut reader: R,
+    link: Arc<Link>,
+    channel: Channel,
+    inbound: Arc<dyn Inbound>,
+) -> End {
     let mut arrived = vec![0; FIRST_READ_BYTES];
     let mut frames = FrameReader::default();
     loop {
@@ -633,6 +652,7 @@ async fn read<R: AsyncRead + Unpin>(mut reader: R, link: Arc<Link>, inbound: Arc
             Ok(0) => return End::Finished,
             Ok(count) => {
                 frames.feed(&arrived[..count]);
+                link.note_carried(channel, count);
                 if count == arrived.len() && count < READ_BYTES {
                     arrived.resize(count * 2, 0);
                 }

@@ -15,6 +15,7 @@
 mod access;
 mod address;
 mod admission;
+mod announce;
 mod arrivals;
 mod behaviour;
 mod book;
@@ -24,7 +25,9 @@ mod connection;
 mod frame;
 mod guest;
 mod identity;
+mod interfaces;
 mod link;
+mod names;
 mod outbox;
 mod registry;
 mod swarm;
@@ -34,7 +37,7 @@ mod ticket;
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -46,12 +49,16 @@ use tokio_util::task::TaskTracker;
 
 pub use crate::access::{Secret, SecretError};
 pub use access::SecretSource;
+pub(crate) use address::canonical;
 pub use address::{AddressError, DEFAULT_PORT};
 pub use budget::LinkBudget;
+pub(crate) use cause::STRANGER;
 pub use guest::{GuestStream, Guests, nearby, visit};
 pub use identity::Identity;
+pub(crate) use interfaces::Interfaces;
 pub(crate) use link::stand_back;
 pub use link::{Heartbeat, Responder, Unhandled};
+pub(crate) use names::UnknownHost;
 pub use ticket::{Ticket, TicketError};
 
 use crate::access::AccessList;
@@ -261,6 +268,15 @@ pub enum NetEvent {
     NewListenAddress(String),
     /// This process can no longer be reached at this address.
     ListenAddressGone(String),
+    /// The order of [`Net::listen_addresses`] may have changed.
+    AddressesRanked,
+    /// A kept node is linked from a host that it doesn't announce, and its addresses lead elsewhere. Reported once.
+    Unannounced {
+        /// The node.
+        node: NodeId,
+        /// The IP address of its end of the link.
+        host: String,
+    },
 }
 
 /// Why a [`Net`] did not start. No task is left running.
@@ -357,6 +373,7 @@ struct Shared {
     book: Mutex<Book>,
     book_changed: Notify,
     listening: RwLock<BTreeSet<Multiaddr>>,
+    announced: Mutex<announce::Announced>,
     events: mpsc::Sender<NetEvent>,
     /// The last report about each address, so that it is not repeated.
     reported: Mutex<HashMap<String, String>>,
@@ -399,6 +416,7 @@ impl Net {
             }),
             book_changed: Notify::new(),
             listening: RwLock::default(),
+            announced: Mutex::default(),
             events,
             reported: Mutex::default(),
             stop: CancellationToken::new(),
@@ -416,15 +434,9 @@ impl Net {
         self.shared.us.node
     }
 
-    /// The multiaddresses at which this process can be reached, with actual ports. A wildcard is replaced by the
-    /// addresses of all interfaces.
-    pub fn listen_addresses(&self) -> Vec<String> {
-        let listening = self.shared.listening.read().unwrap_or_else(PoisonError::into_inner);
-        listening.iter().map(ToString::to_string).collect()
-    }
-
     /// Dials an address whenever the node there is not linked, until [`undial`](Self::undial). Accepts `host:port`,
-    /// `ip:port`, a host or IP alone, or a multiaddress. Reports [`NetEvent::Reached`] or [`NetEvent::DialFailed`].
+    /// `ip:port`, a host or IP alone, or a multiaddress. A name stands for all its addresses, and is looked up again
+    /// from time to time. Reports [`NetEvent::Reached`] or [`NetEvent::DialFailed`].
     ///
     /// # Errors
     /// If the address cannot be dialled.
@@ -449,7 +461,9 @@ impl Net {
     /// ignored. Another call replaces the addresses.
     #[expect(clippy::needless_pass_by_value, reason = "callers have made it for this")]
     pub fn keep(&self, node: NodeId, addresses: Vec<String>) {
-        lock(&self.shared.book).keep(node, dialable(&addresses), Instant::now());
+        let addresses = dialable(&addresses);
+        self.check_announced(node, &addresses);
+        lock(&self.shared.book).keep(node, addresses, Instant::now());
         self.shared.book_changed.notify_one();
     }
 
@@ -597,6 +611,10 @@ impl Rpc for Net {
 
     fn is_linked(&self, node: NodeId) -> bool {
         self.member(node).is_some()
+    }
+
+    fn carried(&self, node: NodeId) -> u64 {
+        self.link(node).map_or(0, |link| link.carried())
     }
 
     fn request_link(&self, node: NodeId, addresses: &[String]) {

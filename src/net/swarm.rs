@@ -1,33 +1,35 @@
 //! The task that owns the libp2p swarm: it dials, listens and reports, and sees no data.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io;
-use std::net::{IpAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU8;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
 use libp2p::core::muxing::StreamMuxerBox;
-use libp2p::core::transport::timeout::TransportTimeout;
 use libp2p::core::transport::{Boxed, ListenerId, TransportError};
 use libp2p::core::upgrade::Version;
 use libp2p::core::{ConnectedPoint, Transport};
 use libp2p::multiaddr::Protocol;
 use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
 use libp2p::swarm::{ConnectionId, DialError, ListenError, SwarmEvent};
-use libp2p::{Multiaddr, PeerId, Swarm, dns, mdns, noise, tcp, yamux};
+use libp2p::{Multiaddr, PeerId, Swarm, mdns, noise, tcp, yamux};
+use socket2::{Domain, Socket, Type};
 use tokio::time::Instant;
 
-use super::address::{parse_listen, tcp as tcp_address, without_peer};
+use super::address::{ip_of, parse_listen, tcp as tcp_address, without_peer};
 use super::arrivals::{Arrivals, Guarded};
 use super::behaviour::{Behaviour, BehaviourEvent, ChannelsEvent, NotOpened};
 use super::book::{Failure, Target};
-use super::cause::{Cause, STRANGER, cause_of, into_io, most_informative};
+use super::cause::{Cause, NotConnected, STRANGER, cause_of, into_io, most_informative, other_node};
 use super::connection::{ADMISSION_LIMIT, Connection, host, serve};
 use super::guest::{Reception, WithGuests};
 use super::identity::prologue;
-use super::{DIAL_LIMIT, NetConfig, NetError, NetEvent, PortPolicy, Role, Shared};
+use super::{Interfaces, NetConfig, NetError, NetEvent, PortPolicy, Role, Shared, names};
 use crate::id::NodeId;
 use crate::sync::lock;
 
@@ -68,9 +70,11 @@ const CONCURRENT_DIALS: NonZeroU8 = NonZeroU8::new(8).expect("8 is not 0");
 pub(super) async fn start(config: &NetConfig, shared: Arc<Shared>) -> Result<(), NetError> {
     let keypair = config.identity.keypair();
     let us = keypair.public().to_peer_id();
+    // libp2p discovers by one version of IP.
+    let discovery = || mdns::Config { enable_ipv6: Interfaces::read().is_ipv6_only(), ..Default::default() };
     let mdns = config
         .mdns
-        .then(|| mdns::tokio::Behaviour::new(mdns::Config::default(), us))
+        .then(|| mdns::tokio::Behaviour::new(discovery(), us))
         .transpose()
         .map_err(NetError::Mdns)?;
     let tasks = shared.tasks.clone();
@@ -96,10 +100,12 @@ pub(super) async fn start(config: &NetConfig, shared: Arc<Shared>) -> Result<(),
         swarm,
         port_guards: Vec::new(),
         dials: HashMap::new(),
+        lookups: FuturesUnordered::new(),
         connections: HashMap::new(),
         self_dialled: Vec::new(),
         self_accepted: Vec::new(),
         strangers: Vec::new(),
+        hung_up: HashSet::new(),
         last_accepted: None,
         shared: Arc::clone(&shared),
     };
@@ -131,35 +137,39 @@ fn transport(config: &NetConfig, shared: &Arc<Shared>) -> Result<Boxed<(PeerId, 
     let guests = config.guests.as_ref();
     let reception = guests.map(|guests| Reception::new(&config.identity, guests)).transpose();
     let reception = reception.map_err(|error| NetError::Transport(error.to_string()))?;
-    let tcp = || {
-        let tcp = tcp::tokio::Transport::new(tcp::Config::new().nodelay(true));
-        let tcp = WithGuests { transport: tcp, reception: reception.clone() };
-        let shared = Arc::clone(shared);
-        // Incoming connections have a limit of their own, with all handshakes.
-        TransportTimeout::with_outgoing_timeout(tcp, DIAL_LIMIT).map(move |socket, point| {
-            if let ConnectedPoint::Dialer { address, .. } = point
-                && let Some(Protocol::P2p(peer)) = address.iter().last()
-                && let Some(node) = NodeId::from_peer_id_bytes(&peer.to_bytes())
-            {
-                shared.emit(NetEvent::Answered { node });
-            }
-            socket
-        })
-    };
-    // Without a readable resolver configuration, IP addresses still work, and names are resolved by public servers.
-    let dns = dns::tokio::Transport::system(tcp()).unwrap_or_else(|_| {
-        dns::tokio::Transport::custom(tcp(), dns::ResolverConfig::default(), dns::ResolverOpts::default())
+    let tcp = tcp::tokio::Transport::new(tcp::Config::new().nodelay(true));
+    let shared = Arc::clone(shared);
+    let tcp = WithGuests { transport: tcp, reception }.map_err(NotConnected).map(move |socket, point| {
+        if let ConnectedPoint::Dialer { address, .. } = point
+            && let Some(Protocol::P2p(peer)) = address.iter().last()
+            && let Some(node) = NodeId::from_peer_id_bytes(&peer.to_bytes())
+        {
+            shared.emit(NetEvent::Answered { node });
+        }
+        socket
     });
     // Not lazy: a node that dials itself must complete both handshakes before either end notices and hangs up.
-    Ok(dns.upgrade(Version::V1).authenticate(noise).multiplex(yamux).boxed())
+    Ok(tcp.upgrade(Version::V1).authenticate(noise).multiplex(yamux).boxed())
 }
+
+/// A dial without a connection yet.
+struct Dial {
+    target: Target,
+    /// Addresses of this machine, to dial if the others fail.
+    later: Vec<Multiaddr>,
+    /// Why the others failed.
+    earlier: Option<DialError>,
+}
+
+/// A name that a user gave, and its addresses.
+type Lookup = (Multiaddr, io::Result<Vec<SocketAddr>>);
 
 struct SwarmTask {
     swarm: Swarm<Behaviour>,
     /// Dropped after the swarm.
-    port_guards: Vec<UdpSocket>,
-    /// Dials without a connection yet.
-    dials: HashMap<ConnectionId, Target>,
+    port_guards: Vec<Socket>,
+    dials: HashMap<ConnectionId, Dial>,
+    lookups: FuturesUnordered<BoxFuture<'static, Lookup>>,
     /// Connections without substreams yet.
     connections: HashMap<ConnectionId, Connection>,
     /// Connections to our own id whose other end has not appeared in this process yet, in each direction.
@@ -167,6 +177,8 @@ struct SwarmTask {
     self_accepted: Vec<(Instant, String)>,
     /// Recently failed handshakes: time, address, reason.
     strangers: Vec<(Instant, String, &'static str)>,
+    /// Hosts that hung up in their last handshake. At most [`MAX_STRANGERS`].
+    hung_up: HashSet<String>,
     /// Time of the last successful incoming handshake.
     last_accepted: Option<Instant>,
     shared: Arc<Shared>,
@@ -205,6 +217,7 @@ impl SwarmTask {
             let deadline = self.next_deadline();
             tokio::select! {
                 event = self.swarm.select_next_some() => self.handle(event),
+                Some(lookup) = self.lookups.next() => self.looked_up(lookup),
                 () = shared.book_changed.notified() => {}
                 () = sleep_until(deadline) => {}
             }
@@ -279,13 +292,8 @@ impl SwarmTask {
 
     /// Whether we listen on an address that other machines can reach.
     fn is_reachable(&self) -> bool {
-        let is_loopback = |address: &Multiaddr| match address.iter().next() {
-            Some(Protocol::Ip4(ip)) => ip.is_loopback(),
-            Some(Protocol::Ip6(ip)) => ip.is_loopback(),
-            _ => false,
-        };
         let listening = self.shared.listening.read().unwrap_or_else(PoisonError::into_inner);
-        listening.iter().any(|address| !is_loopback(address))
+        listening.iter().filter_map(ip_of).any(|ip| !ip.is_loopback())
     }
 
     /// Binds all addresses or none; those without a port to `port`.
@@ -318,26 +326,79 @@ impl SwarmTask {
 
     fn dial_what_is_due(&mut self) {
         let due = lock(&self.shared.book).due(Instant::now(), MAX_DIALS);
+        let interfaces = std::cell::LazyCell::new(Interfaces::read);
         for (target, addresses) in due {
-            let opts = match &target {
-                Target::Node(node) => match PeerId::from_bytes(&node.to_peer_id_bytes()) {
-                    Ok(peer) => DialOpts::peer_id(peer)
-                        .condition(PeerCondition::Always)
-                        .addresses(addresses.iter().map(without_peer).collect())
-                        .allocate_new_port()
-                        .build(),
-                    Err(_) => continue,
-                },
-                Target::Address(address) => {
-                    DialOpts::unknown_peer_id().address(address.clone()).allocate_new_port().build()
+            match target {
+                Target::Address(name) if ip_of(&name).is_none() => self.lookups.push(Box::pin(async {
+                    let found = names::resolve(&name).await;
+                    (name, found)
+                })),
+                target => {
+                    let (first, later) = if addresses.len() > 1 {
+                        interfaces.waves(addresses)
+                    } else {
+                        (addresses, Vec::new())
+                    };
+                    let (first, later) = if first.is_empty() { (later, first) } else { (first, later) };
+                    self.dial(&first, Dial { target, later, earlier: None });
                 }
-            };
-            let id = opts.connection_id();
-            match self.swarm.dial(opts) {
-                Ok(()) => {
-                    self.dials.insert(id, target);
-                }
-                Err(error) => self.dial_failed(&target, &error),
+            }
+        }
+    }
+
+    /// Dials these addresses at the same time.
+    fn dial(&mut self, addresses: &[Multiaddr], dial: Dial) {
+        let opts = match &dial.target {
+            Target::Node(node) => match PeerId::from_bytes(&node.to_peer_id_bytes()) {
+                Ok(peer) => DialOpts::peer_id(peer)
+                    .condition(PeerCondition::Always)
+                    .addresses(addresses.iter().map(without_peer).collect())
+                    .build(),
+                Err(_) => return,
+            },
+            Target::Address(address) => DialOpts::unknown_peer_id().address(address.clone()).build(),
+        };
+        let id = opts.connection_id();
+        match self.swarm.dial(opts) {
+            Ok(()) => drop(self.dials.insert(id, dial)),
+            Err(error) => self.wave_failed(dial, error),
+        }
+    }
+
+    /// Goes on with the addresses of this machine. If these fail too, the others tell why: whatever answers here says
+    /// nothing about a node elsewhere.
+    fn wave_failed(&mut self, Dial { target, later, earlier }: Dial, error: DialError) {
+        if let DialError::Transport(errors) = &error {
+            self.note_own_answers(errors);
+        }
+        if later.is_empty() {
+            self.dial_failed(&target, &earlier.unwrap_or(error));
+        } else {
+            self.dial(&later, Dial { target, later: Vec::new(), earlier: Some(error) });
+        }
+    }
+
+    /// The address of another node may lead to this one, which must not take itself for a copy.
+    fn note_own_answers(&mut self, errors: &[(Multiaddr, TransportError<io::Error>)]) {
+        let us = Some(*self.swarm.local_peer_id());
+        for (address, error) in errors {
+            if matches!(error, TransportError::Other(error) if other_node(error) == us) {
+                self.reached_ourselves(&without_peer(address));
+            }
+        }
+    }
+
+    fn looked_up(&mut self, (name, found): Lookup) {
+        match found {
+            Ok(found) => {
+                // What follows the host is the port, and perhaps the node.
+                let address = |to: SocketAddr| name.iter().skip(1).fold(to.ip().into(), Multiaddr::with);
+                let found: Vec<Multiaddr> = found.into_iter().map(address).collect();
+                lock(&self.shared.book).resolved(&name, &found, Instant::now());
+            }
+            Err(error) => {
+                self.shared.failed(&Target::Address(name.clone()), Failure::Unreachable);
+                self.shared.dial_failed(&name, Failure::Unreachable, &error.to_string());
             }
         }
     }
@@ -346,11 +407,19 @@ impl SwarmTask {
         match event {
             SwarmEvent::Behaviour(BehaviourEvent::Channels(event)) => self.handle_channels(event),
             SwarmEvent::Behaviour(BehaviourEvent::Mdns(event)) => self.handle_discovery(event),
-            SwarmEvent::ConnectionEstablished { peer_id, connection_id, endpoint, .. } => {
+            SwarmEvent::ConnectionEstablished {
+                peer_id,
+                connection_id,
+                endpoint,
+                concurrent_dial_errors,
+                ..
+            } => {
+                self.note_own_answers(&concurrent_dial_errors.unwrap_or_default());
                 let (address, inbound) = match endpoint {
                     ConnectedPoint::Dialer { address, .. } => (without_peer(&address), false),
                     ConnectedPoint::Listener { send_back_addr, .. } => {
                         self.last_accepted = Some(Instant::now());
+                        self.hung_up.remove(&host(&send_back_addr));
                         (send_back_addr, true)
                     }
                 };
@@ -358,7 +427,7 @@ impl SwarmTask {
                     id: connection_id,
                     peer: peer_id,
                     address,
-                    target: self.dials.remove(&connection_id),
+                    target: self.dials.remove(&connection_id).map(|dial| dial.target),
                     inbound,
                 };
                 self.connections.insert(connection_id, connection);
@@ -369,13 +438,16 @@ impl SwarmTask {
                 }
             }
             SwarmEvent::OutgoingConnectionError { connection_id, error, .. } => {
-                if let Some(target) = self.dials.remove(&connection_id) {
-                    self.dial_failed(&target, &error);
+                if let Some(dial) = self.dials.remove(&connection_id) {
+                    self.wave_failed(dial, error);
                 }
             }
             SwarmEvent::IncomingConnectionError { send_back_addr, error, .. } => {
                 self.handle_incoming_error(&send_back_addr, &error);
             }
+            // To dial it takes the name of an interface, which a multiaddress doesn't have.
+            SwarmEvent::NewListenAddr { address, .. } if matches!(ip_of(&address), Some(IpAddr::V6(ip)) if ip.is_unicast_link_local()) =>
+                {}
             SwarmEvent::NewListenAddr { address, .. } => {
                 tracing::debug!(%address, "listening");
                 let mut listening = self.shared.listening.write().unwrap_or_else(PoisonError::into_inner);
@@ -447,9 +519,6 @@ impl SwarmTask {
                 }
                 return;
             }
-            DialError::WrongPeerId { obtained, address } => {
-                (Failure::Unreachable, Some(address), format!("another node answers there: {obtained}"))
-            }
             DialError::Transport(errors) => match most_informative(errors) {
                 Some((address, cause)) => {
                     if let Target::Node(node) = target
@@ -487,6 +556,7 @@ impl SwarmTask {
                 }
             }
             ListenError::Transport(TransportError::Other(error)) => match cause_of(error) {
+                Cause::HungUp if self.is_first_hang_up(from) => {}
                 Cause::Stranger | Cause::HungUp => self.note_stranger(from, STRANGER),
                 Cause::NotRoundtable => self.note_stranger(from, "it does not speak Roundtable"),
                 cause @ (Cause::Cut | Cause::Slow | Cause::Unreachable(_)) => {
@@ -495,6 +565,15 @@ impl SwarmTask {
             },
             other => tracing::debug!(%from, error = %other, "an incoming connection was refused"),
         }
+    }
+
+    /// Whether a host hangs up for the first time. A stranger does so again and again; a member only when another address
+    /// has answered first, or its process ends.
+    fn is_first_hang_up(&mut self, from: &Multiaddr) -> bool {
+        if self.hung_up.len() >= MAX_STRANGERS {
+            self.hung_up.clear();
+        }
+        self.hung_up.insert(host(from))
     }
 
     /// A member that dials several of our addresses hangs up on all but one, perhaps during the handshake, and then
@@ -549,12 +628,21 @@ impl SwarmTask {
 /// libp2p listens with `SO_REUSEPORT`: a second process of the same user could bind the same port and get half of the
 /// connections. So each node also binds the UDP port with the same number, which the system gives to only one process,
 /// and checks that no other program listens on the TCP port.
-fn guard_port(ip: IpAddr, port: u16) -> io::Result<Option<UdpSocket>> {
+fn guard_port(ip: IpAddr, port: u16) -> io::Result<Option<Socket>> {
     if port == 0 {
         return Ok(None);
     }
-    let guard = UdpSocket::bind((ip, port))?;
-    drop(TcpListener::bind((ip, port))?);
+    let address = SocketAddr::new(ip, port);
+    let bound = |kind| {
+        let socket = Socket::new(Domain::for_address(address), kind, None)?;
+        socket.set_reuse_address(kind == Type::STREAM)?;
+        if ip.is_ipv6() {
+            socket.set_only_v6(true)?;
+        }
+        socket.bind(&address.into()).map(|()| socket)
+    };
+    let guard = bound(Type::DGRAM)?;
+    bound(Type::STREAM)?.listen(1)?;
     Ok(Some(guard))
 }
 

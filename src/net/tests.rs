@@ -698,3 +698,37 @@ async fn shutdown_ends_all_tasks_and_links() {
     assert_eq!(b.until_down(a.id()).await, "closed by the other side: it is shutting down");
     std::net::TcpListener::bind(("127.0.0.1", port)).unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_address_that_leads_to_another_node_is_just_a_wrong_address() {
+    let (mut a, b, other) = (start(config()).await, start(config()).await, start(config()).await);
+    // Accepts the connection at once, and passes it on only after the other node has answered.
+    let slow = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let fast = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let addresses = [&fast, &slow].map(|listener| listener.local_addr().unwrap().to_string());
+    a.net.request_link(b.id(), addresses.to_vec());
+    let forward = async {
+        let ((mut first, _), (mut second, _)) = (fast.accept().await.unwrap(), slow.accept().await.unwrap());
+        for (from, port) in [(&mut first, other.port()), (&mut second, b.port())] {
+            let mut to = tokio::net::TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+            drop(tokio::io::copy_bidirectional(from, &mut to).await);
+        }
+    };
+    tokio::select! {
+        () = a.until_up(b.id()) => {}
+        () = forward => panic!("the dial of the right address was given up"),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_name_is_dialled_and_announced() {
+    let (mut a, b) = (start(config()).await, start(config()).await);
+    b.net.announce(&["localhost".to_owned()]).unwrap();
+    let name = format!("/dns/localhost/tcp/{}", b.port());
+    assert_eq!(b.net.announced_addresses(), [name.clone(), b.address()]);
+    a.net.dial(&name).unwrap();
+    assert_eq!(a.event().await, NetEvent::Reached { address: name.clone(), node: b.id() });
+    let mut c = start(config()).await;
+    c.net.keep(b.id(), vec![name]);
+    c.until_up(b.id()).await;
+}

@@ -1,6 +1,7 @@
 //! Configures and starts a node.
 
 use std::fmt;
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,8 +26,10 @@ use crate::hidden::Hidden;
 use crate::id::NodeId;
 use crate::jobs::{MIN_JOB_MEMORY, Programs, ProgramsError, WorkQueue};
 use crate::level::Level;
+use crate::membership::MAX_ADDRESSES;
 use crate::net::{
-    Guests, Identity, LinkBudget, Net, NetConfig, NetError, NetEvent, PortPolicy, Secret, Ticket, TicketError,
+    Guests, Identity, Interfaces, LinkBudget, Net, NetConfig, NetError, NetEvent, PortPolicy, Secret, Ticket,
+    TicketError, canonical,
 };
 use crate::replication::DriverConfig;
 use crate::ring::{MAX_WEIGHT, MIN_WEIGHT, PartitionCount, PartitionCountError};
@@ -70,6 +73,8 @@ pub struct NodeBuilder {
     open: bool,
     secret: Option<Secret>,
     join: Vec<Hidden<String>>,
+    expect: Option<NonZeroUsize>,
+    announce: Vec<String>,
     mdns: Option<bool>,
     partitions: u32,
     weight: Option<u32>,
@@ -110,6 +115,8 @@ impl Default for NodeBuilder {
             open: false,
             secret: None,
             join: Vec::new(),
+            expect: None,
+            announce: Vec::new(),
             mdns: None,
             partitions: DEFAULT_PARTITIONS,
             weight: None,
@@ -162,10 +169,25 @@ impl NodeBuilder {
         self
     }
 
-    /// Joins through these addresses (`192.168.1.7:7400`, multiaddresses) or tickets (`rt1...`), and never creates a
-    /// swarm.
+    /// Joins through these addresses (`192.168.1.7:7400`, multiaddresses) or tickets (`rt1...`), and creates no
+    /// swarm, except with [`expect`](Self::expect). A name stands for all its addresses.
     pub fn join(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.join = addresses.into_iter().map(|address| Hidden(address.into())).collect();
+        self
+    }
+
+    /// Creates a swarm once this many nodes without one have met, this one included, and none of them finds one to join.
+    /// So all nodes can have the same [`join`](Self::join). Choose more than half of all nodes: then two groups can't
+    /// create one each. No effect beside a ticket of a swarm, which exists already.
+    pub fn expect(mut self, nodes: NonZeroUsize) -> Self {
+        self.expect = Some(nodes);
+        self
+    }
+
+    /// Tells others to reach the node at these addresses, before those that it listens on: a forwarded port, or a name.
+    /// At most 8. Default: none, or those of the last start if [`reach`](Self::reach) is not configured either.
+    pub fn announce(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.announce = addresses.into_iter().map(Into::into).collect();
         self
     }
 
@@ -286,12 +308,16 @@ impl NodeBuilder {
         let kept_swarm = kept.as_ref().map(|kept| kept.resume.swarm);
         let swarm = self.swarm_name(&tickets, kept.as_ref())?;
         let before = data.as_ref().filter(|_| kept.is_some()).and_then(Data::last_start);
-        let reach = self.choose_reach(before.as_ref());
+        let reach = self.choose_reach(before.as_ref(), data.as_ref());
+        let seeds = self.seeds(&tickets, addresses, before.as_ref());
+        let is_invited =
+            !self.join.is_empty() || before.as_ref().is_some_and(|before| !before.join.is_empty());
         let me = identity.node_id();
         let choose = |others: &[Registration]| self.choose_secret(kept.as_ref(), &tickets, others);
         let (registered, secret) = if let Some(rendezvous) = self.rendezvous() {
             let stage = kept_swarm.map(Stage::Member);
-            let (registered, secret) = self.register(&rendezvous, me, &swarm, stage, choose).await;
+            let (registered, secret) =
+                self.register(&rendezvous, me, &swarm, (stage, is_invited), choose).await;
             (registered.map(|registered| (rendezvous, registered)), secret)
         } else {
             (None, choose(&[]))
@@ -309,44 +335,43 @@ impl NodeBuilder {
             secret: secret.clone(),
             access: kept.as_ref().and_then(|kept| Some(kept.access.clone()?.resume(secret.as_ref()?))),
             guests: Some(guests),
+            listen: listen(&reach, &seeds),
             ..self.net_config(identity, &swarm, &reach, memory_limit)
         };
         let last_port = before.as_ref().and_then(|before| before.port);
         let (net, net_events) = self.start_net(config, last_port, &inlet).await?;
-        let known = tickets.iter().flat_map(|ticket| ticket.addresses.iter());
-        for address in known.chain(&addresses) {
-            net.dial(address).map_err(|error| StartError::Address(error.to_string()))?;
-        }
+        let reached =
+            net.announce(&self.announce).and_then(|()| seeds.iter().try_for_each(|it| net.dial(it)));
+        reached.map_err(|error| StartError::Address(error.to_string()))?;
 
-        let listening = net.listen_addresses();
+        let (listening, addresses) = (net.listen_addresses(), net.announced_addresses());
         if let Some(data) = &data {
             data.keep_start(&self.this_start(before, &reach, &listening))?;
+            data.keep_announced(&self.announce)?;
         }
-        let ticket = Ticket::of_node(&swarm, kept_swarm, secret.as_ref(), &listening).to_string().into();
+        let ticket = Ticket::of_node(&swarm, kept_swarm, secret.as_ref(), &addresses).to_string().into();
         let core_config = CoreConfig {
             name: swarm.clone(),
             partitions: PartitionCount::new(self.partitions)?,
             replicas: REPLICAS,
             weight: self.weight.unwrap_or_else(|| machine::weight(memory_limit)),
             memory_limit,
-            creation: self.creation(registered.is_some()),
+            creation: self.creation(&tickets, registered.is_some()),
             discovery_window: self.window(&reach, registered.is_some()),
             replace_after: self.replace_after,
-            addresses: listening,
+            addresses,
             ticket,
             durable: data.is_some(),
             batch_snapshot_bytes: DriverConfig::default().batch_snapshot_bytes,
             incarnation: 1,
             program: Level::LATEST,
         };
-        let addresses = core_config.addresses.clone();
         let mut core =
             Core::new(me, core_config, kept.map(|kept| kept.resume), rand::rng().random(), Clock.now());
         let neighbours = registered.map(|(rendezvous, registered)| {
             core.set_may_create(registered.registration().stage == Stage::Creating);
-            let neighbours =
-                Neighbours { rendezvous, registered, net: net.clone(), creates: self.join.is_empty() };
-            neighbours.listening_at(addresses)
+            let neighbours = Neighbours { rendezvous, registered, net: net.clone(), creates: self.creates() };
+            neighbours.listening_at(listening)
         });
         let rpc = inlet.rpc(net);
         let shared = Arc::new(shared(&core));
@@ -369,12 +394,29 @@ impl NodeBuilder {
     }
 
     /// Whether the node may create the swarm.
-    fn creation(&self, is_registered: bool) -> Creation {
+    fn creation(&self, tickets: &[Ticket], is_registered: bool) -> Creation {
+        if let Some(nodes) = self.expect.filter(|_| tickets.iter().all(|ticket| ticket.swarm.is_none())) {
+            return Creation::Expecting(nodes.get());
+        }
         match is_registered {
             _ if !self.join.is_empty() => Creation::Never,
             true => Creation::WhenAllowed,
             false => Creation::Free,
         }
+    }
+
+    /// Whether the node creates the swarm if no other node of this machine does.
+    fn creates(&self) -> bool {
+        self.join.is_empty() && self.expect.is_none()
+    }
+
+    /// The addresses to dial. Without any, the names of the last start count: all members may have moved meanwhile.
+    fn seeds(&self, tickets: &[Ticket], mut typed: Vec<String>, before: Option<&LastStart>) -> Vec<String> {
+        typed.extend(addresses_in(tickets));
+        let earlier = before.filter(|_| self.join.is_empty()).into_iter().flat_map(|before| &before.join);
+        let earlier = earlier.filter_map(|Hidden(text)| canonical(text).ok());
+        typed.extend(earlier.filter(|address| address.starts_with("/dns")));
+        typed
     }
 
     /// A ticket contains the swarm's name: it need not be given again, but must not differ.
@@ -403,12 +445,15 @@ impl NodeBuilder {
     }
 
     /// Which processes can reach the node: as configured, else as at the last start.
-    fn choose_reach(&mut self, before: Option<&LastStart>) -> Reach {
+    fn choose_reach(&mut self, before: Option<&LastStart>, data: Option<&Data>) -> Reach {
         if let Some(reach) = &self.reach {
             return reach.clone();
         }
         let Some(before) = before else { return Reach::default() };
         self.mdns = self.mdns.or(before.mdns);
+        if self.announce.is_empty() {
+            self.announce = data.map(Data::last_announced).unwrap_or_default();
+        }
         before.reach.clone()
     }
 
@@ -417,7 +462,6 @@ impl NodeBuilder {
         NetConfig {
             budget: LinkBudget::of_this_process(),
             client_queues: machine::client_queues(memory_limit),
-            listen: listen(reach),
             mdns: self.mdns.unwrap_or(*reach == Reach::Lan),
             ..NetConfig::new(identity, swarm)
         }
@@ -461,7 +505,7 @@ impl NodeBuilder {
     fn window(&self, reach: &Reach, is_registered: bool) -> Duration {
         // The runtime directory shows all nodes that this one can reach: don't wait for others.
         let sees_all = is_registered && *reach == Reach::ThisMachine && self.mdns != Some(true);
-        if sees_all { Duration::ZERO } else { self.discovery_window }
+        if sees_all && self.expect.is_none() { Duration::ZERO } else { self.discovery_window }
     }
 
     /// Registers the node in the runtime directory and chooses its secret. `stage` is that of a node with a swarm. Nodes
@@ -471,7 +515,7 @@ impl NodeBuilder {
         rendezvous: &Rendezvous,
         me: NodeId,
         swarm: &str,
-        stage: Option<Stage>,
+        (stage, is_invited): (Option<Stage>, bool),
         choose_secret: impl FnOnce(&[Registration]) -> Option<Secret>,
     ) -> (Option<Registered>, Option<Secret>) {
         let lock = rendezvous.lock(swarm, LOCK_TIMEOUT).await;
@@ -483,9 +527,10 @@ impl NodeBuilder {
             addresses: Vec::new(),
             secret: secret.as_ref().map(|secret| Hidden(secret.to_text())),
             stage: stage.unwrap_or(Stage::Looking),
+            is_invited,
         };
         let beside: Vec<_> = others.into_iter().filter(|other| other.is_beside(&registration)).collect();
-        if stage.is_none() && self.join.is_empty() && matches!(lock, Ok(Some(_))) && may_create(&beside) {
+        if stage.is_none() && self.creates() && matches!(lock, Ok(Some(_))) && may_create(&beside) {
             registration.stage = Stage::Creating;
         }
         let registered = rendezvous.register(registration);
@@ -535,6 +580,9 @@ impl NodeBuilder {
             return Err(StartError::Weight(weight));
         }
         PartitionCount::new(self.partitions)?;
+        if self.announce.len() > MAX_ADDRESSES {
+            return Err(StartError::Address(format!("a node announces at most {MAX_ADDRESSES} addresses")));
+        }
         Ok(())
     }
 
@@ -582,12 +630,21 @@ impl NodeBuilder {
     }
 }
 
-fn listen(reach: &Reach) -> Vec<String> {
+/// Where a node listens. IPv6 only where it is needed: such an address is often open to the whole internet.
+fn listen(reach: &Reach, seeds: &[String]) -> Vec<String> {
+    let is_ipv6 = |seed: &String| canonical(seed).is_ok_and(|seed| seed.starts_with("/ip6/"));
+    let needs_ipv6 = || (!seeds.is_empty() && seeds.iter().all(is_ipv6)) || Interfaces::read().is_ipv6_only();
     match reach {
         Reach::Exact(addresses) => addresses.clone(),
         Reach::ThisMachine => vec!["127.0.0.1".to_owned()],
+        Reach::Lan if needs_ipv6() => vec!["0.0.0.0".to_owned(), "::".to_owned()],
         Reach::Lan => vec!["0.0.0.0".to_owned()],
     }
+}
+
+/// The addresses of tickets that are worth dialling from this machine.
+pub(super) fn addresses_in(tickets: &[Ticket]) -> impl Iterator<Item = String> {
+    tickets.iter().flat_map(|ticket| Interfaces::read().worth_dialling(ticket.addresses.clone()))
 }
 
 /// Separates tickets from addresses.
@@ -676,6 +733,7 @@ mod tests {
             addresses: Vec::new(),
             secret: secret.map(|secret| Hidden(secret.to_text())),
             stage,
+            is_invited: false,
         }
     }
 

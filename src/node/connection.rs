@@ -8,15 +8,17 @@ use bytes::Bytes;
 use rand::seq::SliceRandom;
 use tokio::sync::{Notify, mpsc};
 
-use super::builder::{DEFAULT_SWARM, StartError, split};
+use super::builder::{DEFAULT_SWARM, StartError, addresses_in, split};
 use super::new_client;
-use super::rendezvous::{LocalSecret, Registration, Rendezvous};
+use super::rendezvous::{LocalSecret, Registration, Rendezvous, Stage, meant};
 use crate::client::Client;
 use crate::hidden::Hidden;
 use crate::id::NodeId;
 use crate::net::{
-    Identity, Inbound, LinkInfo, Net, NetConfig, NetError, NetEvent, Responder, Role, Secret, Unhandled,
+    Identity, Inbound, LinkInfo, Net, NetConfig, NetError, NetEvent, Responder, Role, STRANGER, Secret,
+    Unhandled, canonical,
 };
+use crate::report::view::plain_address;
 
 /// The default time to try to reach the swarm.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -26,6 +28,9 @@ const NODES_TO_DIAL: usize = 2;
 const DIAL_MORE_AFTER: Duration = Duration::from_millis(500);
 /// The most reasons for failed addresses that an error lists.
 const MAX_REASONS: usize = 4;
+/// Why a node refuses a client that has no secret.
+const NEEDS_SECRET: &str = "it needs the swarm's secret, or has another swarm name: run `roundtable invite` there and \
+                            `roundtable login CODE` here, or give --secret-file";
 
 /// The configuration of a connection; see [`Connection::builder`].
 #[derive(Debug, Clone)]
@@ -76,15 +81,16 @@ impl ConnectionBuilder {
     pub async fn connect(self) -> Result<Connection, ConnectError> {
         let (tickets, mut given) = split(&self.join)?;
         let swarm = tickets.first().map_or_else(|| self.swarm.clone(), |ticket| ticket.name.clone());
-        given.extend(tickets.iter().flat_map(|ticket| ticket.addresses.iter().cloned()));
+        given.extend(addresses_in(&tickets));
         let rendezvous = match Rendezvous::open(self.runtime_directory.clone()) {
             Err(error) if self.join.is_empty() => return Err(ConnectError::RuntimeDirectory(error)),
             opened => opened.ok(),
         };
-        let mut neighbours = rendezvous.as_ref().map(|here| here.nodes(&swarm)).unwrap_or_default();
+        let here = rendezvous.as_ref().map(|here| here.nodes(&swarm)).unwrap_or_default();
         let mut config = NetConfig::new(Identity::generate(), swarm.as_str());
         config.role = Role::Client;
         config.secret = self.secret.or_else(|| tickets.first()?.secret.clone());
+        let mut neighbours = neighbours(here, &given, config.secret.as_ref())?;
         // A service keeps the secret with which it began, also after `secret rotate`; its node knows the present one.
         let is_local =
             self.join.is_empty() && neighbours.first().is_some_and(|node| node.is_of(config.secret.as_ref()));
@@ -112,6 +118,7 @@ impl ConnectionBuilder {
             }
         }
 
+        let has_secret = config.secret.is_some();
         let linked = Arc::new(Notify::new());
         let (net, mut events) =
             Net::start(config, Arc::new(ClientInbound { linked: Arc::clone(&linked) })).await?;
@@ -134,11 +141,47 @@ impl ConnectionBuilder {
             reached?;
         } else {
             net.shutdown().await;
+            for reason in reasons.iter_mut().filter(|_| !has_secret) {
+                *reason = reason.replace(STRANGER, NEEDS_SECRET);
+            }
             reasons.dedup();
             reasons.truncate(MAX_REASONS);
             return Err(ConnectError::Unreachable { swarm, reasons });
         }
         Ok(Connection { net, local, _events: events })
+    }
+}
+
+/// Those of this machine's nodes that are in the swarm that a client means by these addresses and this secret.
+fn neighbours(
+    mut here: Vec<Registration>,
+    given: &[String],
+    secret: Option<&Secret>,
+) -> Result<Vec<Registration>, ConnectError> {
+    if secret.is_some() && here.iter().any(|node| node.is_of(secret)) {
+        here.retain(|node| node.is_of(secret));
+    }
+    let named: Vec<String> = given.iter().filter_map(|address| canonical(address).ok()).collect();
+    if let Some(one) = here.iter().find(|node| node.addresses.iter().any(|it| named.contains(it))).cloned() {
+        here.retain(|node| node.stage == one.stage && node.is_of(one.secret().as_ref()));
+    }
+    match meant(&here) {
+        Ok(nodes) => Ok(nodes),
+        // The address decides, and the secret of one of them may fit.
+        Err(_) if !given.is_empty() => Ok(here),
+        Err(several) => Err(ConnectError::SeveralSwarms {
+            swarm: several[0].swarm.clone(),
+            found: several.iter().map(described).collect(),
+        }),
+    }
+}
+
+/// A swarm, and the address of a node of it on this machine.
+fn described(node: &Registration) -> String {
+    let address = node.addresses.last().map(|address| plain_address(address)).unwrap_or_default();
+    match node.stage {
+        Stage::Member(swarm) => format!("{swarm} at {address}"),
+        Stage::Looking | Stage::Creating => format!("one that is being joined at {address}"),
     }
 }
 
@@ -150,7 +193,7 @@ async fn first_link(linked: &Notify, events: &mut mpsc::Receiver<NetEvent>, reas
                 NetEvent::DialFailed { address, reason }
                 | NetEvent::Busy { address, reason, .. }
                 | NetEvent::Refused { address, reason } => {
-                    let reason = format!("{address}: {reason}");
+                    let reason = format!("{}: {reason}", plain_address(&address));
                     if !reasons.contains(&reason) && reasons.len() < MAX_REASONS {
                         reasons.push(reason);
                     }
@@ -270,6 +313,14 @@ pub enum ConnectError {
     NoNode {
         /// The swarm.
         swarm: String,
+    },
+    /// The nodes of this machine are in several swarms of this name, and nothing says which one is meant.
+    #[error("several swarms called `{swarm}` run on this machine: {}", found.join(", and "))]
+    SeveralSwarms {
+        /// Their name.
+        swarm: String,
+        /// The id of each, with the address of a node.
+        found: Vec<String>,
     },
     /// The directory in which nodes of this machine are found cannot be used.
     #[error("cannot look for nodes on this machine: {0}")]

@@ -41,7 +41,7 @@ pub use data::DataError;
 pub(crate) use data::KeptNode;
 pub use machine::MIN_MEMORY_LIMIT;
 pub(crate) use machine::id as machine_id;
-pub(crate) use rendezvous::running_here;
+pub(crate) use rendezvous::{running_beside, running_here};
 pub use rpc::NodeRpc;
 
 use crate::blocks::{Repair, Scrub};
@@ -182,7 +182,7 @@ impl Node {
         *self.shared.swarm.borrow()
     }
 
-    /// The multiaddresses that it listens on.
+    /// The multiaddresses that it listens on, the most useful first.
     pub fn addresses(&self) -> Vec<String> {
         self.rpc.net.listen_addresses()
     }
@@ -199,7 +199,8 @@ impl Node {
 
     /// The ticket with which other machines join (`roundtable up --join ...`). It contains the swarm's secret.
     pub fn ticket(&self) -> String {
-        Ticket::of_node(&self.swarm, self.swarm(), self.rpc.net.secret().as_ref(), &self.addresses())
+        let net = &self.rpc.net;
+        Ticket::of_node(&self.swarm, self.swarm(), net.secret().as_ref(), &net.announced_addresses())
             .to_string()
     }
 

@@ -36,6 +36,44 @@ pub(crate) fn running_here(directory: Option<&Path>, swarm: &str) -> Vec<NodeId>
     rendezvous.nodes(swarm).iter().filter_map(|registration| registration.node.parse().ok()).collect()
 }
 
+/// The nodes that this user runs on this machine in other swarms of this name than that of `node`, if commands don't use
+/// those.
+pub(crate) fn running_beside(directory: Option<&Path>, swarm: &str, node: NodeId) -> Vec<NodeId> {
+    let Ok(rendezvous) = Rendezvous::open(directory.map(Path::to_owned)) else { return Vec::new() };
+    let nodes = rendezvous.nodes(swarm);
+    let Ok(ours) = meant(&nodes) else { return Vec::new() };
+    if !ours.iter().any(|one| one.node == node.to_string()) {
+        return Vec::new();
+    }
+    let others = nodes.iter().filter(|other| other.is_member() && !ours.contains(other));
+    others.filter_map(|other| other.node.parse().ok()).collect()
+}
+
+/// The nodes that a command means, if it names only their swarm's name. They may be in several swarms: then it means the
+/// one that a node was told to join.
+///
+/// # Errors
+/// If there is not exactly one such swarm. Has a node of each.
+pub(super) fn meant(nodes: &[Registration]) -> Result<Vec<Registration>, Vec<Registration>> {
+    // A node that only has an address to join may never find a swarm there.
+    let counts = |node: &&Registration| node.is_member() || (node.is_invited && node.secret.is_some());
+    let mut swarms: Vec<&Registration> = Vec::new();
+    for node in nodes.iter().filter(|node| node.is_member()).chain(nodes.iter().filter(counts)) {
+        if !swarms.iter().any(|known| known.may_be_with(node)) {
+            swarms.push(node);
+        }
+    }
+    let is_invited = |one: &&Registration| {
+        nodes.iter().filter(counts).any(|node| node.is_invited && one.may_be_with(node))
+    };
+    let invited: Vec<_> = swarms.iter().copied().filter(is_invited).collect();
+    match (&swarms[..], &invited[..]) {
+        ([], _) => Ok(nodes.to_vec()),
+        ([one], _) | (_, [one]) => Ok(nodes.iter().filter(|node| one.may_be_with(node)).cloned().collect()),
+        _ => Err(swarms.into_iter().cloned().collect()),
+    }
+}
+
 /// The runtime directory.
 #[derive(Debug, Clone)]
 pub(super) struct Rendezvous {
@@ -55,6 +93,9 @@ pub(super) struct Registration {
     pub(super) secret: Option<Hidden<String>>,
     /// Whether the node is in the swarm.
     pub(super) stage: Stage,
+    /// Whether it was told to join its swarm, at this start or an earlier one.
+    #[serde(default)]
+    pub(super) is_invited: bool,
 }
 
 /// How far a node is.
@@ -87,6 +128,12 @@ impl Registration {
     /// Whether both nodes look for the same swarm or are in it.
     pub(super) fn is_beside(&self, other: &Self) -> bool {
         self.node != other.node && self.swarm == other.swarm && self.is_of(other.secret().as_ref())
+    }
+
+    /// Whether both nodes are in the same swarm, or may come to be.
+    fn may_be_with(&self, other: &Self) -> bool {
+        self.is_of(other.secret().as_ref())
+            && (self.stage == other.stage || !self.is_member() || !other.is_member())
     }
 
     pub(super) fn secret(&self) -> Option<Secret> {
@@ -195,7 +242,8 @@ impl Rendezvous {
         }
     }
 
-    /// The live nodes of a swarm on this machine; members first, then a node that creates the swarm.
+    /// The live nodes of a swarm on this machine; members first, then a node that creates the swarm. Among members,
+    /// those that were told to join come first, so that a new node takes their secret.
     pub(super) fn nodes(&self, swarm: &str) -> Vec<Registration> {
         let Ok(files) = fs::read_dir(&self.directory) else { return Vec::new() };
         let mut nodes: Vec<_> = files
@@ -205,7 +253,7 @@ impl Rendezvous {
             .filter_map(|path| read_live(File::open(&path).ok()?, &path))
             .filter(|registration| registration.swarm == swarm)
             .collect();
-        nodes.sort_by_key(|registration| registration.stage.order());
+        nodes.sort_by_key(|registration| (registration.stage.order(), !registration.is_invited));
         nodes.truncate(MAX_REGISTRATIONS);
         nodes
     }
@@ -314,7 +362,7 @@ mod tests {
 
     fn registration(swarm: &str, node: &str) -> Registration {
         let (swarm, node, stage) = (swarm.to_owned(), node.to_owned(), Stage::Looking);
-        Registration { swarm, node, addresses: vec![], secret: None, stage }
+        Registration { swarm, node, addresses: vec![], secret: None, stage, is_invited: false }
     }
 
     fn rendezvous() -> (tempfile::TempDir, Rendezvous) {
@@ -332,6 +380,26 @@ mod tests {
         assert_eq!(rendezvous.nodes(&wanted.swarm), vec![wanted.clone()]);
         drop(registered);
         assert!(rendezvous.nodes(&wanted.swarm).is_empty());
+    }
+
+    #[test]
+    fn of_two_swarms_a_command_means_the_one_that_was_joined() {
+        let member = |node, swarm| Registration {
+            stage: Stage::Member(SwarmId(swarm)),
+            secret: Some(Hidden(Secret::random().to_text())),
+            ..registration("default", node)
+        };
+        let (own, other) = (member("n1", 1), member("n2", 2));
+        let joined = Registration { is_invited: true, ..other.clone() };
+        let joining = Registration { stage: Stage::Looking, ..joined.clone() };
+        let lost = Registration { secret: None, ..joining.clone() };
+        let apart = Registration { secret: own.secret.clone(), ..other.clone() };
+        for (second, expected) in [(&joined, &joined), (&joining, &joining), (&lost, &own)] {
+            assert_eq!(meant(&[own.clone(), second.clone()]), Ok(vec![expected.clone()]));
+        }
+        for both in [[own.clone(), other], [own, apart]] {
+            assert_eq!(meant(&both), Err(both.to_vec()));
+        }
     }
 
     #[test]

@@ -99,6 +99,10 @@ impl Rpc for NodeRpc {
         node == self.me || self.net.is_linked(node)
     }
 
+    fn carried(&self, node: NodeId) -> u64 {
+        self.net.carried(node)
+    }
+
     fn home(&self) -> Option<NodeId> {
         Some(self.me)
     }

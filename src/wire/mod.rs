@@ -66,6 +66,11 @@ pub trait Rpc: Clone + Send + Sync + 'static {
         self.linked().contains(&node)
     }
 
+    /// The bytes of requests and responses that the link with `node` has carried in both directions, if that is known.
+    fn carried(&self, _node: NodeId) -> u64 {
+        0
+    }
+
     /// The calling node, if it is a member: requests go to its swarm. `None` for a client.
     fn home(&self) -> Option<NodeId> {
         None

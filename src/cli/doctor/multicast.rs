@@ -34,6 +34,9 @@ struct Probe {
 }
 
 pub(super) async fn check() -> Finding {
+    if crate::net::Interfaces::read().is_ipv6_only() {
+        return Finding::note("mdns", "only IPv6: `up --lan` finds no machine that has IPv4 too", BY_ADDRESS);
+    }
     let interfaces = match if_addrs::get_if_addrs() {
         Ok(interfaces) => interfaces,
         Err(error) => {

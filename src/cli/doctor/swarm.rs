@@ -11,7 +11,7 @@ use crate::cli::spare::statuses;
 use crate::cli::view::{name, plain_address};
 use crate::client::Error;
 use crate::id::NodeId;
-use crate::net::Ticket;
+use crate::net::{Interfaces, Ticket};
 use crate::node::{ConnectError, Connection};
 use crate::wire::{MemberView, NodeStatus, SwarmView};
 
@@ -23,6 +23,23 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_NAMED: usize = 3;
 
 const OPEN_PORT: &str = "see that the node runs, and that the firewall there allows its TCP port from here";
+const ANNOUNCE: &str = "its addresses lead to this machine: start it with --lan or, behind a forwarded port, with --announce \
+                        and the address at which others reach it";
+/// A part of the reason why a node was not reached, and what to do then.
+const FIXES: [(&str, &str); 6] = [
+    ("no host of this name", "`getent hosts NAME` shows what this machine knows of a name"),
+    (
+        "secret",
+        "`roundtable invite` there and `roundtable login CODE` here bring name and secret of the swarm",
+    ),
+    ("not Roundtable", "give the port that `roundtable up` shows there"),
+    ("no route", "see that the machine runs, and that this one has a route to its network"),
+    (
+        "connection refused",
+        "see that the node runs with --lan and on this port, and that no firewall rejects it",
+    ),
+    ("answers at its address", ANNOUNCE),
+];
 
 /// The answers of a swarm.
 struct Reading {
@@ -32,6 +49,8 @@ struct Reading {
     here: Vec<NodeId>,
     /// Each member that was dialled from here, and why it was not reached.
     dialled: Vec<(NodeId, Result<(), String>)>,
+    /// Members elsewhere whose addresses all lead to this machine or its containers.
+    misleading: Vec<NodeId>,
 }
 
 pub(super) async fn check(target: &Target) -> Vec<Finding> {
@@ -50,7 +69,10 @@ pub(super) async fn check(target: &Target) -> Vec<Finding> {
                 "`roundtable up` starts one; to check the way to a node elsewhere, give --server ADDRESS";
             return vec![Finding::note("swarm", error.to_string(), fix)];
         }
-        Err(error) => return vec![Finding::problem("swarm", error.to_string(), OPEN_PORT)],
+        Err(error @ ConnectError::SeveralSwarms { .. }) => {
+            return vec![Finding::problem("swarm", error.to_string(), "choose one with --server ADDRESS")];
+        }
+        Err(error) => return vec![Finding::problem("swarm", error.to_string(), fix_for(&error.to_string()))],
     };
     match read(&connection, &target).await {
         Ok(reading) => vec![reach(&reading), links(&reading), version(&reading.statuses)],
@@ -59,6 +81,10 @@ pub(super) async fn check(target: &Target) -> Vec<Finding> {
             vec![Finding::problem("swarm", format!("a node was reached, but: {error}"), fix)]
         }
     }
+}
+
+fn fix_for(reason: &str) -> &'static str {
+    FIXES.iter().find(|(part, _)| reason.contains(part)).map_or(OPEN_PORT, |(_, fix)| fix)
 }
 
 async fn read(connection: &Connection, target: &Target) -> Result<Reading, Error> {
@@ -72,7 +98,11 @@ async fn read(connection: &Connection, target: &Target) -> Result<Reading, Error
     let dials: Vec<_> = dials.collect();
     let dialled = futures::stream::iter(dials).buffered(MAX_DIALLED).collect().await;
     let statuses = statuses(&client, &view).await;
-    Ok(Reading { statuses, here: connection.local_nodes().to_vec(), dialled, view })
+    let (here, interfaces) = (connection.local_nodes().to_vec(), Interfaces::read());
+    let elsewhere = view.members.iter().filter(|member| !here.contains(&member.node));
+    let misleading = elsewhere.filter(|member| member.addresses.iter().all(|it| interfaces.is_inward(it)));
+    let misleading = misleading.map(|member| member.node).collect();
+    Ok(Reading { view, statuses, here, dialled, misleading })
 }
 
 /// Connects to a member by its own addresses only. At a loopback address, another node may answer.
@@ -100,7 +130,7 @@ async fn dial(member: &MemberView, ticket: Ticket, target: &Target) -> Result<()
 }
 
 /// Whether this machine reaches the members.
-fn reach(Reading { dialled, .. }: &Reading) -> Finding {
+fn reach(Reading { dialled, misleading, .. }: &Reading) -> Finding {
     let failed: Vec<String> = dialled
         .iter()
         .filter_map(|(node, reached)| Some((node, reached.as_ref().err()?)))
@@ -109,11 +139,13 @@ fn reach(Reading { dialled, .. }: &Reading) -> Finding {
     if failed.is_empty() {
         return Finding::ok("reach", format!("this machine reaches {}", counted(dialled.len(), "member")));
     }
-    Finding::problem("reach", format!("not reached from here: {}", named(&failed)), OPEN_PORT)
+    let is_misled = dialled.iter().any(|(node, reached)| reached.is_err() && misleading.contains(node));
+    let fix = if is_misled { ANNOUNCE } else { fix_for(&failed[0]) };
+    Finding::problem("reach", format!("not reached from here: {}", named(&failed)), fix)
 }
 
 /// Whether the nodes of this machine have a link with each other member; one of the two has to reach the other.
-fn links(Reading { view, statuses, here, .. }: &Reading) -> Finding {
+fn links(Reading { view, statuses, here, misleading, .. }: &Reading) -> Finding {
     let status = |node: NodeId| statuses.iter().find(|status| status.node == node);
     let links = |from: NodeId, to: NodeId| status(from).is_some_and(|status| status.links.contains(&to));
     let present = view.members.iter().filter(|member| member.state.is_present());
@@ -130,18 +162,21 @@ fn links(Reading { view, statuses, here, .. }: &Reading) -> Finding {
             "on another machine, `roundtable login` and then `roundtable doctor` check the way to this one";
         return Finding::note("links", "no node on another machine to check with", fix);
     }
-    let mut apart = Vec::new();
+    let (mut apart, mut is_misled) = (Vec::new(), false);
     for our in ours {
         let unlinked =
             others.iter().filter(|other| !links(our.node, other.node) && !links(other.node, our.node));
-        apart.extend(unlinked.map(|other| format!("{} and {}", name(our.node), located(other))));
+        for other in unlinked {
+            is_misled |= misleading.contains(&other.node);
+            apart.push(format!("{} and {}", name(our.node), located(other)));
+        }
     }
     if apart.is_empty() {
         return Finding::ok("links", format!("connected with {} elsewhere", counted(others.len(), "node")));
     }
     let text = format!("no connection between {}", named(&apart));
-    let fix = "one of the two must reach the other: allow the TCP port of one of them in its firewall";
-    Finding::problem("links", text, fix)
+    let fix = "one of the two must reach the other: see to the route between them, and to the firewall of one of them";
+    Finding::problem("links", text, if is_misled { ANNOUNCE } else { fix })
 }
 
 fn is_loopback(address: &str) -> bool {
@@ -199,6 +234,7 @@ mod tests {
             statuses: statuses.collect(),
             here: vec![node(1)],
             dialled: (1..=3).map(|number| (node(number), Ok(()))).collect(),
+            misleading: Vec::new(),
         }
     }
 
@@ -210,6 +246,22 @@ mod tests {
         let finding = reach(&reading);
         assert_eq!(finding.level, Level::Problem);
         assert!(finding.text.contains(&name(node(3))) && finding.text.contains("no answer"), "{finding:?}");
+    }
+
+    #[test]
+    fn the_fix_fits_the_cause() {
+        let mut reading = reading([&[2], &[1, 3], &[2]]);
+        let unknown = crate::net::UnknownHost.to_string();
+        for (reason, part) in
+            [(&*unknown, "getent"), (crate::net::STRANGER, "login"), ("no answer", "firewall")]
+        {
+            reading.dialled[2].1 = Err(reason.to_owned());
+            assert!(reach(&reading).fix.unwrap().contains(part), "{reason}");
+        }
+        reading.misleading.push(node(3));
+        for finding in [reach(&reading), links(&reading)] {
+            assert!(finding.fix.unwrap().contains("--announce"));
+        }
     }
 
     #[test]

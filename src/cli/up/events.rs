@@ -27,6 +27,14 @@ impl EventPrinter {
         match event {
             NodeEvent::Listening(address) => format!("listening on {}", plain_address(address)),
             NodeEvent::Looking => format!("looking for nodes of the swarm `{}`", self.swarm),
+            NodeEvent::Expecting { met, expected } => {
+                format!("{met} of {expected} new nodes have met: with {expected} they create the swarm")
+            }
+            NodeEvent::Unannounced { node, host } => format!(
+                "{} is linked from {host}, but its addresses lead elsewhere: if it is behind a forwarded port, start it \
+                 with --announce and the address at which others reach it",
+                name(*node)
+            ),
             NodeEvent::Created(swarm) => {
                 format!("created the swarm `{}` {swarm}{}", self.swarm, self.invitation())
             }
@@ -110,6 +118,12 @@ impl EventPrinter {
         match event {
             NodeEvent::Listening(address) => json!({"event": "listening", "address": address}),
             NodeEvent::Looking => json!({"event": "looking", "name": self.swarm}),
+            NodeEvent::Expecting { met, expected } => {
+                json!({"event": "expecting", "met": met, "expected": expected})
+            }
+            NodeEvent::Unannounced { node, host } => {
+                json!({"event": "unannounced", "node": node.to_string(), "host": host})
+            }
             NodeEvent::Created(swarm) => {
                 json!({"event": "created", "swarm": swarm.to_string()})
             }

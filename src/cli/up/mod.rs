@@ -10,7 +10,7 @@ mod quorum;
 mod screen;
 
 use std::io;
-use std::num::NonZeroU32;
+use std::num::{NonZeroU32, NonZeroUsize};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, sleep};
 
-use super::code::{has_code, redeemed};
+use super::code::{has_code, mistyped, redeemed};
 use super::command::Command;
 use super::connect::{Target, secret};
 use super::exit::{Code, Failure};
@@ -33,12 +33,12 @@ use super::render::{Output, note};
 use super::signals::Signals;
 use super::spare::{Spare, Why};
 use super::units::{parse_bytes, parse_duration};
-use super::view::plain_address;
+use super::view::{name, plain_address};
 use crate::hidden::Hidden;
-use crate::net::Ticket;
+use crate::net::{AddressError, Ticket, canonical};
 use crate::node::{
     DataError, KeptNode, MIN_JOB_MEMORY, MIN_MEMORY_LIMIT, Node, NodeBuilder, NodeEvent, Reach, StartError,
-    machine_id, running_here,
+    machine_id, running_beside, running_here,
 };
 use crate::storage::DataDir;
 use events::EventPrinter;
@@ -78,6 +78,9 @@ pub(super) struct Up {
         value_delimiter = ','
     )]
     join: Vec<Hidden<String>>,
+    /// With --join: create the swarm once N new nodes have met, so that all can start alike; N is more than half of all
+    #[arg(long, value_name = "N", env = "ROUNDTABLE_EXPECT", hide_env_values = true)]
+    expect: Option<NonZeroUsize>,
     /// Listen on all interfaces, and be found by multicast DNS
     #[arg(long, env = "ROUNDTABLE_LAN", hide_env_values = true)]
     lan: bool,
@@ -96,6 +99,9 @@ pub(super) struct Up {
         value_delimiter = ','
     )]
     listen: Vec<String>,
+    /// Tell others to reach this node at this address (repeatable): a forwarded port, or a name
+    #[arg(long, value_name = "ADDRESS", env = "ROUNDTABLE_ANNOUNCE", hide_env_values = true, value_delimiter = ',', value_parser = parse_announced)]
+    announce: Vec<String>,
     /// Listen on this port; by default the first free one from 7400
     #[arg(long, value_name = "PORT", env = "ROUNDTABLE_PORT", hide_env_values = true)]
     port: Option<u16>,
@@ -135,6 +141,10 @@ pub(super) struct Up {
     /// No other node can have this one's secret.
     #[arg(skip)]
     is_alone: bool,
+}
+
+fn parse_announced(text: &str) -> Result<String, AddressError> {
+    canonical(text).map(|_| text.to_owned())
 }
 
 fn parse_memory_limit(text: &str) -> Result<u64, String> {
@@ -181,6 +191,9 @@ impl Command for Up {
                     .to_owned(),
             );
         }
+        if self.expect.is_some() && self.join.is_empty() {
+            return Err("--expect needs --join, with addresses or a name at which the nodes meet".to_owned());
+        }
         if self.port.is_some() && !self.listen.is_empty() {
             return Err("--listen already has the port: leave --port out".to_owned());
         }
@@ -203,6 +216,13 @@ impl Command for Up {
             ));
         }
         introduce(&node, &storage, output)?;
+        if let [other, ..] = running_beside(target.runtime_dir.as_deref(), node.swarm_name(), node.id())[..] {
+            note(&format!(
+                "{} runs on this machine in another swarm `{}`: from now on, commands use the swarm of this node",
+                name(other),
+                node.swarm_name()
+            ));
+        }
         let mut redis = redis.map(|listener| listener.serve(&node.client()));
         if let Some(server) = &redis {
             introduce_redis(server, output)?;
@@ -342,7 +362,7 @@ impl Up {
         let reach = self.reach(&addresses);
         let far = reach.as_ref().is_some_and(|reach| *reach != Reach::ThisMachine);
         if far && !self.join.is_empty() && !self.open && !with_secret && secret(target)?.is_none() {
-            return Err(Failure::new(Code::Usage, NEEDS_SECRET));
+            return Err(mistyped(&self.join).unwrap_or_else(|| Failure::new(Code::Usage, NEEDS_SECRET)));
         }
         if self.open && !far {
             return Err(Failure::new(Code::Usage, OPEN_TO_NOBODY));
@@ -378,6 +398,7 @@ impl Up {
     /// Where the node listens; `None`: as at its last start.
     fn reach(&self, join: &[String]) -> Option<Reach> {
         match self.listen.as_slice() {
+            [] if !self.announce.is_empty() => Some(Reach::Lan),
             _ if self.lan => Some(Reach::Lan),
             [] if join.is_empty() => None,
             [] => Some(reach_of(join)),
@@ -474,6 +495,10 @@ impl Up {
         let mut node = Node::builder().swarm(&target.swarm).open(self.open).join(join);
         if let Some(reach) = reach {
             node = node.reach(reach);
+        }
+        node = node.announce(&self.announce);
+        if let Some(nodes) = self.expect {
+            node = node.expect(nodes);
         }
         if self.no_mdns {
             node = node.mdns(false);
@@ -602,6 +627,8 @@ mod tests {
             ("--listen /ip4/1.2.3.4/tcp/1 --port 1", "leave --port out"),
             ("--in-memory --data-dir /d", "give one of them"),
             ("--new --in-memory", "leave --data-dir and --in-memory out"),
+            ("--expect 3", "needs --join"),
+            ("--announce 0.0.0.0:7400", "cannot be dialled"),
             ("--job-memory 64MiB", "128 MiB"),
             ("--server 10.0.0.5:7400", "--join"),
         ] {

@@ -10,6 +10,21 @@ pub enum NodeEvent {
     Listening(String),
     /// The node has no swarm yet and is looking for one.
     Looking,
+    /// The node waits for other new nodes, to create a swarm with them.
+    Expecting {
+        /// New nodes that it is linked with, itself included.
+        met: usize,
+        /// How many there must be.
+        expected: usize,
+    },
+    /// A member is linked from a host that it doesn't announce, and its addresses lead elsewhere. Probably it is behind a
+    /// forwarded port, and needs [`NodeBuilder::announce`](crate::node::NodeBuilder::announce).
+    Unannounced {
+        /// The member.
+        node: NodeId,
+        /// The IP address of its end of the link.
+        host: String,
+    },
     /// The node created a swarm.
     Created(SwarmId),
     /// The node joined a swarm.

@@ -192,8 +192,7 @@ impl Core {
         seed: u64,
         now: Timestamp,
     ) -> Self {
-        let may_create = config.creation == Creation::Free;
-        let search = SwarmSearch::new(me, may_create, config.discovery_window, now);
+        let search = SwarmSearch::by_rule(me, config.creation, config.discovery_window, now);
         let mut core = Self {
             me,
             config,
@@ -542,6 +541,12 @@ impl Core {
     }
 
     fn advance(&mut self, now: Timestamp) {
+        if let Stage::Searching(search) = &mut self.stage
+            && let Some((met, expected)) = search.count(now)
+        {
+            self.outputs.push_back(Output::Event(NodeEvent::Expecting { met, expected }));
+            self.say_hello();
+        }
         match &mut self.stage {
             Stage::Searching(search) => match search.decide(now) {
                 Decision::Wait(_) => {}
@@ -667,8 +672,7 @@ impl Core {
         self.abandon(false, holds);
         self.outputs.push_back(Output::Require(Level::ONE));
         let window = self.config.discovery_window.max(SECOND_WINDOW);
-        let may_create = self.config.creation == Creation::Free;
-        let mut search = SwarmSearch::new(self.me, may_create, window, now);
+        let mut search = SwarmSearch::by_rule(self.me, self.config.creation, window, now);
         for (node, hello) in &self.peers {
             search.peer_up(*node, now);
             if let Some(hello) = hello {

@@ -7,6 +7,9 @@
 //! A node never creates a swarm if it was told to join, while another node on its machine does, during a handshake that
 //! it has begun, or while a node answers but doesn't let it in: the other node may be in a swarm. If two nodes meet too late and both have created a swarm,
 //! `other_swarms` dissolves one of them.
+//!
+//! A node that *expects* others may create a swarm only while it is linked with enough new nodes. Its hello says so, and
+//! it then listens for another window, in which it learns whether a smaller node may as well.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,6 +41,8 @@ pub(in crate::node) enum Creation {
     Never,
     /// Only if [`Core::set_may_create`](super::Core::set_may_create) says so: of the nodes on one machine, one does.
     WhenAllowed,
+    /// Once it has met this many nodes without a swarm, itself included.
+    Expecting(usize),
     /// Yes.
     Free,
 }
@@ -47,6 +52,8 @@ pub(in crate::node) enum Creation {
 pub(super) struct SwarmSearch {
     me: NodeId,
     may_create: bool,
+    /// If the number of new nodes decides `may_create`: how many are needed, and how many were last reported.
+    expected: Option<(usize, usize)>,
     /// The discovery window, and the latest time until which new nodes extend it.
     window: Duration,
     latest: Timestamp,
@@ -80,6 +87,7 @@ impl SwarmSearch {
         Self {
             me,
             may_create,
+            expected: None,
             window,
             latest: now + window * MAX_WINDOWS,
             listen_until: now + window,
@@ -89,6 +97,29 @@ impl SwarmSearch {
             reported_busy: false,
             peers: BTreeMap::new(),
         }
+    }
+
+    /// The search of a node with this rule.
+    pub(super) fn by_rule(me: NodeId, creation: Creation, window: Duration, now: Timestamp) -> Self {
+        let expected = if let Creation::Expecting(nodes) = creation { Some((nodes, 0)) } else { None };
+        Self { expected, ..Self::new(me, creation == Creation::Free, window, now) }
+    }
+
+    /// Counts the new nodes, if this one expects some; call it before [`decide`](Self::decide). If their number has
+    /// changed, returns it with the expected one.
+    pub(super) fn count(&mut self, now: Timestamp) -> Option<(usize, usize)> {
+        let (expected, before) = self.expected?;
+        let hellos = self.peers.values().filter_map(|(_, hello)| hello.as_ref());
+        let met = 1 + hellos.filter(|hello| hello.swarm().is_none()).count();
+        if met == before {
+            return None;
+        }
+        self.expected = Some((expected, met));
+        self.may_create = met >= expected;
+        if before < expected {
+            self.listen_until = self.listen_until.max(now + self.window);
+        }
+        Some((met, expected))
     }
 
     pub(super) fn may_create(&self) -> bool {
@@ -263,6 +294,31 @@ mod tests {
         let mut other = SwarmSearch::new(node(2), true, WINDOW, Timestamp::ZERO);
         other.hello(node(1), hello(SwarmState::Searching { joining: true }, true), Timestamp::ZERO);
         assert_eq!(other.decide(after(WINDOW)), Decision::Create);
+    }
+
+    #[test]
+    fn a_node_that_expects_others_creates_a_swarm_once_they_have_met() {
+        let mut search = SwarmSearch::by_rule(node(2), Creation::Expecting(3), WINDOW, Timestamp::ZERO);
+        let new = |joining| hello(SwarmState::Searching { joining }, true);
+        let late = after(WINDOW * 100);
+        search.hello(node(3), new(true), late);
+        assert_eq!((search.count(late), search.count(late)), (Some((2, 3)), None));
+        assert_eq!(search.decide(late), Decision::Wait(Timestamp::NEVER));
+        search.hello(node(1), new(true), late);
+        search.count(late);
+        assert_eq!(
+            search.decide(late),
+            Decision::Wait(late + WINDOW),
+            "the smaller one may have met enough too"
+        );
+        assert_eq!(search.decide(late + WINDOW), Decision::Create, "only this one knows all");
+        search.hello(node(1), new(false), late);
+        assert_eq!(search.decide(late + WINDOW), Decision::Wait(Timestamp::NEVER));
+        search.peer_down(node(1));
+        assert_eq!(search.count(late), Some((2, 3)));
+        assert_eq!(search.decide(late + WINDOW), Decision::Wait(Timestamp::NEVER));
+        search.hello(node(4), created(7, false), late);
+        assert_eq!(search.decide(late), Decision::Join { swarm: SwarmId(7), partitions: eight() });
     }
 
     #[test]

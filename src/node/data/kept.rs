@@ -14,6 +14,8 @@ use crate::storage::DataDir;
 
 /// The file of [`LastStart`].
 const START_FILE: &str = "start";
+/// The file of the addresses that the node was told to announce, if any.
+const ANNOUNCE_FILE: &str = "announce";
 
 /// How a node was last started. The next start does the same, unless configured otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,6 +99,30 @@ impl Data {
             None
         });
         decode(&bytes?).ok()
+    }
+
+    /// The addresses that the node was told to announce at its last start.
+    pub(in crate::node) fn last_announced(&self) -> Vec<String> {
+        let bytes = self.dir.load(ANNOUNCE_FILE).unwrap_or_else(|error| {
+            tracing::warn!(%error, "unknown what the node announced: give --announce again");
+            None
+        });
+        bytes.and_then(|bytes| decode(&bytes).ok()).unwrap_or_default()
+    }
+
+    /// Saves the addresses that the node is told to announce.
+    pub(in crate::node) fn keep_announced(&self, addresses: &[String]) -> Result<(), DataError> {
+        let kept = match addresses {
+            [] => self.dir.forget(ANNOUNCE_FILE),
+            _ => self.dir.save(ANNOUNCE_FILE, &encode(&addresses)),
+        };
+        match kept {
+            Err(error) if error.is_full() => {
+                tracing::warn!(%error, "the next start will need --announce again");
+                Ok(())
+            }
+            kept => Ok(kept?),
+        }
     }
 
     /// Whether a start was ever saved here.

@@ -527,7 +527,7 @@ impl Runtime {
 
     /// The string that lets others join.
     fn ticket(&self) -> Hidden<String> {
-        let addresses = self.net.listen_addresses();
+        let addresses = self.net.announced_addresses();
         Ticket::of_node(&self.name, self.core.swarm_id(), self.net.secret().as_ref(), &addresses)
             .to_string()
             .into()
@@ -545,14 +545,15 @@ impl Runtime {
                 self.core.found_busy(node, is_proven, self.clock.now(), NodeEvent::Busy { address, reason });
             }
             NetEvent::Refused { address, reason } => self.event(NodeEvent::Refused { address, reason }),
-            NetEvent::NewListenAddress(_) | NetEvent::ListenAddressGone(_) => {
+            NetEvent::Unannounced { node, host } => self.event(NodeEvent::Unannounced { node, host }),
+            NetEvent::NewListenAddress(_) | NetEvent::ListenAddressGone(_) | NetEvent::AddressesRanked => {
                 if let NetEvent::NewListenAddress(address) = event
                     && !self.core.listens_at(&address)
                 {
                     self.event(NodeEvent::Listening(address));
                 }
                 self.core.set_ticket(self.ticket());
-                self.core.set_addresses(self.net.listen_addresses(), self.clock.now());
+                self.core.set_addresses(self.net.announced_addresses(), self.clock.now());
             }
             _ => {}
         }

@@ -28,5 +28,6 @@ fn debug_shows_no_secret() {
         addresses: Vec::new(),
         secret: Some(Hidden(SECRET.to_text())),
         stage: Stage::Looking,
+        is_invited: false,
     });
 }

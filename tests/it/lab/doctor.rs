@@ -41,7 +41,7 @@ fn a_firewall_is_found_from_both_sides() {
     assert_eq!(finding(&behind, "links").0, "ok");
     let before = ask(&lab, 1, "20s", &[]);
     let (level, text) = finding(&before, "reach");
-    assert!(before.code == Some(1) && level == "problem" && text.contains("10.77.0.1"), "{before:?}");
-    let outside = ask(&lab, client, "4s", &["--server", "10.77.0.1:7400"]);
+    assert!(before.code == Some(1) && level == "problem" && text.contains("192.168.77.1"), "{before:?}");
+    let outside = ask(&lab, client, "4s", &["--server", "192.168.77.1:7400"]);
     assert_eq!((outside.code, finding(&outside, "swarm").0.as_str()), (Some(1), "problem"), "{outside:?}");
 }

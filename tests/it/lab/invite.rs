@@ -98,7 +98,7 @@ fn a_client_logs_in_once_and_needs_no_flag() {
     assert_eq!(lab.cli(client, &["get", "greeting"]).code, Some(6));
     let mut inviter = lab.invite(0, "invite");
     let code = inviter.code().to_string();
-    let said = lab.cli(client, &["login", &code, "--server", "10.77.0.1:7400"]);
+    let said = lab.cli(client, &["login", &code, "--server", "192.168.77.1:7400"]);
     assert!(said.code == Some(0) && words(&said.err) == inviter.used(), "{said:?}");
     let said = lab.cli(client, &["get", "greeting"]);
     assert!(said.out.trim() == "hello" && said.err.is_empty(), "{said:?}");
@@ -148,7 +148,7 @@ fn guessed(guesses: usize) {
     });
     assert!(status.success(), "{}", guesser.output());
     let output = inviter.process.output();
-    let void = output.lines().filter(|line| line.contains("a wrong code came from 10.77.0.3")).count();
+    let void = output.lines().filter(|line| line.contains("a wrong code came from 192.168.77.3")).count();
     say(&format!("{guesses} guesses made {void} codes void, during {writes} writes"));
     assert_eq!(void, 3, "{output}");
     let code = inviter.code();
@@ -165,7 +165,7 @@ fn guessed(guesses: usize) {
 fn guesser() {
     let Some(shown) = super::setting(GUESS) else { return };
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let address = ["10.77.0.1:7400".to_owned()];
+    let address = ["192.168.77.1:7400".to_owned()];
     let guesses: usize = super::setting(GUESSES).expect("a number").parse().expect("a number");
     for guess in 0..guesses {
         let output = std::fs::read_to_string(&shown).expect("the inviter's output");
@@ -197,14 +197,14 @@ fn a_new_node_tells_of_a_swarm_of_the_same_name_and_asks_at_a_terminal() {
     lab.up_with(0, &["--lan"]);
     lab.says(0, "back in the swarm");
     lab.up(1, &["--lan"]);
-    let line = lab.says(1, "runs on 10.77.0.1 with another secret");
+    let line = lab.says(1, "runs on 192.168.77.1 with another secret");
     assert!(
         line.contains("`roundtable invite` there") && line.contains("creates another swarm beside"),
         "{line}"
     );
     lab.says(1, "created the swarm");
     // The first one was there before, and learns of it too.
-    lab.says(0, "runs on 10.77.0.2 with another secret");
+    lab.says(0, "runs on 192.168.77.2 with another secret");
     lab.terminate(1);
     lab.joins_at_a_terminal(2);
 }

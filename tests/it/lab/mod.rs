@@ -10,6 +10,7 @@
 //! `ROUNDTABLE_LAB_ROUNDS` sets how often tests repeat their rounds.
 
 mod access;
+mod addresses;
 mod backup;
 mod bank;
 mod bounds;
@@ -57,6 +58,8 @@ use process::Process;
 const LIMIT: Duration = Duration::from_secs(300);
 /// Interval between checks of a condition.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// The round trip between two hosts, as on an ordinary network.
+const ROUND_TRIP: Duration = Duration::from_millis(1);
 /// The port on which a node listens by default, if it is free.
 const PORT: u16 = 7400;
 
@@ -150,12 +153,17 @@ impl Lab {
     /// `nodes` machines on one bridge, each with its own user: node `i` runs on host `i`. Two more hosts,
     /// [`Lab::client_hosts`], are for clients. `None` if that is not possible here.
     fn bridge(nodes: usize) -> Option<Self> {
+        Self::apart(nodes, ROUND_TRIP)
+    }
+
+    /// As [`Lab::bridge`], with this round trip between any two hosts.
+    fn apart(nodes: usize, round_trip: Duration) -> Option<Self> {
         let turn = turn();
         if let Some(missing) = Network::missing() {
             say(&format!("skipped: {missing}"));
             return None;
         }
-        Some(Self::on(Some(Network::bridge(nodes + 2)), nodes + 2, turn))
+        Some(Self::on(Some(Network::bridge(nodes + 2, round_trip)), nodes + 2, turn))
     }
 
     /// One machine without any network: all nodes run on host 0. `None` if that is not possible here.

@@ -1,11 +1,13 @@
 //! Machines on a network, made of network namespaces; the real network of this machine is not touched.
 //!
-//! Each host is a namespace with one interface, `10.77.0.<host + 1>/24`, on a bridge in one more namespace. The
-//! bridge's own packet filter cuts and heals: connections on either side only see silence.
+//! Each host is an ordinary machine: a namespace with `192.168.77.<host + 1>/24` and Docker's bridge, `172.17.0.1/16`. A
+//! cable with a delay (`cable.c`) leads from each to a bridge in one more namespace. That bridge's own packet filter cuts
+//! and heals: connections on either side only see silence.
 
-use std::io::Write as _;
-use std::process::{Command, Stdio};
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 /// Number of networks that this process has created: part of their names.
 static MADE: AtomicU32 = AtomicU32::new(0);
@@ -15,6 +17,7 @@ static MADE: AtomicU32 = AtomicU32::new(0);
 pub(super) struct Network {
     prefix: String,
     hosts: usize,
+    cables: Option<Child>,
 }
 
 impl Network {
@@ -23,7 +26,7 @@ impl Network {
         if !rustix::process::geteuid().is_root() {
             return Some("network namespaces take root".to_owned());
         }
-        for tool in ["ip", "nft", "tc"] {
+        for tool in ["ip", "nft", "tc", "cc"] {
             let found = Command::new(tool).arg("-V").stdout(Stdio::null()).stderr(Stdio::null()).status();
             if found.is_err() {
                 return Some(format!("`{tool}` is not installed"));
@@ -37,8 +40,8 @@ impl Network {
     }
 
     /// `hosts` hosts on one bridge.
-    pub(super) fn bridge(hosts: usize) -> Self {
-        let network = Self::named(hosts);
+    pub(super) fn bridge(hosts: usize, round_trip: Duration) -> Self {
+        let mut network = Self::named(hosts);
         let switch = network.switch();
         run(&["ip", "netns", "add", &switch]);
         run(&[
@@ -58,20 +61,93 @@ impl Network {
         run(&["ip", "-n", &switch, "link", "set", "br0", "up"]);
         for host in 0..hosts {
             let (name, port, address) = (network.host(host), port(host), format!("{}/24", address(host)));
+            let [near, far] = cable(host);
             run(&["ip", "netns", "add", &name]);
             run(&["ip", "-n", &name, "link", "set", "lo", "up"]);
             run(&[
-                "ip", "link", "add", "eth0", "netns", &name, "type", "veth", "peer", "name", &port, "netns",
+                "ip", "link", "add", "eth0", "netns", &name, "type", "veth", "peer", "name", &near, "netns",
                 &switch,
             ]);
+            run(&["ip", "-n", &switch, "link", "add", &far, "up", "type", "veth", "peer", "name", &port]);
+            run(&["ip", "-n", &switch, "link", "set", &near, "up"]);
             run(&["ip", "-n", &switch, "link", "set", &port, "master", "br0"]);
             run(&["ip", "-n", &switch, "link", "set", &port, "up"]);
             run(&["ip", "-n", &name, "addr", "add", &address, "dev", "eth0"]);
             run(&["ip", "-n", &name, "link", "set", "eth0", "up"]);
             run(&["ip", "-n", &name, "route", "add", "default", "dev", "eth0"]);
+            network.add_bridge(host, 0);
         }
         assert!(filter(&switch, FILTER), "no packet filter on the bridge");
+        // A round trip passes two cables twice.
+        network.cables = Some(network.lay_cables(round_trip / 4));
         network
+    }
+
+    fn lay_cables(&self, delay: Duration) -> Child {
+        let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+        let program = directory.path().join("cable");
+        let program = program.to_str().expect("a name");
+        run(&["cc", "-O1", "-o", program, concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/lab/cable.c")]);
+        let mut command = Command::new("ip");
+        // A real network doesn't wait for a processor.
+        command.args([
+            "netns",
+            "exec",
+            &self.switch(),
+            "nice",
+            "-n",
+            "-20",
+            program,
+            &delay.as_micros().to_string(),
+        ]);
+        command.args((0..self.hosts).flat_map(cable)).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut cables = command.spawn().expect("the tool runs");
+        let said = BufReader::new(cables.stdout.take().expect("piped")).lines().next();
+        assert!(matches!(said, Some(Ok(_))), "no cables");
+        cables
+    }
+
+    /// Gives a host a bridge for containers, with the same address as on every host.
+    pub(super) fn add_bridge(&self, host: usize, number: usize) {
+        let (host, name) = (self.host(host), format!("docker{number}"));
+        run(&["ip", "-n", &host, "link", "add", &name, "up", "type", "bridge", "forward_delay", "0"]);
+        run(&["ip", "-n", &host, "addr", "add", &format!("172.{}.0.1/16", 17 + number), "dev", &name]);
+    }
+
+    /// Starts a container on a host, as `docker run -p 7400:7400` does; returns its namespace.
+    pub(super) fn container(&self, host: usize) -> String {
+        let (host, name) = (self.host(host), self.container_of(host));
+        run(&["ip", "netns", "add", &name]);
+        run(&[
+            "ip", "-n", &host, "link", "add", "inner", "type", "veth", "peer", "name", "eth0", "netns", &name,
+        ]);
+        run(&["ip", "-n", &host, "link", "set", "inner", "master", "docker0", "up"]);
+        run(&["ip", "-n", &name, "addr", "add", "172.17.0.2/16", "dev", "eth0"]);
+        for interface in ["lo", "eth0"] {
+            run(&["ip", "-n", &name, "link", "set", interface, "up"]);
+        }
+        run(&["ip", "-n", &name, "route", "add", "default", "via", "172.17.0.1"]);
+        run(&["ip", "netns", "exec", &host, "sh", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward"]);
+        assert!(filter(&host, FORWARDING), "no forwarded port");
+        name
+    }
+
+    fn container_of(&self, host: usize) -> String {
+        format!("{}c{host}", self.prefix)
+    }
+
+    /// Replaces the address of a host by `fd77::<host + 1>`. `false`: this kernel has no IPv6.
+    pub(super) fn use_ipv6_only(&self, host: usize) -> bool {
+        let (name, address) = (self.host(host), format!("fd77::{}/64", host + 1));
+        run(&["ip", "-n", &name, "-4", "addr", "flush", "dev", "eth0"]);
+        attempt(&["ip", "-n", &name, "addr", "add", &address, "dev", "eth0", "nodad"])
+    }
+
+    /// The bytes that a host has received.
+    pub(super) fn carried(&self, host: usize) -> u64 {
+        let words = ["netns", "exec", &self.host(host), "cat", "/sys/class/net/eth0/statistics/rx_bytes"];
+        let output = Command::new("ip").args(words).output().expect("the tool runs");
+        String::from_utf8_lossy(&output.stdout).trim().parse().expect("a number")
     }
 
     /// One host with a loopback interface and nothing else.
@@ -168,7 +244,7 @@ impl Network {
 
     fn named(hosts: usize) -> Self {
         let number = MADE.fetch_add(1, Ordering::Relaxed);
-        Self { prefix: format!("rt{}x{number}", std::process::id()), hosts }
+        Self { prefix: format!("rt{}x{number}", std::process::id()), hosts, cables: None }
     }
 
     fn switch(&self) -> String {
@@ -178,7 +254,11 @@ impl Network {
 
 impl Drop for Network {
     fn drop(&mut self) {
-        for name in (0..self.hosts).map(|host| self.host(host)).chain([self.switch()]) {
+        // To wait closes its input.
+        drop(self.cables.as_mut().map(Child::wait));
+        for name in
+            (0..self.hosts).flat_map(|host| [self.host(host), self.container_of(host)]).chain([self.switch()])
+        {
             attempt(&["ip", "netns", "del", &name]);
         }
     }
@@ -187,9 +267,20 @@ impl Drop for Network {
 const FILTER: &str =
     "table bridge cut {\n chain f {\n  type filter hook forward priority 0; policy accept;\n }\n}\n";
 
+const FORWARDING: &str = "table ip docker {
+ chain inward { type nat hook prerouting priority -100; iifname eth0 tcp dport 7400 dnat to 172.17.0.2; }
+ chain outward { type nat hook postrouting priority 100; oifname eth0 masquerade; }
+}
+";
+
 /// The address of a host.
 pub(super) fn address(host: usize) -> String {
-    format!("10.77.0.{}", host + 1)
+    format!("192.168.77.{}", host + 1)
+}
+
+/// The ends of a host's cable: at the host, and at the bridge.
+fn cable(host: usize) -> [String; 2] {
+    [format!("near{host}"), format!("far{host}")]
 }
 
 /// The interface of a host at the bridge.

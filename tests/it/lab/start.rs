@@ -174,7 +174,7 @@ fn another_secret_is_refused_and_both_sides_say_so() {
     lab.up(0, &["--lan", "--secret-file", &ours]);
     lab.ready(0);
     lab.put(0, "key", "value");
-    lab.up(1, &["--lan", "--secret-file", &theirs, "--join", "10.77.0.1:7400"]);
+    lab.up(1, &["--lan", "--secret-file", &theirs, "--join", "192.168.77.1:7400"]);
     for node in [1, 0] {
         let line = lab.says(node, "secret");
         say(&format!("node {node} about the other secret: {line}"));

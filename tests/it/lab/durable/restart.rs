@@ -201,7 +201,7 @@ fn a_node_comes_back_at_another_port_where_nothing_announces_it() {
     let flags = |node: usize, port: &'static str| {
         let mut flags = vec!["--lan", "--open", "--no-mdns", "--port", port];
         if node > 0 {
-            flags.extend(["--join", "10.77.0.1:7400"]);
+            flags.extend(["--join", "192.168.77.1:7400"]);
         }
         flags
     };
