@@ -105,6 +105,10 @@ fn new_sets_old_directories_aside_and_deletes_nothing() {
     let old = lab.home(0).join("7");
     fs::create_dir(&old).expect("a directory");
     fs::write(old.join("format"), "roundtable data directory, format 0\n").expect("a file");
+    // The system's stamp may be some milliseconds old, and so older than the stop of the node.
+    let format = fs::File::options().write(true).open(old.join("format")).expect("a file");
+    let stopped = fs::metadata(lab.home(0).join("1/lock")).and_then(|lock| lock.modified()).expect("a time");
+    format.set_modified(stopped + std::time::Duration::from_secs(1)).expect("a time");
     let said = lab.refused(0, &[]);
     assert!(said.contains("not started") && said.contains("`roundtable up --new`"), "{said}");
 
