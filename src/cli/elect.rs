@@ -26,8 +26,8 @@ pub(super) struct Elect {
 }
 
 impl Command for Elect {
-    async fn run(self, target: &Target, _: Output) -> Result<(), Failure> {
+    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         // An election is the lock of its name.
-        self.hold.run(&self.name.0, None, target).await
+        self.hold.run(&self.name.0, None, target, output).await
     }
 }

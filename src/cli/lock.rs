@@ -34,8 +34,8 @@ pub(super) struct Lock {
 }
 
 impl Command for Lock {
-    async fn run(self, target: &Target, _: Output) -> Result<(), Failure> {
-        self.hold.run(&self.name.0, self.permits, target).await
+    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        self.hold.run(&self.name.0, self.permits, target, output).await
     }
 }
 

@@ -90,6 +90,11 @@ const SHUTDOWN: Duration = Duration::from_millis(200);
 /// could be reached, 7 outcome unknown, 8 lock not acquired, 9 lock lost while the command ran, 130
 /// ended by Ctrl-C. `lock` and `elect` otherwise pass on the exit code of their command.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
+    let args: Vec<OsString> = args.into_iter().collect();
+    #[cfg(unix)]
+    if let Some(code) = hold::run_helper(&args) {
+        return code;
+    }
     let Invocation { target, format, log_format, threads, command } = match args::parse(args) {
         Ok(invocation) => invocation,
         Err(rejected) => {

@@ -8,11 +8,13 @@ pub(super) type Signal = rustix::process::Signal;
 #[cfg(not(unix))]
 pub(super) type Signal = ();
 
-/// Ctrl-C, SIGTERM and SIGHUP, caught.
+/// Ctrl-C, SIGTERM and SIGHUP, caught. Under `nohup`, SIGHUP stays ignored, also for children.
 #[derive(Debug)]
 pub(super) struct Signals {
     #[cfg(unix)]
-    streams: [tokio::signal::unix::Signal; 3],
+    streams: [tokio::signal::unix::Signal; 2],
+    #[cfg(unix)]
+    hangup: Option<tokio::signal::unix::Signal>,
 }
 
 impl Signals {
@@ -20,19 +22,18 @@ impl Signals {
     #[cfg(unix)]
     pub(super) fn new() -> io::Result<Self> {
         use tokio::signal::unix::{SignalKind, signal};
-        let [interrupt, terminate, hangup] =
-            [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()].map(signal);
-        Ok(Self { streams: [interrupt?, terminate?, hangup?] })
+        let hangup = (!ignores_hangup()).then(|| signal(SignalKind::hangup())).transpose()?;
+        Ok(Self { streams: [signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?], hangup })
     }
 
     /// Waits for the next one.
     #[cfg(unix)]
     pub(super) async fn next(&mut self) -> Signal {
-        let [interrupt, terminate, hangup] = &mut self.streams;
+        let [interrupt, terminate] = &mut self.streams;
         tokio::select! {
             _ = interrupt.recv() => Signal::INT,
             _ = terminate.recv() => Signal::TERM,
-            _ = hangup.recv() => Signal::HUP,
+            Some(()) = async { self.hangup.as_mut()?.recv().await } => Signal::HUP,
         }
     }
 
@@ -48,4 +49,17 @@ impl Signals {
             std::future::pending().await
         }
     }
+}
+
+/// Whether this process ignores SIGHUP. Asking the kernel directly would need unsafe code.
+#[cfg(unix)]
+fn ignores_hangup() -> bool {
+    let Ok(status) = std::fs::read_to_string("/proc/self/status") else {
+        // A child inherits what is ignored.
+        let survives = std::process::Command::new("sh").args(["-c", "kill -HUP $$"]).output();
+        return survives.is_ok_and(|output| output.status.success());
+    };
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & (1 << (Signal::HUP.as_raw() - 1)) != 0)
 }

@@ -146,3 +146,70 @@ fn a_command_and_its_children_end_before_the_lease_of_a_lost_lock() {
     within(LIMIT, "its child is gone too", || test_kill_process(child).is_err().then_some(()));
     lab.resume(0);
 }
+
+/// Whether a process runs. One that has ended may stay in the table, if its new parent is slow to notice.
+fn runs(process: &str) -> bool {
+    std::fs::read_to_string(format!("/proc/{process}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
+}
+
+#[test]
+fn a_command_and_its_children_end_before_the_next_holder_if_lock_is_killed_or_stopped() {
+    let lab = one_node();
+    for signal in ["KILL", "STOP"] {
+        let file = lab.file(signal);
+        // None of them reacts to SIGTERM, and one leaves the process group.
+        let script = format!(
+            "trap '' TERM; sleep 60 & one=$!; setsid sleep 60 & echo $$ $one $! > {0}.new; mv {0}.new {0}; \
+             kill -{signal} $PPID; wait",
+            file.display()
+        );
+        let _holder = lab.begin("holder", &["lock", signal, "--lease", "4s", "--", "sh", "-c", &script]);
+        let processes = within(LIMIT, "the command runs", || std::fs::read_to_string(&file).ok());
+        assert_eq!(lab.cli(0, &["lock", signal, "--", "true"]).code, Some(0));
+        assert!(!processes.split_whitespace().any(runs), "after {signal}, some of {processes} run");
+    }
+}
+
+#[test]
+fn under_nohup_a_node_and_a_command_survive_a_hangup() {
+    let lab = Lab::this_machine();
+    let nohup = |name, words: &[&str]| {
+        let mut command = lab.command(0, Path::new("nohup"));
+        command.arg(super::binary()).args(words);
+        Process::spawn(command, &lab.file(name))
+    };
+    let mut node = nohup("node", &["up", "--in-memory"]);
+    within(LIMIT, "the node serves", || (lab.cli(0, &["put", "a", "b"]).code == Some(0)).then_some(()));
+    let mut holder = nohup("holder", &["lock", "it", "--", "sh", "-c", "kill -HUP $$; echo runs; read line"]);
+    holder.says("runs", LIMIT);
+    node.signal(Signal::HUP);
+    holder.signal(Signal::HUP);
+    assert_eq!(lab.cli(0, &["locks", "it"]).code, Some(0));
+    holder.types("\n");
+    assert_eq!(holder.ended(LIMIT).code(), Some(0), "{}", holder.output());
+    assert_eq!((lab.cli(0, &["get", "a"]).code, node.try_ended()), (Some(0), None));
+}
+
+#[test]
+fn on_a_terminal_lock_says_for_whom_it_waits_stops_with_its_command_and_gives_the_terminal_back() {
+    let lab = one_node();
+    let mut holder = lab.begin("holder", &["lock", "it", "--note", "ada", "--", "sh", "-c", "read line"]);
+    lab.held("it");
+    // A shell that controls jobs runs a script that doesn't.
+    let (inner, outer) = (lab.file("inner.sh"), lab.file("outer.sh"));
+    let lock =
+        format!("{} lock it --lease 1m -- sh -c 'echo asking; read a; echo \"first $a\"'", super::binary());
+    std::fs::write(&inner, format!("{lock}\nread b; echo \"second $b\"\n")).expect("written");
+    std::fs::write(&outer, format!("set -m\nsh {}\necho prompt\nfg\n", inner.display())).expect("written");
+    let mut command = lab.command(0, Path::new("script"));
+    command.args(["-qec", &format!("bash {}", outer.display()), "/dev/null"]);
+    let mut terminal = Process::spawn(command, &lab.file("terminal"));
+    terminal.says("waiting for `it`, held by ada", LIMIT);
+    holder.types("\n");
+    terminal.says("asking", LIMIT);
+    terminal.types("\x1a");
+    terminal.says("prompt", LIMIT);
+    terminal.types("one\ntwo\n");
+    terminal.says("first one", LIMIT);
+    terminal.says("second two", LIMIT);
+}

@@ -1,28 +1,41 @@
 //! Runs a command while this process holds a lock: what `lock` and `elect` share.
 //!
-//! The command runs in its own process group, so that all of it can be ended when the lock is lost. If this process is
-//! in the foreground of a terminal, it hands the terminal to that group: the command reads the input and gets Ctrl-C.
-//! Otherwise this process forwards termination signals.
+//! The command runs in its own process group, so that all of it can be ended when the lock is lost (`group`). A second
+//! process ends it if this one is killed or stopped (`watchdog`). If this process is in the foreground of a terminal, it
+//! lends the terminal to the command, which then reads the input and gets Ctrl-C (`terminal`). Otherwise this process
+//! forwards termination signals.
+
+#[cfg(unix)]
+mod family;
+#[cfg(unix)]
+mod group;
+#[cfg(unix)]
+mod terminal;
+#[cfg(unix)]
+mod watchdog;
 
 use std::ffi::{OsStr, OsString};
-use std::io;
+use std::io::{self, IsTerminal as _};
 use std::num::NonZeroU32;
 use std::process::ExitStatus;
 use std::time::Duration;
 
 use clap::Args;
-use tokio::process::{Child, Command};
+#[cfg(unix)]
+pub(super) use watchdog::run_helper;
 
 use super::connect::{Client, Target, connect};
 use super::exit::{Code, Failure};
-use super::render::note;
-use super::signals::{Signal, Signals};
+use super::render::{Output, note, printable};
+use super::signals::Signals;
 use super::units::{parse_duration, parse_positive_duration};
 use crate::client::{LockError, LockGuard};
 use crate::net::Net;
 
 /// Time to send the last message when the wait is interrupted.
 const SEND_TIME: Duration = Duration::from_millis(100);
+/// A wait that takes longer is explained on a terminal.
+const SILENT_WAIT: Duration = Duration::from_millis(300);
 /// The default grace time is the lease divided by this: half of the lease that is left when the lock is lost.
 const GRACE_SHARE: u32 = 20;
 /// A shell's exit codes for a command that cannot be run, and for one that does not exist.
@@ -56,17 +69,19 @@ impl Hold {
         name: &[u8],
         permits: Option<NonZeroU32>,
         target: &Target,
+        output: Output,
     ) -> Result<(), Failure> {
         let mut signals = Signals::new()?;
         let session = connect(target).await?;
         let guard = tokio::select! {
             guard = self.acquire(name, permits, &session.client) => guard?,
+            never = say_who_holds(name, &session.client) => match never {},
             _ = signals.next() => {
                 tokio::time::sleep(SEND_TIME).await;
                 return Err(Failure::new(Code::Interrupted, "interrupted: left the queue, the command was not run"));
             }
         };
-        let outcome = self.supervise(name, &guard, &mut signals).await;
+        let outcome = self.supervise(&guard, &mut signals, output).await;
         match guard.release().await {
             Ok(()) => {}
             Err(LockError::Lost) => {
@@ -111,37 +126,77 @@ impl Hold {
     }
 
     /// Runs the command until it ends; ends it if the lock is lost.
+    #[cfg(unix)]
     async fn supervise(
         &self,
-        name: &[u8],
         guard: &LockGuard<Net>,
         signals: &mut Signals,
+        output: Output,
     ) -> Result<(), Failure> {
-        let mut command = Command::new(self.program());
-        command.args(self.command.iter().skip(1)).kill_on_drop(true);
-        command.env("ROUNDTABLE_LOCK_TOKEN", guard.token().to_string());
-        #[cfg(unix)]
-        {
-            use std::os::unix::ffi::OsStrExt as _;
-            command.process_group(0).env("ROUNDTABLE_LOCK_NAME", OsStr::from_bytes(name));
-        }
-        #[cfg(not(unix))]
-        command.env("ROUNDTABLE_LOCK_NAME", String::from_utf8_lossy(name).as_ref());
-        let child = command.spawn().map_err(|error| {
-            let code = if error.kind() == io::ErrorKind::NotFound { COMMAND_NOT_FOUND } else { CANNOT_RUN };
-            Failure::new(Code::Command(code), format!("`{}`: {error}", self.program().to_string_lossy()))
-        })?;
-        let mut group = Group::new(child);
+        let grace = self.grace.unwrap_or(self.lease / GRACE_SHARE);
+        let mut group = group::Group::start(&self.command, guard, self.lease, grace, output)
+            .map_err(|error| Failure::other(format!("the command was not run: {error}")))?;
         loop {
             tokio::select! {
-                status = group.child.wait() => return passed_on(status?),
+                biased;
                 () = guard.lost() => break,
                 signal = signals.next() => group.signal(signal),
+                ended = group.attend(guard) => if let Some(status) = ended? {
+                    return passed_on(status);
+                },
             }
         }
-        group.end(self.grace.unwrap_or(self.lease / GRACE_SHARE)).await;
-        Err(Failure::new(Code::LockLost, "the lock was lost while the command ran; the command was ended"))
+        group.end().await;
+        Err(ended())
     }
+
+    #[cfg(not(unix))]
+    async fn supervise(
+        &self,
+        guard: &LockGuard<Net>,
+        signals: &mut Signals,
+        _: Output,
+    ) -> Result<(), Failure> {
+        let mut command = tokio::process::Command::new(self.program());
+        command.args(self.command.iter().skip(1)).kill_on_drop(true);
+        command.env("ROUNDTABLE_LOCK_TOKEN", guard.token().to_string());
+        command.env("ROUNDTABLE_LOCK_NAME", String::from_utf8_lossy(guard.name()).as_ref());
+        let mut child = command.spawn().map_err(|error| cannot_run(self.program(), &error))?;
+        loop {
+            tokio::select! {
+                status = child.wait() => return passed_on(status?),
+                () = guard.lost() => break,
+                () = signals.next() => drop(child.start_kill()),
+            }
+        }
+        drop(child.kill().await);
+        Err(ended())
+    }
+}
+
+/// On a terminal, says once for whom this process waits.
+async fn say_who_holds(name: &[u8], client: &Client) -> std::convert::Infallible {
+    if io::stderr().is_terminal() {
+        tokio::time::sleep(SILENT_WAIT).await;
+        if let Ok(Some(lock)) = client.lock_state(name).await
+            && !lock.waiters.is_empty()
+            && let [holder, others @ ..] = lock.holders.as_slice()
+        {
+            let others =
+                if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+            note(&format!("waiting for `{}`, held by {}{others}", printable(name), printable(&holder.note)));
+        }
+    }
+    std::future::pending().await
+}
+
+fn ended() -> Failure {
+    Failure::new(Code::LockLost, "the lock was lost while the command ran; the command was ended")
+}
+
+fn cannot_run(program: &OsStr, error: &io::Error) -> Failure {
+    let code = if error.kind() == io::ErrorKind::NotFound { COMMAND_NOT_FOUND } else { CANNOT_RUN };
+    Failure::new(Code::Command(code), format!("`{}`: {error}", program.to_string_lossy()))
 }
 
 /// The exit code of the command; 128 plus the signal that ended it, as in a shell.
@@ -163,68 +218,6 @@ fn signal_of(status: ExitStatus) -> u8 {
 #[cfg(not(unix))]
 fn signal_of(_: ExitStatus) -> u8 {
     0
-}
-
-/// The command and its children.
-#[derive(Debug)]
-struct Group {
-    child: Child,
-    #[cfg(unix)]
-    leader: Option<rustix::process::Pid>,
-}
-
-#[cfg(unix)]
-impl Group {
-    fn new(child: Child) -> Self {
-        let pid = child.id().and_then(|id| i32::try_from(id).ok());
-        let leader = pid.and_then(rustix::process::Pid::from_raw);
-        let group = Self { child, leader };
-        group.take_terminal();
-        group
-    }
-
-    /// Hands the terminal to the command if this process has it.
-    fn take_terminal(&self) {
-        use rustix::termios::{tcgetpgrp, tcsetpgrp};
-        let stdin = io::stdin();
-        let Some(leader) = self.leader else { return };
-        if tcgetpgrp(&stdin) == Ok(rustix::process::getpgrp()) && tcsetpgrp(&stdin, leader).is_ok() {
-            // The kernel may have stopped the command for reading before it had the terminal.
-            self.signal(Signal::CONT);
-        }
-    }
-
-    fn signal(&self, signal: Signal) {
-        if let Some(leader) = self.leader {
-            // An error means that the group has ended already.
-            let _ = rustix::process::kill_process_group(leader, signal);
-        }
-    }
-
-    async fn end(&mut self, grace: Duration) {
-        self.signal(Signal::TERM);
-        // A stopped process ends only after it continues.
-        self.signal(Signal::CONT);
-        // The children may outlive the leader.
-        drop(tokio::time::timeout(grace, self.child.wait()).await);
-        self.signal(Signal::KILL);
-        drop(self.child.wait().await);
-    }
-}
-
-#[cfg(not(unix))]
-impl Group {
-    fn new(child: Child) -> Self {
-        Self { child }
-    }
-
-    fn signal(&mut self, (): Signal) {
-        drop(self.child.start_kill());
-    }
-
-    async fn end(&mut self, _grace: Duration) {
-        drop(self.child.kill().await);
-    }
 }
 
 #[cfg(test)]
