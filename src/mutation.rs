@@ -48,6 +48,12 @@ pub enum Mutation {
     ReleasedAfterCommit,
     /// A leader proposes an entry of its program's level before the upgrade is finished.
     EntryBeforeFinish,
+    /// A home answers that a transaction is aborted because it expires too far ahead, and commits it later.
+    AbortNotRecorded,
+    /// A new leader continues the partition's time from the last entry of the log.
+    IdleTimeForgotten,
+    /// A backup ends the log of each partition wherever it happened to read it.
+    CutIgnoresCauses,
 }
 
 /// Whether this fault is planted on this thread.
@@ -79,7 +85,7 @@ mod planting {
 
     impl Mutation {
         /// All faults.
-        pub const ALL: [Self; 17] = [
+        pub const ALL: [Self; 20] = [
             Self::AckBeforeMajority,
             Self::StaleLease,
             Self::ExpiryByOwnClock,
@@ -97,6 +103,9 @@ mod planting {
             Self::CommitForgottenEarly,
             Self::ReleasedAfterCommit,
             Self::EntryBeforeFinish,
+            Self::AbortNotRecorded,
+            Self::IdleTimeForgotten,
+            Self::CutIgnoresCauses,
         ];
     }
 }

@@ -2,11 +2,12 @@
 //!
 //! For clients: [`Dataset`] names a dataset, [`DatasetWriter`] cuts a stream into blocks and sends each to its
 //! replicas, [`DatasetReader`] reads them back. [`Placement`] tells which members store a block, and `transfer` moves
-//! one block.
+//! one block. `backup` adds datasets to backups.
 //!
 //! On each member: `service` answers requests for its blocks, `repair` copies blocks to where they belong, and `scrub`
 //! reads idle blocks to find damage in time. All of it runs over any [`Rpc`](crate::wire::Rpc), so also without a node.
 
+mod backup;
 mod dataset;
 mod patience;
 mod placement;

@@ -1,35 +1,40 @@
-//! `backup`: writes all keys of a swarm to a file.
+//! `backup`: writes the keys and datasets of a swarm to a file.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde_json::json;
+use tokio::io::AsyncWrite;
 use tokio::time::Instant;
 
 use super::command::Command;
 use super::connect::{Session, Target, connect};
 use super::exit::{Code, Failure};
 use super::paced::Paced;
-use super::partial::Partial;
+use super::partial::{Partial, make_private};
 use super::progress::bar;
 use super::render::{Output, note};
 use super::units;
-use crate::client::{BackupError, BackupSummary};
+use crate::client::{BackupError, BackupProgress, BackupSummary};
 
-/// Write all keys of the swarm to a file
+/// Write all keys and datasets of the swarm to a file
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   roundtable backup monday.rtb
   roundtable backup - | ssh elsewhere 'cat > monday.rtb'
 
-Saves keys, their remaining time to live and their fencing tokens; no locks, no datasets. Each partition is \
-a snapshot: every write that was acknowledged before the backup began is in the file. The file is written as \
-FILE.partial and renamed when it is complete and on disk. --timeout applies to each step.")]
+Saves keys, their remaining time to live and their fencing tokens, datasets and scripts; no locks, no tickets. \
+The file has every write that was acknowledged before the backup began, and each transaction whole or not at \
+all. Only its owner can read it. It is written as FILE.partial and renamed when it is complete and on disk. \
+--timeout applies to each step.")]
 pub(super) struct Backup {
     /// The file to write; `-` is standard output
     file: PathBuf,
+    /// Leave datasets out; scripts are saved all the same
+    #[arg(long)]
+    no_datasets: bool,
 }
 
 impl Command for Backup {
@@ -50,16 +55,37 @@ impl Command for Backup {
             }
         };
         let took = start.elapsed();
-        let BackupSummary { swarm, name, partitions, keys, bytes, .. } = &summary;
+        let BackupSummary {
+            swarm,
+            name,
+            partitions,
+            keys,
+            bytes,
+            whole_transactions,
+            datasets,
+            scripts,
+            left_out,
+            ..
+        } = &summary;
         let text = || {
             let (keys, bytes) = (units::count(*keys), units::bytes(*bytes));
             let took = units::duration(took);
-            format!("{keys} keys of {partitions} partitions of the swarm `{name}`: {bytes} in {took}")
+            let (with, without) = (with_datasets(*datasets, *scripts), without(&summary));
+            format!(
+                "{keys} keys of {partitions} partitions of the swarm `{name}`{with}: {bytes} in {took}, {without}"
+            )
         };
         let json = || {
             json!({"swarm": swarm.to_string(), "name": name, "partitions": partitions, "keys": keys,
-                "bytes": bytes, "seconds": took.as_secs_f64()})
+                "bytes": bytes, "seconds": took.as_secs_f64(), "whole_transactions": whole_transactions,
+                "datasets": datasets, "scripts": scripts, "left_out": left_out})
         };
+        if !whole_transactions {
+            note(
+                "roundtable: this backup is for the older program, so it may hold half of a transaction that ran \
+                 meanwhile: stop the writers first, or run `roundtable upgrade finish`",
+            );
+        }
         if to_stdout {
             note(&if output.json() { json().to_string() } else { text() });
         } else {
@@ -72,24 +98,56 @@ impl Command for Backup {
 impl Backup {
     async fn write(&self, session: &Session, to_stdout: bool) -> Result<BackupSummary, Failure> {
         let bar = bar("{bar:40} {pos}/{len} partitions, {msg}");
-        let progress = |progress: crate::client::BackupProgress| {
+        let progress = |progress: BackupProgress| {
             bar.set_length(u64::from(progress.of));
             bar.set_position(u64::from(progress.partitions));
             let (keys, bytes) = (units::count(progress.keys), units::bytes(progress.bytes));
             bar.set_message(format!("{keys} keys, {bytes}"));
         };
         let summary = if to_stdout {
-            session.client.backup(&mut tokio::io::stdout(), progress).await?
+            make_private(&io::stdout());
+            self.write_to(session, &mut tokio::io::stdout(), progress).await?
         } else {
             let unwritable = |error| unwritable(&self.file, &error);
-            let mut partial = Partial::create(&self.file).map_err(unwritable)?;
+            let mut partial = Partial::create_private(&self.file).map_err(unwritable)?;
             let mut file = Paced::new(&mut partial.file).await.map_err(unwritable)?;
-            let summary = session.client.backup(&mut file, progress).await?;
+            let summary = self.write_to(session, &mut file, progress).await?;
             partial.finish().await.map_err(unwritable)?;
             summary
         };
         bar.finish_and_clear();
         Ok(summary)
+    }
+
+    async fn write_to(
+        &self,
+        session: &Session,
+        file: &mut (impl AsyncWrite + Unpin + Send),
+        progress: impl FnMut(BackupProgress) + Send,
+    ) -> Result<BackupSummary, BackupError> {
+        if self.no_datasets {
+            session.client.backup_without_datasets(file, progress).await
+        } else {
+            session.client.backup(file, progress).await
+        }
+    }
+}
+
+/// The datasets and scripts of a backup, to follow its keys in a sentence.
+pub(super) fn with_datasets(datasets: u64, scripts: u64) -> String {
+    let named = |(count, what): (u64, &str)| match count {
+        0 => String::new(),
+        1 => format!(", 1 {what}"),
+        _ => format!(", {} {what}s", units::count(count)),
+    };
+    [(datasets, "dataset"), (scripts, "script")].map(named).concat()
+}
+
+/// What a backup doesn't hold.
+fn without(summary: &BackupSummary) -> String {
+    match summary.left_out {
+        0 => "without locks and tickets".to_owned(),
+        count => format!("without locks, tickets and {} of the datasets and scripts", units::count(count)),
     }
 }
 
@@ -106,6 +164,9 @@ impl From<BackupError> for Failure {
             }
             BackupError::Io(error) if error.kind() == io::ErrorKind::BrokenPipe => error.into(),
             BackupError::Io(_) => Self::other(message),
+            BackupError::Dataset { .. } => {
+                Self::other(format!("{message}; --no-datasets leaves datasets out"))
+            }
         }
     }
 }

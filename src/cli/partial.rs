@@ -10,6 +10,10 @@ use tokio::io::AsyncWriteExt as _;
 /// Suffix of the file's name until the file is complete.
 const PARTIAL: &str = ".partial";
 
+/// The mode of a file that only its owner reads and writes.
+#[cfg(unix)]
+const PRIVATE: u32 = 0o600;
+
 /// An incomplete file; removed on drop.
 #[derive(Debug)]
 pub(super) struct Partial {
@@ -22,10 +26,19 @@ pub(super) struct Partial {
 impl Partial {
     /// Creates the partial file of `whole`.
     pub(super) fn create(whole: &Path) -> io::Result<Self> {
+        Self::open(whole, false)
+    }
+
+    /// The same, readable by its owner only.
+    pub(super) fn create_private(whole: &Path) -> io::Result<Self> {
+        Self::open(whole, true)
+    }
+
+    fn open(whole: &Path, is_private: bool) -> io::Result<Self> {
         let mut name = OsString::from(whole);
         name.push(PARTIAL);
         let path = PathBuf::from(name);
-        let file = lock(&path)?;
+        let file = lock(&path, is_private)?;
         Ok(Self { file: tokio::fs::File::from_std(file), path, whole: whole.to_owned(), finished: false })
     }
 
@@ -55,9 +68,14 @@ impl Drop for Partial {
 }
 
 /// Opens an empty file that no other process writes to, or takes over the file of a process that ended.
-fn lock(path: &Path) -> io::Result<File> {
+fn lock(path: &Path, is_private: bool) -> io::Result<File> {
+    let mut options = File::options();
+    #[cfg(unix)]
+    if is_private {
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, PRIVATE);
+    }
     loop {
-        let file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
+        let file = options.read(true).write(true).create(true).truncate(false).open(path)?;
         match file.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
@@ -68,10 +86,27 @@ fn lock(path: &Path) -> io::Result<File> {
         // Between opening and locking, another process may have finished the file and renamed it.
         if is_still_at(&file, path)? {
             file.set_len(0)?;
+            if is_private {
+                make_private(&file);
+            }
             return Ok(file);
         }
     }
 }
+
+/// Lets only its owner read a regular file, if its file system has such rights.
+#[cfg(unix)]
+pub(super) fn make_private(file: &impl std::os::fd::AsFd) {
+    use std::os::unix::fs::PermissionsExt as _;
+    if let Ok(file) = file.as_fd().try_clone_to_owned().map(File::from)
+        && file.metadata().is_ok_and(|metadata| metadata.is_file())
+    {
+        drop(file.set_permissions(std::fs::Permissions::from_mode(PRIVATE)));
+    }
+}
+
+#[cfg(not(unix))]
+pub(super) fn make_private<F>(_: &F) {}
 
 #[cfg(unix)]
 fn is_still_at(file: &File, path: &Path) -> io::Result<bool> {
@@ -92,6 +127,19 @@ fn is_still_at(_file: &File, path: &Path) -> io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[cfg(unix)]
+    #[tokio::test]
+    async fn a_private_file_is_so_even_if_it_takes_over_one_that_was_not() {
+        use std::os::unix::fs::PermissionsExt as _;
+        let directory = tempfile::tempdir().expect("a directory");
+        let whole = directory.path().join("file");
+        std::fs::write(directory.path().join("file.partial"), "left behind").expect("written");
+        for _ in 0..2 {
+            Partial::create_private(&whole).expect("created").finish().await.expect("finished");
+            assert_eq!(std::fs::metadata(&whole).expect("it is there").permissions().mode() & 0o777, PRIVATE);
+        }
+    }
 
     #[tokio::test]
     async fn a_file_has_its_name_only_when_it_is_whole() {

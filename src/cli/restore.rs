@@ -18,7 +18,7 @@ use crate::client::{RestoreError, RestoreSummary};
 /// Put a backup into an empty swarm
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Verifies the whole file before it changes anything, and refuses a swarm that holds data (exit code 4). The \
+Verifies the whole file before it changes anything, and refuses a swarm that holds more than scripts (exit code 4). The \
 number of partitions may differ. Versions and fencing tokens continue far above those of the backup. After \
 an interruption, restore the same file again: it continues where it stopped, and keeps what was written \
 meanwhile. --timeout applies to each step.")]
@@ -50,9 +50,11 @@ impl Command for Restore {
         let summary = session.client.restore(&mut file, progress).await?;
         bar.finish_and_clear();
         let took = start.elapsed();
-        let RestoreSummary { swarm, name, keys, before, kept, above } = &summary;
+        let RestoreSummary { swarm, name, keys, before, kept, above, datasets, scripts, datasets_kept } =
+            &summary;
         output.answer(
             || {
+                let with = super::backup::with_datasets(*datasets, *scripts);
                 let mut text = vec![format!("{} keys of the swarm `{name}`", units::count(*keys))];
                 if *before > 0 {
                     let before = units::count(*before);
@@ -62,12 +64,19 @@ impl Command for Restore {
                     let kept = units::count(*kept);
                     text.push(format!("{kept} skipped, because they were written meanwhile"));
                 }
-                let text = text.join(", ");
+                if *datasets_kept > 0 {
+                    text.push(format!(
+                        "{} datasets skipped, because they exist",
+                        units::count(*datasets_kept)
+                    ));
+                }
+                let text = text.join(", ") + &with;
                 format!("{text}: restored in {}, without locks", units::duration(took))
             },
             || {
                 json!({"swarm": swarm.to_string(), "name": name, "keys": keys, "before": before, "kept": kept,
-                    "above": above.0, "seconds": took.as_secs_f64()})
+                    "above": above.0, "seconds": took.as_secs_f64(), "datasets": datasets, "scripts": scripts,
+                    "datasets_kept": datasets_kept})
             },
         )?;
         Ok(())

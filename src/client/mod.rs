@@ -8,7 +8,7 @@
 //! recognises a retry.
 
 mod access;
-mod backup;
+pub(crate) mod backup;
 mod call;
 mod error;
 mod list;
@@ -31,7 +31,6 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use rand::RngExt;
 use rand::rngs::StdRng;
-use tokio::io::{AsyncRead, AsyncSeek, AsyncWrite};
 
 pub use crate::access::Rights;
 pub use crate::state_machine::{
@@ -366,41 +365,6 @@ impl<R: Rpc> Client<R> {
     /// If no node answered before the deadline.
     pub async fn ticket(&self) -> Result<String, Error> {
         Ok(ask(self, None, JoinTicket).await?.0)
-    }
-
-    /// Writes all keys of the swarm to a file or another writer, with their remaining time to live and their fencing
-    /// tokens. Locks are not included.
-    ///
-    /// Each partition is a consistent snapshot, taken after the call: it contains every write acknowledged before.
-    /// Different partitions are snapshots of different times. The keys are written as they arrive. The
-    /// output is complete only if this succeeds. The deadline applies to each step.
-    ///
-    /// # Errors
-    /// If a partition could not be read, or the file could not be written. Discard the output then.
-    pub async fn backup<W: AsyncWrite + Unpin + Send>(
-        &self,
-        file: &mut W,
-        progress: impl FnMut(BackupProgress) + Send,
-    ) -> Result<BackupSummary, BackupError> {
-        backup::backup(self, file, progress).await
-    }
-
-    /// Restores the output of [`Client::backup`] into this swarm, which must be empty and may have another number of
-    /// partitions. Verifies the whole file before it changes anything.
-    ///
-    /// Versions and fencing tokens continue above all that the other swarm had issued until the backup, plus
-    /// [`RESTORE_LEAP`]. Keys that another client writes during the restore keep that client's value. After an
-    /// interruption, any client can restore the same file again: it resumes, and does not undo changes or deletes made
-    /// since. The deadline applies to each step.
-    ///
-    /// # Errors
-    /// Each says what the swarm then holds.
-    pub async fn restore<F: AsyncRead + AsyncSeek + Unpin + Send>(
-        &self,
-        file: &mut F,
-        progress: impl FnMut(RestoreProgress) + Send,
-    ) -> Result<RestoreSummary, RestoreError> {
-        backup::restore(self, file, progress).await
     }
 
     /// Tells a node to move its data to other nodes and leave. Returns as soon as the node has begun. The node remains

@@ -79,6 +79,7 @@ pub struct NodeBuilder {
     partitions: u32,
     weight: Option<u32>,
     replace_after: Duration,
+    ignores_time_off: bool,
     discovery_window: Duration,
     runtime_directory: RuntimeDirectory,
     data_dir: Option<PathBuf>,
@@ -121,6 +122,7 @@ impl Default for NodeBuilder {
             partitions: DEFAULT_PARTITIONS,
             weight: None,
             replace_after: Duration::from_secs(30),
+            ignores_time_off: false,
             discovery_window: Duration::from_secs(2),
             runtime_directory: RuntimeDirectory::Default,
             data_dir: None,
@@ -216,6 +218,13 @@ impl NodeBuilder {
     /// move no data, short enough to replace the member before a second crash. Default 30 s.
     pub fn replace_after(mut self, grace: Duration) -> Self {
         self.replace_after = grace;
+        self
+    }
+
+    /// Keys don't age while the swarm is off. By default they do, by the wall clocks of a majority. Set it on all nodes,
+    /// if their clocks may be wrong when they start.
+    pub fn ignore_time_off(mut self) -> Self {
+        self.ignores_time_off = true;
         self
     }
 
@@ -359,6 +368,7 @@ impl NodeBuilder {
             creation: self.creation(&tickets, registered.is_some()),
             discovery_window: self.window(&reach, registered.is_some()),
             replace_after: self.replace_after,
+            ignores_time_off: self.ignores_time_off,
             addresses,
             ticket,
             durable: data.is_some(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 
 use super::durable::{Stored, Write};
-use super::group::{Damaged, Full, Group, date};
+use super::group::{Damaged, Full, Group, Reading, date};
 use super::message::{Body, FRAME_BYTES, GroupMessage, RaftKind};
 use super::partitions::{PartitionMap, PartitionSet};
 use super::shared::Shared;
@@ -168,6 +168,17 @@ impl Driver {
     /// left of that one. Also before a client raises versions, which the date limits.
     pub fn set_wall_clock(&mut self, unix_ms: u64) {
         self.shared.date = date(unix_ms);
+    }
+
+    /// The wall clock shows this now. Call it regularly: by it, keys age while their partition has no leader.
+    pub fn read_wall_clock(&mut self, unix_ms: u64, now: Timestamp) {
+        self.set_wall_clock(unix_ms);
+        self.shared.dates.insert(self.shared.me, Reading { unix_ms, at: now });
+    }
+
+    /// Keys don't age by the time before this node takes over a partition.
+    pub fn ignore_time_off(&mut self) {
+        self.shared.ignores_time_off = true;
     }
 
     /// The highest version or fencing token that is known from any partition, for the other nodes of the swarm.
@@ -522,6 +533,7 @@ impl Driver {
         self.advance_to(now);
         if self.shared.linked.remove(&node) {
             self.shared.outbox.remove(&node);
+            self.shared.dates.remove(&node);
             self.link_changed(node, false);
         }
     }

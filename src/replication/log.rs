@@ -76,6 +76,12 @@ impl Log {
         self.entries.range(self.position(self.applied.0 + 1).min(self.entries.len())..)
     }
 
+    /// The applied entries after this index; `None`: the log doesn't have them.
+    pub(super) fn applied_after(&self, index: u64) -> Option<impl Iterator<Item = &Entry>> {
+        let is_known = self.follows_on(index) && index <= self.applied.0;
+        is_known.then(|| self.entries.range(self.position(index + 1)..self.position(self.applied.0 + 1)))
+    }
+
     /// Adds entries, replacing those from the first one's index on.
     pub(super) fn append(&mut self, entries: Vec<Entry>) {
         let Some(first) = entries.first() else {

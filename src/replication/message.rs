@@ -101,7 +101,8 @@ pub struct RaftMessage {
     pub term: u64,
     /// The term of the entry at `index`.
     pub log_term: u64,
-    /// The index of the entry before `entries`, or of the last entry that matched or exists.
+    /// The index of the entry before `entries`, or of the last entry that matched or exists. In a vote or a heartbeat
+    /// response: the wall clock of the sender, in milliseconds of Unix time, or 0.
     pub index: u64,
     /// The highest index that the sender knows to be committed.
     pub commit: u64,
@@ -111,7 +112,7 @@ pub struct RaftMessage {
     /// leader must commit these entries before it can serve reads, so a full disk should store them too.
     pub reject: bool,
     /// Where the log of the replica that refuses entries may match. In a follower's other responses: 1 if its memory is
-    /// full.
+    /// full. From a leader, and in a vote: the partition's time, or 0; a vote names the term of that time in `log_term`.
     pub reject_hint: u64,
     /// In heartbeats and their responses: the read round. In votes: whether this is a leadership transfer.
     #[serde(with = "crate::codec::bytes")]

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use rand::rngs::StdRng;
 
 use super::durable::{LargeSnapshot, Write};
-use super::group::Full;
+use super::group::{Full, Reading};
 use super::memory::Memory;
 use super::message::GroupMessage;
 use super::snapshot::Transfers;
@@ -35,6 +35,9 @@ pub(super) struct Shared {
     pub(super) dropped: u64,
     /// The minimum for the numbers of a new generation of a group: see `group::recovery`.
     pub(super) date: u64,
+    /// The wall clocks of this node and of linked ones: see `group::dates`.
+    pub(super) dates: BTreeMap<NodeId, Reading>,
+    pub(super) ignores_time_off: bool,
     /// The highest version or token that is known from any partition: see `group::numbers`.
     pub(super) issued: Version,
     /// Whether the disk is full: see `group::disk_full`.
@@ -70,6 +73,8 @@ impl Shared {
             incoming: Transfers::default(),
             dropped: 0,
             date: 0,
+            dates: BTreeMap::new(),
+            ignores_time_off: false,
             issued: Version(0),
             full: None,
             memory: Memory::new(),

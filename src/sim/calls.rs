@@ -284,17 +284,17 @@ pub(super) fn turn_of(number: u64) -> u32 {
 /// Whether a node at its memory limit may refuse the request: never a read, a delete or a lock operation.
 fn may_need_memory(ask: &Ask) -> bool {
     let Ask::Write(operation, _) = ask else { return false };
-    matches!(
-        operation,
+    match operation {
+        Operation::Transact { part } | Operation::Prepare { part, .. } | Operation::Commit { part, .. } => {
+            !part.changes.is_empty()
+        }
         Operation::Put { .. }
-            | Operation::CompareAndSwap { .. }
-            | Operation::CompareAndReplace { .. }
-            | Operation::Increment { .. }
-            | Operation::PutFenced { .. }
-            | Operation::Transact { .. }
-            | Operation::Prepare { .. }
-            | Operation::Commit { .. }
-    )
+        | Operation::CompareAndSwap { .. }
+        | Operation::CompareAndReplace { .. }
+        | Operation::Increment { .. }
+        | Operation::PutFenced { .. } => true,
+        _ => false,
+    }
 }
 
 /// Pauses before the next attempt.

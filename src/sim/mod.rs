@@ -16,11 +16,12 @@
 //! - `world`: machines, network and one queue of events, with the faults as methods; `network`, `machine`, `disk`,
 //!   `clock`: its parts;
 //! - `storm`: which faults strike when; `disaster`: loss of majorities, after all other checks; `upgrade`:
-//!   machines change their programs meanwhile, in every fourth run;
-//! - `calls`, `clients`, `contenders`, `transactors`: the users of the swarm;
+//!   machines change their programs meanwhile, in every fourth run; `idle`: stretches without clients;
+//! - `calls`, `clients`, `contenders`, `transactors`, `backups`: the users of the swarm;
 //! - `invariants`: one property per file; `checker`: whether operations were linearizable, transactions strictly
 //!   serializable, locks exclusive and fair, and a set lost nothing.
 
+mod backups;
 mod calls;
 mod checker;
 mod clients;
@@ -28,6 +29,7 @@ pub(super) mod clock;
 mod contenders;
 mod disaster;
 pub(super) mod disk;
+mod idle;
 pub(super) mod invariants;
 mod links;
 pub(super) mod machine;

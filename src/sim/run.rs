@@ -12,6 +12,7 @@ use super::checker::locks::{fairness, violations};
 use super::checker::{Verdict, set, transactions};
 use super::clients::{Clients, ELEMENT};
 use super::contenders::{Contenders, LOCKS};
+use super::idle;
 use super::invariants::available::{self, Available};
 use super::invariants::{
     Violation, leaders_known, no_removed_voter, replicas_agree, rings_agree, transactions_end,
@@ -23,6 +24,7 @@ use super::world::{Alarm, MAX_GAIN_PPM, Setting, StepOutcome, World};
 use crate::id::{PartitionId, SessionId};
 use crate::level::Level;
 use crate::state_machine::{Answer, Operation, Origin, Query, Reply};
+use crate::time::Timestamp;
 
 /// The most time until the swarm is created and every replica is where it belongs.
 const CREATED: Duration = Duration::from_secs(30);
@@ -30,6 +32,8 @@ const CREATED: Duration = Duration::from_secs(30);
 pub(super) const CONVERGED: Duration = Duration::from_secs(90);
 /// How often to check that.
 const LOOK: Duration = Duration::from_millis(250);
+/// The chance that a backup begins then, during the storm.
+const BACKS_UP: f64 = 0.5;
 /// The most time with faults, if the clients don't complete their operations.
 const LONGEST_STORM: Duration = Duration::from_secs(180);
 
@@ -143,7 +147,10 @@ pub(super) struct Simulation {
     clients: Option<Clients>,
     contenders: Option<Contenders>,
     pub(super) transactors: Option<Transactors>,
+    pub(super) restored: Vec<transactions::Restored>,
     storm: Option<Storm>,
+    /// Until then, clients are paused wherever they are, and no fault strikes.
+    rests_until: Timestamp,
     prober: Option<Prober>,
     recovery: Option<Duration>,
     convergence: Option<Duration>,
@@ -172,7 +179,9 @@ impl Simulation {
             clients: None,
             contenders: None,
             transactors: None,
+            restored: Vec::new(),
             storm: None,
+            rests_until: Timestamp::ZERO,
             prober: None,
             recovery: None,
             convergence: None,
@@ -232,6 +241,7 @@ impl Simulation {
             self.run_for(pause)?;
         }
         self.settle(CREATED)?;
+        self.age_keys()?;
         let nodes = self.world.up();
         let think_ms = self.world.rng.random_range(20..80);
         self.clients = Some(Clients::new(&mut self.world, &nodes, think_ms));
@@ -250,7 +260,14 @@ impl Simulation {
     }
 
     fn storm(&mut self) -> Result<(), Failure> {
-        let began = self.world.now;
+        let mut began = self.world.now;
+        if let Some(rest) = idle::rest(self.seed, &mut self.world) {
+            let before = self.world.ms(3_000, 10_000);
+            self.run_for(before)?;
+            self.rests_until = self.world.now + rest;
+            self.run_for(rest)?;
+            began = began + rest;
+        }
         let target = self.options.operations;
         let is_enough = |run: &Self| {
             let lasted = run.world.now.since(began);
@@ -260,6 +277,9 @@ impl Simulation {
         };
         while !is_enough(self) {
             self.run_for(LOOK)?;
+            if self.world.rng.random_bool(BACKS_UP) {
+                self.back_up()?;
+            }
         }
         Ok(())
     }
@@ -387,6 +407,9 @@ impl Simulation {
         if let Some(what) = transactions::violation(history) {
             return Err(Violation::new("transactions are strictly serializable", what).into());
         }
+        if let Some(what) = self.restored.iter().find_map(|restored| restored.violation(history)) {
+            return Err(Violation::new("backups have whole transactions", what).into());
+        }
         let Some(contenders) = &self.contenders else { return Ok(()) };
         for lock in 0..LOCKS {
             let sections = contenders.sections_of(lock);
@@ -414,6 +437,10 @@ impl Simulation {
         let (world, calls) = (&mut self.world, &mut self.calls);
         match outcome {
             StepOutcome::Inside => {}
+            StepOutcome::Alarm(alarm) if world.now < self.rests_until && idle::waits(alarm) => {
+                let after = self.rests_until.since(world.now) + world.ms(0, 500);
+                world.alarm(after, alarm);
+            }
             StepOutcome::Answer(id, response) => {
                 if let Some(done) = calls.answered(world, id, response) {
                     self.done(id.call, done);

@@ -4,7 +4,8 @@
 //! well, as transactions of one read.
 //!
 //! Links rarely lose or delay just the request that decides, so some clients behave as if theirs had: they ask again, or
-//! an old copy of the request arrives after they have given up.
+//! an old copy of the request arrives after they have given up. And now and then all of them are paused, one between
+//! its two steps, with a transaction that expires too far ahead for its home: as if the home had forgotten idle time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,16 +20,22 @@ use crate::client::{Coordinator, Next, Parts};
 use crate::id::{NodeId, PartitionId, SessionId, Version};
 use crate::mutation::{Mutation, planted};
 use crate::state_machine::{
-    Abort, Answer, Change, Condition, Operation, Origin, PartitionTime, Query, Reply, Transacted,
+    Abort, Answer, Change, Condition, HomeClock, Operation, Origin, PartitionTime, Query, Reply, Transacted,
     TransactionId, Watch,
 };
+use crate::time::Timestamp;
 
 /// Number of clients.
 const TRANSACTORS: usize = 5;
 /// Number of keys. Few, so that they meet.
-const KEYS: usize = 10;
+pub(super) const KEYS: usize = 10;
 /// A transaction expires this long after its client began to commit it.
 const EXPIRY_MS: u64 = 10_000;
+/// One that expires this much later is too early for its home when the participants ask, and in time after the pause.
+const FAR_EXPIRY_MS: u64 = 10 * 60_000 + 2_500;
+/// How long the clients are paused, and the time between two such pauses.
+const PAUSE: Duration = Duration::from_secs(3);
+const PAUSE_INTERVAL: Duration = Duration::from_secs(20);
 
 /// The part of all commits whose client gives up before they arrive.
 const GIVES_UP: f64 = 0.05;
@@ -79,6 +86,8 @@ struct Transactor {
     waiting: usize,
     /// Whether it asks for the same commit again: the first request may have done it.
     asks_again: bool,
+    /// Whether it will be paused before its commit.
+    pauses: bool,
 }
 
 /// All of them, and what they saw.
@@ -89,6 +98,9 @@ pub(super) struct Transactors {
     names: Name,
     history: Vec<Seen>,
     is_closing: bool,
+    /// When their last pause ends, and when the next is due.
+    paused_until: Timestamp,
+    pause_at: Timestamp,
     pub(super) committed: u64,
     pub(super) unknown: u64,
     pub(super) aborted: u64,
@@ -109,7 +121,7 @@ enum What {
     Step,
 }
 
-fn key(number: usize) -> String {
+pub(super) fn key(number: usize) -> String {
     format!("t{number}")
 }
 
@@ -128,6 +140,7 @@ impl Transactors {
                 writes: BTreeSet::new(),
                 waiting: 0,
                 asks_again: false,
+                pauses: false,
             });
             world.alarm(Duration::from_millis(10), Alarm::Transactor(number));
         }
@@ -137,6 +150,8 @@ impl Transactors {
             names: 0,
             history: Vec::new(),
             is_closing: false,
+            paused_until: Timestamp::ZERO,
+            pause_at: world.now + world.ms(0, 15_000),
             committed: 0,
             unknown: 0,
             aborted: 0,
@@ -167,6 +182,10 @@ impl Transactors {
 
     /// A client starts its next transaction.
     pub(super) fn act(&mut self, world: &mut World, calls: &mut Calls, index: usize) {
+        if world.now < self.paused_until {
+            let after = self.paused_until.since(world.now) + world.ms(10, 50);
+            return world.alarm(after, Alarm::Transactor(index));
+        }
         if let Step::Delayed { commit, is_needed } = std::mem::replace(&mut self.all[index].step, Step::Idle)
         {
             if self.is_closing {
@@ -257,20 +276,7 @@ impl Transactors {
             Done::Reply(Reply::Transaction(reply)) => Some(reply),
             Done::Reply(Reply::Written { .. }) => Some(Transacted::Committed { results: Vec::new() }),
             Done::Answer(Answer::HomeClock(clock)) => {
-                let Step::Clock(parts) = std::mem::replace(&mut self.all[index].step, Step::Idle) else {
-                    return;
-                };
-                let Some(home) = Coordinator::home_of(&parts) else { return };
-                let id = TransactionId {
-                    expiry: PartitionTime(clock.time.0 + EXPIRY_MS),
-                    home,
-                    generation: clock.generation,
-                    random: world.rng.random(),
-                };
-                let coordinator = Coordinator::new(id, parts);
-                let requests: Vec<_> = coordinator.prepares().collect();
-                self.all[index].step = Step::Prepare(coordinator);
-                return self.send(world, calls, index, requests);
+                return self.prepare(world, calls, index, clock);
             }
             Done::Unknown => None,
             _ if self.all[index].asks_again => None,
@@ -286,6 +292,7 @@ impl Transactors {
                 };
                 match next {
                     Next::Wait => self.all[index].step = Step::Prepare(coordinator),
+                    Next::Commit if self.all[index].pauses => self.pause(world, index, coordinator),
                     Next::Commit if world.rng.random_bool(GIVES_UP) => {
                         self.given_up(world, calls, index, coordinator);
                     }
@@ -327,6 +334,34 @@ impl Transactors {
             step => self.all[index].step = step,
         }
         self.rest(world, index);
+    }
+
+    /// The home's clock is known: asks the other partitions to lock their keys.
+    fn prepare(&mut self, world: &mut World, calls: &mut Calls, index: usize, clock: HomeClock) {
+        let Step::Clock(parts) = std::mem::replace(&mut self.all[index].step, Step::Idle) else {
+            return;
+        };
+        let Some(home) = Coordinator::home_of(&parts) else { return };
+        let pauses = world.now >= self.pause_at;
+        self.all[index].pauses = pauses;
+        let id = TransactionId {
+            expiry: PartitionTime(clock.time.0 + if pauses { FAR_EXPIRY_MS } else { EXPIRY_MS }),
+            home,
+            generation: clock.generation,
+            random: world.rng.random(),
+        };
+        let coordinator = Coordinator::new(id, parts);
+        let requests: Vec<_> = coordinator.prepares().collect();
+        self.all[index].step = Step::Prepare(coordinator);
+        self.send(world, calls, index, requests);
+    }
+
+    /// All clients are paused, this one before its commit.
+    fn pause(&mut self, world: &mut World, index: usize, commit: Coordinator) {
+        world.count("clients paused before a commit");
+        (self.paused_until, self.pause_at) = (world.now + PAUSE, world.now + PAUSE_INTERVAL);
+        self.all[index].step = Step::Delayed { commit, is_needed: true };
+        world.alarm(PAUSE, Alarm::Transactor(index));
     }
 
     /// The client gives up before its commit arrives.

@@ -22,7 +22,7 @@ use crate::node::core::{Core, CoreConfig, Creation, NodeEvent, Output};
 use crate::node::pace::DiskPace;
 use crate::ring::{PartitionCount, RingPosition};
 use crate::time::Timestamp;
-use crate::wire::{Member, Message, NodeRequest, Refusal, Request, Response};
+use crate::wire::{Member, Message, Refusal, Request, Response};
 
 /// How long a forwarded request may take, as in `node::runtime`; waits are bounded by their callers.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
@@ -172,6 +172,8 @@ pub(in crate::node) struct World {
     pub(in crate::node) violation: Option<Violation>,
     /// A leader that is currently cut off, and a key that it led.
     pub(in crate::node) deposed: Option<(NodeId, &'static str)>,
+    /// The machine whose wall clock is wrong, and by how many milliseconds.
+    pub(in crate::node) wrong_clock: Option<(NodeId, i64)>,
     pub(in crate::node) trace: Trace,
     pub(in crate::node) counts: BTreeMap<&'static str, u64>,
     pub(in crate::node) events: BTreeMap<NodeId, Vec<NodeEvent>>,
@@ -193,6 +195,7 @@ impl World {
             judge: Judge::default(),
             violation: None,
             deposed: None,
+            wrong_clock: None,
             trace: Trace::default(),
             counts: BTreeMap::new(),
             events: BTreeMap::new(),
@@ -251,6 +254,7 @@ impl World {
             creation: if joining { Creation::Never } else { Creation::Free },
             discovery_window: Duration::from_secs(2),
             replace_after: self.setting.replace_after,
+            ignores_time_off: false,
             addresses: vec![me.to_string()],
             ticket: String::new().into(),
             durable: machine.is_durable(),
@@ -361,6 +365,8 @@ impl World {
         let Some(machine) = self.machines.get_mut(&node) else { return };
         let shown = machine.clock.show(now);
         if let Some(core) = &mut machine.core {
+            let wrong_ms = self.wrong_clock.filter(|(wrong, _)| *wrong == node).map_or(0, |(_, ms)| ms);
+            core.note_date((WALL_CLOCK_BEGINS_MS + now.as_millis()).saturating_add_signed(wrong_ms), shown);
             work(core, shown);
             self.drain(node);
             self.look_at_disk(node);
@@ -579,13 +585,7 @@ impl World {
         let tag = self.next_tag;
         self.next_tag += 1;
         self.asked.insert((node, tag), asker);
-        let date = WALL_CLOCK_BEGINS_MS + self.now.as_micros() / 1000;
-        self.with(node, |core, now| {
-            if matches!(request, Request::Node(NodeRequest::Recover(_))) {
-                core.note_date(date);
-            }
-            core.request(tag, Box::new(request), now);
-        });
+        self.with(node, |core, now| core.request(tag, Box::new(request), now));
     }
 
     /// A forwarded request will get no response.

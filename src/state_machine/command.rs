@@ -326,6 +326,14 @@ pub enum Operation {
         /// The level; no effect if the partition has it.
         to: Level,
     },
+    /// Note the date, and count for keys the time in which the partition was off; they expire with the next command.
+    /// Proposed by the leader. Answered by [`Reply::Advanced`].
+    SetDate {
+        /// The date at partition time 0, had it always run, in milliseconds of Unix time.
+        epoch_ms: u64,
+        /// Milliseconds to take from every time to live.
+        off_ms: u64,
+    },
 }
 
 impl Operation {
@@ -406,6 +414,7 @@ impl Operation {
             | Self::CompareAndReplace { .. }
             | Self::Clear { .. }
             | Self::Refuse { .. }
+            | Self::SetDate { .. }
             | Self::RaiseLevel { .. } => (0, Ok(())),
         }
     }

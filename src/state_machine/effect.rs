@@ -122,7 +122,7 @@ impl Operation {
             | Self::Settle { .. }
             | Self::Refuse { .. } => first(Member, Target::Records),
             Self::Advance => first(Leader, Target::Records),
-            Self::RaiseLevel { .. } => second(Leader, Target::Records),
+            Self::RaiseLevel { .. } | Self::SetDate { .. } => second(Leader, Target::Records),
         }
     }
 

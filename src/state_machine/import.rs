@@ -14,7 +14,9 @@ use super::StateMachine;
 use super::command::{LimitError, MAX_KEY_BYTES, MAX_VALUE_BYTES, Reply, at_most, check_key, check_ttl};
 use super::kind::Kind;
 use super::kv::Slot;
+use crate::dataset::SCRIPT_PREFIX;
 use crate::id::{FencingToken, Version};
+use crate::level::Level;
 
 /// Maximum number of keys and tokens in one part.
 pub const MAX_IMPORTED: usize = 1024;
@@ -122,6 +124,12 @@ pub(super) fn check_items(items: &[Imported]) -> Result<(), LimitError> {
 }
 
 impl StateMachine {
+    /// Whether a restore may begin. From level 2 on, scripts don't count: applications load them as soon as they connect.
+    pub(super) fn accepts_backup(&self) -> bool {
+        let is_ignored = |name: &[u8]| self.level >= Level::TWO && name.starts_with(SCRIPT_PREFIX.as_bytes());
+        self.is_empty_but_for_datasets() && self.datasets.iter().all(|(name, ..)| is_ignored(name))
+    }
+
     /// Restores one part of a backup, if it is the next.
     pub(super) fn import(
         &mut self,
@@ -132,7 +140,7 @@ impl StateMachine {
     ) -> Reply {
         let mut state = match self.import {
             Some(state) if state.backup == backup => state,
-            _ if number == 0 && self.is_empty() => ImportState { backup, next: 0, kept: 0 },
+            _ if number == 0 && self.accepts_backup() => ImportState { backup, next: 0, kept: 0 },
             _ => return Reply::NotEmpty,
         };
         if number == state.next {
@@ -170,7 +178,7 @@ impl StateMachine {
     /// Everything that a backup can restore: first the keys, then the fencing tokens. Not locks, whose holders do not
     /// know the new swarm, not sessions, and not the [`StateMachine::forgotten_token`].
     pub fn imports(&self) -> impl Iterator<Item = Imported> {
-        let now = self.time;
+        let now = self.calendar.for_keys(self.time);
         let keys = self.keys.iter().map(move |(key, slot)| {
             let ttl_ms = slot.expiry.map(|expiry| expiry.0.saturating_sub(now.0).max(1));
             let (key, value) = (key.to_vec(), slot.value.to_vec());

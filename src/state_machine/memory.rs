@@ -1,7 +1,7 @@
 //! The memory that a partition's state needs, and which operations need more of it.
 
 use super::command::Reply;
-use super::effect::{Step, Target, Write};
+use super::effect::{Target, Write};
 use super::kv::Slot;
 use super::transaction::{Change, Part};
 use super::{Operation, StateMachine};
@@ -36,9 +36,9 @@ impl StateMachine {
                 self.keys.get(key).is_none_or(|Slot { value: old, .. }| old.len() < value.len())
             }
             Target::Key { key, write: Write::Increment, .. } => self.keys.get(key).is_none(),
-            Target::Part(part, Step::Whole) => self.part_needs_memory(part),
-            // Locks and decisions take memory, whatever they are about.
-            Target::Part(_, Step::Prepare | Step::Commit(_)) | Target::Imported(_) => true,
+            // Locked keys and decisions are limited in number, and soon gone.
+            Target::Part(part, _) => self.part_needs_memory(part),
+            Target::Imported(_) => true,
             Target::Dataset { adds, .. } => adds,
             Target::Key { write: Write::Expire { .. } | Write::Delete, .. }
             | Target::AllKeys(_)

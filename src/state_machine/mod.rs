@@ -17,6 +17,7 @@
 //!
 //! **Retries** are recognised by sessions: see [`MAX_DEADLINE`], [`SESSION_TTL`].
 
+mod calendar;
 mod command;
 mod datasets;
 mod effect;
@@ -36,6 +37,7 @@ mod kv;
 mod lock;
 #[cfg(test)]
 mod lock_tests;
+mod log_page;
 mod memory;
 mod protocol_6;
 mod query;
@@ -59,6 +61,8 @@ pub use lock::{
     Claim, ClaimState, ClaimView, LockMode, LockView, MAX_CLAIMS, MAX_HOLDERS, MAX_LEASE_MS, MAX_LISTED,
     MAX_NOTE_BYTES, MAX_RENEWED, MAX_WAITERS, MIN_LEASE_MS,
 };
+pub use log_page::LogPage;
+pub(crate) use log_page::each_command;
 pub(crate) use protocol_6::Translator;
 pub use query::{
     Answer, Entry, KeyBytes, MAX_EVENTS, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, Position, Query, Watch,
@@ -79,6 +83,7 @@ use serde::{Deserialize, Serialize};
 use crate::codec::DecodeError;
 use crate::id::{FencingToken, SwarmId, Version};
 use crate::level::Level;
+use calendar::Calendar;
 use datasets::Datasets;
 use fence::Fences;
 use kv::{Keys, Slot};
@@ -95,6 +100,8 @@ pub struct StateMachine {
     /// The highest level of the operations that its leader accepts. Never decreases.
     level: Level,
     time: PartitionTime,
+    /// The expiries in `keys` are by the time that it gives.
+    calendar: Calendar,
     /// Index of the command applied last.
     applied: u64,
     // Added to log indexes to make versions. Invariant: at most MAX_VERSION_FLOOR; never decreases.
@@ -156,7 +163,7 @@ impl StateMachine {
         self.time = self.time.max(command.time);
         self.applied = index;
         let version = self.version_at(index);
-        while let Some((key, token)) = self.keys.pop_due(self.time) {
+        while let Some((key, token)) = self.keys.pop_due(self.calendar.for_keys(self.time)) {
             if let Some(token) = token {
                 self.fences.remember(&key, token);
             }
@@ -271,6 +278,13 @@ impl StateMachine {
             Operation::Increment { key, by } => self.increment(&key, by, version),
             Operation::Expire { key, ttl_ms } => self.expire(&key, ttl_ms, version),
             Operation::Advance => Reply::Advanced,
+            Operation::SetDate { epoch_ms, off_ms } => {
+                self.calendar = Calendar {
+                    epoch_ms: Some(epoch_ms),
+                    off_ms: self.calendar.off_ms.saturating_add(off_ms),
+                };
+                Reply::Advanced
+            }
             Operation::RaiseLevel { to } => {
                 self.level = self.level.max(to);
                 Reply::Advanced
@@ -353,7 +367,7 @@ impl StateMachine {
         if let Some(token) = slot.token {
             self.fences.accepted(token);
         }
-        let expiry = ttl_ms.map(|ttl| PartitionTime(self.time.0.saturating_add(ttl)));
+        let expiry = ttl_ms.map(|ttl| PartitionTime(self.calendar.for_keys(self.time).0.saturating_add(ttl)));
         self.insert(key, Slot { expiry, ..slot })
     }
 
@@ -428,8 +442,10 @@ impl StateMachine {
     /// Answers a query with the times to live that keys have left at `now`, which may be later than the last command.
     pub fn query_at(&self, query: &Query, now: PartitionTime) -> Answer {
         match query {
-            Query::Get { key } => Answer::Entry(self.keys.entry(key, now)),
-            Query::Scan { prefix, after, limit } => self.keys.page(prefix, after, None, *limit, now),
+            Query::Get { key } => Answer::Entry(self.keys.entry(key, self.calendar.for_keys(now))),
+            Query::Scan { prefix, after, limit } => {
+                self.keys.page(prefix, after, None, *limit, self.calendar.for_keys(now))
+            }
             Query::Keys { from, limit, kind } => self.keys.by_checksum(*from, *limit, *kind),
             Query::Lock { name } => Answer::Lock(self.locks.view(name, self.time)),
             Query::Claim { name, claim } => Answer::Claim(self.locks.claim_state(name, *claim)),
@@ -437,9 +453,13 @@ impl StateMachine {
             Query::Dataset { name, with_blocks } => Answer::Dataset(self.datasets.get(name, *with_blocks)),
             Query::Datasets { after, limit } => self.datasets.page(after, *limit),
             Query::HomeClock => Answer::HomeClock(HomeClock { time: now, generation: self.generation }),
-            Query::Contents => {
-                Answer::Contents { empty: self.is_empty(), import: self.import, keys: self.keys.len() as u64 }
-            }
+            // Only the leader answers it, from its log.
+            Query::Log { .. } => Answer::Log(None),
+            Query::Contents => Answer::Contents {
+                empty: self.accepts_backup(),
+                import: self.import,
+                keys: self.keys.len() as u64,
+            },
         }
     }
 
@@ -447,7 +467,7 @@ impl StateMachine {
     pub fn look(&self, watch: &Watch) -> Option<Answer> {
         match watch {
             Watch::Key { key, seen } if self.version(key) != *seen && !self.key_locks.refuses_read(key) => {
-                Some(Answer::Entry(self.keys.entry(key, self.time)))
+                Some(Answer::Entry(self.keys.entry(key, self.calendar.for_keys(self.time))))
             }
             Watch::Claim { name, claim } => match self.locks.claim_state(name, *claim) {
                 ClaimState::Waiting { .. } => None,
@@ -482,13 +502,13 @@ impl StateMachine {
 
     /// The keys that expire at a partition time.
     pub fn keys_due(&self, at: PartitionTime) -> impl Iterator<Item = &[u8]> {
-        self.keys.due_by(at)
+        self.keys.due_by(self.calendar.for_keys(at))
     }
 
     /// When the next key, lease or session is due: the leader then proposes [`Operation::Advance`].
     pub fn next_due(&self) -> Option<PartitionTime> {
         let due = [
-            self.keys.next_due(),
+            self.keys.next_due().map(|expiry| self.calendar.for_partition(expiry)),
             self.locks.next_due(),
             self.sessions.next_due(),
             self.decisions.next_due(),
@@ -514,10 +534,13 @@ impl StateMachine {
     /// Whether the partition holds nothing that a client may rely on: no key, no lock, no dataset, no fencing token,
     /// and no transaction that another partition may still need.
     pub fn is_empty(&self) -> bool {
+        self.datasets.is_empty() && self.is_empty_but_for_datasets()
+    }
+
+    fn is_empty_but_for_datasets(&self) -> bool {
         self.len() == 0
             && self.locks.is_empty()
             && self.fences.is_empty()
-            && self.datasets.is_empty()
             && self.key_locks.is_empty()
             && self.decisions.is_settled()
     }

@@ -8,6 +8,7 @@ use super::datasets::{MAX_LISTED_DATASETS, SealedDataset};
 use super::import::ImportState;
 use super::kind::{KeyEvent, Kind};
 use super::lock::{Claim, ClaimState, LockView, MAX_LISTED};
+use super::log_page::LogPage;
 use super::transaction::HomeClock;
 use crate::id::Version;
 
@@ -90,6 +91,15 @@ pub enum Query {
         /// Only keys with this kind of value; `None`: all.
         kind: Option<Kind>,
     },
+    /// The commands that the partition has applied, for a backup. Answered by [`Answer::Log`].
+    Log {
+        /// Identifies the backup: a random number.
+        reader: u64,
+        /// Start after this index; `None`: after the last command.
+        after: Option<u64>,
+        /// Whether the reader will ask again: the leader then keeps the commands after that index for a while.
+        keep: bool,
+    },
 }
 
 impl Query {
@@ -105,6 +115,7 @@ impl Query {
             | Self::Locks { .. }
             | Self::Contents
             | Self::Datasets { .. }
+            | Self::Log { .. }
             | Self::HomeClock => None,
         }
     }
@@ -125,7 +136,7 @@ impl Query {
             Self::Scan { prefix, after, .. } => [("prefix", prefix), ("key to continue from", after)]
                 .into_iter()
                 .try_for_each(|(what, bytes)| at_most(what, bytes.len(), MAX_KEY_BYTES)),
-            Self::Contents | Self::HomeClock | Self::Keys { .. } => Ok(()),
+            Self::Contents | Self::HomeClock | Self::Keys { .. } | Self::Log { .. } => Ok(()),
         }
     }
 }
@@ -202,6 +213,8 @@ pub enum Answer {
     },
     /// To [`Watch::Turn`].
     Turn,
+    /// To [`Query::Log`]. `None`: the replica doesn't have these commands.
+    Log(Option<LogPage>),
 }
 
 /// A change to wait for.

@@ -114,6 +114,7 @@ fn need_of_query(query: &Query) -> Need<'_> {
             Need::READ_ALL
         }
         Query::Contents | Query::HomeClock => Need::Nothing,
+        Query::Log { .. } => Need::Admin,
     }
 }
 

@@ -186,6 +186,7 @@ impl Request {
         match self {
             Self::Write { operation, .. } => operation.effect().level,
             Self::Node(request) => request.level(),
+            Self::Read { query: Query::Log { .. }, .. } => Level::TWO,
             Self::Read { .. }
             | Self::Renew { .. }
             | Self::Wait { .. }

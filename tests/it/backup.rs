@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
+use futures::TryStreamExt as _;
 use roundtable::client::{BackupError, Error, RestoreError};
+use roundtable::dataset::Format;
 use roundtable::id::FencingToken;
 use roundtable::node::Connection;
 use tokio::task::JoinSet;
@@ -148,4 +150,40 @@ async fn a_backup_survives_a_leaving_node_and_fails_without_quorum() {
     let failed = within("backup fails", client_of(&first).backup(&mut Vec::new(), |_| {})).await;
     let Err(BackupError::Partition { error, .. }) = failed else { panic!("{failed:?}") };
     assert_eq!(error, Error::NoQuorum);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn datasets_and_scripts_come_back_into_a_swarm_that_has_a_script() {
+    let lines = "a line\n".repeat(200_000);
+    let machines = [machine(), machine(), machine()];
+    let old = start(on(&machines[0]).partitions(2)).await;
+    let write = async |node, name: &str, text: &str| {
+        let mut writer = client_of(node).dataset(name).create(Format::Lines).await.unwrap();
+        writer.write(text.as_bytes()).await.unwrap();
+        writer.finish().await.unwrap();
+    };
+    write(&old, "words", &lines).await;
+    write(&old, ".script/1", "return 1\n").await;
+    let (mut all, mut small) = (Vec::new(), Vec::new());
+    let summary = client_of(&old).backup(&mut all, |_| {}).await.unwrap();
+    assert_eq!((summary.datasets, summary.scripts, summary.left_out), (1, 1, 0));
+    let summary = client_of(&old).backup_without_datasets(&mut small, |_| {}).await.unwrap();
+    assert_eq!((summary.datasets, summary.scripts, summary.left_out), (0, 1, 1));
+
+    let new = start(on(&machines[1]).partitions(3)).await;
+    write(&new, ".script/2", "return 2\n").await;
+    let client = client_of(&new);
+    for (datasets, kept) in [(1, 0), (0, 1)] {
+        let restored = client.restore(&mut Cursor::new(&all), |_| {}).await.unwrap();
+        assert_eq!((restored.datasets, restored.scripts, restored.datasets_kept), (datasets, 1, kept));
+    }
+    for (name, text) in [("words", &*lines), (".script/1", "return 1\n"), (".script/2", "return 2\n")] {
+        let blocks: Vec<_> = client.dataset(name).read().await.unwrap().blocks().try_collect().await.unwrap();
+        assert!(blocks.concat() == text.as_bytes(), "{name}");
+    }
+    // Another dataset is data.
+    let other = start(on(&machines[2]).partitions(1)).await;
+    write(&other, "mine", "").await;
+    let refused = client_of(&other).restore(&mut Cursor::new(&small), |_| {}).await;
+    assert!(matches!(refused, Err(RestoreError::NotEmpty)), "{refused:?}");
 }

@@ -120,6 +120,9 @@ pub(super) struct Up {
     /// Rebuild a crashed node's replicas on other nodes after this time; by default 30s
     #[arg(long, value_name = "TIME", env = "ROUNDTABLE_REPLACE_AFTER", hide_env_values = true, value_parser = parse_duration)]
     replace_after: Option<Duration>,
+    /// Don't let keys expire by the time in which the swarm was off; for machines whose clock may be wrong at the start
+    #[arg(long, env = "ROUNDTABLE_IGNORE_TIME_OFF", hide_env_values = true)]
+    ignore_time_off: bool,
     /// Space for datasets on this node, for example 20GiB; by default 16GiB
     #[arg(long, value_name = "SIZE", env = "ROUNDTABLE_DATA_LIMIT", hide_env_values = true, value_parser = parse_bytes)]
     data_limit: Option<u64>,
@@ -526,6 +529,9 @@ impl Up {
         }
         if let Some(limit) = self.job_memory {
             node = node.job_memory(limit);
+        }
+        if self.ignore_time_off {
+            node = node.ignore_time_off();
         }
         if let Some(grace) = self.replace_after {
             node = node.replace_after(grace);

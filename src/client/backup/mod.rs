@@ -1,7 +1,9 @@
 //! Writes all keys of a swarm to a file, and restores them into an empty swarm.
 //!
-//! `file` defines the format, `fetch` reads the partitions of a swarm, `restore` writes them back.
+//! `file` defines the format, `fetch` reads the partitions of a swarm, `cut` keeps transactions whole, `restore`
+//! writes the partitions back. `blocks::backup` adds datasets, and has the methods of the client.
 
+mod cut;
 mod fetch;
 mod file;
 mod restore;
@@ -12,5 +14,8 @@ pub use fetch::{BackupError, BackupProgress, BackupSummary};
 pub use file::FileError;
 pub use restore::{RESTORE_LEAP, RestoreError, RestoreProgress, RestoreSummary};
 
-pub(super) use fetch::backup;
-pub(super) use restore::restore;
+#[cfg(any(test, feature = "sim"))]
+pub(crate) use cut::{Completion, Cutter};
+pub(crate) use fetch::fetch_keys;
+pub(crate) use file::{Reader, Section, Writer};
+pub(crate) use restore::restore_keys;

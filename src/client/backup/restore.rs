@@ -9,11 +9,10 @@
 //! They depend only on the file and the number of partitions of the swarm.
 
 use std::collections::BTreeMap;
-use std::io::SeekFrom;
 use std::sync::Arc;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use tokio::io::{AsyncRead, AsyncSeek, AsyncSeekExt};
+use tokio::io::{AsyncRead, AsyncSeek};
 
 use super::super::call::{Action, Call, Outcome, PartitionRef, unexpected};
 use super::super::router::partition_of;
@@ -22,7 +21,7 @@ use super::file::{FileError, Reader};
 use crate::id::{FencingToken, PartitionId, SwarmId, Version};
 use crate::state_machine::{
     Answer, ImportState, Imported, MAX_IMPORTED, MAX_IMPORTED_BYTES, MAX_VERSION_FLOOR, Operation, Query,
-    Reply,
+    Reply, StateMachine,
 };
 use crate::wire::{Rpc, SwarmView};
 
@@ -32,8 +31,7 @@ pub const RESTORE_LEAP: u64 = 1 << 40;
 
 /// Partitions written to in parallel.
 const CONCURRENT_PARTITIONS: usize = 16;
-/// Bytes of keys and values to read ahead, so that several partitions can be written to in parallel. The last partition
-/// read may exceed it.
+/// Bytes of keys and values to read ahead, so that several partitions can be written to in parallel.
 const AHEAD_BYTES: usize = 16 * 1024 * 1024;
 
 /// The progress of a restore.
@@ -63,6 +61,12 @@ pub struct RestoreSummary {
     pub kept: u64,
     /// Every new version and token is higher than this.
     pub above: Version,
+    /// Datasets that were restored, without scripts.
+    pub datasets: u64,
+    /// Scripts of Redis clients in the backup.
+    pub scripts: u64,
+    /// Datasets that were not restored, because their names exist: an earlier restore or another client wrote them.
+    pub datasets_kept: u64,
 }
 
 /// Why a restore failed, and what the swarm holds.
@@ -92,6 +96,14 @@ pub enum RestoreError {
         #[source]
         error: Box<RestoreError>,
     },
+    /// A dataset could not be written. Only as the cause of [`RestoreError::Interrupted`].
+    #[error("the dataset `{}` could not be written: {reason}", name.escape_ascii())]
+    Dataset {
+        /// Its name.
+        name: Vec<u8>,
+        /// The cause.
+        reason: String,
+    },
 }
 
 /// What the verified file contains.
@@ -117,17 +129,17 @@ impl Verified {
     }
 }
 
-pub(in crate::client) async fn restore<R: Rpc, F: AsyncRead + AsyncSeek + Unpin + Send>(
+/// Verifies a backup, and restores its partitions. The summary lacks what follows them.
+pub(crate) async fn restore_keys<R: Rpc, F: AsyncRead + AsyncSeek + Unpin + Send>(
     client: &Client<R>,
-    file: &mut F,
+    reader: &mut Reader<'_, F>,
     mut progress: impl FnMut(RestoreProgress) + Send,
 ) -> Result<RestoreSummary, RestoreError> {
     let mut done = RestoreProgress::default();
-    let begin = file.stream_position().await.map_err(FileError::Io)?;
     // Fail early if there is no swarm.
     let view = client.known_view().await?;
-    let verified = verify(file, |bytes| {
-        done.verified += bytes;
+    let verified = verify(reader, |bytes| {
+        done.verified = bytes;
         progress(done);
     })
     .await?;
@@ -146,36 +158,40 @@ pub(in crate::client) async fn restore<R: Rpc, F: AsyncRead + AsyncSeek + Unpin 
     let begun =
         target.all(partitions, |target, place| target.import(place, 0, verified.first_part())).await?;
 
-    file.seek(SeekFrom::Start(begin)).await.map_err(FileError::Io)?;
-    let mut reader = Reader::begin(file).await.map_err(|error| interrupted(error.into(), done))?;
-    let header = reader.header().clone();
     let mut parts = Parts::new(Arc::clone(&view), &begun);
-    let mut before = 0;
-    loop {
-        let next = reader.next().await.map_err(|error| interrupted(error.into(), done))?;
-        let is_last = next.is_none();
-        if let Some((_, state, _)) = next {
-            for item in state.imports().filter(|item| verified.includes(item)) {
-                parts.push(item);
+    let mut report = |parts: &Parts| {
+        done.keys = parts.skipped + parts.put_back;
+        progress(done);
+    };
+    let restored = async {
+        while let Some(state) = reader.next().await? {
+            for item in state.imports() {
+                if verified.includes(&item) {
+                    parts.push(item);
+                }
+                if parts.bytes >= AHEAD_BYTES {
+                    target.send(&mut parts).await?;
+                    report(&parts);
+                }
             }
-            before += parts.end_partition();
+            parts.end_partition();
         }
-        if !is_last && parts.bytes < AHEAD_BYTES {
-            continue;
-        }
-        done.keys = before + parts.put_back;
-        progress(done);
-        let sent = target.send(&mut parts).await;
-        done.keys = before + parts.put_back;
-        progress(done);
-        sent.map_err(|error| interrupted(error, done))?;
-        if is_last {
-            break;
-        }
-    }
-    let kept = parts.kept.values().sum();
-    let (swarm, name, keys) = (header.swarm, header.name, verified.keys);
-    Ok(RestoreSummary { swarm, name, keys, before, kept, above: verified.above })
+        target.send(&mut parts).await
+    };
+    let restored = restored.await;
+    report(&parts);
+    restored.map_err(|error| interrupted(error, done))?;
+    Ok(RestoreSummary {
+        swarm: reader.header().swarm,
+        name: reader.header().name.clone(),
+        keys: verified.keys,
+        before: parts.skipped,
+        kept: parts.kept.values().sum(),
+        above: verified.above,
+        datasets: 0,
+        scripts: 0,
+        datasets_kept: 0,
+    })
 }
 
 /// An error after the first part was restored, or may have been.
@@ -183,22 +199,20 @@ fn interrupted(error: RestoreError, done: RestoreProgress) -> RestoreError {
     RestoreError::Interrupted { keys: done.keys, of: done.of, error: Box::new(error) }
 }
 
-/// Reads the whole file once.
-async fn verify<F: AsyncRead + Unpin + Send>(
-    file: &mut F,
-    mut progress: impl FnMut(u64) + Send,
+/// Reads the whole file.
+async fn verify<F: AsyncRead + AsyncSeek + Unpin + Send>(
+    reader: &mut Reader<'_, F>,
+    progress: impl FnMut(u64) + Send,
 ) -> Result<Verified, RestoreError> {
-    let mut reader = Reader::begin(file).await?;
     let mut keys = 0;
     let mut highest = Version(0);
     let mut forgotten = FencingToken(0);
-    while let Some((_, state, bytes)) = reader.next().await? {
+    let look = |state: &StateMachine| {
         keys += state.len() as u64;
         highest = highest.max(state.highest());
         forgotten = forgotten.max(state.forgotten_token());
-        progress(bytes);
-    }
-    let checksum = reader.end().await?;
+    };
+    let checksum = reader.verify(look, progress).await?;
     let above = highest.0.checked_add(RESTORE_LEAP).filter(|above| *above <= MAX_VERSION_FLOOR);
     let above = Version(above.ok_or(RestoreError::Exhausted)?);
     let (name, _) = checksum.split_first_chunk().unwrap_or((&[0; 16], &[]));
@@ -216,13 +230,13 @@ struct Parts {
     /// The open parts, with their size in bytes.
     open: BTreeMap<PartitionId, (usize, Vec<Imported>)>,
     closed: BTreeMap<PartitionId, Vec<(u64, Vec<Imported>)>>,
-    /// Total bytes of `open` and `closed`.
+    /// Total bytes of `closed`.
     bytes: usize,
     /// Keys of the parts that were sent.
     put_back: u64,
     /// Keys that each partition did not restore because they had been written, as last reported.
     kept: BTreeMap<PartitionId, u64>,
-    /// Keys that an earlier restore has restored, since the last `end_partition`.
+    /// Keys that an earlier restore has restored.
     skipped: u64,
 }
 
@@ -252,18 +266,16 @@ impl Parts {
             let items = std::mem::take(open);
             self.close(partition, items);
         }
-        self.bytes += bytes;
         let (open_bytes, open) = self.open.entry(partition).or_default();
         *open_bytes = if open.is_empty() { bytes } else { *open_bytes + bytes };
         open.push(item);
     }
 
-    /// Closes all parts. Returns the number of keys, since the last call, that need not be sent.
-    fn end_partition(&mut self) -> u64 {
+    /// Closes all parts.
+    fn end_partition(&mut self) {
         for (partition, (_, items)) in std::mem::take(&mut self.open) {
             self.close(partition, items);
         }
-        std::mem::take(&mut self.skipped)
     }
 
     fn close(&mut self, partition: PartitionId, items: Vec<Imported>) {
@@ -271,9 +283,9 @@ impl Parts {
         let number = self.numbers[at];
         self.numbers[at] += 1;
         if number < self.begun[at] {
-            self.bytes -= items.iter().map(Imported::bytes).sum::<usize>();
             self.skipped += keys(&items);
         } else {
+            self.bytes += size_of_val(items.as_slice()) + items.iter().map(Imported::bytes).sum::<usize>();
             self.closed.entry(partition).or_default().push((number, items));
         }
     }

@@ -33,7 +33,7 @@ async fn value(client: &Client<Net>, key: &str) -> Option<Vec<u8>> {
 
 /// A client of a swarm with `keys` keys.
 async fn swarm_with(keys: usize) -> Client<Net> {
-    let client = Net::of(OLD, 8).client();
+    let client = Net::of(OLD, 8).upgraded().client();
     for key in 0..keys {
         client.put(format!("key{key}"), format!("value{key}")).await.unwrap();
     }
@@ -190,9 +190,9 @@ async fn a_file_that_is_not_what_was_written_is_refused_before_anything_is_chang
     assert_eq!(net.states(), untouched);
     // The format follows the magic.
     let mut later = file.clone();
-    later[18] = 3;
+    later[18] = 4;
     let error = put_back(&new, &later).await.unwrap_err();
-    assert!(matches!(error, RestoreError::File(FileError::Format(3))), "{error}");
+    assert!(matches!(error, RestoreError::File(FileError::Format(4))), "{error}");
     let error = put_back(&new, b"something else entirely").await.unwrap_err();
     assert!(matches!(error, RestoreError::File(FileError::NotABackup)), "{error}");
     assert_eq!(net.states(), untouched);
@@ -284,4 +284,57 @@ async fn a_token_that_no_lock_has_issued_is_not_restored() {
     put_back(&new, &file).await.unwrap();
     let guard = new.lock("lock").acquire().await.unwrap();
     assert!(new.put_fenced("k", "w", guard.token()).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bank_has_its_total_although_transfers_go_on_and_logs_are_lost() {
+    const ACCOUNTS: i64 = 40;
+    let net = Net::of(OLD, 8).upgraded();
+    let old = net.client();
+    for account in 0..ACCOUNTS {
+        old.put(format!("{account}"), "100").await.unwrap();
+        old.put(format!("filler{account}"), [0; 500]).await.unwrap();
+    }
+    // Lost requests and answers make the backup take time.
+    net.trouble(5);
+    let writer = net.client_drawing(3);
+    let transfers = async {
+        for number in 0.. {
+            let (from, to) = (number % ACCOUNTS, (number * 7 + 1) % ACCOUNTS);
+            let transfer =
+                writer.transaction().increment(format!("{from}"), -number).increment(format!("{to}"), number);
+            drop(transfer.commit().await);
+            sleep(MS).await;
+        }
+    };
+    let (mut file, mut is_lost) = (Vec::new(), false);
+    let lose_once = |progress: BackupProgress| {
+        if progress.partitions == 5 && !std::mem::replace(&mut is_lost, true) {
+            net.lose_logs();
+        }
+    };
+    tokio::select! {
+        summary = old.backup(&mut file, lose_once) => assert!(summary.unwrap().whole_transactions),
+        () = transfers => unreachable!("they never end"),
+    }
+    let new = Net::of(NEW, 3).client_drawing(2);
+    put_back(&new, &file).await.unwrap();
+    let mut balances = Vec::new();
+    for account in 0..ACCOUNTS {
+        let balance = String::from_utf8(value(&new, &format!("{account}")).await.unwrap()).unwrap();
+        balances.push(balance.parse::<i64>().unwrap());
+    }
+    assert!(balances.iter().any(|balance| *balance != 100), "nothing was transferred");
+    assert_eq!(balances.iter().sum::<i64>(), ACCOUNTS * 100);
+}
+
+#[tokio::test(start_paused = true)]
+async fn before_the_upgrade_is_finished_a_backup_has_the_older_format_and_says_so() {
+    let old = Net::of(OLD, 2).client();
+    old.put("key0", "value0").await.unwrap();
+    let (file, summary) = backup_of(&old).await.unwrap();
+    assert_eq!((file[18], summary.whole_transactions), (2, false));
+    let new = Net::of(NEW, 3).client_drawing(2);
+    put_back(&new, &file).await.unwrap();
+    assert_all_there(&new, 1).await;
 }

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::super::*;
 use crate::channels::Mailboxes;
+use crate::level::{Level, UNFINISHED};
 use crate::membership::MemberState;
 use crate::replication::Turns;
 use crate::state_machine::{
@@ -70,6 +71,8 @@ pub(super) struct World {
     pub(super) others: BTreeMap<NodeId, SwarmId>,
     pub(super) behaviours: BTreeMap<NodeId, NodeBehaviour>,
     pub(super) partitions: Vec<StateMachine>,
+    /// The encoded commands of each partition, with their indexes.
+    logs: BTreeMap<PartitionId, Vec<(u64, Vec<u8>)>>,
     pub(super) start: Instant,
     /// Since when the partitions' time stands still, as it does without a leader; and how long it has stood before.
     pub(super) stopped: Option<Instant>,
@@ -115,6 +118,7 @@ impl Net {
             others: BTreeMap::new(),
             behaviours: BTreeMap::new(),
             partitions: vec![StateMachine::default(); partitions as usize],
+            logs: BTreeMap::new(),
             start: Instant::now(),
             stopped: None,
             stood: Duration::ZERO,
@@ -143,6 +147,19 @@ impl Net {
     /// Refuses the next `pieces` requests for a piece of an export: the export is gone.
     pub(crate) fn lose_exports(&self, pieces: usize) {
         self.world().gone = pieces;
+    }
+
+    /// Raises all partitions to the latest level.
+    pub(crate) fn upgraded(self) -> Self {
+        for state in &mut self.world().partitions {
+            *state = StateMachine::at(Level::LATEST);
+        }
+        self
+    }
+
+    /// Drops the logs of all partitions, as new leaders may have.
+    pub(crate) fn lose_logs(&self) {
+        self.world().logs.clear();
     }
 
     /// The states of all partitions.
@@ -275,6 +292,10 @@ impl World {
         let passed = self.stopped.unwrap_or_else(Instant::now).duration_since(self.start + self.stood);
         let elapsed = u64::try_from(passed.as_millis()).unwrap();
         let command = Command { time: PartitionTime(elapsed), origin, operation };
+        // Only for backups.
+        if let Some(log) = self.logs.get_mut(&partition) {
+            log.push((self.index, crate::codec::encode(&command)));
+        }
         self.partitions[partition.0 as usize].apply(self.index, command)
     }
 
@@ -328,6 +349,20 @@ impl World {
                 self.settle();
                 Response::Reply(reply)
             }
+            Request::Read { partition, query: Query::Log { after, .. }, .. } => {
+                let state = &self.partitions[partition.0 as usize];
+                if state.level() < Level::TWO {
+                    return Response::Refused(Refusal::BadRequest(UNFINISHED.to_owned()));
+                }
+                if after.is_none() {
+                    self.logs.entry(*partition).or_default();
+                }
+                let page = self.logs.get(partition).map(|log| {
+                    let later = log.iter().filter(|(index, _)| *index > after.unwrap_or(self.index));
+                    state.page_of(later.map(|(index, command)| (*index, &command[..])), self.index)
+                });
+                Response::Answer { answer: Answer::Log(page), stale: false }
+            }
             Request::Read { partition, consistency, query, .. } => {
                 self.advance(*partition);
                 let state = &self.partitions[partition.0 as usize];
@@ -340,7 +375,7 @@ impl World {
                 }
             }
             Request::Export { partition, .. } => {
-                let export = self.partitions[partition.0 as usize].snapshot();
+                let export = self.partitions[partition.0 as usize].export().next_piece(usize::MAX);
                 self.exports.push(export);
                 Response::Exported { node: self.leader, export: self.exports.len() as u64 }
             }

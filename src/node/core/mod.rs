@@ -63,6 +63,8 @@ pub(super) struct CoreConfig {
     pub(super) discovery_window: Duration,
     /// How long a dead member keeps its position on the ring.
     pub(super) replace_after: Duration,
+    /// Whether keys don't age while their partition is off.
+    pub(super) ignores_time_off: bool,
     /// Where this node listens.
     pub(super) addresses: Vec<String>,
     /// The ticket with which other nodes join.
@@ -396,10 +398,11 @@ impl Core {
         }
     }
 
-    /// Sets the wall clock's time, in milliseconds of Unix time. Needed before a request to recover.
-    pub(super) fn note_date(&mut self, unix_ms: u64) {
+    /// Sets the wall clock's time, in milliseconds of Unix time. Needed before each deadline, and before a request to
+    /// recover.
+    pub(super) fn note_date(&mut self, unix_ms: u64, now: Timestamp) {
         if let Stage::Serving(swarm) = &mut self.stage {
-            swarm.note_date(unix_ms);
+            swarm.note_date(unix_ms, now);
         }
     }
 

@@ -232,7 +232,9 @@ impl Runtime {
                 self.core.persist_snapshot(partition);
             }
             if self.core.next_deadline(now) <= now {
-                self.core.handle_deadline(self.clock.now());
+                let now = self.clock.now();
+                self.core.note_date(Clock::unix_ms(), now);
+                self.core.handle_deadline(now);
             }
         }
     }
@@ -397,7 +399,7 @@ impl Runtime {
             Request::Node(NodeRequest::Recover(_))
                 | Request::Write { operation: Operation::RaiseVersions { .. }, .. }
         ) {
-            self.core.note_date(Clock::unix_ms());
+            self.core.note_date(Clock::unix_ms(), self.clock.now());
         }
         self.core.request(tag, request, now);
     }

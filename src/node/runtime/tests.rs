@@ -38,6 +38,7 @@ fn config_of_a_node() -> CoreConfig {
         creation: Creation::Never,
         discovery_window: Duration::ZERO,
         replace_after: Duration::ZERO,
+        ignores_time_off: false,
         addresses: Vec::new(),
         ticket: String::new().into(),
         durable: false,

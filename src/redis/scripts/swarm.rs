@@ -23,7 +23,7 @@ use crate::time::Timestamp;
 use crate::wire::Rpc;
 
 /// Prefix of the names of datasets that are scripts; the hash follows.
-const PREFIX: &str = ".script/";
+const PREFIX: &str = crate::dataset::SCRIPT_PREFIX;
 /// Bytes per record of such a dataset.
 const RECORD_BYTES: usize = 64 * 1024;
 /// A server adds no more scripts when the swarm has this many. Only a program that writes a new text for each call

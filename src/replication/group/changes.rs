@@ -170,6 +170,18 @@ impl Group {
         Ok(())
     }
 
+    /// A replica can be elected before it applies the change that takes its vote. The core would let it lead on, and
+    /// confirm its reads without asking, if one voter is left: which can elect itself at any time.
+    pub(super) fn resign_without_vote(&mut self) {
+        if self.doomed || !self.is_leader() || self.voting.votes(self.id.0) {
+            return;
+        }
+        // The voters learn that the change is committed. They elect a leader when they no longer hear this one.
+        self.raw.raft.bcast_append();
+        let term = self.raw.raft.term;
+        self.raw.raft.become_follower(term, raft::INVALID_ID);
+    }
+
     /// Removes the replicas that are in no configuration any more, and tells them.
     fn retire_removed(&mut self, shared: &mut Shared) {
         let voting = &self.voting;
@@ -226,6 +238,8 @@ impl Group {
             return false;
         }
         self.flush_batch(shared);
+        // The successor continues from this time.
+        self.stamp(shared);
         let Some(lead) = &mut self.lead else {
             return false;
         };

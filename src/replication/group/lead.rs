@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::contention::{Turns, begin_turns};
+use super::dates::Dates;
 use super::disk_full::FollowerDisk;
+use super::readers::Readers;
 use super::reads::{Read, Round};
 use super::recent::{ChangeWait, Recent};
 use super::transfers::CatchingUp;
@@ -30,6 +32,7 @@ pub(super) struct Lead {
     pub(super) elapsed: Duration,
     pub(super) counted: Timestamp,
     pub(super) stamp: PartitionTime,
+    pub(super) dates: Dates,
     pub(super) lease_until: Timestamp,
     /// A transfer was started in this term: its order to campaign may still be on its way, and votes in a transfer
     /// override vote guards. So this leader serves no more lease reads.
@@ -50,6 +53,7 @@ pub(super) struct Lead {
     pub(super) turns: Turns,
     /// `None`: nobody watches a prefix, or listens to events.
     pub(super) recent: Option<Recent>,
+    pub(super) readers: Readers,
     pub(super) advancing: bool,
     /// The commit index when followers were last told.
     pub(super) told: u64,
@@ -86,6 +90,7 @@ impl Lead {
             elapsed: Duration::ZERO,
             counted: now,
             stamp: time,
+            dates: Dates::default(),
             lease_until: Timestamp::ZERO,
             transferred: false,
             transfer_until: None,
@@ -98,6 +103,7 @@ impl Lead {
             wanted: BTreeMap::new(),
             turns: Turns::default(),
             recent: None,
+            readers: Readers::new(),
             advancing: false,
             told: 0,
             told_to_all: 0,
@@ -126,6 +132,7 @@ impl Group {
             begin_turns(lead.turns.expire(now), shared);
         }
         self.propose_advance(shared);
+        self.keep_date(shared);
         let joint = !self.voting.outgoing.is_empty();
         let pending_conf = self.raw.raft.has_pending_conf();
         if self.lead.as_ref().is_some_and(|lead| lead.transfer_until.is_some_and(|until| now >= until)) {
@@ -153,13 +160,16 @@ impl Group {
     /// The state machine's time advances only with log entries: when something is due, the leader proposes one.
     fn propose_advance(&mut self, shared: &mut Shared) {
         let due = self.machine.next_due();
-        let transferring = self.raw.raft.lead_transferee.is_some();
         let stamp = self.stamp(shared);
-        let advance = self
-            .lead
-            .as_ref()
-            .is_some_and(|lead| !lead.advancing && !transferring && due.is_some() && due <= stamp);
-        if advance
+        if due.is_some() && due <= stamp {
+            self.advance(shared);
+        }
+    }
+
+    /// Logs the partition's time, unless that is under way.
+    pub(super) fn advance(&mut self, shared: &mut Shared) {
+        let transferring = self.raw.raft.lead_transferee.is_some();
+        if self.lead.as_ref().is_some_and(|lead| !lead.advancing && !transferring)
             && self.enqueue(None, None, Operation::Advance, shared).is_ok()
             && let Some(lead) = &mut self.lead
         {

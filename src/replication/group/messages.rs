@@ -4,6 +4,7 @@
 //! checked here, against the roster (a replica sends only from its own node) and against the core's assertions; invalid
 //! messages are dropped and counted. No message, however malformed, may make the driver panic.
 
+use super::clock::Told;
 use super::{Group, Shared};
 use crate::id::{NodeId, PartitionId, ReplicaId};
 use crate::mutation::{Mutation, planted};
@@ -207,7 +208,12 @@ impl Group {
                 }
             }
         }
-        let core = convert::to_core(from, self.id, message);
-        self.raw.step(core).is_ok()
+        self.learn_date(from, &mut message, shared);
+        let told = Told::take(&mut message);
+        // Before a vote makes this replica the leader, and after an append has extended its log.
+        self.learn_time(told);
+        let stepped = self.raw.step(convert::to_core(from, self.id, message));
+        self.learn_time(told);
+        stepped.is_ok()
     }
 }

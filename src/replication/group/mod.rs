@@ -4,8 +4,11 @@
 //! that order. Every other rule has its own module, together with its constants:
 //!
 //! - `proposals`: adds commands to the log, applies them, and answers the proposers;
+//! - `clock`: carries the partition's time from one leader to the next;
+//! - `dates`: counts for keys the time without a leader, by wall clocks;
 //! - `numbers`: keeps versions and fencing tokens comparable across partitions;
 //! - `reads`: decides when the state is recent enough to be read;
+//! - `readers`: lets backups read the log;
 //! - `recent`: which keys changed, for those who watch a prefix;
 //! - `changes`: configuration changes, leadership transfers, removed replicas;
 //! - `elections`: votes and campaigns;
@@ -19,13 +22,16 @@
 
 mod backlog;
 mod changes;
+mod clock;
 mod contention;
+mod dates;
 mod disk_full;
 mod elections;
 mod lead;
 mod messages;
 mod numbers;
 mod proposals;
+mod readers;
 mod reads;
 mod recent;
 mod recovery;
@@ -51,6 +57,7 @@ use crate::state_machine::StateMachine;
 use crate::time::Timestamp;
 #[cfg(test)]
 pub(crate) use contention::Turns;
+pub(super) use dates::Reading;
 pub(super) use disk_full::Full;
 use lead::Lead;
 use proposals::{MAX_UNCOMMITTED_BYTES, Pending};
@@ -86,6 +93,8 @@ pub(super) struct Group {
     campaign_at: Option<Timestamp>,
     campaigns: u32,
     lead: Option<Lead>,
+    /// The partition's time, as far as leaders have told it.
+    told: clock::Told,
     batch: Vec<(Option<u64>, Bytes)>,
     batch_bytes: usize,
     pending: VecDeque<Pending>,
@@ -184,6 +193,7 @@ impl Group {
             campaign_at: None,
             campaigns: 0,
             lead: None,
+            told: clock::Told::default(),
             batch: Vec::new(),
             batch_bytes: 0,
             pending: VecDeque::new(),

@@ -153,6 +153,7 @@ impl Group {
     fn holds_lease(&self, now: Timestamp) -> bool {
         self.is_leader()
             && self.raw.store().applied().1 == self.raw.raft.term
+            && !self.awaits_time_off(now)
             && self.lead.as_ref().is_some_and(|lead| {
                 let runs = now < lead.lease_until
                     || (lead.lease_until > Timestamp::ZERO && planted(Mutation::StaleLease));
@@ -218,8 +219,8 @@ impl Group {
 
     /// Answers the reads whose round is confirmed and whose index is applied. Returns whether it started a new round.
     pub(super) fn finish_round(&mut self, shared: &mut Shared) -> bool {
-        let applied = self.applied();
-        let Some(lead) = &mut self.lead else {
+        let (applied, waits) = (self.applied(), self.awaits_time_off(shared.now));
+        let Some(lead) = self.lead.as_mut().filter(|_| !waits) else {
             return false;
         };
         let confirmed = lead.round.as_ref().and_then(|round| round.confirmed);
@@ -251,6 +252,7 @@ impl Group {
                 let newest = self.machine.latest();
                 self.serve(Read { tag, ask: Ask::QueryAfter(newest, query) }, shared);
             }
+            Ask::Query(Query::Log { reader, after, keep }) => self.read_log(tag, reader, after, keep, shared),
             Ask::QueryAfter(newest, query) if self.holds_since(newest) => {
                 self.block(Read { tag, ask: Ask::QueryAfter(newest, query) }, shared);
             }
@@ -258,6 +260,9 @@ impl Group {
                 // Without new commands the state's own time stands still, and so would the times to live.
                 let stamp = if self.machine.shows_time(&query) { self.stamp(shared) } else { None };
                 let now = stamp.unwrap_or_else(|| self.machine.time());
+                if query == Query::HomeClock {
+                    self.log_time(now, shared);
+                }
                 match self.machine.read(&query, now) {
                     Some(answer) => shared.outcome(tag, Outcome::Answer { answer, stale: false }),
                     None => self.block(Read { tag, ask: Ask::Query(query) }, shared),

@@ -48,9 +48,11 @@ impl Group {
             self.flush_batch(shared);
             while self.raw.has_ready() && !self.doomed {
                 self.handle_ready(shared);
+                self.resign_without_vote();
                 self.observe(shared);
             }
-            if self.doomed || !self.finish_round(shared) {
+            // A read may have proposed to log the time.
+            if self.doomed || (!self.finish_round(shared) && self.batch.is_empty()) {
                 break;
             }
         }
@@ -206,6 +208,8 @@ impl Group {
                 RaftKind::HeartbeatResponse => raft.reject = shared.is_full() || self.is_halted(),
                 _ => {}
             }
+            self.tell_time(&mut raft);
+            Self::tell_date(&mut raft, shared);
             raft.set_memory_full(shared.memory.is_full());
             shared.send(node, Self::message(self.partition, self.id, to, Body::Raft(raft)));
         }
@@ -226,7 +230,8 @@ impl Group {
         if role == StateRole::Leader && self.lead.is_none() {
             self.campaign_at = None;
             self.campaigns = 0;
-            self.lead = Some(Lead::new(term, shared.now, self.machine.time()));
+            self.lead = Some(Lead::new(term, shared.now, self.inherited_time()));
+            self.count_time_off(shared);
         }
     }
 
@@ -253,6 +258,7 @@ impl Group {
         let refusal =
             if stepped_down { Refusal::NoQuorum } else { Refusal::NotLeader { leader: self.leader(shared) } };
         self.refuse_reads(refusal, shared);
+        self.told = self.latest_time();
         self.lead = None;
         self.stop_pacing();
         self.pending_until = Some(shared.now + PENDING_GRACE);
@@ -294,6 +300,7 @@ impl Group {
                 .min();
             needed.unwrap_or(applied).min(applied)
         };
+        let up_to = self.kept_for_readers(shared).map_or(up_to, |kept| kept.min(up_to));
         // Removes more than necessary, so that it does not run for every entry.
         self.raw.mut_store().compact(up_to, entries - entries / 4, bytes - bytes / 4);
     }

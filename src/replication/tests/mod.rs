@@ -10,6 +10,7 @@ mod history;
 mod hostile;
 mod memory;
 mod numbers;
+mod readers;
 mod recent;
 mod recovery;
 mod saving;

@@ -90,3 +90,186 @@ fn partition_time_stands_still_while_its_leader_is_paused() {
     assert!(sim.driver(nodes[0]).state(P).unwrap().version(BRIEF).is_some());
     sim.run_while(ms(900), |sim| sim.driver(nodes[0]).state(P).unwrap().version(BRIEF).is_some());
 }
+
+const LIFE: Duration = Duration::from_secs(100);
+
+fn put_for_long(sim: &mut Sim, at: NodeId, key: &[u8]) {
+    let ttl_ms = u64::try_from(LIFE.as_millis()).ok();
+    sim.propose(at, P, Operation::Put { key: key.to_vec(), value: vec![1], ttl_ms });
+    sim.run(ms(10));
+}
+
+/// What the leader answers, once there is one.
+fn ask_leader(sim: &mut Sim, query: &Query) -> Answer {
+    sim.run_while(ms(5000), |sim| sim.leader(P).is_none());
+    let (leader, now) = (sim.leader(P).unwrap(), sim.now);
+    sim.keep_outcomes = true;
+    sim.driver(leader).read(P, 0, query.clone(), now);
+    sim.settle(leader);
+    sim.run(ms(20));
+    match sim.outcomes.remove(&0) {
+        Some(Outcome::Answer { answer, .. }) => answer,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// How long a key of `put_for_long` has lived, by the partition's time.
+fn age(sim: &mut Sim, key: &[u8]) -> Duration {
+    let Answer::Entry(Some(entry)) = ask_leader(sim, &Query::Get { key: key.to_vec() }) else {
+        panic!("the key is gone");
+    };
+    LIFE.saturating_sub(ms(entry.ttl_ms.unwrap()))
+}
+
+fn durable_three(seed: u64) -> (Sim, Vec<NodeId>) {
+    cluster_with(seed, 1, 3, DriverConfig { durable: true, ..DriverConfig::default() })
+}
+
+#[test]
+fn idle_time_survives_a_rolling_restart_and_is_not_written() {
+    for seed in seeds(3) {
+        let (mut sim, nodes) = durable_three(seed);
+        let written = sim.now;
+        put_for_long(&mut sim, nodes[0], b"key");
+        let last = sim.status(nodes[0], P).unwrap().last;
+        sim.run(ms(60_000));
+        assert_eq!(sim.status(nodes[0], P).unwrap().last, last);
+        for node in nodes {
+            sim.crash(node);
+            sim.run(ms(1000));
+            sim.restart(node);
+            sim.run(ms(1000));
+        }
+        let (age, real) = (age(&mut sim, b"key"), sim.now.since(written));
+        assert!(age <= real && age + ms(2500) > real, "{age:?} of {real:?}");
+    }
+}
+
+#[test]
+fn a_leader_that_has_just_restarted_learns_the_time_from_its_voters() {
+    let (mut sim, nodes) = durable_three(1);
+    put_for_long(&mut sim, nodes[0], b"key");
+    sim.run(ms(60_000));
+    sim.crash(nodes[0]);
+    sim.crash(nodes[1]);
+    sim.restart(nodes[1]);
+    assert!(age(&mut sim, b"key") > ms(59_000));
+    assert_eq!(sim.leader(P), Some(nodes[1]));
+}
+
+/// Two replicas restart and continue from the log, while the third remembers a later time.
+#[test]
+fn a_time_that_a_later_leader_did_not_know_shortens_nothing() {
+    let (mut sim, nodes) = durable_three(1);
+    sim.run(ms(60_000));
+    for node in &nodes[..2] {
+        sim.blocked.extend([(*node, nodes[2]), (nodes[2], *node)]);
+        sim.crash(*node);
+    }
+    sim.restart(nodes[0]);
+    sim.restart(nodes[1]);
+    sim.run_while(ms(5000), |sim| sim.leader(P).is_none());
+    let (leader, written) = (sim.leader(P).unwrap(), sim.now);
+    put_for_long(&mut sim, leader, b"key");
+    sim.crash(leader);
+    sim.blocked.clear();
+    assert!(age(&mut sim, b"key") <= sim.now.since(written));
+}
+
+#[test]
+fn the_time_at_which_a_transaction_begins_is_logged() {
+    let (mut sim, nodes) = cluster(1, 1, 3);
+    sim.run(ms(60_000));
+    let Answer::HomeClock(clock) = ask_leader(&mut sim, &Query::HomeClock) else { panic!("no clock") };
+    assert!(clock.time.0 >= 60_000);
+    assert_eq!(sim.driver(nodes[0]).state(P).unwrap().time(), clock.time);
+}
+
+/// The start of 2026, and a day, in milliseconds.
+const DATE_MS: u64 = 1_767_225_600_000;
+const DAY_MS: i64 = 86_400_000;
+
+/// Lets each node read its wall clock, which is wrong by so many milliseconds.
+fn set_clocks(sim: &mut Sim, nodes: &[NodeId], wrong_ms: &[i64]) {
+    let now = sim.now;
+    for (node, wrong_ms) in nodes.iter().zip(wrong_ms) {
+        sim.driver(*node).read_wall_clock((DATE_MS + now.as_millis()).saturating_add_signed(*wrong_ms), now);
+    }
+}
+
+/// Durable nodes of level 2, with a key that has lived for 20 s.
+fn with_clocks(wrong_ms: &[i64]) -> (Sim, Vec<NodeId>) {
+    let mut sim = Sim::new(1, 1, DriverConfig { durable: true, ..DriverConfig::default() });
+    let nodes: Vec<_> = (1..).zip(wrong_ms).map(|(number, _)| sim.start(number)).collect();
+    sim.run(ms(10));
+    if nodes.len() > 1 {
+        grow(&mut sim, P, &nodes);
+    }
+    set_clocks(&mut sim, &nodes, wrong_ms);
+    let now = sim.now;
+    sim.driver(nodes[0]).raise_level(P, crate::level::Level::TWO, now);
+    sim.settle(nodes[0]);
+    sim.run(ms(1000));
+    put_for_long(&mut sim, nodes[0], b"key");
+    let last = sim.status(nodes[0], P).unwrap().last;
+    sim.run(ms(20_000));
+    assert_eq!(sim.status(nodes[0], P).unwrap().last, last, "an idle partition writes");
+    (sim, nodes)
+}
+
+fn switch_off(sim: &mut Sim, nodes: &[NodeId], off: Duration, wrong_ms: &[i64]) {
+    for node in nodes {
+        sim.crash(*node);
+    }
+    sim.run(off);
+    for node in nodes {
+        sim.restart(*node);
+    }
+    set_clocks(sim, nodes, wrong_ms);
+}
+
+#[test]
+fn keys_age_while_all_nodes_are_off_and_never_faster_by_one_wrong_clock() {
+    for wrong in 0..3 {
+        for (before, after) in [(0, 0), (0, 1), (-1, 0), (-1, 1), (1, 1), (1, 0), (0, -1), (-1, -1)] {
+            let clocks = |days: i64| [0, 1, 2].map(|node| if node == wrong { days * DAY_MS } else { 0 });
+            let (mut sim, nodes) = with_clocks(&clocks(before));
+            switch_off(&mut sim, &nodes, ms(30_000), &clocks(after));
+            let age = age(&mut sim, b"key");
+            // A clock that is behind may keep the time from counting.
+            let least = if after < 0 { ms(0) } else { ms(48_500) };
+            assert!(
+                (least..ms(50_500)).contains(&age),
+                "{age:?}: clock {wrong}, {before} and {after} days off"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_single_node_trusts_its_clock_unless_it_is_told_to_ignore_the_time_off() {
+    for ignores in [false, true] {
+        let (mut sim, nodes) = with_clocks(&[0]);
+        switch_off(&mut sim, &nodes, ms(200_000), &[0]);
+        if ignores {
+            sim.driver(nodes[0]).ignore_time_off();
+        }
+        // The first read already.
+        let found = ask_leader(&mut sim, &Query::Get { key: b"key".to_vec() }) != Answer::Entry(None);
+        assert_eq!(found, ignores);
+        // The time is not counted later, against other keys.
+        put_for_long(&mut sim, nodes[0], b"new");
+        switch_off(&mut sim, &nodes, ms(100), &[0]);
+        assert!(age(&mut sim, b"new") < ms(1000));
+    }
+}
+
+#[test]
+fn clocks_that_are_set_while_a_leader_runs_delete_nothing() {
+    let (mut sim, nodes) = with_clocks(&[0; 3]);
+    set_clocks(&mut sim, &nodes, &[DAY_MS; 3]);
+    sim.run(ms(2000));
+    switch_off(&mut sim, &nodes, ms(10_000), &[DAY_MS; 3]);
+    let age = age(&mut sim, b"key");
+    assert!((ms(30_000)..ms(32_500)).contains(&age), "{age:?}");
+}

@@ -261,6 +261,11 @@ fn take(sim: &mut Sim, words: &[&str]) -> Vec<String> {
                 sim.link(node(which), other, false, (0, 0));
             }
         }
+        [which, "alone", "sees", "its", "link", "to", other, "break"] => {
+            sim.blocked.extend([(node(which), node(other)), (node(other), node(which))]);
+            sim.driver(node(which)).link_down(node(other), now);
+            sim.settle(node(which));
+        }
         ["mend", "the", "links", "of", which] => {
             for other in sim.ids().into_iter().filter(|other| *other != node(which)) {
                 sim.blocked.remove(&(node(which), other));
@@ -283,6 +288,13 @@ fn take(sim: &mut Sim, words: &[&str]) -> Vec<String> {
         }
         ["demote" | "remove", old] => {
             apply_change(sim, P, &Change::Replace { promote: vec![], remove: vec![node(old)] });
+        }
+        ["begin", "to", "demote", old] => {
+            let leader = sim.leader(P).unwrap();
+            let config = sim.status(leader, P).unwrap().config;
+            let change = Change::Replace { promote: vec![], remove: vec![node(old)] };
+            sim.driver(leader).change(P, config, &change, now).unwrap();
+            sim.settle(leader);
         }
         ["status"] => return status(sim),
         _ => panic!("no such step: {words:?}"),

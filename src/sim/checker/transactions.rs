@@ -28,6 +28,40 @@ pub(crate) struct Seen {
     pub(crate) ended: Option<Duration>,
 }
 
+/// What a restored backup holds.
+#[derive(Debug)]
+pub(crate) struct Restored {
+    pub(crate) began: Duration,
+    /// Each key, with the transaction that wrote its value; `None`: absent.
+    pub(crate) values: BTreeMap<String, Option<Name>>,
+}
+
+impl Restored {
+    /// Describes a transaction that the backup has in part, or lacks although it ended before.
+    pub(crate) fn violation(&self, history: &[Seen]) -> Option<String> {
+        let by_name: BTreeMap<Name, &Seen> = history.iter().map(|seen| (seen.name, seen)).collect();
+        // The writes that led to its values.
+        let mut writes = BTreeSet::new();
+        for (key, last) in &self.values {
+            let mut next = *last;
+            while let Some(name) = next.filter(|name| writes.insert((*name, key))) {
+                let Some(writer) = by_name.get(&name) else {
+                    return Some(format!(
+                        "has a value of {key} whose transaction {name} was refused: {self:?}"
+                    ));
+                };
+                next = writer.reads.get(key).copied().flatten();
+            }
+        }
+        history.iter().find_map(|seen| {
+            let has = seen.writes.iter().filter(|key| writes.contains(&(seen.name, *key))).count();
+            let is_due = has > 0 || seen.ended.is_some_and(|ended| ended < self.began);
+            (is_due && has < seen.writes.len())
+                .then(|| format!("has {has} of the writes of\n  {seen:?}\n  {self:?}"))
+        })
+    }
+}
+
 /// Describes a violation, if there is one. `history` has no transactions that were refused.
 pub(crate) fn violation(history: &[Seen]) -> Option<String> {
     let happened = match happened(history) {
@@ -224,6 +258,20 @@ mod tests {
         assert!(violation(&skew).is_some());
         // Each alone would be an order.
         assert_eq!(violation(&skew[..1]), None);
+    }
+
+    #[test]
+    fn a_backup_with_half_a_transaction_or_without_an_earlier_one_is_found() {
+        let history = [
+            seen(1, &[("a", None), ("b", None)], &["a", "b"], (0, 10)),
+            seen(2, &[("a", Some(1))], &["a"], (20, 30)),
+        ];
+        let is_right = |began, a, b| {
+            let values = BTreeMap::from([("a".to_owned(), a), ("b".to_owned(), b)]);
+            Restored { began: ms(began), values }.violation(&history).is_none()
+        };
+        assert!(is_right(5, None, None) && is_right(15, Some(1), Some(1)) && is_right(15, Some(2), Some(1)));
+        assert!(!is_right(5, Some(2), None) && !is_right(15, None, None) && !is_right(5, Some(7), None));
     }
 
     #[test]

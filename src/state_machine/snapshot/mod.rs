@@ -19,6 +19,7 @@ use bincode::error::DecodeError as Malformed;
 use serde::{Deserialize, Serialize};
 
 use super::Seal;
+use super::calendar::Calendar;
 use super::command::{PartitionTime, Reply};
 use super::import::ImportState;
 use super::kind::Kind;
@@ -145,6 +146,8 @@ enum Record<'a> {
         expiry: Option<PartitionTime>,
         token: Option<FencingToken>,
     },
+    /// At most one, before all keys.
+    Calendar(Calendar),
 }
 
 fn malformed(what: &'static str) -> DecodeError {

@@ -195,6 +195,10 @@ impl Restoring {
                 state.fences.accepted(token.unwrap_or_default());
                 self.format >= FORMAT_WITH_KINDS
             }
+            Record::Calendar(calendar) => {
+                state.calendar = calendar;
+                self.format >= FORMAT_OF_LEVEL_TWO
+            }
             Record::Forgotten { token } => {
                 state.fences.forget(token);
                 true
@@ -291,6 +295,7 @@ fn check(state: &StateMachine, keys_dropped: usize, claimed: &Claimed) -> Result
 /// The position of a record in the fixed order. `B`: a key or name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank<B> {
+    Calendar,
     Key(B),
     Forgotten,
     Fence(B),
@@ -308,6 +313,7 @@ impl<B> Rank<B> {
     fn map<'a, C>(&'a self, convert: impl FnOnce(&'a B) -> C) -> Rank<C> {
         match self {
             Self::Key(key) => Rank::Key(convert(key)),
+            Self::Calendar => Rank::Calendar,
             Self::Forgotten => Rank::Forgotten,
             Self::Fence(key) => Rank::Fence(convert(key)),
             Self::Lock(name) => Rank::Lock(convert(name)),
@@ -327,6 +333,7 @@ fn rank<'a>(record: &Record<'a>, last: Option<Rank<&[u8]>>) -> Option<Rank<&'a [
         (Record::Key { key, .. } | Record::FencedKey { key, .. } | Record::TypedKey { key, .. }, _) => {
             Some(Rank::Key(key))
         }
+        (Record::Calendar(_), _) => Some(Rank::Calendar),
         (Record::Forgotten { .. }, _) => Some(Rank::Forgotten),
         (Record::Fence { key, .. }, _) => Some(Rank::Fence(key)),
         (Record::Lock { name, .. }, _) => Some(Rank::Lock(name)),

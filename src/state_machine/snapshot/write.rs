@@ -15,6 +15,7 @@ use crate::codec::{encode, encode_into};
 use crate::id::FencingToken;
 use crate::level::Level;
 use crate::mutation::{Mutation, planted};
+use crate::state_machine::calendar::Calendar;
 use crate::state_machine::kv::{Chunk, Slot};
 use crate::state_machine::lock::ClaimEntry;
 use crate::state_machine::transaction::Prepared;
@@ -33,6 +34,8 @@ const STEP_BYTES: usize = 64 * 1024;
 pub struct Frozen {
     /// The keys that are not encoded yet.
     chunks: vec::IntoIter<Arc<Chunk>>,
+    /// A snapshot of level 1 has no calendar: this one converts its expiries to partition time.
+    left_out: Calendar,
     /// The records after the keys.
     others: Vec<u8>,
     /// How much of them was encoded.
@@ -67,9 +70,13 @@ impl Frozen {
             sessions: if planted(Mutation::RetryTableDropped) { 0 } else { state.sessions.len() as u64 },
         };
         push(&mut buffer, &header);
+        let left_out = if level < Level::TWO { state.calendar } else { Calendar::default() };
+        if state.calendar != left_out {
+            push(&mut buffer, &Record::Calendar(state.calendar));
+        }
         let hash = Some(Box::new(Sha1::new_with_prefix(&buffer)));
         let chunks = state.keys.share().into_iter();
-        Self { chunks, others: others(state), others_read: 0, buffer, hash }
+        Self { chunks, left_out, others: others(state), others_read: 0, buffer, hash }
     }
 
     /// The next `bytes` bytes of the snapshot, or what is left of it; empty after the end.
@@ -98,7 +105,8 @@ impl Frozen {
         let from = self.buffer.len();
         if let Some(chunk) = self.chunks.next() {
             for (key, slot) in chunk.iter() {
-                push_key(&mut self.buffer, key, slot);
+                let expiry = slot.expiry.map(|expiry| self.left_out.for_partition(expiry));
+                push_key(&mut self.buffer, key, Slot { expiry, ..slot });
             }
         } else if self.others_read < self.others.len() {
             let rest = &self.others[self.others_read..];

@@ -22,6 +22,8 @@ const GRACE: Duration = Duration::from_secs(5);
 const MAX_AHEAD: Duration = Duration::from_secs(10 * 60);
 /// Maximum number of remembered decisions.
 const MAX_DECISIONS: usize = 65_536;
+/// Maximum number of those that expire further ahead than [`MAX_AHEAD`]: they may stay for ever.
+const MAX_EARLY: usize = 1024;
 /// Bytes of a decision in addition to its results.
 const DECISION_BYTES: usize = 320;
 /// Forgetting decisions is not urgent: the leader wakes for it at multiples of this, in milliseconds.
@@ -79,10 +81,12 @@ impl Record {
 /// When a commit arrives, relative to the expiry of its transaction.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Arrival {
+    /// It expires so far ahead that the home does not decide it yet. Time passes, so it may still commit.
+    Early,
     InTime,
     /// It has expired, and is known not to have happened.
     Late,
-    /// It expired so long ago that the home may have forgotten a commit; or no honest client sends it.
+    /// It expired so long ago that the home may have forgotten a commit.
     Unknown,
 }
 
@@ -105,6 +109,16 @@ impl Decisions {
 
     pub(super) fn is_full(&self) -> bool {
         self.records.len() >= MAX_DECISIONS
+    }
+
+    /// Whether a transaction that arrives early can be recorded.
+    pub(super) fn has_room_for_early(&self, now: PartitionTime) -> bool {
+        !self.is_full()
+            && self
+                .young
+                .iter()
+                .nth_back(MAX_EARLY - 1)
+                .is_none_or(|id| Self::arrival(id, now) != Arrival::Early)
     }
 
     pub(in crate::state_machine) fn bytes(&self) -> usize {
@@ -138,7 +152,9 @@ impl Decisions {
     }
 
     pub(super) fn arrival(id: &TransactionId, now: PartitionTime) -> Arrival {
-        if id.expiry > after(now, MAX_AHEAD) || after(id.expiry, GRACE) <= now {
+        if id.expiry > after(now, MAX_AHEAD) {
+            Arrival::Early
+        } else if after(id.expiry, GRACE) <= now {
             Arrival::Unknown
         } else if id.expiry <= now {
             Arrival::Late

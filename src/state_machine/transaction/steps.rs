@@ -5,6 +5,7 @@ use std::ops::Bound;
 use super::decisions::Arrival;
 use super::{Abort, Change, Decision, Decisions, Part, Prepared, Record, Transacted, TransactionId, Verdict};
 use crate::id::{PartitionId, Version};
+use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::state_machine::StateMachine;
 use crate::state_machine::command::{MAX_VALUE_BYTES, Operation, PartitionTime, Reply};
@@ -132,7 +133,7 @@ impl StateMachine {
         }
         match Decisions::arrival(id, self.time) {
             _ if id.generation != self.generation => Some(Reply::Transaction(Transacted::Forgotten)),
-            Arrival::Unknown => Some(Reply::Transaction(Transacted::Forgotten)),
+            Arrival::Early | Arrival::Unknown => Some(Reply::Transaction(Transacted::Forgotten)),
             Arrival::Late => Some(Reply::Transaction(Transacted::Aborted(Abort::TooLate))),
             // The client asks again. Without a record, a late copy of the request could still commit.
             Arrival::InTime if self.decisions.is_full() => Some(Reply::TooManySessions),
@@ -141,6 +142,8 @@ impl StateMachine {
     }
 
     /// Answers a participant that has not heard the decision. If there is none, the transaction is aborted.
+    ///
+    /// The participant then releases its keys, so the answer is *abort* only if the transaction can never commit.
     pub(in crate::state_machine) fn inquire(&mut self, id: TransactionId, from: PartitionId) -> Verdict {
         if let Some(record) = self.decisions.get(&id) {
             return record.verdict(from);
@@ -151,8 +154,13 @@ impl StateMachine {
             _ if id.generation != self.generation => Verdict::Abort,
             // It cannot commit any more, or its participants have all confirmed.
             Arrival::Late | Arrival::Unknown => Verdict::Abort,
+            Arrival::Early if planted(Mutation::AbortNotRecorded) => Verdict::Abort,
+            // Programs of level 1 record nothing here, and all replicas must do the same.
+            Arrival::Early if self.level < Level::TWO || !self.decisions.has_room_for_early(self.time) => {
+                Verdict::Later
+            }
             Arrival::InTime if self.decisions.is_full() => Verdict::Later,
-            Arrival::InTime => {
+            Arrival::Early | Arrival::InTime => {
                 self.decisions.record(id, Record::Aborted(Abort::TooLate), self.time);
                 Verdict::Abort
             }
@@ -303,7 +311,7 @@ impl StateMachine {
                 let from =
                     if after < prefix { Bound::Included(&prefix[..]) } else { Bound::Excluded(&after[..]) };
                 let until = self.key_locks.first_unreadable(from).filter(|key| key.starts_with(prefix));
-                let page = self.keys.page(prefix, after, until, *limit, now);
+                let page = self.keys.page(prefix, after, until, *limit, self.calendar.for_keys(now));
                 let waits = matches!(&page, Answer::Page { entries, more: true } if entries.is_empty());
                 (!waits).then_some(page)
             }

@@ -251,6 +251,50 @@ fn what_a_home_refused_never_happens() {
     assert_eq!(home.commit(id(5), &part, Version(7)), Transacted::Aborted(Abort::Locked));
 }
 
+/// The client read the clock of a home whose replicas then restarted, and forgot its idle time.
+#[test]
+fn a_home_does_not_call_aborted_what_it_can_still_commit() {
+    let mut home = Partition::default();
+    let part = changes([put("a", "1")]);
+    let early = TransactionId { expiry: PartitionTime(620 * SECOND), ..id(1) };
+    assert_eq!(home.commit(early, &part, Version(7)), Transacted::Forgotten);
+    assert_eq!(home.inquire(early), Verdict::Later);
+    home.time = 30 * SECOND;
+    assert!(matches!(home.commit(early, &part, Version(7)), Transacted::Committed { .. }));
+    assert_eq!(home.inquire(early), Verdict::Commit { lock: Version(7) });
+}
+
+#[test]
+fn from_level_two_on_a_home_records_some_aborts_that_expire_far_ahead() {
+    let mut home = Partition { state: StateMachine::at(crate::level::Level::TWO), ..Partition::default() };
+    let early = |random| TransactionId { expiry: PartitionTime(620 * SECOND), ..id(random) };
+    assert!((0..1024).all(|random| home.inquire(early(random)) == Verdict::Abort));
+    assert_eq!(home.inquire(early(1024)), Verdict::Later);
+    home.time = 30 * SECOND;
+    assert_eq!(
+        home.commit(early(0), &changes([put("a", "1")]), Version(7)),
+        Transacted::Aborted(Abort::TooLate)
+    );
+}
+
+#[test]
+fn only_a_part_that_adds_data_needs_memory() {
+    let mut partition = Partition::default();
+    partition.run(plain_put("a", "long"));
+    let delete = changes([(b"a".to_vec().into(), Change::Delete { token: None })]);
+    let parts = [
+        (requires("a", Condition::Exists), false),
+        (delete, false),
+        (changes([put("a", "1")]), false),
+        (changes([put("b", "1")]), true),
+    ];
+    for (part, needs) in parts {
+        let prepare = Operation::Prepare { id: id(1), part: part.clone() };
+        let commit = Operation::Commit { id: id(1), part, participants: vec![(OTHER, Version(7))] };
+        assert_eq!([prepare, commit].map(|step| partition.state.needs_memory(&step)), [needs; 2]);
+    }
+}
+
 #[test]
 fn a_home_refuses_what_gives_way_unless_it_has_committed_it() {
     let mut home = Partition::default();

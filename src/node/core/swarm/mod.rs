@@ -126,6 +126,9 @@ impl Swarm {
         let mut driver = Driver::new(me, driver_config, rng, now);
         driver.join(partitions.get());
         driver.set_memory_limit(memory_limit);
+        if config.ignores_time_off {
+            driver.ignore_time_off();
+        }
         Self {
             me,
             id,
@@ -222,9 +225,9 @@ impl Swarm {
         MemoryStatus { used: used as u64, limit: limit as u64, full }
     }
 
-    /// Sets the wall clock's time, for a request to recover.
-    pub(crate) fn note_date(&mut self, unix_ms: u64) {
-        self.driver.set_wall_clock(unix_ms);
+    /// Sets the wall clock's time.
+    pub(crate) fn note_date(&mut self, unix_ms: u64, now: Timestamp) {
+        self.driver.read_wall_clock(unix_ms, now);
     }
 
     /// The highest version or fencing token that this node knows from any partition.

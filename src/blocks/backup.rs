@@ -1,0 +1,190 @@
+//! Backups: first the partitions, which `client::backup` handles, then datasets and scripts, block by block.
+
+use std::pin::pin;
+
+use futures::TryStreamExt as _;
+use tokio::io::{AsyncRead, AsyncSeek, AsyncWrite};
+
+use super::{Dataset, DatasetError};
+use crate::client::backup::{Reader, Section, Writer, fetch_keys, restore_keys};
+use crate::client::{
+    BackupError, BackupProgress, BackupSummary, Client, FileError, RestoreError, RestoreProgress,
+    RestoreSummary,
+};
+use crate::dataset::SCRIPT_PREFIX;
+use crate::wire::Rpc;
+
+const CHANGED: FileError = FileError::Damaged("a dataset is not what was written");
+
+impl<R: Rpc> Client<R> {
+    /// Writes all keys of the swarm to a file or another writer, with their remaining time to live and their fencing
+    /// tokens, then its datasets and scripts. Locks are not included.
+    ///
+    /// The backup contains every write that was acknowledged before the call, and each transaction whole or not at all
+    /// (but see [`BackupSummary::whole_transactions`]). Writers continue meanwhile. The data is written as it arrives.
+    /// The output is complete only if this succeeds. The deadline applies to each step.
+    ///
+    /// # Errors
+    /// If a partition could not be read, or the file could not be written. Discard the output then.
+    pub async fn backup<W: AsyncWrite + Unpin + Send>(
+        &self,
+        file: &mut W,
+        progress: impl FnMut(BackupProgress) + Send,
+    ) -> Result<BackupSummary, BackupError> {
+        back_up(self, file, true, progress).await
+    }
+
+    /// [`Client::backup`] without datasets. Scripts are included.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn backup_without_datasets<W: AsyncWrite + Unpin + Send>(
+        &self,
+        file: &mut W,
+        progress: impl FnMut(BackupProgress) + Send,
+    ) -> Result<BackupSummary, BackupError> {
+        back_up(self, file, false, progress).await
+    }
+
+    /// Restores the output of [`Client::backup`] into this swarm, which must be empty but for scripts, and may have another number of
+    /// partitions. Verifies the whole file before it changes anything.
+    ///
+    /// Versions and fencing tokens continue above all that the other swarm had issued until the backup, plus
+    /// [`RESTORE_LEAP`](crate::client::RESTORE_LEAP). Keys that another client writes during the restore keep that client's value. After an
+    /// interruption, any client can restore the same file again: it resumes, and does not undo changes or deletes made
+    /// since. The deadline applies to each step.
+    ///
+    /// # Errors
+    /// Each says what the swarm then holds.
+    pub async fn restore<F: AsyncRead + AsyncSeek + Unpin + Send>(
+        &self,
+        file: &mut F,
+        progress: impl FnMut(RestoreProgress) + Send,
+    ) -> Result<RestoreSummary, RestoreError> {
+        let mut reader = Reader::begin(file).await?;
+        let summary = restore_keys(self, &mut reader, progress).await?;
+        let (keys, of) = (summary.keys, summary.keys);
+        let interrupted = |error| RestoreError::Interrupted { keys, of, error: Box::new(error) };
+        let Copied { datasets, scripts, left_out } = restore(self, &mut reader).await.map_err(interrupted)?;
+        Ok(RestoreSummary { datasets, scripts, datasets_kept: left_out, ..summary })
+    }
+}
+
+async fn back_up<R: Rpc, W: AsyncWrite + Unpin + Send>(
+    client: &Client<R>,
+    file: &mut W,
+    with_datasets: bool,
+    mut progress: impl FnMut(BackupProgress) + Send,
+) -> Result<BackupSummary, BackupError> {
+    let (mut writer, summary) = fetch_keys(client, file, &mut progress).await?;
+    let BackupSummary { partitions, keys, whole_transactions, .. } = summary;
+    // The older format has no place for them.
+    let wants = |is_script| whole_transactions && (is_script || with_datasets);
+    let written = |bytes| progress(BackupProgress { partitions, of: partitions, keys, bytes });
+    let Copied { datasets, scripts, left_out } = copy(client, &mut writer, wants, written).await?;
+    Ok(BackupSummary { bytes: writer.end().await?, datasets, scripts, left_out, ..summary })
+}
+
+/// How many were copied, and how many were not.
+#[derive(Debug, Default)]
+struct Copied {
+    datasets: u64,
+    scripts: u64,
+    left_out: u64,
+}
+
+impl Copied {
+    fn count(&mut self, name: &[u8]) {
+        *if is_script(name) { &mut self.scripts } else { &mut self.datasets } += 1;
+    }
+}
+
+fn is_script(name: &[u8]) -> bool {
+    name.starts_with(SCRIPT_PREFIX.as_bytes())
+}
+
+/// Adds to the file the scripts if it `wants(true)`, and the other datasets if it `wants(false)`. Calls `written` with the
+/// file's length.
+async fn copy<R: Rpc, W: AsyncWrite + Unpin + Send>(
+    client: &Client<R>,
+    writer: &mut Writer<'_, W>,
+    wants: impl Fn(bool) -> bool + Send,
+    mut written: impl FnMut(u64) + Send,
+) -> Result<Copied, BackupError> {
+    let mut copied = Copied::default();
+    // All names first: a request must not wait while a large dataset is copied.
+    let listed: Vec<_> = client.datasets().try_collect().await?;
+    for (name, sealed) in listed {
+        if !wants(is_script(&name)) {
+            copied.left_out += 1;
+            continue;
+        }
+        let dataset = client.dataset(name.clone());
+        match copy_one(&dataset, writer, &mut written).await {
+            Ok(()) => copied.count(&name),
+            // It was removed meanwhile.
+            Err(BackupError::Dataset { .. })
+                if dataset.info().await?.is_none_or(|now| now.summary.id != sealed.summary.id) => {}
+            // Clients send a script again if it is missing.
+            Err(BackupError::Dataset { .. }) if is_script(&name) => copied.left_out += 1,
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(copied)
+}
+
+async fn copy_one<R: Rpc, W: AsyncWrite + Unpin + Send>(
+    dataset: &Dataset<R>,
+    writer: &mut Writer<'_, W>,
+    written: &mut (impl FnMut(u64) + Send),
+) -> Result<(), BackupError> {
+    let failed = |error: DatasetError| BackupError::Dataset {
+        name: dataset.name().to_vec(),
+        reason: error.to_string(),
+    };
+    let reader = dataset.read().await.map_err(failed)?;
+    writer.section(&Section::Dataset(dataset.name().to_vec(), reader.summary().format)).await?;
+    let mut blocks = pin!(reader.blocks());
+    while let Some(block) = blocks.try_next().await.map_err(failed)? {
+        writer.section(&Section::Block(block.into())).await?;
+        written(writer.bytes());
+    }
+    Ok(writer.section(&Section::EndOfDataset).await?)
+}
+
+/// Creates the datasets and scripts of a verified file. One whose name exists stays as it is.
+async fn restore<R: Rpc, F: AsyncRead + AsyncSeek + Unpin + Send>(
+    client: &Client<R>,
+    reader: &mut Reader<'_, F>,
+) -> Result<Copied, RestoreError> {
+    let mut copied = Copied::default();
+    for at in std::mem::take(&mut reader.index.datasets) {
+        let Some(Section::Dataset(name, format)) = reader.section_at(at).await? else {
+            return Err(CHANGED.into());
+        };
+        let written = async {
+            let mut writer = client.dataset(name.clone()).create(format).await?;
+            loop {
+                match reader.section().await {
+                    Ok(Some(Section::Block(block))) => writer.write(&block).await?,
+                    Ok(Some(Section::EndOfDataset)) => return writer.finish().await.map(|_| Ok(())),
+                    other => {
+                        writer.abort().await;
+                        return Ok(Err(other.err().unwrap_or(CHANGED)));
+                    }
+                }
+            }
+        };
+        match written.await {
+            Ok(read) => {
+                read?;
+                copied.count(&name);
+            }
+            // The name of a script is the hash of its text.
+            Err(DatasetError::Exists) if is_script(&name) => copied.scripts += 1,
+            Err(DatasetError::Exists) => copied.left_out += 1,
+            Err(error) => return Err(RestoreError::Dataset { name, reason: error.to_string() }),
+        }
+    }
+    Ok(copied)
+}
