@@ -114,6 +114,9 @@ impl Machine {
     }
 
     fn total(&self) -> Option<u64> {
+        if cfg!(target_os = "macos") {
+            return sysctl("hw.memsize")?.parse().ok();
+        }
         let text = fs::read_to_string(self.root.join("proc/meminfo")).ok()?;
         let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
         total.trim().strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(1024)
@@ -167,6 +170,13 @@ impl Machine {
         let mount = above.max_by_key(|mount| mount.at.components().count());
         mount.is_some_and(|mount| matches!(mount.kind.as_str(), "tmpfs" | "ramfs"))
     }
+}
+
+/// A value of the kernel of macOS, which has no `/proc`.
+fn sysctl(name: &str) -> Option<String> {
+    let output = std::process::Command::new("/usr/sbin/sysctl").args(["-n", name]).output().ok()?;
+    let text = String::from_utf8(output.stdout).ok().filter(|_| output.status.success())?;
+    Some(text.trim().to_owned())
 }
 
 #[cfg(test)]
