@@ -1,0 +1,89 @@
+# Three nodes, each with a volume. Push the image of the Dockerfile to your registry, and name it below.
+#
+#   kubectl create secret generic roundtable --from-file=secret
+#   kubectl apply -f kubernetes.yaml
+#   kubectl exec roundtable-0 -- roundtable members
+#
+# Before you lower `replicas`, run `roundtable leave` in the last pod.
+apiVersion: v1
+kind: Service
+metadata:
+  name: roundtable
+spec:
+  clusterIP: None
+  # Nodes must find each other before they can be ready.
+  publishNotReadyAddresses: true
+  selector: { app: roundtable }
+  ports:
+    - { name: swarm, port: 7400 }
+    - { name: http, port: 7480 }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: roundtable
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { app: roundtable }
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: roundtable
+spec:
+  serviceName: roundtable
+  replicas: 3
+  # No node is ready without a quorum, so none may wait for another to start.
+  podManagementPolicy: Parallel
+  # A node that is back catches up before the next one stops.
+  minReadySeconds: 10
+  selector:
+    matchLabels: { app: roundtable }
+  template:
+    metadata:
+      labels: { app: roundtable }
+    spec:
+      securityContext: { runAsNonRoot: true, runAsUser: 10001, fsGroup: 10001, fsGroupChangePolicy: OnRootMismatch }
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: { app: roundtable }
+      containers:
+        - name: roundtable
+          image: roundtable
+          imagePullPolicy: IfNotPresent
+          args: [up, --expect, "3", --join, "roundtable:7400", --http, "0.0.0.0:7480", --memory-limit, 512MiB]
+          env:
+            - name: ROUNDTABLE_SECRET
+              valueFrom:
+                secretKeyRef: { name: roundtable, key: secret }
+          ports:
+            - { name: swarm, containerPort: 7400 }
+            - { name: http, containerPort: 7480 }
+          resources:
+            requests: { cpu: 250m, memory: 1Gi }
+            limits: { memory: 1Gi }
+          # A node answers only when it has read its data.
+          startupProbe:
+            httpGet: { path: /livez, port: http }
+            periodSeconds: 2
+            failureThreshold: 150
+          livenessProbe:
+            httpGet: { path: /livez, port: http }
+            timeoutSeconds: 6
+          readinessProbe:
+            httpGet: { path: /readyz, port: http }
+            periodSeconds: 2
+            timeoutSeconds: 2
+          volumeMounts:
+            - { name: data, mountPath: /data }
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: { storage: 20Gi }
