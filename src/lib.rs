@@ -1,13 +1,13 @@
 //! A peer-to-peer key-value store and lock service.
 //!
 //! Start a node in your process. It finds the other nodes of its swarm, and each key is replicated on three of them. By
-//! default a swarm is the nodes of one user on one machine; [`NodeBuilder`](node::NodeBuilder) opens it to a network.
+//! default a swarm is the nodes of one user on one machine; [`NodeBuilder`] opens it to a network.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let machine = tempfile::tempdir()?;
-//! use roundtable::node::Node;
+//! use roundtable::Node;
 //!
 //! let node = Node::builder()
 //! #   .port(0).runtime_directory(machine.path().join("run"))
@@ -28,18 +28,18 @@
 //!
 //! # What you use
 //!
-//! - [`Node`](node::Node) is a member of a swarm. [`NodeBuilder`](node::NodeBuilder) sets its port, secret, data
+//! - [`Node`] is a member of a swarm. [`NodeBuilder`] sets its port, secret, data
 //!   directory and limits.
-//! - [`Client`](client::Client) reads and writes keys. Every node has one, and `Client::connect` uses a swarm without
+//! - [`Client`] reads and writes keys. Every node has one, and `Client::connect` uses a swarm without
 //!   joining it.
-//! - [`Lock`](client::Lock), [`RwLock`](client::RwLock), [`Semaphore`](client::Semaphore) and
-//!   [`Election`](client::Election) exclude other processes of the swarm.
+//! - [`Lock`], [`RwLock`], [`Semaphore`] and
+//!   [`Election`] exclude other processes of the swarm.
 //! - [`redis::Listener`] answers Redis clients, in any language, for the whole swarm.
 //! - [`http::Listener`] serves a live page, metrics, health and keys over HTTP.
-//! - [`Dataset`](blocks::Dataset) is data larger than a value: immutable, in blocks on several nodes.
-//! - [`Sort`](jobs::Sort) sorts a dataset and [`Job`](jobs::Job) runs a [`Program`](compute::Program) over one, on
+//! - [`Dataset`] is data larger than a value: immutable, in blocks on several nodes.
+//! - [`Sort`] sorts a dataset and [`Job`] runs a [`Program`] over one, on
 //!   all nodes at once.
-//! - [`Error`](client::Error) says why an operation failed, and [`Error::outcome`](client::Error::outcome) whether it
+//! - [`Error`] says why an operation failed, and [`Error::outcome`] whether it
 //!   may have been applied.
 //!
 //! # Locks
@@ -52,7 +52,7 @@
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let machine = tempfile::tempdir()?;
-//! # let node = roundtable::node::Node::builder()
+//! # let node = roundtable::Node::builder()
 //! #     .port(0).runtime_directory(machine.path().join("run")).start().await?;
 //! # node.ready().await;
 //! # let client = node.client();
@@ -70,11 +70,11 @@
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let machine = tempfile::tempdir()?;
-//! # let node = roundtable::node::Node::builder()
+//! # let node = roundtable::Node::builder()
 //! #     .port(0).runtime_directory(machine.path().join("run")).start().await?;
 //! # node.ready().await;
 //! # let client = node.client();
-//! use roundtable::dataset::Format;
+//! use roundtable::Format;
 //!
 //! let mut writer = client.dataset("text").create(Format::Lines).await?;
 //! writer.write(b"to be or not to be\n").await?;
@@ -93,85 +93,119 @@
 //! client repeats by itself is applied once.
 //!
 //! ```
-//! # use roundtable::client::{Error, Outcome};
+//! # use roundtable::{Error, Outcome};
 //! assert_eq!(Error::NoQuorum.outcome(), Outcome::NotApplied);
 //! assert_eq!(Error::Unknown.outcome(), Outcome::MayBeApplied);
 //! ```
 //!
 //! # How it works
 //!
-//! [`docs`] explains the architecture, the guarantees and the formats. The modules below are public for the tests and
-//! benchmarks of this repository. What isn't named above is internal, and may change in any release. Each module uses
-//! only those above it in this list:
-//!
-//! - [`id`], [`time`], [`codec`], [`hidden`]: identifiers, timestamps, encoding, secrets that logs don't show;
-//! - [`access`]: secrets, rights, and the list of who may connect;
-//! - [`membership`]: which nodes are members, and which are alive (SWIM);
-//! - [`ring`]: which members hold which partition, a pure function of the members;
-//! - [`dataset`]: how data is cut into blocks;
-//! - [`sort`]: sorting data that does not fit into memory, without network and disk;
-//! - [`compute`]: running programs over such data, without network and disk;
-//! - `wasm` (feature `wasm`): WebAssembly programs; the only module that uses wasmtime;
-//! - [`state_machine`]: what a partition replicates;
-//! - [`replication`]: all Raft groups of a node as one driver without I/O;
-//! - [`storage`]: the data directory;
-//! - [`wire`]: requests, responses and messages;
-//! - [`net`]: links between nodes; the only module that uses libp2p;
-//! - [`client`]: keys, locks and backups;
-//! - [`tcp`]: where servers for other programs listen;
-//! - [`redis`]: the Redis protocol, over any client;
-//! - [`http`]: the swarm over HTTP, over any client;
-//! - [`blocks`]: datasets, for clients and on each member;
-//! - [`jobs`]: sorts and programs, for clients and on each member;
-//! - [`invite`]: joining by a short code;
-//! - [`node`]: a running node, assembled from the modules above;
-//! - [`cli`]: the command line;
-//! - `sim` (feature `sim`): whole nodes in simulated time, under faults, and the checkers.
+//! [`docs`] explains the architecture, the guarantees and the formats.
 
 #[cfg(not(unix))]
 compile_error!("Roundtable needs Linux or macOS: on Windows, build and run it in WSL");
 
+// Modules that the documentation hides are public for this repository's tests and benchmarks, and for programs that
+// import today's names by their released paths. `docs/architecture.md` has their layers. `cfg_attr` keeps
+// `missing_docs` at work in them.
+#[cfg_attr(doc, doc(hidden))]
 pub mod access;
+#[cfg_attr(doc, doc(hidden))]
 pub mod blocks;
 mod channels;
+#[cfg_attr(doc, doc(hidden))]
 pub mod cli;
+#[cfg_attr(doc, doc(hidden))]
 pub mod client;
+#[cfg_attr(doc, doc(hidden))]
 pub mod codec;
+#[cfg_attr(doc, doc(hidden))]
 pub mod compute;
+#[cfg_attr(doc, doc(hidden))]
 pub mod dataset;
 pub mod docs;
+#[cfg_attr(doc, doc(hidden))]
 pub mod hidden;
 pub mod http;
+#[cfg_attr(doc, doc(hidden))]
 pub mod id;
+#[cfg_attr(doc, doc(hidden))]
 pub mod invite;
+#[cfg_attr(doc, doc(hidden))]
 pub mod jobs;
+mod legacy;
 mod level;
+#[cfg_attr(doc, doc(hidden))]
 pub mod membership;
 #[cfg(feature = "mutations")]
+#[cfg_attr(doc, doc(hidden))]
 pub mod mutation;
 #[cfg(not(feature = "mutations"))]
 mod mutation;
+#[cfg_attr(doc, doc(hidden))]
 pub mod net;
+#[cfg_attr(doc, doc(hidden))]
 pub mod node;
 mod private;
 pub mod redis;
+#[cfg_attr(doc, doc(hidden))]
 pub mod replication;
 mod report;
+#[cfg_attr(doc, doc(hidden))]
 pub mod ring;
 #[cfg(test)]
 mod seeds;
+#[cfg_attr(doc, doc(hidden))]
 pub mod sort;
+#[cfg_attr(doc, doc(hidden))]
 pub mod state_machine;
+#[cfg_attr(doc, doc(hidden))]
 pub mod storage;
 mod sync;
 mod tags;
+#[cfg_attr(doc, doc(hidden))]
 pub mod tcp;
 mod text;
+#[cfg_attr(doc, doc(hidden))]
 pub mod time;
 #[cfg(feature = "wasm")]
+#[cfg_attr(doc, doc(hidden))]
 pub mod wasm;
+#[cfg_attr(doc, doc(hidden))]
 pub mod wire;
 
 pub use level::Level;
 #[cfg(feature = "sim")]
+#[doc(hidden)]
 pub use node::sim;
+#[doc(inline)]
+pub use {
+    access::{Rights, Secret, SecretError, TicketId},
+    blocks::{Dataset, DatasetError, DatasetReader, DatasetWriter},
+    client::{
+        AccessChanged, Attempt, BackupError, BackupProgress, BackupSummary, Change, Changes, Claim,
+        ClaimView, Client, Committed, Condition, DEFAULT_DEADLINE, DEFAULT_LEASE, DEFAULT_TIMEOUT, Election,
+        Entries, Entry, Error, FileError, KeyChange, Kind, Leader, Leadership, LimitError, Lock, LockError,
+        LockGuard, LockMode, LockView, MAX_DEADLINE, Outcome, RESTORE_LEAP, RestoreError, RestoreProgress,
+        RestoreSummary, RwLock, Semaphore, Transaction, TransactionError,
+    },
+    compute::{AllValues, Limits, PairSink, Program, ProgramError, ProgramName, RecordSink, Value, sum},
+    dataset::{DatasetSummary, Format},
+    id::{DatasetId, FencingToken, NodeId, PartitionId, SwarmId, Version},
+    jobs::{
+        Job, JobError, JobProgress, JobStage, JobSummary, ProgramsError, Sort, SortError, SortProgress,
+        SortStage, SortSummary, UploadError,
+    },
+    membership::MemberState,
+    net::{Net, Ticket, TicketError},
+    node::{
+        ConnectError, Connection, ConnectionBuilder, DataError, MemberChange, Node, NodeBuilder, NodeEvent,
+        NodeRpc, Reach, StartError,
+    },
+    sort::{Key as SortKey, Order},
+    state_machine::{MAX_KEY_BYTES, MAX_VALUE_BYTES},
+    wire::{
+        MemberView, MemoryStatus, NodeStatus, PartitionStatus, ProgramRef, Rpc, StorageStatus, SwarmState,
+        SwarmView,
+    },
+};

@@ -9,6 +9,7 @@ use clap::{Args, FromArgMatches as _};
 
 use super::command::{Entry, Ready, command, guide};
 use super::connect::Target;
+use super::legacy;
 use super::render::Format;
 use super::variables;
 
@@ -170,6 +171,7 @@ pub(super) struct Invocation {
     pub(super) format: Format,
     pub(super) log_format: Format,
     pub(super) threads: Option<usize>,
+    pub(super) reads_join_variable: bool,
     pub(super) command: Ready,
 }
 
@@ -186,7 +188,12 @@ pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
     });
     let matches = match matches {
         Ok(matches) => matches,
-        Err(error) => return Err(explained(variables::named(error, &definition), &args, &mut definition)),
+        Err(error) => match legacy::rewritten(&args, &definition) {
+            Some(args) => definition
+                .try_get_matches_from_mut(args)
+                .map_err(|error| variables::named(error, &definition))?,
+            None => return Err(explained(variables::named(error, &definition), &args, &mut definition)),
+        },
     };
     variables::check(&definition, &matches)?;
     let Global { target, format, log_format, threads } = Global::from_arg_matches(&matches)?;
@@ -200,7 +207,15 @@ pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
             None => error,
         }
     })?;
-    Ok(Invocation { target, format, log_format, threads: threads.map(usize::from), command })
+    let reads_join_variable = legacy::reads_join_variable(entry.name, matches);
+    Ok(Invocation {
+        target,
+        format,
+        log_format,
+        threads: threads.map(usize::from),
+        reads_join_variable,
+        command,
+    })
 }
 
 fn entries() -> impl Iterator<Item = &'static Entry> {
@@ -312,8 +327,6 @@ mod tests {
             assert!(rejected(line).contains("--join"), "{line}");
         }
         assert!(parse_words("up --join 10.0.0.5:7400 --no-mdns").is_ok());
-        assert!(rejected("get k --join 10.0.0.5:7400").contains("--join"));
-        assert!(rejected("get k --no-mdns").contains("--no-mdns"));
     }
 
     #[test]
@@ -321,8 +334,8 @@ mod tests {
         for (line, meant) in [
             ("set k v", "`put`"),
             ("cas k v", "`put --if-version`"),
-            ("run word-count", "`job run`"),
-            ("data list", "`dataset`"),
+            ("run", "`job run`"),
+            ("data", "`dataset`"),
             ("member", "'members'"),
             ("hlep", "'help'"),
             ("dataset lst", "'list'"),

@@ -32,6 +32,7 @@ mod input;
 mod invite;
 mod job;
 mod leave;
+mod legacy;
 mod location;
 mod lock;
 mod locks;
@@ -95,14 +96,15 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     if let Some(code) = hold::run_helper(&args) {
         return code;
     }
-    let Invocation { target, format, log_format, threads, command } = match args::parse(args) {
-        Ok(invocation) => invocation,
-        Err(rejected) => {
-            // Ignore a closed output.
-            let _ = rejected.print();
-            return if rejected.use_stderr() { Code::Usage.into() } else { ExitCode::SUCCESS };
-        }
-    };
+    let Invocation { mut target, format, log_format, threads, reads_join_variable, command } =
+        match args::parse(args) {
+            Ok(invocation) => invocation,
+            Err(rejected) => {
+                // Ignore a closed output.
+                let _ = rejected.print();
+                return if rejected.use_stderr() { Code::Usage.into() } else { ExitCode::SUCCESS };
+            }
+        };
     log::start(LevelFilter::WARN, log_format);
     let runtime = match runtime(threads.unwrap_or_else(default_threads)) {
         Ok(runtime) => runtime,
@@ -110,6 +112,9 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
             return Failure::other(format!("cannot start threads: {error}")).report(format);
         }
     };
+    if reads_join_variable {
+        legacy::apply_join_variable(&mut target);
+    }
     let outcome = match given::read_ahead(&target.server) {
         Ok(()) => runtime.block_on(command(target, Output::stdout(format))),
         Err(failure) => Err(failure),

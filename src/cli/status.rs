@@ -253,7 +253,7 @@ fn status_json(status: &NodeStatus, members: &[MemberView]) -> Value {
         })
         .collect();
     let groups: Vec<Value> = without_quorum(status).iter().map(|group| group.json(members)).collect();
-    json!({
+    super::legacy::status_json(json!({
         "node": status.node.to_string(),
         "version": status.version,
         "name": status.name,
@@ -273,7 +273,7 @@ fn status_json(status: &NodeStatus, members: &[MemberView]) -> Value {
         "bytes": totals.bytes,
         "log_entries": totals.log_entries,
         "replicas": replicas,
-    })
+    }))
 }
 
 /// Whether the node serves: the exit code of `status`.

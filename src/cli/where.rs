@@ -23,7 +23,7 @@ impl Command for Where {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let view = connect(target).await?.client.view().await?;
         let location = locate(&self.key.0, &view)?;
-        output.answer(|| text(&location, &view), || location.json())?;
+        output.answer(|| text(&location, &view), || super::legacy::where_json(location.json()))?;
         Ok(())
     }
 }

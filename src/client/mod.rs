@@ -33,6 +33,8 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 pub use crate::access::Rights;
+#[doc(hidden)]
+pub use crate::legacy::client::*;
 pub use crate::state_machine::{
     Change, Claim, ClaimView, Condition, Entry, Kind, LimitError, LockMode, LockView, MAX_DEADLINE,
 };

@@ -146,7 +146,7 @@ mod tests {
         for entry in fs::read_dir(module("")).unwrap() {
             let path = entry.unwrap().path();
             let name = path.file_stem().unwrap().to_str().unwrap();
-            if ["bin", "docs", "lib", "main"].contains(&name) {
+            if ["bin", "docs", "legacy", "lib", "main"].contains(&name) {
                 continue;
             }
             let layer = layers.iter().position(|layer| layer.contains(&name));

@@ -48,6 +48,16 @@ struct Content {
     rights: Rights,
 }
 
+impl Content {
+    /// Reads today's layout, or else that of release 898ac0d, whose tickets were all for members.
+    fn decode(bytes: &[u8]) -> Result<Self, codec::DecodeError> {
+        codec::decode(bytes).or_else(|_| {
+            let (name, secret, addresses) = codec::decode(bytes)?;
+            Ok(Self { name, swarm: None, secret, addresses, rights: Rights::Member })
+        })
+    }
+}
+
 impl Ticket {
     /// The ticket of a node that listens on these multiaddresses. It has the addresses that other machines can reach,
     /// or else the loopback addresses.
@@ -105,7 +115,7 @@ impl FromStr for Ticket {
             return Err(TicketError::TooLong);
         }
         let bytes = bs58::decode(body).with_check(None).into_vec().map_err(|_| TicketError::Damaged)?;
-        let content: Content = codec::decode(&bytes).map_err(|_| TicketError::Damaged)?;
+        let content = Content::decode(&bytes).map_err(|_| TicketError::Damaged)?;
         for address in &content.addresses {
             address::parse(address)?;
         }
@@ -177,6 +187,14 @@ mod tests {
             let mut typo = text.clone();
             typo.replace_range(at..=at, if &text[at..=at] == "a" { "b" } else { "a" });
             prop_assert_eq!(typo.parse::<Ticket>(), Err(TicketError::Damaged));
+        }
+
+        #[test]
+        fn a_ticket_of_the_first_release_is_read(ticket in tickets()) {
+            let secret = ticket.secret.as_ref().map(|secret| *secret.as_bytes());
+            let bytes = codec::encode(&(&ticket.name, secret, &ticket.addresses));
+            let text = format!("{PREFIX}{}", bs58::encode(bytes).with_check().into_string());
+            prop_assert_eq!(text.parse(), Ok(Ticket { swarm: None, rights: Rights::Member, ..ticket }));
         }
 
         #[test]

@@ -49,6 +49,8 @@ use crate::client::Client;
 use crate::id::{NodeId, SwarmId};
 use crate::jobs::{Assignments, Programs, Worker};
 pub use crate::jobs::{DEFAULT_JOB_MEMORY, MIN_JOB_MEMORY, ProgramsError};
+#[doc(hidden)]
+pub use crate::legacy::node::*;
 use crate::net::Ticket;
 use crate::sync::lock;
 use crate::time::Clock;

@@ -26,6 +26,7 @@ mod large;
 mod locks;
 mod machine;
 mod memory;
+mod old_programs;
 mod redis;
 mod redis_bank;
 mod redis_history;

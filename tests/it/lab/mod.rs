@@ -25,6 +25,7 @@ mod durable;
 mod hostile;
 mod invite;
 mod judge;
+mod legacy;
 mod load;
 mod locks;
 mod memory;
