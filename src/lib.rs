@@ -174,7 +174,6 @@ pub mod wasm;
 #[cfg_attr(doc, doc(hidden))]
 pub mod wire;
 
-pub use level::Level;
 #[cfg(feature = "sim")]
 #[doc(hidden)]
 pub use node::sim;
@@ -186,8 +185,9 @@ pub use {
         AccessChanged, Attempt, BackupError, BackupProgress, BackupSummary, Change, Changes, Claim,
         ClaimView, Client, Committed, Condition, DEFAULT_DEADLINE, DEFAULT_LEASE, DEFAULT_TIMEOUT, Election,
         Entries, Entry, Error, FileError, KeyChange, Kind, Leader, Leadership, LimitError, Lock, LockError,
-        LockGuard, LockMode, LockView, MAX_DEADLINE, Outcome, RESTORE_LEAP, RestoreError, RestoreProgress,
-        RestoreSummary, RwLock, Semaphore, Transaction, TransactionError,
+        LockGuard, LockMode, LockView, MAX_DEADLINE, NodeProgram, Outcome, RESTORE_LEAP, RestoreError,
+        RestoreProgress, RestoreSummary, RwLock, Semaphore, Transaction, TransactionError, UpgradeError,
+        UpgradeStatus,
     },
     compute::{AllValues, Limits, PairSink, Program, ProgramError, ProgramName, RecordSink, Value, sum},
     dataset::{DatasetSummary, Format},
@@ -196,6 +196,7 @@ pub use {
         Job, JobError, JobProgress, JobStage, JobSummary, ProgramsError, Sort, SortError, SortProgress,
         SortStage, SortSummary, UploadError,
     },
+    level::Level,
     membership::MemberState,
     net::{Net, Ticket, TicketError},
     node::{

@@ -76,8 +76,11 @@ const COMMANDS: &[(&str, &[Entry])] = &[
     ),
 ];
 
-/// Commands that few need, or once. The overview has no line left for them.
+/// Commands for which the overview has no line left. It names the first few.
 const UNLISTED: &[Entry] = &[
+    command::<super::ttl::Ttl>("ttl"),
+    command::<super::transfer::Export>("export"),
+    command::<super::transfer::Import>("import"),
     command::<super::bench::Bench>("bench"),
     command::<super::login::Login>("login"),
     command::<super::access::Ticket>("ticket"),
@@ -106,7 +109,7 @@ const MEANT: &[(&[&str], &str)] = &[
     (&["cas", "swap"], "`put --if-version`"),
     (&["read", "cat", "show"], "`get`"),
     (&["delete", "remove", "rm", "unset"], "`del`"),
-    (&["ttl", "touch"], "`expire`"),
+    (&["touch"], "`expire`"),
     (&["list", "ls", "keys", "find"], "`scan`"),
     (&["subscribe", "wait"], "`watch`"),
     (&["data", "file", "upload", "download"], "`dataset`"),
@@ -115,9 +118,9 @@ const MEANT: &[(&[&str], &str)] = &[
     (&["ui", "web", "http", "metrics", "page", "browser"], "`dashboard` or `up --http`"),
     (&["check", "diagnose"], "`doctor`"),
     (&["completion", "complete"], "`completions`"),
-    (&["dump", "export", "save"], "`backup`"),
+    (&["dump", "save"], "`backup` or `export`"),
     (&["transaction", "multi", "batch"], "`txn`"),
-    (&["import", "load"], "`restore`"),
+    (&["load"], "`restore` or `import`"),
 ];
 
 const ABOUT: &str = "A peer-to-peer key-value store and lock service";
@@ -243,7 +246,7 @@ pub(super) fn definition() -> clap::Command {
 /// The program's help: one screen, with a line for each command.
 fn overview(root: &clap::Command) -> String {
     let bold = Style::new().bold();
-    let mut text = "{about}\n\n{usage-heading} {usage}\n\n".to_owned();
+    let mut text = "{about}\n{usage-heading} {usage}\n\n".to_owned();
     for (purpose, commands) in COMMANDS {
         let mut purpose = *purpose;
         for Entry { name, .. } in *commands {
@@ -254,6 +257,8 @@ fn overview(root: &clap::Command) -> String {
             purpose = "";
         }
     }
+    let more: Vec<&str> = UNLISTED.iter().take(6).map(|entry| entry.name).collect();
+    let _ = writeln!(text, "{bold}More{bold:#}     {}; `roundtable man` has all", more.join(", "));
     text += "\nOptions of every command; `roundtable help COMMAND` explains them:\n";
     let mut column = 0;
     for option in root.get_arguments() {

@@ -17,6 +17,7 @@ use super::progress::bar;
 use super::render::{Output, note};
 use super::units;
 use crate::client::{BackupError, BackupProgress, BackupSummary};
+use crate::report::plural::counted;
 
 /// Write all keys and datasets of the swarm to a file
 #[derive(Debug, Args)]
@@ -68,11 +69,12 @@ impl Command for Backup {
             ..
         } = &summary;
         let text = || {
-            let (keys, bytes) = (units::count(*keys), units::bytes(*bytes));
+            let (keys, bytes) = (counted(*keys, "key"), units::bytes(*bytes));
             let took = units::duration(took);
             let (with, without) = (with_datasets(*datasets, *scripts), without(&summary));
             format!(
-                "{keys} keys of {partitions} partitions of the swarm `{name}`{with}: {bytes} in {took}, {without}"
+                "{keys} of {} of the swarm `{name}`{with}: {bytes} in {took}, {without}",
+                counted(*partitions, "partition")
             )
         };
         let json = || {
@@ -101,8 +103,8 @@ impl Backup {
         let progress = |progress: BackupProgress| {
             bar.set_length(u64::from(progress.of));
             bar.set_position(u64::from(progress.partitions));
-            let (keys, bytes) = (units::count(progress.keys), units::bytes(progress.bytes));
-            bar.set_message(format!("{keys} keys, {bytes}"));
+            let (keys, bytes) = (counted(progress.keys, "key"), units::bytes(progress.bytes));
+            bar.set_message(format!("{keys}, {bytes}"));
         };
         let summary = if to_stdout {
             make_private(&io::stdout());

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use serde_json::json;
 
-use super::render::{Format, note};
+use super::render::{Format, note, visible};
 
 /// The documented exit codes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,6 +83,14 @@ impl Failure {
         Self { applied: "partly", ..self }
     }
 
+    /// The same failure of a command that stopped after `changes`, which `done` puts into words.
+    pub(super) fn after(self, changes: u64, done: &str) -> Self {
+        // That was said of the one operation that failed.
+        let cause = self.message.replace("nothing was changed", "not applied");
+        let failure = Self { message: format!("stopped after {done}: {cause}"), ..self };
+        if changes > 0 { failure.partly() } else { failure }
+    }
+
     /// A failure without a code of its own.
     pub(super) fn other(message: impl Into<String>) -> Self {
         Self::new(Code::Failed, message)
@@ -92,11 +100,17 @@ impl Failure {
     pub(super) fn report(&self, format: Format) -> ExitCode {
         if !self.message.is_empty() {
             match format {
-                Format::Text => note(&format!("roundtable: {}", self.message)),
+                Format::Text => note(&format!("roundtable: {}", self.text())),
                 Format::Json => note(&self.json().to_string()),
             }
         }
         self.code.into()
+    }
+
+    /// The message for a terminal. It may quote a node, a job's program or a file.
+    pub(super) fn text(&self) -> String {
+        let lines: Vec<String> = self.message.lines().map(|line| visible(line.as_bytes())).collect();
+        lines.join("\n")
     }
 
     pub(super) fn json(&self) -> serde_json::Value {
@@ -123,6 +137,12 @@ mod tests {
         let unknown = Failure::new(Code::Unknown, "timed out");
         assert_eq!(unknown.json(), json!({"error": "timed out", "code": 7, "applied": "maybe"}));
         assert_eq!(Failure::other("x").json()["applied"], "no");
+    }
+
+    #[test]
+    fn a_quoted_error_cannot_control_the_terminal() {
+        let failure = Failure::other("the program failed: \x1b]0;title\x07\u{9b}2J in C:\\dir");
+        assert_eq!(failure.text(), r"the program failed: \u{1b}]0;title\u{7}\u{9b}2J in C:\dir");
     }
 
     #[test]

@@ -20,7 +20,7 @@ Examples:
   roundtable expire session 30m
   roundtable expire session never
 
-Exit code 3: no such key.")]
+`roundtable ttl KEY` shows the time that is left. Exit code 3: no such key.")]
 pub(super) struct Expire {
     /// The key
     key: Key,

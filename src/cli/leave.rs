@@ -15,6 +15,7 @@ use super::view::{missing_text, name};
 use crate::client::Error;
 use crate::id::NodeId;
 use crate::membership::MemberState;
+use crate::report::plural::counted;
 use crate::wire::{MemberView, NodeStatus};
 
 /// Interval between checks of the node.
@@ -77,7 +78,7 @@ impl Command for Leave {
                 } else if before != Some(remaining) {
                     before = Some(remaining);
                     output.answer(
-                        || format!("{} is leaving: {remaining} replicas to move", name(node)),
+                        || format!("{} is leaving: {} to move", name(node), counted(remaining, "replica")),
                         || json!({"event": "draining", "node": node.to_string(), "remaining": remaining}),
                     )?;
                 }

@@ -57,6 +57,8 @@ mod sort;
 mod state;
 mod status;
 mod stop;
+mod transfer;
+mod ttl;
 mod txn;
 mod up;
 mod upgrade;

@@ -29,6 +29,13 @@ pub(super) fn copying(length: Option<u64>) -> ProgressBar {
     bar
 }
 
+/// A bar that counts keys, and disappears at its end; `None`: their number is unknown.
+pub(super) fn counting(done: &'static str, length: Option<u64>) -> ProgressBar {
+    let bar = bar(if length.is_some() { "{bar:40} {pos}/{len} {msg}, {eta} left" } else { "{pos} {msg}" });
+    bar.set_length(length.unwrap_or_default());
+    bar.with_message(done)
+}
+
 /// Lines that change in place, below all others; they disappear when this is dropped.
 #[derive(Debug)]
 pub(super) struct Live {

@@ -106,10 +106,19 @@ pub(super) fn note(text: &str) {
 
 /// Bytes as one printable line: UTF-8 text as it is, everything else escaped as in a Rust string.
 pub(super) fn printable(bytes: &[u8]) -> String {
+    escaped(bytes, |c| c.is_control() || c == '\\')
+}
+
+/// [`printable`] for text that only people read: a backslash stays one.
+pub(super) fn visible(bytes: &[u8]) -> String {
+    escaped(bytes, char::is_control)
+}
+
+fn escaped(bytes: &[u8], is_escaped: fn(char) -> bool) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         for c in chunk.valid().chars() {
-            if c.is_control() || c == '\\' {
+            if is_escaped(c) {
                 text.extend(c.escape_default());
             } else {
                 text.push(c);

@@ -14,6 +14,7 @@ use super::progress::bar;
 use super::render::Output;
 use super::units;
 use crate::client::{RestoreError, RestoreSummary};
+use crate::report::plural::counted;
 
 /// Put a backup into an empty swarm
 #[derive(Debug, Args)]
@@ -44,7 +45,7 @@ impl Command for Restore {
             } else {
                 bar.set_length(progress.of);
                 bar.set_position(progress.keys);
-                bar.set_message(format!("restoring: {} keys", units::count(progress.keys)));
+                bar.set_message(format!("restoring: {}", counted(progress.keys, "key")));
             }
         };
         let summary = session.client.restore(&mut file, progress).await?;
@@ -55,7 +56,7 @@ impl Command for Restore {
         output.answer(
             || {
                 let with = super::backup::with_datasets(*datasets, *scripts);
-                let mut text = vec![format!("{} keys of the swarm `{name}`", units::count(*keys))];
+                let mut text = vec![format!("{} of the swarm `{name}`", counted(*keys, "key"))];
                 if *before > 0 {
                     let before = units::count(*before);
                     text.push(format!("{before} of them by an earlier attempt (later changes stay)"));

@@ -9,6 +9,7 @@ use super::exit::Failure;
 use super::render::{Output, Table};
 use super::view::{leads, name, ring_of};
 use crate::id::NodeId;
+use crate::report::plural::counted;
 use crate::ring::DEFAULT_REPLICAS;
 use crate::wire::{MemberView, SwarmView};
 
@@ -84,10 +85,10 @@ pub(super) fn ring_text(view: &SwarmView, output: Output) -> String {
     let replicas = DEFAULT_REPLICAS.min(shares.len());
     let fullest = shares.iter().map(|share| share.load).fold(0.0, f64::max);
     format!(
-        "{}\n\n{} partitions, {replicas} {} of each; the fullest node holds {fullest:.2} times its share (limit 1.25)",
+        "{}\n\n{}, {} of each; the fullest node holds {fullest:.2} times its share (limit 1.25)",
         table.render(output),
-        view.partitions,
-        if replicas == 1 { "replica" } else { "replicas" },
+        counted(view.partitions, "partition"),
+        counted(replicas, "replica"),
     )
 }
 

@@ -4,13 +4,14 @@ use std::ffi::OsString;
 use std::num::NonZeroUsize;
 
 use clap::Args;
-use futures::StreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _};
+use serde_json::{Map, json};
 
 use super::command::Command;
 use super::connect::{Target, connect};
 use super::entry::{entry_json, entry_line};
 use super::exit::Failure;
-use super::render::Output;
+use super::render::{Output, json_bytes, printable};
 
 /// List keys
 #[derive(Debug, Args)]
@@ -24,6 +25,12 @@ pub(super) struct Scan {
     /// Stop after N keys
     #[arg(long, value_name = "N")]
     limit: Option<NonZeroUsize>,
+    /// Print only the keys
+    #[arg(long, conflicts_with = "count")]
+    keys_only: bool,
+    /// Print only the number of keys
+    #[arg(long)]
+    count: bool,
     /// Let any replica answer, also without a quorum; the list may be old
     #[arg(long)]
     stale: bool,
@@ -35,9 +42,23 @@ impl Command for Scan {
         let client = if self.stale { session.client.stale() } else { session.client.clone() };
         let limit = self.limit.map_or(usize::MAX, NonZeroUsize::get);
         let mut entries = client.scan(self.prefix.into_encoded_bytes()).take(limit);
-        while let Some(entry) = entries.next().await {
-            let (key, entry) = entry?;
-            output.answer(|| entry_line(&key, &entry), || entry_json(&key, &entry))?;
+        if self.count {
+            let count = entries.try_fold(0_u64, async |count, _| Ok(count + 1)).await?;
+            return Ok(output.answer(|| count.to_string(), || json!({"count": count}))?);
+        }
+        while let Some((key, entry)) = entries.try_next().await? {
+            if self.keys_only {
+                output.answer(
+                    || printable(&key),
+                    || {
+                        let mut object = Map::new();
+                        json_bytes(&mut object, "key", &key);
+                        object.into()
+                    },
+                )?;
+            } else {
+                output.answer(|| entry_line(&key, &entry), || entry_json(&key, &entry))?;
+            }
         }
         Ok(())
     }

@@ -16,6 +16,7 @@ use super::render::Output;
 use super::units;
 use crate::dataset::Format;
 use crate::jobs::{SortError, SortProgress, SortStage, SortSummary};
+use crate::report::plural::counted;
 use crate::sort::{Key, Order};
 
 /// Name prefix of the temporary datasets of `sort`.
@@ -112,14 +113,14 @@ impl Sort {
 
 fn text(summary: &SortSummary, start: Instant) -> String {
     let SortSummary { output, dropped, tasks, again, moved_bytes, .. } = summary;
-    let mut parts = vec![format!("{} records, {}", units::count(output.records), units::bytes(output.bytes))];
+    let mut parts = vec![format!("{}, {}", counted(output.records, "record"), units::bytes(output.bytes))];
     if *dropped > 0 {
         parts.push(format!("{} dropped", units::count(*dropped)));
     }
-    parts.push(format!("{} tasks and {} ranges", tasks.0, tasks.1));
+    parts.push(format!("{} and {}", counted(tasks.0, "task"), counted(tasks.1, "range")));
     parts.push(format!("{} between nodes", units::bytes(*moved_bytes)));
     if *again > 0 {
-        parts.push(format!("{again} tasks repeated"));
+        parts.push(format!("{} repeated", counted(*again, "task")));
     }
     format!("{}: sorted in {}", parts.join(", "), units::duration(start.elapsed()))
 }

@@ -15,6 +15,7 @@ use super::spare::Spare;
 use super::units;
 use super::view::{memory_json, memory_text, missing_json, missing_text, name};
 use crate::id::{NodeId, PartitionId};
+use crate::report::plural::counted;
 use crate::wire::{MemberView, NodeStatus, StorageStatus, SwarmState};
 
 /// Show the state of a node
@@ -82,7 +83,7 @@ fn swarm_text(status: &NodeStatus) -> String {
         }
         SwarmState::Searching { joining: false } => format!("`{}`: looking for other nodes", status.name),
         SwarmState::Created { swarm, partitions } => {
-            format!("`{}` {swarm}, {partitions} partitions", status.name)
+            format!("`{}` {swarm}, {}", status.name, counted(partitions, "partition"))
         }
         SwarmState::Client => format!("`{}`: a client, not a member", status.name),
     }
@@ -150,11 +151,11 @@ impl WithoutQuorum {
 fn storage_text(storage: &StorageStatus) -> String {
     let full = if storage.full { "; FULL: refuses writes, serves reads" } else { "" };
     format!(
-        "{}: log {}, snapshots {}, {} syncs{full}",
+        "{}: log {}, snapshots {}, {}{full}",
         storage.path,
         units::bytes(storage.log_bytes),
         units::bytes(storage.snapshot_bytes),
-        units::count(storage.fsyncs),
+        counted(storage.fsyncs, "sync"),
     )
 }
 
@@ -196,10 +197,10 @@ fn status_text(status: &NodeStatus, members: &[MemberView]) -> String {
         (
             "data",
             format!(
-                "{} keys, {}, {} log entries",
-                units::count(totals.keys),
+                "{}, {}, {}",
+                counted(totals.keys, "key"),
                 units::bytes(totals.bytes),
-                units::count(totals.log_entries)
+                counted(totals.log_entries, "log entry")
             ),
         ),
         (

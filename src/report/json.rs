@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use data_encoding::BASE64;
 use serde_json::{Map, Value, json};
 
 use crate::client::{ClaimView, Entry, Kind, LockMode, LockView};
@@ -12,29 +13,10 @@ use crate::state_machine::strings;
 pub(crate) fn json_bytes(object: &mut Map<String, Value>, name: &str, bytes: &[u8]) {
     let (text, encoding) = match std::str::from_utf8(bytes) {
         Ok(text) => (text.to_owned(), "utf8"),
-        Err(_) => (base64(bytes), "base64"),
+        Err(_) => (BASE64.encode(bytes), "base64"),
     };
     object.insert(name.to_owned(), json!(text));
     object.insert(format!("{name}_encoding"), json!(encoding));
-}
-
-/// Base64 of RFC 4648 with padding.
-fn base64(bytes: &[u8]) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let byte = |position: usize| u32::from(chunk.get(position).copied().unwrap_or(0));
-        let bits = byte(0) << 16 | byte(1) << 8 | byte(2);
-        for position in 0..4 {
-            if position <= chunk.len() {
-                let index = (bits >> (18 - 6 * position)) & 63;
-                text.push(char::from(ALPHABET[index as usize]));
-            } else {
-                text.push('=');
-            }
-        }
-    }
-    text
 }
 
 /// The longest that a value can be, in relation to its length in memory: `\u0000` is one byte.
@@ -47,8 +29,9 @@ pub(crate) fn readable(entry: &Entry) -> Cow<'_, [u8]> {
         Kind::String => Cow::Borrowed(&entry.value),
         Kind::Hash => {
             let text = |string: &[u8]| std::str::from_utf8(string).ok().map(str::to_owned);
-            let object = object(&entry.value, text)
-                .unwrap_or_else(|| json!({"base64": object(&entry.value, |string| Some(base64(string)))}));
+            let object = object(&entry.value, text).unwrap_or_else(
+                || json!({"base64": object(&entry.value, |string| Some(BASE64.encode(string)))}),
+            );
             Cow::Owned(object.to_string().into_bytes())
         }
     }
@@ -115,22 +98,6 @@ mod tests {
     use super::*;
     use crate::id::Version;
     use crate::state_machine::push_string;
-
-    #[test]
-    fn base64_agrees_with_the_rfc() {
-        for (bytes, text) in [
-            ("", ""),
-            ("f", "Zg=="),
-            ("fo", "Zm8="),
-            ("foo", "Zm9v"),
-            ("foob", "Zm9vYg=="),
-            ("fooba", "Zm9vYmE="),
-            ("foobar", "Zm9vYmFy"),
-        ] {
-            assert_eq!(base64(bytes.as_bytes()), text);
-        }
-        assert_eq!(base64(&[0xff, 0xfe, 0xfd]), "//79");
-    }
 
     #[test]
     fn hashes_are_readable() {

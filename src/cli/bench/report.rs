@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::plan::{Mix, Plan};
 use crate::cli::units;
+use crate::report::plural::counted;
 
 /// The reported percentiles.
 const PERCENTILES: [(&str, f64); 4] = [("p50", 50.0), ("p90", 90.0), ("p99", 99.0), ("p99.9", 99.9)];
@@ -79,20 +80,20 @@ impl Report {
         let _ = write!(latency, "max {}", nanos(self.latencies.max()));
         let plan = &self.plan;
         let mut text = format!(
-            "{}: {} operations in {}, {} per second\nlatency   {latency}\nload      {} clients x {} in flight, {} keys, {} values, {} connections",
+            "{}: {} operations in {}, {} per second\nlatency   {latency}\nload      {} x {} in flight, {}, {} values, {}",
             self.what(),
             units::count(self.latencies.len()),
             units::duration(self.elapsed),
             units::count(self.rate()),
-            plan.clients,
+            counted(plan.clients, "client"),
             plan.pipeline,
-            units::count(plan.keys as u64),
+            counted(plan.keys, "key"),
             if plan.mix == Mix::Day {
                 "16 B to 64 KiB".to_owned()
             } else {
                 format!("{} B", plan.value_bytes)
             },
-            plan.connections,
+            counted(plan.connections, "connection"),
         );
         if let (Some(slowest), Some(fastest)) = (self.per_second.iter().min(), self.per_second.iter().max()) {
             let _ = write!(

@@ -1,10 +1,11 @@
 //! Reads lines from a terminal, with history and completion, or from a pipe.
 //!
-//! Both block, so each reads on its own thread and sends its lines one by one.
+//! Both block, so each reads on its own thread. It reads a line only when the chat asks for one: the answer to a command
+//! comes before the next prompt, and the terminal is as it was whenever the chat ends.
 
-use std::io::{self, BufRead as _};
+use std::collections::VecDeque;
 use std::path::PathBuf;
-use std::thread;
+use std::{io, thread};
 
 use rustyline::completion::{Completer, Pair};
 use rustyline::error::ReadlineError;
@@ -14,47 +15,54 @@ use tokio::sync::mpsc;
 
 use super::line::COMMANDS;
 use super::screen::Screen;
+use crate::text::Reader;
 
-/// Lines read ahead while one is processed.
-const QUEUE: usize = 1;
 /// Longest line from a pipe, in bytes; more than the largest value.
-const MAX_LINE_BYTES: u64 = 2 * 1024 * 1024;
+const MAX_LINE_BYTES: usize = 2 * 1024 * 1024;
 
-/// Reads standard input to its end.
-pub(super) fn from_pipe() -> io::Result<mpsc::Receiver<io::Result<String>>> {
-    let (sender, lines) = mpsc::channel(QUEUE);
-    thread::Builder::new().name("lines".to_owned()).spawn(move || {
-        loop {
-            let line = next_line();
-            let last = line.is_err();
-            if let Some(line) = line.transpose()
-                && sender.blocking_send(line).is_ok()
-                && !last
-            {
-                continue;
-            }
-            return;
-        }
-    })?;
-    Ok(lines)
+/// The lines that the user types.
+#[derive(Debug)]
+pub(super) struct Input {
+    ask: mpsc::Sender<()>,
+    is_asked: bool,
+    lines: mpsc::Receiver<io::Result<String>>,
 }
 
-/// One line of standard input; `None` at its end.
-fn next_line() -> io::Result<Option<String>> {
-    use io::Read as _;
-    let mut bytes = Vec::new();
-    let read = io::stdin().lock().take(MAX_LINE_BYTES).read_until(b'\n', &mut bytes)?;
-    if read == 0 {
-        return Ok(None);
+impl Input {
+    fn spawn(mut read: impl FnMut() -> io::Result<Option<String>> + Send + 'static) -> io::Result<Self> {
+        let (ask, mut asked) = mpsc::channel(1);
+        let (sender, lines) = mpsc::channel(1);
+        thread::Builder::new().name("lines".to_owned()).spawn(move || {
+            while asked.blocking_recv().is_some()
+                && read().transpose().is_some_and(|line| sender.blocking_send(line).is_ok())
+            {}
+        })?;
+        Ok(Self { ask, is_asked: false, lines })
     }
-    if !bytes.ends_with(b"\n") && bytes.len() as u64 == MAX_LINE_BYTES {
-        return Err(io::Error::other("a line is too long"));
+
+    /// The next line; `None` at the end. Cancelling it loses nothing.
+    pub(super) async fn next(&mut self) -> Option<io::Result<String>> {
+        if !std::mem::replace(&mut self.is_asked, true) {
+            self.ask.try_send(()).ok()?;
+        }
+        let line = self.lines.recv().await;
+        self.is_asked = false;
+        line
     }
-    Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
+}
+
+/// Reads standard input to its end.
+pub(super) fn from_pipe() -> io::Result<Input> {
+    // Creating the reader waits for the first bytes.
+    let mut reader: Option<Reader<'static>> = None;
+    Input::spawn(move || match &mut reader {
+        Some(reader) => reader.line(MAX_LINE_BYTES),
+        None => reader.insert(Reader::new(io::stdin())?).line(MAX_LINE_BYTES),
+    })
 }
 
 /// Reads from the terminal. Ends at Ctrl-D, or Ctrl-C.
-pub(super) fn from_terminal() -> Result<(mpsc::Receiver<io::Result<String>>, Screen), ReadlineError> {
+pub(super) fn from_terminal() -> Result<(Input, Screen), ReadlineError> {
     let mut editor: Editor<Commands, DefaultHistory> = Editor::new()?;
     editor.set_helper(Some(Commands));
     let history = history_file();
@@ -62,37 +70,25 @@ pub(super) fn from_terminal() -> Result<(mpsc::Receiver<io::Result<String>>, Scr
         // There is no history file before the first use.
         let _ = editor.load_history(file);
     }
-    let screen = Screen::above(editor.create_external_printer()?);
-    let (sender, lines) = mpsc::channel(QUEUE);
-    thread::Builder::new().name("editor".to_owned()).spawn(move || edit(editor, history, &sender))?;
-    Ok((lines, screen))
-}
-
-fn edit(
-    mut editor: Editor<Commands, DefaultHistory>,
-    history: Option<PathBuf>,
-    sender: &mpsc::Sender<io::Result<String>>,
-) {
-    loop {
-        match editor.readline("> ") {
-            Ok(line) => {
-                // Continue without history if this fails.
+    let screen = Screen::above(editor.create_external_printer()?)?;
+    // A terminal that marks what is pasted gives all its lines as one entry.
+    let mut entered = VecDeque::new();
+    let input = Input::spawn(move || {
+        if entered.is_empty() {
+            match editor.readline("> ") {
+                Ok(entry) => entered.extend(entry.split('\n').map(str::to_owned)),
+                Err(ReadlineError::Eof | ReadlineError::Interrupted) => return Ok(None),
+                Err(error) => return Err(io::Error::other(error)),
+            }
+            // The chat works without a history.
+            for line in &entered {
                 let _ = editor.add_history_entry(line.as_str());
-                let quit = line.trim() == "/quit";
-                if sender.blocking_send(Ok(line)).is_err() || quit {
-                    break;
-                }
             }
-            Err(ReadlineError::Eof | ReadlineError::Interrupted) => break,
-            Err(error) => {
-                let _ = sender.blocking_send(Err(io::Error::other(error)));
-                break;
-            }
+            let _ = history.as_ref().map(|file| editor.save_history(file));
         }
-    }
-    if let Some(file) = history {
-        let _ = editor.save_history(&file);
-    }
+        Ok(entered.pop_front())
+    })?;
+    Ok((input, screen))
 }
 
 /// The history file in the user's state directory; `None` if that directory is unknown or cannot be created.

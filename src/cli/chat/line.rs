@@ -1,6 +1,9 @@
 //! Parses one typed line of the chat: a message to the room, or a command. No I/O.
 
-use crate::cli::words::split;
+use std::time::Duration;
+
+use super::words::{Word, words};
+use crate::cli::units::parse_positive_duration;
 
 /// A parsed line.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,6 +22,15 @@ pub(super) enum Line {
         value: String,
         /// The condition for the write.
         condition: Option<Condition>,
+        /// Its time to live.
+        ttl: Option<Duration>,
+    },
+    /// Add to a counter.
+    Incr {
+        /// The key.
+        key: String,
+        /// How much to add.
+        by: i64,
     },
     /// Read a key.
     Get {
@@ -85,13 +97,14 @@ pub(super) enum Condition {
 
 /// The usage and the purpose of each command, for `/help`, usage errors and completion.
 pub(super) const COMMANDS: &[(&str, &str)] = &[
-    ("/put KEY VALUE [--if-version N | --if-absent]", "set a key"),
+    ("/put KEY VALUE [--ttl TIME] [--if-version N | --if-absent]", "set a key"),
     ("/get KEY", "read a key"),
     ("/del KEY [--if-version N]", "remove a key"),
-    ("/scan [PREFIX]", "list keys"),
+    ("/incr KEY [BY]", "add to a counter"),
+    ("/scan [PREFIX]", "list keys; those of the chat only with /scan chat/"),
     ("/where KEY", "show which nodes hold a key"),
     ("/lock NAME", "take a lock until /unlock or /quit"),
-    ("/unlock NAME", "release a lock"),
+    ("/unlock NAME", "release a lock, or stop waiting for it"),
     ("/locks", "show holders and waiters of locks"),
     ("/members", "show the swarm's members"),
     ("/ring", "show how many partitions each node holds"),
@@ -100,6 +113,7 @@ pub(super) const COMMANDS: &[(&str, &str)] = &[
     ("/nick NAME", "change your name"),
     ("/help", "show this list"),
     ("/quit", "leave"),
+    ("/exit", "leave"),
 ];
 
 /// Maximum number of characters of a message, and of a name: what fits a screen.
@@ -121,18 +135,22 @@ pub(super) fn parse(line: &str) -> Result<Line, String> {
     if command.starts_with('/') {
         return say(command);
     }
-    let words = split(command)?;
+    let words = words(command);
+    let Some((name, words)) = words.split_first() else { return unknown("") };
+    let name = name.typed;
+    if let ("put", [key, value @ ..]) = (name, words)
+        && !value.is_empty()
+    {
+        return put(key.text()?, value);
+    }
+    let words: Vec<String> = words.iter().map(|word| word.text()).collect::<Result<_, _>>()?;
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let Some((&name, words)) = words.split_first() else { return unknown("") };
-    let put = |key: &str, value: &str, condition| {
-        Ok(Line::Put { key: key.to_owned(), value: value.to_owned(), condition })
-    };
     let del = |key: &str, if_version| Ok(Line::Del { key: key.to_owned(), if_version });
-    match (name, words) {
-        ("put", &[key, value]) => put(key, value, None),
-        ("put", &[key, value, "--if-absent"]) => put(key, value, Some(Condition::Absent)),
-        ("put", &[key, value, "--if-version", number]) => {
-            put(key, value, Some(Condition::Version(version(number)?)))
+    match (name, words.as_slice()) {
+        ("incr", &[key]) => Ok(Line::Incr { key: key.to_owned(), by: 1 }),
+        ("incr", &[key, by]) => {
+            let by = by.parse().map_err(|_| format!("`{by}` is not a whole number"))?;
+            Ok(Line::Incr { key: key.to_owned(), by })
         }
         ("get", &[key]) => Ok(Line::Get { key: key.to_owned() }),
         ("del", &[key]) => del(key, None),
@@ -149,9 +167,67 @@ pub(super) fn parse(line: &str) -> Result<Line, String> {
         ("ring", &[]) => Ok(Line::Ring),
         ("who", &[]) => Ok(Line::Who),
         ("help", &[]) => Ok(Line::Help),
-        ("quit", &[]) => Ok(Line::Quit),
-        _ => usage(name).map_or_else(|| unknown(name), |usage| Err(format!("usage: {usage}"))),
+        ("quit" | "exit", &[]) => Ok(Line::Quit),
+        (_, words) => legacy(name, words).unwrap_or_else(|| {
+            usage(name).map_or_else(|| unknown(name), |usage| Err(format!("usage: {usage}")))
+        }),
     }
+}
+
+/// The commands of release 898ac0d, which `/help` doesn't list.
+fn legacy(name: &str, words: &[&str]) -> Option<Result<Line, String>> {
+    match (name, words) {
+        ("cas", &[key, expected, value]) => {
+            let condition = if expected == "absent" {
+                Ok(Condition::Absent)
+            } else {
+                version(expected).map(Condition::Version)
+            };
+            let (key, value) = (key.to_owned(), value.to_owned());
+            Some(condition.map(|condition| Line::Put { key, value, condition: Some(condition), ttl: None }))
+        }
+        ("join", &[address]) => Some(Ok(Line::Server { address: address.to_owned() })),
+        _ => None,
+    }
+}
+
+/// The value is all between the key and the options, as it was typed. Only a single word loses its quotes.
+fn put(key: String, mut words: &[Word<'_>]) -> Result<Line, String> {
+    let (mut condition, mut ttl) = (None, None);
+    loop {
+        words = match words {
+            [rest @ .., last] if !rest.is_empty() && last.typed == "--if-absent" && condition.is_none() => {
+                condition = Some(Condition::Absent);
+                rest
+            }
+            [rest @ .., option, number]
+                if !rest.is_empty() && option.typed == "--if-version" && condition.is_none() =>
+            {
+                condition = Some(Condition::Version(version(&number.text()?)?));
+                rest
+            }
+            [rest @ .., option, time] if !rest.is_empty() && option.typed == "--ttl" && ttl.is_none() => {
+                ttl = Some(parse_positive_duration(&time.text()?)?);
+                rest
+            }
+            _ => break,
+        };
+    }
+    // A mistyped option must not end up in the value of an unconditional write.
+    let is_option = |word: &Word<'_>| {
+        word.typed.strip_prefix("--").is_some_and(|name| name.starts_with(char::is_alphabetic))
+    };
+    let value = match words {
+        [word] => word.text()?,
+        [first, .., last] if !words.iter().any(is_option) => first.through(*last).to_owned(),
+        _ => {
+            return Err(format!(
+                "usage: {}; quote a value that has `--` in it",
+                usage("put").unwrap_or_default()
+            ));
+        }
+    };
+    Ok(Line::Put { key, value, condition, ttl })
 }
 
 fn version(text: &str) -> Result<u64, String> {
@@ -165,12 +241,22 @@ fn unknown(name: &str) -> Result<Line, String> {
     ))
 }
 
-/// Checks the name of a person or a room: letters, digits, `-`, `_` and `.`, at most 32.
+/// Checks the name of a person or a room: at most 32 characters of any script, digits, `-`, `_` and `.`.
 ///
 /// # Errors
 /// A sentence that says what a name may contain.
 pub(in crate::cli) fn check_name(name: &str) -> Result<String, String> {
-    let fits = |c: char| c.is_alphanumeric() || matches!(c, '-' | '_' | '.');
+    // Many scripts need marks and joiners, which are no letters. Left out is what hides or reorders text.
+    let fits = |c: char| match c {
+        '\u{200b}'
+        | '\u{200e}'
+        | '\u{200f}'
+        | '\u{202a}'..='\u{202e}'
+        | '\u{2060}'..='\u{2069}'
+        | '\u{feff}' => false,
+        _ if c.is_ascii() => c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.'),
+        _ => !c.is_control() && !c.is_whitespace(),
+    };
     if name.is_empty() || name.chars().count() > MAX_NAME_CHARS || !name.chars().all(fits) {
         return Err(format!(
             "`{}` is not a name: it needs 1 to {MAX_NAME_CHARS} letters, digits, `-`, `_` or `.`",
@@ -231,23 +317,68 @@ mod tests {
     }
 
     #[test]
-    fn quotes_hold_words_together() {
-        assert_eq!(
-            parse(r#"/put 'a b' "say \"hi\"\n""#),
-            Ok(Line::Put { key: "a b".to_owned(), value: "say \"hi\"\n".to_owned(), condition: None })
-        );
-        assert_eq!(
-            parse("/put k ''"),
-            Ok(Line::Put { key: "k".to_owned(), value: String::new(), condition: None })
-        );
-        assert!(parse("/put k 'open").is_err());
+    fn a_value_is_stored_as_typed_unless_it_is_one_word_in_quotes() {
+        for (typed, value) in [
+            (r#"{"name":"ann"}"#, r#"{"name":"ann"}"#),
+            (r#"{"name": "ann b", "n": [1, 2]}"#, r#"{"name": "ann b", "n": [1, 2]}"#),
+            ("hello  wide\u{3000}world", "hello  wide\u{3000}world"),
+            (r#""a","b""#, r#""a","b""#),
+            (r#""a" or "C:\b""#, r#""a" or "C:\b""#),
+            ("'tis Ann's", "'tis Ann's"),
+            (r"C:\new", r"C:\new"),
+            ("a -- b", "a -- b"),
+            (r#""say \"hi\"\n""#, "say \"hi\"\n"),
+            ("'ls --ttl 5m'", "ls --ttl 5m"),
+            ("''", ""),
+        ] {
+            let put =
+                |ttl| Ok(Line::Put { key: "a b".to_owned(), value: value.to_owned(), condition: None, ttl });
+            assert_eq!(parse(&format!("/put 'a b' {typed}")), put(None));
+            assert_eq!(parse(&format!("/put 'a b' {typed} --ttl 1m")), put(Some(Duration::from_secs(60))));
+        }
         assert!(parse(r#"/put k "\x""#).is_err());
+    }
+
+    #[test]
+    fn a_wrong_option_is_not_taken_for_a_part_of_the_value() {
+        for rest in [
+            "v --if-absnet",
+            "v --ttl",
+            "v --ttl=1m",
+            "--ttl 1m",
+            "--ttl 1m v",
+            "v --if-absent --if-version 1",
+        ] {
+            assert!(parse(&format!("/put k {rest}")).expect_err(rest).starts_with("usage: /put"), "{rest}");
+        }
+    }
+
+    #[test]
+    fn commands_of_the_first_release_are_understood() {
+        assert_eq!(parse("/cas k absent v"), parse("/put k v --if-absent"));
+        assert_eq!(parse("/cas k 12 'a b'"), parse("/put k a b --if-version 12"));
+        assert_eq!(parse("/join db1:7400"), Ok(Line::Server { address: "db1:7400".to_owned() }));
+    }
+
+    #[test]
+    fn names_may_be_in_any_script() {
+        for name in ["Zoe\u{308}", "हिन्दी", "น้ำ", "李雷", "علی\u{200c}رضا"] {
+            assert_eq!(check_name(name).as_deref(), Ok(name));
+        }
+        for name in ["", "a/b", "李\u{3000}雷", "eve\u{202e}", "eve\u{9b}"] {
+            assert!(check_name(name).is_err(), "{name:?}");
+        }
     }
 
     #[test]
     fn writes_may_have_a_condition() {
         let put = |condition| {
-            Ok(Line::Put { key: "k".to_owned(), value: "v".to_owned(), condition: Some(condition) })
+            Ok(Line::Put {
+                key: "k".to_owned(),
+                value: "v".to_owned(),
+                condition: Some(condition),
+                ttl: None,
+            })
         };
         assert_eq!(parse("/put k v --if-version 12"), put(Condition::Version(12)));
         assert_eq!(parse("/put k v --if-absent"), put(Condition::Absent));
@@ -260,9 +391,9 @@ mod tests {
 
     #[test]
     fn errors_name_the_right_usage() {
-        let put = Err("usage: /put KEY VALUE [--if-version N | --if-absent]".to_owned());
-        assert_eq!(parse("/put k"), put.clone());
-        assert_eq!(parse("/put k v w"), put.clone());
+        let put = Err("usage: /put KEY VALUE [--ttl TIME] [--if-version N | --if-absent]".to_owned());
+        assert_eq!(parse("/put k"), put);
+        assert!(parse("/incr k 1.5").expect_err("no integer").contains("whole number"));
         assert_eq!(parse("/members all"), Err("usage: /members".to_owned()));
         assert!(parse("/pu k v").expect_err("unknown").contains("no command `/pu`"));
         assert!(parse("/a b c d").expect_err("unknown").contains("no command `/a`"));

@@ -1,40 +1,47 @@
 //! `chat`: talks to others in a room, and uses the store meanwhile.
 //!
 //! A client like every other command: messages are keys in the store ([`room`]). There is no chat server, and nodes
-//! know nothing of the chat. Three things appear on the screen: answers to commands, messages of others, and changes
-//! of the membership.
+//! know nothing of the chat. The screen shows answers to commands, messages of others, people who come and go, and
+//! changes of the membership.
 
 mod editor;
+mod held;
 mod line;
+mod people;
 mod room;
 mod screen;
+mod words;
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
 use clap::Args;
-use futures::StreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _};
 use rand::RngExt as _;
 use tokio::sync::watch;
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::task::JoinSet;
 
 use super::command::Command;
 use super::connect::{Client, Session, Target, connect};
-use super::entry::{entry_line, readable};
-use super::exit::Failure;
-use super::locks;
+use super::entry::{not_found, readable};
+use super::exit::{Code, Failure};
 use super::members::members_text;
-use super::render::{Output, note, printable};
+use super::render::{Output, note, visible, write_line};
 use super::ring::ring_text;
 use super::spare::statuses;
 use super::view::{alive, name, standing};
 use super::r#where::{self, locate};
-use crate::client::{Error, LockGuard};
+use super::{locks, units};
+use crate::client::Error;
 use crate::id::{NodeId, Version};
 use crate::net::Net;
+use crate::report::plural::counted;
 use crate::wire::SwarmView;
+use editor::Input;
+use held::Held;
 use line::{COMMANDS, Condition, Line, check_name};
+use people::People;
 use room::{Listener, PRESENCE_EVERY, Room};
 use screen::Screen;
 
@@ -49,7 +56,9 @@ const MAX_SHOWN: usize = 100;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Plain text is a message to the room; /help lists the commands. From a pipe, each line is one entry:
-  printf 'hello\\n/put greeting hello\\n' | roundtable chat bot")]
+  printf 'hello\\n/put greeting hello\\n' | roundtable chat bot
+
+From a pipe, /lock waits up to --timeout. All lines run, and the exit code is that of the first that failed.")]
 pub(super) struct Chat {
     /// Your name; by default that of the user
     #[arg(env = "ROUNDTABLE_NICK", hide_env_values = true, value_parser = check_name)]
@@ -64,19 +73,16 @@ impl Command for Chat {
         let nick = self.nick.unwrap_or_else(user_name);
         let from = rand::rng().random();
         let session = connect(target).await?;
-        let (mut lines, screen) = if io::stdin().is_terminal() && output.terminal {
+        let (mut input, screen) = if io::stdin().is_terminal() && output.terminal {
             editor::from_terminal().map_err(|error| Failure::other(format!("the terminal: {error}")))?
         } else {
             (editor::from_pipe()?, Screen::plain())
         };
         let setting = Setting { target: target.clone(), output, screen, room: self.room, nick, from };
         let mut talk = Talk::enter(setting, session).await?;
-        while let Some(line) = lines.recv().await {
-            if !talk.handle(&line?).await? {
-                break;
-            }
-        }
-        talk.end().await
+        let ended = talk.follow(&mut input).await;
+        talk.end().await;
+        ended
     }
 }
 
@@ -102,8 +108,7 @@ struct Talk {
     /// Number of the last message sent.
     said: u64,
     nick: watch::Sender<String>,
-    /// Held locks, each with the task that reports its loss.
-    held: BTreeMap<String, (LockGuard<Net>, AbortHandle)>,
+    held: Held,
     /// Aborted on drop.
     tasks: JoinSet<()>,
 }
@@ -115,42 +120,71 @@ impl Talk {
         let view = session.client.view().await?;
         let mut listener = room.listen().await?;
         room.be_present(&setting.nick, setting.from).await?;
-        setting.screen.line(&format!(
+        let people = People::new(room.presence_key(setting.from), room.people().await?);
+        write_line(&format!(
             "you are {} in the room {} of the swarm `{}`, {} alive; /help lists the commands",
             setting.nick,
             setting.room,
-            view.name,
+            visible(view.name.as_bytes()),
             alive(&view)
         ))?;
         for (_, line) in listener.take_waiting() {
-            setting.screen.line(&message(&line))?;
+            write_line(&message(&line))?;
         }
 
         let (shown_sender, shown) = watch::channel(0);
         let (nick, nick_receiver) = watch::channel(setting.nick.clone());
         let mut tasks = JoinSet::new();
         tasks.spawn(hear(listener, setting.screen.clone(), setting.from, shown_sender));
+        tasks.spawn(greet(room.clone(), people, setting.screen.clone()));
         tasks.spawn(look(session.client.clone(), view, setting.screen.clone()));
         tasks.spawn(stay(room.clone(), nick_receiver, setting.from));
-        Ok(Self { setting, session, room, shown, said: 0, nick, held: BTreeMap::new(), tasks })
+        let held = Held::new(setting.screen.clone());
+        Ok(Self { setting, session, room, shown, said: 0, nick, held, tasks })
     }
 
-    /// Executes a line; returns false if the user leaves.
-    async fn handle(&mut self, text: &str) -> Result<bool, Failure> {
-        let line = match line::parse(text) {
-            Ok(Line::Quit) => return Ok(false),
-            Ok(line) => line,
-            Err(sentence) => {
-                self.setting.screen.line(&sentence)?;
-                return Ok(true);
+    /// Executes lines until the user leaves. A script fails at its end if one of its lines has.
+    async fn follow(&mut self, input: &mut Input) -> Result<(), Failure> {
+        let (mut first_failure, mut failures, mut changes) = (None, 0_u64, false);
+        for number in 1_u64.. {
+            let text = tokio::select! {
+                text = input.next() => text,
+                never = self.held.receive() => match never {},
+            };
+            let (line, is_last) = match text {
+                None => break,
+                Some(Ok(text)) => (line::parse(&text).map_err(|why| Failure::new(Code::Usage, why)), false),
+                Some(Err(error)) if self.setting.screen.is_typed_at() => return Err(error.into()),
+                Some(Err(error)) => (Err(Failure::other(format!("not read from here on: {error}"))), true),
+            };
+            let is_change =
+                matches!(line, Ok(Line::Say(_) | Line::Put { .. } | Line::Incr { .. } | Line::Del { .. }));
+            let answer = match line {
+                Ok(Line::Quit) => break,
+                Ok(line) => self.answer(line).await,
+                Err(failure) => Err(failure),
+            };
+            match answer {
+                Ok(answer) => {
+                    changes |= is_change;
+                    answer.as_deref().map_or(Ok(()), write_line)?;
+                }
+                Err(failure) => {
+                    write_line(&failure.text())?;
+                    failures += 1;
+                    first_failure.get_or_insert((number, failure));
+                }
             }
-        };
-        match self.answer(line).await {
-            Ok(None) => {}
-            Ok(Some(answer)) => self.setting.screen.line(&answer)?,
-            Err(failure) => self.setting.screen.line(&failure.message)?,
+            if is_last {
+                break;
+            }
         }
-        Ok(true)
+        let Some((number, first)) = first_failure.filter(|_| !self.setting.screen.is_typed_at()) else {
+            return Ok(());
+        };
+        let message = format!("{} failed, first line {number}: {}", counted(failures, "line"), first.message);
+        let failure = Failure::new(first.code, message);
+        Err(if changes { failure.partly() } else { failure })
     }
 
     async fn answer(&mut self, line: Line) -> Result<Option<String>, Failure> {
@@ -164,20 +198,33 @@ impl Talk {
                 return Ok(None);
             }
             Line::Help => help(),
-            Line::Put { key, value, condition } => {
-                let version = match condition {
-                    None => client.put(key, value).await?,
-                    Some(Condition::Absent) => client.compare_and_swap(key, None, value).await?,
-                    Some(Condition::Version(version)) => {
-                        client.compare_and_swap(key, Some(Version(version)), value).await?
+            Line::Put { key, value, condition, ttl } => {
+                let expected = condition.map(|condition| match condition {
+                    Condition::Absent => None,
+                    Condition::Version(version) => Some(Version(version)),
+                });
+                let version = match (expected, ttl) {
+                    (None, None) => client.put(key, value).await,
+                    (None, Some(ttl)) => client.put_with_ttl(key, value, ttl).await,
+                    (Some(expected), None) => client.compare_and_swap(key, expected, value).await,
+                    (Some(expected), Some(ttl)) => {
+                        client.compare_and_swap_with_ttl(key, expected, value, ttl).await
                     }
                 };
-                format!("version {version}")
+                format!("version {}", version?)
             }
-            Line::Get { key } => match client.get(key.as_str()).await? {
-                Some(entry) => format!("{}   (version {})", printable(&readable(&entry)), entry.version),
-                None => format!("key `{key}` not found"),
-            },
+            Line::Incr { key, by } => client.increment(key, by).await?.to_string(),
+            Line::Get { key } => {
+                let entry = client.get(key.as_str()).await?.ok_or_else(|| not_found(key.as_bytes()))?;
+                let left =
+                    entry.ttl_ms.map(|ms| format!(", {} left", units::duration(Duration::from_millis(ms))));
+                format!(
+                    "{}   (version {}{})",
+                    visible(&readable(&entry)),
+                    entry.version,
+                    left.unwrap_or_default()
+                )
+            }
             Line::Del { key, if_version } => {
                 let existed = match if_version {
                     None => client.delete(key.as_str()).await?,
@@ -186,29 +233,24 @@ impl Talk {
                         true
                     }
                 };
-                if existed { "deleted".to_owned() } else { format!("key `{key}` not found") }
+                existed.then(|| "deleted".to_owned()).ok_or_else(|| not_found(key.as_bytes()))?
             }
             Line::Scan { prefix } => scan(client, prefix).await?,
             Line::Where { key } => {
                 let view = client.view().await?;
                 r#where::text(&locate(key.as_bytes(), &view)?, &view)
             }
-            Line::Lock { name } => self.take_lock(name).await?,
-            Line::Unlock { name } => match self.held.remove(&name) {
-                Some((guard, warner)) => {
-                    warner.abort();
-                    guard.release().await?;
-                    format!("`{name}` is free")
-                }
-                None => format!("you do not hold `{name}`"),
-            },
+            Line::Lock { name } => {
+                self.held.lock(client, name, &self.setting.nick, self.setting.target.timeout).await?
+            }
+            Line::Unlock { name } => self.held.unlock(&name).await?,
             Line::Locks => list_locks(client).await?,
             Line::Members => {
                 let view = client.view().await?;
                 members_text(&view, &statuses(client, &view).await, output)
             }
             Line::Ring => ring_text(&client.view().await?, output),
-            Line::Who => self.room.who().await?.join(", "),
+            Line::Who => visible(self.room.who().await?.join(", ").as_bytes()),
             Line::Nick { nick } => {
                 self.setting.nick.clone_from(&nick);
                 self.nick.send_replace(nick.clone());
@@ -222,40 +264,21 @@ impl Talk {
         }))
     }
 
-    /// Takes a lock, and reports its loss.
-    async fn take_lock(&mut self, name: String) -> Result<String, Failure> {
-        if let Some((guard, _)) = self.held.get(&name)
-            && guard.is_held()
-        {
-            return Ok(format!("you hold `{name}` already (token {})", guard.token()));
-        }
-        let lock = self.session.client.lock(name.as_str()).note(self.setting.nick.as_str());
-        let guard = lock.wait(self.setting.target.timeout).acquire().await?;
-        let (lost, screen) = (guard.lost(), self.setting.screen.clone());
-        let line = format!("you have lost the lock `{name}`");
-        let warner = self.tasks.spawn(async move {
-            lost.await;
-            // Ignore a closed screen.
-            let _ = screen.line(&line);
-        });
-        let answer = format!("you hold `{name}` (token {})", guard.token());
-        self.held.insert(name, (guard, warner));
-        Ok(answer)
-    }
-
     /// Connects to another node; keeps the current connection if that node does not answer.
     async fn connect_to(&mut self, address: String) -> Result<(), Failure> {
         let mut setting = self.setting.clone();
         setting.target.server = vec![address.into()];
         let session = connect(&setting.target).await?;
         let there = Self::enter(setting, session).await?;
-        let before = std::mem::replace(self, there);
-        drop(before);
+        let mut before = std::mem::replace(self, there);
+        for name in before.held.unlock_all().await {
+            write_line(&format!("you have given up the lock `{name}`"))?;
+        }
         Ok(())
     }
 
     /// Leaves the room; without a terminal, first waits until the last message is shown.
-    async fn end(mut self) -> Result<(), Failure> {
+    async fn end(mut self) {
         let said = self.said;
         if !self.setting.screen.is_typed_at() {
             let all_shown = self.shown.wait_for(|shown| *shown >= said);
@@ -263,14 +286,10 @@ impl Talk {
                 note("roundtable: the last message was sent, but did not come back in time");
             }
         }
-        for (guard, warner) in std::mem::take(&mut self.held).into_values() {
-            warner.abort();
-            // If no node answers, the lease ends by itself.
-            drop(guard.release().await);
-        }
+        self.held.unlock_all().await;
+        self.tasks.shutdown().await;
         // If no node answers, the presence expires by itself.
         let _ = self.room.be_gone(self.setting.from).await;
-        Ok(())
     }
 }
 
@@ -280,13 +299,29 @@ async fn hear(mut listener: Listener<Net>, screen: Screen, from: u64, shown: wat
         match listener.next().await {
             Ok((number, line)) => {
                 let typed_here = screen.is_typed_at() && line.from == from;
-                if !typed_here && screen.line(&message(&line)).is_err() {
+                if !typed_here && screen.show(&message(&line)).await.is_err() {
                     return;
                 }
                 shown.send_replace(number);
             }
             Err(_) => tokio::time::sleep(RETRY_AFTER).await,
         }
+    }
+}
+
+/// Shows people who come and go.
+async fn greet(room: Room<Net>, mut people: People, screen: Screen) {
+    loop {
+        people.begin_watch();
+        let mut changes = room.watch_people();
+        while let Some(Ok(change)) = changes.next().await {
+            for line in people.learn(change) {
+                if screen.show(&line).await.is_err() {
+                    return;
+                }
+            }
+        }
+        tokio::time::sleep(RETRY_AFTER).await;
     }
 }
 
@@ -313,7 +348,7 @@ async fn look(client: Client, mut before: SwarmView, screen: Screen) {
             Err(_) => Vec::new(),
         };
         for line in lines {
-            if screen.line(&line).is_err() {
+            if screen.show(&line).await.is_err() {
                 return;
             }
         }
@@ -331,12 +366,22 @@ async fn stay(room: Room<Net>, nick: watch::Receiver<String>, from: u64) {
     }
 }
 
+/// Lists keys; those of the chat only if they are asked for.
 async fn scan(client: &Client, prefix: String) -> Result<String, Error> {
-    let mut entries = client.scan(prefix).take(MAX_SHOWN + 1);
+    let own = room::PREFIX.as_bytes();
+    let mut skips_own = !prefix.starts_with(room::PREFIX);
+    let mut entries = client.scan(prefix.as_str());
     let mut lines = Vec::new();
-    while let Some(entry) = entries.next().await {
-        let (key, entry) = entry?;
-        lines.push(entry_line(&key, &entry));
+    while lines.len() <= MAX_SHOWN
+        && let Some((key, entry)) = entries.try_next().await?
+    {
+        if skips_own && key.starts_with(own) {
+            // Rooms have names in UTF-8, which never has this byte.
+            entries = client.scan_after(prefix.as_str(), [own, b"\xff"].concat());
+            skips_own = false;
+        } else {
+            lines.push(format!("{}\t{}\t{}", visible(&key), entry.version, visible(&readable(&entry))));
+        }
     }
     if lines.len() > MAX_SHOWN {
         lines.truncate(MAX_SHOWN);
@@ -363,15 +408,14 @@ async fn list_locks(client: &Client) -> Result<String, Error> {
 
 /// A message as one printable line.
 fn message(line: &room::Line) -> String {
-    format!("{}: {}", printable(line.nick.as_bytes()), printable(line.text.as_bytes()))
+    format!("{}: {}", visible(line.nick.as_bytes()), visible(line.text.as_bytes()))
 }
 
 fn help() -> String {
-    let commands = COMMANDS.iter().map(|(usage, what)| format!("{usage:<46}{what}"));
+    let commands = COMMANDS.iter().map(|(usage, what)| format!("{usage:<27} {what}"));
     let mut lines: Vec<String> = commands.collect();
     lines.push(
-        "Anything else is a message to the room. Quote words with spaces: /put 'a key' \"a value\""
-            .to_owned(),
+        "Anything else is a message to the room. Quote a key with spaces: /put 'a key' a value".to_owned(),
     );
     lines.join("\n")
 }

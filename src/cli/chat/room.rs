@@ -7,15 +7,18 @@
 //!
 //! Each person in the room has a key that expires unless the chat renews it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::StreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _};
 use serde::{Deserialize, Serialize};
 
-use crate::client::{Client, Error};
+use crate::client::{Changes, Client, Error};
 use crate::id::Version;
 use crate::wire::Rpc;
 
+/// The keys of all rooms begin with this.
+pub(super) const PREFIX: &str = "chat/";
 /// How long a message is kept.
 const LINE_TTL: Duration = Duration::from_secs(7 * 24 * 3600);
 /// How many messages a newcomer sees.
@@ -97,8 +100,7 @@ impl<R: Rpc> Room<R> {
     /// # Errors
     /// As [`Client::put`].
     pub(super) async fn be_present(&self, nick: &str, from: u64) -> Result<(), Error> {
-        let key = self.key(&format!("who/{from:016x}"));
-        self.client.put_with_ttl(key, nick, PRESENCE_TTL).await?;
+        self.client.put_with_ttl(self.presence_key(from), nick, PRESENCE_TTL).await?;
         Ok(())
     }
 
@@ -107,7 +109,7 @@ impl<R: Rpc> Room<R> {
     /// # Errors
     /// As [`Client::delete`].
     pub(super) async fn be_gone(&self, from: u64) -> Result<(), Error> {
-        self.client.delete(self.key(&format!("who/{from:016x}"))).await?;
+        self.client.delete(self.presence_key(from)).await?;
         Ok(())
     }
 
@@ -116,18 +118,35 @@ impl<R: Rpc> Room<R> {
     /// # Errors
     /// As [`Client::scan`].
     pub(super) async fn who(&self) -> Result<Vec<String>, Error> {
-        let mut people = self.client.scan(self.key("who/"));
-        let mut nicks = Vec::new();
-        while let Some(entry) = people.next().await {
-            let (_, entry) = entry?;
-            nicks.push(String::from_utf8_lossy(&entry.value).into_owned());
-        }
+        let mut nicks: Vec<String> = self.people().await?.into_values().collect();
         nicks.sort();
         Ok(nicks)
     }
 
+    /// The names of the people in the room, by their keys.
+    ///
+    /// # Errors
+    /// As [`Client::scan`].
+    pub(super) async fn people(&self) -> Result<BTreeMap<Vec<u8>, String>, Error> {
+        let people = self.client.scan(self.key("who/"));
+        people
+            .map_ok(|(key, entry)| (key, String::from_utf8_lossy(&entry.value).into_owned()))
+            .try_collect()
+            .await
+    }
+
+    /// Watches the keys of the people in the room.
+    pub(super) fn watch_people(&self) -> Changes {
+        self.client.watch(self.key("who/"))
+    }
+
+    /// The key of one person.
+    pub(super) fn presence_key(&self, from: u64) -> Vec<u8> {
+        self.key(&format!("who/{from:016x}"))
+    }
+
     fn key(&self, rest: &str) -> Vec<u8> {
-        format!("chat/{}/{rest}", self.name).into_bytes()
+        format!("{PREFIX}{}/{rest}", self.name).into_bytes()
     }
 
     fn line_key(&self, number: u64) -> Vec<u8> {

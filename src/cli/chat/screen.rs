@@ -1,18 +1,23 @@
-//! Writes the chat's output: plain lines into a pipe, or lines above the one that the user types.
+//! Shows what happens while the user types: plain lines into a pipe, or lines above the prompt.
+//!
+//! The editor prints only while no key is pending, so its printer may block for long, and has a thread of its own.
+//! Answers to commands don't come this way: no prompt is shown while a command runs.
 
-use std::io;
-use std::sync::{Arc, Mutex};
+use std::{io, thread};
 
 use rustyline::ExternalPrinter;
+use tokio::sync::mpsc;
 
 use crate::cli::render::write_line;
-use crate::sync::lock;
+
+/// Lines that wait for the editor.
+const QUEUE: usize = 64;
 
 /// Writes whole lines; clones share the screen.
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 pub(super) struct Screen {
     /// `None`: plain standard output.
-    printer: Option<Arc<Mutex<dyn ExternalPrinter + Send>>>,
+    printer: Option<mpsc::Sender<String>>,
 }
 
 impl Screen {
@@ -22,8 +27,12 @@ impl Screen {
     }
 
     /// Lines above the one that the user types.
-    pub(super) fn above(printer: impl ExternalPrinter + Send + 'static) -> Self {
-        Self { printer: Some(Arc::new(Mutex::new(printer))) }
+    pub(super) fn above(mut printer: impl ExternalPrinter + Send + 'static) -> io::Result<Self> {
+        let (sender, mut lines) = mpsc::channel::<String>(QUEUE);
+        thread::Builder::new().name("screen".to_owned()).spawn(move || {
+            while lines.blocking_recv().is_some_and(|line| printer.print(line + "\n").is_ok()) {}
+        })?;
+        Ok(Self { printer: Some(sender) })
     }
 
     /// Whether the user types on this screen.
@@ -31,20 +40,12 @@ impl Screen {
         self.printer.is_some()
     }
 
-    /// Writes a text of one or more lines. The caller escapes what others wrote.
-    pub(super) fn line(&self, text: &str) -> io::Result<()> {
+    /// Writes a line, in which no control character has an effect.
+    pub(super) async fn show(&self, text: &str) -> io::Result<()> {
+        let line = crate::cli::render::visible(text.as_bytes());
         match &self.printer {
-            None => write_line(text),
-            Some(printer) => {
-                let mut printer = lock(printer);
-                printer.print(format!("{text}\n")).map_err(io::Error::other)
-            }
+            None => write_line(&line),
+            Some(printer) => printer.send(line).await.map_err(io::Error::other),
         }
-    }
-}
-
-impl std::fmt::Debug for Screen {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Screen").field("is_typed_at", &self.is_typed_at()).finish()
     }
 }

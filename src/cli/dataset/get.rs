@@ -12,6 +12,7 @@ use crate::cli::exit::Failure;
 use crate::cli::input::Key;
 use crate::cli::render::Output;
 use crate::cli::units;
+use crate::report::plural::counted;
 
 /// Read a dataset
 #[derive(Debug, Args)]
@@ -36,8 +37,8 @@ impl Command for Get {
         let took = start.elapsed();
         output.answer(
             || {
-                let (records, bytes) = (units::count(summary.records), units::bytes(summary.bytes));
-                format!("{records} records, {bytes} in {}", units::duration(took))
+                let (records, bytes) = (counted(summary.records, "record"), units::bytes(summary.bytes));
+                format!("{records}, {bytes} in {}", units::duration(took))
             },
             || timed_json(&summary, took),
         )?;

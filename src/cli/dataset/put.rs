@@ -13,6 +13,7 @@ use crate::cli::input::Key;
 use crate::cli::render::Output;
 use crate::cli::units;
 use crate::dataset::Format;
+use crate::report::plural::counted;
 
 /// Write a dataset
 #[derive(Debug, Args)]
@@ -45,9 +46,9 @@ impl Command for Put {
         let took = start.elapsed();
         output.answer(
             || {
-                let (records, bytes) = (units::count(summary.records), units::bytes(summary.bytes));
-                let (blocks, took) = (summary.blocks, units::duration(took));
-                format!("{records} records, {bytes} in {blocks} blocks, in {took}")
+                let (records, bytes) = (counted(summary.records, "record"), units::bytes(summary.bytes));
+                let (blocks, took) = (counted(summary.blocks, "block"), units::duration(took));
+                format!("{records}, {bytes} in {blocks}, in {took}")
             },
             || timed_json(&summary, took),
         )?;

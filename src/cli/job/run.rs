@@ -23,6 +23,7 @@ use crate::compute::{Limits, MAX_COMPONENT_BYTES, ProgramName};
 use crate::dataset::Format;
 use crate::jobs::{Job, JobError, JobProgress, JobStage, JobSummary, UploadError};
 use crate::net::Net;
+use crate::report::plural::counted;
 
 /// Name prefix of the temporary datasets of `job run`.
 const TEMPORARY: &str = ".run/";
@@ -210,7 +211,7 @@ fn show(bar: &ProgressBar, progress: &JobProgress, start: Instant) {
         parts.push(format!("{again} repeated"));
     }
     if second_attempts > 0 {
-        parts.push(format!("{second_attempts} second attempts"));
+        parts.push(counted(second_attempts, "second attempt"));
     }
     bar.set_message(parts.join(", "));
 }
@@ -219,18 +220,18 @@ fn text(summary: &JobSummary, start: Instant) -> String {
     let JobSummary { input_records, records, tasks, local, again, second_attempts, moved_bytes, .. } =
         summary;
     let mut parts = vec![
-        format!("{} records of {}", units::count(*records), units::count(*input_records)),
-        format!("{} tasks, {local} where their data is", tasks.0),
+        format!("{} of {}", counted(*records, "record"), units::count(*input_records)),
+        format!("{}, {local} where their data is", counted(tasks.0, "task")),
         format!("{} between nodes", units::bytes(*moved_bytes)),
     ];
     if *again > 0 {
         parts.push(format!("{again} repeated"));
     }
     if *second_attempts > 0 {
-        parts.push(format!("{second_attempts} second attempts"));
+        parts.push(counted(*second_attempts, "second attempt"));
     }
     if !summary.without.is_empty() {
-        parts.push(format!("{} nodes do not have the program", summary.without.len()));
+        parts.push(format!("the program is missing on {}", counted(summary.without.len(), "node")));
     }
     format!("{}: in {}", parts.join(", "), units::duration(start.elapsed()))
 }

@@ -8,6 +8,7 @@ use super::survey::{Condition, Findings, Survey};
 use crate::cli::units;
 use crate::cli::view::{missing_json, missing_text, name};
 use crate::id::{NodeId, PartitionId};
+use crate::report::plural::counted;
 use crate::wire::PartitionStatus;
 
 impl Survey {
@@ -56,9 +57,9 @@ impl Survey {
                 for (rank, survivor) in rest.survivors.iter().enumerate() {
                     let (keys, bytes) = self.holds(survivor.node, partitions);
                     let mut line = format!(
-                        "  survives  {}: {} keys, {}",
+                        "  survives  {}: {}, {}",
                         name(survivor.node),
-                        units::count(keys),
+                        counted(keys, "key"),
                         units::bytes(bytes)
                     );
                     if let [partition] = partitions

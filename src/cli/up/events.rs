@@ -8,6 +8,7 @@ use crate::cli::render::Output;
 use crate::cli::units;
 use crate::cli::view::{name, plain_address};
 use crate::node::{DEFAULT_SWARM, MemberChange, NodeEvent};
+use crate::report::plural::counted;
 
 /// Prints events; knows what they do not say.
 #[derive(Debug)]
@@ -96,7 +97,7 @@ impl EventPrinter {
             NodeEvent::SecretChanged => "the swarm has a new secret".to_owned(),
             NodeEvent::Expelled => "the other members have shut this node out".to_owned(),
             NodeEvent::Stopping => "stopping: asked by a client".to_owned(),
-            NodeEvent::Draining { remaining } => format!("leaving: {remaining} replicas to move"),
+            NodeEvent::Draining { remaining } => format!("leaving: {} to move", counted(*remaining, "replica")),
             NodeEvent::NotLeft { reason } => format!("not left: {reason}"),
             NodeEvent::Lost { what } => format!("lost: no other node could take over {what}"),
             NodeEvent::Left => "left".to_owned(),

@@ -25,13 +25,14 @@ fn blocks(text: &'static str) -> Vec<Vec<Example>> {
     text.split("```console\n").skip(1).map(block).collect()
 }
 
-/// The output without what differs each time: ids, versions, addresses, sizes and times.
+/// The output without what differs each time: ids, versions, addresses, sizes, times, and how work was divided.
 fn masked(output: &str) -> Vec<String> {
     let differs = |word: &str| {
         let is_unit = ["B", "KiB", "MiB"].contains(&word.trim_end_matches([',', ':']));
-        is_unit || word.starts_with("..") || word.contains(|c: char| c.is_ascii_digit())
+        is_unit || word.contains("..") || word.contains(|c: char| c.is_ascii_digit())
     };
     let line = |line: &str| {
+        let line = line.replace(" tasks", " task").replace(" ranges", " range");
         let mut words: Vec<&str> =
             line.split_whitespace().map(|word| if differs(word) { "#" } else { word }).collect();
         words.dedup();
