@@ -31,7 +31,7 @@ To restart a node, use `stop`, or Ctrl-C in its terminal. If it runs --in-memory
 A node does not leave while it has the only copy of something: it says what would be lost, and keeps \
 running.")]
 pub(super) struct Leave {
-    /// The node's id, or the end of it; by default the only node on this machine
+    /// The node's name, or the end of its id; by default the only node on this machine
     node: Option<String>,
     /// Leave even if data is lost that no other node can take over; deletes it from the disk, too
     #[arg(long)]

@@ -113,7 +113,7 @@ pub(super) fn reads_join_variable(command: &str, matches: &ArgMatches) -> bool {
 /// Connects a client by `ROUNDTABLE_JOIN` if nothing else names a swarm; otherwise says that the variable is ignored.
 pub(super) fn apply_join_variable(target: &mut Target) {
     let variable = std::env::var(JOIN_VARIABLE).unwrap_or_default();
-    let addresses = variable.split(',').map(str::trim).filter(|address| !address.is_empty());
+    let addresses = variable.split(',').map(super::variables::bare).filter(|address| !address.is_empty());
     let addresses: Vec<Hidden<String>> = addresses.map(|address| Hidden(address.to_owned())).collect();
     // A code is good for one use, by the node that it was given to.
     if addresses.is_empty() || has_code(&addresses) {

@@ -15,6 +15,7 @@ use super::view::{alive, leads, memory_json, memory_text, name, plain_address, s
 use crate::client::UpgradeStatus;
 use crate::id::NodeId;
 use crate::membership::MemberState;
+use crate::report::names::{self, named_view};
 use crate::wire::{MemoryStatus, NodeStatus, SwarmView};
 
 /// Show the swarm's members
@@ -24,7 +25,7 @@ pub(super) struct Members {}
 impl Command for Members {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
-        let view = session.client.view().await?;
+        let view = named_view(&session.client).await?;
         let statuses = statuses(&session.client, &view).await;
         let spare = Spare::judge(&view, &statuses);
         let upgrade = session.client.upgrade_of(&view, &statuses).await;
@@ -117,6 +118,7 @@ fn members_json(view: &SwarmView, statuses: &[NodeStatus], upgrade: &UpgradeStat
         .map(|member| {
             json!({
                 "node": member.node.to_string(),
+                "name": names::of(member.node),
                 "state": standing(member),
                 "addresses": member.addresses,
                 "weight": member.weight,

@@ -9,6 +9,7 @@ use super::exit::Failure;
 use super::render::{Output, Table};
 use super::view::{leads, name, ring_of};
 use crate::id::NodeId;
+use crate::report::names::named_view;
 use crate::report::plural::counted;
 use crate::ring::DEFAULT_REPLICAS;
 use crate::wire::{MemberView, SwarmView};
@@ -19,7 +20,7 @@ pub(super) struct Ring {}
 
 impl Command for Ring {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
-        let view = connect(target).await?.client.view().await?;
+        let view = named_view(&connect(target).await?.client).await?;
         output.answer(|| ring_text(&view, output), || ring_json(&view))?;
         Ok(())
     }

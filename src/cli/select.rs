@@ -1,9 +1,10 @@
-//! Finds the node that a command means: by the end of its id, the nearest one, or the only one on this machine.
+//! Finds the node that a command means: by its name or the end of its id, the nearest one, or the only one on this machine.
 
 use super::connect::{Client, Session};
 use super::exit::{Code, Failure};
 use super::view::name;
 use crate::id::NodeId;
+use crate::report::names;
 
 /// The node that this process is linked with.
 pub(super) fn nearest(session: &Session) -> Result<NodeId, Failure> {
@@ -12,27 +13,37 @@ pub(super) fn nearest(session: &Session) -> Result<NodeId, Failure> {
         .ok_or_else(|| Failure::new(Code::Unreachable, "no node answers; `roundtable up` starts one"))
 }
 
-/// The member whose id ends with `text`.
+/// The member that `text` means.
 pub(super) async fn member_named(client: &Client, text: &str) -> Result<NodeId, Failure> {
-    let view = client.view().await?;
+    let view = names::named_view(client).await?;
     choose(text, view.members.iter().map(|member| member.node))
 }
 
-/// Finds a node by its id or the end of it, with or without the leading dots.
+/// Finds a node by its name, by its id or the end of it, or by both as tables show them.
 pub(super) fn choose(text: &str, nodes: impl Iterator<Item = NodeId>) -> Result<NodeId, Failure> {
-    let end = text.trim_start_matches('.');
-    let fitting: Vec<NodeId> = nodes.filter(|node| node.to_string().ends_with(end)).collect();
-    match fitting.as_slice() {
-        [node] if !end.is_empty() => Ok(*node),
-        [] => {
-            Err(Failure::other(format!("no member's id ends with `{end}`; `roundtable members` lists them")))
+    let is_called = |node: NodeId, name: &str| names::of(node).as_deref() == Some(name);
+    let ends = |node: NodeId, end: &str| !end.is_empty() && node.to_string().ends_with(end);
+    let fits = |node: &NodeId| match text.split_once("..") {
+        Some((name, end)) if !name.is_empty() => is_called(*node, name) && ends(*node, end),
+        _ => is_called(*node, text) || ends(*node, text.trim_start_matches('.')),
+    };
+    match nodes.filter(fits).collect::<Vec<_>>().as_slice() {
+        [node] => Ok(*node),
+        [] => Err(Failure::other(format!(
+            "no member is called `{text}`, or has an id that ends so; `roundtable members` lists them"
+        ))),
+        several => {
+            let shown: Vec<String> = several.iter().map(|node| name(*node)).collect();
+            Err(Failure::other(format!("`{text}` fits several members: give one of {}", shown.join(", "))))
         }
-        _ => Err(Failure::other(format!("{} members' ids end with `{end}`: give more of it", fitting.len()))),
     }
 }
 
 /// The node that `verb` applies to: the given one, otherwise the only one of this user on this machine.
 pub(super) async fn chosen(session: &Session, given: Option<&str>, verb: &str) -> Result<NodeId, Failure> {
+    if given.is_none() {
+        names::learn(&session.client).await;
+    }
     match (given, session.local_nodes()) {
         (Some(text), _) => member_named(&session.client, text).await,
         (None, [node]) => Ok(*node),

@@ -15,6 +15,7 @@ use super::spare::Spare;
 use super::units;
 use super::view::{memory_json, memory_text, missing_json, missing_text, name};
 use crate::id::{NodeId, PartitionId};
+use crate::report::names;
 use crate::report::plural::counted;
 use crate::wire::{MemberView, NodeStatus, StorageStatus, SwarmState};
 
@@ -24,7 +25,7 @@ use crate::wire::{MemberView, NodeStatus, StorageStatus, SwarmState};
 Exit code 0: the node serves. Exit code 5: a replica of it has no quorum. Exit code 6: it has no swarm \
 or does not answer.")]
 pub(super) struct Status {
-    /// The node's id, or the end of it; by default the nearest node
+    /// The node's name, or the end of its id; by default the nearest node
     #[arg(env = "ROUNDTABLE_NODE", hide_env_values = true)]
     node: Option<String>,
 }
@@ -33,9 +34,11 @@ impl Command for Status {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
         let client = &session.client;
-        let node = match &self.node {
-            Some(text) => member_named(client, text).await?,
-            None => nearest(&session)?,
+        let node = if let Some(text) = &self.node {
+            member_named(client, text).await?
+        } else {
+            names::learn(client).await;
+            nearest(&session)?
         };
         let status = client.status(node).await?;
         let Ok(view) = client.view_of(node).await else {
@@ -179,7 +182,11 @@ fn status_text(status: &NodeStatus, members: &[MemberView]) -> String {
     };
     let links: Vec<String> = status.links.iter().map(|node| name(*node)).collect();
     let lines = [
-        ("node", status.node.to_string()),
+        (
+            "node",
+            names::of(status.node)
+                .map_or_else(|| status.node.to_string(), |name| format!("{} ({name})", status.node)),
+        ),
         ("state", serving),
         ("swarm", swarm_text(status)),
         ("addresses", status.addresses.join(" ")),
@@ -256,6 +263,7 @@ fn status_json(status: &NodeStatus, members: &[MemberView]) -> Value {
     let groups: Vec<Value> = without_quorum(status).iter().map(|group| group.json(members)).collect();
     super::legacy::status_json(json!({
         "node": status.node.to_string(),
+        "node_name": names::of(status.node),
         "version": status.version,
         "name": status.name,
         "swarm": swarm,

@@ -25,7 +25,7 @@ Other nodes take over what the node leads; its data stays where it is. `roundtab
 with --data-dir if it had one. Ctrl-C in the node's terminal does the same. To remove a node for good, use \
 `leave`. A node that runs --in-memory can only leave.")]
 pub(super) struct Stop {
-    /// The node's id, or the end of it; by default the only node on this machine
+    /// The node's name, or the end of its id; by default the only node on this machine
     node: Option<String>,
 }
 

@@ -35,6 +35,7 @@ from before. If this is interrupted, the members complete it by themselves.")]
 impl Command for Upgrade {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let client = connect(target).await?.client;
+        crate::report::names::learn(&client).await;
         let status = match self.command {
             None => client.upgrade_status().await?,
             Some(Sub::Finish) => client.finish_upgrade().await.map_err(failure)?,

@@ -10,6 +10,7 @@ use super::render::{Output, printable};
 use super::view::{name, plain_address};
 use crate::id::NodeId;
 use crate::report::location::KeyLocation;
+use crate::report::names::named_view;
 use crate::wire::SwarmView;
 
 /// Show which nodes hold a key
@@ -21,7 +22,7 @@ pub(super) struct Where {
 
 impl Command for Where {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
-        let view = connect(target).await?.client.view().await?;
+        let view = named_view(&connect(target).await?.client).await?;
         let location = locate(&self.key.0, &view)?;
         output.answer(|| text(&location, &view), || super::legacy::where_json(location.json()))?;
         Ok(())

@@ -23,6 +23,7 @@ mod transaction;
 mod upgrade;
 mod watch;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -60,7 +61,7 @@ use crate::state_machine::{Answer, Operation, Query, Reply, Watch};
 
 use crate::time::Timestamp;
 use crate::wire::{
-    Consistency, Discard, JoinTicket, Leave, Listed, NodeStatus, Recover, Request, Rpc, Status, Stop,
+    Consistency, Discard, JoinTicket, Leave, Listed, Names, NodeStatus, Recover, Request, Rpc, Status, Stop,
     SwarmView, View,
 };
 use call::{Action, Call, ask};
@@ -343,6 +344,15 @@ impl<R: Rpc> Client<R> {
     /// If the node did not answer before the deadline.
     pub async fn view_of(&self, node: NodeId) -> Result<SwarmView, Error> {
         self.ask(node, View).await
+    }
+
+    /// The names of the members that have one, as a linked node knows them.
+    ///
+    /// # Errors
+    /// If no node answered before the deadline. [`Error::Refused`] if the node runs a program without names.
+    pub async fn node_names(&self) -> Result<BTreeMap<NodeId, String>, Error> {
+        let names = ask(self, None, Names).await?.0;
+        Ok(names.into_iter().map(|(node, name)| (node, name.into())).collect())
     }
 
     /// Sends a request to one node.

@@ -35,6 +35,7 @@ use crate::replication::DriverConfig;
 use crate::ring::{MAX_WEIGHT, MIN_WEIGHT, PartitionCount, PartitionCountError};
 use crate::storage::{BlockLocation, BlockStore, DEFAULT_BLOCK_BUDGET, Progress};
 use crate::time::Clock;
+use crate::wire::NodeName;
 
 /// The default name of a swarm.
 pub const DEFAULT_SWARM: &str = "default";
@@ -68,6 +69,7 @@ pub enum Reach {
 #[must_use]
 pub struct NodeBuilder {
     swarm: String,
+    name: Option<String>,
     reach: Option<Reach>,
     port: Option<u16>,
     open: bool,
@@ -111,6 +113,7 @@ impl Default for NodeBuilder {
     fn default() -> Self {
         Self {
             swarm: DEFAULT_SWARM.to_owned(),
+            name: None,
             reach: None,
             port: None,
             open: false,
@@ -140,6 +143,13 @@ impl NodeBuilder {
     /// [`MAX_SWARM_NAME_BYTES`] bytes.
     pub fn swarm(mut self, name: impl Into<String>) -> Self {
         self.swarm = name.into();
+        self
+    }
+
+    /// The node's name, which commands and the live page show beside its id: up to 63 bytes of letters and digits, with
+    /// `-`, `_` or `.` between them. By default it has none.
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.name = Some(name.into());
         self
     }
 
@@ -305,6 +315,7 @@ impl NodeBuilder {
     /// # Errors
     /// If the options contradict each other or the node cannot listen. The node is not running then.
     pub async fn start(mut self) -> Result<Node, StartError> {
+        let node_name = self.name.take().map(NodeName::try_from).transpose().map_err(StartError::Name)?;
         self.check()?;
         let programs = Arc::new(Programs::new(&self.programs)?);
         let (tickets, addresses) = split(&self.join)?;
@@ -361,6 +372,7 @@ impl NodeBuilder {
         let ticket = Ticket::of_node(&swarm, kept_swarm, secret.as_ref(), &addresses).to_string().into();
         let core_config = CoreConfig {
             name: swarm.clone(),
+            node_name,
             partitions: PartitionCount::new(self.partitions)?,
             replicas: REPLICAS,
             weight: self.weight.unwrap_or_else(|| machine::weight(memory_limit)),
@@ -677,6 +689,9 @@ pub enum StartError {
     /// The swarm's name is empty or too long.
     #[error("the swarm's name is {0} bytes long, 1 to {MAX_SWARM_NAME_BYTES} are allowed")]
     SwarmName(usize),
+    /// The node's name is not allowed.
+    #[error("{0}")]
+    Name(String),
     /// A secret for an open swarm.
     #[error("an open swarm has no secret")]
     OpenWithSecret,

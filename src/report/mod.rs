@@ -2,6 +2,7 @@
 
 pub(crate) mod json;
 pub(crate) mod location;
+pub(crate) mod names;
 pub(crate) mod plural;
 pub(crate) mod spare;
 #[cfg(test)]

@@ -247,7 +247,7 @@ impl<R: Rpc> Watch<R> {
         loop {
             let Some(pause) = self.pause else { return std::future::pending().await };
             tokio::time::sleep(pause).await;
-            let Ok(view) = self.client.view().await else { continue };
+            let Ok(view) = super::names::named_view(&self.client).await else { continue };
             let spare = Spare::look(&self.client, &view).await;
             self.pause = (!spare.is_settled()).then_some((pause * 2).min(MAX_PAUSE));
             if !self.reported.as_ref().is_some_and(|last| last.is_like(&spare)) {

@@ -11,9 +11,9 @@ use crate::membership::MemberState;
 use crate::ring::{DEFAULT_REPLICAS, PartitionCount, Ring};
 use crate::wire::{MemberView, MemoryStatus, SwarmView};
 
-/// A node's short name.
+/// A node for people: its name if that is known, and the end of its id, as in `kitchen..9fK2aQ`.
 pub(crate) fn name(node: NodeId) -> String {
-    format!("..{}", node.short())
+    format!("{}..{}", super::names::of(node).unwrap_or_default(), node.short())
 }
 
 /// A short address: `192.168.1.7:7400` instead of `/ip4/192.168.1.7/tcp/7400`.

@@ -247,6 +247,7 @@ impl World {
         let Some(machine) = self.machines.get_mut(&me) else { return };
         let config = CoreConfig {
             name: "sim".to_owned(),
+            node_name: None,
             partitions,
             replicas: 3,
             weight: 1,

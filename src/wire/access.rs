@@ -71,6 +71,7 @@ impl Rights {
                 NodeRequest::View(_)
                 | NodeRequest::Status(_)
                 | NodeRequest::Metrics(_)
+                | NodeRequest::Names(_)
                 | NodeRequest::Describe(_),
             ) => Need::Nothing,
             Request::Blocks { request: BlockRequest::Get { .. } | BlockRequest::Held { .. }, .. }

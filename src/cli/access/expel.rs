@@ -17,6 +17,7 @@ use crate::cli::select::choose;
 use crate::cli::units;
 use crate::cli::view::name;
 use crate::id::NodeId;
+use crate::report::names::named_view;
 use crate::wire::{NodeStatus, PartitionStatus};
 
 /// Shut a node out for good, and change the secret
@@ -28,7 +29,7 @@ rebuild its replicas. Nothing on its disk is deleted; if it runs --in-memory, it
 
 If no member remembers the node, run `roundtable secret rotate`: only the nodes that it names can still come back.")]
 pub(in crate::cli) struct Expel {
-    /// The node's id, or the end of it
+    /// The node's name, or the end of its id
     node: String,
     /// Expel it even if partitions have no quorum without it
     #[arg(long)]
@@ -58,7 +59,7 @@ impl Command for Expel {
 impl Expel {
     /// Asks all members: some may have forgotten a node that is long gone.
     async fn find(&self, client: &Client) -> Result<NodeId, Failure> {
-        let view = client.view().await?;
+        let view = named_view(client).await?;
         if let Ok(node) = choose(&self.node, view.members.iter().map(|member| member.node)) {
             return Ok(node);
         }

@@ -36,6 +36,7 @@ use super::{locks, units};
 use crate::client::Error;
 use crate::id::{NodeId, Version};
 use crate::net::Net;
+use crate::report::names::named_view;
 use crate::report::plural::counted;
 use crate::wire::SwarmView;
 use editor::Input;
@@ -117,7 +118,7 @@ impl Talk {
     /// Enters the room: shows the last messages, then new ones and changes of the members.
     async fn enter(setting: Setting, session: Session) -> Result<Self, Failure> {
         let room = Room::new(session.client.clone(), &setting.room);
-        let view = session.client.view().await?;
+        let view = named_view(&session.client).await?;
         let mut listener = room.listen().await?;
         room.be_present(&setting.nick, setting.from).await?;
         let people = People::new(room.presence_key(setting.from), room.people().await?);
@@ -331,7 +332,7 @@ async fn look(client: Client, mut before: SwarmView, screen: Screen) {
     let mut ticks = tokio::time::interval(POLL_INTERVAL);
     loop {
         ticks.tick().await;
-        let lines = match client.view().await {
+        let lines = match named_view(&client).await {
             Ok(now) => {
                 let mut lines = changes(&before, &now);
                 if !answered {

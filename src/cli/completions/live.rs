@@ -8,8 +8,9 @@ use futures::{Stream, TryStreamExt as _};
 use super::MAX_CANDIDATES;
 use super::place::Live;
 use crate::cli::connect::{self, Client, Target};
-use crate::cli::view::{plain_address, standing};
+use crate::cli::view::{name, plain_address, standing};
 use crate::client::Error;
+use crate::report::names::named_view;
 
 /// Names of that kind that begin with `typed`, with their meanings: those that came in time.
 pub(super) async fn names(
@@ -65,12 +66,17 @@ async fn take<T>(
     Ok(())
 }
 
-/// Adds the ends of the members' ids, with the dots that tables show if they are typed.
+/// Adds the ends of the members' ids, with the name and the dots that tables show if they are typed.
 async fn members(typed: &str, client: &Client, names: &mut Vec<(String, String)>) -> Result<(), Error> {
     let dots = if typed.starts_with('.') { ".." } else { "" };
-    for member in client.view().await?.members {
+    for member in named_view(client).await?.members {
         let address = member.addresses.first().map_or_else(String::new, |address| plain_address(address));
-        names.push((format!("{dots}{}", member.node.short()), format!("{} {address}", standing(&member))));
+        let about = format!("{} {address}", standing(&member));
+        let is_named = !typed.is_empty() && name(member.node).starts_with(typed);
+        names.push((
+            if is_named { name(member.node) } else { format!("{dots}{}", member.node.short()) },
+            about,
+        ));
     }
     Ok(())
 }

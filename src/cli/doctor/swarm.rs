@@ -13,6 +13,7 @@ use crate::client::Error;
 use crate::id::NodeId;
 use crate::net::{Interfaces, Ticket};
 use crate::node::{ConnectError, Connection};
+use crate::report::names::named_view;
 use crate::wire::{MemberView, NodeStatus, SwarmView};
 
 /// Members that are dialled, all at the same time.
@@ -89,7 +90,7 @@ fn fix_for(reason: &str) -> &'static str {
 
 async fn read(connection: &Connection, target: &Target) -> Result<Reading, Error> {
     let client = connection.client().with_deadline(target.timeout);
-    let (view, secret) = (client.view().await?, client.rpc().secret());
+    let (view, secret) = (named_view(&client).await?, client.rpc().secret());
     let present = view.members.iter().filter(|member| member.state.is_present());
     let dials = present.take(MAX_DIALLED).map(|member| async {
         let ticket = Ticket::of_node(&view.name, Some(view.swarm), secret.as_ref(), &member.addresses);

@@ -26,6 +26,7 @@ use super::units;
 use super::view::name;
 use crate::client::Error;
 use crate::id::{NodeId, PartitionId};
+use crate::report::names::named_view;
 use crate::wire::SwarmView;
 use survey::{ANSWER_LIMIT, Condition, Findings, Survey};
 
@@ -63,7 +64,7 @@ impl Command for Recover {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
         let client = session.client.with_deadline(ANSWER_LIMIT);
-        let first = session.client.view().await?;
+        let first = named_view(&session.client).await?;
         if let Some(wrong) = self.partitions.iter().find(|number| **number >= first.partitions) {
             let message = format!("no partition {wrong}: they are numbered 0 to {}", first.partitions - 1);
             return Err(Failure::new(Code::Usage, message));

@@ -161,7 +161,7 @@ impl Import {
 
 /// Checks all lines of a regular file, and counts its records; `None` for a pipe.
 fn check(path: &Path) -> Result<Option<u64>, String> {
-    if path == Path::new("-") || !path.is_file() {
+    if path == Path::new("-") || path.metadata().is_ok_and(|it| !it.is_file() && !it.is_dir()) {
         return Ok(None);
     }
     let bar = counting("checked", None);

@@ -41,6 +41,7 @@ use crate::node::{
     machine_id, running_beside, running_here,
 };
 use crate::storage::DataDir;
+use crate::wire::NodeName;
 use events::EventPrinter;
 use home::{Home, Storage};
 use nearby::OtherSwarms;
@@ -81,6 +82,9 @@ pub(super) struct Up {
     /// With --join: create the swarm once N new nodes have met, so that all can start alike; N is more than half of all
     #[arg(long, value_name = "N", env = "ROUNDTABLE_EXPECT", hide_env_values = true)]
     expect: Option<NonZeroUsize>,
+    /// The node's name, which commands show and accept; by default that of the host
+    #[arg(long, value_name = "NAME", env = "ROUNDTABLE_NODE_NAME", hide_env_values = true, value_parser = parse_name)]
+    name: Option<String>,
     /// Listen on all interfaces, and be found by multicast DNS
     #[arg(long, env = "ROUNDTABLE_LAN", hide_env_values = true)]
     lan: bool,
@@ -148,6 +152,17 @@ pub(super) struct Up {
 
 fn parse_announced(text: &str) -> Result<String, AddressError> {
     canonical(text).map(|_| text.to_owned())
+}
+
+fn parse_name(text: &str) -> Result<String, String> {
+    NodeName::try_from(text.to_owned()).map(String::from)
+}
+
+/// The host's name without its domain, if a node may have it.
+fn host_name() -> Option<String> {
+    let asked = || String::from_utf8(std::process::Command::new("hostname").output().ok()?.stdout).ok();
+    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").ok().or_else(asked)?;
+    parse_name(host.trim().split('.').next()?).ok()
 }
 
 fn parse_memory_limit(text: &str) -> Result<u64, String> {
@@ -517,6 +532,9 @@ impl Up {
         }
         if let Some(partitions) = self.partitions {
             node = node.partitions(partitions.get());
+        }
+        if let Some(name) = self.name.clone().or_else(host_name) {
+            node = node.name(name);
         }
         if let Some(weight) = self.weight {
             node = node.weight(weight.get());

@@ -13,6 +13,7 @@ use crate::cli::view::{alive, name, plain_address, standing};
 use crate::client::Client;
 use crate::id::NodeId;
 use crate::node::DEFAULT_SWARM;
+use crate::report::names::named_view;
 use crate::wire::{MemberView, Rpc, SwarmView};
 
 /// Pause between two updates of the view.
@@ -92,7 +93,7 @@ impl<R: Rpc> View<R> {
     async fn update(&mut self) {
         self.looks.tick().await;
         // There is none before the node is in a swarm.
-        let Ok(view) = self.client.view().await else { return };
+        let Ok(view) = named_view(&self.client).await else { return };
         let members = view.members.iter().map(|member| (member.node, standing(member))).collect();
         if self.members != members {
             // The last answer may be wrong now, and the next one takes a second if a node does not answer.
@@ -113,10 +114,12 @@ fn text(view: &SwarmView, may_stop: &str, output: Output) -> String {
         count => format!("{count} nodes"),
     };
     let mut lines = vec![String::new(), output.bold(&format!("swarm `{}`: {nodes}", view.name))];
+    let width =
+        members.iter().take(MAX_SHOWN).map(|member| name(member.node).chars().count()).max().unwrap_or(0);
     for member in members.iter().take(MAX_SHOWN) {
         let here = if member.node == view.node { " (this node)" } else { "" };
         let address = member.addresses.first().map_or_else(String::new, |address| plain_address(address));
-        lines.push(format!("  {}  {:<7}  {address}{here}", name(member.node), standing(member)));
+        lines.push(format!("  {:width$}  {:<7}  {address}{here}", name(member.node), standing(member)));
     }
     if members.len() > MAX_SHOWN {
         lines.push(format!("  and {} more", members.len() - MAX_SHOWN));

@@ -21,6 +21,7 @@ use super::{Site, locks};
 use crate::client::{Client, Error};
 use crate::id::{NodeId, PartitionId};
 use crate::report::json::{json_bytes, summary_json};
+use crate::report::names::named_view;
 use crate::time::Clock;
 use crate::wire::{Metrics, NodeMetrics, Rpc, SwarmView};
 use history::History;
@@ -75,7 +76,7 @@ impl<R: Rpc> Feed<R> {
                 INTERVAL
             } else {
                 self.latest.send_replace(None);
-                if let Ok(view) = self.client.view().await {
+                if let Ok(view) = named_view(&self.client).await {
                     history.note_members(&view, Clock::unix_ms());
                     let leaders = (0..).map(PartitionId).zip(&view.leaders);
                     let known = leaders.filter_map(|(partition, leader)| Some((partition, (*leader)?)));
@@ -90,7 +91,7 @@ impl<R: Rpc> Feed<R> {
 
     async fn look(&self, history: &mut History) -> Value {
         let client = self.client.with_deadline(ANSWER_LIMIT);
-        let view = match client.view().await {
+        let view = match named_view(&client).await {
             Ok(view) => view,
             Err(error) => return json!({"at": Clock::unix_ms(), "error": error.to_string()}),
         };

@@ -2,10 +2,10 @@
 
 use super::{Core, NodeEvent, Output, Rest, Stage};
 use crate::hidden::Hidden;
-use crate::id::{PartitionId, SwarmId};
+use crate::id::{NodeId, PartitionId, SwarmId};
 use crate::level::Level;
 use crate::time::Timestamp;
-use crate::wire::{Description, Member, MemoryStatus, NodeMetrics, NodeStatus, Refusal, SwarmView};
+use crate::wire::{Description, Member, MemoryStatus, NodeMetrics, NodeName, NodeStatus, Refusal, SwarmView};
 
 impl Member for Core {
     fn view(&self, now: Timestamp) -> Result<SwarmView, Refusal> {
@@ -109,6 +109,13 @@ impl Member for Core {
         match &self.stage {
             Stage::Serving(swarm) => Ok(swarm.describe()),
             Stage::Searching(_) | Stage::Left => Err(Refusal::NotServing),
+        }
+    }
+
+    fn names(&self) -> Vec<(NodeId, NodeName)> {
+        match &self.stage {
+            Stage::Serving(swarm) => swarm.names(),
+            Stage::Searching(_) | Stage::Left => Vec::new(),
         }
     }
 

@@ -49,6 +49,8 @@ const SECOND_WINDOW: Duration = Duration::from_secs(5);
 pub(super) struct CoreConfig {
     /// Name of the swarm.
     pub(super) name: String,
+    /// The node's own name, for people.
+    pub(super) node_name: Option<crate::wire::NodeName>,
     /// Number of partitions, if this node creates the swarm.
     pub(super) partitions: PartitionCount,
     /// Replicas of each partition.

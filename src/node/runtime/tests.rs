@@ -31,6 +31,7 @@ fn inlet() -> (Inlet, Inbox) {
 fn config_of_a_node() -> CoreConfig {
     CoreConfig {
         name: "test".to_owned(),
+        node_name: None,
         partitions: PartitionCount::new(8).unwrap(),
         replicas: 3,
         weight: 1,

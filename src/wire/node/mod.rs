@@ -5,6 +5,7 @@
 
 mod leave;
 mod metrics;
+mod names;
 mod recover;
 mod status;
 mod stop;
@@ -17,13 +18,14 @@ use serde::{Deserialize, Serialize};
 pub use metrics::{
     JobMetrics, LATENCY_BOUNDS_US, Latency, NodeMetrics, RequestKind, RequestMetrics, RequestOutcome,
 };
+pub use names::{MemberNames, NodeName};
 pub use status::{MemoryStatus, NodeStatus, PartitionStatus, StorageStatus};
 pub use upgrade::{Description, Facts};
 pub use view::{MAX_SHOWN_MEMBERS, MemberView, SwarmView};
 
 use super::{Refusal, Request, Response};
 use crate::hidden::Hidden;
-use crate::id::{PartitionId, SwarmId};
+use crate::id::{NodeId, PartitionId, SwarmId};
 use crate::level::Level;
 use crate::time::Timestamp;
 
@@ -93,6 +95,11 @@ pub trait Member {
     /// If the node has no swarm.
     fn describe(&self) -> Result<Description, Refusal> {
         Err(Refusal::NotServing)
+    }
+
+    /// The members that have a name.
+    fn names(&self) -> Vec<(NodeId, NodeName)> {
+        Vec::new()
     }
 
     /// Starts to raise the level of the swarm.
@@ -187,4 +194,6 @@ requests! {
     upgrade::Describe,
     /// Raise the level of the swarm.
     upgrade::Finish,
+    /// The names of the members.
+    names::Names,
 }

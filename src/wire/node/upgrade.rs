@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ask, Member};
+use super::{Ask, Member, NodeName};
 use crate::codec::at_most;
 use crate::id::{PartitionId, SwarmId};
 use crate::level::Level;
@@ -16,6 +16,8 @@ use crate::wire::Refusal;
 pub struct Facts {
     /// The level of its swarm, as it is on its disk.
     pub level: Level,
+    /// Its name for people.
+    pub name: Option<NodeName>,
 }
 
 /// Ask for a member's levels and facts.

@@ -95,7 +95,7 @@ fn every_pasted_command_runs() {
     counted("bracketed");
     chat.types("/exit\r");
     assert!(chat.ended(LIMIT).success());
-    assert_eq!(chat.output().matches("\n100\r").count() + chat.output().matches("\r100\r").count(), 2);
+    assert_eq!(chat.output().lines().filter(|line| line.trim() == "100").count(), 2, "{}", chat.output());
 }
 
 #[test]

@@ -32,6 +32,7 @@ mod load;
 mod locks;
 mod memory;
 mod movement;
+mod names;
 mod network;
 mod page;
 mod process;

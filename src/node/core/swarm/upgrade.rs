@@ -14,7 +14,7 @@ use crate::mutation::{Mutation, planted};
 use crate::node::core::Output;
 use crate::replication::GroupStatus;
 use crate::time::Timestamp;
-use crate::wire::{Description, Facts, Message};
+use crate::wire::{Description, Facts, Message, NodeName};
 
 impl Swarm {
     /// The level of the swarm, as it is on this node's disk.
@@ -74,6 +74,12 @@ impl Swarm {
             self.driver.raise_level(partition, level, now);
         }
         is_due
+    }
+
+    /// This node and the others that have told a name.
+    pub(crate) fn names(&self) -> Vec<(NodeId, NodeName)> {
+        let all = std::iter::once((&self.me, &self.facts)).chain(&self.told);
+        all.filter_map(|(node, facts)| Some((*node, facts.name.clone()?))).collect()
     }
 
     pub(crate) fn describe(&self) -> Description {
