@@ -9,6 +9,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::task::TaskTracker;
 
 use super::MAX_MESSAGE_BYTES;
+use super::census::Census;
 use crate::sync::lock;
 use crate::wire::{
     ChannelMessage, ChannelRequest, ChannelResponse, MAX_RECEIVED, MAX_WAIT_MS, Refusal, Response,
@@ -31,6 +32,7 @@ const MAILBOX_TTL: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(crate) struct Mailboxes {
     by_number: Mutex<BTreeMap<u128, Mailbox>>,
+    census: Mutex<Census>,
     tasks: TaskTracker,
 }
 
@@ -59,25 +61,45 @@ impl Mailboxes {
         request: ChannelRequest,
         respond: impl FnOnce(Response) + Send + 'static,
     ) {
-        match request {
-            ChannelRequest::Publish(message) => respond(self.publish(&message)),
-            request @ ChannelRequest::Receive { .. } => {
+        match self.answer_at_once(request) {
+            Ok(response) => respond(response),
+            Err((mailbox, limit)) => {
                 let mailboxes = Arc::clone(self);
                 // As many as there are mailboxes: a new request ends the one before it.
-                self.tasks.spawn(async move { respond(mailboxes.ask(request).await) });
+                self.tasks.spawn(async move { respond(mailboxes.receive(mailbox, limit).await) });
             }
         }
     }
 
     /// Answers a request.
     pub(crate) async fn ask(&self, request: ChannelRequest) -> Response {
-        match request {
-            ChannelRequest::Publish(message) => self.publish(&message),
-            ChannelRequest::Receive { mailbox, timeout_ms } => {
-                let limit = Duration::from_millis(u64::from(timeout_ms.min(MAX_WAIT_MS)));
-                self.receive(mailbox, limit).await
-            }
+        match self.answer_at_once(request) {
+            Ok(response) => response,
+            Err((mailbox, limit)) => self.receive(mailbox, limit).await,
         }
+    }
+
+    /// `Err`: the request waits at this mailbox, at most so long.
+    fn answer_at_once(&self, request: ChannelRequest) -> Result<Response, (u128, Duration)> {
+        let (census, now) = (|| lock(&self.census), Instant::now());
+        Ok(Response::Channels(match request {
+            ChannelRequest::Publish(message) => return Ok(self.publish(&message)),
+            ChannelRequest::Receive { mailbox, timeout_ms } => {
+                return Err((mailbox, Duration::from_millis(u64::from(timeout_ms.min(MAX_WAIT_MS)))));
+            }
+            ChannelRequest::Listen { server, number, is_first, topics } => {
+                ChannelResponse::Noted(census().note(server, number, is_first, topics, now))
+            }
+            ChannelRequest::Count { server, topics } => ChannelResponse::Counted(
+                topics.iter().map(|topic| census().count(server, topic, now)).collect(),
+            ),
+            ChannelRequest::Receivers { server, topic } => {
+                ChannelResponse::Counted(vec![census().receivers(server, &topic, now)])
+            }
+            ChannelRequest::Topics { server, from } => {
+                ChannelResponse::Topics(census().names(server, &from, now))
+            }
+        }))
     }
 
     fn publish(&self, message: &ChannelMessage) -> Response {

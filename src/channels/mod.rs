@@ -7,14 +7,21 @@
 //! every member ([`Mailboxes`]), and asks for its messages; the answer comes as soon as there is one ([`receive_all`]). So
 //! publishing costs one request, and nothing moves without a listener. All mailboxes get all messages, and those who
 //! listen choose by channel: as in a Redis Cluster, which also sends every message to every node.
+//!
+//! **Counting.** Each listener also tells every member its [`Topics`], so the member of a publisher knows how many get a
+//! message (`census`).
 
+mod census;
+pub(crate) mod glob;
 mod mailboxes;
 mod receiver;
 #[cfg(test)]
 mod tests;
+mod topics;
 
 pub(crate) use mailboxes::Mailboxes;
 pub(crate) use receiver::receive_all;
+pub(crate) use topics::Topics;
 
 use std::time::Duration;
 
@@ -34,6 +41,17 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// If no node took it. [`Error::Unknown`]: it may have arrived.
     pub(crate) async fn publish(&self, message: ChannelMessage) -> Result<(), Error> {
+        match self.ask_about_channels(ChannelRequest::Publish(message)).await? {
+            ChannelResponse::Published => Ok(()),
+            ChannelResponse::TooLong => {
+                Err(Error::Refused(format!("a message has at most {MAX_MESSAGE_BYTES} bytes")))
+            }
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Asks the member at which this client publishes.
+    async fn ask_about_channels(&self, request: ChannelRequest) -> Result<ChannelResponse, Error> {
         let view = self.known_view().await?;
         let rpc = self.rpc();
         let is_member = |node: &_| view.members.iter().any(|member| member.node == *node);
@@ -41,13 +59,11 @@ impl<R: Rpc> Client<R> {
         let mut nodes: Vec<_> = rpc.linked().into_iter().filter(is_member).collect();
         nodes.sort_unstable_by_key(|node| (rpc.home() != Some(*node), *node));
         for node in nodes {
-            let request = Request::Channels(ChannelRequest::Publish(message.clone()));
+            let request = Request::Channels(request.clone());
             self.check_rights(&request)?;
             match rpc.call(node, request, PUBLISH_TIMEOUT).await {
-                Ok(Response::Channels(ChannelResponse::Published)) => return Ok(()),
-                Ok(Response::Channels(ChannelResponse::TooLong)) => {
-                    return Err(Error::Refused(format!("a message has at most {MAX_MESSAGE_BYTES} bytes")));
-                }
+                Ok(Response::Channels(response)) => return Ok(response),
+                Ok(Response::Refused(Refusal::BadRequest(why))) => return Err(Error::Refused(why)),
                 Ok(Response::Refused(Refusal::Overloaded)) | Err(RpcError::NotSent(_)) => {}
                 Ok(Response::Refused(Refusal::Denied(rights))) => return Err(Error::Denied(rights)),
                 Ok(_) => return Err(unexpected()),

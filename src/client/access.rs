@@ -138,6 +138,10 @@ impl<R: Rpc> Client<R> {
         Self { rights: bearer.map_or(Rights::Member, |bearer| bearer.rights.clone()), ..self.clone() }
     }
 
+    pub(crate) fn rights(&self) -> &Rights {
+        &self.rights
+    }
+
     pub(crate) fn only_reads(&self) -> bool {
         matches!(self.rights, Rights::Read(_))
     }

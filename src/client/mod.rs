@@ -49,10 +49,10 @@ pub(crate) use call::{PartitionRef, unexpected};
 pub use error::{Error, Outcome};
 pub(crate) use lock::{ClaimTerms, claim_of};
 pub use lock::{DEFAULT_LEASE, Election, Leader, Leadership, Lock, LockError, LockGuard, RwLock, Semaphore};
-pub(crate) use transaction::Retry;
 pub use transaction::{Attempt, Committed, Transaction, TransactionError};
 #[cfg(any(test, feature = "sim"))]
 pub(crate) use transaction::{Coordinator, Next, Parts};
+pub(crate) use transaction::{MAX_TURNS, Retry};
 pub use upgrade::{NodeProgram, UpgradeError, UpgradeStatus};
 pub use watch::{Changes, KeyChange};
 

@@ -24,7 +24,7 @@ struct Server {
 
 impl Server {
     fn start(client: Client<Net>) -> Self {
-        let shared = Arc::new(Shared::new(None, 6379, 10, Timestamp::ZERO));
+        let shared = Arc::new(Shared::new(None, ([127, 0, 0, 1], 6379).into(), 10, Timestamp::ZERO));
         let mut tasks = JoinSet::new();
         tasks.spawn(channels::run(client.clone(), Arc::clone(&shared.channels)));
         Self { client, shared, tasks }
@@ -60,14 +60,14 @@ async fn a_message_reaches_all_who_listen_at_any_server() {
     two.write_all(b"hello 3\n").await.unwrap();
     assert!(answer(&mut two, 26).await.ends_with("|$7|modules|*0|"));
     talk(&mut two, "psubscribe n*", ">3|$10|psubscribe|$2|n*|:1|").await;
-    talk(&mut publisher, "publish news hi", ":1|").await;
+    talk(&mut publisher, "publish news hi", ":2|").await;
     expect(&mut one, "*3|$7|message|$4|news|$2|hi|").await;
     expect(&mut two, ">4|$8|pmessage|$2|n*|$4|news|$2|hi|").await;
     // All of one publisher, in their order.
     for number in 0..9 {
         publisher.write_all(format!("publish news {number}\n").as_bytes()).await.unwrap();
     }
-    expect(&mut publisher, &":1|".repeat(9)).await;
+    expect(&mut publisher, &":2|".repeat(9)).await;
     for number in 0..9 {
         expect(&mut one, &format!("*3|$7|message|$4|news|$1|{number}|")).await;
         expect(&mut two, &format!(">4|$8|pmessage|$2|n*|$4|news|$1|{number}|")).await;
@@ -103,6 +103,33 @@ async fn a_server_counts_its_clients() {
     drop(one);
     tokio::time::sleep(Duration::from_millis(10)).await;
     talk(&mut two, "pubsub numpat", ":0|").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_counts_the_clients_of_others_until_they_are_gone() {
+    let net = Net::new();
+    let [mut here, mut there, mut third] = [1, 2, 3].map(|seed| Server::start(net.client_drawing(seed)));
+    let (mut asker, mut one, mut two) = (here.connect(), there.connect(), third.connect());
+    for listener in [&mut one, &mut two] {
+        talk(listener, "subscribe a", "*3|$9|subscribe|$1|a|:1|").await;
+        talk(listener, "psubscribe a*", "*3|$10|psubscribe|$2|a*|:2|").await;
+    }
+    talk(&mut asker, "pubsub numsub b a", "*4|$1|b|:0|$1|a|:2|").await;
+    talk(&mut asker, "pubsub channels", "*1|$1|a|").await;
+    talk(&mut asker, "pubsub numpat", ":1|").await;
+    talk(&mut one, "unsubscribe a", "*3|$11|unsubscribe|$1|a|:1|").await;
+    talk(&mut asker, "publish a x", ":3|").await;
+    talk(&mut asker, "spublish a x", ":0|").await;
+    // More than one request holds.
+    let many: Vec<_> = (0..600).map(|number| format!("p{number}")).collect();
+    let mut listener = there.connect();
+    listener.write_all(format!("psubscribe {}\n", many.join(" ")).as_bytes()).await.unwrap();
+    answer(&mut listener, 6 * 600).await;
+    talk(&mut asker, "pubsub numpat", ":601|").await;
+    // It crashes.
+    drop(third);
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    talk(&mut asker, "publish a x", ":1|").await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -11,17 +11,19 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
+use super::budget::{Budget, FREE_BYTES, Share, no_memory};
 use super::glob;
 use super::notices::{self, Selection};
 use super::reply::Reply;
-use crate::channels::receive_all;
+use crate::channels::{Topics, receive_all};
 use crate::client::Client;
 use crate::state_machine::KeyEvent;
 use crate::sync::lock;
+pub(super) use crate::wire::TopicKind as Kind;
 use crate::wire::{ChannelMessage, Rpc};
 
 /// Maximum number of channels and patterns of one client.
-pub(super) const MAX_SUBSCRIPTIONS: usize = 10_000;
+const MAX_SUBSCRIPTIONS: usize = 10_000;
 /// Messages that wait for one client.
 const MAX_WAITING: usize = 16 * 1024;
 /// Their bytes, as in Redis.
@@ -31,25 +33,18 @@ const LINGER: Duration = Duration::from_secs(30);
 /// How long a new subscription may wait until all members know that somebody listens here.
 const READY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a client listens to: a channel, or all channels that fit a pattern.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Kind {
-    Channel,
-    /// A channel that a Redis Cluster would keep at some of its nodes.
-    Shard,
-    Pattern,
-}
-
 /// A message for a client, and the pattern by which it gets it.
 #[derive(Debug)]
 struct Delivery {
     pattern: Option<Vec<u8>>,
     message: ChannelMessage,
+    /// All deliveries of a message share its memory.
+    _memory: Arc<Share>,
 }
 
 impl Delivery {
     fn bytes(&self) -> usize {
-        self.message.channel.len() + self.message.message.len()
+        self.pattern.as_ref().map_or(0, Vec::len) + self.message.channel.len() + self.message.message.len()
     }
 }
 
@@ -57,6 +52,8 @@ impl Delivery {
 #[derive(Debug)]
 pub(super) struct Channels {
     listeners: Mutex<Listeners>,
+    pub(super) topics: Topics,
+    budget: Budget,
     /// How many clients listen.
     count: watch::Sender<usize>,
     /// Whether all members know that somebody listens here.
@@ -79,40 +76,44 @@ struct Listeners {
 #[derive(Debug)]
 struct Listener {
     names: BTreeSet<(Kind, Vec<u8>)>,
-    /// How many of the names are shards.
-    shards: usize,
+    /// How many of the names are of each kind.
+    counts: [usize; 3],
+    /// Of the names.
+    memory: Share,
     queue: mpsc::Sender<Delivery>,
     waiting_bytes: Arc<AtomicUsize>,
 }
 
 impl Listener {
-    /// Queues a message. `false`: the client reads too slowly.
-    fn send(&self, delivery: Delivery) -> bool {
+    /// Queues a message. `false`: the client reads too slowly. If the server `has_memory`, more can wait for it.
+    fn send(&self, delivery: Delivery, has_memory: bool) -> bool {
         let bytes = delivery.bytes();
         let before = self.waiting_bytes.fetch_add(bytes, Ordering::Relaxed);
-        before + bytes <= MAX_WAITING_BYTES && self.queue.try_send(delivery).is_ok()
+        let fits = if has_memory { before + bytes <= MAX_WAITING_BYTES } else { before <= FREE_BYTES };
+        fits && self.queue.try_send(delivery).is_ok()
     }
 }
 
-impl Default for Channels {
-    fn default() -> Self {
+impl Channels {
+    pub(super) fn new(budget: Budget) -> Self {
         let no = || watch::Sender::new(false);
         Self {
             listeners: Mutex::default(),
+            topics: Topics::new(),
+            budget,
             count: watch::Sender::new(0),
             ready: no(),
             wants_events: no(),
             has_events: no(),
         }
     }
-}
 
-impl Channels {
     /// Waits until messages from all members arrive here, also about keys if `events`, but not for long.
     pub(super) async fn ready(&self, events: bool) {
         let (mut messages, mut of_keys) = (self.ready.subscribe(), self.has_events.subscribe());
         let ready = async {
             drop(messages.wait_for(|ready| *ready).await);
+            self.topics.told().await;
             if events && *self.wants_events.borrow() {
                 drop(of_keys.wait_for(|ready| *ready).await);
             }
@@ -180,17 +181,25 @@ impl Channels {
     fn deliver_to(&self, message: &ChannelMessage, may: impl Fn(&[u8]) -> bool) {
         let mut listeners = lock(&self.listeners);
         let mut slow = Vec::new();
+        // No part of it is free: a client can have thousands.
+        let (memory, bytes) =
+            (Arc::new(self.budget.share()), FREE_BYTES + message.channel.len() + message.message.len());
+        let has_memory = memory.try_resize(bytes);
+        memory.resize(bytes);
         for ((kind, name), clients) in listeners.fitting(message).filter(|((_, name), _)| may(name)) {
             for (id, client) in clients.iter().filter_map(|id| Some((id, listeners.clients.get(id)?))) {
                 let pattern = (*kind == Kind::Pattern).then(|| name.clone());
-                if !client.send(Delivery { pattern, message: message.clone() }) {
+                if !client.send(
+                    Delivery { pattern, message: message.clone(), _memory: Arc::clone(&memory) },
+                    has_memory,
+                ) {
                     slow.push(*id);
                 }
             }
         }
         for id in &slow {
             tracing::warn!(client = id, "cut off a Redis client that does not read its messages");
-            listeners.remove(*id);
+            listeners.remove(*id, &self.topics);
         }
         if !slow.is_empty() {
             self.changed(&listeners);
@@ -226,20 +235,26 @@ impl Listeners {
         }
     }
 
-    fn remove(&mut self, id: u64) {
+    fn remove(&mut self, id: u64, topics: &Topics) {
         for name in self.clients.remove(&id).into_iter().flat_map(|client| client.names) {
-            self.remove_name(id, &name);
+            self.remove_name(id, &name, topics);
         }
     }
 
-    fn remove_name(&mut self, id: u64, name: &(Kind, Vec<u8>)) {
+    fn remove_name(&mut self, id: u64, name: &(Kind, Vec<u8>), topics: &Topics) {
         if let Some(clients) = self.by_name.get_mut(name) {
             clients.remove(&id);
+            topics.set(name.0, &name.1, clients.len());
             if clients.is_empty() {
                 self.by_name.remove(name);
             }
         }
     }
+}
+
+/// Memory of a channel or pattern, which stands in two tables.
+fn name_bytes(name: &[u8]) -> usize {
+    2 * name.len() + 256
 }
 
 /// A client that listens. It stops when this is dropped.
@@ -257,7 +272,8 @@ impl Subscriber {
         let waiting_bytes = Arc::<AtomicUsize>::default();
         let listener = Listener {
             names: BTreeSet::new(),
-            shards: 0,
+            counts: [0; 3],
+            memory: channels.budget.share(),
             queue: sender,
             waiting_bytes: Arc::clone(&waiting_bytes),
         };
@@ -268,29 +284,43 @@ impl Subscriber {
         Self { id, channels: Arc::clone(channels), queue, waiting_bytes }
     }
 
-    /// Begins to listen. `false`: the client listens to as much as it may.
-    pub(super) fn add(&self, kind: Kind, name: &[u8]) -> bool {
+    /// Begins to listen. The error is the answer if the client listens to as much as it may.
+    pub(super) fn add(&self, kind: Kind, name: &[u8]) -> Result<(), Reply> {
         let mut listeners = lock(&self.channels.listeners);
         let Listeners { by_name, clients, .. } = &mut *listeners;
         // Without an entry, the client has been cut off, and its connection is about to end.
-        let Some(client) = clients.get_mut(&self.id) else { return true };
+        let Some(client) = clients.get_mut(&self.id) else { return Ok(()) };
         let name = (kind, name.to_vec());
-        if client.names.len() >= MAX_SUBSCRIPTIONS && !client.names.contains(&name) {
-            return false;
+        if client.names.contains(&name) {
+            return Ok(());
         }
-        client.shards += usize::from(client.names.insert(name.clone()) && kind == Kind::Shard);
-        by_name.entry(name).or_default().insert(self.id);
+        if client.names.len() >= MAX_SUBSCRIPTIONS {
+            return Err(Reply::error(format!(
+                "a client can listen to {MAX_SUBSCRIPTIONS} channels and patterns"
+            )));
+        }
+        if !client.memory.try_resize(client.memory.bytes() + name_bytes(&name.1)) {
+            return Err(no_memory());
+        }
+        client.counts[kind as usize] += 1;
+        client.names.insert(name.clone());
+        let all = by_name.entry(name.clone()).or_default();
+        all.insert(self.id);
+        self.channels.topics.set(kind, &name.1, all.len());
         self.channels.changed(&listeners);
-        true
+        Ok(())
     }
 
     pub(super) fn remove(&self, kind: Kind, name: &[u8]) {
         let mut listeners = lock(&self.channels.listeners);
         let name = (kind, name.to_vec());
-        if let Some(client) = listeners.clients.get_mut(&self.id) {
-            client.shards -= usize::from(client.names.remove(&name) && kind == Kind::Shard);
+        if let Some(client) = listeners.clients.get_mut(&self.id)
+            && client.names.remove(&name)
+        {
+            client.counts[kind as usize] -= 1;
+            client.memory.resize(client.memory.bytes() - name_bytes(&name.1));
         }
-        listeners.remove_name(self.id, &name);
+        listeners.remove_name(self.id, &name, &self.channels.topics);
         self.channels.changed(&listeners);
     }
 
@@ -303,9 +333,14 @@ impl Subscriber {
 
     /// Number of its channels and patterns; those of shards are counted by themselves.
     pub(super) fn count(&self, kind: Kind) -> usize {
-        let listeners = lock(&self.channels.listeners);
-        let Some(client) = listeners.clients.get(&self.id) else { return 0 };
-        if kind == Kind::Shard { client.shards } else { client.names.len() - client.shards }
+        match kind {
+            Kind::Shard => self.count_of(kind),
+            Kind::Channel | Kind::Pattern => self.count_of(Kind::Channel) + self.count_of(Kind::Pattern),
+        }
+    }
+
+    pub(super) fn count_of(&self, kind: Kind) -> usize {
+        lock(&self.channels.listeners).clients.get(&self.id).map_or(0, |client| client.counts[kind as usize])
     }
 
     /// The next message. `None`: the client has been cut off.
@@ -320,7 +355,7 @@ impl Subscriber {
 
     fn taken(&self, delivery: Delivery) -> Reply {
         self.waiting_bytes.fetch_sub(delivery.bytes(), Ordering::Relaxed);
-        let Delivery { pattern, message: ChannelMessage { channel, message, sharded } } = delivery;
+        let Delivery { pattern, message: ChannelMessage { channel, message, sharded }, .. } = delivery;
         let kind = match pattern {
             Some(_) => "pmessage",
             None if sharded => "smessage",
@@ -335,7 +370,7 @@ impl Subscriber {
 impl Drop for Subscriber {
     fn drop(&mut self) {
         let mut listeners = lock(&self.channels.listeners);
-        listeners.remove(self.id);
+        listeners.remove(self.id, &self.channels.topics);
         self.channels.changed(&listeners);
     }
 }
@@ -357,6 +392,7 @@ pub(super) async fn run<R: Rpc>(client: Client<R>, channels: Arc<Channels>) {
     while count.wait_for(|count| *count > 0).await.is_ok() {
         tokio::select! {
             () = receive_all(&client, &channels.ready, |message| channels.deliver(&message)) => {}
+            () = channels.topics.tell_all(&client) => {}
             () = nobody(&mut count) => {}
         }
         channels.ready.send_replace(false);

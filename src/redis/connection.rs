@@ -3,27 +3,34 @@
 use std::io;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{BufMut as _, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::budget::{Share, no_memory};
 use super::commands;
 use super::lock::{self, LockCommand};
 use super::plan::Plan;
 use super::reply::{Protocol, Reply};
-use super::request::{MAX_COMMAND_BYTES, Parser};
+use super::request::{MAX_COMMAND_BYTES, Next, Parser};
 use super::session::Session;
 use super::store::Store;
 use crate::client::{Bearer, ClaimTerms, Client};
-use crate::time::Clock;
+use crate::time::{Clock, Timestamp};
 use crate::wire::Rpc;
 
 /// Most commands of a pipeline that run and are answered together. What follows them waits.
 const MAX_PIPELINE: usize = 256;
+/// No more commands join a batch whose known answers have this many bytes.
+const MAX_KNOWN_BYTES: usize = 64 * 1024;
 /// Space for what arrives next; grows with what is already there.
 const READ_BYTES: usize = 4 * 1024;
+/// Most space for the next piece of a long argument.
+const PIECE_BYTES: usize = 256 * 1024;
+/// Pause before a command that waits for memory asks again.
+const MEMORY_PAUSE: Duration = Duration::from_millis(5);
 /// Most answers fit into this, so their buffer does not grow.
 const USUAL_REPLY_BYTES: usize = 256;
 /// Most clients send a whole pipeline before they read an answer. So this much is read while answers wait for them.
@@ -34,8 +41,8 @@ const MAX_UNTRUSTED_AHEAD_BYTES: usize = 64 * 1024;
 const COLLECT: Duration = Duration::from_millis(50);
 /// Messages of channels that are written together.
 const MAX_MESSAGES_BYTES: usize = 64 * 1024;
-/// A client that takes no byte of its answers for this long is cut off.
-const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+/// A client is cut off if for this long it takes no byte of its answers, or sends none of a request that holds memory.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The first words of a web page's request. A page can make a browser send one to this machine, and the lines after
 /// these could be commands.
@@ -49,6 +56,20 @@ struct Batch {
     protocols: Vec<Protocol>,
     /// A lock that the client waits for, after all of these are answered.
     wait: Option<ClaimTerms>,
+    /// Memory of the answers that are known.
+    known_bytes: usize,
+    /// The command after these waits for memory.
+    needs_memory: bool,
+}
+
+/// Makes batches of what a client sends.
+#[derive(Debug)]
+struct Commands {
+    parser: Parser,
+    /// The first command of the next batch.
+    first: Option<Vec<Vec<u8>>>,
+    /// Since when the next command waits for memory.
+    waits_since: Option<Timestamp>,
 }
 
 /// Serves a connection until its client leaves, or the server stops. Answers everything that it has read.
@@ -59,13 +80,16 @@ pub(super) async fn serve<R: Rpc>(
     stop: CancellationToken,
 ) -> io::Result<()> {
     let (reader, mut writer) = tokio::io::split(stream);
-    let mut input = Input { reader, bytes: BytesMut::new(), ended: false, most_ahead: 0 };
-    let mut parser = Parser::default();
+    let budget = &session.shared.budget;
+    let mut input =
+        Input { reader, bytes: BytesMut::new(), memory: budget.share(), ended: false, most_ahead: 0 };
+    let mut commands = Commands { parser: Parser::new(budget.share()), first: None, waits_since: None };
+    let _listed = session.list();
     let mut stopped = std::pin::pin!(stop.cancelled());
     session.tickets = client.rpc().access();
     while !session.ends && !session.bearer.as_ref().is_some_and(Bearer::is_revoked) {
         let client = client.on_behalf_of(session.bearer.as_ref());
-        let Some(batch) = next_batch(&mut parser, &mut input.bytes, &mut session) else {
+        let Some(batch) = commands.next_batch(&mut input.bytes, &mut session) else {
             tracing::warn!(peer = %session.peer, "closed a Redis connection that spoke HTTP: a web page may be attacking this machine");
             return Ok(());
         };
@@ -74,22 +98,30 @@ pub(super) async fn serve<R: Rpc>(
             return Ok(());
         }
         input.most_ahead = if patience.is_some() { MAX_UNTRUSTED_AHEAD_BYTES } else { MAX_AHEAD_BYTES };
-        let Batch { plans, protocols, wait } = batch;
+        let Batch { plans, protocols, wait, known_bytes, needs_memory } = batch;
         if !plans.is_empty() {
             // Holds its share of the memory until the answers are written.
             let store = Store::new(&client, &session.shared);
+            store.memory.resize(known_bytes);
             run(&store, plans, &protocols, &mut writer, &mut input).await?;
             drop(store);
+            commands.answered();
+            session.running.clear();
             let messages = take_messages(&mut session, Vec::new());
             write_all(&mut writer, &mut input, &messages).await?;
+        } else if needs_memory {
+            commands.wait_for_memory(client.now(), client.deadline()).await;
         } else if wait.is_none() {
             if input.ended {
                 return Ok(());
             }
+            let holds_memory = commands.parser.holds_memory()
+                || session.queue.as_ref().is_some_and(|queue| queue.memory.is_counted());
+            let patience = patience.or(holds_memory.then_some(STALL_TIMEOUT));
             tokio::select! {
                 biased;
                 () = &mut stopped => break,
-                read = input.read() => read?,
+                read = input.read(commands.parser.expected()) => read?,
                 () = Bearer::revoked(session.bearer.clone()) => break,
                 message = next_message(&mut session) => {
                     // It reads them too slowly.
@@ -109,6 +141,7 @@ pub(super) async fn serve<R: Rpc>(
             let mut output = Vec::new();
             reply.encode(session.protocol, &mut output);
             write_all(&mut writer, &mut input, &output).await?;
+            commands.answered();
         }
     }
     writer.shutdown().await
@@ -123,11 +156,12 @@ async fn run<R: Rpc>(
     input: &mut Input<impl AsyncRead + Unpin>,
 ) -> io::Result<()> {
     match <[Plan; 1]>::try_from(plans) {
-        // Most clients send one command at a time, which needs no schedule.
+        // Most clients send one command at a time, which needs no groups.
         Ok([plan]) => {
             let reply = store.run(plan).await;
             let mut output = Vec::with_capacity(USUAL_REPLY_BYTES);
             reply.encode(protocols[0], &mut output);
+            drop(reply);
             write_all(writer, input, &output).await
         }
         Err(plans) => {
@@ -142,6 +176,8 @@ async fn run<R: Rpc>(
 struct Input<S> {
     reader: S,
     bytes: BytesMut,
+    /// Of the buffer, if it is long.
+    memory: Share,
     /// Nothing more will come.
     ended: bool,
     /// Bytes to read before the client has taken its answers.
@@ -149,38 +185,42 @@ struct Input<S> {
 }
 
 impl<S: AsyncRead + Unpin> Input<S> {
-    async fn read(&mut self) -> io::Result<()> {
-        self.bytes.reserve(self.bytes.len().max(READ_BYTES));
-        self.ended = self.reader.read_buf(&mut self.bytes).await? == 0;
+    /// Reads once. So many bytes are `expected`.
+    async fn read(&mut self, expected: usize) -> io::Result<()> {
+        let space = self.bytes.len().max(READ_BYTES).max(expected.min(PIECE_BYTES));
+        let needed = self.bytes.len() + space;
+        if self.memory.is_counted() && needed < self.memory.bytes() / 2 {
+            self.bytes = BytesMut::from(&self.bytes[..]);
+            self.memory.resize(0);
+        }
+        self.bytes.reserve(space);
+        self.memory.resize(self.memory.bytes().max(needed));
+        self.ended = self.reader.read_buf(&mut (&mut self.bytes).limit(space)).await? == 0;
         Ok(())
     }
 
     fn may_read_ahead(&self) -> bool {
-        !self.ended && self.bytes.len() < self.most_ahead
+        let needed = self.memory.bytes().max(2 * self.bytes.len());
+        !self.ended && self.bytes.len() < self.most_ahead && self.memory.try_read_ahead(needed)
     }
 }
 
-/// Writes the answers of a batch in order: at once, unless some take long.
+/// Writes the answers of a batch: at once, unless some take long.
 async fn answer(
-    mut ready: mpsc::Receiver<(usize, Reply)>,
+    mut ready: mpsc::Receiver<Reply>,
     protocols: &[Protocol],
     writer: &mut (impl AsyncWrite + Unpin),
     input: &mut Input<impl AsyncRead + Unpin>,
 ) -> io::Result<()> {
-    let mut replies: Vec<Option<Reply>> = protocols.iter().map(|_| None).collect();
-    let mut next = 0;
+    let mut protocols = protocols.iter();
     loop {
+        let mut output = Vec::with_capacity(USUAL_REPLY_BYTES * protocols.len());
         let collect = async {
-            while let Some((number, reply)) = ready.recv().await {
-                replies[number] = Some(reply);
+            while let Some(reply) = ready.recv().await {
+                reply.encode(protocols.next().copied().unwrap_or_default(), &mut output);
             }
         };
         let is_complete = timeout(COLLECT, collect).await.is_ok();
-        let mut output = Vec::with_capacity(USUAL_REPLY_BYTES * (replies.len() - next));
-        while let Some(reply) = replies.get_mut(next).and_then(Option::take) {
-            reply.encode(protocols[next], &mut output);
-            next += 1;
-        }
         write_all(writer, input, &output).await?;
         if is_complete {
             return Ok(());
@@ -209,39 +249,72 @@ fn take_messages(session: &mut Session, mut output: Vec<u8>) -> Vec<u8> {
     output
 }
 
-/// Takes the commands that have arrived completely. `None`: the connection must be closed at once.
-fn next_batch(parser: &mut Parser, input: &mut BytesMut, session: &mut Session) -> Option<Batch> {
-    let mut batch = Batch::default();
-    session.now = Clock.now();
-    // A batch runs with the rights that its client had before it.
-    let ticket = |session: &Session| session.bearer.as_ref().map(|bearer| bearer.id);
-    let first_ticket = ticket(session);
-    while batch.plans.len() < MAX_PIPELINE && !session.ends && ticket(session) == first_ticket {
-        let plan = match parser.next(input, session.is_trusted()) {
-            Ok(None) => break,
-            Ok(Some(words))
-                if words
-                    .first()
-                    .is_some_and(|first| HTTP.iter().any(|it| first.eq_ignore_ascii_case(it))) =>
-            {
-                return None;
-            }
-            Ok(Some(words)) => commands::plan(session, words, Clock::unix_ms()).unwrap_or_else(Plan::Answer),
-            Err(error) => {
-                session.ends = true;
-                Plan::Answer(Reply::error(error.to_string()))
-            }
-        };
-        if let Plan::Lock(LockCommand::Take(terms)) = &plan
-            && !terms.wait.is_zero()
+impl Commands {
+    /// Takes the commands that have arrived completely. `None`: the connection must be closed at once.
+    fn next_batch(&mut self, input: &mut BytesMut, session: &mut Session) -> Option<Batch> {
+        let mut batch = Batch::default();
+        session.now = Clock.now();
+        // A batch runs with the rights that its client had before it.
+        let ticket = |session: &Session| session.bearer.as_ref().map(|bearer| bearer.id);
+        let first_ticket = ticket(session);
+        while batch.plans.len() < MAX_PIPELINE
+            && batch.known_bytes < MAX_KNOWN_BYTES
+            && !session.ends
+            && ticket(session) == first_ticket
+            // A script that is sent after `SCRIPT FLUSH` must be known afterwards.
+            && !matches!(batch.plans.last(), Some(Plan::Scripts(_)))
         {
-            batch.wait = Some(terms.clone());
-            break;
+            let first = self.first.take().map(|words| Ok(Next::Command(words)));
+            let plan = match first.unwrap_or_else(|| self.parser.next(input, session.is_trusted())) {
+                Ok(Next::Incomplete) => break,
+                Ok(Next::NeedsMemory) => {
+                    batch.needs_memory = true;
+                    break;
+                }
+                Ok(Next::Command(words)) if is_http(&words) => return None,
+                Ok(Next::Command(words)) if !batch.plans.is_empty() && commands::acts_at_once(&words) => {
+                    self.first = Some(words);
+                    break;
+                }
+                Ok(Next::Command(words)) => {
+                    commands::plan(session, words, Clock::unix_ms()).unwrap_or_else(Plan::Answer)
+                }
+                Ok(Next::Refused(refusal)) => Plan::Answer(commands::skipped(session, refusal)),
+                Err(error) => {
+                    session.ends = true;
+                    Plan::Answer(Reply::error(error.to_string()))
+                }
+            };
+            if let Plan::Lock(LockCommand::Take(terms)) = &plan
+                && !terms.wait.is_zero()
+            {
+                batch.wait = Some(terms.clone());
+                break;
+            }
+            batch.known_bytes += plan.answer_bytes();
+            batch.plans.push(plan);
+            batch.protocols.push(session.protocol);
         }
-        batch.plans.push(plan);
-        batch.protocols.push(session.protocol);
+        Some(batch)
     }
-    Some(batch)
+
+    fn answered(&mut self) {
+        self.waits_since = None;
+        self.parser.release();
+    }
+
+    /// Waits a moment. A command that has waited for longer than `limit` is refused.
+    async fn wait_for_memory(&mut self, now: Timestamp, limit: Duration) {
+        if now.since(*self.waits_since.get_or_insert(now)) < limit {
+            sleep(MEMORY_PAUSE).await;
+        } else {
+            self.parser.refuse(no_memory());
+        }
+    }
+}
+
+fn is_http(words: &[Vec<u8>]) -> bool {
+    words.first().is_some_and(|first| HTTP.iter().any(|it| first.eq_ignore_ascii_case(it)))
 }
 
 /// Writes bytes, and reads on meanwhile: a client that sends more than the network holds would otherwise wait for us,
@@ -252,12 +325,12 @@ async fn write_all(
     mut bytes: &[u8],
 ) -> io::Result<()> {
     while !bytes.is_empty() {
-        let mut write = std::pin::pin!(timeout(WRITE_TIMEOUT, writer.write(bytes)));
+        let mut write = std::pin::pin!(timeout(STALL_TIMEOUT, writer.write(bytes)));
         let written = loop {
             tokio::select! {
                 biased;
                 written = &mut write => break written??,
-                read = input.read(), if input.may_read_ahead() => read?,
+                read = input.read(0), if input.may_read_ahead() => read?,
             }
         };
         if written == 0 {

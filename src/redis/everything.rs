@@ -5,6 +5,7 @@
 //! that is there throughout is returned, whatever else is written or deleted meanwhile, and it may be returned twice.
 
 use std::collections::BTreeSet;
+use std::fmt::Write as _;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use rand::RngExt;
@@ -13,7 +14,7 @@ use tokio::time::timeout;
 use super::glob;
 use super::plan::Everything;
 use super::reply::Reply;
-use super::store::{Store, joined, refusal};
+use super::store::{Failure, Store, joined};
 use crate::client::{Error, PartitionRef, unexpected};
 use crate::id::{NodeId, PartitionId};
 use crate::report::location::KeyLocation;
@@ -22,8 +23,8 @@ use crate::wire::{ChannelMessage, NodeStatus, Rpc};
 
 /// Partitions that one command asks at the same time.
 const PARALLEL_PARTITIONS: usize = 16;
-/// Fewest keys that a scan asks a partition for, whatever the client wants: each page costs the partition a look at all
-/// its keys.
+/// Fewest keys that a scan asks a partition for, whatever the client wants: each page costs the partition a look at
+/// each of its chunks.
 const MIN_PAGE_KEYS: u32 = 500;
 
 /// Where a scan continues. The number that clients see is below 2^53: some keep it as a floating-point number.
@@ -50,38 +51,61 @@ impl Cursor {
 type Page = (Vec<Vec<u8>>, Option<u32>);
 
 impl<R: Rpc> Store<'_, R> {
-    pub(super) async fn everything(&self, what: Everything) -> Reply {
-        let answer = match what {
+    pub(super) async fn ask_everything(&self, what: Everything) -> Result<Reply, Failure> {
+        Ok(match what {
             Everything::Scan { cursor, count, pattern, kind } => {
-                self.scan(cursor, count, kind).await.map(|(keys, next)| {
-                    let fits =
-                        |key: &Vec<u8>| pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, key));
-                    let next = next.map_or(0, Cursor::number).to_string();
-                    Reply::Array(vec![Reply::bulk(next), names(keys.into_iter().filter(fits))])
-                })
+                let (keys, next) = self.scan(cursor, count, kind).await?;
+                let fits = |key: &Vec<u8>| pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, key));
+                let next = next.map_or(0, Cursor::number).to_string();
+                Reply::Array(vec![Reply::bulk(next), names(keys.into_iter().filter(fits))])
             }
             Everything::Keys { pattern } => match timeout(self.client.deadline(), self.keys(pattern)).await {
-                Ok(keys) => keys.map(names),
-                Err(_) => return Reply::error("too many keys for KEYS: use SCAN"),
+                Ok(keys) => names(keys?),
+                Err(_) => return Err(Failure::Refused(Reply::error("too many keys for KEYS: use SCAN"))),
             },
-            Everything::RandomKey => self.random_key().await.map(|key| key.map_or(Reply::Nil, Reply::Bulk)),
-            Everything::Size => self.size().await.map(Reply::count),
-            Everything::Flush => return self.flush().await,
-            Everything::Info { text } => {
-                // Clients that begin with `INFO` must get an answer even if some partition has no quorum.
-                let keys = match self.size().await {
-                    Ok(size) if size > 0 => format!("db0:keys={size},expires=0,avg_ttl=0\r\n"),
-                    _ => String::new(),
-                };
-                Ok(Reply::Text(format!("{text}# Keyspace\r\n{keys}")))
+            Everything::RandomKey => self.random_key().await?.map_or(Reply::Nil, Reply::Bulk),
+            Everything::Size => Reply::count(self.size().await?),
+            Everything::Flush => self.flush().await?,
+            Everything::Info { text, memory, keyspace } => {
+                Reply::Text(self.info(text, memory, keyspace).await)
             }
-            Everything::Replicas => self.replicas().await.map(Reply::count),
-            Everything::Where { key } => self.location(&key).await,
-            Everything::Publish { message, receivers } => {
-                self.publish(message).await.map(|()| Reply::count(receivers))
+            Everything::Replicas => Reply::count(self.replicas().await?),
+            Everything::Where { key } => self.location(&key).await?,
+            Everything::Publish(message) => {
+                // First, as a listener may leave when it has the message.
+                let receivers = self.receivers(&message).await?;
+                self.publish(message).await?;
+                Reply::count(receivers)
             }
+            Everything::Listeners(question) => self.listeners(question).await?,
+            Everything::Sentinel(question) => self.sentinel(question).await?,
+        })
+    }
+
+    /// Adds sections to the answer of `INFO`. Clients begin with it, so it leaves out what no node can tell now.
+    async fn info(&self, mut text: String, memory: bool, keyspace: bool) -> String {
+        let used = async {
+            let client = self.client().ok().filter(|_| memory)?;
+            let node = match client.rpc().home() {
+                Some(node) => node,
+                None => *client.rpc().linked().first()?,
+            };
+            Some(client.status(node).await.ok()?.memory.used)
         };
-        answer.unwrap_or_else(|error| refusal(&error))
+        let size = async { if keyspace { self.size().await.ok() } else { None } };
+        let (used, size) = tokio::join!(used, size);
+        // Writing to a `String` cannot fail.
+        if memory {
+            let used = used.map(|used| format!("used_memory:{used}\r\n")).unwrap_or_default();
+            let _ = write!(text, "# Memory\r\n{used}maxmemory:0\r\nmaxmemory_policy:noeviction\r\n\r\n");
+        }
+        if keyspace {
+            text.push_str("# Keyspace\r\n");
+        }
+        if let Some(size @ 1..) = size {
+            let _ = write!(text, "db0:keys={size},expires=0,avg_ttl=0\r\n");
+        }
+        text
     }
 
     /// A write is answered when a majority of its partition's voters has it: with two or more, another member.
@@ -177,7 +201,7 @@ impl<R: Rpc> Store<'_, R> {
         let mut keys = Vec::new();
         while let Some((key, _)) = entries.try_next().await? {
             if glob::matches(&pattern, &key) {
-                self.count(key.len())?;
+                self.count(size_of::<Reply>() + key.len())?;
                 keys.push(key);
             }
         }
@@ -222,21 +246,18 @@ impl<R: Rpc> Store<'_, R> {
     }
 
     /// Deletes the keys of each partition at once.
-    async fn flush(&self) -> Reply {
+    async fn flush(&self) -> Result<Reply, Failure> {
         let clear = |place| async move {
             let (mut keys, _) = self.page(place, 0, 1, None).await?;
-            if let Some(key) = keys.pop() {
-                self.client()?.write(Operation::Clear { key }).await?;
-            }
-            Ok::<_, Error>(Reply::OK)
+            let Some(key) = keys.pop() else { return Ok(Reply::Integer(0)) };
+            self.client()?.write(Operation::Clear { key }).await.map(|_| Reply::OK)
         };
-        match self.partitions(0).await {
-            Ok(places) => {
-                let results =
-                    stream::iter(places.into_iter().map(clear)).buffered(PARALLEL_PARTITIONS).collect().await;
-                joined(results, |_| Reply::OK, true)
-            }
-            Err(error) => refusal(&error),
+        let places = self.partitions(0).await?;
+        let results =
+            stream::iter(places.into_iter().map(clear)).buffered(PARALLEL_PARTITIONS).collect().await;
+        match joined(results, |_| Reply::OK) {
+            refusal @ Reply::Error(_) => Err(Failure::Refused(refusal)),
+            reply => Ok(reply),
         }
     }
 }

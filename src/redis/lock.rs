@@ -26,7 +26,7 @@ pub(super) const MAX_WAIT: Duration = Duration::from_secs(60 * 60);
 const MAX_AHEAD_BYTES: usize = 64 * 1024;
 
 /// What to do with a lock.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) enum LockCommand {
     Take(ClaimTerms),
     Release { name: Vec<u8>, claim: Claim },

@@ -3,7 +3,8 @@
 //! **Problem.** Redis clients exist in every language. A swarm that answers them can be used from everywhere, by programs
 //! that know nothing of it.
 //!
-//! **Guarantee.** Each command on one key is atomic and linearizable, whichever member it is sent to, and an answer means
+//! **Guarantee.** Each command that names its keys is atomic and linearizable, whichever member it is sent to. The commands
+//! of a connection take effect in their order (`pipeline`), and an answer means
 //! what the [`Client`] promises. An error says whether something changed (`store`). One thing ends at this port: the
 //! protocol has no number by which to recognise a repeated command, so a client that loses its connection and sends a
 //! write again may apply it twice. See [`docs::redis`](crate::docs::redis).
@@ -30,21 +31,31 @@
 //! # }
 //! ```
 
+mod attempt;
+mod budget;
 #[cfg(test)]
 mod channel_tests;
 mod channels;
+mod clients;
 mod commands;
 mod connection;
 mod everything;
 mod glob;
+mod lines;
+mod listeners;
 mod lock;
 #[cfg(test)]
 mod lock_tests;
 mod notices;
+mod operations;
+#[cfg(test)]
+mod order_tests;
+mod pipeline;
 mod plan;
 mod reply;
 mod request;
 mod scripts;
+mod sentinel;
 mod session;
 mod store;
 #[cfg(test)]
@@ -172,13 +183,13 @@ impl Server {
 
 async fn accept<R: Rpc>(listener: Listener, client: Client<R>, stop: CancellationToken) {
     let Listener { socket, address, password, .. } = listener;
-    let shared =
-        Arc::new(Shared::new(password, address.port(), LinkBudget::of_this_process().redis, Clock.now()));
+    let shared = Arc::new(Shared::new(password, address, LinkBudget::of_this_process().redis, Clock.now()));
     let mut connections = JoinSet::new();
     // Ends with this function.
     let mut receiver = JoinSet::new();
     receiver.spawn(channels::run(client.clone(), Arc::clone(&shared.channels)));
     receiver.spawn(notices::run(client.clone(), Arc::clone(&shared.channels)));
+    receiver.spawn(sentinel::announce(client.clone(), address));
     loop {
         let accepted = tokio::select! {
             accepted = socket.accept() => accepted,
@@ -190,7 +201,8 @@ async fn accept<R: Rpc>(listener: Listener, client: Client<R>, stop: Cancellatio
         };
         match accepted {
             Ok((stream, peer)) if connections.len() < shared.max_clients => {
-                let session = Session::new(Arc::clone(&shared), peer, address, Clock.now());
+                let local = stream.local_addr().unwrap_or(address);
+                let session = Session::new(Arc::clone(&shared), peer, local, Clock.now());
                 connections.spawn(serve(stream, session, client.clone(), stop.clone()));
                 shared.clients.store(connections.len(), Ordering::Relaxed);
             }

@@ -1,12 +1,16 @@
 //! Cuts what a client sends into commands: arrays of strings (RESP), or lines that a person types.
 //!
-//! A command may arrive in any number of pieces. What is not complete stays in the buffer, and is not read twice.
+//! A command may arrive in any number of pieces. An argument gets its memory, or is refused, by the length that
+//! the client announces.
 
 use std::fmt;
 
 use bytes::{Buf, BytesMut};
 
-use crate::state_machine::integer;
+use super::budget::{Share, no_memory};
+use super::commands::takes_long_arguments;
+use super::reply::Reply;
+use crate::state_machine::{LimitError, MAX_VALUE_BYTES, integer};
 
 /// Longest line: a typed command, or a number with its sign.
 const MAX_LINE_BYTES: usize = 64 * 1024;
@@ -28,16 +32,35 @@ fn broken<T>(why: impl Into<String>) -> Result<T, ProtocolError> {
     Err(ProtocolError(why.into()))
 }
 
+/// What has arrived.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Next {
+    Command(Vec<Vec<u8>>),
+    /// A command whose bytes were dropped as they came, and its answer.
+    Refused(Reply),
+    /// More bytes must arrive first.
+    Incomplete,
+    /// The next argument needs memory that others have. Ask again, or [`Parser::refuse`] the command.
+    NeedsMemory,
+}
+
 /// A command that has arrived in part.
-#[derive(Default)]
 pub(super) struct Parser {
     arguments: Vec<Vec<u8>>,
     /// Number of arguments still to come.
     missing: usize,
-    /// Length of the next argument, once known.
-    length: Option<usize>,
+    /// Length of the next argument, while it has no memory.
+    announced: Option<usize>,
+    /// Bytes of the present argument and its line end that are still to come.
+    rest: usize,
     // Invariant: at most MAX_COMMAND_BYTES.
     bytes: usize,
+    /// The answer, if the command is refused. Then it has no arguments.
+    refusal: Option<Reply>,
+    /// Bytes of the commands before it that are not answered yet.
+    earlier: usize,
+    /// Of these and this one.
+    memory: Share,
 }
 
 impl fmt::Debug for Parser {
@@ -48,48 +71,100 @@ impl fmt::Debug for Parser {
 }
 
 impl Parser {
-    /// Takes the next complete command off the buffer; `None`: more bytes must arrive first. `trusted`: the client may
-    /// send long commands.
-    pub(super) fn next(
-        &mut self,
-        input: &mut BytesMut,
-        trusted: bool,
-    ) -> Result<Option<Vec<Vec<u8>>>, ProtocolError> {
+    pub(super) fn new(memory: Share) -> Self {
+        let (arguments, announced, refusal) = (Vec::new(), None, None);
+        Self { arguments, missing: 0, announced, rest: 0, bytes: 0, refusal, earlier: 0, memory }
+    }
+
+    /// Takes what has arrived of the next command off the buffer. `trusted`: the client may send long commands.
+    pub(super) fn next(&mut self, input: &mut BytesMut, trusted: bool) -> Result<Next, ProtocolError> {
         loop {
             if self.missing == 0 {
                 match input.first() {
-                    None => return Ok(None),
+                    None => return Ok(Next::Incomplete),
                     Some(b'*') => {
-                        let Some(line) = header(input)? else { return Ok(None) };
+                        let Some(line) = header(input)? else { return Ok(Next::Incomplete) };
                         self.missing = self.begin(&line, trusted)?;
                     }
                     Some(_) => match typed(input)? {
+                        None => return Ok(Next::Incomplete),
                         Some(arguments) if arguments.is_empty() => {}
-                        arguments => return Ok(arguments),
+                        Some(arguments) => {
+                            self.bytes = arguments.iter().map(|word| word.len() + ARGUMENT_BYTES).sum();
+                            self.arguments = arguments;
+                            if !self.memory.try_hold_requests(self.earlier + self.bytes) {
+                                self.refuse(no_memory());
+                            }
+                            return Ok(self.end());
+                        }
                     },
                 }
                 continue;
             }
-            let length = if let Some(length) = self.length {
-                length
-            } else {
-                let Some(line) = header(input)? else { return Ok(None) };
-                let length = self.begin_argument(&line, trusted)?;
-                self.length = Some(length);
-                length
-            };
-            if input.len() < length + 2 {
-                return Ok(None);
+            if self.rest == 0 {
+                let length = if let Some(length) = self.announced.take() {
+                    length
+                } else {
+                    let Some(line) = header(input)? else { return Ok(Next::Incomplete) };
+                    self.begin_argument(&line, trusted)?
+                };
+                if self.refusal.is_none() {
+                    if !self.memory.try_hold_requests(self.earlier + self.bytes) {
+                        self.announced = Some(length);
+                        return Ok(Next::NeedsMemory);
+                    }
+                    self.arguments.push(Vec::with_capacity(length));
+                }
+                self.rest = length + 2;
             }
-            self.arguments.push(input[..length].to_vec());
-            input.advance(length + 2);
-            self.length = None;
+            let arrived = input.len().min(self.rest);
+            if let Some(argument) = self.arguments.last_mut() {
+                argument.extend_from_slice(&input[..arrived.min(self.rest.saturating_sub(2))]);
+            }
+            input.advance(arrived);
+            self.rest -= arrived;
+            if self.rest > 0 {
+                return Ok(Next::Incomplete);
+            }
             self.missing -= 1;
             if self.missing == 0 {
-                self.bytes = 0;
-                return Ok(Some(std::mem::take(&mut self.arguments)));
+                return Ok(self.end());
             }
         }
+    }
+
+    fn end(&mut self) -> Next {
+        let bytes = std::mem::take(&mut self.bytes);
+        if let Some(refusal) = self.refusal.take() {
+            return Next::Refused(refusal);
+        }
+        self.earlier += bytes;
+        Next::Command(std::mem::take(&mut self.arguments))
+    }
+
+    /// Drops what has arrived of the present command, and the rest when it comes.
+    pub(super) fn refuse(&mut self, refusal: Reply) {
+        self.arguments = Vec::new();
+        self.refusal.get_or_insert(refusal);
+        self.memory.try_hold_requests(self.earlier);
+    }
+
+    /// All complete commands are answered.
+    pub(super) fn release(&mut self) {
+        self.earlier = 0;
+        // It may have announced more than it has.
+        let announced = self.announced.map_or(0, |length| length + ARGUMENT_BYTES);
+        self.memory.try_hold_requests(if self.refusal.is_some() { 0 } else { self.bytes - announced });
+    }
+
+    /// Bytes that are certain to come.
+    pub(super) fn expected(&self) -> usize {
+        self.rest
+    }
+
+    /// Whether it has memory that others could use.
+    pub(super) fn holds_memory(&self) -> bool {
+        self.memory.is_counted()
     }
 
     /// `*3`: returns the number of arguments.
@@ -121,6 +196,10 @@ impl Parser {
         self.bytes += length + ARGUMENT_BYTES;
         if self.bytes > MAX_COMMAND_BYTES {
             return broken("invalid bulk length");
+        }
+        if length > MAX_VALUE_BYTES && !takes_long_arguments(&self.arguments) {
+            let error = LimitError::TooLarge { what: "value", size: length, limit: MAX_VALUE_BYTES };
+            self.refuse(Reply::error(error.to_string()));
         }
         Ok(length)
     }
@@ -223,6 +302,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::redis::budget::Budget;
 
     /// All commands in the input, and the error that ends it.
     fn parse(input: &[u8]) -> (Vec<Vec<Vec<u8>>>, Option<String>) {
@@ -233,13 +313,15 @@ mod tests {
         pieces: impl IntoIterator<Item = &'a [u8]>,
         trusted: bool,
     ) -> (Vec<Vec<Vec<u8>>>, Option<String>) {
-        let (mut parser, mut input, mut commands) = (Parser::default(), BytesMut::new(), Vec::new());
+        let (mut parser, mut input, mut commands) =
+            (Parser::new(Budget::default().share()), BytesMut::new(), Vec::new());
         for piece in pieces {
             input.extend_from_slice(piece);
             loop {
                 match parser.next(&mut input, trusted) {
-                    Ok(Some(command)) => commands.push(command),
-                    Ok(None) => break,
+                    Ok(Next::Command(command)) => commands.push(command),
+                    Ok(Next::Refused(_)) => commands.push(Vec::new()),
+                    Ok(Next::Incomplete | Next::NeedsMemory) => break,
                     Err(error) => return (commands, Some(error.to_string())),
                 }
             }
@@ -297,6 +379,21 @@ mod tests {
         input.resize(input.len() + half, b'x');
         input.extend(format!("\r\n${half}\r\n").into_bytes());
         assert_eq!(parse(&input).1.unwrap(), "Protocol error: invalid bulk length");
+    }
+
+    #[test]
+    fn a_value_that_is_too_long_takes_no_memory_and_the_next_command_is_understood() {
+        let (mut parser, length) = (Parser::new(Budget::default().share()), 60 << 20);
+        let mut input = BytesMut::from(format!("*3\r\n$3\r\nset\r\n$1\r\nk\r\n${length}\r\n").as_bytes());
+        for _ in 0..60 {
+            input.resize(input.len() + (1 << 20), b'x');
+            assert_eq!(parser.next(&mut input, true), Ok(Next::Incomplete));
+            assert!(input.is_empty() && parser.arguments.is_empty() && !parser.holds_memory());
+        }
+        input.extend(b"\r\nping\r\n");
+        let refusal = Reply::error("the value is 62914560 bytes long, at most 1048576 are allowed");
+        assert_eq!(parser.next(&mut input, true), Ok(Next::Refused(refusal)));
+        assert_eq!(parser.next(&mut input, true), Ok(Next::Command(words(&["ping"]))));
     }
 
     proptest! {

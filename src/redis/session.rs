@@ -10,16 +10,18 @@ use rand::RngExt;
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
+use super::budget::{Budget, Share, no_memory};
 use super::channels::{Channels, Subscriber};
-use super::reply::Protocol;
+use super::clients::Descriptions;
+use super::lines::Lines;
+use super::reply::{Protocol, Reply};
 use super::request::{ARGUMENT_BYTES, MAX_COMMAND_BYTES};
 use super::scripts::Scripts;
-use super::store::Reads;
 use super::transaction::Watched;
 use crate::access::AccessList;
 use crate::client::Bearer;
 use crate::net::Ticket;
-use crate::time::Timestamp;
+use crate::time::{Clock, Timestamp};
 
 /// Time in which a client must give the password.
 const LOGIN_LIMIT: Duration = Duration::from_secs(10);
@@ -62,53 +64,83 @@ pub(super) struct Shared {
     pub(super) password: Option<Password>,
     /// Identifies this run of the server, in 40 hexadecimal digits.
     pub(super) run_id: String,
-    pub(super) port: u16,
+    /// Where it listens.
+    pub(super) address: SocketAddr,
     pub(super) max_clients: usize,
     pub(super) started: Timestamp,
     pub(super) clients: AtomicUsize,
-    pub(super) reads: Reads,
+    pub(super) descriptions: Descriptions,
+    pub(super) budget: Budget,
+    pub(super) lines: Arc<Lines>,
     pub(super) channels: Arc<Channels>,
     pub(super) scripts: Scripts,
     next_id: AtomicU64,
+    /// The latest time that a client was told.
+    unix_ms: AtomicU64,
 }
 
 impl Shared {
-    pub(super) fn new(password: Option<Password>, port: u16, max_clients: usize, started: Timestamp) -> Self {
+    pub(super) fn new(
+        password: Option<Password>,
+        address: SocketAddr,
+        max_clients: usize,
+        started: Timestamp,
+    ) -> Self {
         let digits = [0; 5].map(|_| format!("{:08x}", rand::rng().random::<u32>()));
+        let budget = Budget::default();
         Self {
             password,
             run_id: digits.concat(),
-            port,
+            address,
             max_clients,
             started,
             clients: AtomicUsize::new(0),
-            reads: Reads::default(),
-            channels: Arc::default(),
+            descriptions: Descriptions::default(),
+            channels: Arc::new(Channels::new(budget.clone())),
+            budget,
+            lines: Arc::default(),
             scripts: Scripts::default(),
             next_id: AtomicU64::new(1),
+            unix_ms: AtomicU64::new(0),
         }
+    }
+
+    /// Milliseconds since 1970. If the machine's clock is set back, this stands still until it has caught up.
+    pub(super) fn unix_ms(&self) -> u64 {
+        let now = Clock::unix_ms();
+        self.unix_ms.fetch_max(now, Ordering::Relaxed).max(now)
     }
 }
 
 /// Commands that wait for `EXEC`.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Queue {
     pub(super) commands: Vec<Vec<Vec<u8>>>,
     /// Memory of all that were sent.
     bytes: usize,
+    pub(super) memory: Share,
     /// One was refused, so none will run.
     pub(super) refused: bool,
 }
 
 impl Queue {
-    /// Adds a command. `false`: it does not fit, as all together may take [`MAX_COMMAND_BYTES`].
-    pub(super) fn push(&mut self, words: Vec<Vec<u8>>) -> bool {
+    pub(super) fn new(budget: &Budget) -> Self {
+        Self { commands: Vec::new(), bytes: 0, memory: budget.share(), refused: false }
+    }
+
+    /// Adds a command. All together may take [`MAX_COMMAND_BYTES`].
+    pub(super) fn push(&mut self, words: Vec<Vec<u8>>) -> Result<(), Reply> {
         self.bytes += words.iter().map(|word| word.len() + ARGUMENT_BYTES).sum::<usize>();
-        let fits = self.bytes <= MAX_COMMAND_BYTES;
-        if fits {
+        let refusal = if self.bytes > MAX_COMMAND_BYTES {
+            Reply::error("the commands of a transaction are too long together")
+        } else if !self.memory.try_hold_requests(self.bytes) {
+            no_memory()
+        } else {
             self.commands.push(words);
-        }
-        fits
+            return Ok(());
+        };
+        self.refused = true;
+        Err(refusal)
     }
 }
 
@@ -135,6 +167,11 @@ pub(super) struct Session {
     /// What was sent since `MULTI`.
     pub(super) queue: Option<Queue>,
     pub(super) watched: Watched,
+    pub(super) watched_memory: Share,
+    /// Memory of transactions that were planned, and are not answered yet.
+    pub(super) running: Vec<Share>,
+    /// Its last `SELECT` has failed.
+    pub(super) lacks_database: bool,
     /// While the client listens to channels.
     pub(super) subscriber: Option<Subscriber>,
     /// Close the connection after the next answer.
@@ -145,6 +182,9 @@ impl Session {
     pub(super) fn new(shared: Arc<Shared>, peer: SocketAddr, local: SocketAddr, now: Timestamp) -> Self {
         Self {
             id: shared.next_id.fetch_add(1, Ordering::Relaxed),
+            watched_memory: shared.budget.share(),
+            running: Vec::new(),
+            lacks_database: false,
             shared,
             peer,
             local,
@@ -166,7 +206,7 @@ impl Session {
 
     /// What the commands of a script take for their connection.
     pub(super) fn of_script(shared: Arc<Shared>) -> Self {
-        let address = SocketAddr::from(([127, 0, 0, 1], shared.port));
+        let address = shared.address;
         let now = shared.started;
         Self::new(shared, address, address, now)
     }
@@ -213,8 +253,15 @@ impl Session {
         self.bearer = None;
         self.untrusted_since = self.now;
         self.queue = None;
-        self.watched.clear();
+        self.unwatch();
         self.subscriber = None;
+        self.lacks_database = false;
+    }
+
+    /// Stops watching keys, and returns them.
+    pub(super) fn unwatch(&mut self) -> Watched {
+        self.watched_memory.resize(0);
+        std::mem::take(&mut self.watched)
     }
 
     /// Whether the client can send only few commands: it listens, and could not tell other answers from messages.

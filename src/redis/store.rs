@@ -4,46 +4,32 @@
 //! `MISCONF` says that nothing has changed: some clients send the command again after the first two. An unknown outcome
 //! has the code `ERR`, which no client repeats by itself. `FENCED` is ours: a later holder of a lock has come first.
 
-use std::mem::take;
+use std::borrow::Borrow;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures::StreamExt;
-use futures::future::Either;
-use futures::stream::{self, FuturesUnordered};
-use tokio::sync::mpsc;
+use futures::{StreamExt, TryStreamExt, stream};
 
-use super::plan::{Plan, schedule};
+use super::budget::Share;
+use super::plan::Plan;
 use super::reply::Reply;
-use super::scripts::{Engine, Interrupted, Scripts};
+use super::scripts::Interrupted;
 use super::session::Shared;
-use super::transaction::{Effects, Read, Transaction, Unfinished, Watched};
+use super::transaction::{Effects, Read, Transaction, Watched};
 use super::update::{Slot, Update, answer_of};
-use crate::client::{Client, Error, Outcome, Retry, TransactionError, failure};
-use crate::state_machine::{self, Abort, Condition, Entry, Operation, Transacted};
+use crate::client::{Client, Error, LimitError, Outcome, TransactionError, failure};
+use crate::state_machine::{self, Abort, Entry, MAX_PART_BYTES, MAX_TRANSACTION_KEYS, Operation, Transacted};
 use crate::time::Timestamp;
 use crate::wire::Rpc;
 
 /// Keys that one command reads or changes at the same time.
 const PARALLEL_KEYS: usize = 64;
-/// Memory for what the commands of all connections have read, and for answers that their clients have not taken.
-const MAX_READ_BYTES: usize = 256 * 1024 * 1024;
-
-/// The memory for what commands read. All connections of a server share it.
-#[derive(Debug, Default)]
-pub(super) struct Reads(AtomicUsize);
-
-impl Reads {
-    /// `false`: there is too little left.
-    fn take(&self, bytes: usize) -> bool {
-        let add = |taken: usize| taken.checked_add(bytes).filter(|taken| *taken <= MAX_READ_BYTES);
-        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
-    }
-}
+/// Memory for what the commands of one pipeline have read, and for their answers.
+const MAX_READ_BYTES: usize = 128 * 1024 * 1024;
 
 /// Why a command did not happen.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) enum Failure {
     Swarm(TransactionError),
     /// For a reason of its own.
@@ -69,6 +55,31 @@ impl From<Interrupted> for Failure {
 }
 
 impl Failure {
+    /// Whether fewer commands at a time would not help, or must not be tried because these may have happened.
+    pub(super) fn is_of_the_swarm(&self) -> bool {
+        use Error::{Dissolved, NoQuorum, NotServing, TimedOut, Unknown, Unreachable};
+        matches!(
+            self,
+            Self::Swarm(TransactionError::Store(
+                Unknown | NoQuorum | Unreachable | NotServing | TimedOut | Dissolved
+            ))
+        )
+    }
+
+    /// Whether the keys are too much for one transaction, or for the memory or disk that is left.
+    fn is_of_size(&self) -> bool {
+        use LimitError::{TooLarge, TransactionKeys};
+        matches!(
+            self,
+            Self::Swarm(TransactionError::Store(
+                Error::Refused(_)
+                    | Error::MemoryFull
+                    | Error::StorageFull
+                    | Error::Limit(TransactionKeys | TooLarge { limit: MAX_PART_BYTES, .. })
+            ))
+        )
+    }
+
     pub(super) fn into_reply(self) -> Reply {
         match self {
             Self::Swarm(TransactionError::Store(error)) => refusal(&error),
@@ -84,34 +95,17 @@ pub(super) struct Store<'a, R> {
     pub(super) client: Client<R>,
     /// When the last answer is due, in microseconds by the client's clock. Each success gives the rest more time.
     until: AtomicU64,
-    reads: &'a Reads,
-    pub(super) scripts: &'a Scripts,
-    // Invariant: counted in `reads`.
-    read: AtomicUsize,
-}
-
-impl<R> Drop for Store<'_, R> {
-    fn drop(&mut self) {
-        self.give_back(self.read.load(Ordering::Relaxed));
-    }
-}
-
-impl<R> Store<'_, R> {
-    /// What was read is no longer needed.
-    fn give_back(&self, bytes: usize) {
-        let before = self.read.fetch_sub(bytes, Ordering::Relaxed);
-        debug_assert!(bytes <= before, "{bytes} of {before}");
-        self.reads.0.fetch_sub(bytes, Ordering::Relaxed);
-    }
+    pub(super) shared: &'a Shared,
+    /// What was read, and the answers.
+    pub(super) memory: Share,
 }
 
 impl<'a, R: Rpc> Store<'a, R> {
-    /// Takes memory from the server's [`Reads`] until it is dropped. The client's deadline is the longest that a command
+    /// Has a share of the server's memory until it is dropped. The client's deadline is the longest that a command
     /// takes, and those after it in a pipeline if it fails.
     pub(super) fn new(client: &Client<R>, shared: &'a Shared) -> Self {
         let until = AtomicU64::new((client.now() + client.deadline()).as_micros());
-        let Shared { reads, scripts, .. } = shared;
-        Self { client: client.clone(), until, reads, scripts, read: AtomicUsize::new(0) }
+        Self { client: client.clone(), until, shared, memory: shared.budget.share() }
     }
 
     /// A client whose next operation ends in time.
@@ -123,94 +117,93 @@ impl<'a, R: Rpc> Store<'a, R> {
         }
     }
 
-    /// Runs the plans of a pipeline. Sends each answer with its number as soon as it is there; `answers` has capacity
-    /// for all.
-    pub(super) async fn run_all(&self, plans: Vec<Plan>, answers: mpsc::Sender<(usize, Reply)>) {
-        let stages = schedule(&plans);
-        let mut plans: Vec<Option<Plan>> = plans.into_iter().map(Some).collect();
-        for lanes in stages {
-            let lanes = lanes.into_iter().map(|lane| {
-                let lane: Vec<_> =
-                    lane.into_iter().filter_map(|number| Some((number, plans[number].take()?))).collect();
-                let answers = &answers;
-                // Boxed here, or it would be copied several times on its way.
-                Box::pin(async move {
-                    for (number, plan) in lane {
-                        // Fails only if the client is gone.
-                        drop(answers.try_send((number, self.run(plan).await)));
-                    }
-                })
-            });
-            lanes.collect::<FuturesUnordered<_>>().count().await;
-        }
-    }
-
-    pub(super) fn run(&self, plan: Plan) -> impl Future<Output = Reply> {
-        match plan {
-            Plan::Update(update) if update.keys().len() <= 1 => {
-                Either::Left(
-                    async move { self.update(&update).await.unwrap_or_else(|error| refusal(&error)) },
-                )
+    /// Runs one command.
+    pub(super) async fn run(&self, plan: impl Borrow<Plan> + Into<Arc<Plan>>) -> Reply {
+        let result = match plan.borrow() {
+            Plan::Answer(reply) => return reply.clone(),
+            Plan::Update(update) if update.keys().len() == 1 => self.update(update).await.transpose(),
+            Plan::Split { parts, join } if parts.len() == 1 => {
+                self.update(&parts[0]).await.transpose().map(|reply| reply.map(|reply| join(vec![reply])))
             }
-            // Most commands are about one key, and should not pay for the size of this future.
-            plan => Either::Right(Box::pin(self.run_other(plan))),
-        }
-    }
-
-    async fn run_other(&self, plan: Plan) -> Reply {
-        let result = match plan {
-            Plan::Answer(reply) => Ok(reply),
-            Plan::Update(_) | Plan::Script(_) => self.transact_one(plan).await,
-            Plan::Watch(watched) => self.watch(watched).await.map_err(Failure::from),
-            Plan::Transaction(transaction) => {
-                let replies = self.transact(transaction).await;
-                replies.map(|replies| replies.map_or(Reply::NilArray, Reply::Array))
-            }
-            Plan::Scripts(command) => return self.script_command(command).await,
-            Plan::Split { parts, join, changes } => {
-                let parts = parts.into_iter().map(|part| async move { self.update(&part).await });
-                let results: Vec<_> = stream::iter(parts).buffered(PARALLEL_KEYS).collect().await;
-                return joined(results, join, changes);
-            }
-            Plan::Everything(everything) => return self.everything(everything).await,
-            Plan::Lock(command) => return self.lock(command).await,
-            Plan::Subscribed { channels, events, reply } => {
-                channels.ready(events).await;
-                return reply;
-            }
+            _ => None,
         };
-        if result.is_ok() {
-            self.extend();
-        }
+        let result = match result {
+            Some(result) => result.map_err(Failure::from),
+            // Most commands are about one key, and should not pay for the size of this future.
+            None => Box::pin(self.run_other(plan.into())).await,
+        };
         result.unwrap_or_else(Failure::into_reply)
     }
 
-    /// Each success gives the commands behind it more time.
-    fn extend(&self) {
-        self.until.store((self.client.now() + self.client.deadline()).as_micros(), Ordering::Relaxed);
-    }
-
-    async fn update(&self, update: &Update) -> Result<Reply, Error> {
-        let reply = self.carry_out(update).await?;
+    async fn run_other(&self, plan: Arc<Plan>) -> Result<Reply, Failure> {
+        let reply = match &*plan {
+            Plan::Answer(reply) => return Ok(reply.clone()),
+            Plan::Update(_) | Plan::Script(_) => self.transact_one(&plan).await?,
+            Plan::Watch(watched) => self.watch(watched).await?,
+            Plan::Transaction(transaction) => {
+                self.transact(transaction).await?.map_or(Reply::NilArray, Reply::Array)
+            }
+            Plan::Scripts(command) => return Ok(self.script_command(command).await),
+            Plan::Split { parts, join } if parts.len() > MAX_TRANSACTION_KEYS => {
+                return Ok(self.one_by_one(parts, *join).await);
+            }
+            Plan::Split { parts, join } => match self.transact_one(&plan).await {
+                Err(failure) if failure.is_of_size() => return Ok(self.one_by_one(parts, *join).await),
+                result => result?,
+            },
+            Plan::Everything(everything) => self.ask_everything(everything.clone()).await?,
+            Plan::Lock(command) => return Ok(self.lock(command.clone()).await),
+            Plan::Subscribed { channels, events, reply } => {
+                channels.ready(*events).await;
+                return Ok(reply.clone());
+            }
+        };
         self.extend();
         Ok(reply)
     }
 
-    /// Runs the function of a command on one key until no other client interferes.
-    async fn carry_out(&self, update: &Update) -> Result<Reply, Error> {
+    /// Each success gives the commands behind it more time.
+    pub(super) fn extend(&self) {
+        self.until.store((self.client.now() + self.client.deadline()).as_micros(), Ordering::Relaxed);
+    }
+
+    /// Runs the parts of a command that is too large for a transaction. Other clients may see some done and others not.
+    async fn one_by_one(&self, parts: &[Update], join: fn(Vec<Reply>) -> Reply) -> Reply {
+        let run = |number: usize| async move { self.update(&parts[number]).await?.ok_or(Error::Locked) };
+        let mut answers = std::pin::pin!(stream::iter(0..parts.len()).map(run).buffered(PARALLEL_KEYS));
+        let changes = parts.iter().any(|part| !part.only_reads());
+        let mut results = Vec::new();
+        while let Some(result) = answers.next().await {
+            match result {
+                Err(error) if !changes => return refusal(&error),
+                result => results.push(result),
+            }
+        }
+        joined(results, join)
+    }
+
+    /// Runs a command on one key. `None`: it meets other clients there, and has changed nothing.
+    async fn update(&self, update: &Update) -> Result<Option<Reply>, Error> {
+        let reply = self.carry_out(update).await?;
+        if reply.is_some() {
+            self.extend();
+        }
+        Ok(reply)
+    }
+
+    async fn carry_out(&self, update: &Update) -> Result<Option<Reply>, Error> {
         if let Some(shortcut) = update.shortcut()
             && let Some(reply) = answer_of(&self.client()?.write(shortcut.clone()).await?)
         {
-            return Ok(reply);
+            return Ok(Some(reply));
         }
-        let [key] = update.keys() else { return Ok(Reply::Nil) };
+        let [key] = update.keys() else { return Ok(None) };
         if update.only_reads() {
             // It needs no turn, however many others change the key.
             let mut slot = Slot::read(self.read_one(key).await?);
             let reply = update.run(std::slice::from_mut(&mut slot));
-            let counted = self.count(reply.memory());
             self.give_back(slot.bytes());
-            return counted.map(|()| reply);
+            return self.count(reply.memory()).map(|()| Some(reply));
         }
         let (reply, operation) = {
             let mut slot = Slot::default();
@@ -218,28 +211,22 @@ impl<'a, R: Rpc> Store<'a, R> {
             (reply, (!slot.is_missing()).then(|| slot.into_operation(key.clone())))
         };
         match operation {
-            Some(operation) => write(&self.client()?, operation).await.map(|()| reply),
-            None => Box::pin(self.read_and_write(update, key)).await,
-        }
-    }
-
-    /// For a command whose change depends on what its key holds.
-    async fn read_and_write(&self, update: &Update, key: &[u8]) -> Result<Reply, Error> {
-        let mut retry = Retry::new(&self.client()?);
-        retry.begin(key).await.map_err(|_| Error::Locked)?;
-        loop {
-            match self.try_once(update, key, &retry.client()).await {
+            Some(operation) => write(&self.client()?, operation).await.map(|()| Some(reply)),
+            None if self.is_contended(key) => Ok(None),
+            None => match Box::pin(self.try_once(update, key)).await {
                 Err(Error::Conflict { .. } | Error::Locked) => {
-                    Box::pin(retry.wait([key])).await.map_err(|_| Error::Locked)?;
+                    self.client.note_contended(key);
+                    Ok(None)
                 }
-                result => return result,
-            }
+                result => result.map(Some),
+            },
         }
     }
 
     /// Runs the function of a command on what its key holds now. `Conflict` or `Locked`: another client was
     /// faster, or goes first.
-    async fn try_once(&self, update: &Update, key: &[u8], client: &Client<R>) -> Result<Reply, Error> {
+    async fn try_once(&self, update: &Update, key: &[u8]) -> Result<Reply, Error> {
+        let client = self.retry()?.client();
         let mut slot = Slot::read(self.read_one(key).await?);
         let read = slot.bytes();
         let reply = update.run(std::slice::from_mut(&mut slot));
@@ -247,7 +234,7 @@ impl<'a, R: Rpc> Store<'a, R> {
         let answer = reply.memory();
         let mut result = self.count(answer);
         if result.is_ok() {
-            result = write(client, slot.into_operation(key.to_vec())).await;
+            result = write(&client, slot.into_operation(key.to_vec())).await;
             if result.is_err() {
                 self.give_back(answer);
             }
@@ -256,11 +243,10 @@ impl<'a, R: Rpc> Store<'a, R> {
         result.map(|()| reply)
     }
 
-    async fn read_all(&self, keys: Vec<Vec<u8>>) -> Result<Read, Error> {
+    pub(super) async fn read_all(&self, keys: Vec<Vec<u8>>) -> Result<Read, Error> {
         let entries =
             keys.into_iter().map(|key| async move { self.read_one(&key).await.map(|entry| (key, entry)) });
-        let entries: Vec<_> = stream::iter(entries).buffered(PARALLEL_KEYS).collect().await;
-        entries.into_iter().collect()
+        stream::iter(entries).buffer_unordered(PARALLEL_KEYS).try_collect().await
     }
 
     async fn read_one(&self, key: &[u8]) -> Result<Option<Entry>, Error> {
@@ -284,139 +270,62 @@ impl<'a, R: Rpc> Store<'a, R> {
     }
 
     /// Notes the versions of keys that a client watches.
-    async fn watch(&self, watched: Watched) -> Result<Reply, Error> {
-        let read = self.read_all(watched.keys().cloned().collect()).await?;
-        for (key, seen) in &watched {
+    async fn watch(&self, watched: &Watched) -> Result<Reply, Error> {
+        let before = self.memory.bytes();
+        let read = self.read_all(watched.keys().cloned().collect()).await;
+        self.memory.resize(before);
+        let read = read?;
+        for (key, seen) in watched {
             let version = read.get(key).and_then(Option::as_ref).map(|entry| entry.version);
             seen.get_or_init(|| version);
         }
-        self.give_back(bytes_of(&read));
         Ok(Reply::OK)
     }
 
-    /// Runs a command that changes several keys.
-    async fn transact_one(&self, step: Plan) -> Result<Reply, Failure> {
-        let replies = self.transact(Transaction { steps: vec![step], watched: Watched::new() }).await?;
+    /// Runs one command as a transaction.
+    async fn transact_one(&self, step: &Arc<Plan>) -> Result<Reply, Failure> {
+        let replies = self.transact(&Arc::new(Transaction::of(Arc::clone(step)))).await?;
         Ok(replies.and_then(|mut replies| replies.pop()).unwrap_or(Reply::Nil))
     }
 
     /// Runs the commands of a transaction, and then those that are not about keys. `None`: a key that the client watches
     /// has changed, and nothing happened.
-    async fn transact(&self, transaction: Transaction) -> Result<Option<Vec<Reply>>, Failure> {
-        let transaction = Arc::new(transaction);
-        self.find_scripts(&transaction).await?;
-        let Some(Effects { mut replies, messages, .. }) = self.change(&transaction).await? else {
+    async fn transact(&self, transaction: &Arc<Transaction>) -> Result<Option<Vec<Reply>>, Failure> {
+        self.find_scripts(transaction).await?;
+        let Some(Effects { mut replies, messages, .. }) = self.change(transaction).await? else {
             return Ok(None);
         };
+        self.extend();
         let mut messages = messages.into_iter().peekable();
         for (number, (reply, step)) in replies.iter_mut().zip(&transaction.steps).enumerate() {
-            if let Plan::Everything(everything) = step {
-                *reply = self.everything(everything.clone()).await;
+            if let Plan::Everything(everything) = &**step {
+                *reply = self.ask_everything(everything.clone()).await.unwrap_or_else(Failure::into_reply);
             }
             while let Some((_, message)) = messages.next_if(|(sender, _)| *sender == number) {
                 // The script has ended, so it cannot be told.
                 drop(self.publish(message).await);
             }
         }
-        self.keep_scripts(&transaction).await;
+        self.keep_scripts(transaction).await;
         Ok(Some(replies))
-    }
-
-    /// Runs the commands once, over what was read.
-    async fn attempt(
-        &self,
-        transaction: &Arc<Transaction>,
-        read: &mut Read,
-    ) -> Result<Result<Effects, Unfinished>, Failure> {
-        if transaction.scripts().is_empty() {
-            match transaction.run(read, None) {
-                // It has much work: other tasks go on meanwhile.
-                Err(Unfinished::TooLong) => {}
-                result => return Ok(result),
-            }
-        }
-        let limit = self.client()?.deadline();
-        let (transaction, lent) = (Arc::clone(transaction), take(read));
-        let run = self.scripts.threads.run(limit, move |interpreter, stop| {
-            let result = transaction.run(&lent, Some(Engine { interpreter, stop }));
-            (lent, result)
-        });
-        let (lent, result) = run.await?;
-        *read = lent;
-        Ok(result)
-    }
-
-    /// Runs the commands until no other client interferes, and changes the keys. `None`: a key that the client watches
-    /// has changed, and nothing happened.
-    async fn change(&self, transaction: &Arc<Transaction>) -> Result<Option<Effects>, Failure> {
-        let mut retry = Retry::new(&self.client()?);
-        loop {
-            let mut read = self.read_all(transaction.declared_keys()).await?;
-            let mut effects = loop {
-                match self.attempt(transaction, &mut read).await? {
-                    Ok(effects) => break effects,
-                    Err(Unfinished::Missing(keys)) => read.extend(self.read_all(keys).await?),
-                    Err(Unfinished::TooMuch | Unfinished::TooLong) => {
-                        let why =
-                            "the commands of this transaction read and write too much: nothing was changed";
-                        return Err(Error::Refused(why.to_owned()).into());
-                    }
-                }
-            };
-            let (conditions, changes) = (take(&mut effects.conditions), take(&mut effects.changes));
-            self.count(effects.bytes)?;
-            let held = effects.bytes + bytes_of(&read);
-            let Some(mut required) = transaction.unchanged(&read) else {
-                self.give_back(held);
-                return Ok(None);
-            };
-            let watched = required.len();
-            required.extend(conditions.into_iter().filter(|(key, _)| !transaction.watched.contains_key(key)));
-            let failed = if changes.is_empty() && is_readable(&required) {
-                // What one read has found was true at one moment. Otherwise a second look tells whether all of it was.
-                let is_one = required.iter().all(|(key, _)| read.len() == 1 && read.contains_key(key));
-                if is_one { Ok(None) } else { self.first_changed(&required).await.map_err(Into::into) }
-            } else {
-                commit(&retry.client(), required, changes).await
-            };
-            let answers = if matches!(failed, Ok(None)) { effects.answer_bytes() } else { 0 };
-            self.give_back(held.saturating_sub(answers));
-            match failed {
-                Ok(None) => return Ok(Some(effects)),
-                Ok(Some(number)) if number < watched => return Ok(None),
-                // Another client was faster, or goes first.
-                Ok(Some(_)) | Err(TransactionError::Contended) => {}
-                Err(error) => return Err(error.into()),
-            }
-            retry.wait(read.keys().map(Vec::as_slice)).await?;
-        }
-    }
-
-    /// Reads keys again. Returns the number of the first condition that does not hold.
-    async fn first_changed(&self, conditions: &[(Vec<u8>, Condition)]) -> Result<Option<usize>, Error> {
-        let read = self.read_all(conditions.iter().map(|(key, _)| key.clone()).collect()).await?;
-        self.give_back(bytes_of(&read));
-        let holds = |(key, condition): &(Vec<u8>, Condition)| {
-            let version = read.get(key).and_then(Option::as_ref).map(|entry| entry.version);
-            *condition == version.map_or(Condition::Absent, Condition::Version)
-        };
-        Ok(conditions.iter().position(|condition| !holds(condition)))
     }
 
     /// Counts bytes that were read.
     pub(super) fn count(&self, bytes: usize) -> Result<(), Error> {
-        if self.read.load(Ordering::Relaxed) + bytes > MAX_READ_BYTES / 2 {
+        let bytes = self.memory.bytes() + bytes;
+        if bytes > MAX_READ_BYTES {
             return Err(Error::Refused(format!(
                 "the commands of one pipeline can read {} MiB: ask for fewer keys at a time",
-                MAX_READ_BYTES >> 21
+                MAX_READ_BYTES >> 20
             )));
         }
-        if self.reads.take(bytes) {
-            self.read.fetch_add(bytes, Ordering::Relaxed);
-            return Ok(());
-        }
-        // Others have it, until their clients have read the answers.
-        Err(Error::Overloaded)
+        // Others have the rest, until their clients have read the answers.
+        if self.memory.try_resize(bytes) { Ok(()) } else { Err(Error::Overloaded) }
+    }
+
+    /// What was read is no longer needed.
+    fn give_back(&self, bytes: usize) {
+        self.memory.resize(self.memory.bytes() - bytes);
     }
 }
 
@@ -434,41 +343,13 @@ async fn write<R: Rpc>(client: &Client<R>, operation: Option<Operation>) -> Resu
     }
 }
 
-/// Makes the changes if all conditions hold; otherwise returns the number of one that does not.
-async fn commit<R: Rpc>(
-    client: &Client<R>,
-    conditions: Vec<(Vec<u8>, Condition)>,
-    changes: Vec<(Vec<u8>, state_machine::Change)>,
-) -> Result<Option<usize>, TransactionError> {
-    let mut transaction = client.transaction();
-    for (key, condition) in conditions {
-        transaction = transaction.require(key, condition);
-    }
-    for (key, change) in changes {
-        transaction = transaction.change(key, change);
-    }
-    match transaction.try_commit().await {
-        Ok(_) => Ok(None),
-        Err(TransactionError::Condition { number, .. }) => Ok(Some(number)),
-        Err(error) => Err(error),
-    }
-}
-
-/// What [`Store::count`] has counted for these keys.
-fn bytes_of(read: &Read) -> usize {
-    read.values().flatten().map(|entry| entry.value.len()).sum()
-}
-
-/// One answer of those to the parts of a command, which `changes` the data or only reads it.
-pub(super) fn joined(
-    results: Vec<Result<Reply, Error>>,
-    join: fn(Vec<Reply>) -> Reply,
-    changes: bool,
-) -> Reply {
-    let is_maybe_done = |result: &Result<Reply, Error>| {
-        result.as_ref().map_or_else(|error| error.outcome() == Outcome::MayBeApplied, |_| true)
+/// One answer of those to the parts of a command that deletes. A part that answers 0 has found nothing.
+pub(super) fn joined(results: Vec<Result<Reply, Error>>, join: fn(Vec<Reply>) -> Reply) -> Reply {
+    let is_maybe_done = |result: &Result<Reply, Error>| match result {
+        Ok(reply) => *reply != Reply::Integer(0),
+        Err(error) => error.outcome() == Outcome::MayBeApplied,
     };
-    let partly = changes && results.len() > 1 && results.iter().any(is_maybe_done);
+    let partly = results.iter().any(is_maybe_done);
     match results.into_iter().collect::<Result<Vec<_>, _>>() {
         Ok(replies) => join(replies),
         Err(error) if partly => Reply::error(format!("maybe partly done: {error}")),
@@ -490,11 +371,4 @@ pub(super) fn refusal(error: &Error) -> Reply {
         _ => return Reply::error(error.to_string()),
     };
     Reply::Error(format!("{code} {error}: nothing was changed"))
-}
-
-/// Whether reading the keys again can tell that all conditions held at one moment. A key never has the same version
-/// twice, but it can be absent twice, and exist in between.
-fn is_readable(conditions: &[(Vec<u8>, Condition)]) -> bool {
-    conditions.len() <= 1
-        || conditions.iter().all(|(_, condition)| matches!(condition, Condition::Version(_)))
 }

@@ -22,7 +22,12 @@ use crate::wire::{Refusal, Rpc};
 const BUFFER: usize = 1 << 20;
 
 pub(super) fn session(password: Option<&str>) -> Session {
-    let shared = Arc::new(Shared::new(password.map(Password::new), 6379, 10, Timestamp::ZERO));
+    let shared = Arc::new(Shared::new(
+        password.map(Password::new),
+        ([127, 0, 0, 1], 6379).into(),
+        10,
+        Timestamp::ZERO,
+    ));
     let address = "127.0.0.1:1".parse().unwrap();
     Session::new(shared, address, address, Clock.now())
 }
@@ -57,7 +62,7 @@ pub(super) async fn converse<R: Rpc>(client: &Client<R>, lines: &[(&str, &str)])
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pipeline_is_answered_in_order_and_independent_commands_run_together() {
+async fn a_pipeline_is_answered_in_order_and_its_commands_travel_together() {
     let client = Net::new().client();
     answers(&client, None, b"ping\n").await;
     let start = Instant::now();
@@ -119,7 +124,7 @@ async fn errors_say_whether_something_changed() {
     let said = answers(&client, None, b"del k\n").await;
     assert!(said.starts_with("-ERR unknown: "), "{said}");
     let said = answers(&client, None, b"del k l\n").await;
-    assert!(said.starts_with("-ERR maybe partly done: "), "{said}");
+    assert!(said.starts_with("-ERR ") && !said.contains("partly"), "{said}");
     net.cut(false);
     for node in 1..=3 {
         net.behaviour(node, NodeBehaviour::Refusing(Refusal::NoQuorum));

@@ -2,13 +2,18 @@
 //!
 //! **Method.** The commands are functions of keys, so they run here, without changing anything: each sees what the
 //! earlier ones have written, and for every other key what was read. [`Transaction::run`] says which keys it misses. The
-//! [`store`](super::store) reads them, runs all commands again, and commits the changes on the condition that nothing
+//! [`attempt`](super::attempt) reads them, runs all commands again, and commits the changes on the condition that nothing
 //! that they depend on has changed.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
-use super::plan::Plan;
+use bytes::Bytes;
+use tokio::sync::mpsc;
+
+use super::plan::{Everything, Plan};
 use super::reply::Reply;
 use super::scripts::{Engine, Invocation};
 use super::update::{Slot, Update};
@@ -22,12 +27,15 @@ pub(super) type Seen = Arc<OnceLock<Option<Version>>>;
 /// The keys that a client watches.
 pub(super) type Watched = BTreeMap<Vec<u8>, Seen>;
 
-/// The commands between `MULTI` and `EXEC`, or one command that changes several keys.
+/// Commands that run together: those between `MULTI` and `EXEC`, neighbours in a pipeline, or one on several keys.
 #[derive(Debug)]
 pub(super) struct Transaction {
-    pub(super) steps: Vec<Plan>,
+    pub(super) steps: Vec<Arc<Plan>>,
     /// If one of these has changed, nothing happens.
     pub(super) watched: Watched,
+    /// Its commands were not sent as a transaction. They can run apart, and must if they have fencing tokens: a partition
+    /// checks one token for each key.
+    pub(super) is_merged: bool,
 }
 
 /// What was read for a transaction; `None`: the key is absent.
@@ -37,13 +45,22 @@ pub(super) type Read = BTreeMap<Vec<u8>, Option<Entry>>;
 const MAX_BYTES: usize = 64 * 1024 * 1024;
 /// Work that other tasks can wait for: bytes that commands go through, as each looks at all that its keys hold.
 const QUICK_WORK: usize = 64 * 1024 * 1024;
+/// A thread waits this long for keys. Then it serves others, and the commands begin again when the keys are there.
+const FETCH_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// What commands on another thread ask their connection, and where the answer goes.
+#[derive(Debug)]
+pub(super) enum Question {
+    Keys(Vec<Vec<u8>>, SyncSender<Read>),
+    Swarm(Everything, SyncSender<Reply>),
+}
 
 /// Why commands did not run to their end.
 #[derive(Debug)]
 pub(super) enum Unfinished {
     /// These keys must be read, too.
     Missing(Vec<Vec<u8>>),
-    /// They read, write and answer more than [`MAX_BYTES`].
+    /// They read, write and answer more than [`MAX_BYTES`], or cannot be merged.
     TooMuch,
     /// They need an engine, or nobody waits for the result any more.
     TooLong,
@@ -60,9 +77,19 @@ pub(super) struct Effects {
     pub(super) messages: Vec<(usize, ChannelMessage)>,
     /// Approximate memory of all this.
     pub(super) bytes: usize,
+    /// A script has read a key after it saw the time: the key may hold a later time.
+    pub(super) is_late: bool,
 }
 
 impl Effects {
+    /// Takes the answers and messages of the last commands.
+    pub(super) fn split_off(&mut self, steps: usize) -> Self {
+        let first = self.replies.len().saturating_sub(steps);
+        let messages = self.messages.split_off(self.messages.partition_point(|(step, _)| *step < first));
+        let messages = messages.into_iter().map(|(step, message)| (step - first, message)).collect();
+        Self { replies: self.replies.split_off(first), messages, ..Self::default() }
+    }
+
     /// Memory of what is still needed when the keys are changed.
     pub(super) fn answer_bytes(&self) -> usize {
         let messages = self.messages.iter().map(|(_, it)| it.channel.len() + it.message.len());
@@ -71,21 +98,38 @@ impl Effects {
 }
 
 impl Transaction {
-    /// Calls `visit` with each key that it is about.
-    pub(super) fn for_each_key<'a>(&'a self, visit: &mut dyn FnMut(&'a [u8])) {
-        for key in self.watched.keys() {
-            visit(key);
-        }
-        for step in &self.steps {
-            step.for_each_key(visit);
-        }
+    pub(super) fn of(step: Arc<Plan>) -> Self {
+        Self { steps: vec![step], watched: Watched::new(), is_merged: false }
+    }
+
+    pub(super) fn merged(steps: Vec<Arc<Plan>>) -> Self {
+        Self { steps, watched: Watched::new(), is_merged: true }
+    }
+
+    /// Whether all its commands name the same key.
+    pub(super) fn has_one_key(&self) -> bool {
+        let mut keys = self.steps.iter().flat_map(|step| step.keys());
+        keys.next().is_some_and(|first| keys.all(|key| key == first))
+    }
+
+    /// The key at which it waits for others like it: its first one, or the hash of a script that declares none. `None`: it
+    /// cannot run with others, as it watches keys.
+    pub(super) fn line(&self) -> Option<Vec<u8>> {
+        let first = |step: &Arc<Plan>| match &**step {
+            Plan::Script(script) => {
+                Some(script.keys.first().cloned().unwrap_or_else(|| script.hash.to_string().into_bytes()))
+            }
+            step => step.keys().next().cloned(),
+        };
+        let key = self.steps.iter().find_map(first)?;
+        (self.watched.is_empty() && (1..=MAX_KEY_BYTES).contains(&key.len())).then_some(key)
     }
 
     /// Its scripts.
     pub(super) fn scripts(&self) -> Vec<&Invocation> {
         self.steps
             .iter()
-            .filter_map(|step| if let Plan::Script(it) = step { Some(it) } else { None })
+            .filter_map(|step| if let Plan::Script(it) = &**step { Some(it) } else { None })
             .collect()
     }
 
@@ -97,9 +141,18 @@ impl Transaction {
     }
 
     /// Runs all commands on what was read. Scripts and much work need an engine.
-    pub(super) fn run(&self, read: &Read, engine: Option<Engine<'_>>) -> Result<Effects, Unfinished> {
+    pub(super) fn run<'a>(
+        &self,
+        read: &'a mut Read,
+        engine: Option<Engine<'a>>,
+        connection: Option<&'a mpsc::Sender<Question>>,
+    ) -> Result<Effects, Unfinished> {
         let mut view = View {
             read,
+            connection,
+            has_seen_time: false,
+            is_late: false,
+            is_missing: false,
             slots: BTreeMap::new(),
             held: 0,
             answers: 0,
@@ -108,6 +161,7 @@ impl Transaction {
             engine,
             step: 0,
             messages: Vec::new(),
+            receivers: BTreeMap::new(),
         };
         let mut replies = Vec::with_capacity(self.steps.len());
         for (number, step) in self.steps.iter().enumerate() {
@@ -125,8 +179,11 @@ impl Transaction {
         if !missing.is_empty() {
             return Err(Unfinished::Missing(missing));
         }
+        if self.is_merged && view.slots.values().any(Slot::is_fenced) {
+            return Err(Unfinished::TooMuch);
+        }
         let (bytes, messages) = (view.held + view.answers, view.messages);
-        let mut effects = Effects { replies, messages, bytes, ..Effects::default() };
+        let mut effects = Effects { replies, messages, bytes, is_late: view.is_late, ..Effects::default() };
         for (key, slot) in view.slots {
             effects.conditions.extend(slot.condition().map(|condition| (key.clone(), condition)));
             effects.changes.extend(slot.into_change().map(|change| (key, change)));
@@ -149,8 +206,16 @@ impl Transaction {
 
 /// The keys as the next command sees them.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub(super) struct View<'a> {
-    read: &'a Read,
+    read: &'a mut Read,
+    /// Answers questions. `None`: a key that was not read stays missing.
+    connection: Option<&'a mpsc::Sender<Question>>,
+    /// The present script has called `TIME`.
+    pub(super) has_seen_time: bool,
+    is_late: bool,
+    /// A command has depended on a key that was not read.
+    pub(super) is_missing: bool,
     pub(super) slots: BTreeMap<Vec<u8>, Slot>,
     /// Memory of what the keys hold that the commands have seen or written, each key once, and of messages.
     pub(super) held: usize,
@@ -164,6 +229,8 @@ pub(super) struct View<'a> {
     /// Number of the present command.
     pub(super) step: usize,
     pub(super) messages: Vec<(usize, ChannelMessage)>,
+    /// How many listen to their channels, by name and by whether it is that of a shard.
+    pub(super) receivers: BTreeMap<(Bytes, bool), Reply>,
 }
 
 impl View<'_> {
@@ -179,7 +246,8 @@ impl View<'_> {
             }
             Plan::Subscribed { reply, .. } => reply.clone(),
             Plan::Update(update) => self.update(update),
-            Plan::Split { parts, join, .. } => {
+            Plan::Split { parts, join } => {
+                self.fetch(plan.keys());
                 let mut replies = Vec::with_capacity(parts.len());
                 for part in parts {
                     // It may name the same key again and again.
@@ -202,8 +270,20 @@ impl View<'_> {
     }
 
     fn update(&mut self, update: &Update) -> Reply {
+        // A time must not replace a later one, so what is written then depends on what the key held.
+        let depends = self.has_seen_time;
+        if self.connection.is_some()
+            && update.keys().iter().any(|key| self.is_unknown(key))
+            && (depends || self.needs_reading(update))
+        {
+            self.fetch(update.keys().iter());
+        }
         let mut slots: Vec<_> = update.keys().iter().map(|key| self.take(key)).collect();
+        if depends {
+            slots.iter().for_each(Slot::depend);
+        }
         let reply = update.run(&mut slots);
+        self.is_missing |= slots.iter().any(Slot::is_missing);
         let held: usize = slots.iter().map(Slot::bytes).sum();
         self.held += held;
         self.answers += reply.memory();
@@ -212,12 +292,54 @@ impl View<'_> {
         reply
     }
 
+    fn is_unknown(&self, key: &[u8]) -> bool {
+        !self.slots.contains_key(key) && !self.read.contains_key(key)
+    }
+
+    /// Whether a command depends on a key that is unknown. Tries it on copies.
+    fn needs_reading(&self, update: &Update) -> bool {
+        let copy = |key: &Vec<u8>| self.slots.get(key).cloned().unwrap_or_else(|| self.as_read(key));
+        let mut slots: Vec<_> = update.keys().iter().map(copy).collect();
+        update.run(&mut slots);
+        slots.iter().any(Slot::is_missing)
+    }
+
+    /// Lets the connection read those of the keys that are unknown.
+    fn fetch<'k>(&mut self, keys: impl Iterator<Item = &'k Vec<u8>>) {
+        let Some(connection) = self.connection else { return };
+        let keys: BTreeSet<_> = keys.filter(|key| self.is_unknown(key)).cloned().collect();
+        if keys.is_empty() {
+            return;
+        }
+        let (answer, answered) = sync_channel(1);
+        // If the connection is gone, so is the sender of the answer.
+        drop(connection.blocking_send(Question::Keys(keys.into_iter().collect(), answer)));
+        match answered.recv_timeout(FETCH_TIMEOUT) {
+            Ok(read) => {
+                self.is_late |= self.has_seen_time && read.values().any(Option::is_some);
+                self.read.extend(read);
+            }
+            Err(_) => self.connection = None,
+        }
+    }
+
+    /// Lets the connection ask the swarm. `None`: the transaction has ended with an error.
+    pub(super) fn ask(&self, question: Everything) -> Option<Reply> {
+        let (answer, answered) = sync_channel(1);
+        self.connection?.blocking_send(Question::Swarm(question, answer)).ok()?;
+        answered.recv().ok()
+    }
+
     /// The key as it is now. It no longer counts.
     fn take(&mut self, key: &[u8]) -> Slot {
         if let Some(slot) = self.slots.remove(key) {
             self.held = self.held.saturating_sub(slot.bytes());
             return slot;
         }
+        self.as_read(key)
+    }
+
+    fn as_read(&self, key: &[u8]) -> Slot {
         self.read.get(key).map_or_else(Slot::default, |entry| Slot::read(entry.clone()))
     }
 }

@@ -60,7 +60,7 @@ impl Slot {
     }
 
     /// The command depends on what the key held, unless an earlier one of its transaction has replaced that.
-    fn depend(&self) {
+    pub(super) fn depend(&self) {
         if self.change != Some(Change::Both) {
             self.was_read.set(true);
         }
@@ -75,6 +75,12 @@ impl Slot {
     /// Length of what it holds. Nothing depends on it.
     pub(super) fn bytes(&self) -> usize {
         [&self.value, &self.before].into_iter().flatten().map(Vec::len).sum()
+    }
+
+    /// What kind of value the commands have left, if they have changed the key; `None` within: they have deleted it.
+    #[expect(clippy::option_option, reason = "unchanged, or deleted")]
+    pub(super) fn written(&self) -> Option<Option<Kind>> {
+        self.change.map(|_| self.value.as_ref().map(|_| self.kind))
     }
 
     /// The value, which must be of this kind. `Err` is the answer if it is another one.
@@ -150,6 +156,10 @@ impl Slot {
     /// Protects the change by the fencing token of a lock.
     pub(super) fn fence(&mut self, token: FencingToken) {
         self.token = self.token.max(Some(token));
+    }
+
+    pub(super) fn is_fenced(&self) -> bool {
+        self.token.is_some()
     }
 
     pub(super) fn delete(&mut self) {

@@ -65,7 +65,7 @@ pub use log_page::LogPage;
 pub(crate) use log_page::each_command;
 pub(crate) use protocol_6::Translator;
 pub use query::{
-    Answer, Entry, KeyBytes, MAX_EVENTS, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, Position, Query, Watch,
+    Answer, Entry, KeyBytes, MAX_EVENTS, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, Position, Query, Stamp, Watch,
 };
 pub use session::{
     MAX_DEADLINE, MAX_REMEMBERED, MAX_REMEMBERED_IN_ALL, MAX_SESSIONS, SESSION_GUARD, SESSION_TTL,
@@ -269,7 +269,7 @@ impl StateMachine {
                 found => Reply::Conflict { version: found.map(|slot| slot.version) },
             },
             Operation::Clear { .. } => {
-                let keys = std::mem::take(&mut self.keys);
+                let keys = self.keys.clear();
                 for (key, token) in keys.iter().filter_map(|(key, slot)| Some((key, slot.token?))) {
                     self.fences.remember(key, token);
                 }
@@ -447,6 +447,10 @@ impl StateMachine {
                 self.keys.page(prefix, after, None, *limit, self.calendar.for_keys(now))
             }
             Query::Keys { from, limit, kind } => self.keys.by_checksum(*from, *limit, *kind),
+            Query::Stamps { keys } => {
+                let now = self.calendar.for_keys(now);
+                Answer::Stamps { term: 0, stamps: keys.iter().map(|key| self.keys.stamp(key, now)).collect() }
+            }
             Query::Lock { name } => Answer::Lock(self.locks.view(name, self.time)),
             Query::Claim { name, claim } => Answer::Claim(self.locks.claim_state(name, *claim)),
             Query::Locks { after, limit } => self.locks.page(after, *limit, self.time),

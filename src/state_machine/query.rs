@@ -100,6 +100,12 @@ pub enum Query {
         /// Whether the reader will ask again: the leader then keeps the commands after that index for a while.
         keep: bool,
     },
+    /// What tells whether keys have changed, also absent ones. Answered by [`Answer::Stamps`].
+    Stamps {
+        /// At most [`MAX_SCAN_ENTRIES`].
+        #[serde(deserialize_with = "crate::codec::at_most::<_, _, { MAX_SCAN_ENTRIES as usize }>")]
+        keys: Vec<KeyBytes>,
+    },
 }
 
 impl Query {
@@ -112,6 +118,7 @@ impl Query {
             | Self::Dataset { name: key, .. } => Some(key),
             Self::Scan { .. }
             | Self::Keys { .. }
+            | Self::Stamps { .. }
             | Self::Locks { .. }
             | Self::Contents
             | Self::Datasets { .. }
@@ -136,6 +143,7 @@ impl Query {
             Self::Scan { prefix, after, .. } => [("prefix", prefix), ("key to continue from", after)]
                 .into_iter()
                 .try_for_each(|(what, bytes)| at_most(what, bytes.len(), MAX_KEY_BYTES)),
+            Self::Stamps { keys } => keys.iter().try_for_each(|key| check_key(key)),
             Self::Contents | Self::HomeClock | Self::Keys { .. } | Self::Log { .. } => Ok(()),
         }
     }
@@ -215,6 +223,23 @@ pub enum Answer {
     Turn,
     /// To [`Query::Log`]. `None`: the replica doesn't have these commands.
     Log(Option<LogPage>),
+    /// To [`Query::Stamps`]. If two such answers are equal, no key has changed between them.
+    Stamps {
+        /// The leader's term: each replica counts for itself.
+        term: u64,
+        /// One for each key.
+        #[serde(deserialize_with = "crate::codec::at_most::<_, _, { MAX_SCAN_ENTRIES as usize }>")]
+        stamps: Vec<Stamp>,
+    },
+}
+
+/// What changes when a key does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Stamp {
+    /// The key is at this version.
+    At(Version),
+    /// The key is absent. The number grows when it is created, or one of the keys that share the number.
+    Absent(u32),
 }
 
 /// A change to wait for.

@@ -65,6 +65,9 @@ impl Rights {
             Request::Renew { renewals, .. } => {
                 return renewals.iter().all(|renewal| self.cover(Need::Write(&renewal.name)));
             }
+            Request::Read { query: Query::Stamps { keys }, .. } => {
+                return keys.iter().all(|key| self.cover(Need::Read(key)));
+            }
             Request::Read { query, .. } => need_of_query(query),
             Request::Wait { watch, .. } => need_of_watch(watch),
             Request::Node(
@@ -75,7 +78,13 @@ impl Rights {
                 | NodeRequest::Describe(_),
             ) => Need::Nothing,
             Request::Blocks { request: BlockRequest::Get { .. } | BlockRequest::Held { .. }, .. }
-            | Request::Channels(ChannelRequest::Receive { .. }) => Need::READ_ALL,
+            | Request::Channels(
+                ChannelRequest::Receive { .. }
+                | ChannelRequest::Listen { .. }
+                | ChannelRequest::Count { .. }
+                | ChannelRequest::Topics { .. },
+            ) => Need::READ_ALL,
+            Request::Channels(ChannelRequest::Receivers { topic, .. }) => Need::Write(&topic.name),
             Request::Channels(ChannelRequest::Publish(message)) => Need::Write(&message.channel),
             Request::Blocks { .. } | Request::Work { .. } => Need::WRITE_ALL,
             Request::Access(request) if matches!(**request, AccessRequest::Merge(_)) => Need::Member,
@@ -111,9 +120,11 @@ fn need_of_query(query: &Query) -> Need<'_> {
         | Query::Scan { prefix: key, .. }
         | Query::Lock { name: key }
         | Query::Claim { name: key, .. } => Need::Read(key),
-        Query::Keys { .. } | Query::Locks { .. } | Query::Dataset { .. } | Query::Datasets { .. } => {
-            Need::READ_ALL
-        }
+        Query::Stamps { .. }
+        | Query::Keys { .. }
+        | Query::Locks { .. }
+        | Query::Dataset { .. }
+        | Query::Datasets { .. } => Need::READ_ALL,
         Query::Contents | Query::HomeClock => Need::Nothing,
         Query::Log { .. } => Need::Admin,
     }

@@ -4,9 +4,12 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::codec::at_most;
+use crate::level::Level;
 
 /// Maximum number of messages in a [`ChannelResponse::Received`].
 pub const MAX_RECEIVED: usize = 4096;
+/// Maximum number of topics in a request or an answer.
+pub const MAX_TOPICS: usize = 256;
 
 /// A request about channels.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,6 +23,72 @@ pub enum ChannelRequest {
         /// Timeout in milliseconds, at most [`MAX_WAIT_MS`](super::MAX_WAIT_MS). Then the answer has no message.
         timeout_ms: u32,
     },
+    /// Note how many clients of a server listen to these topics. The node forgets a server that tells nothing for some
+    /// seconds. Answered by [`ChannelResponse::Noted`].
+    Listen {
+        /// The random number of the server.
+        server: u128,
+        /// Higher with each request of the server, so that a late one has no effect.
+        number: u64,
+        /// The server begins again: nobody listens to other topics.
+        is_first: bool,
+        /// At most [`MAX_TOPICS`].
+        #[serde(deserialize_with = "at_most::<_, _, MAX_TOPICS>")]
+        topics: Vec<(Topic, u32)>,
+    },
+    /// Count the clients that listen to each of these topics. Answered by [`ChannelResponse::Counted`].
+    Count {
+        /// The server that asks. Its own clients are left out.
+        server: u128,
+        /// At most [`MAX_TOPICS`].
+        #[serde(deserialize_with = "at_most::<_, _, MAX_TOPICS>")]
+        topics: Vec<Topic>,
+    },
+    /// The same for one topic, with those who listen to a pattern that fits it.
+    Receivers {
+        /// The server that asks. Its own clients are left out.
+        server: u128,
+        /// The channel of a message.
+        topic: Topic,
+    },
+    /// List the topics of one kind that clients listen to. Answered by [`ChannelResponse::Topics`].
+    Topics {
+        /// The server that asks. Its own clients are left out.
+        server: u128,
+        /// Their kind, and the first name.
+        from: Topic,
+    },
+}
+
+impl ChannelRequest {
+    pub(super) fn level(&self) -> Level {
+        match self {
+            Self::Publish(_) | Self::Receive { .. } => Level::ONE,
+            Self::Listen { .. } | Self::Count { .. } | Self::Receivers { .. } | Self::Topics { .. } => {
+                Level::TWO
+            }
+        }
+    }
+}
+
+/// What a client can listen to.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Topic {
+    /// What the name means.
+    pub kind: TopicKind,
+    /// The name.
+    pub name: Bytes,
+}
+
+/// A channel, or all channels that fit a pattern.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum TopicKind {
+    /// One channel.
+    Channel,
+    /// A channel that a Redis Cluster would keep at some of its nodes.
+    Shard,
+    /// All channels that fit, except those of shards.
+    Pattern,
 }
 
 /// A message that was published.
@@ -48,4 +117,10 @@ pub enum ChannelResponse {
     },
     /// A message exceeds its limit.
     TooLong,
+    /// Whether the node has noted the topics. If not, the server must begin again.
+    Noted(bool),
+    /// The number of clients for each topic.
+    Counted(#[serde(deserialize_with = "at_most::<_, _, MAX_TOPICS>")] Vec<u32>),
+    /// The names of the first topics, in order. More may follow if there are [`MAX_TOPICS`].
+    Topics(#[serde(deserialize_with = "at_most::<_, _, MAX_TOPICS>")] Vec<Bytes>),
 }

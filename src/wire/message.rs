@@ -186,7 +186,8 @@ impl Request {
         match self {
             Self::Write { operation, .. } => operation.effect().level,
             Self::Node(request) => request.level(),
-            Self::Read { query: Query::Log { .. }, .. } => Level::TWO,
+            Self::Channels(request) => request.level(),
+            Self::Read { query: Query::Log { .. } | Query::Stamps { .. }, .. } => Level::TWO,
             Self::Read { .. }
             | Self::Renew { .. }
             | Self::Wait { .. }
@@ -194,7 +195,6 @@ impl Request {
             | Self::Piece { .. }
             | Self::Blocks { .. }
             | Self::Work { .. }
-            | Self::Channels(_)
             | Self::Invite(_)
             | Self::Access(_) => Level::ONE,
         }

@@ -26,7 +26,9 @@ use tokio::sync::watch;
 pub use crate::codec::{DecodeError, MAX_MESSAGE_BYTES, decode, encode};
 pub use access::{AccessChange, AccessRequest, AccessResponse};
 pub use blocks::{BlockRefusal, BlockRequest, BlockResponse, MAX_ASKED_BLOCKS};
-pub use channels::{ChannelMessage, ChannelRequest, ChannelResponse, MAX_RECEIVED};
+pub use channels::{
+    ChannelMessage, ChannelRequest, ChannelResponse, MAX_RECEIVED, MAX_TOPICS, Topic, TopicKind,
+};
 pub use invite::{InvitationState, InvitationView, InviteRequest};
 pub use message::{
     Consistency, Hello, MAX_NOTICES, MAX_PIECE_BYTES, MAX_RENEWALS, MAX_WAIT_MS, Message, PROTOCOL_VERSION,

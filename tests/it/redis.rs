@@ -43,7 +43,11 @@ impl Redis {
     }
 
     pub(super) async fn send(&mut self, text: &str) {
-        self.0.write_all(text.as_bytes()).await.unwrap();
+        self.try_send(text).await.unwrap();
+    }
+
+    pub(super) async fn try_send(&mut self, text: &str) -> std::io::Result<()> {
+        self.0.write_all(text.as_bytes()).await
     }
 
     pub(super) async fn line(&mut self) -> Option<String> {
@@ -243,4 +247,43 @@ async fn the_examples_in_python_work() {
     assert_eq!(output.stdout, b"one at a time runs this\n");
     assert_eq!(client_of(&node).get("lock/nightly").await.unwrap(), None);
     server.stop().await;
+}
+
+/// The texts in the answer to a command, in order.
+async fn texts(server: &Server, command: &str) -> Vec<String> {
+    let mut redis = Redis::connect(&server.address().to_string()).await;
+    redis.send(&format!("{command}\r\nquit\r\n")).await;
+    let mut texts = Vec::new();
+    while let Some(line) = redis.line().await {
+        texts.extend((!line.starts_with(['*', '$', '+'])).then_some(line));
+    }
+    texts
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_is_a_sentinel_that_names_itself_while_it_has_a_quorum() {
+    let machine = machine();
+    let mut nodes = vec![start(on(&machine)).await, start(on(&machine)).await, start(on(&machine)).await];
+    settled(&nodes.iter().collect::<Vec<_>>(), 3).await;
+    let servers = [serve(&nodes[0]).await, serve(&nodes[1]).await, serve(&nodes[2]).await];
+    let ports = servers.each_ref().map(|server| server.address().port().to_string());
+    let name = nodes[0].client().view().await.unwrap().name;
+    let until = async |command: &str, holds: &dyn Fn(&[String]) -> bool| {
+        let holds = async {
+            while !holds(&texts(&servers[0], &format!("sentinel {command} {name}")).await) {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        within(command, holds).await;
+    };
+    until("get-master-addr-by-name", &|texts| texts == ["127.0.0.1", &ports[0]]).await;
+    until("sentinels", &|texts| texts.contains(&ports[1]) && texts.contains(&ports[2])).await;
+    assert!(texts(&servers[0], "sentinel master other").await[0].starts_with("-ERR No such master"));
+    let memory = texts(&servers[0], "info memory").await;
+    assert!(memory.iter().any(|line| line.starts_with("used_memory:")), "{memory:?}");
+    let clients = texts(&servers[0], "client setname me\r\nclient list").await;
+    assert!(clients.iter().any(|line| line.contains(" name=me ")), "{clients:?}");
+    nodes.truncate(1);
+    until("get-master-addr-by-name", &<[String]>::is_empty).await;
+    until("sentinels", &<[String]>::is_empty).await;
 }

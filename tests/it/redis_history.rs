@@ -1,6 +1,7 @@
 //! Redis clients use all members of a swarm while members crash and come back. What they see is linearizable.
 //!
-//! The fields of the hash are judged one by one: a command on one field must change no other.
+//! The fields of the hash are judged one by one: a command on one field must change no other. Beside that, one client
+//! writes a row of keys in pipelines and another by `MSET`, and each look at them must be in order, or whole.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -69,6 +70,20 @@ impl Step {
     }
 }
 
+/// Keys of a row.
+const ROW: usize = 5;
+
+/// Looks at two rows of keys, all of which get the numbers 1, 2, 3 and so on.
+#[derive(Default)]
+struct Rows {
+    /// After an error, which may leave a gap or a late write, the writer goes on with other keys.
+    generation: usize,
+    /// For each generation, the last number that was written without an error.
+    written: Vec<u32>,
+    /// The generation, and the row of the pipelines from its end, then the other one.
+    looks: Vec<(usize, Vec<u32>)>,
+}
+
 /// What all clients share.
 #[derive(Default)]
 struct Shared {
@@ -77,6 +92,7 @@ struct Shared {
     addresses: Mutex<Vec<String>>,
     answered: AtomicUsize,
     ended: AtomicBool,
+    rows: Mutex<Rows>,
 }
 
 impl Shared {
@@ -117,6 +133,67 @@ impl Shared {
                     member = None;
                 }
             }
+        }
+    }
+
+    /// Sends lines to any member. Returns the numbers in the answers, 0 for an absent key; `None`: something failed.
+    async fn numbers(&self, lines: &str, rng: &mut StdRng) -> Option<Vec<u32>> {
+        tokio::time::sleep(Duration::from_millis(rng.random_range(1..20))).await;
+        let address = {
+            let addresses = self.addresses.lock().unwrap();
+            addresses[rng.random_range(0..addresses.len())].clone()
+        };
+        let mut connection = Redis::try_connect(&address).await.ok()?;
+        connection.try_send(&format!("{lines}ping\n")).await.ok()?;
+        let mut numbers = Vec::new();
+        loop {
+            match connection.line().await.filter(|line| !line.starts_with('-'))?.as_str() {
+                "+PONG" => return Some(numbers),
+                "$-1" => numbers.push(0),
+                line => numbers.extend(line.parse::<u32>()),
+            }
+        }
+    }
+
+    async fn write_rows(&self, mut rng: StdRng) {
+        let (mut generation, mut number) = (0, 1);
+        while !self.ended.load(Ordering::Relaxed) {
+            let sets: Vec<_> = (0..ROW).map(|key| format!("set p{generation}/{key} {number}\n")).collect();
+            let pairs: Vec<_> = (0..ROW).map(|key| format!(" m{generation}/{key} {number}")).collect();
+            let lines = format!("{}time\nmset{}\n", sets.concat(), pairs.concat());
+            let is_written = self.numbers(&lines, &mut rng).await.is_some();
+            let mut rows = self.rows.lock().unwrap();
+            rows.written.resize(generation + 1, 0);
+            if is_written {
+                (rows.written[generation], number) = (number, number + 1);
+            } else {
+                (generation, number) = (generation + 1, 1);
+                rows.generation = generation;
+            }
+        }
+    }
+
+    async fn look_at_rows(&self, mut rng: StdRng) {
+        while !self.ended.load(Ordering::Relaxed) {
+            let generation = self.rows.lock().unwrap().generation;
+            let gets: Vec<_> = (0..ROW).rev().map(|key| format!("get p{generation}/{key}\n")).collect();
+            let keys: Vec<_> = (0..ROW).map(|key| format!(" m{generation}/{key}")).collect();
+            if let Some(seen) =
+                self.numbers(&format!("{}mget{}\n", gets.concat(), keys.concat()), &mut rng).await
+            {
+                self.rows.lock().unwrap().looks.push((generation, seen));
+            }
+        }
+    }
+
+    fn judge_rows(&self, seed: u64) {
+        let rows = self.rows.lock().unwrap();
+        assert!(rows.looks.iter().any(|(_, seen)| seen[ROW] > 0), "seed {seed}: no row was seen");
+        for (generation, seen) in &rows.looks {
+            let (piped, whole) = seen.split_at(ROW);
+            assert!(whole.iter().all(|number| *number == whole[0]), "seed {seed}: half of MSET: {seen:?}");
+            let is_sound = piped.iter().all(|number| Some(number) <= rows.written.get(*generation));
+            assert!(!is_sound || piped.is_sorted(), "seed {seed}: out of order: {seen:?}");
         }
     }
 
@@ -175,7 +252,9 @@ async fn judge(crashes: u32, seed: u64) {
         shared.goes_on().await;
         shared.ended.store(true, Ordering::Relaxed);
     };
-    tokio::join!(clients, faults);
+    let rng = |number| StdRng::seed_from_u64(seed ^ number);
+    tokio::join!(clients, faults, shared.write_rows(rng(1)), shared.look_at_rows(rng(2)));
+    shared.judge_rows(seed);
     let history = shared.recorder.history();
     assert!(history.len() > SOME * crashes as usize, "{}", history.len());
     match history.check() {

@@ -179,6 +179,12 @@ impl Net {
         self.world().chaos = Some((one_in, faults, StdRng::seed_from_u64(1)));
     }
 
+    /// From now on, one request in `one_in` is refused, so that its client sends it again later.
+    pub(crate) fn hesitate(&self, one_in: u32) {
+        self.world().chaos =
+            Some((one_in, vec![Fault::Refuse(Refusal::Overloaded)], StdRng::seed_from_u64(1)));
+    }
+
     pub(super) fn script(&self, faults: impl IntoIterator<Item = Fault>) {
         self.world().faults.extend(faults);
     }

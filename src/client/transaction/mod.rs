@@ -3,6 +3,7 @@
 mod coordinator;
 mod optimistic;
 mod retry;
+mod stamps;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,7 +16,7 @@ use rand::RngExt as _;
 pub(crate) use coordinator::{Coordinator, Next, Parts};
 pub use optimistic::Attempt;
 pub(super) use retry::Contended;
-pub(crate) use retry::Retry;
+pub(crate) use retry::{MAX_TURNS, Retry};
 
 use super::call::{self, Action, Call, PartitionRef, unexpected};
 use super::router::partition_of;
@@ -194,9 +195,13 @@ impl<R: Rpc> Transaction<R> {
         }
     }
 
-    /// [`Transaction::commit`], but returns [`TransactionError::Contended`] as soon as it meets another transaction.
+    /// [`Transaction::commit`], but returns [`TransactionError::Contended`] as soon as it meets another transaction. It
+    /// reads nothing, and a key can have a condition and a change and count once, except within one partition.
     pub(crate) async fn try_commit(self) -> Result<Committed, TransactionError> {
-        self.attempt(&self.client).await
+        let Self { client, conditions, changes, .. } = self;
+        check_size(conditions.len().max(changes.len()))?;
+        let results = client.run_transaction(&conditions, &changes, client.now() + client.deadline()).await?;
+        Ok(Committed { reads: BTreeMap::new(), results })
     }
 
     /// All keys that it is about.
@@ -224,9 +229,17 @@ impl<R: Rpc> Transaction<R> {
         if conditions.is_empty() && self.changes.is_empty() {
             return Ok(Committed::default());
         }
+        check_size(conditions.len() + self.changes.len())?;
         let results = client.run_transaction(&conditions, &self.changes, until).await?;
         Ok(Committed { reads, results })
     }
+}
+
+fn check_size(keys: usize) -> Result<(), Error> {
+    if keys > MAX_TRANSACTION_KEYS {
+        return Err(crate::state_machine::LimitError::TransactionKeys.into());
+    }
+    Ok(())
 }
 
 /// Which conditions of a transaction went into each part, to say which one failed.
@@ -266,9 +279,6 @@ impl<R: Rpc> Client<R> {
         changes: &[(Vec<u8>, Change)],
         until: Timestamp,
     ) -> Result<BTreeMap<Vec<u8>, i64>, TransactionError> {
-        if conditions.len() + changes.len() > MAX_TRANSACTION_KEYS {
-            return Err(Error::from(crate::state_machine::LimitError::TransactionKeys).into());
-        }
         let view = self.known_view().await?;
         let (mut parts, numbers) = divide(conditions, changes, |key| partition_of(key, &view));
         for part in parts.values() {

@@ -25,7 +25,7 @@ const MIN_LEFT: Duration = Duration::from_millis(10);
 /// changes succeed soon without.
 const PATIENCE: u32 = 8;
 /// Keys at which one change takes turns. One that is about more may have to try again more often.
-const MAX_KEYS: usize = 32;
+pub(crate) const MAX_TURNS: usize = 32;
 /// Turns at several keys serve for further attempts for this long: half of the longest turn.
 const FRESH: Duration = Duration::from_millis(500);
 /// Time to tell others that it is their turn.
@@ -48,6 +48,18 @@ impl Default for Contended {
 impl Contended {
     fn mark(&self, key: &[u8]) -> &AtomicU64 {
         &self.0[crc32c::crc32c(key) as usize % MARKS]
+    }
+}
+
+impl<R: Rpc> Client<R> {
+    /// Whether this client has lately met others at a key.
+    pub(crate) fn is_contended(&self, key: &[u8]) -> bool {
+        let mark = self.shared.contended.mark(key).load(Ordering::Relaxed);
+        mark != 0 && self.now().as_micros() < mark
+    }
+
+    pub(crate) fn note_contended(&self, key: &[u8]) {
+        self.shared.contended.mark(key).store((self.now() + MARKED).as_micros(), Ordering::Relaxed);
     }
 }
 
@@ -90,11 +102,15 @@ impl<R: Rpc> Retry<R> {
     /// # Errors
     /// As [`Retry::wait`].
     pub(crate) async fn begin(&mut self, key: &[u8]) -> Result<(), TransactionError> {
-        let mark = self.client.shared.contended.mark(key).load(Ordering::Relaxed);
-        if mark != 0 && self.client.now().as_micros() < mark {
+        if self.client.is_contended(key) {
             Box::pin(self.take_turns(BTreeSet::from([key.to_vec()]))).await?;
         }
         Ok(())
+    }
+
+    /// Takes turns from the next wait on, also at several keys.
+    pub(crate) fn insist(&mut self) {
+        self.attempts = self.attempts.max(PATIENCE);
     }
 
     /// Waits before the next attempt, because this one met others at some of these keys.
@@ -112,19 +128,18 @@ impl<R: Rpc> Retry<R> {
             self.rest().await;
         }
         let has_turns =
-            self.client.now().since(self.since) < FRESH && keys.iter().take(MAX_KEYS).eq(&self.keys);
+            self.client.now().since(self.since) < FRESH && keys.iter().take(MAX_TURNS).eq(&self.keys);
         if keys.len() > 1 && (self.attempts < PATIENCE || has_turns) {
             return if self.left() >= MIN_LEFT { Ok(()) } else { Err(TransactionError::Contended) };
         }
         if let [key] = keys.iter().collect::<Vec<_>>()[..] {
-            let until = self.client.now() + MARKED;
-            self.client.shared.contended.mark(key).store(until.as_micros(), Ordering::Relaxed);
+            self.client.note_contended(key);
         }
         Box::pin(self.take_turns(keys)).await
     }
 
     async fn take_turns(&mut self, keys: BTreeSet<Vec<u8>>) -> Result<(), TransactionError> {
-        let wanted: BTreeSet<_> = keys.into_iter().take(MAX_KEYS).collect();
+        let wanted: BTreeSet<_> = keys.into_iter().take(MAX_TURNS).collect();
         // All ask in the same order, and never for an earlier key than one that they hold: so none wait in a circle.
         if self.keys != wanted || wanted.len() > 1 {
             self.end();

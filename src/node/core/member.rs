@@ -1,5 +1,7 @@
 //! Requests that a node answers by itself.
 
+use std::net::SocketAddr;
+
 use super::{Core, NodeEvent, Output, Rest, Stage};
 use crate::hidden::Hidden;
 use crate::id::{NodeId, PartitionId, SwarmId};
@@ -116,6 +118,13 @@ impl Member for Core {
         match &self.stage {
             Stage::Serving(swarm) => swarm.names(),
             Stage::Searching(_) | Stage::Left => Vec::new(),
+        }
+    }
+
+    fn redis_ports(&mut self, own: SocketAddr) -> Result<Vec<(NodeId, SocketAddr)>, Refusal> {
+        match &mut self.stage {
+            Stage::Serving(swarm) => Ok(swarm.redis_ports(own)),
+            Stage::Searching(_) | Stage::Left => Err(Refusal::NotServing),
         }
     }
 

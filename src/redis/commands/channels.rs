@@ -7,13 +7,14 @@ use bytes::Bytes;
 use super::connection::answer;
 use super::server::unknown_part;
 use super::{Arguments, Command, alone, server, wrong_number};
-use crate::redis::channels::{Kind, MAX_SUBSCRIPTIONS, Subscriber};
+use crate::redis::channels::{Kind, Subscriber};
 use crate::redis::glob;
+use crate::redis::listeners::Listeners;
 use crate::redis::plan::{Everything, Plan};
 use crate::redis::reply::Reply;
 use crate::redis::session::Session;
 use crate::state_machine::MAX_KEY_BYTES;
-use crate::wire::ChannelMessage;
+use crate::wire::{ChannelMessage, Topic};
 
 pub(super) const COMMANDS: &[Command] = &[
     server("publish", 3, publish),
@@ -60,12 +61,11 @@ fn checked(kind: Kind, name: Vec<u8>) -> Result<Vec<u8>, Reply> {
     }
 }
 
-fn publish(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
+fn publish(_: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
     let channel = Bytes::from(checked(Kind::Channel, arguments.word())?);
     let message = Bytes::from(arguments.word());
     let message = ChannelMessage { channel, message, sharded: arguments.command == "spublish" };
-    let receivers = session.shared.channels.receivers(&message);
-    Ok(Plan::Everything(Everything::Publish { message, receivers }))
+    Ok(Plan::Everything(Everything::Publish(message)))
 }
 
 /// One of several answers to a command that changes subscriptions.
@@ -80,10 +80,9 @@ fn subscribe(session: &mut Session, arguments: Arguments, kind: Kind) -> Result<
     let events = names.iter().any(|name| shared.channels.may_have_events(kind, name));
     let mut answers = Vec::new();
     for name in names {
-        answers.push(if subscriber.add(kind, &name) {
-            changed(arguments.command, Some(name), subscriber.count(kind))
-        } else {
-            Reply::error(format!("a client can listen to {MAX_SUBSCRIPTIONS} channels and patterns"))
+        answers.push(match subscriber.add(kind, &name) {
+            Ok(()) => changed(arguments.command, Some(name), subscriber.count(kind)),
+            Err(refusal) => refusal,
         });
     }
     Ok(Plan::Subscribed { channels: Arc::clone(&shared.channels), events, reply: Reply::Several(answers) })
@@ -111,29 +110,26 @@ fn unsubscribe(session: &mut Session, arguments: Arguments, kind: Kind) -> Resul
     if subscriber.count(Kind::Channel) + subscriber.count(Kind::Shard) == 0 {
         session.subscriber = None;
     }
-    answer(Reply::Several(answers))
+    Ok(Plan::Subscribed {
+        channels: Arc::clone(&session.shared.channels),
+        events: false,
+        reply: Reply::Several(answers),
+    })
 }
 
-/// About the clients of this server.
-fn pubsub(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
-    let channels = &session.shared.channels;
+fn pubsub(_: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
+    let ask = |question| Ok(Plan::Everything(Everything::Listeners(question)));
     let word = arguments.word().to_ascii_lowercase();
     let kind = if word.starts_with(b"shard") { Kind::Shard } else { Kind::Channel };
     match (word.as_slice(), arguments.words.len()) {
         (b"channels" | b"shardchannels", 0 | 1) => {
-            let pattern = arguments.words.next().map(glob::checked).transpose()?;
-            let fits = |name: &Vec<u8>| pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, name));
-            let names = channels.names(kind).into_iter().filter(fits);
-            answer(Reply::Array(names.map(Reply::Bulk).collect()))
+            ask(Listeners::Names(kind, arguments.words.next().map(glob::checked).transpose()?))
         }
         (b"numsub" | b"shardnumsub", _) => {
-            let counts = arguments.words.flat_map(|name| {
-                let count = Reply::count(channels.listeners(kind, &name));
-                [Reply::Bulk(name), count]
-            });
-            answer(Reply::Array(counts.collect()))
+            let topics = arguments.words.map(|name| Ok(Topic { kind, name: checked(kind, name)?.into() }));
+            ask(Listeners::Of(topics.collect::<Result<_, Reply>>()?))
         }
-        (b"numpat", 0) => answer(Reply::count(channels.names(Kind::Pattern).len())),
+        (b"numpat", 0) => ask(Listeners::Patterns),
         (b"channels" | b"shardchannels" | b"numpat", _) => {
             Err(wrong_number(&format!("pubsub|{}", String::from_utf8_lossy(&word))))
         }

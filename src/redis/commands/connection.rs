@@ -1,8 +1,10 @@
 //! Commands on the connection itself.
 
+use std::collections::BTreeSet;
+
 use super::server::unknown_part;
 use super::{Arguments, Command, at_once, open, server};
-use crate::redis::channels::Kind;
+use crate::redis::clients::Description;
 use crate::redis::plan::Plan;
 use crate::redis::reply::{Protocol, Reply};
 use crate::redis::session::{Session, is_ticket};
@@ -22,6 +24,9 @@ pub(super) const COMMANDS: &[Command] = &[
 /// The version of Redis whose commands these are. Some clients use others with a later one.
 pub(super) const REDIS_VERSION: &str = "7.2.4";
 
+/// Longest name of a client, or of its library.
+const MAX_NAME_BYTES: usize = 1024;
+
 pub(super) fn answer(reply: Reply) -> Result<Plan, Reply> {
     Ok(Plan::Answer(reply))
 }
@@ -35,8 +40,10 @@ fn ping(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> 
     answer(message.map_or(Reply::Status("PONG"), Reply::Bulk))
 }
 
-fn select(_: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
-    match integer(&arguments.word()) {
+fn select(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
+    let number = integer(&arguments.word());
+    session.lacks_database = number != Some(0);
+    match number {
         Some(0) => answer(Reply::OK),
         Some(_) => Err(Reply::error("DB index is out of range")),
         None => Err(super::not_an_integer()),
@@ -128,6 +135,9 @@ fn hello(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply>
 
 /// A name that can be shown in a list.
 fn checked_name(name: Vec<u8>, what: &str) -> Result<Vec<u8>, Reply> {
+    if name.len() > MAX_NAME_BYTES {
+        return Err(Reply::error(format!("{what} cannot have more than {MAX_NAME_BYTES} bytes.")));
+    }
     if name.iter().all(|byte| (b'!'..=b'~').contains(byte)) {
         return Ok(name);
     }
@@ -140,7 +150,8 @@ fn client(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply
         (b"id", 0) => Reply::count(session.id),
         (b"getname", 0) if session.name.is_empty() => Reply::Nil,
         (b"getname", 0) => Reply::bulk(session.name.clone()),
-        (b"info", 0) => Reply::Text(line(session)),
+        (b"info", 0) => Reply::Text(Description::of(session).line(session.now)),
+        (b"list", _) => Reply::Text(list(session, arguments)?),
         (b"setname", 1) => {
             session.name = checked_name(arguments.word(), "Client names")?;
             Reply::OK
@@ -168,23 +179,23 @@ fn client(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply
     answer(reply)
 }
 
-/// The connection, with all fields that Redis has: some clients want each of them.
-fn line(session: &Session) -> String {
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let Session { id, peer, local, protocol, .. } = session;
-    let protocol = if *protocol == Protocol::Resp3 { 3 } else { 2 };
-    let multi =
-        session.queue.as_ref().map_or(-1, |queue| i64::try_from(queue.commands.len()).unwrap_or(i64::MAX));
-    let listens = |kind| session.subscriber.as_ref().map_or(0, |subscriber| subscriber.names(kind).len());
-    format!(
-        "id={id} addr={peer} laddr={local} fd=0 name={} age={} idle=0 flags=N db=0 sub={} psub={} ssub=0 multi={multi} qbuf=0 \
-         qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r cmd=client|info \
-         user=default redir=-1 resp={protocol} lib-name={} lib-ver={}\n",
-        text(&session.name),
-        session.now.since(session.began).as_secs(),
-        listens(Kind::Channel),
-        listens(Kind::Pattern),
-        text(&session.library[0]),
-        text(&session.library[1]),
-    )
+/// `CLIENT LIST [TYPE type | ID id ...]`: the clients of this server.
+fn list(session: &Session, mut arguments: Arguments) -> Result<String, Reply> {
+    let clients = &session.shared.descriptions;
+    match (arguments.option().as_deref(), arguments.words.len()) {
+        (None, _) => Ok(clients.list(session.now, |_, _| true)),
+        (Some(b"type"), 1) => match arguments.option().unwrap_or_default().as_slice() {
+            b"normal" => Ok(clients.list(session.now, |_, listens| !listens)),
+            b"pubsub" => Ok(clients.list(session.now, |_, listens| listens)),
+            b"master" | b"replica" | b"slave" => Ok(String::new()),
+            other => Err(Reply::error(format!("Unknown client type '{}'", super::shown(other)))),
+        },
+        (Some(b"id"), 1..) => {
+            let ids = arguments.words.map(|id| u64::try_from(integer(&id)?).ok());
+            let ids: BTreeSet<_> =
+                ids.collect::<Option<_>>().ok_or_else(|| Reply::error("Invalid client ID"))?;
+            Ok(clients.list(session.now, |id, _| ids.contains(&id)))
+        }
+        _ => Err(Reply::syntax_error()),
+    }
 }

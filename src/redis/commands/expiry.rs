@@ -157,12 +157,12 @@ fn ttl(mut arguments: Arguments) -> Result<Plan, Reply> {
     let key = arguments.word();
     let since = if arguments.command.ends_with("time") { arguments.now_ms } else { 0 };
     let in_ms = arguments.command.starts_with('p');
-    Ok(Plan::one(key, move |slot| {
+    Ok(Plan::read(key, move |slot| {
         if !slot.exists() {
-            return Reply::Integer(-2);
+            return Ok(Reply::Integer(-2));
         }
-        let Some(left) = slot.ttl_ms() else { return Reply::Integer(-1) };
+        let Some(left) = slot.ttl_ms() else { return Ok(Reply::Integer(-1)) };
         let ms = left.saturating_add(since);
-        Reply::count(if in_ms { ms } else { ms.saturating_add(500) / 1000 })
+        Ok(Reply::count(if in_ms { ms } else { ms.saturating_add(500) / 1000 }))
     }))
 }

@@ -244,7 +244,7 @@ fn random(mut arguments: Arguments) -> Result<Plan, Reply> {
     // The function may run several times, and must then choose the same.
     let seed = rand::rng().random();
     let Some(count) = arguments.words.next() else {
-        return Ok(Plan::typed(key, move |slot| {
+        return Ok(Plan::read(key, move |slot| {
             let fields: Vec<_> = fields(hash(slot)?).collect();
             let chosen = StdRng::seed_from_u64(seed).random_range(0..fields.len().max(1));
             Ok(fields.get(chosen).map_or(Reply::Nil, |(field, _)| Reply::bulk(*field)))
@@ -263,7 +263,7 @@ fn random(mut arguments: Arguments) -> Result<Plan, Reply> {
     if with_values && count.abs() > i64::MAX / 2 {
         return Err(Reply::error("value is out of range"));
     }
-    Ok(Plan::typed(key, move |slot| {
+    Ok(Plan::read(key, move |slot| {
         let fields = fields(hash(slot)?).collect();
         let chosen = choose(fields, count, with_values, &mut StdRng::seed_from_u64(seed))?;
         Ok(if with_values {
@@ -310,7 +310,7 @@ fn scan(mut arguments: Arguments) -> Result<Plan, Reply> {
     // Redis looks at the key first.
     let pattern = pattern_of_scan(arguments);
     let pattern_bytes = pattern.iter().flatten().map(Vec::len).sum();
-    let update = Update::typed(key, move |slot| {
+    let update = Update::read(key, move |slot| {
         let hash = hash(slot)?;
         let pattern = if hash.is_empty() { None } else { pattern.clone()? };
         if pattern_bytes * hash.len() > MAX_SCAN_STEPS {

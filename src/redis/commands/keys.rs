@@ -1,5 +1,7 @@
 //! Commands on whole keys.
 
+use std::collections::BTreeSet;
+
 use super::{ALL_KEYS, Arguments, Command, NO_KEY, ONE_KEY, alone, not_an_integer, read, sum, write};
 use crate::redis::glob;
 use crate::redis::plan::{Everything, Plan};
@@ -36,16 +38,17 @@ fn delete(arguments: Arguments) -> Result<Plan, Reply> {
         });
         update.or(shortcut)
     };
-    Ok(Plan::Split { parts: arguments.words.map(part).collect(), join: sum, changes: true })
+    let keys: BTreeSet<_> = arguments.words.collect();
+    Ok(Plan::Split { parts: keys.into_iter().map(part).collect(), join: sum })
 }
 
 fn count(arguments: Arguments) -> Result<Plan, Reply> {
-    let part = |key| Update::one(key, |slot| Reply::Integer(i64::from(slot.exists())));
-    Ok(Plan::Split { parts: arguments.words.map(part).collect(), join: sum, changes: false })
+    let part = |key| Update::read(key, |slot| Ok(Reply::Integer(i64::from(slot.exists()))));
+    Ok(Plan::Split { parts: arguments.words.map(part).collect(), join: sum })
 }
 
 fn kind(mut arguments: Arguments) -> Result<Plan, Reply> {
-    Ok(Plan::one(arguments.word(), |slot| Reply::Status(slot.kind().map_or("none", Kind::name))))
+    Ok(Plan::read(arguments.word(), |slot| Ok(Reply::Status(slot.kind().map_or("none", Kind::name)))))
 }
 
 fn no_such_key() -> Reply {

@@ -155,21 +155,63 @@ const fn alone(command: Command) -> Command {
 /// The plan for a command that a client sent at `now_ms` by the wall clock. `Err` is an answer, too.
 pub(super) fn plan(session: &mut Session, words: Vec<Vec<u8>>, now_ms: u64) -> Result<Plan, Reply> {
     let admitted = admit(session, &words);
+    if admitted.is_err() && is_named(&words, &["select"]) && words.get(1).is_none_or(|number| number != b"0")
+    {
+        session.lacks_database = true;
+    }
     if let Some(queue) = &mut session.queue {
         match admitted {
             Ok(Command { queued: Queued::No, .. }) => {}
-            Ok(_) if queue.push(words) => return Ok(Plan::Answer(Reply::Status("QUEUED"))),
-            Ok(_) => {
-                queue.refused = true;
-                return Err(Reply::error("the commands of a transaction are too long together"));
-            }
+            Ok(_) => return queue.push(words).map(|()| Plan::Answer(Reply::Status("QUEUED"))),
             Err(refusal) => {
                 queue.refused = true;
                 return Err(refusal);
             }
         }
     }
-    run(admitted?, session, words, now_ms)
+    let command = admitted?;
+    let plan = run(command, session, words, now_ms);
+    if ["client", "hello", "reset"].contains(&command.name) || command.name.ends_with("subscribe") {
+        session.describe();
+    }
+    plan
+}
+
+/// The answer to a command that was refused before it was read.
+pub(super) fn skipped(session: &mut Session, refusal: Reply) -> Reply {
+    if let Some(queue) = &mut session.queue {
+        queue.refused = true;
+    }
+    refusal
+}
+
+/// Whether a command does or sees something as soon as it is planned. Then those before it must have run.
+pub(super) fn acts_at_once(words: &[Vec<u8>]) -> bool {
+    let channels = ["subscribe", "ssubscribe", "psubscribe", "unsubscribe", "sunsubscribe", "punsubscribe"];
+    is_named(words, &channels) || is_named(words, &["config", "script", "time"])
+}
+
+/// Whether a command can use an argument that is longer than any value.
+pub(super) fn takes_long_arguments(words: &[Vec<u8>]) -> bool {
+    is_named(words, &["eval", "eval_ro", "evalsha", "evalsha_ro", "echo", "ping"])
+}
+
+fn is_named(words: &[Vec<u8>], names: &[&str]) -> bool {
+    words.first().is_some_and(|first| names.iter().any(|name| first.eq_ignore_ascii_case(name.as_bytes())))
+}
+
+/// Refuses commands on data while the client may believe that it uses another database.
+fn check_database(session: &Session, command: &Command) -> Result<(), Reply> {
+    let is_on_data = || {
+        !matches!(command.kind, Kind::Server { .. })
+            || ["eval", "watch", "rt."].iter().any(|name| command.name.starts_with(name))
+    };
+    if session.lacks_database && is_on_data() {
+        return Err(Reply::error(
+            "SELECT has failed, so this command did not run: there is only database 0, set your client to it",
+        ));
+    }
+    Ok(())
 }
 
 /// Finds a command that the client may send now.
@@ -187,6 +229,7 @@ fn admit(session: &Session, words: &[Vec<u8>]) -> Result<&'static Command, Reply
     if let Some(refusal) = channels::refusal(session, command.name) {
         return Err(refusal);
     }
+    check_database(session, command)?;
     if session.queue.is_some() && command.queued == Queued::Never {
         return Err(Reply::error("Command not allowed inside a transaction"));
     }
@@ -198,6 +241,7 @@ fn need(command: &Command, words: &[Vec<u8>]) -> Need<'static> {
     let is = |part: &str| words.get(1).is_some_and(|word| word.eq_ignore_ascii_case(part.as_bytes()));
     match command.name {
         "subscribe" | "ssubscribe" | "psubscribe" | "pubsub" => Need::READ_ALL,
+        "client" if is("list") => Need::READ_ALL,
         "config" if !is("get") => Need::WRITE_ALL,
         "script" if !is("load") && !is("exists") => Need::WRITE_ALL,
         _ => Need::Nothing,
@@ -222,9 +266,13 @@ fn wrong_number(name: &str) -> Reply {
     Reply::error(format!("wrong number of arguments for '{name}' command"))
 }
 
+/// The beginning of a client's word, for an error.
+fn shown(word: &[u8]) -> String {
+    String::from_utf8_lossy(&word[..word.len().min(SHOWN_BYTES)]).into_owned()
+}
+
 /// Clients recognise these words.
 fn unknown(words: &[Vec<u8>]) -> Reply {
-    let shown = |word: &[u8]| String::from_utf8_lossy(&word[..word.len().min(SHOWN_BYTES)]).into_owned();
     let Some((name, rest)) = words.split_first() else { return Reply::syntax_error() };
     let mut arguments = String::new();
     for argument in rest {

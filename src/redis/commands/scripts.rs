@@ -3,7 +3,9 @@
 use std::sync::{Arc, OnceLock};
 
 use super::server::unknown_part;
-use super::{Arguments, Command, Kind, Queued, alone, find, run, server, wrong_number};
+use super::{
+    Arguments, Command, Kind, Queued, alone, check_database, find, run, server, shown, wrong_number,
+};
 use crate::redis::plan::Plan;
 use crate::redis::reply::Reply;
 use crate::redis::scripts::{self, Invocation, ScriptCommand, ScriptHash};
@@ -18,7 +20,7 @@ pub(super) const COMMANDS: &[Command] = &[
 ];
 
 /// Commands about a connection or the server, which a script cannot call.
-const NOT_FOR_SCRIPTS: [&str; 12] = [
+const NOT_FOR_SCRIPTS: [&str; 13] = [
     "auth",
     "client",
     "cluster",
@@ -30,6 +32,7 @@ const NOT_FOR_SCRIPTS: [&str; 12] = [
     "hello",
     "readonly",
     "readwrite",
+    "role",
     "unwatch",
 ];
 
@@ -64,7 +67,6 @@ fn eval(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> 
         script,
         keys: arguments.words.by_ref().take(count).collect(),
         is_read_only: arguments.command.ends_with("_ro"),
-        now_ms: arguments.now_ms,
         seed: rand::random(),
         shared: Arc::clone(&session.shared),
         arguments: arguments.words.collect(),
@@ -107,14 +109,17 @@ pub(in crate::redis) fn called(
     is_read_only: bool,
 ) -> Result<Plan, Reply> {
     let Some(command) = words.first().and_then(|name| find(name)) else {
-        return Err(Reply::error("Unknown Redis command called from script"));
+        let name = words.first().map(|name| shown(name)).unwrap_or_default();
+        return Err(Reply::error(format!("Unknown Redis command called from script: '{name}'")));
     };
     if !command.takes(words.len()) {
         return Err(Reply::error("Wrong number of args calling Redis command from script"));
     }
-    if command.queued != Queued::Yes || NOT_FOR_SCRIPTS.contains(&command.name) {
+    let is_allowed = command.queued == Queued::Yes || ["keys", "scan"].contains(&command.name);
+    if !is_allowed || NOT_FOR_SCRIPTS.contains(&command.name) {
         return Err(not_for_scripts());
     }
+    check_database(session, command)?;
     if is_read_only && (command.kind == Kind::Write || command.name.ends_with("publish")) {
         return Err(Reply::error("Write commands are not allowed from read-only scripts."));
     }

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::connection::{REDIS_VERSION, answer};
-use super::{Arguments, Command, GROUPS, Kind, find, server};
+use super::{Arguments, Command, GROUPS, Kind, alone, find, server};
 use crate::redis::glob;
 use crate::redis::notices::Selection;
 use crate::redis::plan::{Everything, Plan};
 use crate::redis::reply::Reply;
+use crate::redis::sentinel::{About, Sentinel};
 use crate::redis::session::Session;
 use crate::state_machine::MAX_VALUE_BYTES;
 
@@ -18,15 +19,22 @@ pub(super) const COMMANDS: &[Command] = &[
     server("config", -2, config),
     server("command", -1, command),
     server("time", 1, time),
+    server("role", 1, |_, _| {
+        answer(Reply::Array(vec![Reply::bulk("master"), Reply::Integer(0), Reply::Array(Vec::new())]))
+    }),
+    alone(server("sentinel", -2, sentinel)),
     server("wait", 3, wait),
     server("cluster", -2, no_cluster),
     server("readonly", 1, no_cluster),
     server("readwrite", 1, no_cluster),
 ];
 
+/// Most names that `COMMAND INFO` takes: a description is far longer than its name.
+const MAX_DESCRIBED: usize = 1024;
+
 /// The error for a second word that a command does not have.
 pub(super) fn unknown_part(command: &str, part: &[u8]) -> Reply {
-    let part = String::from_utf8_lossy(part).into_owned();
+    let part = super::shown(part);
     Reply::error(format!("unknown subcommand '{part}'. Try {command} HELP."))
 }
 
@@ -53,7 +61,7 @@ fn info(session: &mut Session, arguments: Arguments) -> Result<Plan, Reply> {
                 usize::BITS,
                 std::process::id(),
                 shared.run_id,
-                shared.port,
+                shared.address.port(),
                 uptime / 86_400,
                 env!("CARGO_PKG_VERSION"),
             ),
@@ -66,7 +74,6 @@ fn info(session: &mut Session, arguments: Arguments) -> Result<Plan, Reply> {
                 shared.max_clients,
             ),
         ),
-        ("Memory", "used_memory:0\r\nmaxmemory:0\r\nmaxmemory_policy:noeviction\r\n".to_owned()),
         ("Persistence", "loading:0\r\n".to_owned()),
         ("Replication", "role:master\r\nconnected_slaves:0\r\n".to_owned()),
         ("Cluster", "cluster_enabled:0\r\n".to_owned()),
@@ -76,8 +83,9 @@ fn info(session: &mut Session, arguments: Arguments) -> Result<Plan, Reply> {
         // Writing to a `String` cannot fail.
         let _ = write!(text, "# {name}\r\n{fields}\r\n");
     }
-    if wants("keyspace") {
-        return Ok(Plan::Everything(Everything::Info { text }));
+    let (memory, keyspace) = (wants("memory"), wants("keyspace"));
+    if memory || keyspace {
+        return Ok(Plan::Everything(Everything::Info { text, memory, keyspace }));
     }
     answer(Reply::Text(text))
 }
@@ -175,6 +183,9 @@ fn command(_: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
     match word.to_ascii_lowercase().as_slice() {
         b"count" => answer(Reply::count(all().count())),
         b"list" => answer(Reply::Array(all().map(|command| Reply::bulk(command.name)).collect())),
+        b"info" if arguments.words.len() > MAX_DESCRIBED => {
+            Err(Reply::error(format!("ask for at most {MAX_DESCRIBED} commands at a time")))
+        }
         b"info" => {
             let names = arguments.words;
             answer(Reply::Array(names.map(|name| find(&name).map_or(Reply::Nil, description)).collect()))
@@ -194,4 +205,20 @@ fn wait(_: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
         return Err(Reply::error("timeout is negative"));
     }
     Ok(Plan::Everything(Everything::Replicas))
+}
+
+fn sentinel(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
+    let word = arguments.word().to_ascii_lowercase();
+    let about = match word.as_slice() {
+        b"get-master-addr-by-name" => About::Address,
+        b"master" | b"masters" => About::Master,
+        b"sentinels" => About::Sentinels,
+        b"replicas" | b"slaves" => About::Replicas,
+        _ => return Err(unknown_part("SENTINEL", &word)),
+    };
+    if arguments.words.len() != usize::from(word != b"masters") {
+        return Err(super::wrong_number(&format!("sentinel|{}", super::shown(&word))));
+    }
+    let question = Sentinel { about, name: arguments.words.next(), local: session.local };
+    Ok(Plan::Everything(Everything::Sentinel(question)))
 }

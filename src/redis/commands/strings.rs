@@ -183,9 +183,9 @@ fn delete_if(mut arguments: Arguments) -> Result<Plan, Reply> {
 }
 
 fn get_many(arguments: Arguments) -> Result<Plan, Reply> {
-    let value = |slot: &mut Slot| value_of(slot).unwrap_or(Reply::Nil);
-    let parts = arguments.words.map(|key| Update::one(key, value)).collect();
-    Ok(Plan::Split { parts, join: Reply::Array, changes: false })
+    let value = |slot: &Slot| Ok(value_of(slot).unwrap_or(Reply::Nil));
+    let parts = arguments.words.map(|key| Update::read(key, value)).collect();
+    Ok(Plan::Split { parts, join: Reply::Array })
 }
 
 /// Pairs of key and value; of several values of a key, the last one.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::connection::answer;
 use super::{ALL_KEYS, Arguments, Command, at_once, plan, server};
+use crate::redis::budget::no_memory;
 use crate::redis::plan::Plan;
 use crate::redis::reply::Reply;
 use crate::redis::session::{Queue, Session};
@@ -18,31 +19,43 @@ pub(super) const COMMANDS: &[Command] = &[
     server("unwatch", 1, unwatch),
 ];
 
+/// Memory of a watched key beside its name.
+const WATCHED_BYTES: usize = 96;
+
 fn multi(session: &mut Session, _: Arguments) -> Result<Plan, Reply> {
     if session.queue.is_some() {
         return Err(Reply::error("MULTI calls can not be nested"));
     }
-    session.queue = Some(Queue::default());
+    session.queue = Some(Queue::new(&session.shared.budget));
     answer(Reply::OK)
 }
 
 fn exec(session: &mut Session, arguments: Arguments) -> Result<Plan, Reply> {
     let Some(queue) = session.queue.take() else { return Err(Reply::error("EXEC without MULTI")) };
-    let watched = std::mem::take(&mut session.watched);
+    let watched = session.unwatch();
     if queue.refused {
         return Err(Reply::Error("EXECABORT Transaction discarded because of previous errors.".to_owned()));
     }
-    // Times to live count from now. A command that cannot run answers its error, and the others run.
-    let step = |words| plan(session, words, arguments.now_ms).unwrap_or_else(Plan::Answer);
-    let steps = queue.commands.into_iter().map(step).collect();
-    Ok(Plan::Transaction(Transaction { steps, watched }))
+    let mut steps = Vec::with_capacity(queue.commands.len());
+    for words in queue.commands {
+        // Times to live count from now. A command that cannot run answers its error, and the others run.
+        let step = plan(session, words, arguments.now_ms).unwrap_or_else(Plan::Answer);
+        if !queue.memory.try_resize(queue.memory.bytes() + step.answer_bytes()) {
+            return Err(Reply::Error(
+                "EXECABORT Transaction discarded because its answers are too long.".to_owned(),
+            ));
+        }
+        steps.push(Arc::new(step));
+    }
+    session.running.push(queue.memory);
+    Ok(Plan::Transaction(Arc::new(Transaction { steps, watched, is_merged: false })))
 }
 
 fn discard(session: &mut Session, _: Arguments) -> Result<Plan, Reply> {
     if session.queue.take().is_none() {
         return Err(Reply::error("DISCARD without MULTI"));
     }
-    session.watched.clear();
+    session.unwatch();
     answer(Reply::OK)
 }
 
@@ -60,11 +73,18 @@ fn watch(session: &mut Session, arguments: Arguments) -> Result<Plan, Reply> {
     if session.watched.len() + new.len() > MAX_TRANSACTION_KEYS {
         return Err(Reply::error(format!("a client can watch {MAX_TRANSACTION_KEYS} keys")));
     }
+    let bytes: usize = new.keys().map(|key| key.len() + WATCHED_BYTES).sum();
+    let has_memory = session.watched_memory.try_resize(session.watched_memory.bytes() + bytes);
+    if !has_memory {
+        // It is never seen, so the transaction does not happen.
+        session.watched.insert(Vec::new(), Arc::default());
+        return Err(no_memory());
+    }
     session.watched.extend(new.iter().map(|(key, seen)| (key.clone(), Arc::clone(seen))));
     Ok(Plan::Watch(new))
 }
 
 fn unwatch(session: &mut Session, _: Arguments) -> Result<Plan, Reply> {
-    session.watched.clear();
+    session.unwatch();
     answer(Reply::OK)
 }

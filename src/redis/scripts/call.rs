@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::lua::Interpreter;
 use super::{Invocation, no_script};
-use crate::redis::commands;
+use crate::redis::listeners::Listeners;
 use crate::redis::plan::{Everything, Plan};
 use crate::redis::reply::Reply;
 use crate::redis::session::Session;
 use crate::redis::transaction::View;
-use crate::redis::update::Slot;
-use crate::state_machine::MAX_TRANSACTION_KEYS;
+use crate::redis::{commands, glob};
+use crate::state_machine::{Kind, MAX_TRANSACTION_KEYS};
 
 /// What a key or a message takes besides its own bytes, approximately.
 const ENTRY_BYTES: usize = 256;
@@ -39,15 +39,23 @@ impl View<'_> {
         if let Err(refusal) = interpreter.check(script) {
             invocation.shared.scripts.forget(script.hash);
             answer = Some(refusal);
-        } else if !self.slots.values().any(Slot::is_missing) {
+        } else if !self.is_missing {
             // Otherwise an earlier command of the transaction did not see the truth.
-            let mut session = Session::of_script(Arc::clone(&invocation.shared));
+            let shared = &invocation.shared;
+            let mut session = Session::of_script(Arc::clone(shared));
             let is_read_only = invocation.is_read_only || script.is_read_only;
-            let mut call = |words| {
-                let called = commands::called(&mut session, words, invocation.now_ms, is_read_only);
+            let mut now_ms = shared.unix_ms();
+            let mut call = |words: Vec<Vec<u8>>| {
+                // Not before the keys were read that it has used so far. From then on it stands still, as in Redis.
+                if !self.has_seen_time && words.first().is_some_and(|name| name.eq_ignore_ascii_case(b"time"))
+                {
+                    (self.has_seen_time, now_ms) = (true, shared.unix_ms());
+                }
+                let called = commands::called(&mut session, words, now_ms, is_read_only);
                 called.map_or_else(Some, |plan| self.called(plan))
             };
             answer = interpreter.run(script, invocation, stop, &mut call);
+            self.has_seen_time = false;
         }
         self.engine = Some(Engine { interpreter, stop });
         let answer = answer.unwrap_or(Reply::Nil);
@@ -67,23 +75,57 @@ impl View<'_> {
                 self.answers = answers;
                 self.held += ENTRY_BYTES * self.slots.len().saturating_sub(keys);
                 self.limit(self.slots.len());
-                let mut is_complete = !self.is_too_large();
-                plan.for_each_key(&mut |key| {
-                    is_complete &= !self.slots.get(key).is_some_and(Slot::is_missing);
-                });
-                is_complete.then_some(reply)
+                (!self.is_too_large() && !self.is_missing).then_some(reply)
             }
-            Plan::Everything(Everything::Publish { message, receivers }) => {
+            Plan::Everything(Everything::Keys { pattern }) => {
+                let Reply::Array(found) = self.ask(Everything::Keys { pattern: pattern.clone() })? else {
+                    return None;
+                };
+                Some(self.with_own_writes(found, |key, _| glob::matches(&pattern, key)))
+            }
+            Plan::Everything(Everything::Scan { cursor, count, pattern, kind }) => {
+                let scan = Everything::Scan { cursor, count, pattern: pattern.clone(), kind };
+                let Reply::Array(page) = self.ask(scan)? else { return None };
+                let Ok([next, Reply::Array(found)]) = <[Reply; 2]>::try_from(page) else { return None };
+                // What the script has written comes with the first page.
+                let fits = |key: &[u8], of| {
+                    cursor == 0
+                        && kind.is_none_or(|kind| kind == of)
+                        && pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, key))
+                };
+                Some(Reply::Array(vec![next, self.with_own_writes(found, fits)]))
+            }
+            Plan::Everything(Everything::Publish(message)) => {
+                let channel = (message.channel.clone(), message.sharded);
+                let receivers = match self.receivers.get(&channel) {
+                    Some(known) => known.clone(),
+                    None => self.ask(Everything::Listeners(Listeners::Receivers(message.clone())))?,
+                };
+                self.receivers.insert(channel, receivers.clone());
                 self.held += ENTRY_BYTES + message.channel.len() + message.message.len();
                 self.messages.push((self.step, message));
                 self.limit(self.messages.len());
-                (!self.is_too_large()).then(|| Reply::count(receivers))
+                (!self.is_too_large()).then_some(receivers)
             }
-            Plan::Everything(Everything::Info { text }) => Some(Reply::Text(text)),
+            Plan::Everything(question @ (Everything::Info { .. } | Everything::Listeners(_))) => {
+                self.ask(question)
+            }
             // Nothing is written yet, so nobody has a copy.
             Plan::Everything(Everything::Replicas) => Some(Reply::Integer(0)),
             _ => Some(commands::not_for_scripts()),
         }
+    }
+
+    /// Names that the swarm has, without those that the transaction has changed, and with those of them that exist and fit.
+    fn with_own_writes(&self, mut found: Vec<Reply>, fits: impl Fn(&[u8], Kind) -> bool) -> Reply {
+        let is_written = |key: &[u8]| self.slots.get(key).is_some_and(|slot| slot.written().is_some());
+        found.retain(|name| !matches!(name, Reply::Bulk(key) if is_written(key)));
+        let own = self
+            .slots
+            .iter()
+            .filter(|(key, slot)| slot.written().flatten().is_some_and(|kind| fits(key, kind)));
+        found.extend(own.map(|(key, _)| Reply::bulk(key.clone())));
+        Reply::Array(found)
     }
 
     /// Makes the transaction too large if a script has used more keys, or sent more messages, than one can have keys:

@@ -5,7 +5,7 @@
 //!
 //! **Method.** A script is a function of keys, like every other command (`update`), and a step of a
 //! [`transaction`](super::transaction). It runs over what was read, without changing anything. If it needs a key that was
-//! not read, it stops, and runs again from the beginning when the key is there. What it has written is committed if
+//! not read, it waits while its connection reads the key. What it has written is committed if
 //! nothing that it depends on has changed; otherwise it runs again. So a script is atomic over all partitions, needs not
 //! declare its keys, and only its effects are replicated.
 //!
@@ -151,9 +151,7 @@ pub(super) struct Invocation {
     #[cfg_attr(not(feature = "lua"), expect(dead_code, reason = "there is no interpreter"))]
     pub(super) arguments: Vec<Vec<u8>>,
     pub(super) is_read_only: bool,
-    /// The time for all attempts, so that one that begins again does the same.
-    pub(super) now_ms: u64,
-    /// Of the random numbers, for the same reason.
+    /// Of the random numbers, so that a script that begins again does the same.
     #[cfg_attr(not(feature = "lua"), expect(dead_code, reason = "there is no interpreter"))]
     pub(super) seed: u64,
     pub(super) shared: Arc<Shared>,

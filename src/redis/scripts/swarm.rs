@@ -69,7 +69,7 @@ impl<R: Rpc> Store<'_, R> {
     }
 
     async fn find_script(&self, hash: ScriptHash) -> Result<Option<Arc<Script>>, Error> {
-        if let Some(script) = self.scripts.known(hash) {
+        if let Some(script) = self.shared.scripts.known(hash) {
             return Ok(Some(script));
         }
         let text = match self.read_script(hash).await {
@@ -78,7 +78,7 @@ impl<R: Rpc> Store<'_, R> {
             // It is gone, or its blocks are: the client sends it again.
             Err(_) => return Ok(None),
         };
-        let script = self.scripts.remember(text).ok().filter(|script| script.hash == hash);
+        let script = self.shared.scripts.remember(text).ok().filter(|script| script.hash == hash);
         if let Some(script) = &script {
             script.is_kept.store(true, Ordering::Relaxed);
         }
@@ -108,19 +108,19 @@ impl<R: Rpc> Store<'_, R> {
 
     async fn keep_script(&self, script: &Script) {
         let now = self.client.now();
-        let is_program = || self.scripts.known(script.hash).is_some();
-        let is_paused = now.as_micros() < self.scripts.add_after.load(Ordering::Relaxed);
+        let is_program = || self.shared.scripts.known(script.hash).is_some();
+        let is_paused = now.as_micros() < self.shared.scripts.add_after.load(Ordering::Relaxed);
         if script.is_kept.load(Ordering::Relaxed) || is_paused || self.client.only_reads() || !is_program() {
             return;
         }
         self.count_scripts(now).await;
-        if self.scripts.stored.load(Ordering::Relaxed) >= MAX_STORED {
+        if self.shared.scripts.stored.load(Ordering::Relaxed) >= MAX_STORED {
             return;
         }
         match timeout(self.client.deadline() / ADD_SHARE, self.add_script(script)).await {
             Ok(Ok(())) => script.is_kept.store(true, Ordering::Relaxed),
             failed => {
-                self.scripts.pause_adding(now);
+                self.shared.scripts.pause_adding(now);
                 tracing::debug!(script = %script.hash, ?failed, "a script is known to this node only");
             }
         }
@@ -128,12 +128,12 @@ impl<R: Rpc> Store<'_, R> {
 
     /// Counts the scripts in the swarm from time to time: other servers add some, too, and remove them.
     async fn count_scripts(&self, now: Timestamp) {
-        if now.as_micros() < self.scripts.count_after.load(Ordering::Relaxed) {
+        if now.as_micros() < self.shared.scripts.count_after.load(Ordering::Relaxed) {
             return;
         }
-        self.scripts.count_after.store((now + COUNT_PAUSE).as_micros(), Ordering::Relaxed);
+        self.shared.scripts.count_after.store((now + COUNT_PAUSE).as_micros(), Ordering::Relaxed);
         match timeout(self.client.deadline() / ADD_SHARE, self.script_names()).await {
-            Ok(Ok(names)) => self.scripts.stored.store(names.len(), Ordering::Relaxed),
+            Ok(Ok(names)) => self.shared.scripts.stored.store(names.len(), Ordering::Relaxed),
             failed => tracing::debug!(?failed, "cannot count the scripts of the swarm"),
         }
     }
@@ -153,7 +153,7 @@ impl<R: Rpc> Store<'_, R> {
             Err(DatasetError::Exists) => return Ok(()),
             writer => writer?,
         };
-        self.scripts.stored.fetch_add(1, Ordering::Relaxed);
+        self.shared.scripts.stored.fetch_add(1, Ordering::Relaxed);
         for record in script.text.chunks(RECORD_BYTES) {
             writer.write_record(record).await?;
         }
@@ -165,17 +165,18 @@ impl<R: Rpc> Store<'_, R> {
     }
 
     /// The answer to `SCRIPT`.
-    pub(in crate::redis) async fn script_command(&self, command: ScriptCommand) -> Reply {
+    pub(in crate::redis) async fn script_command(&self, command: &ScriptCommand) -> Reply {
         match command {
-            ScriptCommand::Load(script) => self.load_script(script).await,
+            ScriptCommand::Load(script) => self.load_script(Arc::clone(script)).await,
             ScriptCommand::Exist(hashes) => {
                 let look = |hash: Option<ScriptHash>| async move {
                     let Some(hash) = hash else { return Ok(Reply::Integer(0)) };
-                    let exists = self.scripts.known(hash).is_some()
+                    let exists = self.shared.scripts.known(hash).is_some()
                         || self.keeper()?.dataset(name(hash)).info().await?.is_some();
                     Ok::<_, Error>(Reply::Integer(i64::from(exists)))
                 };
-                let found = stream::iter(hashes.into_iter().map(look)).buffered(PARALLEL).try_collect().await;
+                let found =
+                    stream::iter(hashes.clone().into_iter().map(look)).buffered(PARALLEL).try_collect().await;
                 found.map_or_else(|error| refusal(&error), Reply::Array)
             }
             ScriptCommand::Flush => match self.remove_scripts().await {
@@ -191,10 +192,11 @@ impl<R: Rpc> Store<'_, R> {
             Err(error) => return refusal(&error),
         };
         let checked = Arc::clone(&script);
-        match self.scripts.threads.run(limit, move |interpreter, _| interpreter.check(&checked)).await {
+        match self.shared.scripts.threads.run(limit, move |interpreter, _| interpreter.check(&checked)).await
+        {
             Ok(Ok(())) => {}
             Ok(Err(refused)) => {
-                self.scripts.forget(script.hash);
+                self.shared.scripts.forget(script.hash);
                 return refused;
             }
             Err(interrupted) => return Failure::from(interrupted).into_reply(),
@@ -218,14 +220,14 @@ impl<R: Rpc> Store<'_, R> {
     }
 
     async fn remove_scripts(&self) -> Result<(), Error> {
-        self.scripts.forget_all();
+        self.shared.scripts.forget_all();
         let names = self.script_names().await?;
         let remove = |name| async { self.keeper()?.dataset(name).remove().await };
         stream::iter(names.into_iter().map(remove))
             .buffer_unordered(PARALLEL)
             .try_for_each(|_| async { Ok(()) })
             .await?;
-        self.scripts.stored.store(0, Ordering::Relaxed);
+        self.shared.scripts.stored.store(0, Ordering::Relaxed);
         Ok(())
     }
 }

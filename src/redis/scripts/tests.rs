@@ -24,6 +24,8 @@ use crate::redis::transaction_tests::said;
 /// alone is a script with a key and two arguments.
 const RECORDED: &str = include_str!("redis-7.2.jsonl");
 
+const UNKNOWN: &str = "Unknown Redis command called from script: 'nope'";
+
 /// With a deadline that suits a slow machine.
 fn patient_client() -> Client<Members> {
     let members = Members::new();
@@ -48,6 +50,9 @@ async fn answers_are_those_of_redis_to_the_byte() {
             if words.len() == 1 {
                 words = ["eval", &words[0], "1", "k1", "a1", "a2"].map(str::to_owned).into();
             }
+            // Redis does not say which command it is.
+            let answer = answer.replace("$44\nERR Unknown", "$52\nERR Unknown");
+            let answer = answer.replace("Unknown Redis command called from script", UNKNOWN);
             let word = |word: &String| format!("${}\r\n{word}\r\n", word.len());
             let _ = write!(input, "*{}\r\n{}", words.len(), words.iter().map(word).collect::<String>());
             expected.push((words, answer + "\n"));
@@ -90,6 +95,42 @@ async fn a_script_sees_what_it_wrote_and_needs_not_declare_its_keys() {
         ],
     )
     .await;
+}
+
+#[tokio::test]
+async fn a_script_goes_on_when_it_has_read_a_key_that_it_did_not_declare() {
+    // Beginning again for each key would take longer than the deadline.
+    let script =
+        "for i = 1, 1e7 do end for i = 1, 1500 do redis.call('incr', i) end return redis.call('get', 1500)";
+    converse(&patient_client(), &[(&eval(script), "$1|1")]).await;
+}
+
+#[tokio::test]
+async fn a_script_finds_keys_also_those_that_it_has_written() {
+    let change = "redis.call('del', 'k1') redis.call('set', 'k2', 2) redis.call('set', 'k3', 3)";
+    let keys = format!("{change} local keys = redis.call('keys', 'k*') table.sort(keys) return keys");
+    let scan = "redis.call('del', 'k2') redis.call('hset', 'k4', 'f', 1) local at, keys = '0', {} repeat \
+                local page = redis.call('scan', at, 'match', 'k*') at = page[1] \
+                for _, key in ipairs(page[2]) do keys[#keys + 1] = key end until at == '0' table.sort(keys) return keys";
+    let lines = [
+        ("mset k1 1 k2 1 other 1", "+OK"),
+        (&eval(&keys), "*2|$2|k2|$2|k3"),
+        (&eval(scan), "*2|$2|k3|$2|k4"),
+    ];
+    converse(&patient_client(), &lines).await;
+}
+
+#[tokio::test]
+async fn no_script_sees_a_time_before_one_that_another_has_stored() {
+    let script = eval(
+        "local time = redis.call('time') local now = time[1] * 1000 + time[2] / 1000 \
+         local last = tonumber(redis.call('getset', 'last', now) or 0) return now >= last and 1 or 0",
+    );
+    let client = patient_client();
+    let lines = [script.as_str(); 10];
+    for said in join_all([(); 4].map(|()| said(&client, &lines))).await {
+        assert_eq!(said, ":1|".repeat(10));
+    }
 }
 
 #[tokio::test]
@@ -264,7 +305,6 @@ fn run(interpreter: &mut Interpreter, text: &str, must_stop: bool) -> Option<Rep
         keys: Vec::new(),
         arguments: Vec::new(),
         is_read_only: false,
-        now_ms: 0,
         seed: 1,
         shared: session(None).shared,
     };
@@ -303,6 +343,9 @@ fn a_script_that_needs_too_much_memory_fails() {
         "local t = {} while true do t[#t + 1] = {#t} end",
         "local s = 'x' while true do s = s .. s end",
         "return string.rep('x', 2^31)",
+        // Functions in Rust would make gigabytes of these, before Lua sees any.
+        "return string.gsub(string.rep('x', 1e6), '.+', string.rep('%0', 1e6))",
+        "local s, t = string.rep('x', 1e7), {} for i = 1, 7000 do t[i] = s end return struct.pack(string.rep('s', 7000), unpack(t))",
         "local s = string.rep('x', 2^20) local t = {} for i = 1, 1000 do t[i] = s .. i end return #t",
     ] {
         let Some(Reply::Error(error)) = run(&mut interpreter, script, false) else { panic!("{script}") };
@@ -329,6 +372,46 @@ fn a_script_that_needs_too_much_memory_fails() {
     };
     assert!(error.contains("too many results"), "{error}");
     assert_eq!(run(&mut interpreter, "return 1", false), Some(Reply::Integer(1)));
+}
+
+proptest::proptest! {
+    #[test]
+    fn no_input_makes_a_library_panic(
+        texts in proptest::collection::vec(
+            proptest::collection::vec(
+                proptest::prop_oneof![
+                    proptest::sample::select(b"{}[]\",:\\ud8-.e019%()^$*<>!icsxbhlf ".to_vec()),
+                    proptest::prelude::any::<u8>(),
+                ],
+                0..12,
+            ),
+            3,
+        ),
+        number in proptest::sample::select(vec!["0", "1", "3", "-1", "2^31", "2^63", "-2^63", "0/0", "1/0", "0.5"]),
+    ) {
+        thread_local!(static INTERPRETER: std::cell::RefCell<Interpreter> = std::cell::RefCell::default());
+        let escaped = |text: &Vec<u8>| text.iter().map(|byte| format!("\\{byte:03}")).collect::<Vec<_>>().concat();
+        let [a, b, c] = [0, 1, 2].map(|number| escaped(&texts[number]));
+        let script = format!(
+            "local a, b, c, n = '{a}', '{b}', '{c}', {number} \
+             for _, f in ipairs({{cjson.decode, cjson.encode, cmsgpack.pack, cmsgpack.unpack, cmsgpack.unpack_one, \
+                 cmsgpack.unpack_limit, struct.pack, struct.unpack, struct.size, string.find, string.match, \
+                 string.gsub, bit.tohex, bit.lshift, redis.sha1hex, loadstring}}) do \
+                 pcall(f, a) pcall(f, a, b, c, n) pcall(f, a, b, n) pcall(f, a, n, n) pcall(f, n, n) end \
+             assert(cjson.decode(cjson.encode(a)) == a and cmsgpack.unpack(cmsgpack.pack(a)) == a) return 1"
+        );
+        let answer = INTERPRETER.with_borrow_mut(|interpreter| run(interpreter, &script, false));
+        proptest::prop_assert_eq!(answer, Some(Reply::Integer(1)));
+    }
+}
+
+#[test]
+fn structures_are_packed_as_in_c() {
+    let bytes = |packed: &str| result(&format!("return table.concat({{({packed}):byte(1, -1)}}, ' ')"));
+    assert_eq!(bytes("struct.pack('>hb<I3', 258, -1, 65539)"), "1 2 255 3 0 1");
+    assert_eq!(bytes("struct.pack('!4bixc2s', 1, 2, 'abc', 'd')"), "1 0 0 0 2 0 0 0 0 97 98 100 0");
+    let values = "struct.unpack('>dBc0hs', struct.pack('>dBc0hs', 1.5, 2, 'ab', -3, 'z'))";
+    assert_eq!(result(&format!("return table.concat({{{values}}}, ' ')")), "1.5 ab -3 z 16");
 }
 
 #[test]

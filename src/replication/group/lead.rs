@@ -128,6 +128,7 @@ impl Group {
         self.observe(shared);
         self.retry_round(shared);
         self.refuse_blocked(shared);
+        self.propose_held(None, shared);
         if let Some(lead) = &mut self.lead {
             begin_turns(lead.turns.expire(now), shared);
         }

@@ -16,6 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft::eraftpb::{self, EntryType};
 
+use super::contention::wanted_by;
 use super::disk_full::ProposalsBlocked;
 use super::{Group, Shared};
 use crate::codec::{self, DecodeError};
@@ -37,7 +38,7 @@ const MAX_COMMAND_BYTES: usize = MAX_PART_BYTES + 512 * 1024;
 /// For this long after this node lost its leadership, proposals may still turn out to be applied or replaced.
 pub(super) const PENDING_GRACE: Duration = Duration::from_millis(300);
 
-/// For this long after a transaction kept a key from being written, other transactions may not lock it to read it.
+/// For this long after a transaction kept a key from being written, other transactions may not lock it.
 const WRITE_PRIORITY: Duration = Duration::from_millis(250);
 /// Maximum number of such keys of one group.
 const MAX_WANTED: usize = 1024;
@@ -61,7 +62,7 @@ pub(super) struct Pending {
 }
 
 impl Group {
-    pub(in crate::replication) fn propose(
+    pub(super) fn propose_now(
         &mut self,
         tag: u64,
         origin: Option<Origin>,
@@ -103,21 +104,6 @@ impl Group {
         if let Err(refusal) = self.enqueue(Some(tag), origin, operation, shared) {
             shared.refuse(tag, refusal);
         }
-    }
-
-    /// Whether somebody else has a turn at a key. Or whether a transaction wants to lock a key, only to read it, that a
-    /// plain write waits for. Such locks overlap, and could keep the key from ever being written.
-    fn must_give_way(&mut self, operation: &Operation, turn: u32, shared: &Shared) -> bool {
-        let Some(lead) = &mut self.lead else { return false };
-        if lead.turns.refuse(operation, turn, shared.now) {
-            return true;
-        }
-        if lead.wanted.is_empty() {
-            return false;
-        }
-        lead.wanted.retain(|_, until| shared.now < *until);
-        let Operation::Prepare { part, .. } = operation else { return false };
-        part.conditions.iter().any(|(key, _)| lead.wanted.contains_key(key.as_slice()))
     }
 
     /// Proposes a level. The caller knows that every replica is on a member of that level.
@@ -422,7 +408,7 @@ impl Group {
             && lead.wanted.len() < MAX_WANTED
             // Rare: cheaper than a copy of every key.
             && let Ok(Command { operation, .. }) = codec::decode(data)
-            && let Some(key) = operation.written_key()
+            && let Some(key) = wanted_by(&operation)
         {
             lead.wanted.insert(key.to_vec(), shared.now + WRITE_PRIORITY);
         }

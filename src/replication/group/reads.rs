@@ -264,6 +264,10 @@ impl Group {
                     self.log_time(now, shared);
                 }
                 match self.machine.read(&query, now) {
+                    Some(Answer::Stamps { stamps, .. }) => {
+                        let answer = Answer::Stamps { term: self.raw.raft.term, stamps };
+                        shared.outcome(tag, Outcome::Answer { answer, stale: false });
+                    }
                     Some(answer) => shared.outcome(tag, Outcome::Answer { answer, stale: false }),
                     None => self.block(Read { tag, ask: Ask::Query(query) }, shared),
                 }

@@ -51,7 +51,7 @@ impl Group {
                 self.resign_without_vote();
                 self.observe(shared);
             }
-            // A read may have proposed to log the time.
+            // A read may have proposed to log the time, and the end of a turn what it has held back.
             if self.doomed || (!self.finish_round(shared) && self.batch.is_empty()) {
                 break;
             }

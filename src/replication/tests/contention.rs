@@ -5,7 +5,8 @@ use super::{P, cluster};
 use crate::id::{NodeId, SessionId};
 use crate::replication::{Outcome, Refusal};
 use crate::state_machine::{
-    Answer, Change, Condition, Operation, Origin, Part, Query, Reply, Transacted, Watch,
+    Answer, Change, Condition, Operation, Origin, Part, PartitionTime, Query, Reply, Transacted,
+    TransactionId, Watch,
 };
 
 /// Asks for a turn at the key, or ends it.
@@ -101,4 +102,67 @@ fn who_waits_for_a_turn_learns_that_the_leader_has_lost_its_place() {
     sim.run(ms(5000));
     let last = sim.outcomes.get(&asked[9]);
     assert!(matches!(last, Some(Outcome::Refused(_))), "{last:?}");
+}
+
+/// Proposes an operation without a turn, and returns its tag.
+fn write(sim: &mut Sim, at: NodeId, operation: Operation) -> u64 {
+    let (tag, now) = (1 << 40 | sim.now.as_micros(), sim.now);
+    let origin = Origin { session: SessionId(u128::from(tag)), sequence: 0, settled_below: 0 };
+    let origin = (!operation.is_idempotent()).then_some(origin);
+    sim.driver(at).propose_in_turn(P, tag, origin, 0, operation, now);
+    sim.settle(at);
+    sim.run(ms(10));
+    tag
+}
+
+#[test]
+fn a_plain_write_waits_for_one_turn_and_not_for_long() {
+    let (mut sim, nodes) = cluster(1, 1, 3);
+    sim.keep_outcomes = true;
+    let leader = nodes[0];
+    sim.run(ms(300));
+    let increment = |key: &str| Operation::Increment { key: key.into(), by: 1 };
+    let sum = |sim: &Sim, tag| match sim.outcomes.get(&tag)? {
+        Outcome::Reply(Reply::Incremented { value, .. }) => Some(*value),
+        other => panic!("{other:?}"),
+    };
+    let [_, second] = [1, 2].map(|turn| ask(&mut sim, leader, turn, false));
+    let [held, other] = ["key", "other"].map(|key| write(&mut sim, leader, increment(key)));
+    assert_eq!((sum(&sim, held), sum(&sim, other)), (None, Some(1)));
+    assert!(is_committed(&change(&mut sim, leader, 1)));
+    ask(&mut sim, leader, 1, true);
+    assert!(is_its_turn(&sim, second));
+    assert_eq!(sum(&sim, held), Some(2));
+    let held = write(&mut sim, leader, increment("key"));
+    sim.run(ms(400));
+    assert_eq!(sum(&sim, held), None);
+    sim.run(ms(200));
+    assert_eq!(sum(&sim, held), Some(3));
+}
+
+#[test]
+fn transactions_give_way_to_a_write_that_has_met_a_lock_until_it_is_done() {
+    for wanted in [Operation::Clear { key: "key".into() }, Operation::Delete { key: "key".into() }] {
+        let (mut sim, nodes) = cluster(1, 1, 3);
+        sim.keep_outcomes = true;
+        sim.run(ms(300));
+        let mut reply = |operation| {
+            let tag = write(&mut sim, nodes[0], operation);
+            let Some(Outcome::Reply(reply)) = sim.outcomes.remove(&tag) else { panic!("no reply") };
+            reply
+        };
+        let id = |random| TransactionId { expiry: PartitionTime(10_000), home: P, generation: 0, random };
+        let part = Part {
+            conditions: Vec::new(),
+            changes: vec![(b"key".to_vec().into(), Change::Increment { by: 1 })],
+        };
+        let prepare = |random| Operation::Prepare { id: id(random), part: part.clone() };
+        let is_prepared = |reply| matches!(reply, Reply::Transaction(Transacted::Prepared { .. }));
+        assert!(is_prepared(reply(prepare(1))));
+        assert_eq!(reply(wanted.clone()), Reply::Locked);
+        reply(Operation::Abandon { id: id(1) });
+        assert!(!is_prepared(reply(prepare(2))));
+        assert_eq!(reply(wanted), Reply::Deleted { existed: false });
+        assert!(is_prepared(reply(prepare(3))));
+    }
 }

@@ -12,10 +12,12 @@
 //! partition, nearly every part of a chunk that a lookup reads comes from memory. So it reads few: first some heads that
 //! divide the chunk into blocks, then the heads of one block.
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 use std::hint::black_box;
 use std::iter;
 use std::mem;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use super::Slot;
 use super::item::Item;
@@ -69,6 +71,9 @@ pub(in crate::state_machine) struct Chunk {
     shared: usize,
     // Invariant: bytes == sum over items of bytes().
     bytes: usize,
+    /// The checksum of each key and the position of its item, in order. Made when it is first needed, and dropped when a
+    /// key comes or goes.
+    checksums: OnceLock<Box<[(u32, u32)]>>,
 }
 
 impl Chunks {
@@ -102,6 +107,22 @@ impl Chunks {
             &edge.chunk.items[skipped..]
         });
         items.iter().chain(later.into_iter().flatten().flat_map(|edge| &edge.chunk.items))
+    }
+
+    /// The items in the order of the checksums of their keys, from one checksum on.
+    pub(super) fn by_checksum(&self, from: u32) -> impl Iterator<Item = (u32, &Item)> {
+        let first = |(number, edge): (usize, &Edge)| {
+            let checksums = edge.chunk.checksums();
+            let at = checksums.partition_point(|(checksum, _)| *checksum < from);
+            Some(Reverse((checksums.get(at)?.0, number, at)))
+        };
+        let mut next: BinaryHeap<_> = self.edges.iter().enumerate().filter_map(first).collect();
+        iter::from_fn(move || {
+            let Reverse((checksum, number, at)) = next.pop()?;
+            let chunk = &self.edges[number].chunk;
+            next.extend(chunk.checksums().get(at + 1).map(|(later, _)| Reverse((*later, number, at + 1))));
+            Some((checksum, &chunk.items[chunk.checksums()[at].1 as usize]))
+        })
     }
 
     pub(super) fn get(&self, key: &[u8]) -> Option<&Item> {
@@ -228,9 +249,19 @@ impl Chunk {
         let bytes = items.iter().map(Item::bytes).sum();
         let ends = items.first().zip(items.last());
         let shared = ends.map_or(0, |(first, last)| common(first.key(), last.key()));
-        let mut chunk = Self { blocks: [0; _], heads: Vec::new(), items, shared, bytes };
+        let mut chunk =
+            Self { blocks: [0; _], heads: Vec::new(), items, shared, bytes, checksums: OnceLock::new() };
         chunk.rebuild_heads();
         chunk
+    }
+
+    fn checksums(&self) -> &[(u32, u32)] {
+        self.checksums.get_or_init(|| {
+            let mut all: Box<[_]> =
+                self.items.iter().map(|item| crc32c::crc32c(item.key())).zip(0..).collect();
+            all.sort_unstable();
+            all
+        })
     }
 
     fn rebuild_heads(&mut self) {
@@ -286,6 +317,7 @@ impl Chunk {
             }
             Err(at) => {
                 self.admit(key);
+                self.checksums.take();
                 self.heads.insert(at, prefix(&key[self.shared..]));
                 self.items.insert(at, item);
                 self.rebuild_blocks();
@@ -298,6 +330,7 @@ impl Chunk {
         let item = self.items.remove(at);
         self.bytes -= item.bytes();
         self.heads.remove(at);
+        self.checksums.take();
         self.rebuild_blocks();
         item
     }

@@ -6,17 +6,20 @@
 mod chunks;
 mod item;
 
-use std::collections::{BTreeSet, BinaryHeap};
+use std::collections::BTreeSet;
 use std::mem;
 use std::sync::Arc;
 
 use super::command::PartitionTime;
-use super::query::{Answer, Entry, KeyBytes, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES};
+use super::query::{Answer, Entry, KeyBytes, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, Stamp};
 use super::{Kind, garbage, integer};
 use crate::id::{FencingToken, Version};
 pub(super) use chunks::Chunk;
 use chunks::{Chunks, MAX_ITEMS};
 use item::Item;
+
+/// Counters of created keys, per partition. With fewer, absent keys would more often seem to have changed.
+const CREATION_COUNTERS: usize = 512;
 
 /// The value of a key and its metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,6 +66,8 @@ pub(super) struct Keys {
     fenced: usize,
     /// Number of keys whose value is no string.
     typed: usize,
+    /// How many keys were created, by their checksums; empty: none. Not replicated: it counts from the last snapshot on.
+    created: Vec<u32>,
 }
 
 impl PartialEq for Keys {
@@ -125,9 +130,28 @@ impl Keys {
         self.typed += usize::from(slot.kind != Kind::String);
         if let Some(old) = self.items.insert(key, slot) {
             self.forget(key, old.slot());
+        } else {
+            self.created.resize(CREATION_COUNTERS, 0);
+            let created = &mut self.created[counter_of(key)];
+            *created = created.wrapping_add(1);
         }
         if let Some(expiry) = slot.expiry {
             self.due.insert((expiry, key.into()));
+        }
+    }
+
+    /// Removes all keys, and returns them.
+    pub(super) fn clear(&mut self) -> Self {
+        let mut all = mem::take(self);
+        self.created = mem::take(&mut all.created);
+        all
+    }
+
+    /// A key whose time is over counts as absent.
+    pub(super) fn stamp(&self, key: &[u8], now: PartitionTime) -> Stamp {
+        match self.get(key) {
+            Some(slot) if slot.expiry.is_none_or(|expiry| now < expiry) => Stamp::At(slot.version),
+            _ => Stamp::Absent(self.created.get(counter_of(key)).copied().unwrap_or(0)),
         }
     }
 
@@ -215,32 +239,28 @@ impl Keys {
         Answer::Page { entries, more: until.is_some() || rest.peek().is_some() }
     }
 
-    /// One page of the keys in the order of their checksums, if given only those of a kind. Looks at every key, as an
-    /// index would cost memory for something that is rarely asked.
+    /// One page of the keys in the order of their checksums, if given only those of a kind.
     pub(super) fn by_checksum(&self, from: u32, limit: u32, kind: Option<Kind>) -> Answer {
         let limit = limit.min(MAX_SCAN_ENTRIES) as usize;
-        let mut page = BinaryHeap::new();
-        let mut bytes = 0;
-        let mut next: Option<u32> = None;
-        for (key, _) in self.iter().filter(|(_, slot)| kind.is_none_or(|kind| kind == slot.kind)) {
-            let checksum = crc32c::crc32c(key);
-            if checksum < from || next.is_some_and(|next| checksum >= next) {
+        let (mut keys, mut bytes) = (Vec::new(), 0);
+        for (checksum, item) in self.items.by_checksum(from) {
+            let (key, slot) = item.parts();
+            if kind.is_some_and(|kind| kind != slot.kind) {
                 continue;
             }
             bytes += key.len();
-            page.push((checksum, key));
-            // All keys of the first checksum stay: the next page begins after it.
-            while (page.len() > limit || bytes > MAX_SCAN_BYTES)
-                && let Some((last, key)) = page.peek()
-                && *last > from
-            {
-                bytes -= key.len();
-                next = Some(*last);
-                page.pop();
+            // All keys of the first checksum are taken: the next page begins after it.
+            if checksum > from && (keys.len() >= limit || bytes > MAX_SCAN_BYTES) {
+                return Answer::Keys { keys, next: Some(checksum) };
             }
+            keys.push(KeyBytes::from(key));
         }
-        Answer::Keys { keys: page.into_iter().map(|(_, key)| KeyBytes::from(key)).collect(), next }
+        Answer::Keys { keys, next: None }
     }
+}
+
+fn counter_of(key: &[u8]) -> usize {
+    crc32c::crc32c(key) as usize % CREATION_COUNTERS
 }
 
 #[cfg(test)]
@@ -281,6 +301,20 @@ mod tests {
         }
     }
 
+    #[test]
+    fn an_absent_key_has_another_stamp_when_it_has_existed_meanwhile() {
+        let mut keys = Keys::default();
+        let stamp = |keys: &Keys| keys.stamp(b"key", PartitionTime(0));
+        let first = stamp(&keys);
+        keys.insert(b"key", slot(b"", 1));
+        assert_eq!(stamp(&keys), Stamp::At(Version(1)));
+        keys.remove(b"key");
+        let second = stamp(&keys);
+        keys.insert(b"key", slot(b"", 2));
+        keys.clear();
+        assert!(first != second && ![first, second].contains(&stamp(&keys)));
+    }
+
     proptest! {
         #[test]
         fn keys_are_found_and_listed_as_in_a_plain_map(
@@ -302,6 +336,11 @@ mod tests {
                 let all: Vec<_> = keys.iter().map(|(key, slot)| (key.to_vec(), slot.version.0)).collect();
                 prop_assert_eq!(all, plain.clone().into_iter().collect::<Vec<_>>());
                 prop_assert_eq!(keys.bytes(), plain.keys().map(|key| key.len() + value.len()).sum::<usize>());
+                let by_checksum: Vec<_> = keys.items.by_checksum(1 << 30).map(|(sum, item)| (sum, item.key())).collect();
+                let mut expected: Vec<_> = plain.keys().map(|key| (crc32c::crc32c(key), &key[..])).collect();
+                expected.retain(|(sum, _)| *sum >= 1 << 30);
+                expected.sort_unstable();
+                prop_assert_eq!(by_checksum, expected);
                 // A page of the keys with the one as prefix, after the other.
                 let Answer::Page { entries, more } = keys.page(&prefix, &key, None, 5, PartitionTime(0)) else {
                     unreachable!("the query requests a page");

@@ -17,7 +17,7 @@ use crate::state_machine::query::{Answer, Query};
 
 impl StateMachine {
     /// Whether the operation writes a key that a transaction holds. It then changes nothing, and can be repeated.
-    pub(in crate::state_machine) fn is_locked_for(&self, operation: &Operation) -> bool {
+    pub(crate) fn is_locked_for(&self, operation: &Operation) -> bool {
         if self.key_locks.is_empty() {
             return false;
         }
@@ -306,6 +306,7 @@ impl StateMachine {
         }
         match query {
             Query::Get { key } if self.key_locks.refuses_read(key) => None,
+            Query::Stamps { keys } if keys.iter().any(|key| self.key_locks.refuses_read(key)) => None,
             Query::Scan { prefix, after, limit } => {
                 // The page ends before the first key that may just be changing.
                 let from =

@@ -7,11 +7,14 @@ mod leave;
 mod metrics;
 mod names;
 mod recover;
+mod redis;
 mod status;
 mod stop;
 mod ticket;
 mod upgrade;
 mod view;
+
+use std::net::SocketAddr;
 
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +22,7 @@ pub use metrics::{
     JobMetrics, LATENCY_BOUNDS_US, Latency, NodeMetrics, RequestKind, RequestMetrics, RequestOutcome,
 };
 pub use names::{MemberNames, NodeName};
+pub use redis::RedisPorts;
 pub use status::{MemoryStatus, NodeStatus, PartitionStatus, StorageStatus};
 pub use upgrade::{Description, Facts};
 pub use view::{MAX_SHOWN_MEMBERS, MemberView, SwarmView};
@@ -100,6 +104,14 @@ pub trait Member {
     /// The members that have a name.
     fn names(&self) -> Vec<(NodeId, NodeName)> {
         Vec::new()
+    }
+
+    /// Tells other members the node's own Redis port, and returns theirs.
+    ///
+    /// # Errors
+    /// If the node has no swarm.
+    fn redis_ports(&mut self, _own: SocketAddr) -> Result<Vec<(NodeId, SocketAddr)>, Refusal> {
+        Err(Refusal::NotServing)
     }
 
     /// Starts to raise the level of the swarm.
@@ -196,4 +208,6 @@ requests! {
     upgrade::Finish,
     /// The names of the members.
     names::Names,
+    /// The Redis ports of members.
+    redis::RedisPort,
 }

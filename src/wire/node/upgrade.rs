@@ -18,6 +18,8 @@ pub struct Facts {
     pub level: Level,
     /// Its name for people.
     pub name: Option<NodeName>,
+    /// Where it answers Redis clients.
+    pub redis: Option<std::net::SocketAddr>,
 }
 
 /// Ask for a member's levels and facts.

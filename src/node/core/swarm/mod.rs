@@ -138,7 +138,7 @@ impl Swarm {
             replicas: config.replicas,
             replace_after: config.replace_after,
             program: config.program,
-            facts: Facts { level, name: config.node_name.clone() },
+            facts: Facts { level, name: config.node_name.clone(), redis: None },
             told: BTreeMap::new(),
             membership,
             ring: Ring::new([(me, config.weight)], partitions, config.replicas),

@@ -7,6 +7,8 @@
 //!
 //! Members repeat their facts with every hello, so one that has saved the level is enough to complete a finish.
 
+use std::net::SocketAddr;
+
 use super::Swarm;
 use crate::id::{NodeId, PartitionId};
 use crate::level::Level;
@@ -53,6 +55,14 @@ impl Swarm {
         for node in self.linked.clone() {
             self.tell_facts(node);
         }
+    }
+
+    /// Notes this node's Redis port, and returns those of the linked members.
+    pub(crate) fn redis_ports(&mut self, own: SocketAddr) -> Vec<(NodeId, SocketAddr)> {
+        if self.facts.redis.replace(own) != Some(own) {
+            self.repeat_facts();
+        }
+        self.linked.iter().filter_map(|node| Some((*node, self.told.get(node)?.redis?))).collect()
     }
 
     pub(super) fn tell_facts(&mut self, to: NodeId) {

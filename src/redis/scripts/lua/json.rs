@@ -5,15 +5,13 @@ use std::rc::Rc;
 use mlua::{Lua, LuaString, Table, Value};
 
 use super::json_decoder::decode;
-use super::{Control, check_stop, define, text_of};
+use super::{Control, check_stop, define, fits, text_of};
 
 /// More than this many entries may be missing in a sequence only if it has half as many at least.
 const MAX_GAPS: i64 = 10;
 
 /// Tables within tables.
 const MAX_DEPTH: usize = 1000;
-/// Longest text that is written, in bytes.
-const MAX_WRITTEN_BYTES: usize = 64 * 1024 * 1024;
 
 /// What a script has set. The next one begins with the defaults.
 #[derive(Debug, Clone, Copy)]
@@ -74,14 +72,12 @@ struct Encoder<'a> {
 
 impl Encoder<'_> {
     fn value(&mut self, value: &Value, depth: usize) -> Result<(), String> {
-        if self.text.len() > MAX_WRITTEN_BYTES {
-            return Err("not enough memory".to_owned());
-        }
+        fits(self.lua, self.text.len())?;
         match value {
             Value::Nil => self.text.extend(b"null"),
             value if value.is_null() => self.text.extend(b"null"),
             Value::Boolean(value) => self.text.extend(value.to_string().bytes()),
-            Value::String(text) => self.string(&text.as_bytes()),
+            Value::String(text) => self.string(&text.as_bytes())?,
             Value::Integer(_) | Value::Number(_) => self.number(value)?,
             Value::Table(_) if depth >= self.settings.encode_depth => {
                 return Err(format!("Cannot serialise, excessive depth ({})", depth + 1));
@@ -108,9 +104,13 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    fn string(&mut self, text: &[u8]) {
+    fn string(&mut self, text: &[u8]) -> Result<(), String> {
         self.text.push(b'"');
-        for byte in text {
+        for (number, byte) in text.iter().enumerate() {
+            // Each byte may take six.
+            if number % 4096 == 4095 {
+                fits(self.lua, self.text.len())?;
+            }
             match byte {
                 b'"' | b'\\' | b'/' => self.text.extend([b'\\', *byte]),
                 8 => self.text.extend(b"\\b"),
@@ -123,6 +123,7 @@ impl Encoder<'_> {
             }
         }
         self.text.push(b'"');
+        Ok(())
     }
 
     fn array(&mut self, table: &Table, length: i64, depth: usize) -> Result<(), String> {
@@ -143,7 +144,7 @@ impl Encoder<'_> {
                 self.text.push(b',');
             }
             match &key {
-                Value::String(key) => self.string(&key.as_bytes()),
+                Value::String(key) => self.string(&key.as_bytes())?,
                 Value::Integer(_) | Value::Number(_) => {
                     self.text.push(b'"');
                     self.number(&key)?;

@@ -1,7 +1,8 @@
 //! Runs scripts in Lua 5.1, as Redis does.
 //!
 //! **Sandbox.** Scripts have no files, no other libraries, and cannot load compiled code, which Lua does not verify. They
-//! cannot change what later scripts see: `prelude.lua` says how. Their memory is limited. Every 100 instructions a
+//! cannot change what later scripts see: `prelude.lua` says how. Their memory is limited, with what functions in Rust make for them.
+//! Every 100 instructions a
 //! hook looks whether they must stop; from then on it raises an error at every instruction, so no `pcall` holds it up.
 //! Functions in Rust look, too, as an instruction that calls one can take long.
 //! Functions of Lua's own library that could be made to run for years, or to crash the process, are replaced:
@@ -14,6 +15,7 @@ mod msgpack;
 mod patterns;
 mod redis;
 mod strings;
+mod structs;
 mod values;
 
 use std::cell::{Cell, RefCell};
@@ -43,6 +45,8 @@ const MAX_BYTES: usize = 64 * 1024 * 1024;
 const MAX_IDLE_BYTES: usize = 16 * 1024 * 1024;
 /// Instructions between two looks whether a script must stop. One may copy a text of 30 MB.
 const CHECK_INSTRUCTIONS: u32 = 100;
+/// Longest error of a command, and longest name of a text that a script compiles, in bytes.
+const MAX_ERROR_BYTES: usize = 1024;
 /// Compiled scripts, per thread.
 const MAX_COMPILED: usize = 256;
 /// The name of scripts in errors.
@@ -292,7 +296,11 @@ fn called(
 #[error("{0}")]
 struct CommandError(String);
 
-fn command_error(error: String) -> mlua::Error {
+/// Lua does not know of its memory, so it must be short.
+fn command_error(mut error: String) -> mlua::Error {
+    if error.len() > MAX_ERROR_BYTES {
+        error = String::from_utf8_lossy(&error.as_bytes()[..MAX_ERROR_BYTES]).into_owned();
+    }
     mlua::Error::external(CommandError(error))
 }
 
@@ -314,6 +322,7 @@ fn native(lua: &Lua, control: &Rc<Control>) -> mlua::Result<Table> {
     libraries.raw_set("bit", bits::library(lua)?)?;
     libraries.raw_set("cjson", json::library(lua, control)?)?;
     libraries.raw_set("cmsgpack", msgpack::library(lua)?)?;
+    libraries.raw_set("struct", structs::library(lua)?)?;
     table.raw_set("libraries", libraries)?;
     Ok(table)
 }
@@ -325,6 +334,15 @@ fn check_stop(lua: &Lua) -> mlua::Result<()> {
         Some(control) if control.must_stop() => Err(control.stop(lua)),
         _ => Ok(()),
     }
+}
+
+/// Fails if a function in Rust must not make a text of this length: it counts as memory of the script.
+fn fits(lua: &Lua, bytes: usize) -> Result<(), String> {
+    // Most are short, and asking Lua takes time.
+    if bytes > MAX_ERROR_BYTES && bytes > MAX_BYTES.saturating_sub(lua.used_memory()) {
+        return Err("not enough memory".to_owned());
+    }
+    Ok(())
 }
 
 /// Adds a function to a table. Its errors say which line called it.
@@ -381,11 +399,13 @@ fn load(
 ) -> mlua::Result<(Option<Function>, Option<String>)> {
     check_stop(lua)?;
     // By default, the text is its own name.
-    let name = name.as_ref().unwrap_or(&text).to_string_lossy();
+    let name = name.as_ref().unwrap_or(&text).as_bytes();
+    let name = String::from_utf8_lossy(&name[..name.len().min(MAX_ERROR_BYTES)]);
     let name = name.split('\0').next().unwrap_or_default();
     // Kept until it is compiled; see `State`.
     let _name = lua.create_string(name)?;
-    let chunk = lua.load(text.as_bytes().to_vec()).set_name(name).set_mode(ChunkMode::Text);
+    let text = text.as_bytes();
+    let chunk = lua.load(&*text).set_name(name).set_mode(ChunkMode::Text);
     match chunk.set_environment(environment).into_function() {
         Ok(function) => Ok((Some(function), None)),
         Err(error) => Ok((None, Some(text_of(&error)))),

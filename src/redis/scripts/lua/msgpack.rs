@@ -2,7 +2,7 @@
 
 use mlua::{Lua, LuaString, MultiValue, Table, Value};
 
-use super::{check_stop, define, text_of};
+use super::{check_stop, define, fits, text_of};
 
 /// Tables within tables that are written; deeper ones become nil, also where a table contains itself.
 const MAX_WRITTEN_DEPTH: usize = 16;
@@ -10,8 +10,6 @@ const MAX_WRITTEN_DEPTH: usize = 16;
 const MAX_READ_DEPTH: usize = 1000;
 /// Values that a function can return, with some places to spare.
 const MAX_RESULTS: usize = 7900;
-/// Longest text that is written, in bytes.
-const MAX_WRITTEN_BYTES: usize = 64 * 1024 * 1024;
 
 pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {
     let table = lua.create_table()?;
@@ -90,9 +88,7 @@ fn write_length(text: &mut Vec<u8>, short: u8, most: usize, marks: [Option<u8>; 
 }
 
 fn write(lua: &Lua, text: &mut Vec<u8>, value: &Value, depth: usize) -> Result<(), String> {
-    if text.len() > MAX_WRITTEN_BYTES {
-        return Err("not enough memory".to_owned());
-    }
+    fits(lua, text.len())?;
     match value {
         Value::Boolean(value) => text.push(if *value { 0xc3 } else { 0xc2 }),
         Value::Integer(number) => write_integer(text, *number),
@@ -110,6 +106,7 @@ fn write(lua: &Lua, text: &mut Vec<u8>, value: &Value, depth: usize) -> Result<(
         Value::String(string) => {
             let string = string.as_bytes();
             write_length(text, 0xa0, 31, [Some(0xd9), Some(0xda), Some(0xdb), None], string.len());
+            fits(lua, text.len() + string.len())?;
             text.extend_from_slice(&string);
         }
         Value::Table(table) if depth < MAX_WRITTEN_DEPTH => write_table(lua, text, table, depth + 1)?,

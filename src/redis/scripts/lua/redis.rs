@@ -46,7 +46,7 @@ fn sha1hex(lua: &Lua, arguments: MultiValue) -> mlua::Result<String> {
         return fail("wrong number of arguments");
     };
     let text = lua.coerce_string(text)?;
-    Ok(ScriptHash::of(&text.map(|text| text.as_bytes().to_vec()).unwrap_or_default()).to_string())
+    Ok(text.map_or_else(|| ScriptHash::of(&[]), |text| ScriptHash::of(&text.as_bytes())).to_string())
 }
 
 /// Always all effects of a script are replicated, and nothing else.

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use mlua::{IntoLua, Lua, LuaString, MultiValue, Table, Value};
 
 use super::patterns::{Capture, Fault, Found, search};
-use super::{Control, MAX_BYTES, define};
+use super::{Control, define, fits};
 
 /// Characters with which a text is a pattern.
 const SPECIAL: &[u8] = b"^$*+?.([%-";
@@ -65,7 +65,7 @@ pub(super) fn extend(native: &Table, lua: &Lua, control: &Rc<Control>) -> mlua::
         move |lua: &Lua, (text, pattern, new, most): (LuaString, LuaString, LuaString, Option<f64>)| {
             let most = most.unwrap_or(f64::INFINITY);
             let (text, count) =
-                known.replace(&text.as_bytes(), &pattern.as_bytes(), &new.as_bytes(), most)?;
+                known.replace(lua, &text.as_bytes(), &pattern.as_bytes(), &new.as_bytes(), most)?;
             Ok(MultiValue::from_iter([string(lua, &text)?, Value::Integer(integer(count))]))
         };
     define(lua, native, "replace", replace)
@@ -96,6 +96,7 @@ impl Control {
     /// Puts a text in place of the first matches. Returns their number, too.
     fn replace(
         &self,
+        lua: &Lua,
         text: &[u8],
         pattern: &[u8],
         new: &[u8],
@@ -111,15 +112,16 @@ impl Control {
         {
             count += 1;
             result.extend_from_slice(&text[from..found.range.start]);
-            fill(&mut result, text, new, &found)?;
+            fill(lua, &mut result, text, new, &found)?;
             from = found.range.end;
             if found.range.is_empty() {
                 // It would be found again.
                 result.extend(text.get(from));
                 from += 1;
             }
-            if result.len() > MAX_BYTES {
-                return Err("not enough memory".to_owned());
+            fits(lua, result.len())?;
+            if self.must_stop() {
+                return Err("stopped".to_owned());
             }
             if anchored.is_some() {
                 break;
@@ -131,7 +133,7 @@ impl Control {
 }
 
 /// Appends the text that replaces a match: `%1` is its first capture, `%0` all of it.
-fn fill(result: &mut Vec<u8>, text: &[u8], mut new: &[u8], found: &Found) -> Result<(), String> {
+fn fill(lua: &Lua, result: &mut Vec<u8>, text: &[u8], mut new: &[u8], found: &Found) -> Result<(), String> {
     while let Some(at) = memchr::memchr(b'%', new) {
         result.extend_from_slice(&new[..at]);
         let letter = new.get(at + 1).copied().unwrap_or(0);
@@ -143,6 +145,7 @@ fn fill(result: &mut Vec<u8>, text: &[u8], mut new: &[u8], found: &Found) -> Res
             (b'1'..=b'9', None) => return Err("invalid capture index".to_owned()),
             _ => result.push(letter),
         }
+        fits(lua, result.len())?;
         new = new.get(at + 2..).unwrap_or_default();
     }
     result.extend_from_slice(new);
@@ -183,13 +186,10 @@ fn position(from: Option<f64>, length: usize) -> usize {
     from.clamp(0.0, length as f64) as usize
 }
 
-#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is limited before")]
-#[expect(clippy::cast_precision_loss, reason = "no text is as long")]
+#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it is limited afterwards")]
 fn repeat(lua: &Lua, (text, count): (LuaString, f64)) -> Result<Value, String> {
     let (text, count) = (text.as_bytes(), count.max(0.0));
-    if text.len() as f64 * count > MAX_BYTES as f64 {
-        return Err("not enough memory".to_owned());
-    }
     let count = if text.is_empty() { 0 } else { count as usize };
+    fits(lua, text.len().saturating_mul(count))?;
     string(lua, &text.repeat(count))
 }

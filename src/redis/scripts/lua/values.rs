@@ -15,6 +15,8 @@ pub(super) const PRELUDE_NAME: &str = "=roundtable";
 const MAX_DEPTH: usize = 1000;
 /// Most memory of an answer, in bytes. A table that contains a text twice has it twice.
 const MAX_ANSWER_BYTES: usize = 64 * 1024 * 1024;
+/// An error or a status is cut after this many bytes.
+const MAX_LINE_BYTES: usize = 1024 * 1024;
 /// What a table counts, as it takes time, too.
 const TABLE_BYTES: usize = 256;
 
@@ -285,14 +287,15 @@ fn double(number: f64) -> Reply {
     ScriptReply::Double(number_text(number)).into()
 }
 
+/// A line of an answer. Bytes that are not UTF-8 take three.
 fn lossy(text: &[u8]) -> String {
-    String::from_utf8_lossy(text).into_owned()
+    String::from_utf8_lossy(&text[..text.len().min(MAX_LINE_BYTES)]).into_owned()
 }
 
 /// A value as a sentence shows it.
 pub(super) fn text(value: &Value) -> String {
     match value {
-        Value::String(text) => text.to_string_lossy(),
+        Value::String(text) => lossy(&text.as_bytes()),
         Value::Integer(number) => number.to_string(),
         Value::Number(number) => number_text(*number),
         Value::Error(error) => text_of(error),
@@ -339,12 +342,12 @@ pub(super) fn failure(error: &Value, hash: ScriptHash) -> Reply {
     let Value::Table(table) = error else { return Reply::error(text(error)) };
     let field = |name| table.raw_get::<Value>(name).unwrap_or(Value::Nil);
     let message = match field("err") {
-        Value::String(message) => message.to_string_lossy(),
+        Value::String(message) => lossy(&message.as_bytes()),
         _ => "ERR unknown error".to_owned(),
     };
     match (field("source"), field("line")) {
         (Value::String(source), Value::Integer(line)) => {
-            Reply::Error(format!("{message} script: {hash}, on {}:{line}.", source.to_string_lossy()))
+            Reply::Error(format!("{message} script: {hash}, on {}:{line}.", lossy(&source.as_bytes())))
         }
         _ => Reply::Error(message),
     }

@@ -1,0 +1,74 @@
+//! Confirms that what was read was true at one moment, without a lock or an entry in any log.
+//!
+//! **Method.** A key never has the same version twice. So if all keys still have their versions after the last one was
+//! read, they had them together. An absent key has no version: its partition counts how often it was created, and is
+//! asked twice.
+
+use std::collections::BTreeMap;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+
+use super::TransactionError;
+use crate::client::router::partition_of;
+use crate::client::{Client, Error, PartitionRef, unexpected};
+use crate::state_machine::{Answer, Condition, Query, Stamp};
+use crate::wire::Rpc;
+
+/// Keys in one query: a megabyte at most.
+const PAGE_KEYS: usize = 256;
+/// Queries that are sent at the same time.
+const PARALLEL: usize = 64;
+
+/// A stamp, with the term of the leader that gave it.
+type Seen = (u64, Stamp);
+
+impl<R: Rpc> Client<R> {
+    /// Confirms that keys were all at these versions, or absent, at one moment. They were read before this call.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if a node runs a program of level 1.
+    pub(crate) async fn confirm(&self, conditions: &[(Vec<u8>, Condition)]) -> Result<(), TransactionError> {
+        let all = self.stamps(conditions).await?;
+        for (number, (_, stamp)) in &all {
+            let found = if let Stamp::At(version) = stamp { Some(*version) } else { None };
+            if conditions[*number].1 != found.map_or(Condition::Absent, Condition::Version) {
+                return Err(TransactionError::Condition { number: *number, found });
+            }
+        }
+        if conditions.iter().all(|(_, condition)| *condition != Condition::Absent) {
+            return Ok(());
+        }
+        // The moment is now between the two looks, so the other keys must last until then, too.
+        let again = self.stamps(conditions).await?;
+        let has_changed = |(number, seen): &(&usize, &Seen)| again.get(number) != Some(seen);
+        all.iter()
+            .find(has_changed)
+            .map_or(Ok(()), |(number, _)| Err(TransactionError::Condition { number: *number, found: None }))
+    }
+
+    async fn stamps(&self, conditions: &[(Vec<u8>, Condition)]) -> Result<BTreeMap<usize, Seen>, Error> {
+        let view = self.known_view().await?;
+        let mut numbers = BTreeMap::<_, Vec<usize>>::new();
+        for (number, (key, _)) in conditions.iter().enumerate() {
+            numbers.entry(partition_of(key, &view)).or_default().push(number);
+        }
+        let mut pages = Vec::new();
+        for (partition, numbers) in numbers {
+            let place = PartitionRef { swarm: view.swarm, partition };
+            pages.extend(numbers.chunks(PAGE_KEYS).map(|page| (place, page.to_vec())));
+        }
+        let ask = |(place, page): (PartitionRef, Vec<usize>)| async move {
+            let keys = page.iter().map(|number| conditions[*number].0.clone().into()).collect();
+            match self.read_at(place, Query::Stamps { keys }).await? {
+                Answer::Stamps { term, stamps } if stamps.len() == page.len() => Ok(page
+                    .into_iter()
+                    .zip(stamps)
+                    .map(|(number, stamp)| (number, (term, stamp)))
+                    .collect::<Vec<_>>()),
+                _ => Err(unexpected()),
+            }
+        };
+        let pages: Vec<_> = stream::iter(pages).map(ask).buffer_unordered(PARALLEL).try_collect().await?;
+        Ok(pages.into_iter().flatten().collect())
+    }
+}

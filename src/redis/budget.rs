@@ -1,0 +1,118 @@
+//! The memory that all connections of a server have together, for requests and for answers.
+//!
+//! **Rule.** Whatever a client can make large has a [`Share`]. The first bytes of a share are free, so that short commands
+//! are served however much other clients take. Requests cannot take all: their answers need the rest.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use super::reply::Reply;
+
+/// Memory of all shares of a server.
+const MAX_BYTES: usize = 320 * 1024 * 1024;
+/// Requests get no more memory when this much is taken.
+const MAX_REQUEST_BYTES: usize = 200 * 1024 * 1024;
+/// Connections read no further ahead when this much is taken.
+const MAX_AHEAD_BYTES: usize = 160 * 1024 * 1024;
+/// A request counts this many times, as it is copied on its way to the log.
+const REQUEST_COPIES: usize = 3;
+/// What each share has without counting.
+pub(super) const FREE_BYTES: usize = 16 * 1024;
+
+/// The answer to a command for which too little is left.
+pub(super) fn no_memory() -> Reply {
+    Reply::Error(
+        "TRYAGAIN the requests and answers of clients take all memory of this server: nothing was changed"
+            .to_owned(),
+    )
+}
+
+/// The memory of a server. Clones are the same budget.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Budget(Arc<AtomicUsize>);
+
+impl Budget {
+    /// A share that has nothing yet.
+    pub(super) fn share(&self) -> Share {
+        Share { budget: self.clone(), bytes: AtomicUsize::new(0) }
+    }
+}
+
+/// A part of the budget, until it is dropped. One task changes it at a time.
+#[derive(Debug)]
+pub(super) struct Share {
+    // Invariant: it is the sum of counted(bytes) over all its shares.
+    budget: Budget,
+    bytes: AtomicUsize,
+}
+
+fn counted(bytes: usize) -> usize {
+    bytes.saturating_sub(FREE_BYTES)
+}
+
+impl Share {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// Whether it takes anything from others.
+    pub(super) fn is_counted(&self) -> bool {
+        counted(self.bytes()) > 0
+    }
+
+    /// Changes its size. `false`: there is too little left, and it stays as it is.
+    pub(super) fn try_resize(&self, bytes: usize) -> bool {
+        self.resize_within(bytes, MAX_BYTES)
+    }
+
+    /// The same, to hold requests of this size.
+    pub(super) fn try_hold_requests(&self, bytes: usize) -> bool {
+        self.resize_within(bytes.saturating_mul(REQUEST_COPIES), MAX_REQUEST_BYTES)
+    }
+
+    /// The same, to hold so many bytes of input that are not yet cut into commands. These commands must find memory, too.
+    pub(super) fn try_read_ahead(&self, bytes: usize) -> bool {
+        self.resize_within(bytes, MAX_AHEAD_BYTES)
+    }
+
+    /// Changes its size, for memory that is in use already.
+    pub(super) fn resize(&self, bytes: usize) {
+        self.resize_within(bytes, usize::MAX);
+    }
+
+    fn resize_within(&self, bytes: usize, limit: usize) -> bool {
+        let (before, after) = (counted(self.bytes()), counted(bytes));
+        let change =
+            |all: usize| (all - before).checked_add(after).filter(|all| after < before || *all <= limit);
+        let fits = before == after
+            || self.budget.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, change).is_ok();
+        if fits {
+            self.bytes.store(bytes, Ordering::Relaxed);
+        }
+        fits
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        self.resize(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::redis::request::MAX_COMMAND_BYTES;
+
+    #[test]
+    fn requests_leave_memory_for_answers_and_short_commands_always_have_some() {
+        let budget = Budget::default();
+        let [first, second, answer, short] = [(); 4].map(|()| budget.share());
+        assert!(first.try_hold_requests(MAX_COMMAND_BYTES));
+        assert!(!second.try_hold_requests(MAX_COMMAND_BYTES));
+        assert!(answer.try_resize(MAX_BYTES - REQUEST_COPIES * MAX_COMMAND_BYTES));
+        assert!(short.try_hold_requests(1000) && !short.try_resize(1 << 20));
+        drop((first, answer));
+        assert!(second.try_hold_requests(MAX_COMMAND_BYTES));
+    }
+}

@@ -1,0 +1,70 @@
+//! Transactions that need no read: no command depends on what a key holds, or the key's partition gives its answer.
+//!
+//! So `DEL` fetches no values, and `INCR` of a busy counter has no condition that could fail.
+
+use std::collections::BTreeMap;
+
+use super::plan::Plan;
+use super::reply::Reply;
+use super::transaction::Transaction;
+use super::update::{Slot, Update};
+use crate::client::Committed;
+use crate::state_machine::{Change, Operation};
+
+impl Transaction {
+    /// The change of each key. `None`: the commands must run over what was read, or lose nothing by that.
+    pub(super) fn operations(&self) -> Option<BTreeMap<Vec<u8>, Change>> {
+        let updates: Vec<_> = self.steps.iter().map(|step| step.updates()).collect::<Option<_>>()?;
+        let updates = || updates.iter().copied().flatten();
+        if !self.watched.is_empty() || updates().all(|update| operation(update).is_none()) {
+            return None;
+        }
+        let mut changes = BTreeMap::new();
+        // A partition changes a key once in a transaction.
+        let mut add = |key: &Vec<u8>, change| changes.insert(key.clone(), change).is_none().then_some(());
+        for update in updates() {
+            if let Some((key, change)) = operation(update) {
+                add(key, change)?;
+                continue;
+            }
+            for (key, slot) in update.keys().iter().zip(unread(update).1) {
+                if slot.is_missing() || slot.is_fenced() {
+                    return None;
+                }
+                add(key, slot.into_change()?)?;
+            }
+        }
+        Some(changes)
+    }
+
+    /// The answers of the commands, when their [`Transaction::operations`] are committed.
+    pub(super) fn answers_to(&self, committed: &Committed) -> Vec<Reply> {
+        let answer = |update: &Update| match operation(update) {
+            // For a delete, the number of keys that it has found.
+            Some((key, _)) => committed.sum(key).map_or(Reply::Nil, Reply::Integer),
+            None => unread(update).0,
+        };
+        let answers = self.steps.iter().map(|step| match &**step {
+            Plan::Update(update) => answer(update),
+            Plan::Split { parts, join, .. } => join(parts.iter().map(answer).collect()),
+            Plan::Answer(reply) => reply.clone(),
+            _ => Reply::Nil,
+        });
+        answers.collect()
+    }
+}
+
+/// The change that does what a command does, and whose result is its answer.
+fn operation(update: &Update) -> Option<(&Vec<u8>, Change)> {
+    match update.shortcut()? {
+        Operation::Delete { key } => Some((key, Change::Delete { token: None })),
+        Operation::Increment { key, by } => Some((key, Change::Increment { by: *by })),
+        _ => None,
+    }
+}
+
+/// Runs a command on keys that were not read.
+fn unread(update: &Update) -> (Reply, Vec<Slot>) {
+    let mut slots = vec![Slot::default(); update.keys().len()];
+    (update.run(&mut slots), slots)
+}
