@@ -16,8 +16,7 @@
 use std::error::Error;
 use std::time::Duration;
 
-use roundtable::client::{Client, Entry};
-use roundtable::node::{Node, NodeRpc};
+use roundtable::{Client, Entry, Node, NodeRpc};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -57,7 +56,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 }
 
 /// Sends a message and returns its number.
-async fn say(client: &Client<NodeRpc>, text: &str) -> Result<i64, roundtable::client::Error> {
+async fn say(client: &Client<NodeRpc>, text: &str) -> Result<i64, roundtable::Error> {
     let number = client.increment(HEAD, 1).await?;
     client.put_with_ttl(line(number), text, KEPT).await?;
     Ok(number)

@@ -13,7 +13,7 @@ use std::error::Error;
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use roundtable::node::{Node, NodeBuilder};
+use roundtable::{Node, NodeBuilder};
 
 /// A node on this machine only, on any free port, separate from every other swarm of this user.
 fn builder() -> NodeBuilder {

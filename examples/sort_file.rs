@@ -14,10 +14,7 @@ use std::error::Error;
 use std::pin::pin;
 
 use futures::StreamExt as _;
-use roundtable::dataset::Format;
-use roundtable::jobs::SortSummary;
-use roundtable::node::{Node, NodeBuilder};
-use roundtable::sort::Order;
+use roundtable::{Format, Node, NodeBuilder, Order, SortSummary};
 use tokio::io::AsyncReadExt as _;
 
 /// A node on this machine only, on any free port, separate from every other swarm of this user.

@@ -14,9 +14,7 @@
 
 use std::error::Error;
 
-use roundtable::compute::{Program, sum};
-use roundtable::dataset::Format;
-use roundtable::node::{Node, NodeBuilder};
+use roundtable::{Format, Node, NodeBuilder, Program, sum};
 
 /// The program; each node registers it under a name and a version.
 fn words() -> Program {

@@ -242,8 +242,7 @@ impl fmt::Debug for SessionId {
 }
 
 /// The version of a key: the log index of its last write in the key's partition, plus the partition's version floor
-/// (see [`Operation::RaiseVersions`](crate::state_machine::Operation::RaiseVersions)). Grows with every write of the
-/// key and is never reused, not even after a delete.
+/// (in a restored or recovered swarm). Grows with every write of the key and is never reused, not even after a delete.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Version(pub u64);
 

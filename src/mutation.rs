@@ -1,6 +1,6 @@
 //! Faults to plant, to show that the simulator finds them.
 //!
-//! Without the feature `mutations`, [`planted`] is `false` at compile time and the faults are not compiled in. With
+//! Without the feature `mutations`, `planted` is `false` at compile time and the faults are not compiled in. With
 //! it, the crate refuses to build as a release, because it would contain them.
 
 #[cfg(all(feature = "mutations", not(debug_assertions)))]

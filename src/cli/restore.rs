@@ -66,10 +66,7 @@ impl Command for Restore {
                     text.push(format!("{kept} skipped, because they were written meanwhile"));
                 }
                 if *datasets_kept > 0 {
-                    text.push(format!(
-                        "{} datasets skipped, because they exist",
-                        units::count(*datasets_kept)
-                    ));
+                    text.push(format!("skipped {} that existed", counted(*datasets_kept, "dataset")));
                 }
                 let text = text.join(", ") + &with;
                 format!("{text}: restored in {}, without locks", units::duration(took))

@@ -172,7 +172,7 @@ impl From<Error> for JobError {
 
 impl<R: Rpc> Client<R> {
     /// A job that runs a program, by its name (`word-count`) or name and version (`word-count@1`), on the members that
-    /// have it. [`ready`](crate::compute::ready) lists the built-in programs.
+    /// have it. [`usage`](crate::docs::usage) lists the built-in programs.
     pub fn job(&self, program: &str) -> Job<R> {
         let named = |ProgramName { name, version }| ProgramRef::Named { name, version };
         self.new_job(program.parse().map(named))
@@ -295,7 +295,7 @@ impl<R: Rpc> Job<R> {
     }
 
     /// Runs the job and returns the records of the result, in the order of the input, or of ranges and keys. Each range
-    /// may have at most [`MAX_TOLD_RANGE_BYTES`](crate::wire::MAX_TOLD_RANGE_BYTES); larger results need an
+    /// may have at most 2 MiB; larger results need an
     /// [output](Self::output).
     ///
     /// # Errors

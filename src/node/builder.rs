@@ -301,7 +301,7 @@ impl NodeBuilder {
         self
     }
 
-    /// Registers a program for jobs, beside the [ready-made](crate::compute::ready) ones; repeatable. A job runs on
+    /// Registers a program for jobs, beside the built-in ones; repeatable. A job runs on
     /// the members that have its program.
     pub fn program(mut self, program: Program) -> Self {
         self.programs.push(program);
