@@ -542,7 +542,7 @@ impl StateMachine {
     }
 
     fn is_empty_but_for_datasets(&self) -> bool {
-        self.len() == 0
+        self.keys.len() == 0
             && self.locks.is_empty()
             && self.fences.is_empty()
             && self.key_locks.is_empty()

@@ -53,8 +53,9 @@ pub(super) struct Dates {
     /// The last one in the log, applied or not.
     epoch_ms: Option<u64>,
     earlier_since: Option<Timestamp>,
-    /// Reads wait until this index is applied.
+    /// The entry that lets keys expire by the time off, and that time. Reads wait until it is applied.
     counted_at: u64,
+    off_ms: u64,
 }
 
 fn has_date(message: &RaftMessage) -> bool {
@@ -120,17 +121,22 @@ impl Group {
             reached.min(unpassed).saturating_sub(time.0).saturating_sub(noted).saturating_sub(MARGIN_MS);
         let off_ms = if shared.ignores_time_off { 0 } else { off_ms };
         self.set_date(epoch_ms, off_ms, shared);
-        let keys = self.machine.keys_due(PartitionTime(time.0.saturating_add(off_ms))).count();
-        if off_ms > 0 && keys > 0 {
-            let (partition, seconds) = (self.partition, off_ms / 1000);
-            tracing::warn!(%partition, keys, seconds, "keys have expired while the partition was off, by the wall clock");
-        }
         if off_ms > 0 {
             self.advance(shared);
             let counted_at = self.last_index() + self.batch.len() as u64;
             if let Some(lead) = &mut self.lead {
-                lead.dates.counted_at = counted_at;
+                (lead.dates.counted_at, lead.dates.off_ms) = (counted_at, off_ms);
             }
+        }
+    }
+
+    /// This entry is about to be applied: logs the keys that expire with it, if that is by the time off.
+    pub(super) fn report_time_off(&self, index: u64, time: PartitionTime) {
+        if let Some(lead) = self.lead.as_ref().filter(|lead| lead.dates.counted_at == index)
+            && let keys @ 1.. = self.machine.keys_due(time).count()
+        {
+            let (partition, seconds) = (self.partition, lead.dates.off_ms / 1000);
+            tracing::warn!(%partition, keys, seconds, "keys have expired while the partition was off, by the wall clock");
         }
     }
 

@@ -392,6 +392,7 @@ impl Group {
         if planted(Mutation::ExpiryByOwnClock) {
             command.time = command.time.max(PartitionTime(shared.now.as_millis()));
         }
+        self.report_time_off(index, command.time);
         let watched = self.lead.as_ref().is_some_and(|lead| lead.watcher_count > 0);
         let keys = if watched { self.machine.changed_by(&command.operation) } else { Vec::new() };
         let expires = watched && self.machine.next_due().is_some_and(|due| due <= command.time);
