@@ -2,7 +2,8 @@
 # Sorts records of 100 bytes with GNU sort, with a plain Rust program in memory, and on 1, 3 and 5 nodes of this
 # machine; also while a node is killed, and with nine of ten keys, or whole records, equal. Every result is compared
 # with that of GNU sort. Fails if one differs, if a node exceeds its memory budget, or if it holds more than twice its
-# share (a fifth, with five nodes) of the data.
+# share (a fifth, with five nodes) of the data. Then sorts the records from file to file, as lines and as a table;
+# fails if the table takes more than 1.5 times the CPU.
 #   benches/sort.sh [MEGABYTES]     1000 by default; needs about ten times as much space in TMPDIR
 # As root on Linux, it runs in a separate network namespace, so that it counts only its own traffic.
 set -euo pipefail
@@ -123,6 +124,31 @@ done
 start 5 "$work/records"
 ours "5 nodes, kill -9 in the middle" "$(number .1f "$took / 2")"
 stop_nodes
+
+# Sorts a file into a file on the running nodes. $1 names the row; the rest are arguments of `sort`.
+from_file() {
+    local name=$1 before result=same
+    shift
+    before=$(cpu)
+    measure rt sort "$@" --output "$work/sorted"
+    used=$(number .2f "$used + $(cpu) - $before")
+    [ "$(checksum <"$work/sorted")" = "$expected" ] || { result=DIFFERS; fail "$name: the result differs from GNU sort's"; }
+    rm -f "$work/sorted"
+    report "$name" - - - - "$result"
+}
+start_nodes 3 --job-memory "${budget}MiB"
+from_file "3 nodes, a file of lines" "$work/records"
+lines=$used
+# Rows of 100 bytes: a name, an amount with a decimal comma, and a text in quotes.
+awk -v rows=$((megabytes * 10000)) 'BEGIN {
+    for (row = 0; row < rows; row++) printf "n%09d;%07d,%02d;\"%075d\"\n", row, rand() * 1e7, rand() * 100, row
+}' >"$work/table.csv"
+expected=$(LC_ALL=C sort -S "$budget"M -T "$work" -t ';' -k 2,2 "$work/table.csv" | checksum)
+from_file "3 nodes, a table by its numbers" "$work/table.csv" --by 2 --numeric
+[ "$(number d "$used > 1.5 * $lines")" = 0 ] || fail "a table took $used s of CPU, lines $lines s"
+rm "$work/table.csv"
+stop_nodes
+
 for kind in skewed equal; do
     "$work/plain" "$kind" $((megabytes * 1000000)) >"$work/records"
     if [ "$kind" = skewed ]; then name="90 % of keys equal"; else name="90 % of records equal"; fi

@@ -162,6 +162,7 @@ pub mod state_machine;
 #[cfg_attr(doc, doc(hidden))]
 pub mod storage;
 mod sync;
+mod table;
 mod tags;
 #[cfg_attr(doc, doc(hidden))]
 pub mod tcp;

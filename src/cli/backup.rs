@@ -111,9 +111,13 @@ impl Backup {
             self.write_to(session, &mut tokio::io::stdout(), progress).await?
         } else {
             let unwritable = |error| unwritable(&self.file, &error);
-            let mut partial = Partial::create_private(&self.file).map_err(unwritable)?;
-            let mut file = Paced::new(&mut partial.file).await.map_err(unwritable)?;
-            let summary = self.write_to(session, &mut file, progress).await?;
+            let mut partial = Partial::begin_private(&self.file).await.map_err(unwritable)?;
+            let summary = if partial.is_stream() {
+                self.write_to(session, &mut partial.file, progress).await?
+            } else {
+                let mut file = Paced::new(&mut partial.file).await.map_err(unwritable)?;
+                self.write_to(session, &mut file, progress).await?
+            };
             partial.finish().await.map_err(unwritable)?;
             summary
         };

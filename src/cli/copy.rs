@@ -1,14 +1,14 @@
 //! Copies records between the swarm and files or pipes.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 
 use futures::StreamExt as _;
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::connect::Client;
 use super::exit::{Code, Failure};
@@ -17,9 +17,11 @@ use super::progress::copying;
 use super::render::note;
 use crate::blocks::{DatasetError, DatasetWriter};
 use crate::client::{Error, Outcome};
-use crate::dataset::{DatasetSummary, Format};
+use crate::dataset::{CutError, DatasetSummary, Format, RecordError};
 use crate::net::Net;
 pub(super) use crate::report::json::summary_json;
+use crate::table::Restorer;
+use crate::text::Encoder;
 use crate::wire::BlockRefusal;
 
 /// Bytes read from a file at once.
@@ -54,25 +56,81 @@ pub(super) async fn upload(
 
 /// Writes a dataset to a file, or to standard output (`-`). The file gets its name only when it is complete.
 pub(super) async fn download(client: &Client, name: &[u8], file: &Path) -> Result<DatasetSummary, Failure> {
-    tokio::select! {
-        summary = fetch(client, name, file) => summary,
-        _ = tokio::signal::ctrl_c() => Err(interrupted()),
+    let is_stdout = file.as_os_str() == "-";
+    let to =
+        if is_stdout { Destination::Stdout(tokio::io::stdout()) } else { Destination::file(file).await? };
+    deliver(client, name, to, None, Encoder::default()).await
+}
+
+/// Where the records of a dataset are copied to.
+pub(super) enum Destination {
+    Stdout(tokio::io::Stdout),
+    File(Box<Partial>, PathBuf),
+    Dataset(Box<DatasetWriter<Net>>),
+}
+
+impl Destination {
+    /// Waits for a reader if the file is a pipe.
+    pub(super) async fn file(file: &Path) -> Result<Self, Failure> {
+        let partial = tokio::select! {
+            partial = Partial::begin(file) => partial.map_err(|error| unwritable(file, &error, true))?,
+            _ = tokio::signal::ctrl_c() => return Err(interrupted()),
+        };
+        Ok(Self::File(Box::new(partial), file.to_owned()))
+    }
+
+    async fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+        match self {
+            Self::Stdout(out) => Ok(out.write_all(bytes).await?),
+            Self::File(partial, file) => {
+                let written = partial.file.write_all(bytes).await;
+                written.map_err(|error| unwritable(file, &error, !partial.is_stream()))
+            }
+            Self::Dataset(writer) => Ok(writer.write(bytes).await?),
+        }
+    }
+
+    async fn finish(self) -> Result<Option<DatasetSummary>, Failure> {
+        match self {
+            Self::Stdout(mut out) => out.flush().await?,
+            Self::File(partial, file) => {
+                let is_unchanged = !partial.is_stream() && !partial.has_other_names();
+                let finished = partial.finish_for_all_names().await;
+                finished.map_err(|error| unwritable(&file, &error, is_unchanged))?;
+            }
+            Self::Dataset(writer) => return Ok(Some(writer.finish().await?)),
+        }
+        Ok(None)
     }
 }
 
-async fn fetch(client: &Client, name: &[u8], file: &Path) -> Result<DatasetSummary, Failure> {
-    if file.as_os_str() == "-" {
-        let mut out = tokio::io::stdout();
-        let summary = copy_out(client, name, &mut out, &ProgressBar::hidden(), Failure::from).await?;
-        out.flush().await?;
-        return Ok(summary);
+fn unwritable(file: &Path, error: &io::Error, is_unchanged: bool) -> Failure {
+    let outcome = if is_unchanged { "the file was not changed" } else { "the output is incomplete" };
+    Failure::other(format!("{}: {error}: {outcome}", file.display()))
+}
+
+/// Copies a dataset, restored and encoded. Returns what was written.
+pub(super) async fn deliver(
+    client: &Client,
+    name: &[u8],
+    mut to: Destination,
+    restorer: Option<&mut Restorer>,
+    encoder: Encoder,
+) -> Result<DatasetSummary, Failure> {
+    let bar = if matches!(to, Destination::Stdout(_)) { ProgressBar::hidden() } else { copying(Some(0)) };
+    let copied = tokio::select! {
+        copied = copy_out(client, name, &mut to, restorer, encoder, &bar) => copied,
+        _ = tokio::signal::ctrl_c() => Err(interrupted()),
+    };
+    bar.finish_and_clear();
+    match (copied, to) {
+        (Ok(summary), to) => Ok(to.finish().await?.unwrap_or(summary)),
+        (Err(failure), Destination::Dataset(writer)) => {
+            writer.abort().await;
+            Err(failure)
+        }
+        (Err(failure), _) => Err(failure),
     }
-    let unwritable =
-        |error: io::Error| Failure::other(format!("{}: {error}: the file was not changed", file.display()));
-    let mut partial = Partial::create(file).map_err(unwritable)?;
-    let summary = copy_out(client, name, &mut partial.file, &copying(Some(0)), unwritable).await?;
-    partial.finish().await.map_err(unwritable)?;
-    Ok(summary)
 }
 
 async fn copy_in(
@@ -112,20 +170,32 @@ pub(super) async fn open(file: &Path) -> Result<Input, Failure> {
 async fn copy_out(
     client: &Client,
     name: &[u8],
-    out: &mut (impl AsyncWrite + Unpin),
+    to: &mut Destination,
+    mut restorer: Option<&mut Restorer>,
+    mut encoder: Encoder,
     bar: &ProgressBar,
-    unwritable: impl Fn(io::Error) -> Failure,
 ) -> Result<DatasetSummary, Failure> {
     let reader = client.dataset(name).read().await?;
-    let summary = reader.summary();
+    let mut summary = reader.summary();
     bar.set_length(summary.bytes);
+    let top = restorer.as_deref().map(Restorer::top).unwrap_or_default();
+    to.write(&encoder.encode(&top)?).await?;
+    summary.bytes = top.len() as u64;
     let mut blocks = pin!(reader.blocks());
     while let Some(block) = blocks.next().await {
-        let block = block?;
-        out.write_all(&block).await.map_err(&unwritable)?;
+        let mut block = block?;
         bar.inc(block.len() as u64);
+        if let Some(restorer) = &mut restorer {
+            let wrong = || Failure::other("the result has a record that the input had not: it was discarded");
+            block = restorer.block(&block).ok_or_else(wrong)?.into();
+        }
+        to.write(&encoder.encode(&block)?).await?;
+        summary.bytes += block.len() as u64;
     }
-    bar.finish_and_clear();
+    to.write(&encoder.finish()?).await?;
+    if let Some(restorer) = restorer {
+        (summary.records, summary.format) = (restorer.rows, restorer.formats().1);
+    }
     Ok(summary)
 }
 
@@ -166,6 +236,10 @@ impl From<DatasetError> for Failure {
             DatasetError::BlockMissing { .. } => (
                 Code::NoQuorum,
                 "what was written before it is correct; `roundtable members` shows which nodes are missing",
+            ),
+            DatasetError::Data(CutError { error: RecordError::TooLong, .. }) => (
+                Code::Failed,
+                "there is no dataset; put a table with a lone `\"` in a cell as lines, and sort it `--as csv`",
             ),
             _ => (Code::Failed, "there is no dataset"),
         };

@@ -1,7 +1,8 @@
 //! Where `sort` and `job run` read and write: a dataset, a file, or a pipe.
 //!
-//! The command uploads a file or a pipe to a temporary dataset, and downloads its output from another. It removes both
-//! when it ends, also after a failure; if it is killed, `dataset list` shows them.
+//! The command converts its input into a temporary dataset, unless it is a dataset that needs no change, and fetches
+//! its output from another. It removes both when it ends, also after a failure; if it is killed, `dataset list` shows
+//! them.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -9,10 +10,18 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use super::connect::Client;
-use super::copy::{download, open, upload};
+use super::convert::converted;
+use super::copy::{Destination, deliver};
 use super::exit::{Code, Failure};
-use super::render::{Output, note};
-use crate::dataset::Format;
+use super::render::{Output, note, printable};
+use crate::blocks::DatasetError;
+use crate::dataset::{DatasetSummary, Format};
+use crate::state_machine::MAX_KEY_BYTES;
+use crate::table::{Converter, Kind, Restorer};
+use crate::text::{Encoder, Encoding};
+
+/// Before a name that means a dataset, whatever files there are.
+const DATASET: &[u8] = b"dataset:";
 
 /// Where records are read or written.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,13 +33,17 @@ pub(super) enum Location {
 }
 
 impl Location {
-    /// The file; `-` for a pipe.
-    fn file(&self) -> Option<&Path> {
+    fn name(&self) -> &[u8] {
         match self {
-            Self::Dataset(_) => None,
-            Self::File(file) => Some(file),
-            Self::Pipe => Some(Path::new("-")),
+            Self::Dataset(name) => name,
+            Self::File(file) => file.as_os_str().as_encoded_bytes(),
+            Self::Pipe => b"standard input",
         }
+    }
+
+    /// The name of an input in a message.
+    pub(super) fn shown(&self) -> String {
+        printable(self.name())
     }
 
     /// Reports the result; on standard error if the output went through standard output.
@@ -43,72 +56,178 @@ impl Location {
     }
 }
 
-/// Runs a job that reads one dataset and writes another, by name. A file or a pipe is uploaded to a temporary dataset
-/// before, or downloaded from one afterwards; names of temporary datasets begin with `prefix`.
-pub(super) async fn with_datasets<T>(
-    client: &Client,
-    prefix: &str,
-    input: &Location,
-    records: Format,
-    output: &Location,
-    job: impl AsyncFnOnce(Vec<u8>, Vec<u8>) -> Result<T, Failure>,
-) -> Result<T, Failure> {
-    let id: u64 = rand::random();
-    let temporary = |what| format!("{prefix}{id:016x}/{what}").into_bytes();
-    let name = |location: &Location, what| match location {
-        Location::Dataset(name) => name.clone(),
-        Location::File(_) | Location::Pipe => temporary(what),
-    };
-    let (from, into) = (name(input, "input"), name(output, "output"));
-    let result = async {
-        if let Some(file) = input.file() {
-            upload(client, open(file).await?, &from, records).await?;
-        }
-        let summary = job(from, into.clone()).await?;
-        if let Some(file) = output.file() {
-            download(client, &into, file).await?;
-        }
-        Ok(summary)
-    };
-    let result = result.await;
-    for what in ["input", "output"] {
-        // It may not exist. `dataset list` shows what cannot be removed now.
-        let _ = client.dataset(temporary(what)).remove().await;
-    }
-    result
+/// An input that exists.
+#[derive(Debug, Clone)]
+pub(super) struct Input {
+    pub(super) location: Location,
+    /// The format of a dataset.
+    pub(super) stored: Option<Format>,
+    pub(super) bytes: Option<u64>,
 }
 
-/// The input with this name: a dataset if one exists, otherwise a file.
-pub(super) async fn input_location(client: &Client, input: &OsStr) -> Result<Location, Failure> {
-    if input == "-" {
-        return Ok(Location::Pipe);
-    }
-    let name = input.as_encoded_bytes().to_vec();
-    let file = PathBuf::from(input);
-    if !name.contains(&b'/') && !name.is_empty() && client.dataset(name.clone()).info().await?.is_some() {
-        return Ok(Location::Dataset(name));
-    }
-    if file.exists() {
-        return Ok(Location::File(file));
-    }
-    let shown = file.display();
-    Err(Failure::new(Code::NotFound, format!("no dataset and no file is called `{shown}`")))
-}
-
-/// Where the output goes: the same kind as the input, and a path with a slash is always a file.
-pub(super) fn output_location(output: Option<&OsStr>, input: &Location) -> Location {
-    match output {
-        None => Location::Pipe,
-        Some(output) if output == "-" => Location::Pipe,
-        Some(output) => {
-            let name = output.as_encoded_bytes().to_vec();
-            let is_path = name.contains(&b'/');
-            match input {
-                Location::Dataset(_) if !is_path => Location::Dataset(name),
-                _ => Location::File(output.into()),
+impl Input {
+    /// The input with this name. Of a dataset and a file with one name, it is the file if the name has a slash.
+    pub(super) async fn find(client: &Client, typed: &OsStr) -> Result<Self, Failure> {
+        if typed == "-" {
+            return Ok(Self { location: Location::Pipe, stored: None, bytes: None });
+        }
+        let (typed_bytes, file) = (typed.as_encoded_bytes(), std::fs::metadata(typed));
+        let marked = typed_bytes.strip_prefix(DATASET).filter(|_| file.is_err());
+        let mut dataset = None;
+        for name in std::iter::once(typed_bytes).chain(marked) {
+            let is_name = (1..=MAX_KEY_BYTES).contains(&name.len()) && !(is_path(name) && file.is_ok());
+            if is_name && dataset.is_none() {
+                dataset = client.dataset(name).info().await?.map(|found| (name.to_vec(), found.summary));
+            }
+        }
+        let shown = printable(typed_bytes);
+        let is_file = file.as_ref().is_ok_and(|file| !file.is_dir());
+        if is_file && dataset.is_some() {
+            let both = format!("`{shown}` is both a dataset and a file");
+            if typed_bytes.contains(&b'/') {
+                note(&format!("{both}: reading the file; dataset:{shown} is the dataset"));
+                dataset = None;
+            } else {
+                note(&format!("{both}: reading the dataset; ./{shown} is the file"));
+            }
+        }
+        match (dataset, file) {
+            (Some((name, DatasetSummary { format, bytes, .. })), _) => {
+                Ok(Self { location: Location::Dataset(name), stored: Some(format), bytes: Some(bytes) })
+            }
+            (None, Ok(file)) => {
+                let bytes = file.is_file().then_some(file.len());
+                Ok(Self { location: Location::File(typed.into()), stored: None, bytes })
+            }
+            (None, Err(_)) => {
+                Err(Failure::new(Code::NotFound, format!("no dataset and no file is called `{shown}`")))
             }
         }
     }
+
+    /// The kind that its name tells.
+    pub(super) fn named_kind(&self) -> Kind {
+        Kind::of_name(self.location.name())
+    }
+}
+
+fn is_path(name: &[u8]) -> bool {
+    [&b"/"[..], b"./", b"../"].iter().any(|start| name.starts_with(start))
+}
+
+/// Where the output goes: the same kind as the input. A name with a slash is a file, unless the input is a dataset with
+/// a slash and there is no such directory.
+pub(super) fn output_location(output: Option<&OsStr>, input: &Location) -> Location {
+    let Some(output) = output.filter(|output| *output != "-" && *output != "/dev/stdout") else {
+        return Location::Pipe;
+    };
+    let (name, file) = (output.as_encoded_bytes(), Path::new(output));
+    if let Some(name) = name.strip_prefix(DATASET) {
+        return Location::Dataset(name.to_vec());
+    }
+    let is_dataset = match input {
+        Location::Dataset(input) if name.contains(&b'/') => {
+            input.contains(&b'/') && !is_path(name) && !file.parent().is_some_and(Path::is_dir)
+        }
+        Location::Dataset(_) => true,
+        Location::File(_) | Location::Pipe => false,
+    };
+    if is_dataset && file.is_file() {
+        note(&format!("writing the dataset `{0}`; ./{0} is the file of that name", printable(name)));
+    }
+    if is_dataset { Location::Dataset(name.to_vec()) } else { Location::File(file.into()) }
+}
+
+/// How records get to a job and back.
+pub(super) enum Passage<'a> {
+    /// The job reads this name as it is.
+    Direct(Vec<u8>),
+    /// See [`Converter::finish`].
+    Converted { inputs: &'a [Input], converter: Box<Converter>, are_rows: bool, format: Format },
+}
+
+/// What a job reads and writes.
+pub(super) struct Staged {
+    pub(super) from: Vec<u8>,
+    pub(super) into: Vec<u8>,
+    /// The format to write, if the input was converted.
+    pub(super) format: Option<Format>,
+}
+
+/// Runs a job that reads one dataset and writes another; names of temporary datasets begin with `prefix`. Also returns
+/// the output and its number of rows, if it is not as the job wrote it.
+pub(super) async fn with_datasets<T>(
+    client: &Client,
+    prefix: &str,
+    passage: Passage<'_>,
+    output: &Location,
+    job: impl AsyncFnOnce(Staged) -> Result<T, Failure>,
+) -> Result<(T, Option<(DatasetSummary, u64)>), Failure> {
+    if let Location::Dataset(name) = output
+        && client.dataset(name.clone()).info().await?.is_some()
+    {
+        return Err(DatasetError::Exists.into());
+    }
+    let id: u64 = rand::random();
+    let temporary = |what| format!("{prefix}{id:016x}/{what}").into_bytes();
+    // It may not exist. `dataset list` shows what cannot be removed now.
+    let remove = async |what| drop(client.dataset(temporary(what)).remove().await);
+    let made = async {
+        let (from, restorer) = match passage {
+            Passage::Direct(name) => (name, None),
+            Passage::Converted { inputs, converter, are_rows, format } => {
+                let (name, converter) = converted(client, inputs, *converter, temporary("input")).await?;
+                let restorer = converter.finish(are_rows, format);
+                (name, Some(restorer.map_err(|why| Failure::other(format!("{why}: no output was written")))?))
+            }
+        };
+        let into = match output {
+            Location::Dataset(name) if restorer.as_ref().is_none_or(Restorer::changes_nothing) => {
+                name.clone()
+            }
+            _ => temporary("output"),
+        };
+        let format = restorer.as_ref().map(|restorer| restorer.formats().0);
+        Ok((job(Staged { from, into, format }).await?, restorer))
+    };
+    let made: Result<_, Failure> = made.await;
+    remove("input").await;
+    let result = async {
+        let (summary, restorer) = made?;
+        Ok((summary, fetch(client, &temporary("output"), restorer, output).await?))
+    };
+    let result = result.await;
+    remove("output").await;
+    result
+}
+
+/// Writes the output from a temporary dataset, unless the job wrote it.
+async fn fetch(
+    client: &Client,
+    temporary: &[u8],
+    restorer: Option<Restorer>,
+    output: &Location,
+) -> Result<Option<(DatasetSummary, u64)>, Failure> {
+    let encoding = restorer.as_ref().map(Restorer::encoding).unwrap_or_default();
+    let mut restorer = restorer.filter(|restorer| !restorer.changes_nothing());
+    let (to, encoder) = match (output, &restorer) {
+        (Location::Dataset(_), None) => return Ok(None),
+        (Location::Dataset(name), Some(restorer)) => {
+            let writer = client.dataset(name.clone()).create(restorer.formats().1).await?;
+            (Destination::Dataset(Box::new(writer)), Encoder::default())
+        }
+        (Location::File(file), _) => {
+            let is_packed = file.extension().is_some_and(|ending| ending == "gz");
+            (Destination::file(file).await?, Encoder::new(encoding, is_packed))
+        }
+        (Location::Pipe, _) => {
+            let is_terminal = std::io::IsTerminal::is_terminal(&std::io::stdout());
+            let encoding = if is_terminal { Encoding::Plain } else { encoding };
+            (Destination::Stdout(tokio::io::stdout()), Encoder::new(encoding, false))
+        }
+    };
+    let written = deliver(client, temporary, to, restorer.as_mut(), encoder).await?;
+    Ok(restorer.map(|restorer| (written, restorer.rows)))
 }
 
 #[cfg(test)]
@@ -123,6 +242,12 @@ mod tests {
         assert_eq!(of("-", &file), Location::Pipe);
         assert_eq!(of("out", &dataset), Location::Dataset(b"out".to_vec()));
         assert_eq!(of("./out", &dataset), Location::File("./out".into()));
+        assert_eq!(of("logs/out", &dataset), Location::File("logs/out".into()));
+        assert_eq!(
+            of("logs/out", &Location::Dataset(b"logs/in".to_vec())),
+            Location::Dataset(b"logs/out".to_vec())
+        );
+        assert_eq!(of("dataset:a/b", &file), Location::Dataset(b"a/b".to_vec()));
         assert_eq!(of("out", &file), Location::File("out".into()));
         assert_eq!(of("out", &Location::Pipe), Location::File("out".into()));
     }

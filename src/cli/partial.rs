@@ -1,7 +1,8 @@
-//! A file that gets its name only when it is complete.
+//! A file that gets its name only when it is complete. It takes the place, the mode and the owner of the file that
+//! the name or its link means. A pipe or a device is written as it is.
 
 use std::ffi::OsString;
-use std::fs::{File, TryLockError};
+use std::fs::{File, Metadata, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -9,6 +10,8 @@ use tokio::io::AsyncWriteExt as _;
 
 /// Suffix of the file's name until the file is complete.
 const PARTIAL: &str = ".partial";
+/// Most links in a row, as in Linux.
+const MAX_LINKS: usize = 40;
 
 /// The mode of a file that only its owner reads and writes.
 #[cfg(unix)]
@@ -18,13 +21,15 @@ const PRIVATE: u32 = 0o600;
 #[derive(Debug)]
 pub(super) struct Partial {
     pub(super) file: tokio::fs::File,
+    /// The same as `whole` for a stream.
     path: PathBuf,
     whole: PathBuf,
+    replaced: Option<Metadata>,
     finished: bool,
 }
 
 impl Partial {
-    /// Creates the partial file of `whole`.
+    /// Creates the partial file of `whole`. Blocks the thread until a pipe has a reader.
     pub(super) fn create(whole: &Path) -> io::Result<Self> {
         Self::open(whole, false)
     }
@@ -35,17 +40,82 @@ impl Partial {
     }
 
     fn open(whole: &Path, is_private: bool) -> io::Result<Self> {
-        let mut name = OsString::from(whole);
+        let replaced = match std::fs::metadata(whole) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            found => Some(found?),
+        };
+        let target = followed(whole).filter(|_| replaced.as_ref().is_none_or(Metadata::is_file));
+        let Some(whole) = target else {
+            let file = File::options().append(true).open(whole)?.into();
+            return Ok(Self {
+                file,
+                path: whole.into(),
+                whole: whole.into(),
+                replaced: None,
+                finished: true,
+            });
+        };
+        let mut name = OsString::from(&whole);
         name.push(PARTIAL);
         let path = PathBuf::from(name);
-        let file = lock(&path, is_private)?;
-        Ok(Self { file: tokio::fs::File::from_std(file), path, whole: whole.to_owned(), finished: false })
+        let file = lock(&path, is_private || replaced.is_some())?.into();
+        let replaced = replaced.filter(|_| !is_private);
+        Ok(Self { file, path, whole, replaced, finished: false })
+    }
+
+    /// [`create`](Self::create), on another thread.
+    pub(super) async fn begin(whole: &Path) -> io::Result<Self> {
+        let whole = whole.to_owned();
+        tokio::task::spawn_blocking(move || Self::create(&whole)).await?
+    }
+
+    /// [`create_private`](Self::create_private), on another thread.
+    pub(super) async fn begin_private(whole: &Path) -> io::Result<Self> {
+        let whole = whole.to_owned();
+        tokio::task::spawn_blocking(move || Self::create_private(&whole)).await?
+    }
+
+    /// Whether it is a pipe or a device, which takes each write at once and cannot be synced.
+    pub(super) fn is_stream(&self) -> bool {
+        self.path == self.whole
+    }
+
+    /// Whether the file that it replaces has hard links.
+    pub(super) fn has_other_names(&self) -> bool {
+        self.replaced.as_ref().is_some_and(|replaced| names(replaced) > 1)
+    }
+
+    /// As [`finish`](Self::finish), but hard links get the new content too. That is not atomic.
+    pub(super) async fn finish_for_all_names(mut self) -> io::Result<()> {
+        if !self.has_other_names() {
+            return self.finish().await;
+        }
+        self.file.flush().await?;
+        self.file.sync_all().await?;
+        let mut whole = tokio::fs::File::create(&self.whole).await?;
+        // Meanwhile it may be the only copy.
+        self.finished = true;
+        let copy = async {
+            tokio::io::copy(&mut tokio::fs::File::open(&self.path).await?, &mut whole).await?;
+            whole.sync_all().await
+        };
+        let kept =
+            |error: io::Error| io::Error::other(format!("{error}; {} has all of it", self.path.display()));
+        copy.await.map_err(kept)?;
+        self.finished = false;
+        Ok(())
     }
 
     /// Syncs the file, then gives it its name.
     pub(super) async fn finish(mut self) -> io::Result<()> {
         // `sync_all` does not report the failure of an earlier write.
         self.file.flush().await?;
+        if self.is_stream() {
+            return Ok(());
+        }
+        if let Some(replaced) = &self.replaced {
+            take_rights(&self.file.try_clone().await?.into_std().await, replaced);
+        }
         self.file.sync_all().await?;
         tokio::fs::rename(&self.path, &self.whole).await?;
         self.finished = true;
@@ -67,14 +137,47 @@ impl Drop for Partial {
     }
 }
 
+/// The path at the end of any links, which need not exist; `None`: it is an open file of a process, as `/dev/fd/3` is.
+fn followed(path: &Path) -> Option<PathBuf> {
+    let mut path = path.to_owned();
+    for _ in 0..MAX_LINKS {
+        if path.starts_with("/proc") || path.starts_with("/dev/fd") {
+            return None;
+        }
+        let Ok(target) = std::fs::read_link(&path) else { break };
+        path = path.parent()?.join(target);
+    }
+    Some(path)
+}
+
+#[cfg(unix)]
+fn names(file: &Metadata) -> u64 {
+    std::os::unix::fs::MetadataExt::nlink(file)
+}
+
+#[cfg(not(unix))]
+fn names(_file: &Metadata) -> u64 {
+    1
+}
+
+/// Gives a file the owner, group and mode of another, as far as this user and the file system can.
+#[cfg(unix)]
+fn take_rights(file: &File, of: &Metadata) {
+    use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
+    let owned = fchown(file, Some(of.uid()), Some(of.gid())).or_else(|_| fchown(file, None, Some(of.gid())));
+    // Another group must not get the rights of that one.
+    let mode = of.mode() & if owned.is_ok() { 0o777 } else { 0o707 };
+    // FAT has no modes. The file stays private if this fails.
+    drop(file.set_permissions(std::fs::Permissions::from_mode(mode)));
+}
+
+#[cfg(not(unix))]
+fn take_rights(_file: &File, _of: &Metadata) {}
+
 /// Opens an empty file that no other process writes to, or takes over the file of a process that ended.
 fn lock(path: &Path, is_private: bool) -> io::Result<File> {
-    let mut options = File::options();
-    #[cfg(unix)]
-    if is_private {
-        std::os::unix::fs::OpenOptionsExt::mode(&mut options, PRIVATE);
-    }
     loop {
+        let mut options = if is_private { crate::private::file() } else { File::options() };
         let file = options.read(true).write(true).create(true).truncate(false).open(path)?;
         match file.try_lock() {
             Ok(()) => {}
@@ -164,5 +267,39 @@ mod tests {
         second.file.write_all(b"whole").await.expect("written");
         second.finish().await.expect("finished");
         assert_eq!((names(), std::fs::read(&whole).expect("read")), (1, b"whole".to_vec()));
+    }
+
+    #[cfg(unix)]
+    #[tokio::test]
+    async fn modes_links_and_pipes_stay_what_they_are() {
+        use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _, symlink};
+
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = |name: &str| directory.path().join(name);
+        let read = |name: &str| std::fs::read_to_string(path(name)).expect("read");
+        let write = async |name: &str, text: &str| {
+            let mut partial = Partial::begin(&path(name)).await.expect("created");
+            partial.file.write_all(text.as_bytes()).await.expect("written");
+            partial.finish_for_all_names().await.expect("finished");
+        };
+        symlink("real", path("link")).expect("a link");
+        write("link", "first").await;
+        for mode in [0o600, 0o444, 0o664] {
+            std::fs::set_permissions(path("real"), std::fs::Permissions::from_mode(mode)).expect("a mode");
+            write("link", "second").await;
+            assert_eq!(std::fs::metadata(path("real")).expect("a file").mode() & 0o777, mode);
+        }
+        assert!(path("link").is_symlink() && read("real") == "second");
+
+        std::fs::hard_link(path("real"), path("twin")).expect("a link");
+        write("real", "third").await;
+        assert_eq!(read("twin"), "third");
+
+        let made = std::process::Command::new("mkfifo").arg(path("pipe")).status();
+        assert!(made.expect("it runs").success());
+        let (piped, ()) = tokio::join!(tokio::fs::read_to_string(path("pipe")), write("pipe", "fourth"));
+        assert_eq!(piped.expect("read"), "fourth");
+        assert!(std::fs::metadata(path("pipe")).expect("a pipe").file_type().is_fifo());
+        assert_eq!(std::fs::read_dir(directory.path()).expect("a directory").count(), 4);
     }
 }

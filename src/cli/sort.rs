@@ -1,6 +1,7 @@
 //! `sort`: sorts a dataset or a file on all nodes at once.
 
 use std::ffi::OsString;
+use std::io::{self, IsTerminal as _};
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -10,14 +11,15 @@ use super::command::Command;
 use super::connect::{Client, Target, connect};
 use super::copy::{interrupted, summary_json};
 use super::exit::{Code, Failure};
-use super::location::{input_location, output_location, with_datasets};
+use super::location::{Input, Location, Passage, Staged, output_location, with_datasets};
 use super::progress::bar;
-use super::render::Output;
+use super::render::{Output, note};
+use super::table::{TableOptions, format_of_rows};
 use super::units;
-use crate::dataset::Format;
 use crate::jobs::{SortError, SortProgress, SortStage, SortSummary};
 use crate::report::plural::counted;
 use crate::sort::{Key, Order};
+use crate::table::{By, Compare, Converter, Purpose, Reading};
 
 /// Name prefix of the temporary datasets of `sort`.
 const TEMPORARY: &str = ".sort/";
@@ -28,23 +30,33 @@ const TEMPORARY: &str = ".sort/";
 Examples:
   roundtable sort words --output sorted-words
   roundtable sort big.txt --output sorted.txt
-  roundtable sort people.csv --as csv --by 3 --numeric
+  roundtable sort people.csv --header --by 3 --numeric
+  roundtable sort sales.csv --by city --by amount:nr
 
-INPUT is a dataset if one of that name exists, otherwise a file; `-` is standard input. OUTPUT is of the \
-same kind as INPUT; a path with a slash is always a file. The order is that of `sort` in the C locale.")]
+INPUT is a dataset if one of that name exists, otherwise a file. OUTPUT is of the same kind as INPUT. \
+./NAME is always a file, and dataset:NAME a dataset. Lines get the order of `sort` in the C locale. The input may \
+be UTF-16 or gzip; the output keeps its encoding and line ends, and is gzip if its name ends with .gz.")]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
 pub(super) struct Sort {
-    /// A dataset, a file, or `-`
-    input: OsString,
+    /// Datasets or files; by default `-`, standard input
+    #[arg(value_name = "INPUT", default_value = "-", hide_default_value = true)]
+    inputs: Vec<OsString>,
     /// A dataset or a file; by default standard output
     #[arg(long, short)]
     output: Option<OsString>,
-    /// Compare a field (2), fields (2-3), or bytes (bytes:1-10), counted from 1; by default the whole record
+    /// Compare a field (2), fields (2-3) or bytes (bytes:1-10), counted from 1, or a column of the header (amount);
+    /// by default the whole record. Repeatable; letters after a colon are options for this key alone (amount:nr)
     #[arg(long, value_name = "FIELDS")]
-    by: Option<Key>,
-    /// Compare as numbers
+    by: Vec<By>,
+    /// Compare as numbers; in a table, a cell with anything else is an error
     #[arg(long, short)]
     numeric: bool,
+    /// Compare as numbers that may have exponents; anything else comes first
+    #[arg(long, short, conflicts_with = "numeric")]
+    general_numeric: bool,
+    /// Compare small letters as capitals
+    #[arg(long, short = 'f')]
+    ignore_case: bool,
     /// Sort in reverse
     #[arg(long, short)]
     reverse: bool,
@@ -54,39 +66,79 @@ pub(super) struct Sort {
     /// Keep records with equal keys in the order of the input
     #[arg(long, short)]
     stable: bool,
-    /// The kind of records in a file: lines, records or csv
-    #[arg(long = "as", value_name = "RECORDS", default_value = "lines")]
-    records: Format,
+    #[command(flatten)]
+    table: TableOptions,
 }
 
 impl Command for Sort {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
         let client = &session.client;
-        let input = input_location(client, &self.input).await?;
-        let to = output_location(self.output.as_deref(), &input);
+        let mut inputs = Vec::new();
+        for name in &self.inputs {
+            inputs.push(Input::find(client, name).await?);
+        }
+        if self.inputs == ["-"] && io::stdin().is_terminal() {
+            note("reading lines from the terminal: Ctrl-D ends them");
+        }
+        let to = output_location(
+            self.output.as_deref(),
+            inputs.first().map_or(&Location::Pipe, |it| &it.location),
+        );
+        let reading = self.table.reading(&inputs, &self.by, true)?;
+        let (order, converter) = self.plan(reading);
+        let format = format_of_rows(reading, &inputs);
+        let passage =
+            Passage::Converted { inputs: &inputs, converter: converter.into(), are_rows: true, format };
         let start = Instant::now();
-        let sort = async |from: Vec<u8>, into: Vec<u8>| self.sort(client, &from, &into).await;
-        let summary = with_datasets(client, TEMPORARY, &input, self.records, &to, sort).await?;
+        let sort = async |staged| Self::sort(client, staged, order).await;
+        let (mut summary, restored) = with_datasets(client, TEMPORARY, passage, &to, sort).await?;
+        if let Some((output, rows)) = restored {
+            (summary.output, summary.dropped) = (output, summary.records.saturating_sub(rows));
+        }
         let json = json(&summary, start.elapsed().as_secs_f64());
         to.report(output, text(&summary, start), json)
     }
 }
 
 impl Sort {
-    fn order(&self) -> Order {
-        Order {
-            key: self.by.unwrap_or_default(),
-            numeric: self.numeric,
-            reverse: self.reverse,
-            unique: self.unique,
-            stable: self.stable,
+    /// The order in which the nodes sort, and what makes their records.
+    fn plan(&self, reading: Reading) -> (Order, Converter) {
+        let Self { numeric, reverse, unique, stable, .. } = *self;
+        let compare = match (self.general_numeric, numeric, self.ignore_case) {
+            (true, ..) => Compare::General,
+            (_, true, _) => Compare::Numbers,
+            (.., true) => Compare::Folded,
+            _ => Compare::Bytes,
+        };
+        let mut by = if self.by.is_empty() { vec![By::of(Key::Whole)] } else { self.by.clone() };
+        for by in &mut by {
+            by.compare = if by.compare == Compare::Bytes { compare } else { by.compare };
         }
+        if let [
+            By {
+                key: Some(key), compare: compare @ (Compare::Bytes | Compare::Numbers), reverse: false, ..
+            },
+        ] = by[..]
+            && reading.is_plain()
+        {
+            let order = Order { key, numeric: compare == Compare::Numbers, reverse, unique, stable };
+            return (order, Converter::new(reading, Purpose::Lines, by));
+        }
+        // Rows are compared as a whole anyway, after their keys.
+        by.retain(|by| *by != By::of(Key::Whole) || unique || stable);
+        for by in &mut by {
+            by.reverse &= !reverse;
+        }
+        (
+            Order { reverse, ..Order::default() },
+            Converter::new(reading, Purpose::Sort { stable, unique, reverse }, by),
+        )
     }
 
-    async fn sort(&self, client: &Client, from: &[u8], into: &[u8]) -> Result<SortSummary, Failure> {
+    async fn sort(client: &Client, staged: Staged, order: Order) -> Result<SortSummary, Failure> {
         let bar = bar("{bar:40} {percent:>3}% {msg}, {bytes_per_sec}, {eta} left");
-        let sort = client.sort(from, into, self.order());
+        let sort = client.sort(staged.from, staged.into, order);
         let progress = |progress: SortProgress| {
             let (stage, before) = match progress.stage {
                 SortStage::Sampling => ("sampling", 0),
@@ -150,11 +202,11 @@ mod tests {
     #[test]
     fn whole_records_are_compared_unless_the_caller_says_otherwise() {
         let sort = parsed::<Sort>("words").expect("valid");
-        assert_eq!((sort.order(), sort.output), (Order::default(), None));
-        let sort = parsed::<Sort>("people.csv --as csv --by 3 -nru --output sorted").expect("valid");
+        assert_eq!((sort.plan(Reading::default()).0, sort.output), (Order::default(), None));
+        let sort = parsed::<Sort>("people --by 3 -nru --output sorted").expect("valid");
         let key = Key::Fields { first: 3, last: 3 };
         let order = Order { key, numeric: true, reverse: true, unique: true, stable: false };
-        assert_eq!((sort.order(), sort.output), (order, Some("sorted".into())));
+        assert_eq!((sort.plan(Reading::default()).0, sort.output), (order, Some("sorted".into())));
         assert!(parsed::<Sort>("words --by 0").expect_err("no key").contains("bytes:1-10"));
     }
 }

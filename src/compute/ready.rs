@@ -3,7 +3,8 @@
 //! | name | arguments | output |
 //! |---|---|---|
 //! | `count` | | the number of records, even if it is 0 |
-//! | `word-count` | | each word (separated by whitespace), a tab, and its number of occurrences |
+//! | `word-count` | | each word (between Unicode's spaces), a tab, and its number of occurrences |
+//! | `word-count` | `unicode` | the same by Unicode's word boundaries, without punctuation; also called `unicode-words` |
 //! | `frequency` | \[FIELD\] | each record, or each value of that field, a tab, and its number of occurrences |
 //! | `top` | N \[FIELD\] | the N records with the greatest number in that field (default: the last), greatest first |
 //! | `distinct` | | each record once |
@@ -14,6 +15,7 @@
 use std::cmp::Reverse;
 
 use memchr::memmem::Finder;
+use unicode_segmentation::UnicodeSegmentation as _;
 
 use super::batch::{Groups, Pairs, Records};
 use super::long::LongGroup;
@@ -24,6 +26,7 @@ use crate::sort::Order;
 
 /// Version of all these programs.
 const VERSION: u32 = 1;
+const UNICODE_WORDS: &str = "unicode-words";
 /// Largest N of `top`.
 const MAX_TOP: usize = 1000;
 
@@ -31,10 +34,8 @@ const MAX_TOP: usize = 1000;
 pub fn programs() -> Vec<Program> {
     vec![
         Program::from_executable("count", VERSION, Count),
-        counting(Program::new("word-count", VERSION).map(|record, out| {
-            let words = record.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
-            words.for_each(|word| out.pair(word, &ONE));
-        })),
+        counting(Program::new("word-count", VERSION).map(words)),
+        counting(Program::new(UNICODE_WORDS, VERSION).map(unicode_words)),
         counting(Program::new("frequency", VERSION).map(frequency)),
         Program::from_executable("top", VERSION, Top),
         Program::new("distinct", VERSION)
@@ -42,6 +43,13 @@ pub fn programs() -> Vec<Program> {
             .reduce(|record, _, out: &mut RecordSink<'_>| out.record(record)),
         Program::from_executable("grep", VERSION, Grep),
     ]
+}
+
+/// The program that does the work of a call. A node that is too old for an argument would ignore it, but gets no task
+/// of a program that it lacks.
+pub(crate) fn specialised(name: &str, arguments: &[impl AsRef<[u8]>]) -> Option<&'static str> {
+    matches!(arguments, [only] if name == "word-count" && only.as_ref() == b"unicode")
+        .then_some(UNICODE_WORDS)
 }
 
 const ONE: [u8; 8] = 1u64.to_le_bytes();
@@ -58,6 +66,37 @@ fn counting(program: Program) -> Program {
     program
         .combine(|_, values, value| value.extend_from_slice(&sum(values).to_le_bytes()))
         .reduce(|key, values, out| out.record(&[key, format!("\t{}", sum(values)).as_bytes()].concat()))
+}
+
+fn words(record: &[u8], out: &mut PairSink<'_>) {
+    if out.argument(0).is_some() {
+        return out.fail("the only argument of `word-count` is `unicode`");
+    }
+    let mut count = |word: &[u8]| {
+        if !word.is_empty() {
+            out.pair(word, &ONE);
+        }
+    };
+    if record.is_ascii() {
+        return record.split(|byte| matches!(byte, b' ' | b'\t'..=b'\r')).for_each(count);
+    }
+    // Bytes that are not UTF-8 belong to their word.
+    let (mut start, mut offset) = (0, 0);
+    for chunk in record.utf8_chunks() {
+        for (at, space) in chunk.valid().match_indices(char::is_whitespace) {
+            count(&record[start..offset + at]);
+            start = offset + at + space.len();
+        }
+        offset += chunk.valid().len() + chunk.invalid().len();
+    }
+    count(&record[start..]);
+}
+
+fn unicode_words(record: &[u8], out: &mut PairSink<'_>) {
+    match str::from_utf8(record) {
+        Ok(text) => text.unicode_words().for_each(|word| out.pair(word.as_bytes(), &ONE)),
+        Err(_) => out.fail("the text is not UTF-8: convert it, or count without `unicode`"),
+    }
 }
 
 fn frequency(record: &[u8], out: &mut PairSink<'_>) {

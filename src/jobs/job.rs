@@ -357,7 +357,12 @@ impl<R: Rpc> Job<R> {
         output: Option<&[u8]>,
         mut progress: impl FnMut(JobProgress) + Send,
     ) -> Result<(Vec<Reduced>, JobSummary, Format), JobError> {
-        let named = self.program.clone()?;
+        let mut named = self.program.clone()?;
+        if let ProgramRef::Named { name, version: None | Some(1) } = &mut named
+            && let Some(other) = crate::compute::ready::specialised(name, &self.arguments)
+        {
+            other.clone_into(name);
+        }
         self.check()?;
         let source = self.source().await?;
         let transfer = BlockTransfer::new(self.client.clone()).await?;

@@ -3,6 +3,7 @@
 //! Everything that reads a user's text reads it through a [`Reader`], and so gets the same bytes for all these forms.
 //! Text in any other encoding passes unchanged: its line ends, separators and digits are those of ASCII.
 
+mod encoder;
 #[cfg(test)]
 pub(crate) mod tests;
 mod utf16;
@@ -13,6 +14,7 @@ use std::path::Path;
 
 use flate2::read::MultiGzDecoder;
 
+pub(crate) use encoder::Encoder;
 use utf16::Utf16;
 
 /// Bytes read at once.
@@ -65,6 +67,8 @@ impl Encoding {
 /// Unpacks and decodes a text while it is read. Never waits for more than the line that it is asked for.
 pub(crate) struct Reader<'a> {
     decoded: BufReader<Box<dyn Read + Send + 'a>>,
+    encoding: Encoding,
+    is_packed: bool,
 }
 
 impl<'a> Reader<'a> {
@@ -75,7 +79,8 @@ impl<'a> Reader<'a> {
     pub(crate) fn new(source: impl Read + Send + 'a) -> io::Result<Self> {
         let mut source: Box<dyn Read + Send + 'a> = Box::new(source);
         let mut head = first_bytes(&mut source)?;
-        if head.starts_with(GZIP) {
+        let is_packed = head.starts_with(GZIP);
+        if is_packed {
             source = Box::new(Unpacked(MultiGzDecoder::new(Cursor::new(head).chain(source))));
             head = first_bytes(&mut source)?;
         }
@@ -90,7 +95,16 @@ impl<'a> Reader<'a> {
             Encoding::Utf16Le => Box::new(Utf16::new(text, u16::from_le_bytes)),
             Encoding::Utf16Be => Box::new(Utf16::new(text, u16::from_be_bytes)),
         };
-        Ok(Self { decoded: BufReader::with_capacity(READ_BYTES, decoded) })
+        Ok(Self { decoded: BufReader::with_capacity(READ_BYTES, decoded), encoding, is_packed })
+    }
+
+    pub(crate) fn encoding(&self) -> Encoding {
+        self.encoding
+    }
+
+    /// Whether the text differs from the bytes of its source.
+    pub(crate) fn is_decoded(&self) -> bool {
+        self.is_packed || self.encoding != Encoding::Plain
     }
 
     /// The next line, without its LF or CRLF; `None` at the end.

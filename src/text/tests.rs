@@ -51,6 +51,18 @@ fn every_form_gives_the_same_lines_in_pieces_of_any_size() {
 }
 
 #[test]
+fn a_text_is_saved_as_it_came() {
+    for bytes in saved("北京\n🦀\n") {
+        let reader = Reader::new(bytes.as_slice()).unwrap();
+        let mut encoder = Encoder::new(reader.encoding(), reader.is_packed);
+        let pieces = ["北京\n", "🦀\n"].map(|line| encoder.encode(line.as_bytes()).unwrap());
+        let again = [pieces.concat(), encoder.finish().unwrap()].concat();
+        assert_eq!(all(&again).unwrap(), "北京\n🦀\n".as_bytes());
+        assert!(again == bytes || reader.is_packed && again.starts_with(GZIP));
+    }
+}
+
+#[test]
 fn other_bytes_pass_unchanged() {
     for bytes in [&b""[..], b"\xff", b"Zo\xeb\r\n", b"one\0two\n\0three\0"] {
         assert_eq!(all(bytes).unwrap(), bytes);

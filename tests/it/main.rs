@@ -37,6 +37,7 @@ mod released;
 mod skew;
 mod sorting;
 mod swarm;
+mod tables;
 #[cfg(feature = "wasm")]
 mod uploaded_programs;
 #[cfg(feature = "wasm")]

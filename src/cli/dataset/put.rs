@@ -10,10 +10,10 @@ use crate::cli::connect::{Target, connect};
 use crate::cli::copy::{open, timed_json, upload};
 use crate::cli::exit::Failure;
 use crate::cli::input::Key;
-use crate::cli::render::Output;
+use crate::cli::render::{Output, note};
 use crate::cli::units;
-use crate::dataset::Format;
 use crate::report::plural::counted;
+use crate::table::Kind;
 
 /// Write a dataset
 #[derive(Debug, Args)]
@@ -32,9 +32,9 @@ pub(super) struct Put {
     /// The file to write; `-` reads standard input
     file: PathBuf,
     /// The kind of records: lines, records (each after its length, 32 bits little endian), or csv (a line end within
-    /// double quotes does not end a record)
+    /// double quotes does not end a record; also for tabs and semicolons)
     #[arg(long = "as", value_name = "RECORDS", default_value = "lines")]
-    records: Format,
+    records: Kind,
 }
 
 impl Command for Put {
@@ -42,7 +42,14 @@ impl Command for Put {
         let input = open(&self.file).await?;
         let session = connect(target).await?;
         let start = Instant::now();
-        let summary = upload(&session.client, input, &self.name.0, self.records).await?;
+        let summary = upload(&session.client, input, &self.name.0, self.records.format()).await?;
+        let is_table = |name: &[u8]| Kind::of_name(name).is_table();
+        if self.records == Kind::Lines
+            && is_table(self.file.as_os_str().as_encoded_bytes())
+            && !is_table(&self.name.0)
+        {
+            note("stored as lines: `sort` and `job run` read it as a table with `--as csv`");
+        }
         let took = start.elapsed();
         output.answer(
             || {
@@ -64,9 +71,9 @@ mod tests {
     #[test]
     fn records_are_lines_unless_the_caller_says_otherwise() {
         let put = parsed::<Put>("words -").expect("valid");
-        assert_eq!((put.name.0.as_slice(), put.records), (&b"words"[..], Format::Lines));
+        assert_eq!((put.name.0.as_slice(), put.records), (&b"words"[..], Kind::Lines));
         let put = parsed::<Put>("people people.csv --as csv").expect("valid");
-        assert_eq!((put.file, put.records), (PathBuf::from("people.csv"), Format::Csv));
+        assert_eq!((put.file, put.records), (PathBuf::from("people.csv"), Kind::Csv));
         assert!(parsed::<Put>("words - --as xml").expect_err("no format").contains("lines"));
     }
 }

@@ -1,5 +1,6 @@
 //! `job`: programs that run where the data is.
 
+mod builtin;
 mod run;
 
 use clap::{Args, Subcommand};

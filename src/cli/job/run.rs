@@ -11,13 +11,15 @@ use indicatif::ProgressBar;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use super::builtin::Call;
 use crate::cli::command::Command;
 use crate::cli::connect::{Target, connect};
 use crate::cli::copy::{interrupted, summary_json};
 use crate::cli::exit::{Code, Failure};
-use crate::cli::location::{Location, input_location, output_location, with_datasets};
+use crate::cli::location::{Input, Location, Passage, Staged, output_location, with_datasets};
 use crate::cli::progress::bar;
 use crate::cli::render::Output;
+use crate::cli::table::TableOptions;
 use crate::cli::units::{self, parse_bytes, parse_positive_duration};
 use crate::compute::{Limits, MAX_COMPONENT_BYTES, ProgramName};
 use crate::dataset::Format;
@@ -36,15 +38,15 @@ Examples:
   roundtable job run top --arg 10 --arg 2 --input counts    ten most frequent
   roundtable job run grep --arg error --input log.txt
   roundtable job run frequency --arg 2 --keys user/         by the second field
+  roundtable job run frequency --arg city --input people.csv
   roundtable job run ./job.wasm --input text --output counts
 
-Every node has these programs: count; word-count; frequency [FIELD]; top N [FIELD]; distinct; grep TEXT. \
+Every node has these programs: count; word-count [unicode]; frequency [FIELD]; top N [FIELD]; distinct; grep TEXT. \
+FIELD is a number, or a name in the header. `unicode` finds words by Unicode's rules, also in text without spaces. \
 A process that embeds a node can register others (NodeBuilder::program). A WebAssembly component is \
 uploaded as the dataset .program/HASH; it can only read its input and write its output.
 
-INPUT is a dataset if one of that name exists, otherwise a file; `-` is standard input. OUTPUT is of the \
-same kind as INPUT; a path with a slash is always a file. Exit code 3: no such input, or no node has the \
-program.")]
+INPUT and OUTPUT are as in `roundtable sort`. Exit code 3: no such input, or no node has the program.")]
 pub(super) struct Run {
     /// The program's name, or name@version; or a WebAssembly file: FILE.wasm, or a path with a slash
     #[arg(value_parser = parse_program)]
@@ -53,7 +55,7 @@ pub(super) struct Run {
     #[arg(long, short, required_unless_present = "keys")]
     input: Option<OsString>,
     /// Read all keys that begin with PREFIX instead; a record is key, tab, value
-    #[arg(long, value_name = "PREFIX", conflicts_with = "input")]
+    #[arg(long, value_name = "PREFIX", conflicts_with_all = ["input", "separator", "header", "decimal"])]
     keys: Option<OsString>,
     /// A dataset or a file; by default standard output
     #[arg(long, short)]
@@ -61,9 +63,8 @@ pub(super) struct Run {
     /// An argument for the program (repeatable)
     #[arg(long = "arg", value_name = "TEXT", allow_hyphen_values = true)]
     arguments: Vec<OsString>,
-    /// The kind of records in a file: lines, records or csv
-    #[arg(long = "as", value_name = "RECORDS", default_value = "lines")]
-    records: Format,
+    #[command(flatten)]
+    table: TableOptions,
     /// The kind of records in the output; by default that of the input, and lines for keys
     #[arg(long = "output-as", value_name = "RECORDS")]
     output_records: Option<Format>,
@@ -130,19 +131,29 @@ impl Command for Run {
         let program = self.program.find()?;
         let session = connect(target).await?;
         let client = &session.client;
-        let input = match (&self.keys, &self.input) {
-            // Keys are in the swarm, as a dataset is.
-            (Some(prefix), _) => Location::Dataset(prefix.clone().into_encoded_bytes()),
-            (None, input) => input_location(client, input.as_deref().unwrap_or_default()).await?,
+        let inputs = match &self.input {
+            Some(input) => vec![Input::find(client, input).await?],
+            None => Vec::new(),
         };
-        let to = output_location(self.output.as_deref(), &input);
+        // Keys are in the swarm, as a dataset is.
+        let keys = Location::Dataset(Vec::new());
+        let to =
+            output_location(self.output.as_deref(), inputs.first().map_or(&keys, |input| &input.location));
+        let name = if let Found::Named(name) = &program { name.as_str() } else { "" };
+        let mut call = Call::new(name, &self.arguments);
+        let passage = match &self.keys {
+            Some(prefix) => Passage::Direct(prefix.clone().into_encoded_bytes()),
+            None => call.passage(&self.table, &inputs, self.output_records)?,
+        };
         let start = Instant::now();
         let job = match program {
             Found::Named(name) => client.job(&name),
             Found::Component(component) => client.job_of(client.upload(component).await?),
         };
-        let compute = async |from, into| self.compute(job, from, into).await;
-        let summary = with_datasets(client, TEMPORARY, &input, self.records, &to, compute).await?;
+        let job = call.arguments.into_iter().fold(job, Job::argument);
+        let compute = async |staged| self.compute(job, staged).await;
+        let (mut summary, restored) = with_datasets(client, TEMPORARY, passage, &to, compute).await?;
+        summary.output = restored.map(|(output, _)| output).or(summary.output);
         let json = json(&summary, start.elapsed().as_secs_f64());
         to.report(output, text(&summary, start), json)
     }
@@ -158,20 +169,18 @@ impl Run {
         }
     }
 
-    /// The job with its input, output, arguments and limits.
-    fn described(&self, job: Job<Net>, from: Vec<u8>, into: Vec<u8>) -> Job<Net> {
+    /// The job with its input, output and limits.
+    fn described(&self, job: Job<Net>, Staged { from, into, format }: Staged) -> Job<Net> {
         let job = job.limits(self.limits()).output(into);
         let job = if self.keys.is_some() { job.keys(from) } else { job.input(from) };
-        let job = self.output_records.into_iter().fold(job, Job::format);
-        let arguments = self.arguments.iter().map(|argument| argument.clone().into_encoded_bytes());
-        arguments.fold(job, Job::argument)
+        format.or(self.output_records).into_iter().fold(job, Job::format)
     }
 
-    async fn compute(&self, job: Job<Net>, from: Vec<u8>, into: Vec<u8>) -> Result<JobSummary, Failure> {
+    async fn compute(&self, job: Job<Net>, staged: Staged) -> Result<JobSummary, Failure> {
         let bar = bar("{bar:40} {percent:>3}% {msg}");
         bar.set_message("asking for the program");
         let start = Instant::now();
-        let job = self.described(job, from, into);
+        let job = self.described(job, staged);
         let summary = tokio::select! {
             summary = job.run(|progress| show(&bar, &progress, start)) => summary.map_err(Failure::from),
             _ = tokio::signal::ctrl_c() => Err(interrupted()),

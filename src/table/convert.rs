@@ -1,0 +1,364 @@
+//! Turns the rows of inputs into the records of a dataset.
+
+use std::io::Read;
+
+use memchr::{memchr, memchr_iter, memchr3};
+
+use super::key::{self, By, Compare, Part};
+use super::layout::{self, SAMPLED_ROWS};
+use super::restore::{Form, Restorer};
+use super::rows::{Cut, LineEnd, READ_BYTES, Row, Rows, Syntax};
+use super::{Kind, Purpose, Reading, shown};
+use crate::dataset::{Format, MAX_RECORD_BYTES};
+use crate::sort::Key;
+use crate::text::{Encoding, Reader};
+
+type Source<'a> = Rows<Box<dyn Read + 'a>>;
+
+/// Call [`read`](Self::read) for each input, then [`finish`](Self::finish). Errors and notes are sentences for users.
+#[derive(Debug, Clone)]
+pub(crate) struct Converter {
+    reading: Reading,
+    purpose: Purpose,
+    by: Vec<By>,
+    /// Known from the first input that is not empty.
+    form: Option<Form>,
+    names: Vec<Vec<u8>>,
+    parts: Vec<Part>,
+    /// Rows so far, without headers and empty rows.
+    rows: u64,
+    /// The first row with more cells than the header.
+    wide: Option<u64>,
+    scratch: Vec<u8>,
+    notes: Vec<String>,
+}
+
+impl Converter {
+    /// Without `by`, a sort compares whole rows, and [`Purpose::Rank`] takes the last column.
+    pub(crate) fn new(reading: Reading, purpose: Purpose, by: Vec<By>) -> Self {
+        let (names, parts, scratch, notes) = Default::default();
+        Self { reading, purpose, by, form: None, names, parts, rows: 0, wide: None, scratch, notes }
+    }
+
+    /// The format of the converted records.
+    pub(crate) fn format(&self) -> Format {
+        let is_as_read = matches!(self.purpose, Purpose::Rows | Purpose::Lines);
+        if is_as_read && self.reading.kind.format() == Format::Lines {
+            Format::Lines
+        } else {
+            Format::Records
+        }
+    }
+
+    /// Whether nodes can work on a dataset as it is. Reads only as far as it takes to tell.
+    ///
+    /// # Errors
+    /// As [`read`](Self::read).
+    pub(crate) fn takes_as_it_is(
+        &mut self,
+        format: Format,
+        source: impl Read + Send,
+    ) -> Result<bool, String> {
+        if !matches!(self.purpose, Purpose::Rows | Purpose::Lines)
+            || !self.reading.is_plain()
+            || format != self.format()
+        {
+            return Ok(false);
+        }
+        let (mut rows, encoding, is_decoded) = self.open(source)?;
+        let is_unix = layout::line_end(&rows, Syntax::Lines) == LineEnd::Lf
+            && (self.purpose == Purpose::Lines || memchr(b'\r', rows.ahead()).is_none());
+        if is_decoded || format == Format::Lines && !is_unix {
+            return Ok(false);
+        }
+        let cut = self.begin(&mut rows, encoding)?;
+        while !self.has_seen_all()
+            && let Some(row) = rows.next(cut)?
+        {
+            self.convert(row, &mut Vec::new())?;
+        }
+        Ok(true)
+    }
+
+    /// Reads an input, and passes its records to `emit`, many at once, until that returns `false`.
+    ///
+    /// # Errors
+    /// If the input cannot be read, or not in one way only.
+    pub(crate) fn read(
+        &mut self,
+        source: impl Read + Send,
+        mut emit: impl FnMut(Vec<u8>) -> bool,
+    ) -> Result<(), String> {
+        let (mut rows, encoding, _) = self.open(source)?;
+        if rows.ahead().is_empty() {
+            return Ok(());
+        }
+        let cut = self.begin(&mut rows, encoding)?;
+        let is_as_read = self.format() == Format::Lines && self.reading.is_plain() && cut.end != LineEnd::Cr;
+        let mut records = Vec::with_capacity(2 * READ_BYTES);
+        loop {
+            if is_as_read && self.has_seen_all() {
+                records.extend_from_slice(rows.plain_lines(cut.end));
+            }
+            let Some(row) = rows.next(cut)? else { break };
+            self.convert(row, &mut records).map_err(|why| format!("line {}: {why}", row.line))?;
+            if records.len() >= READ_BYTES / 2
+                && !emit(std::mem::replace(&mut records, Vec::with_capacity(2 * READ_BYTES)))
+            {
+                return Ok(());
+            }
+        }
+        emit(records);
+        if let Some(line) = self.wide.take() {
+            self.notes
+                .push(format!("line {line} has more cells than the header: is a separator not in quotes?"));
+        }
+        let Syntax::Table(separator) = cut.syntax else { return Ok(()) };
+        for (count, first) in self.parts.iter_mut().filter_map(|part| part.strays.take()) {
+            self.notes.push(format!("what is not a number counts as the lowest: {first}, {count} in all"));
+        }
+        self.parts.iter().try_for_each(|part| part.check(separator))
+    }
+
+    /// Takes what the user should know about the last input.
+    pub(crate) fn notes(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.notes)
+    }
+
+    /// Returns what turns the result into records of this format. If they `are_rows` of the input, they get its header,
+    /// encoding and line ends.
+    ///
+    /// # Errors
+    /// If no row had one of the fields.
+    pub(crate) fn finish(self, are_rows: bool, format: Format) -> Result<Restorer, String> {
+        let missing = self.parts.iter().find(|part| !part.is_seen && self.rows > 0);
+        if let (Some(Part { key: Key::Fields { first, .. }, .. }), Some(form)) = (missing, &self.form) {
+            let between = match form.syntax {
+                Syntax::Table(byte) | Syntax::Separated(byte) => {
+                    format!("{} (-t names another separator)", shown(&[byte]))
+                }
+                Syntax::Lines | Syntax::Records => "spaces and tabs (`--as csv` reads a table)".to_owned(),
+            };
+            return Err(format!("no record has a field {first}: fields are separated by {between}"));
+        }
+        let inverted = self.parts.iter().map(|part| part.is_inverted).collect();
+        let form = self.form.clone().filter(|_| are_rows).unwrap_or_default();
+        // Nodes write the format themselves, unless it could cut a row in two.
+        let is_final = self.format() == self.reading.kind.format() && form.adds_nothing(self.purpose);
+        let from = if is_final { format } else { self.format() };
+        Ok(Restorer::new(self.purpose, inverted, form, (from, format)))
+    }
+
+    /// The rows of an input, its encoding, and whether they differ from its bytes.
+    fn open<'a>(&self, source: impl Read + Send + 'a) -> Result<(Source<'a>, Encoding, bool), String> {
+        let opened = if self.reading.kind == Kind::Records {
+            Source::new(Box::new(source)).map(|rows| (rows, Encoding::Plain, false))
+        } else {
+            Reader::new(source).and_then(|text| {
+                let (encoding, is_decoded) = (text.encoding(), text.is_decoded());
+                Ok((Source::new(Box::new(text))?, encoding, is_decoded))
+            })
+        };
+        opened.map_err(|error| error.to_string())
+    }
+
+    /// Finds the form of an input, and reads what stands above its first row.
+    fn begin(&mut self, rows: &mut Source<'_>, encoding: Encoding) -> Result<Cut, String> {
+        let declared = layout::declared(rows.ahead()).filter(|_| self.reading.kind.is_table());
+        let syntax = self.syntax(rows, declared)?;
+        let is_table = matches!(syntax, Syntax::Table(_));
+        let end = layout::line_end(rows, syntax);
+        let is_exact = !is_table && matches!(self.purpose, Purpose::Lines | Purpose::Sort { .. });
+        let cut = Cut { syntax, end: if end == LineEnd::Lf && !is_exact { LineEnd::CrLf } else { end } };
+        let mut top = Vec::new();
+        if declared.is_some() {
+            top.extend(rows.next(cut)?.map(|row| row.bytes.to_vec()));
+        }
+        let (above, width) = self.find_header(rows, cut);
+        let mut names = Vec::new();
+        for _ in 0..above {
+            let Some(row) = rows.next(cut)? else { break };
+            names = row.cells().map(|name| name.to_vec()).collect();
+            top.push(row.bytes.to_vec());
+        }
+        if let Some(form) = &mut self.form {
+            let same =
+                |(one, other): (&Vec<u8>, &Vec<u8>)| layout::is_called(one, &String::from_utf8_lossy(other));
+            if form.syntax != syntax {
+                return Err(
+                    "its separator is not that of the input before it; -t names one for all".to_owned()
+                );
+            } else if names.len() != self.names.len() || !names.iter().zip(&self.names).all(same) {
+                return Err("its header is not that of the input before it".to_owned());
+            } else if form.encoding != encoding && form.encoding != Encoding::Marked {
+                form.encoding = Encoding::Plain;
+            }
+        } else {
+            self.parts = self.parts(&names, is_table, width)?;
+            (self.names, self.form) = (names, Some(Form { syntax, end, encoding, top }));
+        }
+        if is_table {
+            rows.sample(cut)
+                .try_for_each(|row| self.parts.iter_mut().try_for_each(|part| part.look_at(row)))?;
+        }
+        Ok(cut)
+    }
+
+    fn syntax(&mut self, rows: &Source<'_>, declared: Option<u8>) -> Result<Syntax, String> {
+        Ok(match (self.reading.kind, self.reading.separator.or(declared)) {
+            (Kind::Records, _) => Syntax::Records,
+            (Kind::Csv | Kind::Tsv, Some(separator)) => Syntax::Table(separator),
+            (Kind::Tsv, None) => Syntax::Table(b'\t'),
+            (Kind::Csv, None) => match (layout::separator(rows)?, &self.form) {
+                (Some(separator), _) => Syntax::Table(separator),
+                (None, Some(form)) => form.syntax,
+                // One column, which may have decimal commas.
+                (None, None) if memchr(b',', rows.ahead()).is_some() => Syntax::Table(b';'),
+                (None, None) => Syntax::Table(b','),
+            },
+            (_, Some(separator)) => Syntax::Separated(separator),
+            (kind, None) => {
+                let has_fields = self.by.iter().any(|by| matches!(by.key, None | Some(Key::Fields { .. })));
+                if kind == Kind::Unknown && has_fields && layout::likely_separator(rows).is_some() {
+                    self.notes.push(
+                        "read as lines with spaces between fields: if it is a table, give `--as csv`"
+                            .to_owned(),
+                    );
+                }
+                Syntax::Lines
+            }
+        })
+    }
+
+    /// The number of rows up to and with the header, and that of columns.
+    fn find_header(&mut self, rows: &Source<'_>, cut: Cut) -> (usize, usize) {
+        let sample: Vec<Row<'_>> = rows.sample(cut).take(SAMPLED_ROWS).collect();
+        if !matches!(cut.syntax, Syntax::Table(_)) {
+            return (usize::from(self.reading.has_header), layout::width(&sample));
+        }
+        let names: Vec<&str> =
+            self.by.iter().filter(|by| by.key.is_none()).map(|by| by.text.as_str()).collect();
+        let at = layout::header(&sample, &names);
+        if let Some(Row { line, .. }) = sample.get(at) {
+            if !self.reading.has_header && layout::looks_like_header(&sample[at..]) {
+                self.notes
+                    .push(format!("line {line} looks like a header, but is read as data: give --header"));
+            } else if self.reading.has_header
+                && names.is_empty()
+                && !sample[..at].iter().all(|row| row.is_empty())
+            {
+                self.notes
+                    .push(format!("line {line} is read as the header, and what is above it as a title"));
+            }
+        }
+        (if self.reading.has_header { at + 1 } else { 0 }, layout::width(&sample))
+    }
+
+    fn parts(&self, names: &[Vec<u8>], is_table: bool, width: usize) -> Result<Vec<Part>, String> {
+        let mut all = self.by.clone();
+        if self.purpose == Purpose::Rank && all.is_empty() {
+            let last =
+                u32::try_from(if names.is_empty() { width } else { names.len() }).unwrap_or(u32::MAX).max(1);
+            all.push(By { compare: Compare::Numbers, ..By::of(Key::Fields { first: last, last }) });
+        }
+        for by in all.iter_mut().filter(|by| is_table && by.key == Some(Key::Whole)) {
+            by.key = Some(Key::Fields {
+                first: 1,
+                last: if by.compare >= Compare::Numbers { 1 } else { u32::MAX },
+            });
+        }
+        all.iter().map(|by| Part::new(by, names, self.reading.decimal)).collect()
+    }
+
+    fn has_seen_all(&self) -> bool {
+        self.parts.iter().all(|part| part.is_seen)
+    }
+
+    /// Appends the record of a row.
+    fn convert(&mut self, row: Row<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+        if row.is_empty() {
+            return Ok(());
+        }
+        if let Syntax::Table(separator) = row.syntax
+            && self.reading.has_header
+            && self.wide.is_none()
+            && memchr_iter(separator, row.bytes).count() >= self.names.len()
+            && row.extent() > self.names.len()
+        {
+            self.wide = Some(row.line);
+        }
+        self.rows += 1;
+        let (start, format) = (out.len(), self.format());
+        if format == Format::Records {
+            out.extend_from_slice(&[0; 4]);
+        }
+        if !self.write(row, out)? {
+            out.truncate(start);
+            return Ok(());
+        }
+        if format == Format::Records {
+            let length = u32::try_from(out.len() - start - 4).unwrap_or(u32::MAX);
+            out[start..start + 4].copy_from_slice(&length.to_le_bytes());
+        } else {
+            out.push(b'\n');
+        }
+        if out.len() - start > MAX_RECORD_BYTES {
+            return Err(format!("a record, with its key, is longer than {MAX_RECORD_BYTES} bytes"));
+        }
+        Ok(())
+    }
+
+    /// Appends the content of a row's record; `false`: it gets none.
+    fn write(&mut self, row: Row<'_>, out: &mut Vec<u8>) -> Result<bool, String> {
+        let mut is_kept = true;
+        match self.purpose {
+            Purpose::Rows | Purpose::Lines => {
+                for part in self.parts.iter_mut().filter(|part| !part.is_seen) {
+                    part.cells(row, |_, _, _| Ok(()))?;
+                }
+                out.extend_from_slice(row.bytes);
+            }
+            Purpose::Sort { stable, unique, reverse } => {
+                for part in &mut self.parts {
+                    part.write(row, out)?;
+                }
+                if stable || unique {
+                    out.extend_from_slice(&if reverse { !self.rows } else { self.rows }.to_be_bytes());
+                }
+                match row.syntax {
+                    Syntax::Table(separator) => key::pack(row.bytes, separator, out, &mut self.scratch),
+                    _ => out.extend_from_slice(row.bytes),
+                }
+            }
+            Purpose::Cell => self.parts.iter_mut().try_for_each(|part| {
+                part.cells(row, |_, _, cell| {
+                    write_cell(cell, out);
+                    Ok(())
+                })
+            })?,
+            Purpose::Rank => {
+                for part in &mut self.parts {
+                    part.cells(row, |part, at, cell| {
+                        is_kept =
+                            part.number(row, (at, cell), "")?.map(|number| number.write_plain(out)).is_ok();
+                        Ok(())
+                    })?;
+                }
+                out.push(b' ');
+                out.extend_from_slice(row.bytes);
+            }
+            Purpose::Words => row.cells().for_each(|cell| out.extend(cell.iter().chain(b" "))),
+        }
+        Ok(is_kept)
+    }
+}
+
+/// Appends a cell that will stand before a tab: in quotes, if it has a tab or a line end itself.
+fn write_cell(cell: &[u8], out: &mut Vec<u8>) {
+    if memchr3(b'\t', b'\n', b'\r', cell).is_none() {
+        return out.extend_from_slice(cell);
+    }
+    out.push(b'"');
+    out.extend(cell.iter().flat_map(|byte| std::iter::repeat_n(*byte, if *byte == b'"' { 2 } else { 1 })));
+    out.push(b'"');
+}

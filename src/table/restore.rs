@@ -1,0 +1,122 @@
+//! Turns the result of a job back into rows.
+
+use super::rows::{LineEnd, Syntax};
+use super::{Purpose, key};
+use crate::dataset::Format;
+use crate::text::Encoding;
+
+/// Bytes of the number of a row, which keeps equal keys in the order of the input.
+const POSITION_BYTES: usize = 8;
+
+/// How an input was written.
+#[derive(Debug, Clone)]
+pub(super) struct Form {
+    pub(super) syntax: Syntax,
+    pub(super) end: LineEnd,
+    pub(super) encoding: Encoding,
+    /// The header, and the rows above it.
+    pub(super) top: Vec<Vec<u8>>,
+}
+
+impl Form {
+    /// Whether each record of a result is a row as it stands.
+    pub(super) fn adds_nothing(&self, purpose: Purpose) -> bool {
+        !matches!(purpose, Purpose::Sort { .. } | Purpose::Rank)
+            && self.end == LineEnd::Lf
+            && self.top.is_empty()
+    }
+}
+
+impl Default for Form {
+    fn default() -> Self {
+        Self { syntax: Syntax::Lines, end: LineEnd::Lf, encoding: Encoding::Plain, top: Vec::new() }
+    }
+}
+
+/// Write [`top`](Self::top), then each [`block`](Self::block) of the result.
+#[derive(Debug)]
+pub(crate) struct Restorer {
+    purpose: Purpose,
+    /// For each part of the key.
+    inverted: Vec<bool>,
+    form: Form,
+    from: Format,
+    into: Format,
+    /// The key of the last row, if the sort is unique.
+    last: Option<Vec<u8>>,
+    row: Vec<u8>,
+    /// Rows written, without the header.
+    pub(crate) rows: u64,
+}
+
+impl Restorer {
+    pub(super) fn new(
+        purpose: Purpose,
+        inverted: Vec<bool>,
+        form: Form,
+        (from, into): (Format, Format),
+    ) -> Self {
+        Self { purpose, inverted, form, from, into, last: None, row: Vec::new(), rows: 0 }
+    }
+
+    /// Whether the blocks of the result are already what the user gets.
+    pub(crate) fn changes_nothing(&self) -> bool {
+        self.from == self.into && self.form.adds_nothing(self.purpose)
+    }
+
+    /// The format in which the job is to write its result, and that of the restored rows.
+    pub(crate) fn formats(&self) -> (Format, Format) {
+        (self.from, self.into)
+    }
+
+    /// The encoding of the input.
+    pub(crate) fn encoding(&self) -> Encoding {
+        if self.into == Format::Records { Encoding::Plain } else { self.form.encoding }
+    }
+
+    /// The header, and the title above it.
+    pub(crate) fn top(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        self.form.top.iter().for_each(|row| self.append(row, &mut out));
+        out
+    }
+
+    /// The rows of the next block; `None`: it has a record that no converter made.
+    pub(crate) fn block(&mut self, block: &[u8]) -> Option<Vec<u8>> {
+        let mut out = Vec::with_capacity(block.len());
+        for record in self.from.records(block) {
+            let row = match self.purpose {
+                Purpose::Sort { stable, unique, .. } => {
+                    let (key, rest) = record.split_at(key::length(record, &self.inverted)?);
+                    if unique {
+                        if self.last.as_deref() == Some(key) {
+                            continue;
+                        }
+                        key.clone_into(self.last.get_or_insert_default());
+                    }
+                    let row = rest.get(if stable || unique { POSITION_BYTES } else { 0 }..)?;
+                    if let Syntax::Table(separator) = self.form.syntax {
+                        self.row.clear();
+                        key::unpack(row, separator, &mut self.row)?;
+                        &self.row
+                    } else {
+                        row
+                    }
+                }
+                Purpose::Rank => &record[memchr::memchr(b' ', record)? + 1..],
+                Purpose::Rows | Purpose::Lines | Purpose::Cell | Purpose::Words => record,
+            };
+            self.append(row, &mut out);
+            self.rows += 1;
+        }
+        Some(out)
+    }
+
+    fn append(&self, row: &[u8], out: &mut Vec<u8>) {
+        if self.into == Format::Records {
+            return self.into.append(out, row);
+        }
+        out.extend_from_slice(row);
+        out.extend_from_slice(self.form.end.bytes());
+    }
+}

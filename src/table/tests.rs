@@ -1,0 +1,316 @@
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+
+use super::rows::{Cut, LineEnd, READ_BYTES, Rows, Syntax};
+use super::*;
+use crate::seeds::seeds;
+use crate::sort::{Key, Order};
+use crate::text::tests::{Trickle, saved};
+
+const CSV: Reading = Reading { kind: Kind::Csv, separator: None, has_header: false, decimal: None };
+const HEADED: Reading = Reading { has_header: true, ..CSV };
+const LINES: Reading = Reading { kind: Kind::Lines, ..CSV };
+const SORT: Purpose = Purpose::Sort { stable: false, unique: false, reverse: false };
+const UNIQUE: Purpose = Purpose::Sort { stable: false, unique: true, reverse: false };
+
+type Cells = Vec<Vec<u8>>;
+
+/// Converts, sorts as the nodes do, and restores. Returns the text and the notes.
+fn run(reading: Reading, purpose: Purpose, by: &str, inputs: &[&[u8]]) -> Result<(String, String), String> {
+    let by = by.split_whitespace().map(|by| by.parse().unwrap()).collect();
+    let mut converter = Converter::new(reading, purpose, by);
+    let mut converted = Vec::new();
+    for input in inputs {
+        converter.read(*input, |piece| {
+            converted.extend(piece);
+            true
+        })?;
+    }
+    let (format, notes) = (converter.format(), converter.notes().join("\n"));
+    let mut records: Vec<&[u8]> = format.records(&converted).collect();
+    if let Purpose::Sort { reverse, .. } = purpose {
+        records.sort_by(|one, other| Order { reverse, ..Order::default() }.keys(one, other));
+    }
+    let mut restorer = converter.finish(true, Format::Lines)?;
+    let mut block = Vec::new();
+    for record in records {
+        format.append(&mut block, record);
+    }
+    let text = [restorer.top(), restorer.block(&block).unwrap()].concat();
+    Ok((String::from_utf8(text).unwrap(), notes))
+}
+
+fn sorted(reading: Reading, by: &str, text: &str) -> String {
+    run(reading, SORT, by, &[text.as_bytes()]).unwrap_or_else(|error| panic!("{text:?}: {error}")).0
+}
+
+fn refused(reading: Reading, by: &str, text: &str) -> String {
+    run(reading, SORT, by, &[text.as_bytes()]).expect_err(text)
+}
+
+fn random_text(rng: &mut StdRng, pieces: &[&str], most: usize) -> String {
+    (0..rng.random_range(0..=most)).map(|_| pieces[rng.random_range(0..pieces.len())]).collect()
+}
+
+/// The line and the cells of each row.
+fn read(text: &[u8], separator: u8, end: LineEnd) -> Result<Vec<(u64, Cells)>, String> {
+    let (mut rows, mut found) = (Rows::new(Trickle(text, 70_001)).unwrap(), Vec::new());
+    while let Some(row) = rows.next(Cut { syntax: Syntax::Table(separator), end })? {
+        if !row.bytes.is_empty() {
+            found.push((row.line, row.cells().map(|cell| cell.to_vec()).collect()));
+        }
+    }
+    Ok(found)
+}
+
+fn read_by_the_csv_crate(text: &[u8], separator: u8) -> Vec<Cells> {
+    let reader =
+        csv::ReaderBuilder::new().delimiter(separator).has_headers(false).flexible(true).from_reader(text);
+    reader.into_byte_records().map(|row| row.unwrap().iter().map(<[u8]>::to_vec).collect()).collect()
+}
+
+#[test]
+fn any_text_has_the_cells_that_the_csv_crate_finds_or_an_open_quote() {
+    let mut compared = 0;
+    for seed in seeds(2000) {
+        let rng = &mut StdRng::seed_from_u64(seed);
+        let text = random_text(rng, &["a", "é", ";", ";", ",", "\"", "\"\"", " ", "\n", "\r\n", "\r"], 14);
+        match read(text.as_bytes(), b';', LineEnd::Cr) {
+            Ok(rows) => {
+                let cells: Vec<_> = rows.into_iter().map(|(_, cells)| cells).collect();
+                assert_eq!(cells, read_by_the_csv_crate(text.as_bytes(), b';'), "seed {seed}: {text:?}");
+                compared += 1;
+            }
+            Err(error) => assert!(error.contains("not closed") && text.contains('"'), "seed {seed}: {error}"),
+        }
+    }
+    assert!(2 * compared >= seeds(2000).count() - 1);
+}
+
+#[test]
+fn rows_cross_blocks_at_any_byte() {
+    let rows = "\"a\"\"\r\n\";\"\"\r\n5\" b;\"c\"\r\n";
+    for shift in 0..=rows.len() {
+        let text = format!("{}\r\n{rows}end", "x".repeat(READ_BYTES - 2 - shift));
+        let found = read(text.as_bytes(), b';', LineEnd::CrLf).unwrap();
+        let (lines, cells): (Vec<_>, Vec<_>) = found.into_iter().unzip();
+        assert!(cells == read_by_the_csv_crate(text.as_bytes(), b';'), "{shift}: {:?}", &cells[1..]);
+        assert_eq!(lines, [1, 2, 4, 5], "{shift}");
+    }
+}
+
+#[test]
+fn what_the_csv_crate_writes_is_sorted_by_its_cells_and_comes_back_byte_for_byte() {
+    for seed in seeds(6) {
+        let rng = &mut StdRng::seed_from_u64(seed);
+        let (separator, long) = (b",;\t"[rng.random_range(0..3)], "long".repeat(200));
+        let pieces = ["a", "B", "北", ",", ";", "\t", "\"", " ", "\n", "\r\n", "\0", "\x01", &long];
+        let mut rows: Vec<[String; 3]> = (0..1000)
+            .map(|at| [random_text(rng, &pieces, 6), random_text(rng, &pieces, 6), format!("{at:04}")])
+            .collect();
+        let write = |rows: &[[String; 3]]| {
+            let mut builder = csv::WriterBuilder::new();
+            builder.quote_style(
+                [csv::QuoteStyle::Necessary, csv::QuoteStyle::Always][usize::from(seed % 2 == 0)],
+            );
+            let mut writer = builder.delimiter(separator).from_writer(Vec::new());
+            rows.iter().try_for_each(|row| writer.write_record(row)).unwrap();
+            String::from_utf8(writer.into_inner().unwrap()).unwrap()
+        };
+        let text = write(&rows);
+        assert!(text.len() > READ_BYTES);
+        rows.sort_by(|one, other| {
+            one[1].cmp(&other[1]).then(other[0].cmp(&one[0])).then(one[2].cmp(&other[2]))
+        });
+        assert!(sorted(CSV, "2 1:r 3", &text) == write(&rows), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_table_gives_one_result_in_every_form() {
+    let names = ["Zoë", "tv 55\" wide", "Lee, Ann; Jr.", "two\nlines", "北京", "Zoë 2"];
+    let notations = [
+        ["1200.5", "-2", "30", "0.25", "1000000", "30"],
+        ["1200,5", "-2", "30", "0,25", "1000000", "30"],
+        ["1,200.50", "(2.00)", "$30.00", "25%", "1,000,000", "30"],
+        ["1.200,50 €", "-2,00 €", "30,00 €", "0,25 €", "1.000.000,00 €", "30"],
+        ["1\u{a0}200,5", "−2", "３０", ",25", "1 000 000", " 30 "],
+        ["1.2005E+03", "-2e0", "+3E1", "2.5E-01", "10,00,000", "030"],
+    ];
+    let tops = ["", "Report\n\n", "Sales, 2024\nExported: today\n", "Amount|\n|\n"];
+    for (numbers, top) in notations.iter().flat_map(|numbers| tops.map(|top| (numbers, top))) {
+        for (separator, end) in [(",", "\n"), (";", "\r\n"), ("\t", "\r\n"), ("|", "\n"), (";", "\r")] {
+            let quoted = |cell: &str| {
+                let needs_quotes = cell.contains(separator) || cell.contains('\n');
+                if needs_quotes { format!("\"{cell}\"") } else { cell.to_owned() }
+            };
+            let row = |at: usize| format!("{}{separator}{}{end}", quoted(names[at]), quoted(numbers[at]));
+            let top = top.replace(", ", if separator == "," { " " } else { ", " });
+            let top = format!("{top}Name| Amount\n").replace('|', separator).replace('\n', end);
+            let rows = [0, 1, 5, 2, 3, 4].map(row);
+            let text = format!("{top}{}{end}{separator}{end}{}", rows[..3].concat(), rows[3..].concat());
+            let expected = format!("{top}{}", [1, 3, 2, 5, 0, 4].map(row).concat());
+            assert_eq!(sorted(HEADED, "2:n", text.trim_end()), expected);
+            for bytes in saved(&text) {
+                assert_eq!(
+                    run(HEADED, SORT, "AMOUNT:n name", &[&bytes]),
+                    Ok((expected.clone(), String::new()))
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn the_separator_and_the_header_are_found() {
+    for (reading, by, text, expected) in [
+        (CSV, "2:n", "a;30,1\nb;4,9\n", "b;4,9\na;30,1\n"),
+        (CSV, "2:n", "Lee, Ann;30\nRoe, Bo;4\n", "Roe, Bo;4\nLee, Ann;30\n"),
+        (CSV, "2:n", "a; b,30\nc; d,4\n", "c; d,4\na; b,30\n"),
+        (CSV, "2:n", "a, 30\nb, 4\n", "b, 4\na, 30\n"),
+        (CSV, "2:n", "sep=:\na:30\nb:4\n", "sep=:\nb:4\na:30\n"),
+        (CSV, "2:n", "a,1\nb,\nc\nd,-1\n", "b,\nc\nd,-1\na,1\n"),
+        (CSV, "2:g", "a,Inf\nb,1\nc,-inf\nd,info\n", "d,info\nc,-inf\nb,1\na,Inf\n"),
+        (CSV, "", "\"b,b\",1\na,2\n", "a,2\n\"b,b\",1\n"),
+        (HEADED, "n:n", "tags,n\nx;y,30\nv;w,4\n", "tags,n\nv;w,4\nx;y,30\n"),
+        (HEADED, "1:n", "price\n4,9\n4,15\n", "price\n4,15\n4,9\n"),
+        (HEADED, "2024:n", "who,2024\na,30\nb,4\n", "who,2024\nb,4\na,30\n"),
+        (HEADED, "1", "who,what,\nz,y,x\nc,b,a\n", "who,what,\nc,b,a\nz,y,x\n"),
+        (HEADED, "2:n", ",n\n0,30\n1,4\n", ",n\n1,4\n0,30\n"),
+        (HEADED, "who:f", "who\nÉb\néa\n", "who\néa\nÉb\n"),
+        (HEADED, "who", "who,n\n", "who,n\n"),
+        (HEADED, "who", "", ""),
+        (
+            Reading { has_header: true, ..LINES },
+            "pid:n",
+            "CMD  PID\nsh  30\nls 4\n",
+            "CMD  PID\nls 4\nsh  30\n",
+        ),
+        (Reading { separator: Some(b':'), ..LINES }, "2:n", "\"a:30\nb:4\n", "b:4\n\"a:30\n"),
+    ] {
+        assert_eq!(sorted(reading, by, text), expected);
+    }
+}
+
+#[test]
+fn what_is_wrong_or_ambiguous_is_refused_with_its_line() {
+    let late = format!("a;1.200\n{}c;1,5\n", "b;\n".repeat(READ_BYTES));
+    for (reading, by, text, cause) in [
+        (CSV, "2:n", "\"a\nb\",1\n\nc,n/a\n", "line 4: `n/a` is not a number"),
+        (CSV, "2:n", "a,12 kg\n", "line 1: `12 kg` is not a number"),
+        (CSV, "2:n", "a,\x1b[2J\n", "`\\u{1b}[2J`"),
+        (CSV, "2:n", "a,\"1,200\"\nb,30\n", "`1,200` in line 1 may have a decimal mark"),
+        (CSV, "2:n", "a;1.200\nb;30\n", "`1.200` in line 1 may have a decimal mark"),
+        (CSV, "2:n", "a;1.5\nb;2,5\n", "line 2: `2,5` is not a number with the decimal mark `.`"),
+        (CSV, "2:n", &late, "`1.200` in line 1 in doubt"),
+        (CSV, "2:n", "a;$5\nb;€4\n", "line 2: `€4` cannot be compared"),
+        (CSV, "3", "a;1\nb;2\n", "no record has a field 3"),
+        (LINES, "2", "a;1\nb;2\n", "no record has a field 2"),
+        (CSV, "1", "a;b,c\nd;e,f\n", "-t"),
+        (CSV, "1", "a,1\n\"b,2\nc,3\n", "line 2: a quote"),
+        (CSV, "1", "a,1\n\"b,2\n\"c,3\n", "line 2: a quote"),
+        (CSV, "1", &format!("a,1\n\"{}", "b,2\n".repeat(1 << 19)), "line 2: a record is longer"),
+        (HEADED, "size", "who,n\na,1\n", "no column is called `size`: the header has `who`, `n`"),
+        (HEADED, "n", "n,n\na,1\n", "the columns 1 and 2"),
+    ] {
+        let error = refused(reading, by, text);
+        assert!(error.contains(cause), "{cause}: {error}");
+    }
+    let (small, large) = ("b;30\n", "a;1.200\n");
+    let with = |decimal| sorted(Reading { decimal: Some(decimal), ..CSV }, "2:n", &[small, large].concat());
+    assert_eq!((with(b','), with(b'.')), ([small, large].concat(), [large, small].concat()));
+    assert_eq!(sorted(CSV, "2:n", "a;1.200\nb;30,5\n"), "b;30,5\na;1.200\n");
+    assert_eq!(sorted(CSV, "2:n", "b,30\na,1.200\n"), "a,1.200\nb,30\n");
+}
+
+#[test]
+fn what_may_surprise_gets_a_note() {
+    for (reading, by, text, expected) in [
+        (CSV, "1", "Title\nname,day\nZoe,2024-01-31\n", "line 2 looks like a header"),
+        (HEADED, "1", "Title\nname,n\nZoe,3\n", "line 2 is read as the header"),
+        (HEADED, "2:n", "name,n\nAl,4\nZoe,1,200\n", "line 3 has more cells"),
+        (CSV, "2:g", "a,1\nb,n/a\nc,?\n", "`n/a` in line 2, 2 in all"),
+        (Reading::default(), "2", "Ann Lee;30\nBo Roe;4\n", "--as csv"),
+    ] {
+        let (_, notes) = run(reading, SORT, by, &[text.as_bytes()]).unwrap();
+        assert!(notes.contains(expected), "{expected}: {notes}");
+    }
+}
+
+#[test]
+fn of_equal_keys_the_first_row_stays() {
+    let text: &[u8] = b"z;1,0\nb;x\ny;2\na;1\nc;?\n";
+    assert_eq!(run(CSV, UNIQUE, "2:g", &[text]).unwrap().0, "c;?\nb;x\nz;1,0\ny;2\n");
+    let backwards = Purpose::Sort { stable: true, unique: false, reverse: true };
+    assert_eq!(run(CSV, backwards, "2:g", &[text]).unwrap().0, "y;2\nz;1,0\na;1\nb;x\nc;?\n");
+}
+
+#[test]
+fn several_inputs_share_one_header() {
+    let both = |other: &[u8]| run(HEADED, SORT, "n:n", &[b"who;n\na;30", b"", other]).map(|(text, _)| text);
+    assert_eq!(both(b"\xef\xbb\xbfWho;N\r\nb;4\r\n").unwrap(), "who;n\nb;4\na;30\n");
+    assert!(both(b"n;who\n4;b\n").unwrap_err().contains("header"));
+    assert!(both(b"who,n\nb,4\n").unwrap_err().contains("separator"));
+}
+
+#[test]
+fn lines_pass_as_they_are_but_for_their_ends() {
+    let passed = |purpose, inputs: &[&[u8]]| run(LINES, purpose, "", inputs).unwrap().0;
+    assert_eq!(passed(Purpose::Lines, &[b"a\n\nb\r\nc", b"d\r\ne"]), "a\n\nb\r\nc\nd\ne\n");
+    assert_eq!(passed(Purpose::Lines, &[b"a\r\n\r\nb"]), "a\r\n\r\nb\r\n");
+    assert_eq!(passed(Purpose::Rows, &[b"a\nb\r\nc\n"]), "a\nb\nc\n");
+    let long = "a line\n".repeat(READ_BYTES / 2);
+    assert!(passed(Purpose::Lines, &[long.as_bytes()]) == long);
+}
+
+#[test]
+fn keys_made_here_give_the_order_that_nodes_give_plain_lines() {
+    for seed in seeds(200) {
+        let rng = &mut StdRng::seed_from_u64(seed);
+        let pieces = ["0", "1", "9", "-", "+", ".", " ", "\t", "a", "e"];
+        let mut lines: Vec<String> = (0..30).map(|_| random_text(rng, &pieces, 8)).collect();
+        lines.push("1 2".to_owned());
+        let (key, numeric) = (["2", "1-2", "bytes:2-5"][rng.random_range(0..3)], rng.random());
+        let text = lines.join("\n") + "\n";
+        let order = Order { key: key.parse::<Key>().unwrap(), numeric, ..Order::default() };
+        lines.sort_by_key(|line| {
+            (order.key_of(Format::Lines, line.as_bytes(), &mut Vec::new()).to_vec(), line.clone())
+        });
+        let by = format!("{key}:{}", if numeric { "n" } else { "" });
+        assert_eq!(sorted(LINES, &by, &text), lines.join("\n") + "\n", "seed {seed}");
+    }
+}
+
+#[test]
+fn lines_are_in_the_order_of_sort_with_f_and_g() {
+    for (by, expected) in [
+        ("1:g", "x nan -inf -1e60 -9e58 -1e3 -2 -.5e-9 0 1e-400 1e-60 1e-59 +2 10kg 1E2 9e57 1e58 inf"),
+        ("1:f", "A a ab B b _"),
+    ] {
+        let lines = |words: Vec<&str>| words.join("\n") + "\n";
+        assert_eq!(
+            sorted(LINES, by, &lines(expected.rsplit(' ').collect())),
+            lines(expected.split(' ').collect())
+        );
+    }
+}
+
+#[test]
+fn programs_get_the_cell_the_number_or_the_words() {
+    let records = |purpose, by: &str| {
+        let mut converter =
+            Converter::new(HEADED, purpose, by.split_whitespace().map(|by| by.parse().unwrap()).collect());
+        let mut found = Vec::new();
+        let each = |piece: Vec<u8>| {
+            found.extend(
+                Format::Records.records(&piece).map(|record| String::from_utf8(record.to_vec()).unwrap()),
+            );
+            true
+        };
+        converter.read(&b"who;n\n\"a\n\"\"b\";1,5E3\nc d;-0,02\ne;\n"[..], each).unwrap();
+        found
+    };
+    assert_eq!(records(Purpose::Cell, "who"), ["\"a\n\"\"b\"", "c d", "e"]);
+    assert_eq!(records(Purpose::Rank, ""), ["01500. \"a\n\"\"b\";1,5E3", "-0.02 c d;-0,02"]);
+    assert_eq!(records(Purpose::Words, ""), ["a\n\"b 1,5E3 ", "c d -0,02 ", "e  "]);
+}

@@ -1,0 +1,155 @@
+//! `sort` and `job run` on files as spreadsheets and Windows save them.
+
+use std::io::Write as _;
+use std::process::{Command, Stdio};
+
+use futures::TryStreamExt as _;
+use roundtable::node::Node;
+use tempfile::TempDir;
+
+use super::swarm::{client_of, machine, on, start, without_settings};
+
+const GZIP: &[u8] = b"\x1f\x8b\x08\0\0\0\0\0\0\x03K\xe2J\xe4\x02\0\xba\xd6\xcf!\x04\0\0\0";
+
+/// A directory with a node.
+struct Desk {
+    node: Node,
+    machine: TempDir,
+}
+
+impl Desk {
+    async fn new() -> Self {
+        let machine = machine();
+        Self { node: start(on(&machine)).await, machine }
+    }
+
+    fn save(&self, name: &str, bytes: impl AsRef<[u8]>) {
+        std::fs::write(self.machine.path().join(name), bytes).unwrap();
+    }
+
+    fn file(&self, name: &str) -> Vec<u8> {
+        std::fs::read(self.machine.path().join(name)).unwrap()
+    }
+
+    /// The exit code, standard output and standard error of a command.
+    fn piped(&self, line: &str, input: &[u8]) -> (i32, Vec<u8>, String) {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_roundtable"));
+        without_settings(&mut command).current_dir(self.machine.path());
+        command.args(["--runtime-dir", "run", "--timeout", "60s"]).args(line.split(' '));
+        let mut child =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        child.stdin.take().unwrap().write_all(input).unwrap();
+        let output = child.wait_with_output().unwrap();
+        (output.status.code().unwrap(), output.stdout, String::from_utf8(output.stderr).unwrap())
+    }
+
+    /// The standard output of a command that must succeed.
+    fn out(&self, line: &str) -> String {
+        let (code, out, error) = self.piped(line, b"");
+        assert_eq!(code, 0, "{line}: {error}");
+        String::from_utf8(out).unwrap()
+    }
+
+    fn says(&self, line: &str, code: i32, text: &str) {
+        let said = self.piped(line, b"");
+        assert!(said.0 == code && said.2.contains(text), "{line}: {said:?}");
+    }
+
+    async fn datasets(&self) -> usize {
+        client_of(&self.node).datasets().try_collect::<Vec<_>>().await.unwrap().len()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_are_sorted_as_they_come() {
+    let desk = Desk::new().await;
+    let cases: [(&str, &[u8], &str, &[u8]); 14] = [
+        ("a.txt", b"a;30\nb;4\nc;100\n", "--as csv --by 2 -n", b"b;4\na;30\nc;100\n"),
+        ("a.csv", b"a;30\nb;4\nc;100\nd;4\n", "--by 2 -nu", b"b;4\na;30\nc;100\n"),
+        ("a.csv", b"a;30,1\nb;4,9\nc;100,5\n", "--by 2 -nr", b"c;100,5\na;30,1\nb;4,9\n"),
+        ("a.tsv", b"Ann Lee\t30\nBob\t4\n", "--by 2 -n", b"Bob\t4\nAnn Lee\t30\n"),
+        ("a.csv", b"tv 55\" wide,300\nradio,20\n", "--by 2 -n", b"radio,20\ntv 55\" wide,300\n"),
+        ("a.CSV", b"a,1.5E+03\nb,5\nc,2.5E-01\n", "--by 2 -n", b"c,2.5E-01\nb,5\na,1.5E+03\n"),
+        ("a.csv", b"name,n\nZoe,3\nBob,3\nAl,-2\n", "--by N:nr --by name", b"name,n\nBob,3\nZoe,3\nAl,-2\n"),
+        ("a.csv", b"\xef\xbb\xbf50,a\n7,b\n", "--by 1 -n", b"\xef\xbb\xbf7,b\n50,a\n"),
+        ("a.csv", b"a,\"1,200\"\nb,30\n", "--by 2 -n --decimal .", b"b,30\na,\"1,200\"\n"),
+        ("a.txt", b"a:30\nb:4\n", "-t : --by 2 -n", b"b:4\na:30\n"),
+        ("a.txt", b"\xff\xfeb\0\r\0\n\0a\0\r\0\n\0", "-s", b"\xff\xfea\0\r\0\n\0b\0\r\0\n\0"),
+        ("a.txt", GZIP, "-s", b"a\nb\n"),
+        ("a.txt", b"b\nB\na\n", "-fu", b"a\nb\n"),
+        ("a.txt", b"1e3\n20\n", "-g", b"20\n1e3\n"),
+    ];
+    for (name, input, options, expected) in cases {
+        desk.save(name, input);
+        desk.out(&format!("sort {name} {options} -o {name}"));
+        assert_eq!(desk.file(name).escape_ascii().to_string(), expected.escape_ascii().to_string());
+    }
+
+    desk.save("a.txt", "d\nb");
+    desk.save("a.gz", GZIP);
+    assert_eq!(desk.piped("sort a.txt - a.gz", b"c").1, b"a\nb\nb\nc\nd\n");
+    assert_eq!(desk.piped("sort -r", b"a\nb\n").1, b"b\na\n");
+    desk.out("sort a.gz -r -o a.gz");
+    assert!(desk.file("a.gz").starts_with(&GZIP[..3]));
+    assert_eq!(desk.out("sort a.gz --header"), "b\na\n");
+
+    let table = "name;amount\nZoe;30\nBob;4\n";
+    desk.save("a.csv", table);
+    desk.says("sort a.csv --by 2 -nu -o a.csv", 1, "give --header");
+    desk.says("sort a.csv --by 3 -u -o a.csv", 1, "no record has a field 3");
+    desk.says("sort a.csv --as lines --by 2 -u -o a.csv", 1, "no record has a field 2");
+    assert_eq!(desk.file("a.csv"), table.as_bytes());
+    assert_eq!(desk.datasets().await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn datasets_are_read_as_files_are() {
+    let desk = Desk::new().await;
+    // Three blocks, which are cut at line ends within cells.
+    let row = |number: usize| format!("\"{}\";{number},5\r\n", format!("{}\n", "x".repeat(999)).repeat(10));
+    let table =
+        |numbers: Vec<usize>| format!("text;n\r\n{}", numbers.into_iter().map(row).collect::<String>());
+    desk.save("table", table((0..250).map(|number| number * 7 % 250).collect()));
+    desk.out("dataset put logs/a.csv table");
+    desk.out("sort logs/a.csv --by n -n -o logs/sorted");
+    assert!(desk.out("dataset get logs/sorted") == table((0..250).collect()));
+
+    desk.save("d", "a,30\nb,4\n");
+    desk.out("dataset put d d");
+    desk.save("d", "new\n");
+    assert_eq!(desk.out("sort d --as csv --by 2 -n"), "b,4\na,30\n");
+    desk.says("sort d", 0, "both a dataset and a file");
+    desk.says("sort dataset:d --by 2", 1, "no record has a field 2");
+    assert_eq!(desk.out("sort ./d"), "new\n");
+    desk.save("packed", GZIP);
+    desk.out("dataset put z packed");
+    assert_eq!(desk.out("sort z"), "a\nb\n");
+    assert_eq!(desk.datasets().await, 4);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn built_in_programs_read_tables_and_any_text() {
+    let desk = Desk::new().await;
+    let cities = "name;city;n\r\nAnn Lee;Paris;3,5\r\n;;\r\nBob;Paris;4E1\r\nCy;\"New York\";5\r\n";
+    for (name, input, program, expected) in [
+        ("a.csv", cities, "frequency --arg City", "New York\t1\nParis\t2\n"),
+        ("a.csv", cities, "top --arg 2 --header", "name;city;n\r\nBob;Paris;4E1\r\nCy;\"New York\";5\r\n"),
+        ("a.csv", cities, "count --header", "3\n"),
+        ("a.csv", cities, "grep --arg Lee --header", "name;city;n\r\nAnn Lee;Paris;3,5\r\n"),
+        ("a.csv", "a b,a\n", "word-count", "a\t2\nb\t1\n"),
+        ("a.txt", "Ann,Paris,3\nBob,Paris,40\n", "top --arg 1 --arg 3 --as csv", "Bob,Paris,40\n"),
+        ("a.txt", "北京\u{3000}上海\u{a0}北京\n", "word-count", "上海\t1\n北京\t2\n"),
+        ("a.txt", "北京，北。It's\n", "word-count --arg unicode", "It's\t1\n京\t1\n北\t2\n"),
+        ("a.txt", "\u{feff}the cat\r\nthe dog\r\n", "word-count", "cat\t1\ndog\t1\nthe\t2\n"),
+        ("a.txt", "a x\r\nb x\r\nc x", "frequency --arg 2", "x\t3\n"),
+    ] {
+        desk.save(name, input);
+        assert_eq!(desk.out(&format!("job run {program} -i {name}")), expected, "{program}");
+    }
+    desk.save("a.csv", cities);
+    desk.says("job run top --arg 1 --arg city -i a.csv", 1, "line 2: `Paris` is not a number");
+    desk.says("job run frequency --arg 3 -i a.txt", 1, "no record has a field 3");
+    desk.out("dataset put cities a.csv --as csv");
+    desk.out("job run frequency --arg city -i cities -o counts");
+    assert_eq!(desk.out("job run top --arg 1 -i counts"), "Paris\t2\n");
+}
