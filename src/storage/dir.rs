@@ -17,6 +17,8 @@ const FORMAT_TEXT: &str = "roundtable data directory, format ";
 const FORMAT_FILE: &str = "format";
 const FORMAT_UNFINISHED: &str = "format.tmp";
 const LOCK_FILE: &str = "lock";
+/// What the root of a new ext4 file system contains.
+const LOST_AND_FOUND: &str = "lost+found";
 /// Suffix of a file that is being written.
 pub(super) const UNFINISHED: &str = ".tmp";
 /// Suffix of a swarm's directory that is being removed.
@@ -272,7 +274,8 @@ impl DataDir {
 
 /// Checks that a directory is a data directory, or may become one.
 fn is_ours(names: &[String], path: &Path) -> Result<(), OpenError> {
-    let new = names.iter().all(|name| [LOCK_FILE, FORMAT_UNFINISHED].contains(&name.as_str()));
+    let new =
+        names.iter().all(|name| [LOCK_FILE, FORMAT_UNFINISHED, LOST_AND_FOUND].contains(&name.as_str()));
     if new || names.iter().any(|name| name == FORMAT_FILE) {
         Ok(())
     } else {

@@ -81,7 +81,8 @@ impl Current {
     /// Continues the last segment after its last valid record.
     ///
     /// The bytes just read may be in memory only: a failed sync leaves them there and doesn't write them again. So this
-    /// function rewrites them before any caller relies on them.
+    /// function rewrites them before any caller relies on them. A full disk that copies on write, such as btrfs, has no
+    /// space for that: then it must return the same bytes when they are no longer in memory.
     pub(super) fn resume(
         disk: &dyn Disk,
         dir: &Path,
@@ -92,17 +93,11 @@ impl Current {
     ) -> io::Result<Self> {
         let path = dir.join(segment_name(segment.number));
         let file = disk.open(&path)?;
-        let mut at = 0;
-        while at < end {
-            buffer.resize(CHUNK_BYTES.min(usize::try_from(end - at).unwrap_or(CHUNK_BYTES)), 0);
-            let read = file.read_full_at(buffer, at)?;
-            if read == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
-            file.write_all_at(&buffer[..read], at)?;
-            at += read as u64;
+        match each_chunk(&*file, end, buffer, |chunk, at| file.write_all_at(chunk, at)) {
+            Ok(()) => file.sync()?,
+            Err(error) if is_full(&error) && is_on_disk(&*file, end, buffer)? => {}
+            Err(error) => return Err(error),
         }
-        file.sync()?;
         stats.fsyncs += 1;
         stats.bytes_written += end;
         let tail = Tail::open(disk, &path, &*file, end);
@@ -143,6 +138,42 @@ impl Current {
         self.filled += bytes;
         Ok(bytes)
     }
+}
+
+/// Reads a file up to `end`, and passes on each chunk with its offset.
+fn each_chunk(
+    file: &dyn File,
+    end: u64,
+    buffer: &mut Vec<u8>,
+    mut take: impl FnMut(&[u8], u64) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut at = 0;
+    while at < end {
+        buffer.resize(CHUNK_BYTES.min(usize::try_from(end - at).unwrap_or(CHUNK_BYTES)), 0);
+        let read = file.read_full_at(buffer, at)?;
+        if read == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        take(&buffer[..read], at)?;
+        at += read as u64;
+    }
+    Ok(())
+}
+
+/// Whether the disk has, up to `end`, the bytes that reading the file returns now.
+fn is_on_disk(file: &dyn File, end: u64, buffer: &mut Vec<u8>) -> io::Result<bool> {
+    let mut checksum = || {
+        let mut sum = 0;
+        let add = |chunk: &[u8], _| {
+            sum = crc32c::crc32c_append(sum, chunk);
+            Ok(())
+        };
+        each_chunk(file, end, buffer, add).map(|()| sum)
+    };
+    let in_memory = checksum()?;
+    file.sync()?;
+    file.evict();
+    Ok(checksum()? == in_memory)
 }
 
 /// Whether the file system refuses direct writes, or wants another alignment. Nothing was written.

@@ -212,6 +212,35 @@ fn unsynced_pages_are_written_again_when_the_store_opens() {
     });
 }
 
+#[test]
+fn a_disk_that_cannot_overwrite_opens_with_what_it_really_has() {
+    for_each_seed(|seed| {
+        let mut workload = Workload::new(seed);
+        let disk = MemoryDisk::with_dir(&home());
+        disk.write_cached();
+        let mut writer = open(&disk).unwrap().writer;
+        workload.work(&mut writer, 20);
+        let (batches, after) = workload.batches();
+        let fails = seed % 2 == 0;
+        if fails {
+            disk.fail_next_sync();
+        }
+        assert_eq!(writer.commit(&batches).is_err(), fails);
+        drop(writer);
+
+        disk.refuse_overwrites(true);
+        match open(&disk) {
+            Ok(opened) => {
+                assert!(opened.full && (fails || opened.stored == after));
+                disk.restore_power(&mut workload.rng);
+                disk.refuse_overwrites(false);
+                assert_eq!(open(&disk).unwrap().stored, opened.stored);
+            }
+            Err(error) => assert!(fails && error.is_full(), "{error}"),
+        }
+    });
+}
+
 /// After a change of any byte, the store returns correct data or reports damage.
 #[test]
 fn a_changed_byte_is_detected() {

@@ -35,6 +35,8 @@ struct State {
     fuse: Option<u64>,
     /// Maximum of bytes in all files.
     capacity: Option<usize>,
+    /// Every write needs new space and finds none, as on a full btrfs.
+    is_full_of_copies: bool,
     /// Decides which writes are cut short.
     short_writes: Option<StdRng>,
     /// The next sync fails and loses its data.
@@ -101,6 +103,11 @@ impl MemoryDisk {
         let disk = Self::default();
         disk.state().dirs.entry(path.to_owned()).or_default();
         disk
+    }
+
+    /// Whether the disk refuses even to overwrite, as a full btrfs does.
+    pub(super) fn refuse_overwrites(&self, refuses: bool) {
+        self.state().is_full_of_copies = refuses;
     }
 
     /// Cuts the power after this number of changes.
@@ -423,6 +430,9 @@ impl File for MemoryFile {
             }
             size = rng.random_range(1..=size).next_multiple_of(unit);
         }
+        if state.is_full_of_copies {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         if let Some(capacity) = state.capacity {
             let length = state.files[self.id].live.len();
             let room = capacity.saturating_sub(state.used());
@@ -455,6 +465,13 @@ impl File for MemoryFile {
 
     fn sync(&self) -> io::Result<()> {
         self.make_durable(None)
+    }
+
+    fn evict(&self) {
+        let file = &mut self.disk.state().files[self.id];
+        if file.dirty.is_empty() {
+            file.live = file.durable.clone();
+        }
     }
 }
 

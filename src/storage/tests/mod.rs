@@ -290,6 +290,15 @@ fn a_directory_serves_one_process() {
 }
 
 #[test]
+fn the_root_of_a_new_disk_is_a_directory_like_any_other() {
+    let home = TempDir::new().unwrap();
+    std::fs::create_dir(home.path().join("lost+found")).unwrap();
+    DataDir::check(home.path()).unwrap();
+    DataDir::open(home.path()).unwrap();
+    assert!(home.path().join("lost+found").is_dir());
+}
+
+#[test]
 fn foreign_directories_and_newer_formats_are_refused() {
     let home = TempDir::new().unwrap();
     std::fs::write(home.path().join("thesis.tex"), "hello").unwrap();
