@@ -70,6 +70,6 @@ impl<R: Rpc> Client<R> {
                 Err(RpcError::Lost(_)) => return Err(Error::Unknown),
             }
         }
-        Err(Error::Unreachable)
+        Err(self.unreachable())
     }
 }

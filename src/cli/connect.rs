@@ -220,7 +220,7 @@ impl From<Error> for Failure {
                 "nothing was changed; try again in a moment, `roundtable status` shows why",
             ),
             Error::TimedOut => (Code::Unreachable, "nothing was changed; try a longer --timeout"),
-            Error::Denied(_) => (
+            Error::Denied(_) | Error::Revoked => (
                 Code::Failed,
                 "nothing was changed; an admin can make another one with `roundtable ticket --rights`",
             ),

@@ -130,7 +130,7 @@ impl<R: Rpc> Client<R> {
             self.shared.router.dial_members();
             tokio::time::sleep(PAUSE).await;
         }
-        Err(last)
+        Err(if last == Error::Unreachable { self.unreachable() } else { last })
     }
 
     /// A client that sends only what the bearer may request; `None`: all that this process may.
@@ -144,6 +144,11 @@ impl<R: Rpc> Client<R> {
 
     pub(crate) fn only_reads(&self) -> bool {
         matches!(self.rights, Rights::Read(_))
+    }
+
+    /// Why no node could be asked.
+    pub(crate) fn unreachable(&self) -> Error {
+        if self.rpc().is_revoked() { Error::Revoked } else { Error::Unreachable }
     }
 
     pub(crate) fn check_rights(&self, request: &Request) -> Result<(), Error> {

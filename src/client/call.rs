@@ -199,6 +199,9 @@ impl<'a, R: Rpc> Call<'a, R> {
                     break;
                 }
             }
+            if self.client.rpc().is_revoked() {
+                return Err(if self.maybe_applied { Error::Unknown } else { Error::Revoked });
+            }
             if self.is_without_quorum() || self.remaining().is_zero() {
                 return self.give_up();
             }
@@ -608,6 +611,9 @@ pub(super) async fn ask<R: Rpc, A: Listed>(
                     maybe_done |= A::CHANGES;
                 }
             }
+        }
+        if router.rpc.is_revoked() {
+            return Err(if maybe_done { Error::Unknown } else { Error::Revoked });
         }
         let remaining = deadline.since(client.now());
         // A change sent too late to be answered would turn a definite refusal into an unknown outcome.

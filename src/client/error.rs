@@ -77,6 +77,9 @@ pub enum Error {
     /// The client has only these rights. Not applied.
     #[error("not allowed: the ticket has {0}")]
     Denied(Rights),
+    /// The client's ticket was revoked, and no node lets it in any more. Not applied.
+    #[error("not allowed: the ticket was revoked")]
+    Revoked,
 }
 
 /// Whether a failed operation was applied.
@@ -110,6 +113,7 @@ impl Error {
             | Self::TimedOut
             | Self::Dissolved
             | Self::Denied(_)
+            | Self::Revoked
             | Self::Refused(_) => Outcome::NotApplied,
         }
     }

@@ -162,7 +162,7 @@ impl From<Error> for Problem {
                 StatusCode::CONFLICT
             }
             Error::Limit(_) | Error::Refused(_) => StatusCode::BAD_REQUEST,
-            Error::Denied(_) => StatusCode::FORBIDDEN,
+            Error::Denied(_) | Error::Revoked => StatusCode::FORBIDDEN,
             Error::Unknown | Error::TimedOut => StatusCode::GATEWAY_TIMEOUT,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };

@@ -246,7 +246,10 @@ impl Shared {
                     self.refuse(connection, "it is a node with the ticket of a client");
                 }
                 (_, Verdict::Expelled) => self.refuse(connection, "it says that this node was expelled"),
-                (_, Verdict::Revoked) => self.refuse(connection, "this ticket was revoked"),
+                (_, Verdict::Revoked) => {
+                    self.revoked.get_or_init(|| ());
+                    self.refuse(connection, "this ticket was revoked");
+                }
                 (_, Verdict::Outdated) => {
                     self.refuse(connection, "the swarm's secret has changed; get a new ticket or code");
                 }

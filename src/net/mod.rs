@@ -37,7 +37,7 @@ mod ticket;
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -377,6 +377,8 @@ struct Shared {
     events: mpsc::Sender<NetEvent>,
     /// The last report about each address, so that it is not repeated.
     reported: Mutex<HashMap<String, String>>,
+    /// Set when a member says that this process's ticket was revoked.
+    revoked: OnceLock<()>,
     /// Close everything gracefully.
     stop: CancellationToken,
     /// Drop everything at once.
@@ -418,6 +420,7 @@ impl Net {
             listening: RwLock::default(),
             announced: Mutex::default(),
             events,
+            revoked: OnceLock::new(),
             reported: Mutex::default(),
             stop: CancellationToken::new(),
             kill,
@@ -615,6 +618,10 @@ impl Rpc for Net {
 
     fn carried(&self, node: NodeId) -> u64 {
         self.link(node).map_or(0, |link| link.carried())
+    }
+
+    fn is_revoked(&self) -> bool {
+        self.shared.revoked.get().is_some() && self.shared.registry.links().is_empty()
     }
 
     fn request_link(&self, node: NodeId, addresses: &[String]) {

@@ -51,7 +51,7 @@ async fn take<R: Rpc>(client: &Client<R>, terms: ClaimTerms) -> Reply {
     match client.claim(terms).await {
         Ok(Some(token)) => Reply::count(token.0),
         Ok(None) => Reply::Nil,
-        Err(error @ (Error::Limit(_) | Error::Denied(_))) => refusal(&error),
+        Err(error @ (Error::Limit(_) | Error::Denied(_) | Error::Revoked)) => refusal(&error),
         Err(error) => try_again(&error),
     }
 }

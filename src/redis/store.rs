@@ -363,7 +363,7 @@ pub(super) fn refusal(error: &Error) -> Reply {
         Error::NoQuorum | Error::Unreachable | Error::NotServing => "CLUSTERDOWN",
         Error::Overloaded | Error::Dissolved | Error::Locked => "TRYAGAIN",
         Error::StorageFull => "MISCONF",
-        Error::Denied(_) => "NOPERM",
+        Error::Denied(_) | Error::Revoked => "NOPERM",
         Error::MemoryFull => {
             return Reply::Error("OOM command not allowed when used memory > 'maxmemory'.".to_owned());
         }

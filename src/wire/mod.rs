@@ -83,6 +83,11 @@ pub trait Rpc: Clone + Send + Sync + 'static {
         None
     }
 
+    /// Whether the swarm has refused the caller because its ticket was revoked.
+    fn is_revoked(&self) -> bool {
+        false
+    }
+
     /// Starts connecting to `node` at `addresses` and returns at once. Retries for a while.
     fn request_link(&self, node: NodeId, addresses: &[String]);
 }

@@ -223,6 +223,19 @@ async fn old_tickets_are_void_everywhere_also_at_a_member_that_was_away_and_afte
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_client_whose_ticket_is_revoked_is_told_so() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(1)).await;
+    let ticket = issue(&node, Rights::Admin).await;
+    let client = bearer(&ticket).await;
+    client.put("key", "value").await.unwrap();
+    revoke(&node, &ticket).await;
+    assert_eq!(client.get("key").await, Err(Error::Revoked));
+    assert_eq!(client.put("key", "other").await, Err(Error::Revoked));
+    assert_eq!(client.view().await, Err(Error::Revoked));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_expelled_member_gets_no_new_secret_and_stays_out_under_any_name() {
     let machines = [machine(), machine()];
     let others = [start(on(&machines[0]).partitions(1)).await, start(on(&machines[0])).await];
