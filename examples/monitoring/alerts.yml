@@ -34,6 +34,14 @@ groups:
           summary: "The disk of {{ $labels.instance }} is full"
           description: "The node accepts no writes until there is free space."
 
+      - alert: RoundtableNoNodeMayStop
+        expr: min by (job) (roundtable_node_may_stop) == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The next crash stops some keys"
+          description: "The last line of `roundtable members` says why."
+
       - alert: RoundtableMemoryNearlyFull
         expr: roundtable_memory_used_bytes / roundtable_memory_limit_bytes > 0.8
         for: 5m

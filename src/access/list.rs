@@ -155,6 +155,10 @@ impl AccessList {
         self.expelled.contains(&node)
     }
 
+    pub(crate) fn expelled(&self) -> &BTreeSet<NodeId> {
+        &self.expelled
+    }
+
     /// The key that convinces the bearer of a ticket; our own if we don't know that ticket.
     pub(crate) fn check_key(&self, ticket: TicketId) -> CheckKey {
         let of_client = self.tickets.get(&ticket).map(|(_, key)| *key);

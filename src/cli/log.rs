@@ -1,6 +1,7 @@
 //! Logs to standard error.
 
 use std::io::{self, IsTerminal as _, Write as _};
+use std::sync::OnceLock;
 
 use tracing_subscriber::Layer as _;
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -13,6 +14,9 @@ use super::render::Format;
 /// The variables with the log filter; the first that is set applies.
 const VARIABLES: [&str; 2] = ["ROUNDTABLE_LOG", "RUST_LOG"];
 
+/// The format of the log, once it has started.
+static FORMAT: OnceLock<Format> = OnceLock::new();
+
 /// Starts to log to standard error, with the filter from the environment (`debug`, `warn,roundtable::net=trace`),
 /// otherwise at this level and above.
 pub fn log(otherwise: LevelFilter) {
@@ -21,6 +25,7 @@ pub fn log(otherwise: LevelFilter) {
 
 /// [`log`] in a format: as JSON, each message is an object on one line.
 pub(super) fn start(otherwise: LevelFilter, format: Format) {
+    FORMAT.get_or_init(|| format);
     let mut filter = Targets::new().with_default(otherwise);
     let set = |name| std::env::var(name).ok().filter(|text| !text.is_empty()).map(|text| (name, text));
     if let Some((name, text)) = VARIABLES.into_iter().find_map(set) {
@@ -38,6 +43,10 @@ pub(super) fn start(otherwise: LevelFilter, format: Format) {
         }
     };
     tracing_subscriber::registry().with(layer).with(filter).init();
+}
+
+pub(super) fn format() -> Format {
+    FORMAT.get().copied().unwrap_or_default()
 }
 
 fn colours() -> bool {

@@ -9,13 +9,16 @@ use super::command::Command;
 use super::connect::{Target, connect};
 use super::exit::Failure;
 use super::render::{Output, Table};
-use super::spare::{Spare, statuses};
+use super::spare::statuses;
 use super::upgrade::{level_text, program_json, program_text};
-use super::view::{alive, leads, memory_json, memory_text, name, plain_address, standing};
+use super::view::{alive, confirm_leaders, leads, memory_json, memory_text, name, plain_address, standing};
 use crate::client::UpgradeStatus;
 use crate::id::NodeId;
 use crate::membership::MemberState;
+use crate::report::health::Health;
+use crate::report::layout::Layout;
 use crate::report::names::{self, named_view};
+use crate::ring::Domain;
 use crate::wire::{MemoryStatus, NodeStatus, SwarmView};
 
 /// Show the swarm's members
@@ -25,16 +28,18 @@ pub(super) struct Members {}
 impl Command for Members {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
-        let view = named_view(&session.client).await?;
-        let statuses = statuses(&session.client, &view).await;
-        let spare = Spare::judge(&view, &statuses);
+        let mut view = named_view(&session.client).await?;
+        let (statuses, layout) =
+            tokio::join!(statuses(&session.client, &view), Layout::look(&session.client, &view));
+        confirm_leaders(&mut view, &statuses);
+        let health = Health::judge(&view, &statuses, &layout);
         let upgrade = session.client.upgrade_of(&view, &statuses).await;
         output.answer(
             || {
                 let listing = listing(&view, &statuses, Some(&upgrade), output);
-                format!("{listing}{}\n{}", unlinked_text(&view, &statuses), spare.text())
+                format!("{listing}{}\n{}", unlinked_text(&view, &statuses), health.text())
             },
-            || spare.beside(members_json(&view, &statuses, &upgrade)),
+            || health.beside(members_json(&view, &statuses, &upgrade, &layout)),
         )?;
         Ok(())
     }
@@ -110,7 +115,12 @@ fn memory_of(node: NodeId, statuses: &[NodeStatus]) -> Option<&MemoryStatus> {
     statuses.iter().find(|status| status.node == node).map(|status| &status.memory)
 }
 
-fn members_json(view: &SwarmView, statuses: &[NodeStatus], upgrade: &UpgradeStatus) -> Value {
+fn members_json(
+    view: &SwarmView,
+    statuses: &[NodeStatus],
+    upgrade: &UpgradeStatus,
+    layout: &Layout,
+) -> Value {
     let leads = leads(view);
     let members: Vec<Value> = view
         .members
@@ -123,6 +133,8 @@ fn members_json(view: &SwarmView, statuses: &[NodeStatus], upgrade: &UpgradeStat
                 "addresses": member.addresses,
                 "weight": member.weight,
                 "on_ring": member.on_ring,
+                "machine": Domain::Machine.of(member.node, &layout.hosts),
+                "zone": Domain::Zone.of(member.node, &layout.hosts),
                 "leads": leads.get(&member.node).copied().unwrap_or(0),
                 "memory": memory_of(member.node, statuses).map(memory_json),
                 "program": program_json(upgrade, member.node),

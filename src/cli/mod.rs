@@ -41,6 +41,7 @@ mod log;
 mod login;
 mod man;
 mod members;
+mod outlet;
 mod paced;
 mod partial;
 mod progress;
@@ -124,10 +125,9 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         Err(failure) => Err(failure),
     };
     runtime.shutdown_timeout(SHUTDOWN);
-    match outcome {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => failure.report(format),
-    }
+    let code = outcome.map_or_else(|failure| failure.report(format), |()| ExitCode::SUCCESS);
+    outlet::finish();
+    code
 }
 
 /// One thread for every two processors. A node does little for a request, and does it in turn, so a second thread

@@ -1,11 +1,12 @@
 //! Progress bars on standard error, and the live view of a terminal, which stays below all other lines.
 //! Hidden if that is not a terminal.
 
-use std::io::{self, IsTerminal as _, Write};
+use std::io::{self, Write};
 use std::sync::Mutex;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
+use super::outlet::{self, Stream};
 use crate::sync::lock;
 
 /// The view that is shown now.
@@ -40,6 +41,7 @@ pub(super) fn counting(done: &'static str, length: Option<u64>) -> ProgressBar {
 #[derive(Debug)]
 pub(super) struct Live {
     bar: ProgressBar,
+    shown: String,
 }
 
 impl Live {
@@ -48,21 +50,25 @@ impl Live {
         let bar = bar("{msg}");
         bar.set_draw_target(target);
         *lock(&LIVE) = Some(bar.clone());
-        Self { bar }
+        Self { bar, shown: String::new() }
     }
 
     /// Shows this text from now on.
-    pub(super) fn show(&self, text: String) {
-        if self.bar.message() != text {
-            self.bar.set_message(text);
+    pub(super) fn show(&mut self, text: String) {
+        let (bar, message) = (self.bar.clone(), text.clone());
+        if self.shown != text && outlet::draw(Stream::Out, move || bar.set_message(message)) {
+            self.shown = text;
         }
     }
 }
 
 impl Drop for Live {
     fn drop(&mut self) {
-        *lock(&LIVE) = None;
-        self.bar.finish_and_clear();
+        let bar = self.bar.clone();
+        outlet::draw(Stream::Out, move || {
+            *lock(&LIVE) = None;
+            bar.finish_and_clear();
+        });
     }
 }
 
@@ -81,12 +87,7 @@ pub(super) struct ErrorLines;
 
 impl Write for ErrorLines {
     fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
-        // A log in a file does not wait for a terminal.
-        if io::stderr().is_terminal() {
-            above(|| io::stderr().write(lines))
-        } else {
-            io::stderr().write(lines)
-        }
+        if outlet::queue(Stream::Err, lines) { Ok(lines.len()) } else { io::stderr().write(lines) }
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -10,7 +10,7 @@ use std::io::{self, IsTerminal as _, Write};
 use clap::ValueEnum;
 use serde_json::Value;
 
-use super::progress::above;
+use super::outlet::{self, Stream};
 pub(super) use crate::report::json::json_bytes;
 
 /// How answers are written.
@@ -46,6 +46,11 @@ impl Output {
     #[cfg(test)]
     pub(super) fn plain(format: Format) -> Self {
         Self { format, terminal: false, colour: false }
+    }
+
+    /// From now on, this process neither waits for its output nor ends because of it: see [`outlet`].
+    pub(super) fn detach(self) -> io::Result<()> {
+        outlet::detach([self.format, super::log::format()])
     }
 
     /// Whether answers are JSON.
@@ -92,16 +97,21 @@ impl Output {
 
 /// Writes one line to standard output.
 pub(super) fn write_line(text: &str) -> io::Result<()> {
-    above(|| {
-        let mut stdout = io::stdout().lock();
-        writeln!(stdout, "{text}")?;
-        stdout.flush()
-    })
+    let line = format!("{text}\n");
+    if outlet::queue(Stream::Out, line.as_bytes()) {
+        return Ok(());
+    }
+    let mut stdout = io::stdout().lock();
+    stdout.write_all(line.as_bytes())?;
+    stdout.flush()
 }
 
 /// Writes one line to standard error; ignores a closed stream.
 pub(super) fn note(text: &str) {
-    let _ = above(|| writeln!(io::stderr().lock(), "{text}"));
+    let line = format!("{text}\n");
+    if !outlet::queue(Stream::Err, line.as_bytes()) {
+        let _ = io::stderr().write_all(line.as_bytes());
+    }
 }
 
 /// Bytes as one printable line: UTF-8 text as it is, everything else escaped as in a Rust string.

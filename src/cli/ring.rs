@@ -7,8 +7,9 @@ use super::command::Command;
 use super::connect::{Target, connect};
 use super::exit::Failure;
 use super::render::{Output, Table};
-use super::view::{leads, name, ring_of};
+use super::view::{leads, name};
 use crate::id::NodeId;
+use crate::report::layout::Layout;
 use crate::report::names::named_view;
 use crate::report::plural::counted;
 use crate::ring::DEFAULT_REPLICAS;
@@ -20,8 +21,10 @@ pub(super) struct Ring {}
 
 impl Command for Ring {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
-        let view = named_view(&connect(target).await?.client).await?;
-        output.answer(|| ring_text(&view, output), || ring_json(&view))?;
+        let session = connect(target).await?;
+        let view = named_view(&session.client).await?;
+        let layout = Layout::look(&session.client, &view).await;
+        output.answer(|| ring_text(&view, &layout, output), || ring_json(&view, &layout))?;
         Ok(())
     }
 }
@@ -42,8 +45,8 @@ struct Share {
     clippy::cast_precision_loss,
     reason = "at most 4096 partitions and a few members; two digits are shown"
 )]
-fn shares(view: &SwarmView) -> Vec<Share> {
-    let Some(ring) = ring_of(view) else {
+fn shares(view: &SwarmView, layout: &Layout) -> Vec<Share> {
+    let Some(ring) = layout.ring(view) else {
         return Vec::new();
     };
     let placed: Vec<&MemberView> = view.members.iter().filter(|member| member.on_ring).collect();
@@ -70,8 +73,8 @@ fn shares(view: &SwarmView) -> Vec<Share> {
 }
 
 /// The ring as a table.
-pub(super) fn ring_text(view: &SwarmView, output: Output) -> String {
-    let shares = shares(view);
+pub(super) fn ring_text(view: &SwarmView, layout: &Layout, output: Output) -> String {
+    let shares = shares(view, layout);
     let mut table = Table::new(&["NODE", "WEIGHT", "OWNS", "HOLDS", "LEADS NOW", "LOAD"]);
     for share in &shares {
         table.row([
@@ -84,17 +87,19 @@ pub(super) fn ring_text(view: &SwarmView, output: Output) -> String {
         ]);
     }
     let replicas = DEFAULT_REPLICAS.min(shares.len());
+    // Replicas on different machines are worth an uneven load.
+    let limit = if layout.ring(view) == Layout::default().ring(view) { 1.25 } else { 2.5 };
     let fullest = shares.iter().map(|share| share.load).fold(0.0, f64::max);
     format!(
-        "{}\n\n{}, {} of each; the fullest node holds {fullest:.2} times its share (limit 1.25)",
+        "{}\n\n{}, {} of each; the fullest node holds {fullest:.2} times its share (limit {limit})",
         table.render(output),
         counted(view.partitions, "partition"),
         counted(replicas, "replica"),
     )
 }
 
-fn ring_json(view: &SwarmView) -> Value {
-    let members: Vec<Value> = shares(view)
+fn ring_json(view: &SwarmView, layout: &Layout) -> Value {
+    let members: Vec<Value> = shares(view, layout)
         .iter()
         .map(|share| {
             json!({
@@ -124,7 +129,7 @@ mod tests {
 
     #[test]
     fn the_shares_of_a_ring_add_up_and_keep_the_bound() {
-        let shares = shares(&view(5));
+        let shares = shares(&view(5), &Layout::default());
         assert_eq!(shares.iter().map(|share| share.owns).sum::<usize>(), 64);
         assert_eq!(shares.iter().map(|share| share.holds).sum::<usize>(), 3 * 64);
         assert_eq!(shares.iter().map(|share| share.leads).sum::<usize>(), 64);
@@ -136,10 +141,10 @@ mod tests {
         let mut view = view(3);
         view.members[2].state = MemberState::Left;
         view.members[2].on_ring = false;
-        assert_eq!(shares(&view).len(), 2);
+        assert_eq!(shares(&view, &Layout::default()).len(), 2);
         let text = members_text(&view, &[], plain());
         assert!(text.contains("left"), "{text}");
         assert!(text.contains("2 alive"), "{text}");
-        assert!(ring_text(&view, plain()).contains("2 replicas of each"));
+        assert!(ring_text(&view, &Layout::default(), plain()).contains("2 replicas of each"));
     }
 }

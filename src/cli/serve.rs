@@ -32,6 +32,7 @@ impl Command for Serve {
         let mut signals = Signals::new()?;
         let Some(listener) = self.redis.listen().await? else { return Ok(()) };
         let session = connect(target).await?;
+        output.detach()?;
         let server = listener.serve(&session.client);
         introduce(&server, output)?;
         signals.next().await;

@@ -11,10 +11,12 @@ use super::connect::{Target, connect};
 use super::exit::{Code, Failure};
 use super::render::Output;
 use super::select::{member_named, nearest};
-use super::spare::Spare;
+use super::spare::statuses;
 use super::units;
 use super::view::{memory_json, memory_text, missing_json, missing_text, name};
 use crate::id::{NodeId, PartitionId};
+use crate::report::health::Health;
+use crate::report::layout::Layout;
 use crate::report::names;
 use crate::report::plural::counted;
 use crate::wire::{MemberView, NodeStatus, StorageStatus, SwarmState};
@@ -42,13 +44,14 @@ impl Command for Status {
         };
         let status = client.status(node).await?;
         let Ok(view) = client.view_of(node).await else {
-            output.answer(|| status_text(&status, &[]), || status_json(&status, &[]))?;
+            output.answer(|| status_text(&status, &[], false), || status_json(&status, &[], false))?;
             return verdict(&status);
         };
-        let spare = Spare::look(client, &view).await;
+        let (statuses, layout) = tokio::join!(statuses(client, &view), Layout::look(client, &view));
+        let health = Health::judge(&view, &statuses, &layout);
         output.answer(
-            || format!("{}\n{}", status_text(&status, &view.members), spare.text()),
-            || spare.beside(status_json(&status, &view.members)),
+            || format!("{}\n{}", status_text(&status, &view.members, layout.disk_hangs), health.text()),
+            || health.beside(status_json(&status, &view.members, layout.disk_hangs)),
         )?;
         verdict(&status)
     }
@@ -151,8 +154,12 @@ impl WithoutQuorum {
     }
 }
 
-fn storage_text(storage: &StorageStatus) -> String {
-    let full = if storage.full { "; FULL: refuses writes, serves reads" } else { "" };
+fn storage_text(storage: &StorageStatus, hangs: bool) -> String {
+    let full = match storage.full {
+        true if hangs => "; HANGS: refuses writes, serves reads",
+        true => "; FULL: refuses writes, serves reads",
+        false => "",
+    };
     format!(
         "{}: log {}, snapshots {}, {}{full}",
         storage.path,
@@ -162,10 +169,11 @@ fn storage_text(storage: &StorageStatus) -> String {
     )
 }
 
-fn storage_json(storage: &StorageStatus) -> Value {
+fn storage_json(storage: &StorageStatus, hangs: bool) -> Value {
     json!({
         "path": storage.path,
-        "full": storage.full,
+        "full": storage.full && !hangs,
+    "hangs": hangs,
         "fsyncs": storage.fsyncs,
         "bytes_written": storage.bytes_written,
         "log_bytes": storage.log_bytes,
@@ -173,7 +181,7 @@ fn storage_json(storage: &StorageStatus) -> Value {
     })
 }
 
-fn status_text(status: &NodeStatus, members: &[MemberView]) -> String {
+fn status_text(status: &NodeStatus, members: &[MemberView], disk_hangs: bool) -> String {
     let totals = totals(status);
     let serving = match verdict(status) {
         Ok(()) if status.leaving => "leaving".to_owned(),
@@ -212,7 +220,10 @@ fn status_text(status: &NodeStatus, members: &[MemberView]) -> String {
         ),
         (
             "disk",
-            status.storage.as_ref().map_or_else(|| "none: data is in memory only".to_owned(), storage_text),
+            status.storage.as_ref().map_or_else(
+                || "none: data is in memory only".to_owned(),
+                |disk| storage_text(disk, disk_hangs),
+            ),
         ),
         ("memory", memory_text(&status.memory)),
         ("up", units::duration(Duration::from_millis(status.uptime_ms))),
@@ -232,7 +243,7 @@ fn status_text(status: &NodeStatus, members: &[MemberView]) -> String {
     lines.join("\n")
 }
 
-fn status_json(status: &NodeStatus, members: &[MemberView]) -> Value {
+fn status_json(status: &NodeStatus, members: &[MemberView], disk_hangs: bool) -> Value {
     let totals = totals(status);
     let swarm = match status.state {
         SwarmState::Created { swarm, .. } => Some(swarm.to_string()),
@@ -277,7 +288,7 @@ fn status_json(status: &NodeStatus, members: &[MemberView]) -> Value {
         "damaged": totals.damaged,
         "without_quorum_groups": groups,
         "memory": memory_json(&status.memory),
-        "storage": status.storage.as_ref().map(storage_json),
+        "storage": status.storage.as_ref().map(|disk| storage_json(disk, disk_hangs)),
         "keys": totals.keys,
         "bytes": totals.bytes,
         "log_entries": totals.log_entries,
@@ -317,12 +328,12 @@ mod tests {
         assert_eq!(verdict(&status).expect_err("no swarm").code, Code::Unreachable);
         status.state = SwarmState::Created { swarm: SwarmId(7), partitions: 64 };
         assert_eq!(verdict(&status), Ok(()));
-        let text = status_text(&status, &[]);
+        let text = status_text(&status, &[], false);
         assert!(text.contains("serving") && text.contains("memory only"), "{text}");
         status.replicas.push(PartitionStatus { keys: 3, ..replica(0, &[1, 2], (9, 1)) });
         assert_eq!(verdict(&status).expect_err("no quorum").code, Code::NoQuorum);
-        assert!(status_text(&status, &[]).contains("1 of 1 replicas have no quorum"));
-        assert_eq!(status_json(&status, &[])["keys"], 3);
+        assert!(status_text(&status, &[], false).contains("1 of 1 replicas have no quorum"));
+        assert_eq!(status_json(&status, &[], false)["keys"], 3);
     }
 
     #[test]
@@ -350,7 +361,7 @@ mod tests {
         members[0].since_ms = Some(182_000);
         members[1].state = MemberState::Dead;
         members[1].since_ms = None;
-        let text = status_text(&status, &members);
+        let text = status_text(&status, &members, false);
         let line = |start: &str| text.lines().find(|line| line.trim_start().starts_with(start)).expect(start);
         let both = line("partitions 0-2:");
         assert!(both.contains(&format!("{} at 10.0.0.2:7400 (dead for 3m 2s)", name(node(2)))), "{both}");
@@ -362,7 +373,7 @@ mod tests {
         assert!(line("replicas").contains("5 without quorum, 1 damaged"), "{text}");
         assert!(text.contains("roundtable recover"), "{text}");
 
-        let json = status_json(&status, &members);
+        let json = status_json(&status, &members, false);
         assert_eq!(json["without_quorum_groups"].as_array().map(Vec::len), Some(3));
         let both = json["without_quorum_groups"].as_array().into_iter().flatten();
         let both = both.into_iter().find(|group| group["partitions"] == json!([0, 1, 2])).expect("a group");
@@ -372,8 +383,8 @@ mod tests {
 
         status.replicas.clear();
         status.storage = None;
-        let text = status_text(&status, &members);
+        let text = status_text(&status, &members, false);
         assert!(!text.contains("recover"), "{text}");
-        assert_eq!(status_json(&status, &members)["storage"], Value::Null);
+        assert_eq!(status_json(&status, &members, false)["storage"], Value::Null);
     }
 }

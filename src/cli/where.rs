@@ -9,6 +9,7 @@ use super::input::Key;
 use super::render::{Output, printable};
 use super::view::{name, plain_address};
 use crate::id::NodeId;
+use crate::report::layout::Layout;
 use crate::report::location::KeyLocation;
 use crate::report::names::named_view;
 use crate::wire::SwarmView;
@@ -22,16 +23,18 @@ pub(super) struct Where {
 
 impl Command for Where {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
-        let view = named_view(&connect(target).await?.client).await?;
-        let location = locate(&self.key.0, &view)?;
+        let session = connect(target).await?;
+        let view = named_view(&session.client).await?;
+        let location = locate(&self.key.0, &view, &Layout::look(&session.client, &view).await)?;
         output.answer(|| text(&location, &view), || super::legacy::where_json(location.json()))?;
         Ok(())
     }
 }
 
 /// Finds a key in a node's view of the swarm.
-pub(super) fn locate(key: &[u8], view: &SwarmView) -> Result<KeyLocation, Failure> {
-    KeyLocation::of(key, view).ok_or_else(|| Failure::other("the node's view of the swarm is damaged"))
+pub(super) fn locate(key: &[u8], view: &SwarmView, layout: &Layout) -> Result<KeyLocation, Failure> {
+    KeyLocation::of(key, view, layout)
+        .ok_or_else(|| Failure::other("the node's view of the swarm is damaged"))
 }
 
 /// A location as text, one fact per line.
@@ -80,14 +83,14 @@ mod tests {
     #[test]
     fn where_names_the_leader_and_the_path() {
         let mut view = view(4);
-        let location = locate(b"greeting", &view).expect("placed");
+        let location = locate(b"greeting", &view, &Layout::default()).expect("placed");
         let leader = location.leader.expect("led");
         let text = text(&location, &view);
         assert!(text.contains(&format!("here -> {}", name(leader))), "{text}");
         assert_eq!(location.replicas.len(), 3);
         assert_eq!(location.json()["leader"], leader.to_string());
 
-        let braces = |view: &SwarmView| locate(b"order{42}", view).expect("placed");
+        let braces = |view: &SwarmView| locate(b"order{42}", view, &Layout::default()).expect("placed");
         assert!(super::text(&braces(&view), &view).contains("braces mean nothing"));
         let old = braces(&view).hash;
         view.swarm = crate::id::SwarmId::new(7 << 64);
@@ -95,7 +98,7 @@ mod tests {
         assert_ne!(braces(&view).hash, old);
 
         view.leaders.clear();
-        let location = locate(b"greeting", &view).expect("placed");
+        let location = locate(b"greeting", &view, &Layout::default()).expect("placed");
         assert!(super::text(&location, &view).contains("none known"));
     }
 }

@@ -5,7 +5,7 @@ use hyper::StatusCode;
 use super::response::{Answer, TEXT, whole};
 use crate::client::{Client, Error};
 use crate::report::units::partitions;
-use crate::wire::{NodeStatus, Rpc, SwarmState};
+use crate::wire::{Describe, NodeStatus, Rpc, SwarmState};
 
 /// The answer to `/livez`: fails only if a restart would help.
 pub(super) async fn live<R: Rpc>(client: &Client<R>) -> Answer {
@@ -20,9 +20,18 @@ pub(super) async fn live<R: Rpc>(client: &Client<R>) -> Answer {
 pub(super) async fn ready<R: Rpc>(client: &Client<R>) -> Answer {
     let missing = |error: Error| error.to_string();
     answer(match client.rpc().home() {
-        Some(node) => client.status(node).await.map_err(missing).and_then(|status| readiness(&status)),
+        Some(node) => match client.status(node).await.map_err(missing) {
+            Ok(status) if disk_hangs(client, &status).await => Err("the disk of the node hangs".to_owned()),
+            status => status.and_then(|status| readiness(&status)),
+        },
         None => client.view().await.map(|_| "a node of the swarm answers".to_owned()).map_err(missing),
     })
+}
+
+/// Whether the disk of a node hangs. A full one is no reason to send its clients elsewhere.
+async fn disk_hangs<R: Rpc>(client: &Client<R>, status: &NodeStatus) -> bool {
+    status.storage.as_ref().is_some_and(|disk| disk.full)
+        && client.ask(status.node, Describe).await.is_ok_and(|node| node.disk_hangs)
 }
 
 fn answer(verdict: Result<String, String>) -> Answer {

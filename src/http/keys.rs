@@ -13,6 +13,7 @@ use super::response::{Answer, Problem, json_answer, tagged, whole};
 use crate::client::{Client, Entry, Kind};
 use crate::id::{FencingToken, Version};
 use crate::report::json::{entry_json, json_bytes, readable};
+use crate::report::layout::Layout;
 use crate::report::location::KeyLocation;
 use crate::state_machine::MAX_VALUE_BYTES;
 use crate::wire::{Rpc, hexadecimal};
@@ -189,7 +190,7 @@ pub(super) async fn location<R: Rpc>(
 ) -> Result<Answer, Problem> {
     parameters.finish()?;
     let view = client.view().await?;
-    let location = KeyLocation::of(key, &view)
+    let location = KeyLocation::of(key, &view, &Layout::look(client, &view).await)
         .ok_or_else(|| Problem::new(StatusCode::BAD_GATEWAY, "the node's view of the swarm is damaged"))?;
     let mut json = location.json();
     // Where a key is can be said without its partition's quorum.

@@ -4,6 +4,8 @@
 
 use std::fmt::{Display, Write as _};
 
+use crate::report::health::Health;
+use crate::report::spare::Spare;
 use crate::wire::{LATENCY_BOUNDS_US, NodeMetrics, PartitionStatus, RequestMetrics, RequestOutcome};
 
 /// The type of the body.
@@ -66,8 +68,8 @@ fn seconds(micros: u64) -> String {
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-/// The metrics of a node.
-pub(super) fn text(metrics: &NodeMetrics) -> String {
+/// The metrics of a node, and the health of its swarm if it has one.
+pub(super) fn text(metrics: &NodeMetrics, health: Option<&Health>) -> String {
     let mut page = Page::default();
     let status = &metrics.status;
     let replicas = &status.replicas;
@@ -107,12 +109,24 @@ pub(super) fn text(metrics: &NodeMetrics) -> String {
         page.counter("roundtable_disk_written_bytes_total", "Bytes written to disk.", disk.bytes_written);
         page.gauge("roundtable_disk_log_bytes", "Size of the log on disk.", disk.log_bytes);
         page.gauge("roundtable_disk_snapshot_bytes", "Size of the snapshots on disk.", disk.snapshot_bytes);
-        page.gauge("roundtable_disk_full", "1 while the node refuses writes.", u8::from(disk.full));
+        page.gauge("roundtable_disk_full", "1 while the disk is full or hangs.", u8::from(disk.full));
     }
     page.gauge("roundtable_memory_used_bytes", "Memory for the data of the node.", status.memory.used);
     page.gauge("roundtable_memory_limit_bytes", "The most that it may use.", status.memory.limit);
     let full = u8::from(status.memory.full);
     page.gauge("roundtable_memory_full", "1 while the node refuses writes that need more.", full);
+
+    let node = health.is_some_and(|health| health.node == Spare::Any);
+    let machine = health.is_some_and(|health| health.machine.may_stop == Some(true));
+    page.gauge("roundtable_node_may_stop", "1 while any one node of the swarm may stop.", u8::from(node));
+    page.gauge("roundtable_machine_may_stop", "1 while any one machine may stop.", u8::from(machine));
+    if let Some(zone) = health.and_then(|health| health.zone.as_ref()) {
+        page.gauge(
+            "roundtable_zone_may_stop",
+            "1 while any one zone may stop.",
+            u8::from(zone.may_stop == Some(true)),
+        );
+    }
 
     page.gauge("roundtable_links", "Members that the node is connected with.", status.links.len());
     page.gauge("roundtable_locks", "Holders and waiters of locks, where this node leads.", metrics.locks);
@@ -160,7 +174,7 @@ mod tests {
 
     #[test]
     fn requests_are_counted_by_kind_and_outcome_and_timed() {
-        let text = text(&example());
+        let text = text(&example(), None);
         for line in [
             "roundtable_requests_total{kind=\"put\",outcome=\"forwarded\"} 4",
             "roundtable_request_duration_seconds_bucket{kind=\"get\",le=\"0.0005\"} 2",
@@ -191,14 +205,14 @@ mod tests {
             assert!(output.status.success(), "{output:?}");
         };
         let Ok(check) = promtool(["check", "metrics", ""]) else { return };
-        judged(check, &text(&example()));
+        judged(check, &text(&example(), None));
         let config = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/monitoring/prometheus.yml");
         judged(promtool(["check", "config", config]).unwrap(), "");
     }
 
     #[test]
     fn the_examples_name_metrics_that_exist() {
-        let text = text(&example());
+        let text = text(&example(), None);
         let known = |name: &str| {
             text.lines()
                 .any(|line| line.starts_with(&format!("{name}{{")) || line.starts_with(&format!("{name} ")))

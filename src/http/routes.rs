@@ -14,7 +14,8 @@ use super::response::{Answer, Body, Problem, whole};
 use super::{Site, health, keys, live, locks, metrics, watch};
 use crate::access::Need;
 use crate::client::{Bearer, Error};
-use crate::wire::{Metrics, Rpc};
+use crate::report::health::Health;
+use crate::wire::{Metrics, Rpc, SwarmState};
 
 /// The description of this interface.
 const DESCRIPTION: &str = include_str!("openapi.json");
@@ -193,7 +194,11 @@ async fn counted<R: Rpc>(site: &Site<R>) -> Result<Answer, Problem> {
         Error::Refused(why) => Problem::new(StatusCode::BAD_GATEWAY, why),
         error => error.into(),
     })?;
-    Ok(whole(StatusCode::OK, metrics::CONTENT_TYPE, metrics::text(&metrics)))
+    let health = match metrics.status.state {
+        SwarmState::Created { .. } => Some(Health::look(&site.client, &site.client.view().await?).await),
+        SwarmState::Searching { .. } | SwarmState::Client => None,
+    };
+    Ok(whole(StatusCode::OK, metrics::CONTENT_TYPE, metrics::text(&metrics, health.as_ref())))
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::core::{Core, CoreConfig, Creation};
 use super::data::{BLOCKS, Data, DataError, LastStart, OpenedData, PreviousSwarm};
 use super::inbox::{Inlet, inlet};
-use super::machine::{self, MIN_MEMORY_LIMIT, Machine};
+use super::machine::{self, MIN_MEMORY_LIMIT, Machine, Shares};
 use super::neighbours::Neighbours;
 use super::rendezvous::{Registered, Registration, Rendezvous, Stage, may_create};
 use super::runtime::{Runtime, Shared};
@@ -32,8 +32,8 @@ use crate::net::{
     TicketError, canonical,
 };
 use crate::replication::DriverConfig;
-use crate::ring::{MAX_WEIGHT, MIN_WEIGHT, PartitionCount, PartitionCountError};
-use crate::storage::{BlockLocation, BlockStore, DEFAULT_BLOCK_BUDGET, Progress};
+use crate::ring::{DomainName, MAX_WEIGHT, MIN_WEIGHT, PartitionCount, PartitionCountError, ZoneError};
+use crate::storage::{BlockLocation, BlockStore, DEFAULT_BLOCK_BUDGET, Progress, StoreConfig};
 use crate::time::Clock;
 use crate::wire::NodeName;
 
@@ -80,6 +80,7 @@ pub struct NodeBuilder {
     mdns: Option<bool>,
     partitions: u32,
     weight: Option<u32>,
+    zone: Option<String>,
     replace_after: Duration,
     ignores_time_off: bool,
     discovery_window: Duration,
@@ -87,6 +88,8 @@ pub struct NodeBuilder {
     data_dir: Option<PathBuf>,
     loading: Option<Loading>,
     memory_limit: Option<u64>,
+    /// The process does nothing but run this node.
+    owns_process: bool,
     block_budget: Option<u64>,
     job_memory: Option<u64>,
     programs: Vec<Program>,
@@ -124,6 +127,7 @@ impl Default for NodeBuilder {
             mdns: None,
             partitions: DEFAULT_PARTITIONS,
             weight: None,
+            zone: None,
             replace_after: Duration::from_secs(30),
             ignores_time_off: false,
             discovery_window: Duration::from_secs(2),
@@ -131,6 +135,7 @@ impl Default for NodeBuilder {
             data_dir: None,
             loading: None,
             memory_limit: None,
+            owns_process: false,
             block_budget: None,
             job_memory: None,
             programs: Vec::new(),
@@ -224,6 +229,14 @@ impl NodeBuilder {
         self
     }
 
+    /// The group of machines that may fail together with this one, such as a rack or an availability zone. If all
+    /// members name one and there are three, each partition has its replicas in different zones; otherwise on different
+    /// machines. 1 to [`MAX_ZONE_BYTES`](crate::ring::MAX_ZONE_BYTES) letters, digits and `-_./`. Default: none.
+    pub fn zone(mut self, name: impl Into<String>) -> Self {
+        self.zone = Some(name.into());
+        self
+    }
+
     /// How long a dead member keeps its position on the ring: long enough for a restart or a short network failure to
     /// move no data, short enough to replace the member before a second crash. Default 30 s.
     pub fn replace_after(mut self, grace: Duration) -> Self {
@@ -284,6 +297,12 @@ impl NodeBuilder {
         self
     }
 
+    /// The process does nothing but run this node, which may therefore use more of its container.
+    pub(crate) fn owning_the_process(mut self) -> Self {
+        self.owns_process = true;
+        self
+    }
+
     /// The most bytes of dataset blocks that the node stores, in its data directory or, without one, in the system's
     /// directory for temporary files. Default [`DEFAULT_BLOCK_BUDGET`], but at most a twentieth of the memory if
     /// temporary files are in memory.
@@ -320,7 +339,10 @@ impl NodeBuilder {
         let programs = Arc::new(Programs::new(&self.programs)?);
         let (tickets, addresses) = split(&self.join)?;
         self.check_tickets(&tickets)?;
-        let found = self.open_data().await?;
+        let machine = Machine::this();
+        let shares = machine.shares();
+        let (memory_limit, store) = self.memory(shares);
+        let found = self.open_data(store).await?;
         let (data, identity, kept) = match found {
             Some(OpenedData { data, identity, swarm }) => (Some(data), identity, swarm),
             None => (None, Identity::generate(), None),
@@ -343,9 +365,6 @@ impl NodeBuilder {
             (None, choose(&[]))
         };
 
-        let machine = Machine::this();
-        let shares = machine.shares();
-        let memory_limit = self.memory_limit.unwrap_or(shares.kept);
         let blocks = Blocks::new(self.block_store(&machine, shares.blocks));
         let (work, assignments) = WorkQueue::new();
         let (inlet, inbox) = inlet(blocks, work, memory_limit);
@@ -375,7 +394,8 @@ impl NodeBuilder {
             node_name,
             partitions: PartitionCount::new(self.partitions)?,
             replicas: REPLICAS,
-            weight: self.weight.unwrap_or_else(|| machine::weight(memory_limit)),
+            // Not by what else runs in the control group at this moment: a restart moves no replicas.
+            weight: self.weight.unwrap_or_else(|| machine::weight(self.memory_limit.unwrap_or(shares.kept))),
             memory_limit,
             creation: self.creation(&tickets, registered.is_some()),
             discovery_window: self.window(&reach, registered.is_some()),
@@ -387,6 +407,8 @@ impl NodeBuilder {
             batch_snapshot_bytes: DriverConfig::default().batch_snapshot_bytes,
             incarnation: 1,
             program: Level::LATEST,
+            boot: machine::boot_id(),
+            zone: self.zone_name()?,
         };
         let mut core =
             Core::new(me, core_config, kept.map(|kept| kept.resume), rand::rng().random(), Clock.now());
@@ -574,12 +596,22 @@ impl NodeBuilder {
         BlockStore::new(location, self.block_budget.unwrap_or(DEFAULT_BLOCK_BUDGET.min(most)))
     }
 
+    /// The memory limit, and a store that can be read within the memory that is left.
+    fn memory(&self, Shares { kept, kept_alone, .. }: Shares) -> (u64, StoreConfig) {
+        match self.memory_limit {
+            None if self.owns_process && kept_alone > kept => {
+                (kept_alone, StoreConfig::for_reading_with(kept_alone / 3 * 2))
+            }
+            limit => (limit.unwrap_or(kept), StoreConfig::default()),
+        }
+    }
+
     /// Opens the data directory, if there is one.
-    async fn open_data(&self) -> Result<Option<OpenedData>, StartError> {
+    async fn open_data(&self, store: StoreConfig) -> Result<Option<OpenedData>, StartError> {
         let Some(path) = self.data_dir.clone() else { return Ok(None) };
         let loading = self.loading.clone();
         let open = move || {
-            Data::open(&path, |progress| {
+            Data::open(&path, store, |progress| {
                 if let Some(Loading(report)) = &loading {
                     report(progress);
                 }
@@ -605,7 +637,12 @@ impl NodeBuilder {
         if self.announce.len() > MAX_ADDRESSES {
             return Err(StartError::Address(format!("a node announces at most {MAX_ADDRESSES} addresses")));
         }
+        self.zone_name()?;
         Ok(())
+    }
+
+    fn zone_name(&self) -> Result<Option<DomainName>, ZoneError> {
+        self.zone.clone().map(DomainName::try_from).transpose()
     }
 
     fn rendezvous(&self) -> Option<Rendezvous> {
@@ -735,6 +772,9 @@ pub enum StartError {
     /// A network error.
     #[error(transparent)]
     Net(#[from] NetError),
+    /// An invalid name of a zone.
+    #[error(transparent)]
+    Zone(#[from] ZoneError),
 }
 
 fn shared(core: &Core) -> Shared {

@@ -3,6 +3,8 @@
 //! **Three nodes on one machine are safe**: each uses a quarter of the memory, most of it for data, the rest for
 //! jobs. A process may be allowed less than the machine has: its control group, or any above it, may have a limit,
 //! and a process that exceeds it is killed. So the smallest of these limits counts as the machine's memory.
+//!
+//! **A container is usually for one node.** Of a limit that it shares with no other process, a node uses up to twice as much.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,6 +23,10 @@ const MIN_CLIENT_QUEUES: usize = 32 << 20;
 const MAX_ID_BYTES: usize = 64;
 /// A node's data uses at most this fraction (1/5) of the memory.
 const KEPT: u64 = 5;
+/// What a busy process needs beside its data: the program, and the queues of its clients and of its disk.
+const BESIDE_DATA: u64 = 100_000_000;
+/// Programs that only start the process of a container and wait for it.
+const INITS: [&str; 5] = ["tini", "tini-static", "docker-init", "dumb-init", "catatonit"];
 /// Jobs use this fraction (1/20). So do dataset blocks, if temporary files are in memory.
 const JOBS: u64 = 20;
 
@@ -29,17 +35,34 @@ const JOBS: u64 = 20;
 pub(super) struct Shares {
     /// For keys and values with their overhead.
     pub(super) kept: u64,
+    /// The same, if the process does nothing but run this node.
+    pub(super) kept_alone: u64,
     /// For jobs.
     pub(super) jobs: u64,
     /// For dataset blocks in files that are in memory.
     pub(super) blocks: u64,
 }
 
+/// The limit of a control group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Limit {
+    bytes: u64,
+    /// Whether it is for other processes as well.
+    is_shared: bool,
+}
+
 /// Computes the shares from the machine's memory and what its control groups allow.
-pub(super) fn shares(machine: Option<u64>, allowed: Option<u64>) -> Shares {
-    let total = machine.unwrap_or(UNKNOWN_MACHINE).min(allowed.unwrap_or(u64::MAX));
+fn shares(machine: Option<u64>, limits: &[Limit]) -> Shares {
+    let machine = machine.unwrap_or(UNKNOWN_MACHINE);
+    let total = limits.iter().map(|limit| limit.bytes).fold(machine, u64::min);
+    let alone = limits.iter().map(|Limit { bytes, is_shared }| {
+        // Under load, data takes a quarter more than is counted.
+        let fitting = if *is_shared { 0 } else { bytes.saturating_sub(BESIDE_DATA) / 5 * 4 };
+        fitting.clamp(bytes / KEPT, bytes / KEPT * 2)
+    });
     Shares {
         kept: (total / KEPT).max(MIN_MEMORY_LIMIT),
+        kept_alone: alone.fold(machine / KEPT, u64::min).max(MIN_MEMORY_LIMIT),
         jobs: (total / JOBS).clamp(MIN_JOB_MEMORY, DEFAULT_JOB_MEMORY),
         blocks: total / JOBS,
     }
@@ -63,6 +86,13 @@ pub(super) fn client_queues(memory_limit: u64) -> usize {
 pub(crate) fn id() -> Option<String> {
     let text = fs::read_to_string("/etc/machine-id").ok()?;
     Some(text.trim().to_owned()).filter(|id| !id.is_empty() && id.len() <= MAX_ID_BYTES)
+}
+
+/// What the kernel drew when it booted. Containers and namespaces share it with their host; unlike [`id`], no image has
+/// a copy of it.
+pub(super) fn boot_id() -> Option<String> {
+    let text = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    Some(text.trim().to_owned()).filter(|id| !id.is_empty())
 }
 
 /// This machine, as described by its `/proc` files.
@@ -110,7 +140,7 @@ impl Machine {
 
     /// A node's default shares on this machine.
     pub(super) fn shares(&self) -> Shares {
-        shares(self.total(), self.allowed())
+        shares(self.total(), &self.limits())
     }
 
     fn total(&self) -> Option<u64> {
@@ -122,17 +152,17 @@ impl Machine {
         total.trim().strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(1024)
     }
 
-    /// The smallest limit of this process's control groups, of both versions, and of all above them.
-    fn allowed(&self) -> Option<u64> {
-        let text = fs::read_to_string(self.root.join("proc/self/cgroup")).ok()?;
+    /// The limits of this process's control groups, of both versions, and of all above them.
+    fn limits(&self) -> Vec<Limit> {
+        let text = fs::read_to_string(self.root.join("proc/self/cgroup")).unwrap_or_default();
         let limits = text.lines().filter_map(|line| {
             let mut parts = line.splitn(3, ':').skip(1);
-            self.limit_of(parts.next()?, Path::new(parts.next()?))
+            self.limits_of(parts.next()?, Path::new(parts.next()?))
         });
-        limits.min()
+        limits.flatten().collect()
     }
 
-    fn limit_of(&self, controllers: &str, group: &Path) -> Option<u64> {
+    fn limits_of(&self, controllers: &str, group: &Path) -> Option<Vec<Limit>> {
         let is_memory = |list: &str| list.split(',').any(|controller| controller == "memory");
         let mount = self.mounts.iter().find(|mount| match mount.kind.as_str() {
             "cgroup2" => controllers.is_empty(),
@@ -144,11 +174,31 @@ impl Machine {
         let below = group.strip_prefix(&mount.from).unwrap_or(Path::new(""));
         let directory = top.join(below);
         let up = directory.ancestors().take_while(|directory| directory.starts_with(&top));
-        let limits = up.flat_map(|directory| {
-            ["memory.max", "memory.high", "memory.limit_in_bytes"].map(|file| directory.join(file))
-        });
-        // Without a limit, the file contains a word, or a number beyond all memory.
-        limits.filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok()).min()
+        let limit = |directory: &Path| {
+            let files =
+                ["memory.max", "memory.high", "memory.limit_in_bytes"].map(|file| directory.join(file));
+            // Without a limit, the file contains a word, or a number beyond all memory.
+            let bytes =
+                files.iter().filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok()).min()?;
+            Some(Limit { bytes, is_shared: self.has_others(directory) })
+        };
+        Some(up.filter_map(limit).collect())
+    }
+
+    /// Whether a control group, or one below it, may have other processes than this one and the init of its container.
+    fn has_others(&self, group: &Path) -> bool {
+        let (Ok(processes), Ok(below)) =
+            (fs::read_to_string(group.join("cgroup.procs")), fs::read_dir(group))
+        else {
+            return true;
+        };
+        let is_init = |process: &str| {
+            let name = fs::read_to_string(self.root.join("proc").join(process).join("comm"));
+            name.is_ok_and(|name| INITS.contains(&name.trim()))
+        };
+        let mut below = below.flatten().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+        processes.lines().any(|process| process.parse() != Ok(std::process::id()) && !is_init(process))
+            || below.any(|entry| self.has_others(&entry.path()))
     }
 
     /// Where a node without a data directory stores dataset blocks, and whether that is in memory. If the usual
@@ -188,10 +238,14 @@ mod tests {
     const MIB: u64 = 1 << 20;
     const GIB: u64 = 1 << 30;
 
+    fn shared(bytes: u64) -> Limit {
+        Limit { bytes, is_shared: true }
+    }
+
     #[test]
     fn three_nodes_leave_a_quarter_of_the_machine_free() {
         for machine in [4 * GIB, 8 * GIB, 16 * GIB, 24_105 * MIB, 512 * GIB] {
-            let Shares { kept, jobs, .. } = shares(Some(machine), None);
+            let Shares { kept, jobs, .. } = shares(Some(machine), &[]);
             assert!(3 * (kept + jobs) <= machine / 4 * 3, "{machine}");
             assert!(kept >= machine / 6, "{machine}");
         }
@@ -199,13 +253,13 @@ mod tests {
 
     #[test]
     fn the_smaller_of_the_machine_and_its_control_group_counts() {
-        let small = shares(Some(150 * MIB), None);
+        let small = shares(Some(150 * MIB), &[]);
         assert_eq!(small.kept, 30 * MIB);
-        assert_eq!(shares(Some(16 * GIB), Some(150 * MIB)), small);
-        assert_eq!(shares(None, Some(150 * MIB)), small);
-        assert_eq!(shares(Some(150 * MIB), Some(u64::MAX)), small);
-        assert_eq!(shares(Some(1), None).kept, MIN_MEMORY_LIMIT);
-        assert_eq!(shares(None, None), shares(Some(UNKNOWN_MACHINE), None));
+        assert_eq!(shares(Some(16 * GIB), &[shared(150 * MIB)]), small);
+        assert_eq!(shares(None, &[shared(150 * MIB)]), small);
+        assert_eq!(shares(Some(150 * MIB), &[shared(u64::MAX)]), small);
+        assert_eq!(shares(Some(1), &[]).kept, MIN_MEMORY_LIMIT);
+        assert_eq!(shares(None, &[]), shares(Some(UNKNOWN_MACHINE), &[]));
     }
 
     #[test]
@@ -216,7 +270,7 @@ mod tests {
         assert_eq!((weight(0), weight(MIN_MEMORY_LIMIT), weight(u64::MAX)), (1, 1, MAX_WEIGHT));
         // What remains of 1 to 96 GiB after firmware and kernel have taken up to 8 %.
         for size in [1, 2, 4, 6, 8, 12, 16, 24, 32, 48, 64, 96] {
-            let of_machine = |total: u64| weight(shares(Some(total), None).kept);
+            let of_machine = |total: u64| weight(shares(Some(total), &[]).kept);
             assert_eq!(of_machine(size * GIB), of_machine(size * GIB / 100 * 92), "{size} GiB");
         }
     }
@@ -243,7 +297,7 @@ mod tests {
             ("sys/fs/cgroup/user.slice/memory.high", "max\n"),
             ("sys/fs/cgroup/user.slice/session.scope/memory.max", "max\n"),
         ]);
-        assert_eq!((found.total(), found.allowed()), (Some(16_384_000 * 1024), Some(300_000_000)));
+        assert_eq!((found.total(), found.limits()), (Some(16_384_000 * 1024), vec![shared(300_000_000)]));
     }
 
     #[test]
@@ -257,7 +311,29 @@ mod tests {
             ("sys/fs/cgroup/memory/memory.limit_in_bytes", "157286400\n"),
             ("sys/fs/cgroup/memory/node/memory.limit_in_bytes", "9223372036854771712\n"),
         ]);
-        assert_eq!((found.total(), found.allowed()), (None, Some(157_286_400)));
+        assert_eq!((found.total(), found.shares().kept), (None, 157_286_400 / KEPT));
+    }
+
+    #[test]
+    fn a_node_uses_more_of_a_control_group_that_it_has_to_itself() {
+        let alone = |limit: &str, others: &str, below: &str| {
+            let (found, _files) = machine(&[
+                ("proc/meminfo", "MemTotal: 1000000 kB\n"),
+                ("proc/self/mountinfo", "30 24 0:26 / /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n"),
+                ("proc/self/cgroup", "0::/\n"),
+                ("proc/0/comm", "docker-init\n"),
+                ("sys/fs/cgroup/memory.max", limit),
+                ("sys/fs/cgroup/cgroup.procs", &format!("{}\n{others}", std::process::id())),
+                ("sys/fs/cgroup/below/cgroup.procs", below),
+            ]);
+            found.shares().kept_alone
+        };
+        assert_eq!(alone("200000000", "", ""), 80_000_000);
+        assert_eq!(alone("100000000", "", ""), 20_000_000);
+        assert_eq!(alone("200000000", "0\n", ""), 80_000_000);
+        assert_eq!(alone("200000000", "9999999\n", ""), 40_000_000);
+        assert_eq!(alone("200000000", "", "9999999\n"), 40_000_000);
+        assert_eq!(alone("1000000000", "", ""), 204_800_000, "other containers share the machine");
     }
 
     #[test]

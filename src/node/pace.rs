@@ -2,6 +2,10 @@
 //!
 //! **Rule.** While the disk accepts nothing more, the node waits and takes no inputs. After [`STALL_TIMEOUT`] the
 //! disk has stalled: the node again handles inputs that need no disk, and otherwise behaves as with a full disk.
+//!
+//! A disk that hangs under a light load accepts writes into its queue for a long time. So it has also stalled when it
+//! has finished nothing for [`HANG_TIMEOUT`]. An idle disk gets a *probe*, a small synced write, so that a node knows
+//! of a hang before a client's write depends on it.
 
 use std::time::Duration;
 
@@ -10,6 +14,11 @@ use crate::time::Timestamp;
 
 /// How long the node waits for a disk that accepts nothing: less than the silence that other nodes tolerate.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a disk may finish none of its writes. Far longer than a sync on a busy disk, and short enough for other
+/// nodes to take over within a client's deadline.
+const HANG_TIMEOUT: Duration = Duration::from_millis(1500);
+/// How long a disk may be idle before it gets a probe.
+const PROBE_AFTER: Duration = Duration::from_secs(1);
 /// The most batches that may wait for a stalled disk: votes and the like. Beyond it, the node takes no inputs.
 const MAX_UNWRITTEN: u64 = 16 * 1024;
 
@@ -22,6 +31,15 @@ pub(super) struct DiskPace {
     /// The last batch given to the disk, and the last batch written.
     given: u64,
     written: u64,
+    /// Whether a probe is under way.
+    probing: bool,
+    /// For how long the disk has finished none of its writes; `None`: it had none at the last look.
+    silent: Option<Duration>,
+    /// The time of the last look, and of the last one that found that the disk had work.
+    looked_at: Timestamp,
+    worked_at: Timestamp,
+    /// The value of `given` at the last look.
+    seen: u64,
     /// Set by a test to stall the disk.
     #[cfg(test)]
     pub(super) held: std::sync::Arc<std::sync::atomic::AtomicBool>,
@@ -36,19 +54,35 @@ impl DiskPace {
             self.busy_since = None;
         }
         let busy_since = if can_accept { None } else { Some(*self.busy_since.get_or_insert(now)) };
-        let stalled = busy_since.is_some_and(|since| now.since(since) >= STALL_TIMEOUT)
-            && !planted(Mutation::StalledDiskStopsNode);
-        if stalled != std::mem::replace(&mut self.stalled, stalled) {
-            if stalled {
-                tracing::warn!("the disk has stalled: this node refuses writes until it recovers");
-            } else {
-                tracing::info!("the disk has recovered");
-            }
-        }
-        can_accept || (stalled && self.given.saturating_sub(self.written) < MAX_UNWRITTEN)
+        let is_busy = busy_since.is_some_and(|since| now.since(since) >= STALL_TIMEOUT);
+        self.stalled = (self.hangs(now) || is_busy) && !planted(Mutation::StalledDiskStopsNode);
+        can_accept || (self.stalled && self.given.saturating_sub(self.written) < MAX_UNWRITTEN)
     }
 
-    /// Whether the disk has accepted nothing for too long to wait for it.
+    fn hangs(&mut self, now: Timestamp) -> bool {
+        // A process that was paused has not been waiting for its disk.
+        let passed = now.since(std::mem::replace(&mut self.looked_at, now)).min(STALL_TIMEOUT);
+        let has_work = self.written < self.given || self.probing;
+        if std::mem::replace(&mut self.seen, self.given) != self.given || has_work {
+            self.worked_at = now;
+        }
+        self.silent = has_work.then(|| self.silent.map_or(Duration::ZERO, |silent| silent + passed));
+        self.silent.is_some_and(|silent| silent >= HANG_TIMEOUT)
+    }
+
+    /// Whether the disk has been idle for so long that it should get a probe.
+    pub(super) fn needs_probe(&self, now: Timestamp) -> bool {
+        self.silent.is_none() && now.since(self.worked_at) >= PROBE_AFTER
+    }
+
+    /// Whether a probe is under way.
+    pub(super) fn note_probing(&mut self, probing: bool) {
+        if std::mem::replace(&mut self.probing, probing) && !probing {
+            self.silent = None;
+        }
+    }
+
+    /// Whether the disk has accepted or finished nothing for too long to wait for it.
     pub(super) fn is_stalled(&self) -> bool {
         self.stalled
     }
@@ -66,10 +100,44 @@ impl DiskPace {
     /// The disk has written everything up to this batch.
     pub(super) fn note_written(&mut self, batch: u64) {
         self.written = self.written.max(batch);
+        self.silent = None;
     }
 
     /// The node has entered another swarm, whose batches are counted from the beginning.
     pub(super) fn begin(&mut self) {
         (self.given, self.written) = (0, 0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Looks at the disk every 100 ms in this time, and returns whether it has stalled.
+    fn stalls(pace: &mut DiskPace, ms: std::ops::Range<u64>) -> bool {
+        for ms in ms.step_by(100) {
+            assert!(pace.look(true, Timestamp::from_micros(ms * 1000)));
+        }
+        pace.is_stalled()
+    }
+
+    #[test]
+    fn a_disk_hangs_when_it_finishes_nothing_and_not_when_it_is_behind() {
+        let mut pace = DiskPace::default();
+        pace.note_given(9);
+        for second in 0..5 {
+            assert!(!stalls(&mut pace, second * 1000..second * 1000 + 1000));
+            pace.note_written(second + 1);
+        }
+        assert!(stalls(&mut pace, 5000..6600));
+        pace.note_written(9);
+        assert!(!stalls(&mut pace, 6600..20_000));
+    }
+
+    #[test]
+    fn a_pause_of_the_process_is_no_hang() {
+        let mut pace = DiskPace::default();
+        pace.note_given(1);
+        assert!(!stalls(&mut pace, 0..100) && !stalls(&mut pace, 60_000..60_100));
     }
 }

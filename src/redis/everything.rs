@@ -17,6 +17,7 @@ use super::reply::Reply;
 use super::store::{Failure, Store, joined};
 use crate::client::{Error, PartitionRef, unexpected};
 use crate::id::{NodeId, PartitionId};
+use crate::report::layout::Layout;
 use crate::report::location::KeyLocation;
 use crate::state_machine::{Answer, Kind, MAX_SCAN_ENTRIES, Operation, Query};
 use crate::wire::{ChannelMessage, NodeStatus, Rpc};
@@ -129,7 +130,8 @@ impl<R: Rpc> Store<'_, R> {
 
     async fn location(&self, key: &[u8]) -> Result<Reply, Error> {
         let view = self.client()?.view().await?;
-        let Some(location) = KeyLocation::of(key, &view) else { return Err(unexpected()) };
+        let layout = Layout::look(&self.client()?, &view).await;
+        let Some(location) = KeyLocation::of(key, &view, &layout) else { return Err(unexpected()) };
         let name = |node: &NodeId| Reply::bulk(node.to_string());
         let entries = [
             ("partition", Reply::count(location.partition.0)),

@@ -14,6 +14,7 @@ use super::session::{Password, Session, Shared};
 use super::store::Store;
 use crate::client::Client;
 use crate::client::tests::{MS, Net, NodeBehaviour};
+use crate::report::layout::Layout;
 use crate::report::location::KeyLocation;
 use crate::time::{Clock, Timestamp};
 use crate::wire::{Refusal, Rpc};
@@ -237,7 +238,9 @@ async fn an_answer_does_not_wait_for_a_slow_command_behind_it() {
     let net = Net::new();
     let client = net.client();
     converse(&client, &[("set k v", "+OK")]).await;
-    net.stuck(KeyLocation::of(b"slow", &client.view().await.unwrap()).unwrap().partition.0);
+    net.stuck(
+        KeyLocation::of(b"slow", &client.view().await.unwrap(), &Layout::default()).unwrap().partition.0,
+    );
     let (mut ours, theirs) = duplex(BUFFER);
     let served = connection::serve(theirs, session(None), client.clone(), CancellationToken::new());
     let talk = async {

@@ -332,6 +332,8 @@ pub struct GroupStatus {
     pub changing: bool,
     /// The voters (while joint: of the new configuration).
     pub voters: Vec<NodeId>,
+    /// While joint: the voters of the old configuration alone.
+    pub outgoing: Vec<NodeId>,
     /// The learners.
     pub learners: Vec<NodeId>,
     /// The status of every other replica, if this one leads.

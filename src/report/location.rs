@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::json::json_bytes;
-use super::view::ring_of;
+use super::layout::Layout;
 use crate::id::{KeyRule, NodeId, PartitionId};
 use crate::ring::RingPosition;
 use crate::wire::SwarmView;
@@ -27,8 +27,8 @@ pub(crate) struct KeyLocation {
 
 impl KeyLocation {
     /// Finds a key in a node's view of the swarm; `None`: the view is damaged.
-    pub(crate) fn of(key: &[u8], view: &SwarmView) -> Option<Self> {
-        let ring = ring_of(view)?;
+    pub(crate) fn of(key: &[u8], view: &SwarmView, layout: &Layout) -> Option<Self> {
+        let ring = layout.ring(view)?;
         let placed_by = view.swarm.placed_by(key);
         let partition = ring.partition_of(placed_by);
         let leader =

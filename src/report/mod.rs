@@ -1,6 +1,8 @@
 //! What people and programs read about a swarm: words, numbers with units, and JSON, for `cli` and `http`.
 
+pub(crate) mod health;
 pub(crate) mod json;
+pub(crate) mod layout;
 pub(crate) mod location;
 pub(crate) mod names;
 pub(crate) mod plural;

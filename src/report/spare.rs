@@ -1,7 +1,8 @@
 //! Tells whether any one node may stop now: what an operator needs to know before a restart or an upgrade.
 //!
 //! [`Spare::look`] asks every member for its status; [`Spare::judge`] combines the answers, without I/O. A node may
-//! stop if each partition keeps a majority of its voters without it.
+//! stop if each partition keeps a majority of its voters without it. A voter counts only if it could accept a write
+//! now: it follows the leader, is not far behind, has a disk that works, and is linked with the other voters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::units;
-use super::view::missing_text;
+use super::view::{missing_text, name};
 use crate::client::Client;
 use crate::id::{NodeId, PartitionId};
 use crate::wire::{NodeStatus, PartitionStatus, Rpc, SwarmState, SwarmView};
@@ -42,6 +43,8 @@ pub(crate) enum Why {
     NoQuorum(usize),
     /// This many partitions have lost a replica already, on these nodes (as text).
     Missing(usize, String),
+    /// Two voters of a partition have no link with each other: these nodes (as text).
+    Unlinked(String),
     /// This many partitions have fewer replicas than there are nodes to hold them.
     Copying(usize),
     /// So have this many, and these nodes (as text) have not enough memory for them.
@@ -74,8 +77,10 @@ impl Spare {
             .collect();
         let silent: Vec<NodeId> = there.iter().copied().filter(|node| !statuses.contains_key(node)).collect();
         let named = |nodes: &[NodeId]| {
-            let mut names: Vec<String> =
-                nodes.iter().take(MAX_NAMED).map(|node| missing_text(*node, &view.members)).collect();
+            let text = |node: &NodeId| {
+                if statuses.contains_key(node) { name(*node) } else { missing_text(*node, &view.members) }
+            };
+            let mut names: Vec<String> = nodes.iter().take(MAX_NAMED).map(text).collect();
             if nodes.len() > MAX_NAMED {
                 names.push(format!("{} more", nodes.len() - MAX_NAMED));
             }
@@ -93,29 +98,33 @@ impl Spare {
         }
         let none = BTreeMap::new();
         let (mut without_quorum, mut short, mut copying, mut too_large, mut few) = (0, 0, 0, 0, 0);
-        let (mut missing, mut too_small) = (BTreeSet::new(), BTreeSet::new());
+        let (mut missing, mut too_small, mut unlinked) = (BTreeSet::new(), BTreeSet::new(), None);
         for partition in (0..view.partitions).map(PartitionId) {
             let replicas = held.get(&partition).unwrap_or(&none);
-            // A replica that hears the leader knows the voters; the latest term counts.
-            let Some(latest) =
-                replicas.values().filter(|replica| replica.has_quorum).max_by_key(|replica| replica.term)
+            let leads = |(node, replica): &(&NodeId, &&PartitionStatus)| {
+                replica.has_quorum && replica.leader == Some(**node)
+            };
+            let Some((_, latest)) = replicas.iter().filter(leads).max_by_key(|(_, replica)| replica.term)
             else {
                 without_quorum += 1;
                 continue;
             };
             let serves = |node: &NodeId| {
                 let is_full = statuses[node].storage.as_ref().is_some_and(|storage| storage.full);
-                replicas.get(node).is_some_and(|replica| !replica.damaged && !is_full)
+                replicas.get(node).is_some_and(|replica| !replica.damaged && replica.has_quorum && !is_full)
             };
             let (present, absent): (Vec<NodeId>, Vec<NodeId>) =
                 latest.voters.iter().partition(|node| statuses.contains_key(node) && serves(node));
-            let majority = latest.voters.len() / 2 + 1;
-            if present.len() > majority {
-                continue;
-            }
+            let mut pairs = present.iter().flat_map(|one| present.iter().map(move |other| [*one, *other]));
+            let is_apart = |[one, other]: &[NodeId; 2]| one != other && !statuses[one].links.contains(other);
+            unlinked = unlinked.or_else(|| pairs.find(is_apart));
             if !absent.is_empty() {
                 short += 1;
                 missing.extend(absent);
+            } else if present.iter().any(|node| needs_snapshot(replicas[node], latest)) {
+                copying += 1;
+            } else if present.len() > present.len() / 2 + 1 {
+                // A majority remains without any one of them.
             } else if latest.voters.len() < there.len() {
                 let refused: Vec<_> = replicas.values().flat_map(|replica| &replica.too_large_for).collect();
                 copying += usize::from(refused.is_empty());
@@ -129,6 +138,8 @@ impl Spare {
             Self::Needed(Why::NoQuorum(without_quorum))
         } else if short > 0 {
             Self::Needed(Why::Missing(short, named(&missing.into_iter().collect::<Vec<_>>())))
+        } else if let Some([one, other]) = unlinked {
+            Self::Needed(Why::Unlinked(format!("{} and {}", name(one), name(other))))
         } else if too_large > 0 {
             Self::Needed(Why::TooLarge(too_large, named(&too_small.into_iter().collect::<Vec<_>>())))
         } else if copying > 0 {
@@ -176,6 +187,7 @@ impl Spare {
             Self::Needed(Why::TooLarge(count, _)) => {
                 format!("{} need more memory than a node may use", units::partitions(*count))
             }
+            Self::Needed(Why::Unlinked(_)) => "two nodes have no link with each other".to_owned(),
             Self::Needed(why @ Why::Few(_)) => why.text(),
             Self::Unknown(_) => "not every node answers".to_owned(),
         };
@@ -191,12 +203,12 @@ impl Spare {
         };
         json!({"may_stop": may_stop, "reason": self.text()})
     }
+}
 
-    /// Adds the answer to a JSON report.
-    pub(crate) fn beside(&self, mut report: Value) -> Value {
-        report["any_one_node"] = self.json();
-        report
-    }
+/// Whether a replica lacks more than its leader's log has. Both must say so: they were asked at different moments, and
+/// the leader's `lag` may be that of a learner.
+fn needs_snapshot(replica: &PartitionStatus, leader: &PartitionStatus) -> bool {
+    leader.lag.min(leader.last.0.saturating_sub(replica.last.0)) > leader.log_entries
 }
 
 impl Why {
@@ -209,6 +221,9 @@ impl Why {
                 "{} would lose the quorum, because a replica is missing or refuses writes on {nodes}",
                 units::partitions(*count)
             ),
+            Self::Unlinked(nodes) => {
+                format!("{nodes} have no link with each other; run `roundtable doctor` there")
+            }
             Self::Copying(count) => {
                 format!("{} not copied to enough nodes yet; wait until they are", units::partitions(*count))
             }
@@ -274,7 +289,11 @@ mod tests {
         };
         let status = |number: &u8| {
             let held = (0..).zip(voters).filter(|(_, voters)| voters.contains(number));
-            status(*number, held.map(|(partition, voters)| led(partition, voters)).collect())
+            let held = held.map(|(partition, voters)| led(partition, voters)).collect();
+            NodeStatus {
+                links: members.iter().map(|number| node(*number)).collect(),
+                ..status(*number, held)
+            }
         };
         let view = SwarmView {
             partitions: 2,
@@ -337,6 +356,24 @@ mod tests {
         let mut full = healthy();
         full.1[1].storage = Some(StorageStatus { full: true, ..StorageStatus::default() });
         assert!(short(judge(&full)));
+    }
+
+    #[test]
+    fn a_voter_that_could_not_take_over_does_not_count() {
+        let healthy = || swarm(&[1, 2, 3], [&[1, 2, 3], &[1, 2, 3]]);
+        let mut deaf = healthy();
+        deaf.1[2].replicas[0].has_quorum = false;
+        assert!(matches!(judge(&deaf), Spare::Needed(Why::Missing(1, _))));
+        let mut behind = healthy();
+        behind.1[0].replicas[0].last.0 = 500;
+        behind.1[1].replicas[0].last.0 = 500;
+        assert_eq!(judge(&behind), Spare::Any, "node 3 was asked earlier");
+        behind.1[0].replicas[0].lag = 491;
+        assert_eq!(judge(&behind), Spare::Needed(Why::Copying(1)));
+        let mut apart = healthy();
+        apart.1[1].links.retain(|other| *other != node(3));
+        let text = judge(&apart).text();
+        assert!(text.contains(&format!("{} and {} have no link", name(node(2)), name(node(3)))), "{text}");
     }
 
     #[test]

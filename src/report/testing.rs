@@ -1,6 +1,6 @@
 //! Swarm views and node statuses for tests.
 
-use super::view::ring_of;
+use super::layout::Layout;
 use crate::id::{NodeId, PartitionId, SwarmId};
 use crate::membership::MemberState;
 use crate::wire::{MemberView, MemoryStatus, NodeStatus, PartitionStatus, SwarmState, SwarmView};
@@ -67,7 +67,7 @@ pub(crate) fn view(members: u8) -> SwarmView {
         members: (1..=members).map(member).collect(),
         leaders: vec![None; 64],
     };
-    let ring = ring_of(&view).expect("64 partitions");
+    let ring = Layout::default().ring(&view).expect("64 partitions");
     view.leaders = (0..64).map(|number| ring.owner(PartitionId(number))).collect();
     view
 }

@@ -1,6 +1,6 @@
 //! Members as text and as JSON, shared by several commands.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -8,8 +8,7 @@ use serde_json::{Value, json};
 use super::units;
 use crate::id::NodeId;
 use crate::membership::MemberState;
-use crate::ring::{DEFAULT_REPLICAS, PartitionCount, Ring};
-use crate::wire::{MemberView, MemoryStatus, SwarmView};
+use crate::wire::{MemberView, MemoryStatus, NodeStatus, SwarmView};
 
 /// A node for people: its name if that is known, and the end of its id, as in `kitchen..9fK2aQ`.
 pub(crate) fn name(node: NodeId) -> String {
@@ -73,6 +72,26 @@ pub(crate) fn alive(view: &SwarmView) -> usize {
     view.members.iter().filter(counts).count()
 }
 
+/// Corrects the leaders of a view by what the nodes say of themselves: a leader tells no other node when it loses its
+/// quorum.
+pub(crate) fn confirm_leaders(view: &mut SwarmView, statuses: &[NodeStatus]) {
+    let answered: BTreeSet<NodeId> = statuses.iter().map(|status| status.node).collect();
+    for leader in &mut view.leaders {
+        leader.take_if(|leader| answered.contains(leader));
+    }
+    for status in statuses {
+        let led = status
+            .replicas
+            .iter()
+            .filter(|replica| replica.has_quorum && replica.leader == Some(status.node));
+        for replica in led {
+            if let Some(leader) = view.leaders.get_mut(replica.partition.0 as usize) {
+                *leader = Some(status.node);
+            }
+        }
+    }
+}
+
 /// How many partitions each node leads.
 pub(crate) fn leads(view: &SwarmView) -> BTreeMap<NodeId, usize> {
     let mut leads = BTreeMap::new();
@@ -93,13 +112,6 @@ pub(crate) fn memory_json(memory: &MemoryStatus) -> Value {
     json!({"used": memory.used, "limit": memory.limit, "full": memory.full})
 }
 
-/// The ring of a view; `None` if the view has an invalid number of partitions.
-pub(crate) fn ring_of(view: &SwarmView) -> Option<Ring> {
-    let partitions = PartitionCount::new(view.partitions).ok()?;
-    let placed = view.members.iter().filter(|member| member.on_ring);
-    Some(Ring::new(placed.map(|member| (member.node, member.weight)), partitions, DEFAULT_REPLICAS))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -111,5 +123,19 @@ mod tests {
         assert_eq!(plain_address("/dns4/host/tcp/1/p2p/x"), "host:1");
         assert_eq!(plain_address("/ip4/10.0.0.7"), "10.0.0.7");
         assert_eq!(plain_address("nonsense"), "nonsense");
+    }
+
+    #[test]
+    fn a_leader_without_a_quorum_leads_nothing() {
+        use crate::report::testing::{node, replica, status, view};
+        use crate::wire::PartitionStatus;
+        let mut view = SwarmView { leaders: [1, 2, 3].map(|number| Some(node(number))).to_vec(), ..view(3) };
+        let led = |partition, has_quorum| PartitionStatus {
+            leader: Some(node(1)),
+            has_quorum,
+            ..replica(partition, &[1, 2, 3], (9, 1))
+        };
+        confirm_leaders(&mut view, &[status(1, vec![led(0, false), led(1, true)]), status(2, Vec::new())]);
+        assert_eq!(view.leaders, [None, Some(node(1)), Some(node(3))]);
     }
 }

@@ -7,14 +7,19 @@
 //! - [`RingPosition`]: the position of a key or a member on the circle, by SHA-1;
 //! - [`Ring`]: the map position -> partition -> replica set;
 //! - `placement` (private): assigns partitions with bounded loads;
+//! - [`Host`]: the machine and zone of a member; `spread` (private): the rule that keeps replicas apart;
 //! - [`plan()`]: the difference between two rings.
 
+mod host;
 mod placement;
 mod plan;
 mod position;
 #[expect(clippy::module_inception, reason = "the file of the type `Ring`, named after it like its siblings")]
 mod ring;
+mod spread;
 
+pub(crate) use host::{Domain, Hosts};
+pub use host::{DomainName, Host, MAX_ZONE_BYTES, ZoneError};
 pub use plan::{Move, plan};
 pub use position::{MAX_PARTITIONS, PartitionCount, PartitionCountError, RingPosition};
 pub use ring::{DEFAULT_REPLICAS, MAX_WEIGHT, MIN_WEIGHT, Ring};

@@ -21,6 +21,9 @@
 //! Two passes: first the replica sets, then each partition's owner among its replicas, by the same rule with the bound
 //! on owned partitions.
 //!
+//! **Domains.** A [`Spread`] gives the members other shares, and every step skips the pairs that it forbids. The rule
+//! always holds; a bound gives way if no chain of swaps is found.
+//!
 //! **Corner case.** For the last partitions, the only members with capacity may be those that already hold them. Then
 //! members are swapped along a shortest augmenting path, as in maximum bipartite matching; it exists whenever any
 //! assignment within the bounds does. For replica sets one always does: no capacity exceeds P and together they are at
@@ -38,6 +41,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 
 use super::position::{PartitionCount, RingPosition};
+use super::spread::{Spread, WHOLE};
 use crate::id::NodeId;
 
 /// Virtual nodes of a member. Measured with 4 to 20 members: 8 cause up to half as many moves again; more than 32 gain
@@ -56,11 +60,16 @@ type Preference = (u64, usize);
 
 /// The replica sets, concatenated: `width` members each, the owner first. `members` is ascending and distinct, `width`
 /// at most its length.
-pub(super) fn place(members: &[(NodeId, u32)], partitions: PartitionCount, width: usize) -> Vec<NodeId> {
+pub(super) fn place(
+    members: &[(NodeId, u32)],
+    partitions: PartitionCount,
+    width: usize,
+    spread: Option<&Spread>,
+) -> Vec<NodeId> {
     if width == 0 {
         return Vec::new();
     }
-    let (preferences, sets) = replica_sets(members, partitions, width);
+    let (preferences, sets) = replica_sets(members, partitions, width, spread);
 
     let among_replicas: Vec<Vec<Preference>> = preferences
         .iter()
@@ -69,7 +78,7 @@ pub(super) fn place(members: &[(NodeId, u32)], partitions: PartitionCount, width
             preferences.iter().filter(|(_, member)| set.contains(member)).copied().collect()
         })
         .collect();
-    let owners = Assignment::solve(&among_replicas, 1, &owner_bounds(members, partitions)).chosen;
+    let owners = Assignment::solve(&among_replicas, 1, &owner_bounds(members, partitions), None).chosen;
 
     let mut replicas = Vec::with_capacity(among_replicas.len() * width);
     for (set, owner) in among_replicas.iter().zip(owners) {
@@ -127,13 +136,18 @@ fn replica_sets(
     members: &[(NodeId, u32)],
     partitions: PartitionCount,
     width: usize,
+    spread: Option<&Spread>,
 ) -> (Vec<Vec<Preference>>, Vec<Vec<usize>>) {
     let circle = Circle::new(members);
-    let bounds = replica_bounds(members, partitions, width);
+    let count = u64::from(partitions.get());
+    let bounds = match spread {
+        Some(spread) => spread.shares.iter().map(|share| bound(share * count, WHOLE, count)).collect(),
+        None => replica_bounds(members, partitions, width),
+    };
     let starts: Vec<u64> = partitions.iter().map(|partition| partitions.start_of(partition)).collect();
     let mut preferences: Vec<_> = starts.iter().map(|start| circle.nearest(*start, NEAREST)).collect();
     loop {
-        let sets = Assignment::greedy(&preferences, width, &bounds).chosen;
+        let sets = Assignment::greedy(&preferences, width, &bounds, spread).chosen;
         let unfilled: Vec<usize> =
             (0..sets.len()).filter(|partition| sets[*partition].len() < width).collect();
         if unfilled.is_empty() {
@@ -150,7 +164,7 @@ fn replica_sets(
         if complete {
             let preferences: Vec<_> =
                 starts.iter().map(|start| circle.nearest(*start, members.len())).collect();
-            let sets = Assignment::solve(&preferences, width, &bounds).chosen;
+            let sets = Assignment::solve(&preferences, width, &bounds, spread).chosen;
             return (preferences, sets);
         }
     }
@@ -221,6 +235,7 @@ impl Circle {
 struct Assignment<'a> {
     preferences: &'a [Vec<Preference>],
     bounds: &'a [usize],
+    spread: Option<&'a Spread>,
     /// Per partition. Invariant: distinct, and each among the partition's preferences.
     chosen: Vec<Vec<usize>>,
     /// Per member, the number of partitions that chose it. Invariant: `loads[m] <= bounds[m]`, unless no assignment
@@ -231,8 +246,13 @@ struct Assignment<'a> {
 impl<'a> Assignment<'a> {
     /// Gives each partition `width` of its preferences, without giving any member more than its bound. `preferences`
     /// must be complete.
-    fn solve(preferences: &'a [Vec<Preference>], width: usize, bounds: &'a [usize]) -> Self {
-        let mut this = Self::greedy(preferences, width, bounds);
+    fn solve(
+        preferences: &'a [Vec<Preference>],
+        width: usize,
+        bounds: &'a [usize],
+        spread: Option<&'a Spread>,
+    ) -> Self {
+        let mut this = Self::greedy(preferences, width, bounds, spread);
         for partition in 0..preferences.len() {
             while this.chosen[partition].len() < width {
                 if !this.augment(partition) {
@@ -244,10 +264,16 @@ impl<'a> Assignment<'a> {
     }
 
     /// Places the pairs in the order of their distance, as far as the bounds allow: some partitions may get too few.
-    fn greedy(preferences: &'a [Vec<Preference>], width: usize, bounds: &'a [usize]) -> Self {
+    fn greedy(
+        preferences: &'a [Vec<Preference>],
+        width: usize,
+        bounds: &'a [usize],
+        spread: Option<&'a Spread>,
+    ) -> Self {
         let mut this = Self {
             preferences,
             bounds,
+            spread,
             chosen: vec![Vec::with_capacity(width); preferences.len()],
             loads: vec![0; bounds.len()],
         };
@@ -257,7 +283,10 @@ impl<'a> Assignment<'a> {
         }
         pairs.sort_unstable();
         for (_, partition, member) in pairs {
-            if this.chosen[partition].len() < width && this.has_capacity(member) {
+            if this.chosen[partition].len() < width
+                && this.has_capacity(member)
+                && this.may_take(partition, member, None)
+            {
                 this.give(partition, member);
             }
         }
@@ -266,6 +295,13 @@ impl<'a> Assignment<'a> {
 
     fn has_capacity(&self, member: usize) -> bool {
         self.loads[member] < self.bounds[member]
+    }
+
+    /// Whether a partition may take this member, if it gives up another one.
+    fn may_take(&self, partition: usize, member: usize, given_up: Option<usize>) -> bool {
+        let chosen = &self.chosen[partition];
+        let kept = chosen.iter().copied().filter(|holder| Some(*holder) != given_up);
+        !chosen.contains(&member) && self.spread.is_none_or(|spread| spread.allows(kept, member))
     }
 
     fn give(&mut self, partition: usize, member: usize) {
@@ -292,7 +328,7 @@ impl<'a> Assignment<'a> {
         seen[needy] = true;
         while let Some(partition) = queue.pop_front() {
             for &(_, member) in &self.preferences[partition] {
-                if taken_by[member].is_some() || self.chosen[partition].contains(&member) {
+                if taken_by[member].is_some() || !self.may_take(partition, member, gives_up[partition]) {
                     continue;
                 }
                 taken_by[member] = Some(partition);
@@ -330,7 +366,7 @@ impl<'a> Assignment<'a> {
         let least_loaded = self.preferences[partition]
             .iter()
             .map(|(_, member)| *member)
-            .filter(|member| !self.chosen[partition].contains(member))
+            .filter(|member| self.may_take(partition, *member, None))
             .min_by(|a, b| {
                 let load = |m: usize, other: usize| (self.loads[m] + 1) * self.bounds[other].max(1);
                 load(*a, *b).cmp(&load(*b, *a)).then(a.cmp(b))
@@ -374,7 +410,7 @@ mod tests {
             preferences.sort_unstable();
         }
         let bounds = replica_bounds(members, partitions, width);
-        let sets = Assignment::solve(&preferences, width, &bounds).chosen;
+        let sets = Assignment::solve(&preferences, width, &bounds, None).chosen;
         (preferences, sets)
     }
 
@@ -389,7 +425,7 @@ mod tests {
     fn assert_same(members: &[(NodeId, u32)], partitions: u32, width: usize) {
         let partitions = PartitionCount::new(partitions).expect("in range");
         let width = width.min(members.len());
-        let (listed, sets) = replica_sets(members, partitions, width);
+        let (listed, sets) = replica_sets(members, partitions, width, None);
         let (all, expected) = place_all_pairs(members, partitions, width);
         assert_eq!(sets, expected);
         for (listed, all) in listed.iter().zip(&all) {
@@ -433,7 +469,7 @@ mod tests {
                 let members = members(1, &vec![1; count]);
                 let partitions = PartitionCount::new(partitions).expect("in range");
                 let all = best(&|| drop(place_all_pairs(&members, partitions, 3)));
-                let nearest = best(&|| drop(replica_sets(&members, partitions, 3)));
+                let nearest = best(&|| drop(replica_sets(&members, partitions, 3, None)));
                 println!("{count} members, {partitions} partitions: all pairs {all:?}, nearest {nearest:?}");
             }
         }

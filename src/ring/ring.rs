@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use super::host::Hosts;
 use super::placement;
 use super::position::{PartitionCount, RingPosition};
+use super::spread::Spread;
 use crate::id::{NodeId, PartitionId};
 
 /// Replicas per partition: with three, any one member may crash and every partition still has a majority.
@@ -50,6 +52,17 @@ impl Ring {
         partitions: PartitionCount,
         replicas: usize,
     ) -> Self {
+        Self::spread(members, &Hosts::new(), partitions, replicas)
+    }
+
+    /// The same, with the replicas of each partition in different zones or on different machines, as far as that is
+    /// possible: see `spread`. A member's share is then its part of its domain's.
+    pub(crate) fn spread(
+        members: impl IntoIterator<Item = (NodeId, u32)>,
+        hosts: &Hosts,
+        partitions: PartitionCount,
+        replicas: usize,
+    ) -> Self {
         let mut weights = BTreeMap::new();
         for (node, weight) in members {
             let known = weights.entry(node).or_insert(0);
@@ -57,7 +70,8 @@ impl Ring {
         }
         let weights: Vec<(NodeId, u32)> = weights.into_iter().collect();
         let width = replicas.min(weights.len());
-        let replicas = placement::place(&weights, partitions, width);
+        let replicas =
+            placement::place(&weights, partitions, width, Spread::choose(&weights, hosts, width).as_ref());
         Self(Arc::new(Inner {
             partitions,
             members: weights.into_iter().map(|(node, _)| node).collect(),

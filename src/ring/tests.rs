@@ -207,3 +207,116 @@ fn the_ring_does_not_change_from_build_to_build() {
         "nodes of different builds would place differently: this is a new protocol version"
     );
 }
+
+/// Members in domains of these sizes.
+fn on_machines(seed: u64, sizes: &[usize]) -> (Vec<(NodeId, u32)>, Hosts) {
+    let members = nodes(seed, sizes.iter().sum());
+    let machines = sizes.iter().enumerate().flat_map(|(machine, size)| std::iter::repeat_n(machine, *size));
+    let host = |machine: usize| Host { machine: machine.to_string().try_into().ok(), ..Host::default() };
+    let hosts = members.iter().zip(machines).map(|((node, _), machine)| (*node, host(machine))).collect();
+    (members, hosts)
+}
+
+/// The most replicas that a partition has in one domain.
+fn most_together(ring: &Ring, hosts: &Hosts, kind: Domain) -> usize {
+    let together = |partition| {
+        let domains: Vec<_> = ring.replicas(partition).iter().map(|node| kind.of(*node, hosts)).collect();
+        assert_eq!(domains.len(), DEFAULT_REPLICAS);
+        domains.iter().map(|one| domains.iter().filter(|other| *other == one).count()).max()
+    };
+    ring.partitions().iter().filter_map(together).max().unwrap()
+}
+
+#[test]
+fn replicas_are_on_different_machines_unless_those_are_very_unequal() {
+    let cases: [(&[usize], usize); 9] = [
+        (&[2, 2, 2], 1),
+        (&[2, 1, 1], 1),
+        (&[2, 2, 1], 1),
+        (&[6, 1, 1, 1, 1], 1),
+        (&[7, 6, 5, 4], 1),
+        (&[4, 4, 1], 2),
+        (&[3, 3], 2),
+        (&[3, 1], 2),
+        (&[9, 1], 3),
+    ];
+    for (sizes, most) in cases {
+        for seed in 0..5 {
+            let (members, hosts) = on_machines(seed, sizes);
+            let ring = Ring::spread(members.iter().copied(), &hosts, partitions(32), DEFAULT_REPLICAS);
+            assert_eq!(most_together(&ring, &hosts, Domain::Machine), most, "{sizes:?}");
+            let bound = (3 * 32 * 2 * 5usize).div_ceil(4 * members.len());
+            assert!(members.iter().all(|(node, _)| ring.share(*node).1 <= bound), "{sizes:?}");
+        }
+    }
+}
+
+#[test]
+fn one_machine_or_one_for_each_member_changes_nothing() {
+    for sizes in [&[5][..], &[1; 5], &[2, 1]] {
+        let (members, hosts) = on_machines(1, sizes);
+        let ring = Ring::spread(members.iter().copied(), &hosts, partitions(32), DEFAULT_REPLICAS);
+        assert_eq!(ring, Ring::new(members, partitions(32), DEFAULT_REPLICAS), "{sizes:?}");
+    }
+}
+
+#[test]
+fn zones_count_if_every_member_names_one() {
+    let (members, mut hosts) = on_machines(1, &[2; 6]);
+    for (number, (node, _)) in members.iter().enumerate() {
+        hosts.get_mut(node).unwrap().zone = (number / 4).to_string().try_into().ok();
+    }
+    let ring = |hosts: &Hosts| Ring::spread(members.iter().copied(), hosts, partitions(32), DEFAULT_REPLICAS);
+    assert_eq!(most_together(&ring(&hosts), &hosts, Domain::Zone), 1);
+    hosts.get_mut(&members[0].0).unwrap().zone = None;
+    assert_eq!(most_together(&ring(&hosts), &hosts, Domain::Zone), 2);
+    assert_eq!(most_together(&ring(&hosts), &hosts, Domain::Machine), 1);
+    for name in ["", "a b", "\u{1b}", &"z".repeat(MAX_ZONE_BYTES + 1)] {
+        assert!(DomainName::try_from(name.to_owned()).is_err(), "{name:?}");
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(100))]
+
+    #[test]
+    fn a_spread_ring_has_full_sets_whatever_the_machines_are_called(
+        seed: u64,
+        sizes in prop::collection::vec(1usize..=5, 1..=6),
+        weights in prop::collection::vec(prop_oneof![4 => 1u32..=4, 1 => 1u32..=MAX_WEIGHT], 30),
+        count in 1u32..=64,
+        replicas in 1usize..=5,
+    ) {
+        let (members, mut hosts) = on_machines(seed, &sizes);
+        let members = members.iter().zip(weights).map(|((node, _), weight)| (*node, weight)).collect::<Vec<_>>();
+        let ring = Ring::spread(members.iter().copied(), &hosts, partitions(count), replicas);
+        for partition in ring.partitions().iter() {
+            let set: std::collections::BTreeSet<_> = ring.replicas(partition).iter().collect();
+            prop_assert_eq!(set.len(), replicas.min(members.len()));
+        }
+        for host in hosts.values_mut() {
+            let boot = host.machine.as_ref().unwrap().to_string();
+            host.machine = Some(DomainName::of_machine(crate::id::SwarmId(7), &boot));
+        }
+        prop_assert_eq!(ring, Ring::spread(members, &hosts, partitions(count), replicas));
+    }
+}
+
+#[test]
+fn the_spread_ring_does_not_change_from_build_to_build() {
+    let members = (0..6u8).map(|byte| (NodeId::from_public_key([byte; 32]), u32::from(byte % 2) + 1));
+    let host = |node: NodeId| Host {
+        machine: (node.public_key()[0] / 2).to_string().try_into().ok(),
+        ..Host::default()
+    };
+    let hosts = members.clone().map(|(node, _)| (node, host(node))).collect();
+    let ring = Ring::spread(members, &hosts, partitions(16), DEFAULT_REPLICAS);
+    let digits =
+        |partition| ring.replicas(partition).iter().map(|node| node.public_key()[0].to_string()).collect();
+    let placed: Vec<String> = ring.partitions().iter().map(digits).collect();
+    assert_eq!(
+        placed.join(" "),
+        "351 502 152 025 503 513 512 125 412 134 304 513 351 153 134 341",
+        "nodes of different builds would place differently: this is a new level"
+    );
+}

@@ -108,7 +108,7 @@ impl Simulation {
     }
 
     /// Sends all these operations at once, and returns their results.
-    fn ask_all(&mut self, asks: Vec<(PartitionId, Ask)>) -> Result<Vec<Done>, Failure> {
+    pub(super) fn ask_all(&mut self, asks: Vec<(PartitionId, Ask)>) -> Result<Vec<Done>, Failure> {
         let mut calls = Vec::new();
         for (partition, ask) in asks {
             let call = self.calls.begin(&mut self.world, partition, ask, None);

@@ -17,7 +17,7 @@ use crate::id::{NodeId, PartitionId, SwarmId};
 use crate::level::Level;
 use crate::node::core::{Output, Remembered, Resume};
 use crate::replication::{HardState, LargeSnapshot, Stored, StoredSnapshot, Write};
-use crate::ring::PartitionCount;
+use crate::ring::{Hosts, PartitionCount};
 use crate::time::Timestamp;
 
 /// Incarnations reserved for each start of a node, as in `node::data`.
@@ -49,6 +49,7 @@ impl Remains {
 pub(super) struct Disk {
     swarm: Option<SwarmFile>,
     pub(super) level: Level,
+    hosts: Hosts,
     stored: Stored,
     /// Batches that are not written yet.
     under_way: VecDeque<(u64, Vec<Write>)>,
@@ -60,6 +61,8 @@ pub(super) struct Disk {
     starts: u64,
     /// Nothing is written before this time: the disk is full, or hangs.
     pub(super) stuck_until: Timestamp,
+    /// Whether a probe waits for that time.
+    is_probed: bool,
     /// Microseconds that a batch takes, least and most.
     pub(super) latency_us: (u64, u64),
 }
@@ -204,6 +207,7 @@ impl Disk {
             level: self.level,
             incarnation: (self.starts + 1) * INCARNATIONS_PER_START,
             members: swarm.members.clone(),
+            hosts: self.hosts.clone(),
             stored: self.stored.clone(),
             findings: Vec::new(),
         })
@@ -233,7 +237,10 @@ impl World {
                 machine.pace.begin();
                 disk.abandon();
             }
-            Output::Remember { members } => disk.remember(members),
+            Output::Remember { members, hosts } => {
+                disk.hosts = hosts;
+                disk.remember(members);
+            }
             Output::Persist { batch, writes } => {
                 machine.pace.note_given(batch);
                 let done = disk.persist(batch, writes, &mut self.rng, now);
@@ -288,7 +295,9 @@ impl World {
     pub(super) fn look_at_disk(&mut self, node: NodeId) {
         let now = self.now;
         let Some(machine) = self.machines.get_mut(&node) else { return };
-        let (Some(disk), Some(core)) = (&machine.disk, &mut machine.core) else { return };
+        let (Some(disk), Some(core)) = (&mut machine.disk, &mut machine.core) else { return };
+        disk.is_probed = (disk.is_probed || machine.pace.needs_probe(now)) && now < disk.stuck_until;
+        machine.pace.note_probing(disk.is_probed);
         let (was_stalled, was_waited_for) = (machine.pace.is_stalled(), machine.pace.timeout().is_some());
         machine.takes_in = machine.pace.look(disk.can_accept(), now);
         let (is_stalled, timeout) = (machine.pace.is_stalled(), machine.pace.timeout());
@@ -332,7 +341,7 @@ impl World {
     }
 
     /// Makes a disk healthy again, so that it writes the waiting batches.
-    pub(super) fn mend_disk(&mut self, node: NodeId) {
+    pub(in crate::node) fn mend_disk(&mut self, node: NodeId) {
         let now = self.now;
         let Some(machine) = self.machines.get_mut(&node) else { return };
         let life = machine.life;
@@ -348,6 +357,11 @@ impl World {
         for id in saving {
             self.schedule(Duration::from_micros(latency), Event::Saved { node, life, id });
         }
+    }
+
+    /// The replicas on a disk, to copy them or to put a copy back.
+    pub(in crate::node) fn stored(&mut self, node: NodeId) -> &mut Stored {
+        &mut self.machines.get_mut(&node).and_then(|machine| machine.disk.as_mut()).expect("a disk").stored
     }
 
     /// Damages a replica on the disk of a machine that is down.

@@ -22,12 +22,20 @@ pub(in crate::node) struct Forwarded {
     pub(in crate::node) is_write: bool,
 }
 
+/// Where a node runs. Nodes with the same numbers share a physical machine, or a zone.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::node) struct Spot {
+    pub(in crate::node) zone: Option<u8>,
+    pub(in crate::node) machine: u8,
+}
+
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(in crate::node) struct Machine {
     /// `None`: the machine is down.
     pub(in crate::node) core: Option<Core>,
     pub(in crate::node) clock: MachineClock,
+    pub(in crate::node) spot: Spot,
     /// The level of the program that it runs, or starts next.
     pub(in crate::node) program: Level,
     /// The lowest level of a peer that it links with.
@@ -60,6 +68,7 @@ impl Machine {
         Self {
             core: None,
             clock,
+            spot: Spot::default(),
             program,
             lowest: Level::ONE,
             disk,

@@ -17,6 +17,7 @@
 //!   `clock`: its parts;
 //! - `storm`: which faults strike when; `disaster`: loss of majorities, after all other checks; `upgrade`:
 //!   machines change their programs meanwhile, in every fourth run; `idle`: stretches without clients;
+//! - `outages`: whole machines and zones stop, whenever the health report allows it;
 //! - `calls`, `clients`, `contenders`, `transactors`, `backups`: the users of the swarm;
 //! - `invariants`: one property per file; `checker`: whether operations were linearizable, transactions strictly
 //!   serializable, locks exclusive and fair, and a set lost nothing.
@@ -34,6 +35,7 @@ pub(super) mod invariants;
 mod links;
 pub(super) mod machine;
 pub(super) mod network;
+mod outages;
 mod run;
 mod storm;
 #[cfg(test)]

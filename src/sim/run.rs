@@ -157,7 +157,7 @@ pub(super) struct Simulation {
 }
 
 impl Simulation {
-    fn new(seed: u64, options: &Options) -> Self {
+    pub(super) fn new(seed: u64, options: &Options) -> Self {
         let setting = Setting {
             partitions: 8,
             replace_after: Duration::from_secs(30),
@@ -168,6 +168,7 @@ impl Simulation {
         world.setting.partitions = if world.rng.random() { 8 } else { 16 };
         world.setting.replace_after = Duration::from_millis(world.rng.random_range(2_000..12_000));
         world.setting.gain_ppm = [0, 200, MAX_GAIN_PPM][world.rng.random_range(0..3)];
+        world.physical = if seed.is_multiple_of(2) { 1 } else { 4 };
         world.trace.is_full = options.full_digest || options.trace;
         world.trace.keeps_lines = options.trace;
         Self {
@@ -222,7 +223,15 @@ impl Simulation {
         self.storm()?;
         self.heal()?;
         self.judge()?;
-        self.lose_majorities()
+        self.lose_majorities()?;
+        // In a swarm of its own.
+        let mut other = Self::new(self.seed, &self.options);
+        let result = other.outages();
+        self.world
+            .counts
+            .extend(other.world.counts.into_iter().filter(|(what, _)| what.starts_with("outages")));
+        self.world.trace.lines.append(&mut other.world.trace.lines);
+        result
     }
 
     /// Creates the swarm: its first nodes start together.

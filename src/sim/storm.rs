@@ -442,6 +442,7 @@ impl Storm {
         }
         world.network.conditions = LinkConditions::fair();
         world.heal();
+        world.expel_gone();
         for node in world.machines.keys().copied().collect::<Vec<_>>() {
             world.mend_disk(node);
             free_disk(world, node);

@@ -63,3 +63,12 @@ fn planted_faults_are_found() {
         }
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn whatever_the_health_report_allows_to_stop_stops_nothing_else() {
+    for seed in seeds(6) {
+        let result = super::run::Simulation::new(seed, &Options::default()).outages();
+        assert_eq!(result, Ok(()), "seed {seed} (ROUNDTABLE_SEED={seed})");
+    }
+}

@@ -14,15 +14,15 @@ use rand::{RngExt, SeedableRng};
 use super::clock::MachineClock;
 use super::disk::Disk;
 use super::invariants::{Judge, Violation, within_level};
-use super::machine::{Forwarded, Machine};
+use super::machine::{Forwarded, Machine, Spot};
 use super::network::{Lane, Network, SILENCE_MS, Transmission};
 use crate::id::{NodeId, PartitionId, SwarmId};
 use crate::level::Level;
 use crate::node::core::{Core, CoreConfig, Creation, NodeEvent, Output};
 use crate::node::pace::DiskPace;
-use crate::ring::{PartitionCount, RingPosition};
+use crate::ring::{Host, PartitionCount, Ring, RingPosition};
 use crate::time::Timestamp;
-use crate::wire::{Member, Message, Refusal, Request, Response};
+use crate::wire::{Member, Message, NodeStatus, Refusal, Request, Response, StorageStatus, SwarmView};
 
 /// How long a forwarded request may take, as in `node::runtime`; waits are bounded by their callers.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
@@ -162,6 +162,12 @@ pub(in crate::node) struct World {
     pub(in crate::node) setting: Setting,
     /// The level of the program on new machines.
     pub(in crate::node) program: Level,
+    /// New nodes start on one of this many physical machines.
+    pub(in crate::node) physical: u8,
+    /// How often each of those has rebooted.
+    pub(in crate::node) reboots: BTreeMap<u8, u32>,
+    /// The nodes that an operator has expelled.
+    expelled: BTreeSet<NodeId>,
     queue: BTreeMap<(Timestamp, u64), Event>,
     sequence: u64,
     pub(in crate::node) machines: BTreeMap<NodeId, Machine>,
@@ -186,6 +192,9 @@ impl World {
             now: Timestamp::from_micros(1_000_000),
             setting,
             program: Level::LATEST,
+            physical: 1,
+            reboots: BTreeMap::new(),
+            expelled: BTreeSet::new(),
             queue: BTreeMap::new(),
             sequence: 0,
             machines: BTreeMap::new(),
@@ -232,11 +241,17 @@ impl World {
 
     /// Starts a new machine with an empty node, which links to all others as fast as the setting allows.
     pub(in crate::node) fn start(&mut self, durable: bool, joining: bool) -> NodeId {
+        self.start_at(None, durable, joining)
+    }
+
+    /// The same in a chosen spot.
+    pub(in crate::node) fn start_at(&mut self, spot: Option<Spot>, durable: bool, joining: bool) -> NodeId {
         let me = NodeId::from_public_key(self.rng.random());
+        let spot = spot.unwrap_or(Spot { zone: None, machine: me.public_key()[0] % self.physical });
         let most = self.setting.gain_ppm;
         let clock = MachineClock::new(self.rng.random_range(0..1 << 36), self.rng.random_range(-most..=most));
         let disk = durable.then(Disk::new);
-        self.machines.insert(me, Machine::new(clock, disk, self.program));
+        self.machines.insert(me, Machine { spot, ..Machine::new(clock, disk, self.program) });
         self.boot(me, joining);
         me
     }
@@ -263,13 +278,19 @@ impl World {
             batch_snapshot_bytes: if machine.life.is_multiple_of(2) { usize::MAX } else { 0 },
             incarnation: 1,
             program: machine.program,
+            boot: Some(format!("{} {:?}", machine.spot.machine, self.reboots.get(&machine.spot.machine))),
+            zone: machine.spot.zone.and_then(|zone| zone.to_string().try_into().ok()),
         };
         let resume = machine.disk.as_mut().and_then(Disk::open);
         // A node that was told to leave and crashed returns as a normal member.
         machine.is_leaving = false;
         machine.lowest = Level::ONE;
         machine.life += 1;
-        machine.core = Some(Core::new(me, config, resume, seed, machine.clock.show(now)));
+        let core = machine.core.insert(Core::new(me, config, resume, seed, machine.clock.show(now)));
+        core.set_expelled(&self.expelled);
+        if machine.disk.is_some() {
+            core.note_storage(StorageStatus::default());
+        }
         for other in self.machines.keys().copied().filter(|other| *other != me).collect::<Vec<_>>() {
             let soon = self.ms(self.setting.linking_ms.0, self.setting.linking_ms.1);
             self.schedule(soon, Event::Connect { a: me, b: other });
@@ -360,6 +381,15 @@ impl World {
         }
     }
 
+    /// Expels the nodes that are gone for good, so that no group waits for them.
+    pub(in crate::node) fn expel_gone(&mut self) {
+        self.expelled =
+            self.machines.iter().filter(|(_, machine)| machine.is_gone).map(|(node, _)| *node).collect();
+        for core in self.machines.values_mut().filter_map(|machine| machine.core.as_mut()) {
+            core.set_expelled(&self.expelled);
+        }
+    }
+
     /// Calls a core, then carries out its outputs.
     pub(in crate::node) fn with(&mut self, node: NodeId, work: impl FnOnce(&mut Core, Timestamp)) {
         let now = self.now;
@@ -391,6 +421,32 @@ impl World {
 
     pub(in crate::node) fn swarm_of(&self, node: NodeId) -> SwarmId {
         self.core(node).and_then(Core::swarm_id).unwrap_or(SwarmId(0))
+    }
+
+    /// The ring of the nodes that are up, by where they really run.
+    pub(super) fn ring(&self) -> Ring {
+        let name = |number: u8| number.to_string().try_into().ok();
+        let host = |Spot { zone, machine }| Host {
+            machine: name(machine),
+            zone: zone.and_then(name),
+            ..Host::default()
+        };
+        let up = self.up();
+        let spreading =
+            up.iter().filter(|node| self.core(**node).is_some_and(|core| core.level() >= Level::TWO));
+        let hosts = spreading.map(|node| (*node, host(self.machines[node].spot))).collect();
+        Ring::spread(up.iter().map(|node| (*node, 1)), &hosts, self.partition_count(), 3)
+    }
+
+    /// What a client beside this node learns of the swarm: the node's view, and the statuses of all nodes that answer.
+    pub(in crate::node) fn reports(&self, node: NodeId) -> Option<(SwarmView, Vec<NodeStatus>)> {
+        let ask = |node: &NodeId| {
+            let machine = self.machines.get(node).filter(|machine| !machine.is_paused)?;
+            Some((machine.core.as_ref()?, machine.clock.show(self.now)))
+        };
+        let (core, now) = ask(&node)?;
+        let statuses = self.machines.keys().filter_map(ask).map(|(core, now)| core.status(now));
+        Some((core.view(now).ok()?, statuses.collect()))
     }
 
     /// Describes every replica of every group, one per line.

@@ -54,6 +54,8 @@ pub struct StoreConfig {
     /// Length of the log from which the store asks for new snapshots, to delete old segments; at least twice the size
     /// of all snapshots. A longer log causes fewer writes, but a slower start. 64 MiB.
     pub log_bytes: u64,
+    /// Length of the log from which it asks in any case: a start reads the whole log into memory. No limit.
+    pub most_log_bytes: u64,
     /// Blocks allocated ahead of the log's end, as a reserve for a full disk: with it, replicas can still vote and old
     /// segments can be deleted. At most one segment. 4 MiB.
     pub reserve_bytes: u64,
@@ -68,11 +70,22 @@ pub struct StoreConfig {
     pub retry_after: Duration,
 }
 
+impl StoreConfig {
+    /// For a node that has about this many bytes to read its log with, beside the snapshots.
+    pub(crate) fn for_reading_with(bytes: u64) -> Self {
+        let usual = Self::default();
+        // The log ends with a whole segment, and another one is the buffer.
+        let segment_bytes = (bytes / 8).next_power_of_two().clamp(usual.reserve_bytes, usual.segment_bytes);
+        Self { segment_bytes, most_log_bytes: bytes / 2, ..usual }
+    }
+}
+
 impl Default for StoreConfig {
     fn default() -> Self {
         Self {
             segment_bytes: 64 * 1024 * 1024,
             log_bytes: 64 * 1024 * 1024,
+            most_log_bytes: u64::MAX,
             reserve_bytes: 4 * 1024 * 1024,
             queue_batches: 1024,
             queue_bytes: 32 * 1024 * 1024,

@@ -488,7 +488,7 @@ impl Writer {
     /// Whether the log is long enough to delete old segments.
     fn is_long(&self) -> bool {
         let stats = self.stats();
-        stats.log_bytes > self.config.log_bytes.max(2 * stats.snapshot_bytes)
+        stats.log_bytes > self.config.log_bytes.max(2 * stats.snapshot_bytes).min(self.config.most_log_bytes)
     }
 
     fn oldest(&self) -> u64 {

@@ -7,14 +7,14 @@ use super::access::{AccessRequest, AccessResponse};
 use super::blocks::{BlockRequest, BlockResponse};
 use super::channels::{ChannelRequest, ChannelResponse};
 use super::invite::{InvitationView, InviteRequest};
-use super::node::{Facts, NodeRequest, NodeResponse};
+use super::node::{Facts, MAX_SHOWN_MEMBERS, NodeRequest, NodeResponse};
 use super::work::{WorkRequest, WorkResponse};
 use crate::access::Rights;
 use crate::codec::at_most;
 use crate::id::{NodeId, PartitionId, SwarmId, Version};
 use crate::level::Level;
 use crate::replication::{GroupMessage, MAX_FRAME_MESSAGES};
-use crate::ring::MAX_PARTITIONS;
+use crate::ring::{Host, MAX_PARTITIONS};
 use crate::state_machine::{
     Answer, Decision, MAX_RENEWED, Operation, Origin, Query, Reply, TransactionId, Watch,
 };
@@ -467,6 +467,14 @@ pub enum Message {
         /// The facts.
         facts: Facts,
     },
+    /// Where the members run, as far as the sender knows: on each new link, and with every hello to one member.
+    Hosts {
+        /// Members of other swarms ignore the message.
+        swarm: SwarmId,
+        /// At most [`MAX_SHOWN_MEMBERS`].
+        #[serde(deserialize_with = "at_most::<_, _, MAX_SHOWN_MEMBERS>")]
+        hosts: Vec<(NodeId, Host)>,
+    },
 }
 
 /// A message about one transaction to the leader of a partition.
@@ -547,7 +555,7 @@ impl Message {
             | Self::Stopping { .. }
             | Self::Dissolved { .. }
             | Self::Transactions { .. } => Level::ONE,
-            Self::Facts { .. } => Level::TWO,
+            Self::Facts { .. } | Self::Hosts { .. } => Level::TWO,
         }
     }
 
@@ -556,6 +564,7 @@ impl Message {
         match self {
             Self::Groups { messages, .. } => messages.iter().map(GroupMessage::held_bytes).sum(),
             Self::Leading { leads, .. } => size_of_val(leads.as_slice()),
+            Self::Hosts { hosts, .. } => size_of_val(hosts.as_slice()),
             Self::Transactions { notices, .. } => size_of_val(notices.as_slice()),
             Self::Hello(_)
             | Self::Gossip { .. }

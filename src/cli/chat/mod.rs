@@ -36,6 +36,7 @@ use super::{locks, units};
 use crate::client::Error;
 use crate::id::{NodeId, Version};
 use crate::net::Net;
+use crate::report::layout::Layout;
 use crate::report::names::named_view;
 use crate::report::plural::counted;
 use crate::wire::SwarmView;
@@ -239,7 +240,7 @@ impl Talk {
             Line::Scan { prefix } => scan(client, prefix).await?,
             Line::Where { key } => {
                 let view = client.view().await?;
-                r#where::text(&locate(key.as_bytes(), &view)?, &view)
+                r#where::text(&locate(key.as_bytes(), &view, &Layout::look(client, &view).await)?, &view)
             }
             Line::Lock { name } => {
                 self.held.lock(client, name, &self.setting.nick, self.setting.target.timeout).await?
@@ -250,7 +251,10 @@ impl Talk {
                 let view = client.view().await?;
                 members_text(&view, &statuses(client, &view).await, output)
             }
-            Line::Ring => ring_text(&client.view().await?, output),
+            Line::Ring => {
+                let view = client.view().await?;
+                ring_text(&view, &Layout::look(client, &view).await, output)
+            }
             Line::Who => visible(self.room.who().await?.join(", ").as_bytes()),
             Line::Nick { nick } => {
                 self.setting.nick.clone_from(&nick);

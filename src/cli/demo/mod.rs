@@ -21,11 +21,12 @@ use super::render::{Output, note, write_line};
 use super::signals::Signals;
 use super::spare::Spare;
 use super::units::duration;
-use super::view::{leads, ring_of};
+use super::view::leads;
 use crate::client::{Lock, LockError, MAX_DEADLINE};
 use crate::id::NodeId;
 use crate::net::Net;
 use crate::node::running_here;
+use crate::report::layout::Layout;
 use crate::wire::SwarmView;
 use member::Member;
 
@@ -224,7 +225,8 @@ async fn refused(lock: &Lock<Net>) -> Result<(), Failure> {
 
 /// The node that leads a lock's partition, and its share of all partitions in percent.
 fn leader_of(lock: &str, view: &SwarmView) -> Result<(NodeId, usize), Failure> {
-    let partition = ring_of(view)
+    let partition = Layout::default()
+        .ring(view)
         .and_then(|ring| usize::try_from(ring.partition_of(view.swarm.placed_by(lock.as_bytes())).0).ok());
     let leader = partition.and_then(|partition| view.leaders.get(partition).copied().flatten());
     let leader = leader.ok_or_else(|| Failure::other("the node's view of the swarm is damaged"))?;

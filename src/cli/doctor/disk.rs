@@ -1,12 +1,18 @@
-//! Whether the disk is fast enough, and has space, where data would be kept.
+//! Whether the disk is fast enough, and has space, where this machine's nodes keep their data, or would.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use futures::future::join_all;
+use tokio::time::timeout;
+
 use super::Finding;
+use crate::cli::connect::{Target, connection};
+use crate::cli::spare::statuses;
 use crate::cli::{state, units};
 use crate::time::Clock;
 
@@ -35,13 +41,41 @@ struct Reading {
     in_memory: bool,
 }
 
-pub(super) async fn check(directory: Option<PathBuf>) -> Finding {
-    let Some(directory) = directory.or_else(state::directory) else {
-        return Finding::note("disk", "not checked: there is no home directory", "give --data-dir DIR");
+/// Checks the given directory, else those of the nodes that run here, else that of the user's own data.
+pub(super) async fn check(given: Option<PathBuf>, target: &Target) -> Vec<Finding> {
+    let mut directories = match given {
+        Some(directory) => vec![directory],
+        None => timeout(target.timeout / 2, of_nodes(target)).await.ok().flatten().unwrap_or_default(),
     };
+    if directories.is_empty() {
+        directories.extend(state::directory());
+    }
+    if directories.is_empty() {
+        return vec![Finding::note("disk", "not checked: there is no home directory", "give --data-dir DIR")];
+    }
+    join_all(directories.into_iter().map(check_one)).await
+}
+
+/// The data directories of the swarm's nodes on this machine, one for each disk.
+async fn of_nodes(target: &Target) -> Option<Vec<PathBuf>> {
+    let connection = connection(target).ok()?.connect().await.ok()?;
+    let client = connection.client();
+    let view = client.view().await.ok()?;
+    let paths = statuses(&client, &view).await.into_iter().filter_map(|status| Some(status.storage?.path));
+    let paths: BTreeSet<PathBuf> = paths.map(PathBuf::from).filter(|path| path.is_absolute()).collect();
+    let here = move || {
+        // Only a node of this swarm has a directory with its id.
+        let disk = |path: &PathBuf| fs::metadata(path.join(view.swarm.to_string())).ok().map(|dir| dir.dev());
+        let mut disks = BTreeSet::new();
+        paths.into_iter().filter(|path| disk(path).is_some_and(|disk| disks.insert(disk))).collect()
+    };
+    tokio::task::spawn_blocking(here).await.ok()
+}
+
+async fn check_one(directory: PathBuf) -> Finding {
     let place = existing(&directory).to_owned();
     let reading = tokio::task::spawn_blocking(move || read(&place));
-    let reading = match tokio::time::timeout(LIMIT, reading).await {
+    let reading = match timeout(LIMIT, reading).await {
         Ok(reading) => reading.unwrap_or_else(|error| Err(io::Error::other(error))),
         Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {LIMIT:?}"))),
     };

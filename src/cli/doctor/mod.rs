@@ -27,7 +27,7 @@ it, and changes nothing else.
 
 Exit code 1: there is a problem.")]
 pub(super) struct Doctor {
-    /// Check the disk of this directory; by default that of the user's own data
+    /// Check the disk of this directory; by default those of the nodes that run here, or of the user's own data
     #[arg(long, value_name = "DIR", env = "ROUNDTABLE_DATA_DIR", hide_env_values = true)]
     data_dir: Option<PathBuf>,
 }
@@ -37,13 +37,12 @@ impl Command for Doctor {
         let start = clock::now();
         let (synchronised, disk, multicast, swarm) = tokio::join!(
             clock::synchronised(),
-            disk::check(self.data_dir),
+            disk::check(self.data_dir, target),
             multicast::check(),
             swarm::check(target),
         );
-        let mut findings =
-            vec![clock::judge(start, clock::now(), synchronised), files::check(), disk, multicast];
-        findings.extend(swarm);
+        let mut findings = vec![clock::judge(start, clock::now(), synchronised), files::check()];
+        findings.extend(disk.into_iter().chain([multicast]).chain(swarm));
         output.answer(|| text(&findings, output), || as_json(&findings))?;
         if findings.iter().any(|finding| finding.level == Level::Problem) {
             // The findings have said it.

@@ -8,9 +8,9 @@ use futures::StreamExt as _;
 
 use crate::cli::connect::Client;
 use crate::cli::exit::Failure;
-use crate::cli::view::ring_of;
 use crate::id::{NodeId, PartitionId};
 use crate::membership::MemberState;
+use crate::report::layout::Layout;
 use crate::wire::{MemberView, NodeStatus, PartitionStatus, SwarmState, SwarmView};
 
 /// How long a member has to answer one survey.
@@ -190,7 +190,7 @@ impl Survey {
 
     /// The node that starts a lost partition empty: the first one in ring order that answers.
     fn heir(&self, partition: PartitionId) -> Option<NodeId> {
-        let ring = ring_of(&self.view);
+        let ring = Layout::default().ring(&self.view);
         let placed = ring.as_ref().map_or(&[][..], |ring| ring.replicas(partition));
         let mut all = placed.iter().chain(self.statuses.keys());
         all.find(|node| self.statuses.contains_key(node)).copied()

@@ -82,6 +82,10 @@ impl EventPrinter {
                 "disk full: other nodes accept writes if they are a majority; reads continue".to_owned()
             }
             NodeEvent::StorageNotFull => "disk no longer full: writes continue".to_owned(),
+            NodeEvent::StorageHangs => {
+                "the disk hangs: other nodes accept writes if they are a majority; reads continue".to_owned()
+            }
+            NodeEvent::StorageAnswers => "the disk answers again".to_owned(),
             NodeEvent::MemoryFull => {
                 "memory full: refuses writes that need more; reads, deletes and locks continue (see --memory-limit)"
                     .to_owned()
@@ -163,6 +167,8 @@ impl EventPrinter {
             NodeEvent::StorageFinding { finding } => json!({"event": "storage_finding", "finding": finding}),
             NodeEvent::StorageFull => json!({"event": "storage_full"}),
             NodeEvent::StorageNotFull => json!({"event": "storage_room"}),
+            NodeEvent::StorageHangs => json!({"event": "storage_hangs"}),
+            NodeEvent::StorageAnswers => json!({"event": "storage_answers"}),
             NodeEvent::MemoryFull => json!({"event": "memory_full"}),
             NodeEvent::MemoryNotFull => json!({"event": "memory_room"}),
             NodeEvent::TooLarge { partition, node, bytes } => json!({

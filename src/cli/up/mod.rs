@@ -27,6 +27,7 @@ use super::connect::{Target, secret};
 use super::exit::{Code, Failure};
 use super::given::given;
 use super::http::{Http, introduce as introduce_http};
+use super::outlet::{Stream, draw};
 use super::progress::bar;
 use super::redis::{Redis, introduce as introduce_redis};
 use super::render::{Output, note};
@@ -40,6 +41,7 @@ use crate::node::{
     DataError, KeptNode, MIN_JOB_MEMORY, MIN_MEMORY_LIMIT, Node, NodeBuilder, NodeEvent, Reach, StartError,
     machine_id, running_beside, running_here,
 };
+use crate::ring::{DomainName, ZoneError};
 use crate::storage::DataDir;
 use crate::wire::NodeName;
 use events::EventPrinter;
@@ -130,8 +132,8 @@ pub(super) struct Up {
     /// Space for datasets on this node, for example 20GiB; by default 16GiB
     #[arg(long, value_name = "SIZE", env = "ROUNDTABLE_DATA_LIMIT", hide_env_values = true, value_parser = parse_bytes)]
     data_limit: Option<u64>,
-    /// Memory for the data of this node, for example 2GiB; by default a fifth of that of the machine or container. When it
-    /// is full, the node refuses writes that need more
+    /// Memory for the data of this node, for example 2GiB; by default a fifth of that of the machine, up to two fifths of a
+    /// container of its own. When it is full, the node refuses writes that need more
     #[arg(long, value_name = "SIZE", env = "ROUNDTABLE_MEMORY_LIMIT", hide_env_values = true, value_parser = parse_memory_limit)]
     memory_limit: Option<u64>,
     /// Memory for jobs and sorts on this node, at least 128MiB; by default a twentieth of that of the machine or
@@ -141,6 +143,9 @@ pub(super) struct Up {
     /// This node's share of the data, relative to other nodes; by default it follows from the memory limit
     #[arg(long, value_name = "N", env = "ROUNDTABLE_WEIGHT", hide_env_values = true)]
     weight: Option<NonZeroU32>,
+    /// The rack or availability zone of this machine: if all nodes name one, replicas go to different zones
+    #[arg(long, value_name = "NAME", env = "ROUNDTABLE_ZONE", hide_env_values = true, value_parser = parse_zone)]
+    zone: Option<DomainName>,
     #[command(flatten)]
     redis: Redis,
     #[command(flatten)]
@@ -171,6 +176,10 @@ fn parse_memory_limit(text: &str) -> Result<u64, String> {
         return Err(format!("a node needs at least {} MiB", MIN_MEMORY_LIMIT >> 20));
     }
     Ok(bytes)
+}
+
+fn parse_zone(text: &str) -> Result<DomainName, ZoneError> {
+    text.to_owned().try_into()
 }
 
 fn parse_job_memory(text: &str) -> Result<u64, String> {
@@ -224,6 +233,7 @@ impl Command for Up {
         let http = self.http.listen().await?;
         let mut others = OtherSwarms::default();
         let reach = self.settle(target, &mut others, output).await?;
+        output.detach()?;
         let mut signals = Signals::new()?;
         let has_new_token = self.http.guard.has_new_token();
         let (node, storage) = self.start(target, reach).await?;
@@ -253,52 +263,53 @@ impl Command for Up {
         let mut screen = Screen::new(node.client(), output);
         loop {
             tokio::select! {
-                spare = screen.next() => {
-                    let to_start = match spare {
-                        Spare::Needed(Why::NoQuorum(_)) => quorum::nodes_to_start(&node).await,
-                        _ => 0,
-                    };
-                    let text = || storage.advice(to_start).unwrap_or_else(|| spare.text());
-                    output.answer(text, || {
-                        let mut json = spare.json();
-                        json["event"] = json!("any_one_node");
-                        json["nodes_to_start"] = json!(to_start);
-                        json
-                    })?;
-                }
-                refusal = others.next() => others.print(refusal, &printer, output)?,
-                event = events.recv() => match event {
-                    Ok(event) if others.ask(&printer.swarm, &event) => {}
-                    Ok(event) => {
-                        printer.print(&event, output)?;
-                        match event {
-                            NodeEvent::Created(_)
-                            | NodeEvent::Joined(_)
-                            | NodeEvent::Resumed(_)
-                            | NodeEvent::Member { .. } => screen.note_change(),
-                            NodeEvent::Left | NodeEvent::Stopping => {
-                                stop(redis.take(), http.take()).await;
-                                node.stop().await;
-                                storage.note_stop();
-                                return Ok(());
+                            spare = screen.next() => {
+                                let to_start = match spare {
+                                    Spare::Needed(Why::NoQuorum(_)) => quorum::nodes_to_start(&node).await,
+                                    _ => 0,
+                                };
+                                let text = || storage.advice(to_start).unwrap_or_else(|| spare.text());
+                                output.answer(text, || {
+                                    let mut json = spare.json();
+                                    json["event"] = json!("any_one_node");
+                                    json["nodes_to_start"] = json!(to_start);
+                                    json
+                                })?;
                             }
-                            NodeEvent::Expelled => return Err(Failure::other(EXPELLED)),
-                            NodeEvent::StorageFailed { .. } => {
-                                return Err(Failure::other(format!(
-                                    "the disk failed: the node acknowledged nothing more and ended; repair the disk, then {}",
-                                    storage.how_to_continue()
-                                )));
-                            }
-                            _ => {}
+                            refusal = others.next() => others.print(refusal, &printer, output)?,
+                            event = events.recv() => match event {
+                                Ok(event) if others.ask(&printer.swarm, &event) => {}
+                                Ok(event) => {
+                                    printer.print(&event, output)?;
+                                    match event {
+                                        NodeEvent::Created(_)
+                                        | NodeEvent::Joined(_)
+                                        | NodeEvent::Resumed(_)
+                                        | NodeEvent::StorageFull | NodeEvent::StorageNotFull | NodeEvent::StorageHangs | NodeEvent::StorageAnswers
+            | NodeEvent::Member { .. } => screen.note_change(),
+                                        NodeEvent::Left | NodeEvent::Stopping => {
+                                            stop(redis.take(), http.take()).await;
+                                            node.stop().await;
+                                            storage.note_stop();
+                                            return Ok(());
+                                        }
+                                        NodeEvent::Expelled => return Err(Failure::other(EXPELLED)),
+                                        NodeEvent::StorageFailed { .. } => {
+                                            return Err(Failure::other(format!(
+                                                "the disk failed: the node acknowledged nothing more and ended; repair the disk, then {}",
+                                                storage.how_to_continue()
+                                            )));
+                                        }
+                                        _ => {}
+                                    }
+                                }
+                                Err(RecvError::Lagged(missed)) => {
+                                    note(&format!("({missed} events are not shown: they came too fast)"));
+                                }
+                                Err(RecvError::Closed) => return Err(Failure::other("the node ended unexpectedly")),
+                            },
+                            _ = signals.next() => break,
                         }
-                    }
-                    Err(RecvError::Lagged(missed)) => {
-                        note(&format!("({missed} events are not shown: they came too fast)"));
-                    }
-                    Err(RecvError::Closed) => return Err(Failure::other("the node ended unexpectedly")),
-                },
-                _ = signals.next() => break,
-            }
         }
         drop(screen);
         stop(redis, http).await;
@@ -510,7 +521,7 @@ impl Up {
 
     fn builder(&self, target: &Target, reach: Option<Reach>) -> Result<NodeBuilder, Failure> {
         let join = self.join.iter().map(|Hidden(text)| text);
-        let mut node = Node::builder().swarm(&target.swarm).open(self.open).join(join);
+        let mut node = Node::builder().owning_the_process().swarm(&target.swarm).open(self.open).join(join);
         if let Some(reach) = reach {
             node = node.reach(reach);
         }
@@ -538,6 +549,9 @@ impl Up {
         }
         if let Some(weight) = self.weight {
             node = node.weight(weight.get());
+        }
+        if let Some(zone) = &self.zone {
+            node = node.zone(zone.to_string());
         }
         if let Some(limit) = self.data_limit {
             node = node.block_budget(limit);
@@ -568,12 +582,15 @@ async fn start_in(node: NodeBuilder, directory: &Path) -> Result<Node, StartErro
     let started = node
         .data_dir(directory)
         .on_loading(move |progress| {
-            shown.set_length(progress.total);
-            shown.set_position(progress.read);
+            let shown = shown.clone();
+            draw(Stream::Err, move || {
+                shown.set_length(progress.total);
+                shown.set_position(progress.read);
+            });
         })
         .start()
         .await;
-    bar.finish_and_clear();
+    draw(Stream::Err, move || bar.finish_and_clear());
     started
 }
 
@@ -653,6 +670,7 @@ mod tests {
             ("--new --in-memory", "leave --data-dir and --in-memory out"),
             ("--expect 3", "needs --join"),
             ("--announce 0.0.0.0:7400", "cannot be dialled"),
+            ("--zone a,b", "letters, digits"),
             ("--job-memory 64MiB", "128 MiB"),
             ("--server 10.0.0.5:7400", "--join"),
         ] {

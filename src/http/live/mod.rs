@@ -21,6 +21,7 @@ use super::{Site, locks};
 use crate::client::{Client, Error};
 use crate::id::{NodeId, PartitionId};
 use crate::report::json::{json_bytes, summary_json};
+use crate::report::layout::Layout;
 use crate::report::names::named_view;
 use crate::time::Clock;
 use crate::wire::{Metrics, NodeMetrics, Rpc, SwarmView};
@@ -95,7 +96,7 @@ impl<R: Rpc> Feed<R> {
             Ok(view) => view,
             Err(error) => return json!({"at": Clock::unix_ms(), "error": error.to_string()}),
         };
-        let metrics = metrics(&client, &view).await;
+        let (metrics, layout) = tokio::join!(metrics(&client, &view), Layout::look(&client, &view));
         // Only leaders count them.
         let all_count = view.leaders.iter().flatten().count() == view.partitions as usize
             && metrics.len() == view.members.iter().filter(|member| member.state.is_present()).count();
@@ -104,7 +105,7 @@ impl<R: Rpc> Feed<R> {
         let stale = client.stale();
         let contents = contents(&stale, has_locks);
         let contents = tokio::time::timeout(ANSWER_LIMIT, contents).await.unwrap_or_default();
-        snapshot(&view, &metrics, &contents, history, Clock::unix_ms())
+        snapshot(&view, &layout, &metrics, &contents, history, Clock::unix_ms())
     }
 
     /// One snapshot.

@@ -6,9 +6,11 @@ use serde_json::{Value, json};
 
 use super::history::History;
 use crate::id::{NodeId, PartitionId};
+use crate::report::health::Health;
+use crate::report::layout::Layout;
 use crate::report::spare::{Spare, Why};
 use crate::report::units::{self, partitions};
-use crate::report::view::{memory_json, name, plain_address, ring_of, standing};
+use crate::report::view::{memory_json, name, plain_address, standing};
 use crate::wire::{NodeMetrics, NodeStatus, PartitionStatus, SwarmView};
 
 /// Missing members that the sentence names.
@@ -24,6 +26,7 @@ pub(super) struct Contents {
 /// Combines a node's view with what all members tell of themselves.
 pub(super) fn snapshot(
     view: &SwarmView,
+    layout: &Layout,
     metrics: &[NodeMetrics],
     contents: &Contents,
     history: &mut History,
@@ -35,21 +38,22 @@ pub(super) fn snapshot(
     history.note_members(view, now_ms);
     history.note_leaders(leaders.collect(), now_ms);
     history.note_requests(metrics, now_ms);
-    let (level, sentence) = sentence(view, &statuses, &groups);
-    json!({
+    let health = Health::judge(view, &statuses, layout);
+    let (level, sentence) = sentence(&health, &statuses, &groups);
+    health.beside(json!({
         "at": now_ms,
         "swarm": {"name": view.name, "id": view.swarm.to_string(), "partitions": view.partitions},
         "answered_by": view.node.to_string(),
         "level": level,
         "sentence": sentence,
         "members": members(view, metrics, &groups, history),
-        "ring": ring(view, &groups),
+        "ring": ring(view, layout, &groups),
         "jobs": jobs(metrics),
         "locks": contents.locks,
         "datasets": contents.datasets,
         "events": history.events(),
         "points": history.points(),
-    })
+    }))
 }
 
 /// A partition, as its most recent replica that has a quorum knows it.
@@ -92,7 +96,7 @@ fn groups(view: &SwarmView, statuses: &[NodeStatus]) -> BTreeMap<PartitionId, Gr
 
 /// The one question, answered: `good`, `care` or `bad`, and what to do.
 fn sentence(
-    view: &SwarmView,
+    health: &Health,
     statuses: &[NodeStatus],
     groups: &BTreeMap<PartitionId, Group>,
 ) -> (&'static str, String) {
@@ -100,8 +104,8 @@ fn sentence(
     let voters = groups.values().flat_map(|group| &group.voters).copied();
     let missing: BTreeSet<NodeId> = voters.filter(|node| !answering.contains(node)).collect();
     let missing = (!missing.is_empty()).then(|| named(&missing));
-    match Spare::judge(view, statuses) {
-        Spare::Any => ("good", "Healthy: any one node may stop now".to_owned()),
+    match health.node.clone() {
+        Spare::Any => healthy(health),
         Spare::Needed(Why::NoQuorum(count)) => {
             let verb = if count == 1 { "has" } else { "have" };
             let advice = match missing {
@@ -115,6 +119,9 @@ fn sentence(
         }
         Spare::Needed(Why::Few(count)) => {
             ("care", format!("Working, but there are only {count} nodes: with three, any one may stop"))
+        }
+        Spare::Needed(Why::Unlinked(nodes)) => {
+            ("care", format!("Working, but do not stop a node: {nodes} have no link with each other"))
         }
         Spare::Needed(Why::Copying(count)) => {
             ("care", format!("Working, but do not stop a node yet: {} still to be copied", partitions(count)))
@@ -133,6 +140,20 @@ fn sentence(
             ("care", format!("Do not stop a node now: {missing} does not answer"))
         }
     }
+}
+
+/// The sentence if any one node may stop. On a single machine or in a single zone, nobody expects more.
+fn healthy(health: &Health) -> (&'static str, String) {
+    let domains = [("machine", Some(&health.machine)), ("zone", health.zone.as_ref())];
+    let mut may_stop = "node".to_owned();
+    for (word, verdict) in domains {
+        match verdict.filter(|verdict| verdict.count > 1) {
+            Some(verdict) if verdict.may_stop == Some(true) => may_stop = format!("{may_stop} or {word}"),
+            Some(verdict) => return ("care", format!("Any one {may_stop} may stop, but {}", verdict.text)),
+            None => {}
+        }
+    }
+    ("good", format!("Healthy: any one {may_stop} may stop now"))
 }
 
 /// Nodes by their names. Their cards on the page say more.
@@ -184,8 +205,8 @@ fn members(
 }
 
 /// The partitions in their order on the circle.
-fn ring(view: &SwarmView, groups: &BTreeMap<PartitionId, Group>) -> Vec<Value> {
-    let ring = ring_of(view);
+fn ring(view: &SwarmView, layout: &Layout, groups: &BTreeMap<PartitionId, Group>) -> Vec<Value> {
+    let ring = layout.ring(view);
     let ids = |nodes: &[NodeId]| nodes.iter().map(ToString::to_string).collect::<Vec<_>>();
     let partition = |(partition, group): (&PartitionId, &Group)| {
         json!({
@@ -231,12 +252,14 @@ mod tests {
         let view = SwarmView { partitions: 1, ..view(3) };
         let replica =
             PartitionStatus { leader: Some(node(1)), has_quorum: true, ..replica(0, &[1, 2, 3], (9, 1)) };
-        let metrics = |number| NodeMetrics { status: status(number, vec![replica.clone()]), ..example() };
+        let links = [1, 2, 3].map(node).to_vec();
+        let status = |number| NodeStatus { links: links.clone(), ..status(number, vec![replica.clone()]) };
+        let metrics = |number| NodeMetrics { status: status(number), ..example() };
         (view, (1..=3).map(metrics).collect())
     }
 
     fn look((view, metrics): &(SwarmView, Vec<NodeMetrics>)) -> Value {
-        snapshot(view, metrics, &Contents::default(), &mut History::default(), 1_000)
+        snapshot(view, &Layout::default(), metrics, &Contents::default(), &mut History::default(), 1_000)
     }
 
     #[test]

@@ -139,6 +139,11 @@ pub enum NodeEvent {
     },
     /// The node has left its swarm and holds nothing.
     Left,
+    /// The disk finishes no writes. Other nodes take over the partitions that this node leads, if they are a majority;
+    /// else writes to them are refused. Reads continue.
+    StorageHangs,
+    /// The disk finishes writes again.
+    StorageAnswers,
 }
 
 /// How a member's state changed.

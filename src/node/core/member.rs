@@ -7,7 +7,9 @@ use crate::hidden::Hidden;
 use crate::id::{NodeId, PartitionId, SwarmId};
 use crate::level::Level;
 use crate::time::Timestamp;
-use crate::wire::{Description, Member, MemoryStatus, NodeMetrics, NodeName, NodeStatus, Refusal, SwarmView};
+use crate::wire::{
+    Description, Member, MemoryStatus, NodeMetrics, NodeName, NodeStatus, Refusal, StorageStatus, SwarmView,
+};
 
 impl Member for Core {
     fn view(&self, now: Timestamp) -> Result<SwarmView, Refusal> {
@@ -32,7 +34,10 @@ impl Member for Core {
                 Stage::Left => true,
             },
             replicas: self.replicas(),
-            storage: self.storage.clone(),
+            storage: self
+                .storage
+                .clone()
+                .map(|storage| StorageStatus { full: storage.full || self.disk_hangs(), ..storage }),
             memory: match &self.stage {
                 Stage::Serving(swarm) => swarm.memory(),
                 Stage::Searching(_) | Stage::Left => {

@@ -28,7 +28,7 @@ use crate::hidden::Hidden;
 use crate::id::{NodeId, PartitionId, SwarmId, Version};
 use crate::level::Level;
 use crate::replication::{self, Stored};
-use crate::ring::PartitionCount;
+use crate::ring::{DomainName, Hosts, PartitionCount};
 use crate::time::Timestamp;
 use crate::wire::{
     Hello, JobMetrics, Message, PartitionStatus, Refusal, Request, RequestMetrics, Response, StorageStatus,
@@ -79,6 +79,10 @@ pub(super) struct CoreConfig {
     pub(super) incarnation: u64,
     /// The level of the program: the latest, except in the simulator.
     pub(super) program: Level,
+    /// The boot id of the machine's kernel, if it has one.
+    pub(super) boot: Option<String>,
+    /// The zone, if the node names one.
+    pub(super) zone: Option<DomainName>,
 }
 
 /// What a node resumes from after a restart.
@@ -90,6 +94,7 @@ pub(super) struct Resume {
     /// Higher than any before the restart.
     pub(super) incarnation: u64,
     pub(super) members: Vec<Remembered>,
+    pub(super) hosts: Hosts,
     pub(super) stored: Stored,
     /// Problems found on the disk, as text.
     pub(super) findings: Vec<String>,
@@ -120,7 +125,7 @@ pub(super) enum Output {
     /// Persist that the node is no longer in the swarm. If it `left`, drop its identity as well.
     Abandon { left: bool, holds: HeldData },
     /// Persist these members, to look for them after a restart.
-    Remember { members: Vec<Remembered> },
+    Remember { members: Vec<Remembered>, hosts: Hosts },
     /// Persist these writes; report with [`Core::persisted`].
     Persist { batch: u64, writes: Vec<replication::Write> },
     /// Write this snapshot without delaying the writes above; report with [`Core::saved`].
@@ -179,6 +184,8 @@ pub(super) struct Core {
     /// Dissolved swarms that this node was a member of, and what they dissolved into. The node never joins them
     /// again.
     dissolved: BTreeMap<SwarmId, SwarmId>,
+    /// The nodes that are shut out for good.
+    expelled: BTreeSet<NodeId>,
     /// The last reported status of the disk.
     storage: Option<StorageStatus>,
     /// The last reported counts.
@@ -213,6 +220,7 @@ impl Core {
             deserted: false,
             reported_apart: BTreeSet::new(),
             dissolved: BTreeMap::new(),
+            expelled: BTreeSet::new(),
             storage: None,
             requests: Vec::new(),
             jobs: Vec::new(),
@@ -226,12 +234,13 @@ impl Core {
     }
 
     fn resume(&mut self, resume: Resume, now: Timestamp) {
-        let Resume { swarm: id, partitions, level, incarnation, members, stored, findings } = resume;
+        let Resume { swarm: id, partitions, level, incarnation, members, hosts, stored, findings } = resume;
         self.config.incarnation = incarnation;
         let mut swarm = self.new_swarm(id, partitions, level, now);
         for finding in findings {
             self.outputs.push_back(Output::Event(NodeEvent::StorageFinding { finding }));
         }
+        swarm.resume_hosts(hosts);
         swarm.resume(members, stored, now);
         self.outputs.push_back(Output::Event(NodeEvent::Resumed(id)));
         self.serve(swarm, now);
@@ -323,6 +332,7 @@ impl Core {
                 swarm.transaction_notices(notices, forwarded, now);
             }
             Message::Facts { swarm: id, facts } if id == swarm.id() => swarm.hear_facts(from, facts, now),
+            Message::Hosts { swarm: id, hosts } if id == swarm.id() => swarm.hear_hosts(hosts),
             Message::Stopping { swarm: id } if id == swarm.id() => swarm.other_stopping(from),
             _ => {}
         }
@@ -391,6 +401,11 @@ impl Core {
         }
     }
 
+    /// Whether the disk has stalled, and not because it is full.
+    fn disk_hangs(&self) -> bool {
+        matches!(&self.stage, Stage::Serving(swarm) if swarm.disk_hangs())
+    }
+
     /// Sets the memory limit of the replicas.
     #[cfg(any(test, feature = "sim"))]
     pub(super) fn set_memory_limit(&mut self, bytes: u64) {
@@ -449,9 +464,22 @@ impl Core {
         }
     }
 
+    /// Whether another node is linked.
+    pub(super) fn has_peers(&self) -> bool {
+        !self.peers.is_empty()
+    }
+
     /// Whether this listening address is already known.
     pub(super) fn listens_at(&self, address: &str) -> bool {
         self.config.addresses.iter().any(|known| known == address)
+    }
+
+    /// These nodes are shut out for good: no group waits for them.
+    pub(super) fn set_expelled(&mut self, expelled: &BTreeSet<NodeId>) {
+        self.expelled.clone_from(expelled);
+        if let Stage::Serving(swarm) = &mut self.stage {
+            swarm.set_expelled(expelled.clone());
+        }
     }
 
     /// The node's ticket has changed.
@@ -479,6 +507,7 @@ impl Core {
                 swarm.note_issued(swarm.issued());
                 swarm.repeat_leads();
                 swarm.repeat_facts();
+                swarm.repeat_hosts();
             }
             self.say_hello();
             self.look_for_seals(now);
@@ -613,7 +642,8 @@ impl Core {
         Box::new(Swarm::new(self.me, id, partitions, level, &self.config, self.rng.next_u64(), now))
     }
 
-    fn serve(&mut self, swarm: Box<Swarm>, now: Timestamp) {
+    fn serve(&mut self, mut swarm: Box<Swarm>, now: Timestamp) {
+        swarm.set_expelled(self.expelled.clone());
         let id = swarm.id();
         self.stage = Stage::Serving(swarm);
         self.empty = true;

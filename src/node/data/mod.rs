@@ -10,6 +10,7 @@
 //! so.
 
 mod kept;
+mod probe;
 mod protocol_6;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -35,7 +36,7 @@ use crate::id::{PartitionId, SwarmId};
 use crate::level::Level;
 use crate::net::{Identity, Secret};
 use crate::replication::{LargeSnapshot, Write};
-use crate::ring::PartitionCount;
+use crate::ring::{Hosts, PartitionCount};
 use crate::storage::{
     DataDir, Event, FileError, Finding, OpenError, Progress, Store, StoreConfig, StoreError, SubmitError,
 };
@@ -48,6 +49,8 @@ const IDENTITY_FILE: &str = "node";
 pub(super) const BLOCKS: &str = "blocks";
 /// The swarm file.
 const SWARM_FILE: &str = "swarm";
+/// The hosts of the members, with their swarm. A node also works without this file.
+const HOSTS_FILE: &str = "hosts";
 /// Incarnations reserved for each start of a node: those of one start are above all of the previous start.
 const INCARNATIONS_PER_START: u64 = 1 << 32;
 /// Starts are counted no further; that would take a restart every second for 68 years.
@@ -82,10 +85,14 @@ pub(super) struct Data {
     /// The swarm that the file belongs to. Locked while the file is written, moved or removed.
     owner: Owner,
     unsaved: bool,
+    /// Written with the swarm file.
+    hosts: Hosts,
     /// While the access list is not on the disk: cancelled when it is.
     access_saved: Option<CancellationToken>,
     /// When to retry writing the swarm file after the disk was full.
     save_at: Option<Instant>,
+    /// The probe that is under way, if any.
+    probe: JoinSet<()>,
 }
 
 type Owner = Arc<Mutex<Option<SwarmId>>>;
@@ -197,16 +204,24 @@ pub enum DataError {
 impl Data {
     /// Opens a directory and reads everything in it. Blocks. A full disk does not keep a node from returning to its
     /// swarm.
-    pub(super) fn open(path: &Path, progress: impl FnMut(Progress)) -> Result<OpenedData, DataError> {
-        Self::read(path, progress).map_err(|error| error.or_full(path))
+    pub(super) fn open(
+        path: &Path,
+        config: StoreConfig,
+        progress: impl FnMut(Progress),
+    ) -> Result<OpenedData, DataError> {
+        Self::read(path, config, progress).map_err(|error| error.or_full(path))
     }
 
-    fn read(path: &Path, mut progress: impl FnMut(Progress)) -> Result<OpenedData, DataError> {
+    fn read(
+        path: &Path,
+        config: StoreConfig,
+        mut progress: impl FnMut(Progress),
+    ) -> Result<OpenedData, DataError> {
         let dir = DataDir::open(path)?;
         let mut data = Self {
             level: dir.level()?,
             dir,
-            config: StoreConfig::default(),
+            config,
             swarm: None,
             previous: None,
             store: None,
@@ -217,8 +232,10 @@ impl Data {
             saving: JoinSet::new(),
             owner: Owner::default(),
             unsaved: false,
+            hosts: Hosts::new(),
             access_saved: None,
             save_at: None,
+            probe: JoinSet::new(),
         };
         let file = data.load_swarm()?;
         data.check_parts(file.as_ref().map(|file| file.swarm))?;
@@ -246,6 +263,7 @@ impl Data {
             return Ok(OpenedData { data, identity, swarm: None });
         }
         let partitions = PartitionCount::new(file.partitions).map_err(|_| data.odd(SWARM_FILE))?;
+        data.hosts = data.load_hosts(file.swarm).unwrap_or_default();
         let swarm = PreviousSwarm {
             name: file.name.clone(),
             secret: file.secret.map(|Hidden(secret)| Secret::from_bytes(secret)),
@@ -256,6 +274,7 @@ impl Data {
                 level: data.level,
                 incarnation: file.starts * INCARNATIONS_PER_START,
                 members: file.members.clone(),
+                hosts: data.hosts.clone(),
                 stored: recovered.stored,
                 findings: recovered.findings.iter().map(Finding::to_string).collect(),
             },
@@ -347,6 +366,11 @@ impl Data {
             Some(bytes) => SwarmFile::decode(&bytes).map_err(|_| self.odd(SWARM_FILE)),
             None => Ok(None),
         }
+    }
+
+    fn load_hosts(&self, swarm: SwarmId) -> Option<Hosts> {
+        let (of, hosts): (SwarmId, Hosts) = decode(&self.dir.load(HOSTS_FILE).ok()??).ok()?;
+        (of == swarm).then_some(hosts)
     }
 
     fn save(&self, file: &SwarmFile) -> Result<(), FileError> {
@@ -462,16 +486,17 @@ impl Data {
         }
         if left {
             self.dir.forget(IDENTITY_FILE)?;
+            self.dir.forget(HOSTS_FILE)?;
         }
         Ok(())
     }
 
     /// Persists the members to look for after a restart, in the background.
-    pub(super) fn remember(&mut self, members: Vec<Remembered>) {
+    pub(super) fn remember(&mut self, members: Vec<Remembered>, hosts: Hosts) {
         if let Some(file) = &mut self.swarm
-            && file.members != members
+            && (file.members != members || self.hosts != hosts)
         {
-            file.members = members;
+            (file.members, self.hosts) = (members, hosts);
             self.unsaved = true;
             self.save_soon();
         }
@@ -499,11 +524,15 @@ impl Data {
         {
             self.unsaved = false;
             let (owner, swarm) = (Arc::clone(&self.owner), Some(file.swarm));
-            let (dir, file) = (self.dir.clone(), file.encode());
+            let (dir, hosts, file) = (self.dir.clone(), encode(&(file.swarm, &self.hosts)), file.encode());
             self.saving.spawn_blocking(move || {
                 let owner = lock(&owner);
                 // The node may have entered another swarm meanwhile.
-                if *owner == swarm { dir.save(SWARM_FILE, &file) } else { Ok(()) }
+                if *owner == swarm {
+                    dir.save(SWARM_FILE, &file).and_then(|()| dir.save(HOSTS_FILE, &hosts))
+                } else {
+                    Ok(())
+                }
             });
         }
     }
@@ -628,8 +657,10 @@ impl Data {
     /// The status of the disk.
     pub(super) fn status(&self) -> StorageStatus {
         let stats = self.store.as_ref().map(Store::stats).unwrap_or_default();
+        // Clients have other working directories.
+        let path = std::path::absolute(self.dir.path()).unwrap_or_else(|_| self.dir.path().to_owned());
         StorageStatus {
-            path: self.dir.path().display().to_string(),
+            path: path.display().to_string(),
             full: self.full,
             fsyncs: stats.fsyncs,
             bytes_written: stats.bytes_written,

@@ -8,7 +8,7 @@ const OURS: SwarmId = SwarmId(1);
 const NEXT: SwarmId = SwarmId(2);
 
 fn open(home: &TempDir) -> Result<OpenedData, DataError> {
-    Data::open(home.path(), |_| {})
+    Data::open(home.path(), StoreConfig::default(), |_| {})
 }
 
 fn begin(data: &mut Data, swarm: SwarmId) {
@@ -95,7 +95,10 @@ async fn a_pending_save_does_not_bring_back_the_previous_swarm() {
         begin(&mut data, OURS);
         for life in 0..20 {
             let node = NodeId::from_public_key([life; 32]);
-            data.remember(vec![Remembered { node, weight: 1, addresses: vec!["x".repeat(1 << 20)] }]);
+            data.remember(
+                vec![Remembered { node, weight: 1, addresses: vec!["x".repeat(1 << 20)] }],
+                Hosts::new(),
+            );
             let unfinished = home.path().join(format!("{SWARM_FILE}.tmp"));
             while !unfinished.exists() && !data.saving.is_empty() {
                 let _ended = data.saving.try_join_next();

@@ -114,6 +114,7 @@ impl Runtime {
     /// Goes by this list from now on. The future ends when it is saved.
     fn adopt(&mut self, list: AccessList, spared: Option<NodeId>) -> impl Future<Output = ()> + use<> {
         let saved = self.data.as_mut().and_then(|data| data.keep_access(&list));
+        self.core.set_expelled(list.expelled());
         if let Some(old) = self.net.access_list().filter(|old| **old != list) {
             let is_rotated = old.secret() != list.secret();
             self.net.set_access(list, spared);

@@ -188,6 +188,9 @@ impl Runtime {
 
     /// Runs until told to stop. An error says why the disk failed.
     async fn serve(&mut self) -> Result<(), String> {
+        if let Some(list) = self.net.access_list() {
+            self.core.set_expelled(list.expelled());
+        }
         let mut calls = self.calls();
         let mut inputs = Vec::with_capacity(MAX_TURN_INPUTS);
         let mut alarm = Alarm::new(self.clock.now());
@@ -197,8 +200,12 @@ impl Runtime {
             let wait = self.core.next_deadline(now).since(now).min(MAX_PAUSE);
             let (can_accept, wants) =
                 self.data.as_ref().map_or((true, false), |data| (data.can_accept(), data.wants()));
+            self.probe_disk(now);
+            let was_stalled = self.disk.is_stalled();
             let takes_in = self.disk.look(can_accept, now);
             self.core.set_stalled(self.disk.is_stalled());
+            // The core has something to say about a change.
+            let wants = wants || was_stalled != self.disk.is_stalled();
             let wait = if wants { Duration::ZERO } else { wait.min(self.disk.timeout().unwrap_or(wait)) };
             alarm.set(now, wait);
             tokio::select! {
@@ -237,6 +244,15 @@ impl Runtime {
                 self.core.handle_deadline(now);
             }
         }
+    }
+
+    /// Probes an idle disk, if there are other nodes that could take over.
+    fn probe_disk(&mut self, now: Timestamp) {
+        let Some(data) = &mut self.data else { return };
+        if self.disk.needs_probe(now) && self.core.has_peers() {
+            data.probe();
+        }
+        self.disk.note_probing(data.is_probing());
     }
 
     /// What is rare. Each source is polled only after it has woken the task, which saves their locks in all other turns.
@@ -577,8 +593,8 @@ fn keep(data: &mut Data, name: &str, net: &Net, output: Output) -> Result<(), St
             data.begin(name, net.access_list().as_deref(), swarm, partitions, level)
         }
         Output::Abandon { left, holds } => data.abandon(left, holds),
-        Output::Remember { members } => {
-            data.remember(members);
+        Output::Remember { members, hosts } => {
+            data.remember(members, hosts);
             Ok(())
         }
         Output::Persist { batch, writes } => {

@@ -45,6 +45,8 @@ fn config_of_a_node() -> CoreConfig {
         durable: false,
         batch_snapshot_bytes: 0,
         incarnation: 1,
+        boot: None,
+        zone: None,
         program: crate::Level::LATEST,
     }
 }

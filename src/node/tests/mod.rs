@@ -5,7 +5,9 @@
 //! panic names the one that failed.
 
 mod disks;
+mod machines;
 mod networks;
+mod one_of_three;
 mod secrets;
 mod starts;
 mod upgrades;

@@ -170,6 +170,7 @@ impl Group {
     pub(super) fn may_campaign(&mut self, shared: &mut Shared) -> bool {
         let reported = self.raw.raft.raft_log.applied;
         (self.unpersisted.is_empty() || !self.voting.has_quorum(|id| id == self.id.0))
+            && !self.waits_for_disk(shared)
             && self.raw.store().follows_on(reported)
             && self.can_read_log(shared)
     }

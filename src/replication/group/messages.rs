@@ -63,7 +63,11 @@ impl Group {
             }
         }
         match message.body {
+            Body::Raft(_) if self.waits_for_disk(shared) => {}
             Body::Raft(raft) => {
+                if self.has_forgotten(&raft) {
+                    shared.send(node, Self::message(self.partition, self.id, from, Body::Lost));
+                }
                 if !self.step(from, raft, shared) {
                     shared.dropped += 1;
                 }
@@ -104,6 +108,14 @@ impl Group {
     ) -> bool {
         self.receive(node, message, shared);
         !self.raw.raft.msgs.is_empty()
+    }
+
+    /// Whether a leader counts on entries that this replica has acknowledged and does not have: its node runs on an old
+    /// copy of its directory. The core never goes back on an acknowledgement, so the replica must be replaced.
+    fn has_forgotten(&self, message: &RaftMessage) -> bool {
+        message.kind == RaftKind::Heartbeat
+            && message.term >= self.raw.raft.term
+            && message.commit > self.last_index()
     }
 
     /// Whether the Raft core can handle the message: it panics on messages that no correct replica sends.

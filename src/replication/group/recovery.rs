@@ -311,6 +311,7 @@ impl Group {
             config: 0,
             changing: false,
             voters: nodes(|voting| &voting.voters),
+            outgoing: Vec::new(),
             learners: nodes(|voting| &voting.learners),
             progress: Vec::new(),
             has_quorum: false,

@@ -33,6 +33,7 @@ impl Group {
             config: self.roster.config,
             changing: self.is_changing(),
             voters: nodes(&self.voting.voters),
+            outgoing: nodes(&self.voting.learners_next),
             learners: nodes(&self.voting.learners),
             progress: if role == Role::Leader { self.progress(shared) } else { Vec::new() },
             has_quorum: if role == Role::Leader { self.quorum_linked } else { hears_leader },

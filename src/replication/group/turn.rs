@@ -27,6 +27,12 @@ const LOG_SHARE: usize = 4;
 /// But the log may always have this size: some 35 entries of 100-byte values, for a state that is not much larger.
 const LOG_BYTES_MIN: usize = 8 * 1024;
 
+/// Turns whose messages a replica keeps while its disk accepts nothing. Later messages are lost; Raft repeats them.
+const MAX_HELD_TURNS: usize = 64;
+/// Turns that may wait for such a disk: half an hour of heartbeats. The core has a record of each, so beyond them the
+/// replica takes no part in its group until the disk has caught up.
+const MAX_WAITING_TURNS: usize = 4096;
+
 /// Messages to send, and progress to report to the core, once a batch is on the disk.
 #[derive(Debug)]
 pub(super) struct Unpersisted {
@@ -175,8 +181,16 @@ impl Group {
             let beats = messages.extract_if(.., |message| is_beat(message)).collect::<Vec<_>>();
             self.route(beats, shared);
         }
+        if shared.is_full() && self.unpersisted.len() >= MAX_HELD_TURNS {
+            messages = Vec::new();
+        }
         self.unpersisted.push_back(Unpersisted { batch, ready, messages });
         shared.await_batch(batch, self.partition);
+    }
+
+    /// Whether so much waits for a disk that accepts nothing that this replica takes no part in its group.
+    pub(super) fn waits_for_disk(&self, shared: &Shared) -> bool {
+        shared.is_full() && self.unpersisted.len() >= MAX_WAITING_TURNS
     }
 
     /// All batches up to this one are on the disk.

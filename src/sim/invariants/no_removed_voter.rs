@@ -1,5 +1,6 @@
 //! **Property.** Some time after the last change, every group has a leader, and its voters are the replicas that the
-//! ring wants: none of them is on a node that left, or that died and was replaced.
+//! ring wants: none of them is on a node that left, or that died and was replaced. Beside two members, a dead
+//! one may have a vote.
 
 use std::collections::BTreeSet;
 
@@ -7,12 +8,10 @@ use super::Violation;
 use crate::id::{NodeId, PartitionId};
 use crate::node::sim::world::World;
 use crate::replication::Role;
-use crate::ring::Ring;
 
 pub(in crate::node) fn check(world: &mut World) -> Result<(), Violation> {
     let wrong = |what| Err(Violation::new("no removed node votes", what));
-    let members = world.up();
-    let ring = Ring::new(members.iter().map(|node| (*node, 1)), world.partition_count(), 3);
+    let ring = world.ring();
     let mut led = BTreeSet::new();
     for (node, machine) in &mut world.machines {
         let Some(swarm) = machine.core.as_mut().and_then(|core| core.serving()) else { continue };
@@ -20,7 +19,8 @@ pub(in crate::node) fn check(world: &mut World) -> Result<(), Violation> {
             let Some(group) = swarm.driver().group(partition) else { continue };
             let targets: BTreeSet<NodeId> = ring.replicas(partition).iter().copied().collect();
             let voters: BTreeSet<NodeId> = group.voters.iter().copied().collect();
-            if voters != targets || group.changing || group.damaged {
+            let waits = targets.len() == 2 && voters.len() == 3 && voters.is_superset(&targets);
+            if voters != targets && !waits || group.changing || group.damaged {
                 return wrong(format!(
                     "{partition:?} on {node:?} has {voters:?}, the ring wants {targets:?}"
                 ));
@@ -39,8 +39,7 @@ pub(in crate::node) fn check(world: &mut World) -> Result<(), Violation> {
 /// Whether every group is led by its owner, the ring's first replica.
 #[cfg(test)]
 pub(in crate::node) fn owners_lead(world: &mut World) -> bool {
-    let members = world.up();
-    let ring = Ring::new(members.iter().map(|node| (*node, 1)), world.partition_count(), 3);
+    let ring = world.ring();
     world.machines.values_mut().all(|machine| {
         let Some(swarm) = machine.core.as_mut().and_then(|core| core.serving()) else { return true };
         (0..world.setting.partitions).map(PartitionId).all(|partition| {

@@ -69,7 +69,7 @@ pub struct MemoryStatus {
 pub struct StorageStatus {
     /// Its path.
     pub path: String,
-    /// Whether the disk is full: the node refuses writes, but answers reads.
+    /// Whether the disk is full or hangs: the node refuses writes, but answers reads.
     pub full: bool,
     /// Number of syncs since the start.
     pub fsyncs: u64,

@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Ask, Member, NodeName};
+use super::{Ask, MAX_SHOWN_MEMBERS, Member, NodeName};
 use crate::codec::at_most;
-use crate::id::{PartitionId, SwarmId};
+use crate::id::{NodeId, PartitionId, SwarmId};
 use crate::level::Level;
-use crate::ring::MAX_PARTITIONS;
+use crate::ring::{Host, MAX_PARTITIONS};
 use crate::time::Timestamp;
 use crate::wire::Refusal;
 
@@ -20,6 +20,8 @@ pub struct Facts {
     pub name: Option<NodeName>,
     /// Where it answers Redis clients.
     pub redis: Option<std::net::SocketAddr>,
+    /// Where it runs.
+    pub host: Host,
 }
 
 /// Ask for a member's levels and facts.
@@ -46,6 +48,11 @@ pub struct Description {
     /// The level of each partition that it has a replica of.
     #[serde(deserialize_with = "at_most::<_, _, { MAX_PARTITIONS as usize }>")]
     pub partitions: Vec<(PartitionId, Level)>,
+    /// Where the members run, as far as it knows. From level 2 on, its ring follows from that.
+    #[serde(deserialize_with = "at_most::<_, _, MAX_SHOWN_MEMBERS>")]
+    pub hosts: Vec<(NodeId, Host)>,
+    /// Whether its disk finishes no writes. Its status then calls the disk full.
+    pub disk_hangs: bool,
 }
 
 /// Raise the level of the swarm, for good. The node answers at once; it and the other members do the rest by themselves.

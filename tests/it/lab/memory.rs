@@ -7,7 +7,7 @@ use super::{LIMIT, Lab, Said, say, within};
 
 const NODES: usize = 3;
 /// Memory limit of each process.
-const PROCESS_BYTES: usize = 150_000_000;
+const PROCESS_BYTES: usize = 200_000_000;
 const VALUE_BYTES: usize = 1_000_000;
 /// More values than fit into that limit.
 const MANY: usize = PROCESS_BYTES / VALUE_BYTES;
@@ -86,8 +86,8 @@ fn no_node_is_killed_for_memory_and_deletes_free_it() {
     let (fitting, refused) = lab.fill_memory(&value);
     say(&format!("{fitting} values fit; then exit code {:?}: {}", refused.code, refused.err.trim()));
     assert!(refused.code == Some(1) && refused.err.contains("memory full: not written"), "{refused:?}");
-    // The nodes must be able to use a good part of the limit.
-    assert!(fitting >= MANY / 10, "{fitting}");
+    // Each node has its control group to itself.
+    assert!(fitting >= MANY * 3 / 10, "{fitting}");
     let members = lab.json(0, &["members"]).expect("members");
     let is_full = |member: &serde_json::Value| member["memory"]["full"] == true;
     assert!(members["members"].as_array().expect("members").iter().any(is_full), "{members}");
@@ -113,4 +113,28 @@ fn no_node_is_killed_for_memory_and_deletes_free_it() {
         let (resident, most) = (process.resident_kib() / 1024, PROCESS_BYTES >> 20);
         say(&format!("node {node}: {resident} MiB resident at the end, {most} MiB allowed"));
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_durable_node_that_has_filled_its_container_can_start_again() {
+    let mut lab = Lab::this_machine();
+    let Some(group) = MemoryGroup::new("durable", PROCESS_BYTES) else {
+        return say("skipped: no control group with a limit for memory can be made here");
+    };
+    lab.memory.insert(0, group);
+    let value = lab.file("value");
+    fs::write(&value, vec![b'7'; VALUE_BYTES]).expect("a file");
+    lab.up_with(0, &[]);
+    lab.ready(0);
+    let (fitting, _) = lab.fill_memory(&value);
+    assert!(fitting >= MANY * 3 / 10, "{fitting}");
+    // With the usual settings, the log would now be twice as long as the data.
+    for number in (0..fitting).chain(0..fitting) {
+        assert_eq!(lab.put_file(0, &key(number), &value).code, Some(0), "{number}");
+    }
+    lab.kill(0);
+    lab.up_with(0, &[]);
+    lab.says(0, "back in the swarm");
+    assert_eq!(lab.get(0, &key(fitting - 1)).len(), VALUE_BYTES);
 }

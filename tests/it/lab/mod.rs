@@ -34,6 +34,7 @@ mod memory;
 mod movement;
 mod names;
 mod network;
+mod output;
 mod page;
 mod process;
 mod recovery;
@@ -147,6 +148,8 @@ struct Lab {
     clocks: BTreeMap<usize, u64>,
     /// Memory limits of nodes, where they are lower than the machine's memory.
     memory: BTreeMap<usize, MemoryGroup>,
+    /// The boot ids of nodes that seem to run on another machine than this one.
+    boots: BTreeMap<usize, PathBuf>,
     hosts: Vec<Host>,
     network: Option<Network>,
     directory: TempDir,
@@ -200,6 +203,7 @@ impl Lab {
             programs: BTreeMap::new(),
             clocks: BTreeMap::new(),
             memory: BTreeMap::new(),
+            boots: BTreeMap::new(),
             hosts,
             network,
             directory,
@@ -252,6 +256,12 @@ impl Lab {
         if let Some(group) = self.memory.get(&node) {
             let mut command = self.command(host, Path::new("sh"));
             command.args(["-c", "echo $$ > \"$0\" && exec \"$@\""]).arg(group.processes()).arg(binary());
+            return command;
+        }
+        if let Some(boot) = self.boots.get(&node) {
+            let mut command = self.command(host, Path::new("unshare"));
+            let script = "mount --bind \"$0\" /proc/sys/kernel/random/boot_id && exec \"$@\"";
+            command.args(["--mount", "sh", "-c", script]).arg(boot).arg(binary());
             return command;
         }
         let Some(ahead) = self.clocks.get(&node) else { return self.roundtable(host) };
@@ -487,6 +497,10 @@ impl Lab {
         let nodes: Vec<usize> = self.nodes.keys().copied().collect();
         let replicas = nodes.len().min(roundtable::node::REPLICAS);
         let ids: Vec<(usize, String)> = nodes.iter().map(|&node| (node, self.id(node))).collect();
+        let dead_votes = |replica: &Value| {
+            let voters = replica["voters"].as_array().map_or(&[][..], Vec::as_slice);
+            voters.len() == 3 && ids.iter().all(|(_, id)| voters.iter().any(|voter| voter == id))
+        };
         within(LIMIT, "every partition has all its replicas and a leader", || {
             ids.iter()
                 .all(|(node, id)| {
@@ -494,7 +508,8 @@ impl Lab {
                     let Some(held) = status["replicas"].as_array() else { return false };
                     let whole = |replica: &Value| {
                         let count = |name: &str| replica[name].as_array().map(Vec::len);
-                        count("voters") == Some(replicas)
+                        // Two nodes wait for a dead third one.
+                        (count("voters") == Some(replicas) || replicas == 2 && dead_votes(replica))
                             && count("learners") == Some(0)
                             && replica["leader"].is_string()
                     };

@@ -21,8 +21,12 @@ pub(super) struct Process {
 
 impl Process {
     /// Runs a command, with both its outputs into one file.
-    pub(super) fn spawn(mut command: Command, output: &Path) -> Self {
-        let file = File::create(output).expect("a file for the output");
+    pub(super) fn spawn(command: Command, output: &Path) -> Self {
+        Self::spawn_into(command, File::create(output).expect("a file for the output"), output)
+    }
+
+    /// The same with any open file; [`Process::output`] reads `output`.
+    pub(super) fn spawn_into(mut command: Command, file: File, output: &Path) -> Self {
         let both = file.try_clone().expect("a second handle");
         let started = now();
         let child = command

@@ -4,7 +4,10 @@
 //! move their groups towards the ring's replica sets (`placement`, [`reconcile`]). `requests` answers requests or
 //! forwards them to a node that can; `transactions` ends those over several partitions; `leaving` hands everything over.
 
+mod absent;
+mod disk;
 mod export;
+mod hosts;
 mod leaving;
 mod placement;
 mod reconcile;
@@ -24,11 +27,12 @@ pub(crate) use placement::Remembered;
 use super::{CoreConfig, HeldData, NodeEvent, Output, WarningLimiter};
 use crate::id::{NodeId, PartitionId, SwarmId, Version};
 use crate::level::Level;
-use crate::membership::{Me, MemberState, Membership, MembershipConfig};
+use crate::membership::{Me, Member, MemberState, Membership, MembershipConfig};
 use crate::replication::{self, Driver, DriverConfig, GroupMessage, MemoryUse, Role, Stored};
-use crate::ring::{PartitionCount, Ring};
+use crate::ring::{DomainName, Host, Hosts, PartitionCount, Ring};
 use crate::time::Timestamp;
 use crate::wire::{Facts, MemoryStatus, Message, Response};
+use disk::Disk;
 use export::Exports;
 use leaving::Leaving;
 use placement::{SETTLE, STEP_INTERVAL};
@@ -57,10 +61,19 @@ pub(crate) struct Swarm {
     ring: Ring,
     /// The members and weights that the ring was built from.
     placed: Vec<(NodeId, u32)>,
+    /// The hosts that it was built with.
+    placed_on: Hosts,
+    /// Where the other members run, and which of them was last told so: see `hosts`.
+    hosts: Hosts,
+    hosts_told_to: NodeId,
     /// Members that this node knew before it restarted. Until it hears from them, they keep their positions on the
     /// ring, for as long as a dead member does.
     remembered: BTreeMap<NodeId, Remembered>,
     remembered_until: Timestamp,
+    /// The dead members, including voters that gossip has forgotten: see `absent`.
+    dead: BTreeMap<NodeId, Member>,
+    /// The nodes that are shut out for good.
+    expelled: BTreeSet<NodeId>,
     /// Whether the node keeps its data across a restart.
     durable: bool,
     disk: Disk,
@@ -94,13 +107,6 @@ pub(crate) struct Swarm {
     outputs: VecDeque<Output>,
 }
 
-/// Why the disk accepts no writes, if it does not.
-#[derive(Debug, Default)]
-struct Disk {
-    full: bool,
-    stalled: bool,
-}
-
 impl Swarm {
     pub(crate) fn new(
         me: NodeId,
@@ -129,6 +135,13 @@ impl Swarm {
         if config.ignores_time_off {
             driver.ignore_time_off();
         }
+        let host = Host {
+            machine: config.boot.as_ref().map(|boot| DomainName::of_machine(id, boot)),
+            previous_machine: None,
+            zone: config.zone.clone(),
+            durable: config.durable,
+            start: config.incarnation,
+        };
         Self {
             me,
             id,
@@ -138,13 +151,18 @@ impl Swarm {
             replicas: config.replicas,
             replace_after: config.replace_after,
             program: config.program,
-            facts: Facts { level, name: config.node_name.clone(), redis: None },
+            facts: Facts { level, name: config.node_name.clone(), redis: None, host },
             told: BTreeMap::new(),
             membership,
             ring: Ring::new([(me, config.weight)], partitions, config.replicas),
             placed: vec![(me, config.weight)],
+            placed_on: Hosts::new(),
+            hosts: Hosts::new(),
+            hosts_told_to: me,
             remembered: BTreeMap::new(),
             remembered_until: Timestamp::ZERO,
+            dead: BTreeMap::new(),
+            expelled: BTreeSet::new(),
             durable: config.durable,
             disk: Disk::default(),
             driver,
@@ -200,20 +218,6 @@ impl Swarm {
         self.driver.saved(id, now);
     }
 
-    /// The disk is full, or has free space again.
-    pub(crate) fn set_full(&mut self, full: bool) {
-        self.disk.full = full;
-        self.driver.set_full(self.disk.full || self.disk.stalled);
-    }
-
-    /// The disk has stalled, or works again. A stalled disk counts as full.
-    pub(crate) fn set_stalled(&mut self, stalled: bool) {
-        if self.disk.stalled != stalled {
-            self.disk.stalled = stalled;
-            self.driver.set_full(self.disk.full || self.disk.stalled);
-        }
-    }
-
     #[cfg(any(test, feature = "sim"))]
     pub(crate) fn set_memory_limit(&mut self, bytes: u64) {
         self.driver.set_memory_limit(usize::try_from(bytes).unwrap_or(usize::MAX));
@@ -254,6 +258,7 @@ impl Swarm {
         self.membership.link_up(node);
         self.driver.link_up(node, now);
         self.tell_facts(node);
+        self.tell_hosts(node);
         let leads: Vec<_> = self.my_leads().collect();
         if !leads.is_empty() {
             let message = Message::Leading { swarm: self.id, leads };
@@ -310,6 +315,7 @@ impl Swarm {
         }
         self.exports.expire(now);
         if self.reconcile_at <= now {
+            self.forget_replaced();
             self.place(now);
             self.reconcile(now);
         }
@@ -372,10 +378,7 @@ impl Swarm {
         let unknown = |node: &NodeId| self.membership.member(*node).is_none();
         self.replicas_held() == 0
             && !self.remembered.keys().any(unknown)
-            && self
-                .membership
-                .members()
-                .all(|member| member.node == self.me || member.state == MemberState::Left)
+            && self.members().all(|member| member.node == self.me || member.state == MemberState::Left)
     }
 
     /// Replicas on this node, including damaged ones: the rest of one may be the last copy.

@@ -45,21 +45,21 @@ impl Swarm {
                     self.outputs.push_back(Output::Send { to, message });
                 }
                 membership::Output::Changed(change) => self.member_changed(&change),
-                membership::Output::Forgotten { node } => self.outputs.push_back(Output::Forget { node }),
+                membership::Output::Forgotten { node } => self.note_forgotten(node),
             }
         }
         if std::mem::take(&mut self.stale_ring) {
             self.place(now);
             if self.durable {
                 let members = self.to_remember();
-                self.outputs.push_back(Output::Remember { members });
+                self.outputs.push_back(Output::Remember { members, hosts: self.told_hosts() });
             }
         }
     }
 
     /// The members to look for after a restart: all that have not left, including unknown ones.
     fn to_remember(&self) -> Vec<Remembered> {
-        let others = self.membership.members().filter(|member| member.node != self.me);
+        let others = self.members().filter(|member| member.node != self.me);
         let known = others.filter(|member| member.state != MemberState::Left).map(|member| Remembered {
             node: member.node,
             weight: member.weight,
@@ -75,6 +75,7 @@ impl Swarm {
 
     fn member_changed(&mut self, change: &Change) {
         let member = &change.member;
+        self.note_presence(member);
         if member.node != self.me {
             self.outputs.push_back(if member.state == MemberState::Left {
                 Output::Forget { node: member.node }
@@ -132,10 +133,14 @@ impl Swarm {
             members.push((member.node, member.weight));
         }
         members.sort_unstable();
+        let hosts = self.placing_hosts();
+        // A member tells its host within moments. A guess would move replicas twice.
+        members.retain(|(node, _)| hosts.as_ref().is_none_or(|hosts| hosts.contains_key(node)));
+        let hosts = hosts.unwrap_or_default();
         self.reconcile_at = self.reconcile_at.min(grace_ends);
-        if self.placed != members {
-            self.ring = Ring::new(members.iter().copied(), self.partitions, self.replicas);
-            self.placed = members;
+        if self.placed != members || self.placed_on != hosts {
+            self.ring = Ring::spread(members.iter().copied(), &hosts, self.partitions, self.replicas);
+            (self.placed, self.placed_on) = (members, hosts);
             self.reconcile_at = now + SETTLE;
         }
     }
@@ -162,13 +167,13 @@ impl Swarm {
                 continue;
             }
             unsettled |= self.raise(partition, &group, now);
-            let view = group_view(&group);
+            let view = self.group_view(&group);
             moving += usize::from(!view.learners.is_empty());
             // A node that lost its replica gets another one, once the lost one is removed.
             let is_lost =
                 |node: &NodeId| group.progress.iter().any(|replica| replica.lost && replica.node == *node);
-            let targets = self.ring.replicas(partition).iter().copied().filter(|node| !is_lost(node));
-            let targets: Vec<_> = targets.collect();
+            let mut targets = self.targets(partition, &group.voters);
+            targets.retain(|node| !is_lost(node));
             // A node with a full disk can store nothing, and must not lead.
             let is_full =
                 |node: NodeId| group.progress.iter().any(|replica| replica.full && replica.node == node);
@@ -210,13 +215,20 @@ impl Swarm {
             self.transferred.insert(partition, now);
         }
     }
-}
 
-fn group_view(group: &GroupStatus) -> GroupView {
-    let caught_up =
-        |node: NodeId| group.progress.iter().any(|replica| replica.node == node && replica.caught_up);
-    GroupView {
-        voters: group.voters.clone(),
-        learners: group.learners.iter().map(|node| (*node, caught_up(*node))).collect(),
+    fn group_view(&self, group: &GroupStatus) -> GroupView {
+        let caught_up =
+            |node: NodeId| group.progress.iter().any(|replica| replica.node == node && replica.caught_up);
+        GroupView {
+            voters: group.voters.clone(),
+            learners: group.learners.iter().map(|node| (*node, caught_up(*node))).collect(),
+            beside: group
+                .learners
+                .iter()
+                .copied()
+                .filter(|node| self.fail_together(self.me, *node))
+                .collect(),
+            away: group.voters.iter().copied().filter(|node| self.is_away(*node)).collect(),
+        }
     }
 }

@@ -7,6 +7,9 @@
 //! learners, which costs no quorum. Once they have caught up and are linked, promote them and remove unwanted
 //! replicas in one joint change. Then transfer leadership to the owner. A leader that is to be removed transfers
 //! leadership first, and its successor removes it.
+//!
+//! **A death never leaves two voters.** Three voters with a dead one need the same two nodes as two voters do, but the
+//! dead one may return and stand in for either. So it keeps its vote until a successor has one.
 
 use crate::id::NodeId;
 
@@ -17,6 +20,10 @@ pub(super) struct GroupView {
     pub(super) voters: Vec<NodeId>,
     /// The nodes whose replicas are learners, and whether each has caught up.
     pub(super) learners: Vec<(NodeId, bool)>,
+    /// The voters that cannot be reached, and may return with their replicas.
+    pub(super) away: Vec<NodeId>,
+    /// The learners on the leader's machine, or in its zone.
+    pub(super) beside: Vec<NodeId>,
 }
 
 /// The next step of one group.
@@ -59,19 +66,18 @@ pub(super) fn next_step(
 
     let still_catching_up =
         group.learners.iter().any(|(node, caught_up)| !caught_up && targets.contains(node) && linked(*node));
+    let heir = targets.iter().copied().find(|node| is_voter(node) && linked(*node));
     if !still_catching_up && let Some(step) = replacement(me, group, targets, &linked) {
-        return Some(step);
+        // A leader cannot remove itself. If its successor voted beside it, their machine would have half of the votes.
+        let crowds = matches!(&step, Step::Replace { promote, .. } if promote.iter().any(|node| group.beside.contains(node)));
+        return Some(heir.filter(|_| crowds && !targets.contains(&me)).map_or(step, Step::Transfer));
     }
 
     let owner = *targets.first()?;
     if owner != me && is_voter(&owner) && linked(owner) {
         return Some(Step::Transfer(owner));
     }
-    if !targets.contains(&me) {
-        let heir = targets.iter().copied().find(|node| is_voter(node) && linked(*node))?;
-        return Some(Step::Transfer(heir));
-    }
-    None
+    heir.filter(|_| !targets.contains(&me)).map(Step::Transfer)
 }
 
 /// Promotes the learners that have caught up and removes unwanted replicas, as long as that leaves no fewer voters
@@ -94,8 +100,13 @@ fn replacement(
         group.voters.iter().copied().filter(|node| *node != me && !targets.contains(node)).collect();
     // Remove unreachable voters first: they weigh on the quorum.
     unwanted_voters.sort_by_key(|node| linked(*node));
-    let removable = (group.voters.len() + promote.len()).saturating_sub(targets.len());
-    unwanted_voters.truncate(removable);
+    let voters = group.voters.len() + promote.len();
+    unwanted_voters.truncate(voters.saturating_sub(targets.len()));
+    if voters - unwanted_voters.len() == 2
+        && let Some(kept) = unwanted_voters.iter().position(|node| group.away.contains(node))
+    {
+        unwanted_voters.remove(kept);
+    }
 
     let voters_after: Vec<NodeId> =
         group.voters.iter().chain(&promote).copied().filter(|node| !unwanted_voters.contains(node)).collect();
@@ -123,6 +134,7 @@ mod tests {
         GroupView {
             voters: nodes(voters),
             learners: learners.iter().map(|(n, caught_up)| (node(*n), *caught_up)).collect(),
+            ..GroupView::default()
         }
     }
 
@@ -194,12 +206,30 @@ mod tests {
     }
 
     #[test]
+    fn a_voter_that_may_return_stays_if_two_would_remain() {
+        let without_3 = |learners| GroupView { away: nodes(&[3]), ..group(&[1, 2, 3], learners) };
+        let replace =
+            |promote, remove| Some(Step::Replace { promote: nodes(promote), remove: nodes(remove) });
+        assert_eq!(step(&without_3(&[]), &[1, 2], &[3]), None);
+        assert_eq!(step(&without_3(&[(4, true)]), &[1, 2, 4], &[3]), replace(&[4], &[3]));
+        // Node 2 leaves.
+        assert_eq!(step(&without_3(&[(4, true)]), &[1, 4], &[3]), replace(&[4], &[2]));
+        assert_eq!(step(&without_3(&[]), &[1], &[3]), replace(&[], &[3, 2]));
+    }
+
+    #[test]
     fn leadership_goes_to_the_owner_or_away_from_a_leader_that_is_removed() {
         assert_eq!(step(&group(&[1, 2, 3], &[]), &[2, 1, 3], &[]), Some(Step::Transfer(node(2))));
         assert_eq!(step(&group(&[1, 2, 3], &[]), &[2, 1, 3], &[2]), None);
         // 1 leads and is to be removed: its successors vote, so it transfers leadership; 4 then removes 1.
         assert_eq!(step(&group(&[1, 2, 3, 4], &[]), &[4, 2, 3], &[]), Some(Step::Transfer(node(4))));
         assert_eq!(step(&group(&[1, 2, 3, 4], &[]), &[4, 2, 3], &[4]), Some(Step::Transfer(node(2))));
+    }
+
+    #[test]
+    fn a_leader_hands_over_before_a_successor_on_its_machine_votes() {
+        let group = GroupView { beside: nodes(&[4]), ..group(&[1, 2, 3], &[(4, true)]) };
+        assert_eq!(step(&group, &[4, 2, 3], &[]), Some(Step::Transfer(node(2))));
     }
 
     #[test]

@@ -290,10 +290,7 @@ impl Swarm {
                 | replication::Refusal::TooFarAhead
                 | replication::Refusal::Unfinished => Refusal::BadRequest(refusal.to_string()),
                 replication::Refusal::UnknownToken => Refusal::UnknownToken,
-                replication::Refusal::StorageFull if self.disk.stalled && !self.disk.full => {
-                    Refusal::Overloaded
-                }
-                replication::Refusal::StorageFull => Refusal::StorageFull,
+                replication::Refusal::StorageFull => self.disk.refusal(now),
                 replication::Refusal::MemoryFull => Refusal::MemoryFull,
                 replication::Refusal::Locked => Refusal::Locked,
                 replication::Refusal::OthersTurn => Refusal::OthersTurn,
@@ -313,7 +310,7 @@ impl Swarm {
 
     pub(crate) fn view(&self, now: Timestamp) -> SwarmView {
         let on_ring = |node: NodeId| self.ring.members().contains(&node);
-        let known = self.membership.members().map(|member| MemberView {
+        let known = self.members().map(|member| MemberView {
             node: member.node,
             addresses: member.addresses.clone(),
             weight: member.weight,
@@ -332,10 +329,15 @@ impl Swarm {
             on_ring: on_ring(member.node),
         });
         let members = known.chain(unknown).collect();
+        // The driver knows best what this node leads.
+        let may_lead = |node: &NodeId| {
+            let is_present = || self.membership.member(*node).is_some_and(|member| member.state.is_present());
+            *node != self.me && (self.linked.contains(node) || is_present())
+        };
         let leaders = self
             .partition_ids()
             .map(|partition| {
-                let known = || self.leaders[partition.0 as usize].map(|(_, leader)| leader);
+                let known = || self.leaders[partition.0 as usize].map(|(_, leader)| leader).filter(may_lead);
                 self.driver.leader(partition).or_else(known)
             })
             .collect();
@@ -374,7 +376,7 @@ impl Swarm {
                     partition,
                     leader: group.leader,
                     has_quorum: group.has_quorum,
-                    voters: group.voters.clone(),
+                    voters: [&group.voters[..], &group.outgoing].concat(),
                     learners: group.learners.clone(),
                     keys: group.keys as u64,
                     bytes: group.bytes as u64,

@@ -43,6 +43,7 @@ impl Swarm {
     /// A member has told its facts.
     pub(crate) fn hear_facts(&mut self, from: NodeId, facts: Facts, now: Timestamp) {
         self.finish(facts.level);
+        self.note_host(from, facts.host.clone());
         if self.told.get(&from) != Some(&facts) {
             self.told.insert(from, facts);
             self.reconcile_soon(now + super::STEP_INTERVAL);
@@ -95,6 +96,12 @@ impl Swarm {
     pub(crate) fn describe(&self) -> Description {
         let level_of = |partition| Some((partition, self.driver.state(partition)?.level()));
         let partitions = self.driver.replicas().filter_map(level_of).collect();
-        Description { program: self.program, facts: self.facts.clone(), partitions }
+        Description {
+            program: self.program,
+            facts: self.facts.clone(),
+            partitions,
+            hosts: self.current_hosts().into_iter().collect(),
+            disk_hangs: self.disk_hangs(),
+        }
     }
 }

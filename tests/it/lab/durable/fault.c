@@ -3,6 +3,7 @@
  * The file that ROUNDTABLE_FAULT names selects a fault for the files whose paths begin with ROUNDTABLE_FAULT_DIR:
  *   sync-fails     syncs fail with EIO, and writes since the last sync may be lost
  *   sync-slow N    syncs take N more milliseconds
+ *   sync-hangs     syncs wait until the fault ends
  * (a write to a file that was opened with O_DSYNC is a sync as well)
  *   write-tears    the next write of the log writes only its first half, and the process is killed
  * Anything else, or no such file: no fault.
@@ -44,6 +45,7 @@ static int sync_fails(int file) {
     char fault[64];
     if (!is_ours(file, "") || !what(fault, sizeof fault)) return 0;
     if (!strncmp(fault, "sync-slow ", 10)) usleep((useconds_t)atoi(fault + 10) * 1000);
+    while (!strncmp(fault, "sync-hangs", 10) && what(fault, sizeof fault)) usleep(10000);
     return !strncmp(fault, "sync-fails", 10);
 }
 

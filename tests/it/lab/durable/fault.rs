@@ -6,6 +6,8 @@
 
 use std::ffi::OsString;
 use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
@@ -17,7 +19,7 @@ use super::super::judge::History;
 use super::super::load::{Seen, Work};
 use super::disk::{files, flip, middle, records, written};
 use super::{LIMIT, Lab, Standing, now, say, seed, since, within};
-use crate::lab::rounds;
+use crate::lab::{measured, rounds};
 
 const NODES: usize = 3;
 const WRITERS: usize = 16;
@@ -124,6 +126,51 @@ fn a_node_whose_disk_fails_to_sync_ends_and_the_others_go_on() {
     history.assert_no_error();
     assert_eq!(lab.heard("are rebuilt"), 0);
     assert_whole(&mut lab, &standing, &history, 1);
+}
+
+#[test]
+#[ignore = "slow"]
+fn others_lead_while_a_disk_hangs_and_every_report_says_so() {
+    let mut lab = Lab::this_machine();
+    let Some(faults) = Faults::compile(&lab) else { return };
+    faults.between(&mut lab, 0);
+    for node in 0..NODES {
+        lab.up_durable_with(node, &["--partitions", "6", "--http", "127.0.0.1:0"]);
+        lab.ready(node);
+    }
+    let id = lab.id(0);
+    let line = lab.says(0, "http://");
+    let address =
+        line.split("http://").nth(1).and_then(|rest| rest.split(['/', ' ']).next()).expect("an address");
+    let get = |path: &str| {
+        let (mut stream, mut answer) = (TcpStream::connect(address).expect("a port"), String::new());
+        write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").expect("sent");
+        stream.read_to_string(&mut answer).expect("an answer");
+        answer
+    };
+    let leads = |lab: &Lab| lab.json(0, &["status", &id])?["leads"].as_u64();
+    let is_healthy = |lab: &Lab| {
+        let is_reported =
+            get("/metrics").contains("\nroundtable_node_may_stop 1\n") && get("/readyz").contains(" 200 ");
+        (is_reported && leads(lab)? > 0).then_some(())
+    };
+    within(LIMIT, "the swarm is healthy", || is_healthy(&lab));
+
+    Faults::set(&lab, 0, "sync-hangs");
+    let hung = now();
+    within(LIMIT, "others lead", || (leads(&lab)? == 0).then_some(()));
+    measured("others lead when a disk hangs", since(hung), Duration::from_secs(3));
+    lab.says(0, "the disk hangs");
+    let ready = get("/readyz");
+    assert!(ready.contains(" 503 ") && ready.contains("hangs"), "{ready}");
+    assert!(get("/metrics").contains("\nroundtable_node_may_stop 0\n"));
+    let status = lab.cli(0, &["status", &id]).out;
+    assert!(status.contains("HANGS") && status.contains("do not stop a node now"), "{status}");
+    lab.writes_and_reads(0, "value");
+
+    Faults::set(&lab, 0, "");
+    lab.says(0, "the disk answers again");
+    within(LIMIT, "the swarm is healthy again", || is_healthy(&lab));
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod full;
 mod home;
 mod loss;
 mod many;
+mod one_of_three;
 mod restart;
 mod upgrade;
 

@@ -1,0 +1,68 @@
+//! Members that are away, and which of them the groups wait for.
+//!
+//! Gossip forgets a dead member after an hour. As long as that member votes in a group of this node, the node keeps
+//! dialling it, remembers it across a restart, and names it to clients.
+
+use std::collections::BTreeSet;
+
+use super::Swarm;
+use crate::id::NodeId;
+use crate::membership::{Member, MemberState};
+use crate::node::core::Output;
+
+impl Swarm {
+    /// The members that gossip knows, and the dead voters that it has forgotten.
+    pub(super) fn members(&self) -> impl Iterator<Item = &Member> {
+        self.membership.members().chain(self.forgotten())
+    }
+
+    fn forgotten(&self) -> impl Iterator<Item = &Member> {
+        self.dead.values().filter(|member| self.membership.member(member.node).is_none())
+    }
+
+    /// Gossip has news of a member.
+    pub(super) fn note_presence(&mut self, member: &Member) {
+        self.remembered.remove(&member.node);
+        if member.state == MemberState::Dead {
+            self.dead.insert(member.node, member.clone());
+        } else {
+            self.dead.remove(&member.node);
+        }
+    }
+
+    /// Gossip has forgotten a member.
+    pub(super) fn note_forgotten(&mut self, node: NodeId) {
+        if !self.dead.contains_key(&node) {
+            self.outputs.push_back(Output::Forget { node });
+        }
+    }
+
+    /// Forgets the members that gossip has forgotten, unless they vote.
+    pub(super) fn forget_replaced(&mut self) {
+        let mut replaced: BTreeSet<NodeId> = self.forgotten().map(|member| member.node).collect();
+        if replaced.is_empty() {
+            return;
+        }
+        for group in self.partition_ids().filter_map(|partition| self.driver.group(partition)) {
+            replaced.retain(|node| !group.voters.contains(node));
+        }
+        for node in replaced {
+            self.dead.remove(&node);
+            self.outputs.push_back(Output::Forget { node });
+            self.stale_ring = true;
+        }
+    }
+
+    /// These nodes are shut out for good.
+    pub(crate) fn set_expelled(&mut self, expelled: BTreeSet<NodeId>) {
+        self.expelled = expelled;
+    }
+
+    /// Whether a node cannot be reached now, and may return.
+    pub(super) fn is_away(&self, node: NodeId) -> bool {
+        node != self.me
+            && !self.linked.contains(&node)
+            && !self.expelled.contains(&node)
+            && self.membership.member(node).is_none_or(|member| member.state != MemberState::Left)
+    }
+}

@@ -1,0 +1,79 @@
+//! A disk that accepts no writes: it is full, or it has stalled. The groups treat both alike.
+
+use std::time::Duration;
+
+use super::Swarm;
+use crate::node::core::{NodeEvent, Output};
+use crate::time::Timestamp;
+use crate::wire::Refusal;
+
+/// For how long clients are told to try again when the disks of other replicas accept no writes: those may only have
+/// stalled for a moment. Shorter than the deadline of a client.
+const OTHERS_GRACE: Duration = Duration::from_secs(2);
+
+/// Why disks accept no writes, if they do not.
+#[derive(Debug, Default)]
+pub(super) struct Disk {
+    full: bool,
+    stalled: bool,
+    /// The first and the last of the recent refusals because of the disks of other replicas.
+    others: Option<(Timestamp, Timestamp)>,
+}
+
+impl Disk {
+    /// What to tell a client whose write the disks do not accept.
+    pub(super) fn refusal(&mut self, now: Timestamp) -> Refusal {
+        let may_pass = !self.full && (self.stalled || self.others_refuse_for(now) < OTHERS_GRACE);
+        if may_pass { Refusal::Overloaded } else { Refusal::StorageFull }
+    }
+
+    fn others_refuse_for(&mut self, now: Timestamp) -> Duration {
+        let recent = self.others.filter(|(_, last)| now.since(*last) < OTHERS_GRACE);
+        let first = recent.map_or(now, |(first, _)| first);
+        self.others = Some((first, now));
+        now.since(first)
+    }
+}
+
+impl Swarm {
+    /// The disk is full, or has free space again.
+    pub(crate) fn set_full(&mut self, full: bool) {
+        self.set_disk(full, self.disk.stalled);
+    }
+
+    /// The disk has stalled, or works again.
+    pub(crate) fn set_stalled(&mut self, stalled: bool) {
+        if self.disk.stalled != stalled {
+            self.set_disk(self.disk.full, stalled);
+        }
+    }
+
+    /// Whether the disk has stalled, and not because it is full.
+    pub(crate) fn disk_hangs(&self) -> bool {
+        self.disk.stalled && !self.disk.full
+    }
+
+    fn set_disk(&mut self, full: bool, stalled: bool) {
+        let hung = self.disk_hangs();
+        (self.disk.full, self.disk.stalled) = (full, stalled);
+        self.driver.set_full(full || stalled);
+        if self.disk_hangs() != hung {
+            let event = if hung { NodeEvent::StorageAnswers } else { NodeEvent::StorageHangs };
+            self.outputs.push_back(Output::Event(event));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_try_again_unless_disks_stay_full() {
+        let at = |ms: u64| Timestamp::from_micros(ms * 1000);
+        let mut disk = Disk::default();
+        let refusals = [0, 1500, 2500, 9000].map(|ms| disk.refusal(at(ms)) == Refusal::StorageFull);
+        assert_eq!(refusals, [false, false, true, false]);
+        assert_eq!(Disk { full: true, ..Disk::default() }.refusal(at(0)), Refusal::StorageFull);
+    }
+}

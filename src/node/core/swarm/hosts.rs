@@ -1,0 +1,138 @@
+//! Where the members run, and what that means for placement.
+//!
+//! Each member tells its own [`Host`] with its facts. Members also pass on what they know and keep it on their disks,
+//! so all compute the same ring, even with a member that is away. Hosts count only from level 2 on: a leader with an
+//! older program would move the replicas back.
+//!
+//! **The death of one of three domains moves nothing.** With one replica in each, the dead domain may return and stand
+//! in for either of the others. With its replicas rebuilt in those two, it could not. So a group waits for a durable
+//! voter there, until a third domain has members again or the voter is expelled.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Swarm;
+use crate::id::{NodeId, PartitionId};
+use crate::level::Level;
+use crate::membership::MemberState;
+use crate::node::core::Output;
+use crate::ring::{Domain, Host, Hosts};
+use crate::wire::{MAX_SHOWN_MEMBERS, Message};
+
+impl Swarm {
+    /// Continues with the hosts that this node knew before it restarted.
+    pub(crate) fn resume_hosts(&mut self, mut hosts: Hosts) {
+        if let Some(before) = hosts.remove(&self.me) {
+            let host = &mut self.facts.host;
+            host.previous_machine =
+                if before.machine == host.machine { before.previous_machine } else { before.machine };
+        }
+        self.hosts = hosts;
+        self.stale_ring = true;
+    }
+
+    /// A member has told its own host.
+    pub(super) fn note_host(&mut self, node: NodeId, host: Host) {
+        let has_room = self.hosts.len() < MAX_SHOWN_MEMBERS || self.hosts.contains_key(&node);
+        if node != self.me && has_room && self.hosts.get(&node) != Some(&host) {
+            self.hosts.insert(node, host);
+            self.stale_ring = true;
+        }
+    }
+
+    /// A member has passed on what it knows.
+    pub(crate) fn hear_hosts(&mut self, hosts: Vec<(NodeId, Host)>) {
+        for (node, host) in hosts {
+            let is_newer = |known: &Host| known.start < host.start && !self.linked.contains(&node);
+            if self.hosts.get(&node).is_none_or(is_newer) {
+                self.note_host(node, host);
+            }
+        }
+    }
+
+    pub(super) fn tell_hosts(&mut self, to: NodeId) {
+        let hosts = self.told_hosts().into_iter().collect();
+        self.outputs.push_back(Output::Send { to, message: Message::Hosts { swarm: self.id, hosts } });
+    }
+
+    /// Forgets the hosts of nodes that are no members, and tells the rest to the next linked member in turn.
+    pub(crate) fn repeat_hosts(&mut self) {
+        let members =
+            self.members().filter(|member| member.state != MemberState::Left).map(|member| member.node);
+        let members: BTreeSet<NodeId> = members.chain(self.remembered.keys().copied()).collect();
+        self.hosts.retain(|node, _| members.contains(node) || self.linked.contains(node));
+        let mut later = self.linked.iter().skip_while(|node| **node <= self.hosts_told_to);
+        if let Some(to) = later.next().or(self.linked.first()).copied() {
+            self.hosts_told_to = to;
+            self.tell_hosts(to);
+        }
+    }
+
+    /// The hosts as the members have told them, this node's included.
+    pub(super) fn told_hosts(&self) -> Hosts {
+        let others = self.hosts.iter().take(MAX_SHOWN_MEMBERS - 1).map(|(node, host)| (*node, host.clone()));
+        others.chain([(self.me, self.facts.host.clone())]).collect()
+    }
+
+    /// The same, with the present names of machines: members that are not back since a reboot have the old one.
+    pub(super) fn current_hosts(&self) -> Hosts {
+        let mut hosts = self.told_hosts();
+        let is_here = |node: &NodeId| *node == self.me || self.linked.contains(node);
+        let here = hosts.iter().filter(|(node, _)| is_here(node)).map(|(_, host)| host.clone());
+        let renamed: BTreeMap<_, _> =
+            here.filter_map(|host| host.previous_machine.zip(host.machine)).collect();
+        for (_, host) in hosts.iter_mut().filter(|(node, _)| !is_here(node)) {
+            if let Some(name) = host.machine.as_ref().and_then(|name| renamed.get(name)) {
+                host.machine = Some(name.clone());
+            }
+        }
+        hosts
+    }
+
+    /// The hosts that count for placement; `None` before the upgrade is finished.
+    pub(super) fn placing_hosts(&self) -> Option<Hosts> {
+        (self.level() >= Level::TWO).then(|| self.current_hosts())
+    }
+
+    /// The nodes that should hold a partition with these voters, the owner first.
+    pub(super) fn targets(&self, partition: PartitionId, voters: &[NodeId]) -> Vec<NodeId> {
+        let wanted = self.ring.replicas(partition);
+        let waiting =
+            Domain::ALL.into_iter().find_map(|kind| self.beside_absent_domain(kind, wanted, voters));
+        waiting.unwrap_or_else(|| wanted.to_vec())
+    }
+
+    /// If the group waits for a voter in a third domain: one node in each of the two others.
+    fn beside_absent_domain(
+        &self,
+        kind: Domain,
+        wanted: &[NodeId],
+        voters: &[NodeId],
+    ) -> Option<Vec<NodeId>> {
+        let (hosts, members) = (&self.placed_on, self.ring.members());
+        let (staying, absent): (Vec<NodeId>, Vec<NodeId>) =
+            voters.iter().partition(|node| members.binary_search(node).is_ok());
+        let may_return =
+            |node: &NodeId| self.is_away(*node) && hosts.get(node).is_some_and(|host| host.durable);
+        let awaited = kind.of(absent.into_iter().find(may_return)?, hosts)?;
+        let mut domains = BTreeSet::new();
+        let mut targets = Vec::new();
+        for node in staying.iter().chain(wanted).chain(members) {
+            if domains.insert(kind.of(*node, hosts)?) {
+                targets.push(*node);
+            }
+        }
+        targets.sort_by_key(|node| (wanted.iter().position(|it| it == node).unwrap_or(usize::MAX), *node));
+        (domains.len() == 2 && !domains.contains(awaited)).then_some(targets)
+    }
+
+    /// Whether two nodes may fail together, while the rest of the swarm goes on.
+    pub(super) fn fail_together(&self, one: NodeId, other: NodeId) -> bool {
+        Domain::ALL.into_iter().any(|kind| {
+            let domain = |node: &NodeId| kind.of(*node, &self.placed_on);
+            let ours = domain(&one);
+            ours.is_some()
+                && ours == domain(&other)
+                && self.ring.members().iter().any(|node| domain(node) != ours)
+        })
+    }
+}

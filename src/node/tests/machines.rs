@@ -1,0 +1,113 @@
+//! Several nodes on each machine.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::Scenario;
+use crate::id::NodeId;
+use crate::level::Level;
+use crate::node::sim::machine::Spot;
+use crate::report::health::Health;
+use crate::report::layout::Layout;
+use crate::wire::{Finish, Member as _};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+impl Scenario {
+    /// Starts a durable node on each of these machines.
+    fn on_machines(&mut self, machines: &[u8]) -> Vec<NodeId> {
+        let start =
+            |machine: &u8| self.world.start_at(Some(Spot { zone: None, machine: *machine }), true, false);
+        machines.iter().map(start).collect()
+    }
+
+    fn health(&self, node: NodeId) -> Health {
+        let (view, statuses) = self.world.reports(node).unwrap();
+        Health::judge(&view, &statuses, &Layout::from(self.core(node).describe().unwrap()))
+    }
+
+    /// The voters of each partition, as these nodes know them.
+    fn voters(&self, nodes: &[NodeId]) -> BTreeSet<(u32, BTreeSet<NodeId>)> {
+        let replicas = nodes.iter().flat_map(|node| self.core(*node).replicas());
+        replicas.map(|replica| (replica.partition.0, replica.voters.into_iter().collect())).collect()
+    }
+}
+
+#[test]
+fn machines_count_only_when_the_upgrade_is_finished() {
+    let mut scenario = Scenario::new(1);
+    scenario.world.program = Level::ONE;
+    let nodes = scenario.on_machines(&[0, 0, 1, 1, 2, 2]);
+    scenario.settle();
+    scenario.write_all(&nodes, "value");
+    let before = scenario.voters(&nodes);
+    for node in &nodes {
+        scenario.world.crash(*node, false);
+        scenario.world.machines.get_mut(node).unwrap().program = Level::TWO;
+        scenario.world.restart_in(*node, SECOND);
+        scenario.run(5 * SECOND);
+        assert_eq!(scenario.voters(&nodes), before);
+    }
+    assert!(
+        scenario.health(nodes[0]).text().contains("upgrade finish"),
+        "{}",
+        scenario.health(nodes[0]).text()
+    );
+    scenario.call(nodes[0], Finish { swarm: scenario.swarm_of(nodes[0]), level: Level::TWO });
+    scenario.run(SECOND);
+    scenario.settle();
+    assert_eq!(scenario.health(nodes[0]).machine.may_stop, Some(true));
+}
+
+#[test]
+fn a_reboot_moves_nothing_although_its_nodes_return_one_by_one() {
+    let mut scenario = Scenario::new(1);
+    let nodes = scenario.on_machines(&[0, 0, 1, 1, 2, 2]);
+    scenario.settle();
+    scenario.run(SECOND);
+    let before = scenario.voters(&nodes);
+    for (node, after) in nodes[..2].iter().zip([2, 12]) {
+        scenario.world.crash(*node, true);
+        scenario.world.restart_in(*node, after * SECOND);
+    }
+    scenario.world.reboots.insert(0, 1);
+    for _ in 0..20 {
+        scenario.run(SECOND);
+        assert_eq!(scenario.voters(&nodes[2..]), before);
+    }
+}
+
+#[test]
+fn groups_wait_for_a_third_machine_until_its_nodes_are_expelled() {
+    let mut scenario = Scenario::new(1);
+    let nodes = scenario.on_machines(&[0, 1, 1, 2, 2]);
+    scenario.settle();
+    scenario.run(SECOND);
+    let before = scenario.voters(&nodes);
+    scenario.kill(nodes[0]);
+    scenario.run(45 * SECOND);
+    // Not even a restart of all others makes them forget where it ran.
+    for node in &nodes[1..] {
+        scenario.world.crash(*node, false);
+        scenario.world.restart_in(*node, SECOND);
+    }
+    scenario.run(45 * SECOND);
+    assert_eq!(scenario.voters(&nodes[1..]), before);
+    scenario.world.expel_gone();
+    scenario.settle();
+    assert!(scenario.health(nodes[1]).text().contains("there are only 2"));
+}
+
+#[test]
+fn the_report_names_the_machine_that_needs_another_node() {
+    let mut scenario = Scenario::new(1);
+    let nodes = scenario.on_machines(&[0, 1, 1, 1, 2, 2, 2]);
+    scenario.settle();
+    scenario.run(SECOND);
+    let text = scenario.health(nodes[1]).machine.text;
+    assert!(text.contains("very unequal") && text.ends_with(&nodes[0].short()), "{text}");
+    scenario.on_machines(&[0]);
+    scenario.run(5 * SECOND);
+    scenario.settle();
+    assert_eq!(scenario.health(nodes[1]).machine.may_stop, Some(true));
+}

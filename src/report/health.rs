@@ -1,0 +1,205 @@
+//! Tells whether any one node, machine or zone may stop now.
+//!
+//! A machine or zone may stop if any one node may ([`Spare`]), and no partition has two voters there.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use super::layout::Layout;
+use super::spare::{Spare, statuses};
+use super::units;
+use super::view::name;
+use crate::client::Client;
+use crate::id::{NodeId, PartitionId};
+use crate::ring::{Domain, DomainName};
+use crate::wire::{NodeStatus, Rpc, SwarmView};
+
+/// What may stop now.
+#[derive(Debug, Clone)]
+pub(crate) struct Health {
+    pub(crate) node: Spare,
+    pub(crate) machine: Verdict,
+    /// `None`: no member names a zone.
+    pub(crate) zone: Option<Verdict>,
+}
+
+/// Whether any one machine, or any one zone, may stop.
+#[derive(Debug, Clone)]
+pub(crate) struct Verdict {
+    /// `None`: not known.
+    pub(crate) may_stop: Option<bool>,
+    pub(crate) text: String,
+    /// How many there are, as far as known.
+    pub(crate) count: usize,
+}
+
+impl Health {
+    /// Asks all members that are alive.
+    pub(crate) async fn look<R: Rpc>(client: &Client<R>, view: &SwarmView) -> Self {
+        let (statuses, layout) = tokio::join!(statuses(client, view), Layout::look(client, view));
+        Self::judge(view, &statuses, &layout)
+    }
+
+    /// Combines what a node knows of the swarm with the statuses of its members.
+    pub(crate) fn judge(view: &SwarmView, statuses: &[NodeStatus], layout: &Layout) -> Self {
+        let node = Spare::judge(view, statuses);
+        let reports = Reports { view, statuses, layout, node: &node };
+        let has_zones = reports.present().any(|node| Domain::Zone.of(node, &layout.hosts).is_some());
+        let (machine, zone) =
+            (reports.verdict(Domain::Machine), has_zones.then(|| reports.verdict(Domain::Zone)));
+        Self { node, machine, zone }
+    }
+
+    /// Lines of text; the last is about nodes. If a node is needed, that says it all.
+    pub(crate) fn text(&self) -> String {
+        let domains = self.zone.iter().chain([&self.machine]).filter(|_| self.node == Spare::Any);
+        domains.flat_map(|verdict| [verdict.text.as_str(), "\n"]).collect::<String>() + &self.node.text()
+    }
+
+    /// Adds the answers to a JSON report.
+    pub(crate) fn beside(&self, mut report: Value) -> Value {
+        let json = |verdict: &Verdict| json!({"may_stop": verdict.may_stop, "reason": verdict.text});
+        report["any_one_node"] = self.node.json();
+        report["any_one_machine"] = json(&self.machine);
+        report["any_one_zone"] = self.zone.as_ref().map_or(Value::Null, json);
+        report
+    }
+}
+
+struct Reports<'a> {
+    view: &'a SwarmView,
+    statuses: &'a [NodeStatus],
+    layout: &'a Layout,
+    node: &'a Spare,
+}
+
+impl Reports<'_> {
+    fn present(&self) -> impl Iterator<Item = NodeId> {
+        self.view.members.iter().filter(|member| member.state.is_present()).map(|member| member.node)
+    }
+
+    fn verdict(&self, kind: Domain) -> Verdict {
+        let (word, hosts) = (kind.word(), &self.layout.hosts);
+        let count = self.present().filter_map(|node| kind.of(node, hosts)).collect::<BTreeSet<_>>().len();
+        let refusal = |may_stop, why: &str| Verdict {
+            may_stop,
+            text: format!("do not stop a {word} now: {why}"),
+            count,
+        };
+        if *self.node != Spare::Any {
+            let may_stop = matches!(self.node, Spare::Needed(_)).then_some(false);
+            return refusal(may_stop, "not even any one node may stop");
+        }
+        if let Some(node) = self.present().find(|node| kind.of(*node, hosts).is_none()) {
+            let why = match kind {
+                _ if !hosts.contains_key(&node) => {
+                    "has not told where it runs; does it run an older program?"
+                }
+                Domain::Zone => "names none; start every node with --zone",
+                Domain::Machine => "cannot tell its machine; start every node with --zone",
+            };
+            return refusal(None, &format!("{} {why}", name(node)));
+        }
+        let led = self.statuses.iter().flat_map(|status| {
+            status.replicas.iter().filter(|replica| replica.leader == Some(status.node) && replica.has_quorum)
+        });
+        let crowded: BTreeSet<PartitionId> = led
+            .filter(|replica| self.crowd(kind, &replica.voters))
+            .map(|replica| replica.partition)
+            .collect();
+        if crowded.is_empty() {
+            return Verdict { may_stop: Some(true), text: format!("any one {word} may stop now"), count };
+        }
+        let why = match count {
+            1 => format!("there is only one; with 3 {word}s, any one may stop"),
+            2 => format!("there are only 2; with 3 {word}s, any one may stop"),
+            _ => format!("{} would lose the quorum; {}", units::partitions(crowded.len()), self.advice(kind)),
+        };
+        refusal(Some(false), &why)
+    }
+
+    /// Whether two of these nodes are in one domain.
+    fn crowd(&self, kind: Domain, nodes: &[NodeId]) -> bool {
+        nodes.iter().map(|node| kind.of(*node, &self.layout.hosts)).collect::<BTreeSet<_>>().len()
+            < nodes.len()
+    }
+
+    /// What keeps replicas apart, if there are enough domains.
+    fn advice(&self, kind: Domain) -> String {
+        if !self.layout.spreads {
+            return "replicas move apart after `roundtable upgrade finish`".to_owned();
+        }
+        let is_meant = self.layout.ring(self.view).is_some_and(|ring| {
+            ring.partitions().iter().any(|partition| self.crowd(kind, ring.replicas(partition)))
+        });
+        let mut weights: BTreeMap<Option<&DomainName>, (u64, NodeId)> = BTreeMap::new();
+        for member in self.view.members.iter().filter(|member| member.on_ring) {
+            let domain = weights.entry(kind.of(member.node, &self.layout.hosts));
+            domain.or_insert((0, member.node)).0 += u64::from(member.weight);
+        }
+        match weights.into_values().min().filter(|_| is_meant) {
+            Some((_, lightest)) => {
+                format!(
+                    "the {0}s are very unequal: start another node in the {0} of {1}",
+                    kind.word(),
+                    name(lightest)
+                )
+            }
+            None => "wait until their replicas have moved".to_owned(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::testing::{node, replica, status, view};
+    use crate::ring::Host;
+    use crate::wire::PartitionStatus;
+
+    /// The health of a swarm whose members are on these machines, and whose only partition is on the first three.
+    fn health(machines: &str, zones: &str, spreads: bool) -> Health {
+        let numbers = 1..=u8::try_from(machines.len()).unwrap();
+        let view = SwarmView { partitions: 1, ..view(*numbers.end()) };
+        let held =
+            PartitionStatus { leader: Some(node(1)), has_quorum: true, ..replica(0, &[1, 2, 3], (9, 1)) };
+        let status = |number| NodeStatus {
+            links: numbers.clone().map(node).collect(),
+            ..status(number, if number <= 3 { vec![held.clone()] } else { Vec::new() })
+        };
+        let named = |names: &str, at: usize| names.get(at..=at)?.to_owned().try_into().ok();
+        let host = |at| Host { machine: named(machines, at), zone: named(zones, at), ..Host::default() };
+        let hosts = numbers.clone().enumerate().map(|(at, number)| (node(number), host(at))).collect();
+        let statuses: Vec<_> = numbers.clone().map(status).collect();
+        Health::judge(&view, &statuses, &Layout { hosts, spreads, disk_hangs: false })
+    }
+
+    #[test]
+    fn a_machine_may_stop_if_no_partition_has_two_voters_there() {
+        for (machines, spreads, may_stop, text) in [
+            ("abcabc", true, Some(true), "any one machine may stop now"),
+            ("aaa", true, Some(false), "there is only one"),
+            ("abab", true, Some(false), "there are only 2"),
+            ("aabbcc", true, Some(false), "1 partition would lose the quorum; wait until"),
+            ("aabbcc", false, Some(false), "upgrade finish"),
+            ("ab c", true, None, "cannot tell its machine"),
+        ] {
+            let health = health(machines, "", spreads);
+            assert_eq!(health.machine.may_stop, may_stop, "{machines}");
+            assert!(
+                health.text().contains(text) && health.text().ends_with("keeps a quorum"),
+                "{}",
+                health.text()
+            );
+            assert_eq!(health.beside(json!({}))["any_one_zone"], Value::Null);
+        }
+    }
+
+    #[test]
+    fn zones_are_judged_like_machines() {
+        let zone =
+            |zones| health("abcdef", zones, true).beside(json!({}))["any_one_zone"]["may_stop"].clone();
+        assert_eq!([zone("xyzxyz"), zone("xxyyzz"), zone("xyz")], [json!(true), json!(false), Value::Null]);
+    }
+}

@@ -1,0 +1,47 @@
+//! Where the members run, as a node sees it, and the ring that follows from that.
+
+use std::time::Duration;
+
+use crate::client::Client;
+use crate::level::Level;
+use crate::ring::{DEFAULT_REPLICAS, Hosts, PartitionCount, Ring};
+use crate::wire::{Describe, Description, Rpc, SwarmView};
+
+/// How long the node has to answer.
+const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+
+/// The hosts of the members: none, if the node runs an older program or does not answer.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Layout {
+    pub(crate) hosts: Hosts,
+    /// Whether they count for placement: the upgrade is finished.
+    pub(crate) spreads: bool,
+    /// Whether the disk of that node hangs.
+    pub(crate) disk_hangs: bool,
+}
+
+impl From<Description> for Layout {
+    fn from(Description { hosts, facts, disk_hangs, .. }: Description) -> Self {
+        Self { hosts: hosts.into_iter().collect(), spreads: facts.level >= Level::TWO, disk_hangs }
+    }
+}
+
+impl Layout {
+    /// Asks the node whose view this is.
+    pub(crate) async fn look<R: Rpc>(client: &Client<R>, view: &SwarmView) -> Self {
+        client.with_deadline(ANSWER_LIMIT).ask(view.node, Describe).await.map(Self::from).unwrap_or_default()
+    }
+
+    /// The ring of a view; `None` if the view has an invalid number of partitions.
+    pub(crate) fn ring(&self, view: &SwarmView) -> Option<Ring> {
+        let partitions = PartitionCount::new(view.partitions).ok()?;
+        let placed = view.members.iter().filter(|member| member.on_ring);
+        let hosts = if self.spreads { &self.hosts } else { &Hosts::new() };
+        Some(Ring::spread(
+            placed.map(|member| (member.node, member.weight)),
+            hosts,
+            partitions,
+            DEFAULT_REPLICAS,
+        ))
+    }
+}
