@@ -58,6 +58,11 @@ impl fmt::Debug for Identity {
 ///
 /// The protocol *version* is not included, so that a peer of another version gets a clear error.
 pub(super) fn prologue(swarm_name: &str, secret: Option<&Secret>) -> Vec<u8> {
+    prologue_with(swarm_name, secret.map(Secret::common_half).as_ref().map(AsRef::as_ref))
+}
+
+/// The same with any part of the secret.
+pub(super) fn prologue_with(swarm_name: &str, secret: Option<&[u8]>) -> Vec<u8> {
     let mut hash = Sha256::new();
     hash.update(b"roundtable prologue\0");
     hash.update((swarm_name.len() as u64).to_le_bytes());
@@ -66,7 +71,7 @@ pub(super) fn prologue(swarm_name: &str, secret: Option<&Secret>) -> Vec<u8> {
         None => hash.update([0]),
         Some(secret) => {
             hash.update([1]);
-            hash.update(secret.common_half());
+            hash.update(secret);
         }
     }
     hash.finalize().to_vec()

@@ -29,6 +29,7 @@ mod interfaces;
 mod link;
 mod names;
 mod outbox;
+mod protocol_6;
 mod registry;
 mod swarm;
 #[cfg(test)]

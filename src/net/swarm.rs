@@ -28,8 +28,8 @@ use super::book::{Failure, Target};
 use super::cause::{Cause, NotConnected, STRANGER, cause_of, into_io, most_informative, other_node};
 use super::connection::{ADMISSION_LIMIT, Connection, host, serve};
 use super::guest::{Reception, WithGuests};
-use super::identity::prologue;
-use super::{Interfaces, NetConfig, NetError, NetEvent, PortPolicy, Role, Shared, names};
+use super::identity::{prologue, prologue_with};
+use super::{Interfaces, NetConfig, NetError, NetEvent, PortPolicy, Role, Shared, names, protocol_6};
 use crate::id::NodeId;
 use crate::sync::lock;
 
@@ -99,6 +99,10 @@ pub(super) async fn start(config: &NetConfig, shared: Arc<Shared>) -> Result<(),
     let mut task = SwarmTask {
         swarm,
         port_guards: Vec::new(),
+        old_prologue: config
+            .secret
+            .as_ref()
+            .map(|secret| prologue_with(&config.swarm_name, Some(secret.as_bytes()))),
         dials: HashMap::new(),
         lookups: FuturesUnordered::new(),
         connections: HashMap::new(),
@@ -168,6 +172,8 @@ struct SwarmTask {
     swarm: Swarm<Behaviour>,
     /// Dropped after the swarm.
     port_guards: Vec<Socket>,
+    /// That of protocol 6, if it differs from ours.
+    old_prologue: Option<Vec<u8>>,
     dials: HashMap<ConnectionId, Dial>,
     lookups: FuturesUnordered<BoxFuture<'static, Lookup>>,
     /// Connections without substreams yet.
@@ -537,13 +543,19 @@ impl SwarmTask {
         };
         tracing::debug!(?target, reason, ?error, "dial failed");
         self.shared.failed(target, failure);
-        match (target, address) {
-            (Target::Address(typed), _) => self.shared.dial_failed(typed, failure, &reason),
+        let (shared, target, address) = (Arc::clone(&self.shared), target.clone(), address.map(without_peer));
+        let check = address.clone().zip(self.old_prologue.clone()).filter(|_| reason == STRANGER);
+        let report = move |reason: &str| match (target, address) {
+            (Target::Address(typed), _) => shared.dial_failed(&typed, failure, reason),
             (Target::Node(_), Some(address)) if failure == Failure::Stranger => {
-                self.shared.refused(&without_peer(address).to_string(), &reason);
+                shared.refused(&address.to_string(), reason);
             }
             _ => {}
-        }
+        };
+        let Some((address, prologue)) = check else { return report(&reason) };
+        self.shared.tasks.spawn(self.shared.stop.clone().run_until_cancelled_owned(async move {
+            report(if protocol_6::answers(address, prologue).await { protocol_6::REASON } else { STRANGER });
+        }));
     }
 
     /// Handles an incoming connection that failed in the handshake.

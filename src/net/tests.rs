@@ -732,3 +732,26 @@ async fn a_name_is_dialled_and_announced() {
     c.net.keep(b.id(), vec![name]);
     c.until_up(b.id()).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_of_protocol_6_is_not_blamed_for_its_secret() {
+    use futures::StreamExt as _;
+    use libp2p::core::transport::{ListenerId, Transport as _};
+    use libp2p::{noise, tcp, yamux};
+
+    let secret = Secret::random();
+    let noise = noise::Config::new(&Identity::generate().keypair()).unwrap();
+    let noise = noise.with_prologue(identity::prologue_with("test", Some(secret.as_bytes())));
+    let old = tcp::tokio::Transport::default().upgrade(libp2p::core::upgrade::Version::V1);
+    let mut old = old.authenticate(noise).multiplex(yamux::Config::default()).boxed();
+    old.listen_on(ListenerId::next(), "/ip4/127.0.0.1/tcp/0".parse().unwrap()).unwrap();
+    let address = old.select_next_some().await.into_new_address().unwrap();
+    let handshakes = old.for_each(async |event| drop(event.into_incoming().unwrap().0.await));
+
+    let mut new = start(NetConfig { secret: Some(secret), ..config() }).await;
+    new.net.dial(&address.to_string()).unwrap();
+    tokio::select! {
+        reason = new.refusal() => assert_eq!(reason, protocol_6::REASON),
+        () = handshakes => unreachable!("it listens for ever"),
+    }
+}
