@@ -28,7 +28,7 @@ fn nothing_is_violated() {
 #[test]
 fn nothing_is_violated_during_an_upgrade() {
     let options = Options { operations: 400, ..Options::default() };
-    for seed in seeds(1).into_iter().map(|seed| seed | 3) {
+    for seed in seeds(1).map(|seed| seed | 3) {
         let report = simulate(seed, &options);
         assert_eq!(report.failure, None, "seed {seed} (ROUNDTABLE_SEED={seed})");
         assert!(report.counts.contains_key("programs replaced"), "{report:?}");

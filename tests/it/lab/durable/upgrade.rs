@@ -109,7 +109,13 @@ impl Upgrade {
         let at_the_end = lab.each_key(lab.client_hosts()[0], &lab.addresses(), Work::ReadEachOnce);
         history.assert_nothing_lost(&at_the_end);
         history.assert_linearizable(&at_the_end);
-        assert_eq!(lab.heard("are rebuilt") + lab.heard("cannot read") + lab.heard("message refused"), 0);
+        assert_eq!(
+            lab.heard("are rebuilt")
+                + lab.heard("cannot read")
+                + lab.heard("message refused")
+                + lab.heard("messages refused"),
+            0
+        );
         (lab, history)
     }
 }

@@ -17,6 +17,7 @@ use libp2p::identity::Keypair;
 use libp2p::{noise, tcp, yamux};
 use roundtable::id::NodeId;
 use roundtable::net::Ticket;
+use roundtable::wire::PROTOCOL_VERSION;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -26,7 +27,7 @@ use crate::lab::LIMIT;
 /// Time limit of each step of the other end.
 const STALL_TIMEOUT: Duration = LIMIT;
 /// The protocol of requests, responses and heartbeats.
-pub(super) const REQUESTS: &str = "/roundtable/requests";
+pub(super) const REQUESTS: &str = "/roundtable/requests/2";
 /// The protocol of one-way messages.
 pub(super) const MESSAGES: &str = "/roundtable/messages";
 /// The kind of a request frame.
@@ -34,8 +35,6 @@ const REQUEST: u8 = 1;
 /// The kind of a message frame.
 const MESSAGE: u8 = 5;
 const WELCOME: u8 = 0;
-/// The version of the hello without levels.
-const PROTOCOL: u8 = 15;
 const MEMBER: u8 = 1;
 
 type Wish = oneshot::Sender<SubstreamBox>;
@@ -119,9 +118,8 @@ impl Raw {
         let secret = ticket.secret.as_ref().expect("one").as_bytes();
         let derived = |purpose: &str| Sha256::new().chain_update(purpose).chain_update(secret).finalize();
         let key = SigningKey::from_bytes(&derived("roundtable signing key\0").into());
-        let hello =
-            [b"RTBL", &[PROTOCOL, 81, 0, MEMBER][..], &nonce, &instance, key.verifying_key().as_bytes()]
-                .concat();
+        let (head, levels) = ([PROTOCOL_VERSION, 83, 0, MEMBER], [1, roundtable::Level::LATEST.get()]);
+        let hello = [b"RTBL", &head[..], &nonce, &instance, key.verifying_key().as_bytes(), &levels].concat();
         let mut said = Introduction { hello, proof: Vec::new() };
         if let Some(replayed) = replayed {
             said.hello.clone_from(&replayed.hello);
@@ -129,7 +127,7 @@ impl Raw {
         let exchange = async {
             stream.write_all(&said.hello).await?;
             stream.flush().await?;
-            let mut theirs = [0; 88];
+            let mut theirs = [0; 90];
             stream.read_exact(&mut theirs).await?;
             assert_eq!(&theirs[..4], b"RTBL");
             let mac = Hmac::<Sha256>::new_from_slice(&derived("roundtable check key\0"))
