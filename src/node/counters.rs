@@ -2,7 +2,8 @@
 //!
 //! The node's task counts them when it answers, so nothing is shared and no request waits for a lock.
 
-use crate::state_machine::{Change, KeyWrite, Query, Reply, Target};
+use crate::state_machine::logged::Change;
+use crate::state_machine::{KeyWrite, Query, Reply, Target};
 use crate::time::Timestamp;
 use crate::wire::{
     LATENCY_BOUNDS_US, Latency, Request, RequestKind, RequestMetrics, RequestOutcome, Response,

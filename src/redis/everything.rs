@@ -156,7 +156,7 @@ impl<R: Rpc> Store<'_, R> {
         limit: u32,
         kind: Option<Kind>,
     ) -> Result<Page, Error> {
-        match self.client()?.read_at(place, Query::Keys { from, limit, kind }).await? {
+        match self.client()?.read_at(place, Query::Keys { from, limit, kind: kind.map(Into::into) }).await? {
             Answer::Keys { keys, next } if next.is_none_or(|next| next > from) => {
                 let keys: Vec<_> = keys.into_iter().map(serde_bytes::ByteBuf::into_vec).collect();
                 self.count(keys.iter().map(Vec::len).sum())?;

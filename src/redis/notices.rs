@@ -19,7 +19,8 @@ use tokio::time::sleep;
 use super::channels::{Channels, nobody};
 use crate::client::{Client, PartitionRef};
 use crate::id::PartitionId;
-use crate::state_machine::{KeyEvent, Kind};
+use crate::state_machine::KeyEvent;
+use crate::state_machine::logged::Kind;
 use crate::wire::{ChannelMessage, Rpc};
 
 /// The names of all channels for events begin so.

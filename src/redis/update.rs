@@ -203,8 +203,8 @@ impl Slot {
     pub(super) fn into_operation(self, key: Vec<u8>) -> Option<Operation> {
         let change = self.change?;
         if self.value.is_some() && (self.kind != Kind::String || change == Change::Ttl) {
-            let conditions = self.condition().map(|condition| (key.clone().into(), condition));
-            let changes = vec![(key.into(), self.into_change()?)];
+            let conditions = self.condition().map(|condition| (key.clone().into(), condition.into()));
+            let changes = vec![(key.into(), self.into_change()?.into())];
             let part = Part { conditions: conditions.into_iter().collect(), changes };
             return Some(Operation::Transact { part });
         }

@@ -19,9 +19,10 @@ use super::world::{Alarm, World};
 use crate::client::{Coordinator, Next, Parts};
 use crate::id::{NodeId, PartitionId, SessionId, Version};
 use crate::mutation::{Mutation, planted};
+use crate::state_machine::logged::{Change, Condition};
 use crate::state_machine::{
-    Abort, Answer, Change, Condition, HomeClock, Operation, Origin, PartitionTime, Query, Reply, Transacted,
-    TransactionId, Watch,
+    Abort, Answer, HomeClock, Operation, Origin, PartitionTime, Query, Reply, Transacted, TransactionId,
+    Watch,
 };
 use crate::time::Timestamp;
 

@@ -13,8 +13,8 @@ use crate::level::Level;
 /// What an operation does.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Effect<'a> {
-    /// A partition of a lower level refuses it.
-    pub(crate) level: Level,
+    /// The level that it came with.
+    level: Level,
     pub(crate) sender: Sender,
     pub(crate) target: Target<'a>,
 }
@@ -124,6 +124,13 @@ impl Operation {
             Self::Advance => first(Leader, Target::Records),
             Self::RaiseLevel { .. } | Self::SetDate { .. } => second(Leader, Target::Records),
         }
+    }
+
+    /// The level of the operation with all that it carries: a partition of a lower one refuses it.
+    pub(crate) fn level(&self) -> Level {
+        let Effect { level, target, .. } = self.effect();
+        let (_, part, items) = target.names();
+        part.map(Part::level).into_iter().chain(items.iter().map(Imported::level)).fold(level, Level::max)
     }
 
     /// The key that a write changes, if it is only one.

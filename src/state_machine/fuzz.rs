@@ -5,6 +5,7 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 use sha1::{Digest, Sha1};
 
+use super::logged::{Change, Kind};
 use super::*;
 use crate::id::SessionId;
 

@@ -69,6 +69,14 @@ pub enum Imported {
 }
 
 impl Imported {
+    /// The level that it belongs to.
+    pub(super) fn level(&self) -> Level {
+        match self {
+            Self::TypedKey { kind, .. } => kind.level(),
+            Self::Key { .. } | Self::Fence { .. } | Self::Forgotten { .. } => Level::ONE,
+        }
+    }
+
     /// Whether the item is a key with its value.
     pub fn has_value(&self) -> bool {
         matches!(self, Self::Key { .. } | Self::TypedKey { .. })

@@ -5,7 +5,9 @@
 
 use serde::{Deserialize, Serialize};
 
-/// What kind of value a key has.
+use crate::level::Level;
+
+/// What kind of value a key has, in the log and in snapshots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub enum Kind {
     /// Bytes, as a client wrote them.
@@ -16,19 +18,11 @@ pub enum Kind {
 }
 
 impl Kind {
-    const ALL: [Self; 2] = [Self::String, Self::Hash];
-
-    /// The name that Redis has for it.
-    pub fn name(self) -> &'static str {
+    /// The level that it came with.
+    pub(super) fn level(self) -> Level {
         match self {
-            Self::String => "string",
-            Self::Hash => "hash",
+            Self::String | Self::Hash => Level::ONE,
         }
-    }
-
-    /// The kind with this name, in any case.
-    pub fn named(name: &[u8]) -> Option<Self> {
-        Self::ALL.into_iter().find(|kind| kind.name().as_bytes().eq_ignore_ascii_case(name))
     }
 }
 

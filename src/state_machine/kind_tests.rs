@@ -22,7 +22,7 @@ impl Partition {
 
     fn with_hash(ttl_ms: Option<u64>) -> Self {
         let mut partition = Self::default();
-        let put = Change::PutKind { kind: Kind::Hash, value: HASH.to_vec(), ttl_ms, token: None };
+        let put = Change::PutKind { kind: logged::Kind::Hash, value: HASH.to_vec(), ttl_ms, token: None };
         assert_eq!(partition.transact(&[], "h", put), Transacted::Committed { results: vec![] });
         partition
     }
@@ -92,7 +92,8 @@ fn a_time_to_live_changes_without_the_value() {
 #[test]
 fn a_hash_is_no_string() {
     let mut partition = Partition::with_hash(None);
-    let number = Change::PutKind { kind: Kind::Hash, value: b"1".to_vec(), ttl_ms: None, token: None };
+    let number =
+        Change::PutKind { kind: logged::Kind::Hash, value: b"1".to_vec(), ttl_ms: None, token: None };
     partition.transact(&[], "n", number);
     assert_eq!(partition.run(Operation::Increment { key: b"n".to_vec(), by: 1 }), Reply::NotAnInteger);
     let refused = partition.transact(&[], "n", Change::Increment { by: 1 });
@@ -107,7 +108,7 @@ fn a_hash_is_no_string() {
         Answer::Keys { keys, .. } => keys.len(),
         other => panic!("{other:?}"),
     };
-    assert_eq!((keys(None), keys(Some(Kind::Hash)), keys(Some(Kind::String))), (2, 2, 0));
+    assert_eq!((keys(None), keys(Some(logged::Kind::Hash)), keys(Some(logged::Kind::String))), (2, 2, 0));
     // A plain write replaces it by a string.
     let expected = partition.get("h").version;
     partition.run(Operation::CompareAndReplace { key: b"h".to_vec(), expected, value: b"v".to_vec() });

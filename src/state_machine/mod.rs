@@ -41,6 +41,7 @@ mod log_page;
 mod memory;
 mod protocol_6;
 mod query;
+mod released;
 mod session;
 mod snapshot;
 #[cfg(test)]
@@ -56,7 +57,7 @@ pub use datasets::{MAX_DATASETS, MAX_LISTED_DATASETS, MAX_MANIFEST_BYTES, Sealed
 pub(crate) use effect::{Sender, Step, Target, Write as KeyWrite};
 pub use fence::MAX_DELETED_BYTES;
 pub use import::{ImportState, Imported, MAX_IMPORTED, MAX_IMPORTED_BYTES};
-pub use kind::{KeyEvent, Kind, push_string, strings};
+pub use kind::{KeyEvent, push_string, strings};
 pub use lock::{
     Claim, ClaimState, ClaimView, LockMode, LockView, MAX_CLAIMS, MAX_HOLDERS, MAX_LEASE_MS, MAX_LISTED,
     MAX_NOTE_BYTES, MAX_RENEWED, MAX_WAITERS, MIN_LEASE_MS,
@@ -67,6 +68,7 @@ pub(crate) use protocol_6::Translator;
 pub use query::{
     Answer, Entry, KeyBytes, MAX_EVENTS, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, Position, Query, Stamp, Watch,
 };
+pub use released::{Change, Condition, Kind};
 pub use session::{
     MAX_DEADLINE, MAX_REMEMBERED, MAX_REMEMBERED_IN_ALL, MAX_SESSIONS, SESSION_GUARD, SESSION_TTL,
 };
@@ -74,8 +76,8 @@ pub use session::{
 pub use snapshot::{Frozen, Restoring};
 pub(crate) use snapshot::{Verified, Verifying};
 pub use transaction::{
-    Abort, Change, Condition, Decision, HomeClock, MAX_PART_BYTES, MAX_PARTICIPANTS, MAX_TRANSACTION_KEYS,
-    Part, Transacted, TransactionId, Verdict,
+    Abort, Decision, HomeClock, MAX_PART_BYTES, MAX_PARTICIPANTS, MAX_TRANSACTION_KEYS, Part, Transacted,
+    TransactionId, Verdict,
 };
 
 use serde::{Deserialize, Serialize};
@@ -90,6 +92,12 @@ use kv::{Keys, Slot};
 use lock::{LockRequest, Locks};
 use session::Sessions;
 use transaction::{Decisions, KeyLocks};
+
+/// The log's own forms of [`Kind`], [`Change`] and [`Condition`]. Unlike those, they can grow.
+pub mod logged {
+    pub use super::kind::Kind;
+    pub use super::transaction::{Change, Condition};
+}
 
 /// The highest offset that is added to log indexes: even the longest log stays below 2^61, and no sum overflows.
 pub const MAX_VERSION_FLOOR: u64 = 1 << 60;
@@ -495,7 +503,7 @@ impl StateMachine {
     }
 
     /// What kind of value a key has; `None` if it is absent.
-    pub fn kind(&self, key: &[u8]) -> Option<Kind> {
+    pub fn kind(&self, key: &[u8]) -> Option<logged::Kind> {
         self.keys.get(key).map(|slot| slot.kind)
     }
 

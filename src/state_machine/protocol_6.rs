@@ -13,7 +13,8 @@
 
 use std::collections::BTreeMap;
 
-use super::{ClaimState, Command, Imported, Kind, Operation, Reply, StateMachine, snapshot};
+use super::logged::Kind;
+use super::{ClaimState, Command, Imported, Operation, Reply, StateMachine, snapshot};
 use crate::codec::DecodeError;
 use crate::id::FencingToken;
 

@@ -6,10 +6,11 @@ use serde::{Deserialize, Serialize, Serializer};
 use super::command::{LimitError, MAX_KEY_BYTES, at_most, check_key};
 use super::datasets::{MAX_LISTED_DATASETS, SealedDataset};
 use super::import::ImportState;
-use super::kind::{KeyEvent, Kind};
+use super::kind::KeyEvent;
 use super::lock::{Claim, ClaimState, LockView, MAX_LISTED};
 use super::log_page::LogPage;
 use super::transaction::HomeClock;
+use super::{Kind, logged};
 use crate::id::Version;
 
 /// Maximum number of entries in one page of a scan.
@@ -89,7 +90,7 @@ pub enum Query {
         /// Maximum number of keys; bounded by [`MAX_SCAN_ENTRIES`]. Keys with the checksum `from` don't count.
         limit: u32,
         /// Only keys with this kind of value; `None`: all.
-        kind: Option<Kind>,
+        kind: Option<logged::Kind>,
     },
     /// The commands that the partition has applied, for a backup. Answered by [`Answer::Log`].
     Log {

@@ -184,7 +184,7 @@ impl Request {
     /// one: so clients of every level understand what they get.
     pub fn level(&self) -> Level {
         match self {
-            Self::Write { operation, .. } => operation.effect().level,
+            Self::Write { operation, .. } => operation.level(),
             Self::Node(request) => request.level(),
             Self::Channels(request) => request.level(),
             Self::Read { query: Query::Log { .. } | Query::Stamps { .. }, .. } => Level::TWO,

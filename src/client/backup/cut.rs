@@ -124,7 +124,8 @@ impl Completion {
 mod tests {
     use super::*;
     use crate::codec::encode;
-    use crate::state_machine::{Change, Part, PartitionTime};
+    use crate::state_machine::logged::Change;
+    use crate::state_machine::{Part, PartitionTime};
 
     const HOME: PartitionId = PartitionId(0);
     const OTHER: PartitionId = PartitionId(1);

@@ -10,7 +10,8 @@
 use std::collections::BTreeMap;
 
 use crate::id::{PartitionId, Version};
-use crate::state_machine::{Abort, Change, Operation, Part, Transacted, TransactionId};
+use crate::state_machine::logged::Change;
+use crate::state_machine::{Abort, Operation, Part, Transacted, TransactionId};
 
 /// The parts of a transaction, by partition.
 pub(crate) type Parts = BTreeMap<PartitionId, Part>;

@@ -253,12 +253,12 @@ fn divide(
     let (mut parts, mut numbers) = (Parts::new(), Numbers::new());
     for (number, (key, condition)) in conditions.iter().enumerate() {
         let partition = partition_of(key);
-        parts.entry(partition).or_default().conditions.push((key.clone().into(), condition.clone()));
+        parts.entry(partition).or_default().conditions.push((key.clone().into(), condition.clone().into()));
         numbers.entry(partition).or_default().push(number);
     }
     for (key, change) in changes {
         let part = parts.entry(partition_of(key)).or_default();
-        part.changes.push((key.clone().into(), change.clone()));
+        part.changes.push((key.clone().into(), change.clone().into()));
     }
     for part in parts.values_mut() {
         part.changes.sort_by(|(one, _), (other, _)| one.cmp(other));

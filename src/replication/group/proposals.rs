@@ -127,7 +127,7 @@ impl Group {
         operation: Operation,
         shared: &mut Shared,
     ) -> Result<(), Refusal> {
-        if operation.effect().level > self.machine.level() {
+        if operation.level() > self.machine.level() {
             return Err(Refusal::Unfinished);
         }
         self.append(tag, origin, operation, shared)

@@ -4,9 +4,9 @@ use super::sim::{Sim, ms};
 use super::{P, cluster};
 use crate::id::{NodeId, SessionId};
 use crate::replication::{Outcome, Refusal};
+use crate::state_machine::logged::{Change, Condition};
 use crate::state_machine::{
-    Answer, Change, Condition, Operation, Origin, Part, PartitionTime, Query, Reply, Transacted,
-    TransactionId, Watch,
+    Answer, Operation, Origin, Part, PartitionTime, Query, Reply, Transacted, TransactionId, Watch,
 };
 
 /// Asks for a turn at the key, or ends it.

@@ -4,7 +4,8 @@ use super::sim::{Sim, ms};
 use super::{P, cluster};
 use crate::id::NodeId;
 use crate::replication::Outcome;
-use crate::state_machine::{Answer, KeyEvent, Kind, Operation, Position, Watch};
+use crate::state_machine::logged::Kind;
+use crate::state_machine::{Answer, KeyEvent, Operation, Position, Watch};
 
 /// A request of a watcher, with a tag above those of the simulation.
 fn watch(sim: &mut Sim, at: NodeId, after: Option<Position>) -> u64 {

@@ -27,7 +27,7 @@ pub(in crate::node) fn stored(output: &Output) -> Level {
         Write::Append { entries, .. } => {
             let commands =
                 entries.iter().filter(|entry| !entry.config).map(|entry| decode::<Command>(&entry.data));
-            commands.flatten().map(|command| command.operation.effect().level).max()
+            commands.flatten().map(|command| command.operation.level()).max()
         }
         Write::State { state, .. } => Some(of_state(&state.data)),
         Write::HardState { .. } | Write::Saved { .. } | Write::Destroy { .. } => None,

@@ -2,8 +2,8 @@
 
 use super::Slot;
 use crate::id::{FencingToken, Version};
-use crate::state_machine::Kind;
 use crate::state_machine::command::PartitionTime;
+use crate::state_machine::logged::Kind;
 
 /// Bytes of an item before its optional numbers and its key.
 const FIXED_BYTES: usize = size_of::<u64>() + size_of::<u32>();

@@ -11,8 +11,9 @@ use std::mem;
 use std::sync::Arc;
 
 use super::command::PartitionTime;
+use super::logged::Kind;
 use super::query::{Answer, Entry, KeyBytes, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, Stamp};
-use super::{Kind, garbage, integer};
+use super::{garbage, integer};
 use crate::id::{FencingToken, Version};
 pub(super) use chunks::Chunk;
 use chunks::{Chunks, MAX_ITEMS};
@@ -47,7 +48,7 @@ impl<'a> Slot<'a> {
     fn entry(&self, now: PartitionTime) -> Entry {
         Entry {
             value: self.value.to_vec(),
-            kind: self.kind,
+            kind: self.kind.into(),
             version: self.version,
             ttl_ms: self.expiry.map(|expiry| expiry.0.saturating_sub(now.0)),
         }

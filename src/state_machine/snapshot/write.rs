@@ -18,8 +18,9 @@ use crate::mutation::{Mutation, planted};
 use crate::state_machine::calendar::Calendar;
 use crate::state_machine::kv::{Chunk, Slot};
 use crate::state_machine::lock::ClaimEntry;
+use crate::state_machine::logged::Kind;
 use crate::state_machine::transaction::Prepared;
-use crate::state_machine::{Kind, StateMachine, garbage};
+use crate::state_machine::{StateMachine, garbage};
 
 /// Approximate bytes of a key's record in addition to key and value.
 const KEY_RECORD_BYTES: usize = 32;

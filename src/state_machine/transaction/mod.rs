@@ -32,6 +32,7 @@ use super::kv::Slot;
 use super::query::KeyBytes;
 use crate::codec::at_most as at_most_elements;
 use crate::id::{FencingToken, PartitionId, Version};
+use crate::level::Level;
 
 /// Maximum number of conditions and changes of one transaction.
 pub const MAX_TRANSACTION_KEYS: usize = 10_000;
@@ -194,6 +195,28 @@ impl Change {
 }
 
 impl Part {
+    /// The level that its conditions and changes belong to.
+    pub(super) fn level(&self) -> Level {
+        let of_condition = |(_, condition): &(_, Condition)| match condition {
+            Condition::Exists | Condition::Absent | Condition::Version(_) | Condition::Value(_) => Level::ONE,
+        };
+        let of_change = |(_, change): &(_, Change)| match change {
+            Change::PutKind { kind, .. } => kind.level(),
+            Change::Put { .. }
+            | Change::Delete { .. }
+            | Change::Increment { .. }
+            | Change::Replace { .. }
+            | Change::Splice { .. }
+            | Change::Expire { .. } => Level::ONE,
+        };
+        self.conditions
+            .iter()
+            .map(of_condition)
+            .chain(self.changes.iter().map(of_change))
+            .max()
+            .unwrap_or_default()
+    }
+
     /// Any of the keys: it selects the partition.
     pub fn key(&self) -> Option<&[u8]> {
         self.keys().next()

@@ -266,7 +266,7 @@ fn a_home_does_not_call_aborted_what_it_can_still_commit() {
 
 #[test]
 fn from_level_two_on_a_home_records_some_aborts_that_expire_far_ahead() {
-    let mut home = Partition { state: StateMachine::at(crate::level::Level::TWO), ..Partition::default() };
+    let mut home = Partition { state: StateMachine::at(Level::TWO), ..Partition::default() };
     let early = |random| TransactionId { expiry: PartitionTime(620 * SECOND), ..id(random) };
     assert!((0..1024).all(|random| home.inquire(early(random)) == Verdict::Abort));
     assert_eq!(home.inquire(early(1024)), Verdict::Later);
