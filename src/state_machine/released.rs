@@ -14,7 +14,7 @@ pub enum Kind {
     /// Bytes, as a client wrote them.
     #[default]
     String,
-    /// Fields, each with a value, for Redis clients: the [`strings`] of the value in pairs.
+    /// Fields, each with a value, for Redis clients: the [`strings`](super::strings) of the value in pairs.
     Hash,
 }
 
