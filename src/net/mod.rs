@@ -29,7 +29,7 @@ mod interfaces;
 mod link;
 mod names;
 mod outbox;
-mod protocol_6;
+pub(crate) mod protocol_6;
 mod registry;
 mod swarm;
 #[cfg(test)]

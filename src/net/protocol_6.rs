@@ -13,7 +13,7 @@ use libp2p::identity::Keypair;
 use libp2p::{noise, tcp, yamux};
 
 /// What to report of such a node.
-pub(super) const REASON: &str = "the versions of the two programs differ: it speaks protocol version 6; stop all \
+pub(crate) const REASON: &str = "the versions of the two programs differ: it speaks protocol version 6; stop all \
                                  nodes, and start the new program everywhere";
 /// Time limit of the second handshake.
 const LIMIT: Duration = Duration::from_secs(2);

@@ -181,6 +181,7 @@ fn described(node: &Registration) -> String {
     let address = node.addresses.last().map(|address| plain_address(address)).unwrap_or_default();
     match node.stage {
         Stage::Member(swarm) => format!("{swarm} at {address}"),
+        Stage::Protocol6 => format!("one of protocol 6 at {address}"),
         Stage::Looking | Stage::Creating => format!("one that is being joined at {address}"),
     }
 }

@@ -156,6 +156,7 @@ fn found(other: &Registration) -> Option<NodeEvent> {
     let reason = match other.stage {
         Stage::Member(_) => "it does not answer",
         Stage::Creating => "it is still looking for other nodes",
+        Stage::Protocol6 => crate::net::protocol_6::REASON,
         Stage::Looking => return None,
     };
     let address = other.addresses.first().cloned().unwrap_or_default();

@@ -92,6 +92,7 @@ pub(super) struct Registration {
     /// The swarm's secret as text; `None`: an open swarm.
     pub(super) secret: Option<Hidden<String>>,
     /// Whether the node is in the swarm.
+    #[serde(default)]
     pub(super) stage: Stage,
     /// Whether it was told to join its swarm, at this start or an earlier one.
     #[serde(default)]
@@ -99,7 +100,7 @@ pub(super) struct Registration {
 }
 
 /// How far a node is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Stage {
     /// It looks for the swarm, and doesn't create it.
     Looking,
@@ -107,6 +108,9 @@ pub(super) enum Stage {
     Creating,
     /// It is a member of this swarm.
     Member(SwarmId),
+    /// It speaks protocol 6, and so writes no stage. It may have a swarm: no second one is created beside it.
+    #[default]
+    Protocol6,
 }
 
 impl Stage {
@@ -114,7 +118,7 @@ impl Stage {
     fn order(self) -> u8 {
         match self {
             Self::Member(_) => 0,
-            Self::Creating => 1,
+            Self::Creating | Self::Protocol6 => 1,
             Self::Looking => 2,
         }
     }
@@ -486,5 +490,14 @@ mod tests {
         fs::create_dir(&open).unwrap();
         fs::set_permissions(&open, fs::Permissions::from_mode(0o755)).unwrap();
         assert_eq!(Rendezvous::open(Some(open)).unwrap_err().kind(), io::ErrorKind::PermissionDenied);
+    }
+
+    #[test]
+    fn no_swarm_is_created_beside_a_node_of_protocol_6() {
+        let file = r#"{"swarm":"default","node":"a","addresses":["/ip4/127.0.0.1/tcp/7400"],"secret":null}"#;
+        let old = [serde_json::from_str::<Registration>(file).unwrap()];
+        assert_eq!(old[0].stage, Stage::Protocol6);
+        assert!(!may_create(&old));
+        assert_eq!(meant(&old).unwrap(), old);
     }
 }
