@@ -114,12 +114,16 @@ fn a_lock_taken_in_the_chat_is_held_until_it_is_released() {
         .filter(|line| line.contains("`it`") || line.starts_with("it\t") || *line == "no locks")
         .collect();
     let token = lines[0].trim_start_matches("you hold `it` (token ").trim_end_matches(')').to_owned();
+    // What is left of the lease.
+    let lease = lines[2].split('\t').nth(4).expect("a lease");
+    let seconds = lease.strip_prefix("lease ").and_then(|left| left.strip_suffix('s')?.parse::<f64>().ok());
+    assert!(seconds.is_some_and(|seconds| seconds > 0.0 && seconds <= 10.0), "{said}");
     assert_eq!(
         lines[..],
         [
             format!("you hold `it` (token {token})"),
             format!("you hold `it` already (token {token})"),
-            format!("it\theld\ttoken {token}\texclusive\tlease 10s\tbot"),
+            format!("it\theld\ttoken {token}\texclusive\t{lease}\tbot"),
             "`it` is free".to_owned(),
             "you do not hold `it`".to_owned(),
             "no locks".to_owned(),
