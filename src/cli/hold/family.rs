@@ -1,12 +1,29 @@
 //! A command and all its children.
 
+use std::process::Command;
+
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 
-/// The process group of a command, and the groups that its children have started, as `timeout` and shells do.
+/// Has the marks of the commands that a process descends from.
+const MARKS: &str = "ROUNDTABLE_LOCK_MARKS";
+
+/// The process group of a command, and the groups that its children have started, as `timeout`, shells and daemons do.
 ///
-/// Only Linux shows the latter. A daemon that has left both its group and its parent is not found.
+/// Only Linux shows the latter. A daemon has left its parent, and is known by the command's mark in its environment.
 #[derive(Debug)]
-pub(super) struct Family(Vec<Pid>);
+pub(super) struct Family {
+    groups: Vec<Pid>,
+    mark: String,
+}
+
+/// Gives a command a new mark, which its children inherit.
+pub(super) fn mark(command: &mut Command) -> String {
+    let mark = format!("{:016x}", rand::random::<u64>());
+    let mut marks = std::env::var_os(MARKS).unwrap_or_default();
+    marks.push(format!("/{mark}"));
+    command.env(MARKS, marks);
+    mark
+}
 
 /// A process, as `/proc` describes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -14,16 +31,17 @@ struct Process {
     id: Pid,
     parent: Pid,
     group: Pid,
+    is_marked: bool,
 }
 
 impl Family {
-    pub(super) fn of(group: Pid) -> Self {
-        Self(vec![group])
+    pub(super) fn of(group: Pid, mark: &str) -> Self {
+        Self { groups: vec![group], mark: mark.to_owned() }
     }
 
     /// Asks all of them to end.
     pub(super) fn terminate(&mut self) {
-        self.find_groups(&processes());
+        self.find_groups(&processes(&self.mark));
         self.signal(Signal::TERM);
         // A stopped process ends only after it continues.
         self.signal(Signal::CONT);
@@ -32,28 +50,34 @@ impl Family {
     pub(super) fn kill(&mut self) {
         // At once, because the search takes time; and while they exist, they lead to their children.
         self.signal(Signal::STOP);
-        self.find_groups(&processes());
+        self.find_groups(&processes(&self.mark));
         self.signal(Signal::KILL);
     }
 
     pub(super) fn is_gone(&self) -> bool {
-        self.0.iter().all(|group| test_kill_process_group(*group).is_err())
+        self.groups.iter().all(|group| test_kill_process_group(*group).is_err())
     }
 
     fn signal(&self, signal: Signal) {
-        for group in &self.0 {
+        for group in &self.groups {
             // An error means that the group has ended already.
             let _ = kill_process_group(*group, signal);
         }
     }
 
     fn find_groups(&mut self, processes: &[Process]) {
+        for marked in processes.iter().filter(|process| process.is_marked) {
+            let is_foreign = processes.iter().any(|leader| leader.id == marked.group && !leader.is_marked);
+            if !is_foreign && !self.groups.contains(&marked.group) {
+                self.groups.push(marked.group);
+            }
+        }
         let mut next = 0;
-        while let Some(group) = self.0.get(next).copied() {
+        while let Some(group) = self.groups.get(next).copied() {
             for parent in processes.iter().filter(|process| process.group == group) {
                 for child in processes.iter().filter(|child| child.parent == parent.id) {
-                    if child.group == child.id && !self.0.contains(&child.id) {
-                        self.0.push(child.id);
+                    if child.group == child.id && !self.groups.contains(&child.id) {
+                        self.groups.push(child.id);
                     }
                 }
             }
@@ -62,9 +86,18 @@ impl Family {
     }
 }
 
-fn processes() -> Vec<Process> {
+fn processes(mark: &str) -> Vec<Process> {
     let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-    entries.filter_map(|entry| parse(&std::fs::read(entry.path().join("stat")).ok()?)).collect()
+    entries
+        .filter_map(|entry| {
+            let process = parse(&std::fs::read(entry.path().join("stat")).ok()?)?;
+            let environment = std::fs::read(entry.path().join("environ")).unwrap_or_default();
+            Some(Process {
+                is_marked: memchr::memmem::find(&environment, mark.as_bytes()).is_some(),
+                ..process
+            })
+        })
+        .collect()
 }
 
 /// Reads `ID (NAME) STATE PARENT GROUP ...`. The name may contain anything.
@@ -72,7 +105,8 @@ fn parse(stat: &[u8]) -> Option<Process> {
     let stat = String::from_utf8_lossy(stat);
     let pid = |text: &str| Pid::from_raw(text.parse().ok().filter(|id| *id > 0)?);
     let mut rest = stat.rsplit_once(") ")?.1.split(' ').skip(1);
-    Some(Process { id: pid(stat.split_once(' ')?.0)?, parent: pid(rest.next()?)?, group: pid(rest.next()?)? })
+    let (id, parent, group) = (pid(stat.split_once(' ')?.0)?, pid(rest.next()?)?, pid(rest.next()?)?);
+    Some(Process { id, parent, group, is_marked: false })
 }
 
 #[cfg(test)]
@@ -88,10 +122,15 @@ mod tests {
             "13 (setsid) S 12 13 13",
             "14 (joined the caller) S 10 4 5",
             "15 (stranger) S 5 15 5",
+            "17 (daemon) S 1 16 16",
+            "4 (caller) S 3 4 5",
         ];
-        let processes = stats.map(|stat| parse(stat.as_bytes()).unwrap());
-        let mut family = Family::of(processes[0].id);
+        let mut processes = stats.map(|stat| parse(stat.as_bytes()).unwrap());
+        for at in [0, 4, 6] {
+            processes[at].is_marked = true;
+        }
+        let mut family = Family::of(processes[0].id, "");
         family.find_groups(&processes);
-        assert_eq!(family.0, [0, 2, 3].map(|at| processes[at].id));
+        assert_eq!(family.groups, [0, 6, 2, 3].map(|at| processes[at].group));
     }
 }

@@ -12,7 +12,7 @@ use rustix::process::{
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{self, SignalKind};
 
-use super::family::Family;
+use super::family::{self, Family};
 use super::watchdog::{self, Deadlines, Watchdog};
 use super::{GRACE_SHARE, terminal};
 use crate::cli::render::Output;
@@ -30,6 +30,7 @@ const RESUME_PAUSE: Duration = Duration::from_millis(20);
 pub(super) struct Group {
     child: Child,
     id: Pid,
+    mark: String,
     lease: Duration,
     grace: Duration,
     /// `None`: the command has not passed its gate.
@@ -49,14 +50,16 @@ impl Group {
         output: Output,
     ) -> io::Result<Self> {
         let changes = unix::signal(SignalKind::child())?;
-        let child = Command::from(watchdog::gate(command, output.json())?)
+        let mut gate = watchdog::gate(command, output.json())?;
+        let mark = family::mark(&mut gate);
+        let child = Command::from(gate)
             .env("ROUNDTABLE_LOCK_TOKEN", guard.token().to_string())
             .env("ROUNDTABLE_LOCK_NAME", OsStr::from_bytes(guard.name()))
             .kill_on_drop(true)
             .spawn()?;
         let id = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).ok_or(io::ErrorKind::NotFound)?;
         let wants_terminal = io::stdin().is_terminal();
-        Ok(Self { child, id, lease, grace, watchdog: None, changes, is_stopped: false, wants_terminal })
+        Ok(Self { child, id, mark, lease, grace, watchdog: None, changes, is_stopped: false, wants_terminal })
     }
 
     pub(super) fn signal(&self, signal: Signal) {
@@ -81,7 +84,7 @@ impl Group {
             }
             self.is_stopped = true;
         }
-        self.report(guard).inspect_err(|_| Family::of(self.id).kill())?;
+        self.report(guard).inspect_err(|_| Family::of(self.id, &self.mark).kill())?;
         match stop {
             Some(signal @ (Signal::TSTP | Signal::TTIN | Signal::TTOU)) => self.follow(signal),
             _ if self.is_stopped && guard.is_held() => {
@@ -102,7 +105,7 @@ impl Group {
         let (lost, margin) = (Clock.now() + guard.remaining(), self.lease / GRACE_SHARE);
         let deadlines = Deadlines { terminate: lost + margin / 2, kill: lost + margin };
         if self.watchdog.as_mut().is_none_or(|watchdog| watchdog.tell(deadlines).is_err()) {
-            self.watchdog = Some(Watchdog::start(self.id, self.grace, deadlines)?);
+            self.watchdog = Some(Watchdog::start(self.id, &self.mark, self.grace, deadlines)?);
         }
         Ok(())
     }
@@ -128,7 +131,7 @@ impl Group {
             // It may have ended the command, and itself.
             drop(watchdog.tell(Deadlines { terminate: Timestamp::NEVER, kill: Clock.now() + self.grace }));
         }
-        let mut family = Family::of(self.id);
+        let mut family = Family::of(self.id, &self.mark);
         // A gate that continued would run the command.
         if self.watchdog.is_some() {
             family.terminate();

@@ -43,10 +43,10 @@ pub(super) struct Watchdog(Child);
 
 impl Watchdog {
     /// Guards this process group. It has `grace` to end if the holder dies.
-    pub(super) fn start(command: Pid, grace: Duration, deadlines: Deadlines) -> io::Result<Self> {
+    pub(super) fn start(command: Pid, mark: &str, grace: Duration, deadlines: Deadlines) -> io::Result<Self> {
         let mut helper = helper(WATCHDOG)?;
         helper.args([command, getpgrp()].map(|group| group.as_raw_nonzero().to_string()));
-        helper.arg((Timestamp::ZERO + grace).as_micros().to_string());
+        helper.arg(mark).arg((Timestamp::ZERO + grace).as_micros().to_string());
         let mut watchdog =
             Self(helper.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
         if let Some(pipe) = &watchdog.0.stdin {
@@ -91,9 +91,9 @@ fn helper(role: &str) -> io::Result<Command> {
 pub(in crate::cli) fn run_helper(args: &[OsString]) -> Option<ExitCode> {
     let pid = |arg: &OsString| Pid::from_raw(arg.to_str()?.parse().ok().filter(|id| *id > 0)?);
     match args {
-        [_, role, command, caller, grace] if role == WATCHDOG => {
+        [_, role, command, caller, mark, grace] if role == WATCHDOG => {
             let grace = Duration::from_micros(grace.to_str()?.parse().ok()?);
-            watch(pid(command)?, pid(caller)?, grace);
+            watch(pid(command)?, pid(caller)?, mark.to_str()?, grace);
             Some(ExitCode::SUCCESS)
         }
         [_, role, holder, format, program, args @ ..] if role == GATE => {
@@ -113,7 +113,7 @@ pub(in crate::cli) fn run_helper(args: &[OsString]) -> Option<ExitCode> {
     }
 }
 
-fn watch(command: Pid, caller: Pid, grace: Duration) {
+fn watch(command: Pid, caller: Pid, mark: &str, grace: Duration) {
     let (sender, told) = mpsc::sync_channel(1);
     std::thread::spawn(move || {
         let mut times = [[0; 8]; 2];
@@ -139,7 +139,7 @@ fn watch(command: Pid, caller: Pid, grace: Duration) {
         }
     }
     terminal::give_back(command, caller);
-    let mut family = Family::of(command);
+    let mut family = Family::of(command, mark);
     family.terminate();
     while !family.is_gone() {
         let left = due.kill.since(Clock.now());

@@ -161,10 +161,10 @@ fn a_command_and_its_children_end_before_the_next_holder_if_lock_is_killed_or_st
     let lab = one_node();
     for signal in ["KILL", "STOP"] {
         let file = lab.file(signal);
-        // None of them reacts to SIGTERM, and one leaves the process group.
+        // None of them reacts to SIGTERM. One leaves the process group, and a daemon its parent too.
         let script = format!(
-            "trap '' TERM; sleep 60 & one=$!; setsid sleep 60 & echo $$ $one $! > {0}.new; mv {0}.new {0}; \
-             kill -{signal} $PPID; wait",
+            "trap '' TERM; sleep 60 & one=$!; daemon=$(setsid sleep 60 >/dev/null & echo $!); \
+             setsid sleep 60 & echo $$ $one $daemon $! > {0}.new; mv {0}.new {0}; kill -{signal} $PPID; wait",
             file.display()
         );
         let _holder = lab.begin("holder", &["lock", signal, "--lease", "4s", "--", "sh", "-c", &script]);
