@@ -146,6 +146,7 @@ mod mutation;
 pub mod net;
 #[cfg_attr(doc, doc(hidden))]
 pub mod node;
+mod pace;
 mod private;
 pub mod redis;
 #[cfg_attr(doc, doc(hidden))]

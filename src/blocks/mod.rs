@@ -9,7 +9,6 @@
 
 mod backup;
 mod dataset;
-mod patience;
 mod placement;
 mod reader;
 mod repair;

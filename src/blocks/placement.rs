@@ -1,11 +1,15 @@
 //! Which nodes store a block: a pure function of the members, as for keys.
+//!
+//! From level 2 on, the replicas of a block are in different zones or on different machines. Older clients don't know
+//! that, so each block stays on as many of its earlier replicas as the rule allows: see `Ring::apart`.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::dataset::BlockId;
 use crate::id::{NodeId, SwarmId};
-use crate::ring::{DEFAULT_REPLICAS, PartitionCount, Ring};
+use crate::report::layout::Layout;
+use crate::ring::{DEFAULT_REPLICAS, Hosts, PartitionCount, Ring};
 use crate::wire::SwarmView;
 
 /// Where blocks belong, according to one view of the swarm.
@@ -18,14 +22,21 @@ pub struct Placement {
 }
 
 impl Placement {
-    /// The placement for this view; `None` if its number of partitions is invalid.
+    /// The placement for this view, without regard to machines and zones; `None` if its number of partitions is invalid.
+    /// At least the first replica of each block is right in any swarm.
     pub fn of(view: &SwarmView) -> Option<Self> {
+        Self::on(view, &Layout::default())
+    }
+
+    /// The placement for this view and these hosts.
+    pub(crate) fn on(view: &SwarmView, layout: &Layout) -> Option<Self> {
         let partitions = PartitionCount::new(view.partitions).ok()?;
         let members = view.members.iter().filter(|member| member.on_ring);
         let members = members.map(|member| (member.node, member.weight));
+        let hosts = if layout.spreads { &layout.hosts } else { &Hosts::new() };
         Some(Self {
             swarm: view.swarm,
-            ring: Ring::new(members, partitions, DEFAULT_REPLICAS),
+            ring: Ring::apart(members, hosts, partitions, DEFAULT_REPLICAS),
             addresses: view.members.iter().map(|member| (member.node, member.addresses.clone())).collect(),
             draining: view
                 .members
@@ -44,6 +55,10 @@ impl Placement {
     /// The members that store blocks, in ascending order.
     pub fn members(&self) -> &[NodeId] {
         self.ring.members()
+    }
+
+    pub(super) fn ring(&self) -> &Ring {
+        &self.ring
     }
 
     /// Whether a member is moving its data to others.

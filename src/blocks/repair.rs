@@ -1,8 +1,10 @@
 //! Keeps every block on the nodes where the ring places it, and nowhere else.
 //!
 //! Each node checks the blocks that it stores itself. The first holder, in the order of a block's replicas, copies it
-//! to all replicas that lack it. A node that is not or no longer a replica does the same, and deletes its copy once all
-//! replicas confirm theirs. The partition of a dataset's name tells whether the dataset still exists. So no node keeps
+//! to all replicas that lack it. A node that is not or no longer a replica copies it only if no replica has it, and
+//! deletes its copy once all replicas confirm theirs.
+//!
+//! The partition of a dataset's name tells whether the dataset still exists. So no node keeps
 //! a list of all copies, and a node that gets no answer deletes nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,14 +13,17 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
-use super::{Blocks, Placement, patience};
+use super::transfer::BLOCK_LIMIT;
+use super::{Blocks, Placement};
 use crate::client::Client;
 use crate::dataset::BlockId;
 use crate::id::{DatasetId, NodeId, SwarmId};
+use crate::report::layout::Layout;
+use crate::ring::Ring;
 use crate::storage::BlockStore;
 use crate::time::Timestamp;
 use crate::wire::{
-    BlockRequest, BlockResponse, Listed, MAX_ASKED_BLOCKS, Request, Response, Rpc, SwarmView, View,
+    BlockRequest, BlockResponse, Describe, Listed, MAX_ASKED_BLOCKS, Request, Response, Rpc, SwarmView, View,
 };
 
 /// Time between two checks of the ring.
@@ -46,8 +51,8 @@ struct Known {
     datasets: BTreeMap<DatasetId, Dataset>,
     /// Datasets that were given up, and when.
     given_up: BTreeMap<DatasetId, Timestamp>,
-    /// The members at the last complete round, and its time.
-    settled: Option<(Vec<NodeId>, Timestamp)>,
+    /// The ring of the last complete round, and its time.
+    settled: Option<(Ring, Timestamp)>,
 }
 
 #[derive(Debug)]
@@ -97,25 +102,23 @@ impl<R: Rpc> Repair<R> {
             // Nothing to repair, so don't build a ring.
             return;
         }
-        let Some(placement) = Placement::of(&view) else { return };
+        let Some(placement) = self.placement(&view).await else { return };
         for (block, name) in damaged {
             self.heal(&placement, block, name).await;
         }
         if self.blocks.store().count() == 0 {
             return;
         }
-        let members = placement.members();
         let is_settled = known.settled.as_ref().is_some_and(|(settled, at)| {
-            settled == members
+            settled == placement.ring()
                 && now.since(*at) < ROUND_INTERVAL
                 && known.given_up.is_empty()
                 && !placement.is_draining(self.me)
         });
         if !is_settled {
-            let members = members.to_vec();
             self.sweep(known, now).await;
             if self.replicate(&placement, known).await {
-                known.settled = Some((members, now));
+                known.settled = Some((placement.ring().clone(), now));
             }
         }
     }
@@ -124,6 +127,12 @@ impl<R: Rpc> Repair<R> {
     async fn view(&self) -> Option<SwarmView> {
         let response = self.client.rpc().call(self.me, View.into(), ANSWER_LIMIT).await;
         response.ok().and_then(View::answer_in)
+    }
+
+    /// `None` also if the node doesn't tell where the members run: a guess would move blocks back and forth.
+    async fn placement(&self, view: &SwarmView) -> Option<Placement> {
+        let response = self.client.rpc().call(self.me, Describe.into(), ANSWER_LIMIT).await;
+        Placement::on(view, &Layout::from(response.ok().and_then(Describe::answer_in)?))
     }
 
     /// Deletes blocks that no longer belong to a dataset.
@@ -174,7 +183,6 @@ impl<R: Rpc> Repair<R> {
 
     /// Copies blocks to where they belong. Returns whether all that this node is responsible for are there.
     async fn replicate(&self, placement: &Placement, known: &Known) -> bool {
-        let swarm = placement.swarm();
         let mut settled = true;
         for (dataset, name) in self.blocks.store().datasets() {
             // While it is being written, its writer sends the blocks.
@@ -188,8 +196,7 @@ impl<R: Rpc> Repair<R> {
                     numbers.iter().map(|number| BlockId { dataset, number: *number }).collect();
                 let held = self.held_by_replicas(placement, &blocks).await;
                 for block in &blocks {
-                    settled &=
-                        self.replicate_block(swarm, placement.replicas(*block), *block, &name, &held).await;
+                    settled &= self.replicate_block(placement, *block, &name, is_sealed, &held).await;
                 }
             }
         }
@@ -225,18 +232,19 @@ impl<R: Rpc> Repair<R> {
     /// responsible.
     async fn replicate_block(
         &self,
-        swarm: SwarmId,
-        replicas: &[NodeId],
+        placement: &Placement,
         block: BlockId,
         name: &[u8],
+        is_sealed: bool,
         held: &BTreeMap<NodeId, BTreeSet<BlockId>>,
     ) -> bool {
+        let (swarm, replicas) = (placement.swarm(), placement.replicas(block));
         let has = |node: &NodeId| held.get(node).is_some_and(|blocks| blocks.contains(&block));
         let is_replica = replicas.contains(&self.me);
         let before_me = replicas.iter().take_while(|node| **node != self.me);
-        if is_replica && before_me.clone().any(has) {
+        if is_sealed && before_me.clone().any(has) && (is_replica || !replicas.iter().all(has)) {
             // The first holder copies it.
-            return true;
+            return is_replica;
         }
         let mut complete = true;
         for node in replicas.iter().filter(|node| **node != self.me && !has(node)) {
@@ -250,6 +258,11 @@ impl<R: Rpc> Repair<R> {
     }
 
     async fn send(&self, swarm: SwarmId, to: NodeId, block: BlockId, name: &[u8]) -> bool {
+        // A round through a slow link is long: another node may have sent it by now.
+        let asked = self.ask(swarm, to, BlockRequest::Held { blocks: vec![block] }).await;
+        if asked == Some(BlockResponse::Held(vec![true])) {
+            return true;
+        }
         let blocks = Arc::clone(&self.blocks);
         let Ok(Ok((checksum, bytes))) = tokio::task::spawn_blocking(move || blocks.get(block)).await else {
             // Damaged, and noted by `get`; or deleted meanwhile.
@@ -285,7 +298,7 @@ impl<R: Rpc> Repair<R> {
 
     async fn ask(&self, swarm: SwarmId, node: NodeId, request: BlockRequest) -> Option<BlockResponse> {
         let request = Request::Blocks { swarm, request };
-        match patience::call(self.client.rpc(), node, request, ANSWER_LIMIT).await {
+        match self.client.rpc().call_patiently(node, request, ANSWER_LIMIT, BLOCK_LIMIT).await {
             Ok(Response::Blocks(response)) => Some(response),
             _ => None,
         }

@@ -16,9 +16,10 @@ use crate::client::Client;
 use crate::client::tests::{Net, client_over, node};
 use crate::dataset::{BlockId, Format};
 use crate::id::{DatasetId, NodeId, SwarmId};
+use crate::level::Level;
 use crate::storage::{BlockLocation, BlockStore};
 use crate::sync::lock;
-use crate::wire::{Request, Response, Rpc, RpcError};
+use crate::wire::{Description, Facts, NodeRequest, NodeResponse, Request, Response, Rpc, RpcError};
 
 /// The swarm of a [`Net`].
 const SWARM: SwarmId = SwarmId(7);
@@ -117,6 +118,15 @@ impl Rpc for Members {
         }
         match request {
             Request::Blocks { swarm, request } => Ok(self.blocks[&to].ask(swarm, request).await),
+            Request::Node(NodeRequest::Describe(_)) => {
+                Ok(Response::Node(NodeResponse::Describe(Description {
+                    program: Level::LATEST,
+                    facts: Facts::default(),
+                    partitions: Vec::new(),
+                    hosts: Vec::new(),
+                    disk_hangs: false,
+                })))
+            }
             request => self.net.call(to, request, timeout).await,
         }
     }

@@ -7,11 +7,12 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
-use super::{DatasetError, Placement, patience};
+use super::{DatasetError, Placement};
 use crate::access::Rights;
 use crate::client::{Client, Error};
 use crate::dataset::{BlockId, BlockInfo};
 use crate::id::NodeId;
+use crate::report::layout::Layout;
 use crate::sync::lock;
 use crate::time::Timestamp;
 use crate::wire::{BlockRefusal, BlockRequest, BlockResponse, Refusal, Request, Response, Rpc, RpcError};
@@ -20,6 +21,8 @@ use crate::wire::{BlockRefusal, BlockRequest, BlockResponse, Refusal, Request, R
 const PLACEMENT_TTL: Duration = Duration::from_secs(2);
 /// Timeout for storing a block, unless the client's deadline is longer: it is up to 1 MiB, and durable nodes sync it.
 const PUT_LIMIT: Duration = Duration::from_secs(30);
+/// The longest that a block may be on its way through a slow link.
+pub(super) const BLOCK_LIMIT: Duration = Duration::from_secs(120);
 /// Pause before a node is asked again.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Longest time with one placement before it is refreshed.
@@ -174,7 +177,7 @@ impl<R: Rpc> BlockTransfer<R> {
     ) -> Answered {
         let rpc = self.client.rpc();
         let request = Request::Blocks { swarm: placement.swarm(), request };
-        match patience::call(rpc, node, request, limit).await {
+        match rpc.call_patiently(node, request, limit, BLOCK_LIMIT).await {
             Ok(Response::Blocks(response)) => Answered::Yes(response),
             // Storing or fetching a block twice does no harm.
             Ok(Response::Refused(Refusal::Overloaded | Refusal::NotServing)) | Err(RpcError::Lost(_)) => {
@@ -202,5 +205,7 @@ enum Answered {
 
 async fn fetch<R: Rpc>(client: &Client<R>) -> Result<Arc<Placement>, Error> {
     let view = client.view().await?;
-    Ok(Arc::new(Placement::of(&view).ok_or(Error::Unreachable)?))
+    // Without a layout, some blocks go to the wrong nodes, and repair moves them.
+    let layout = Layout::look(client, &view).await;
+    Ok(Arc::new(Placement::on(&view, &layout).ok_or(Error::Unreachable)?))
 }

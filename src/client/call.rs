@@ -24,8 +24,8 @@ use crate::sync::lock;
 use crate::time::Timestamp;
 use crate::wire::{Listed, MAX_WAIT_MS, Refusal, Request, Response, Rpc, RpcError, SwarmView};
 
-/// Timeout of the first attempt: a silent node must not use up the whole deadline. Doubles with each lost attempt, so
-/// that a large value gets through a slow link.
+/// Timeout of the first attempt: a silent node must not use up the whole deadline. Doubles with each lost attempt.
+/// Large values get more: see [`Rpc::call_patiently`].
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest single wait for a change: a leader that fell silent costs no more.
 const WAIT_SLICE: Duration = Duration::from_secs(5);
@@ -325,7 +325,12 @@ impl<'a, R: Rpc> Call<'a, R> {
         // Only the first attempt is shared: a stuck one holds up the others' answers.
         Ok(match self.outbox.take() {
             Some(outbox) => Either::Left(Box::pin(outbox.call(node, request, timeout))),
-            None => Either::Right(self.client.rpc().call(node, request, timeout)),
+            None => Either::Right(self.client.rpc().call_patiently(
+                node,
+                request,
+                timeout,
+                remaining.max(timeout),
+            )),
         })
     }
 

@@ -33,6 +33,14 @@ pub(super) enum Kind {
     Heartbeat = 6,
     /// The sender closes the link. The body has the reason.
     Goodbye = 7,
+    /// Level 2: the next bytes of frames that are sent in pieces, see `bulk`.
+    Piece = 8,
+    /// Level 2: asks for a confirmation.
+    Mark = 9,
+    /// Level 2: the oldest mark without a confirmation has arrived.
+    Confirmation = 10,
+    /// Level 2: the response to a request follows in pieces.
+    Coming = 11,
 }
 
 impl Kind {
@@ -45,6 +53,10 @@ impl Kind {
             5 => Self::Message,
             6 => Self::Heartbeat,
             7 => Self::Goodbye,
+            8 => Self::Piece,
+            9 => Self::Mark,
+            10 => Self::Confirmation,
+            11 => Self::Coming,
             _ => return None,
         })
     }
@@ -68,10 +80,11 @@ pub(super) fn append(buffer: &mut Vec<u8>, kind: Kind, id: u64, body: &[u8]) {
     buffer.extend_from_slice(body);
 }
 
-/// Splits the received bytes into frames. Bodies are not copied.
+/// Splits the received bytes into frames, and joins those that come in pieces. Other bodies are not copied.
 #[derive(Debug, Default)]
 pub(super) struct FrameReader {
     buffer: BytesMut,
+    pieces: BytesMut,
 }
 
 impl FrameReader {
@@ -80,27 +93,42 @@ impl FrameReader {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// The next complete frame, if there is one.
+    /// The next complete frame, if there is one. It is no piece.
     pub(super) fn next(&mut self) -> Result<Option<Frame>, FrameError> {
-        let Some((length, _)) = self.buffer.split_first_chunk::<LENGTH_BYTES>() else {
-            return Ok(None);
-        };
-        let length = u32::from_le_bytes(*length) as usize;
-        if length > TAG_BYTES + MAX_BODY_BYTES {
-            return Err(FrameError::TooLong { bytes: length });
+        loop {
+            match split_frame(&mut self.pieces)? {
+                Some(Frame { kind: Kind::Piece, .. }) => return Err(FrameError::Malformed),
+                Some(joined) => return Ok(Some(joined)),
+                None => {}
+            }
+            match split_frame(&mut self.buffer)? {
+                Some(Frame { kind: Kind::Piece, body, .. }) => self.pieces.extend_from_slice(&body),
+                whole => return Ok(whole),
+            }
         }
-        if length < TAG_BYTES {
-            return Err(FrameError::Malformed);
-        }
-        if self.buffer.len() < LENGTH_BYTES + length {
-            return Ok(None);
-        }
-        self.buffer.advance(LENGTH_BYTES);
-        let mut body = self.buffer.split_to(length).freeze();
-        let kind = Kind::from_byte(body.get_u8()).ok_or(FrameError::Malformed)?;
-        let id = body.get_u64_le();
-        Ok(Some(Frame { kind, id, body }))
     }
+}
+
+/// Takes the first frame from a buffer, if it is complete.
+fn split_frame(buffer: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
+    let Some((length, _)) = buffer.split_first_chunk::<LENGTH_BYTES>() else {
+        return Ok(None);
+    };
+    let length = u32::from_le_bytes(*length) as usize;
+    if length > TAG_BYTES + MAX_BODY_BYTES {
+        return Err(FrameError::TooLong { bytes: length });
+    }
+    if length < TAG_BYTES {
+        return Err(FrameError::Malformed);
+    }
+    if buffer.len() < LENGTH_BYTES + length {
+        return Ok(None);
+    }
+    buffer.advance(LENGTH_BYTES);
+    let mut body = buffer.split_to(length).freeze();
+    let kind = Kind::from_byte(body.get_u8()).ok_or(FrameError::Malformed)?;
+    let id = body.get_u64_le();
+    Ok(Some(Frame { kind, id, body }))
 }
 
 /// Invalid bytes, after which the link is closed.
@@ -152,6 +180,18 @@ mod tests {
         let mut reader = FrameReader::default();
         reader.feed(&u32::MAX.to_le_bytes());
         assert!(matches!(reader.next(), Err(FrameError::TooLong { .. })));
+    }
+
+    #[test]
+    fn pieces_hold_neither_pieces_nor_an_excessive_length() {
+        let mut piece = Vec::new();
+        append(&mut piece, Kind::Piece, 0, &[]);
+        for body in [&piece[..], &u32::MAX.to_le_bytes()] {
+            let (mut reader, mut stream) = (FrameReader::default(), Vec::new());
+            append(&mut stream, Kind::Piece, 0, body);
+            reader.feed(&stream);
+            assert!(reader.next().is_err());
+        }
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! A request needs neither a task nor a stream of its own. Callers append frames to a queue in memory. One writer per
 //! substream takes the whole queue and sends it with one write and one flush, because each flush is a system call. One
 //! reader per substream splits the input into frames and passes them to the handler, which must not block and can
-//! respond later through a [`Responder`].
+//! respond later through a [`Responder`]. Large frames wait for their turn, and others overtake them: see `bulk`.
 //!
 //! A link is closed if it is silent for too long: TCP alone would take minutes to notice a broken connection. It is also
 //! closed if the other end sends heartbeats, but doesn't read what it gets.
@@ -25,11 +25,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::admission::Peer;
 use super::behaviour::Channel;
+use super::bulk::Flow;
 use super::frame::{Frame, FrameReader, Kind, MAX_BODY_BYTES};
 use super::outbox::{Outbox, PushError, QueueBudget};
 use super::{CallError, Inbound, LinkInfo, Role, SendError};
 use crate::access::Rights;
 use crate::id::NodeId;
+use crate::level::Level;
+use crate::pace::{SMALL_BYTES, allowance};
 use crate::sync::lock;
 use crate::tags::TagMap;
 use crate::time::Clock;
@@ -52,6 +55,8 @@ const BUSY_BYTES: usize = 4 * 1024;
 const MAX_PENDING_CALLS: usize = 65_536;
 /// The longest that a call waits, whatever its caller asks for.
 const MAX_CALL: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+/// A caller without patience looks this often whether its request or the response is still on its way.
+const LOOK_AGAIN: Duration = Duration::from_secs(1);
 /// Bytes in one read at first: enough for most clients, of which a node may have thousands.
 const FIRST_READ_BYTES: usize = 4 * 1024;
 /// Maximum number of bytes in one read.
@@ -129,8 +134,6 @@ pub(super) struct Link {
     unhandled: Arc<Semaphore>,
     /// Number of successful reads on both substreams. It grows as long as the peer is alive.
     reads: AtomicU64,
-    /// Bytes read and written on the substream of requests.
-    carried: AtomicU64,
     /// Number of writes on both substreams.
     writes: AtomicU64,
     stop: Mutex<Option<Stop>>,
@@ -153,7 +156,15 @@ struct Pending {
     /// The last call or request for this link.
     last_used: Option<Instant>,
     last_id: u64,
-    callers: TagMap<oneshot::Sender<Result<Bytes, CallError>>>,
+    callers: TagMap<Caller>,
+}
+
+struct Caller {
+    answer: oneshot::Sender<Result<Bytes, CallError>>,
+    /// The other end has announced the response.
+    is_coming: bool,
+    /// The link and id of the request that this one forwards.
+    forwards: Option<(Arc<Link>, u64)>,
 }
 
 impl Link {
@@ -166,7 +177,8 @@ impl Link {
         budget: &Arc<QueueBudget>,
     ) -> Arc<Self> {
         let (node, role) = (peer.credentials.node, peer.role);
-        let outbox = || Outbox::new((role == Role::Client).then(|| Arc::clone(budget)));
+        let outbox =
+            || Outbox::new((role == Role::Client).then(|| Arc::clone(budget)), peer.level >= Level::TWO);
         Arc::new(Self {
             node,
             role,
@@ -182,7 +194,6 @@ impl Link {
             unanswered: AtomicUsize::new(0),
             unhandled: Arc::new(Semaphore::new(MAX_UNHANDLED)),
             reads: AtomicU64::new(0),
-            carried: AtomicU64::new(0),
             writes: AtomicU64::new(0),
             stop: Mutex::new(None),
             stopping: CancellationToken::new(),
@@ -206,27 +217,26 @@ impl Link {
         self.reads.load(Ordering::Relaxed)
     }
 
-    pub(super) fn carried(&self) -> u64 {
-        self.carried.load(Ordering::Relaxed)
-    }
-
-    fn note_carried(&self, channel: Channel, bytes: usize) {
-        if channel == Channel::Requests {
-            self.carried.fetch_add(bytes as u64, Ordering::Relaxed);
-        }
-    }
-
     /// Number of calls that wait for a response.
     #[cfg(test)]
     pub(super) fn pending_calls(&self) -> usize {
         lock(&self.pending).callers.len()
     }
 
-    pub(super) async fn call(&self, body: &[u8], timeout: Duration) -> Result<Bytes, CallError> {
+    /// Waits for `patience`, and longer for a large request or response; for `limit` at most. If the request `forwards`
+    /// another one, its caller learns of a large response too.
+    pub(super) async fn call(
+        &self,
+        body: &[u8],
+        patience: Duration,
+        limit: Duration,
+        forwards: Option<&Responder>,
+    ) -> Result<Bytes, CallError> {
         if body.len() > MAX_BODY_BYTES {
             return Err(CallError::NotSent("the request is too large"));
         }
-        let (caller, answered) = oneshot::channel();
+        let (answer, mut answered) = oneshot::channel();
+        let forwards = forwards.map(|first| (Arc::clone(&first.link), first.id));
         let now = Instant::now();
         let id = {
             let mut pending = lock(&self.pending);
@@ -239,19 +249,42 @@ impl Link {
             pending.last_used = Some(now);
             pending.last_id += 1;
             let id = pending.last_id;
-            pending.callers.insert(id, caller);
+            pending.callers.insert(id, Caller { answer, is_coming: false, forwards });
             id
         };
-        let call = Call { link: self, id };
+        let call = Call { link: self, id, is_bulk: body.len() > SMALL_BYTES };
         self.requests.push(Kind::Request, id, body).map_err(|error| CallError::NotSent(error.reason()))?;
-        match tokio::time::timeout_at(now + timeout.min(MAX_CALL), answered).await {
-            Ok(Ok(outcome)) => {
-                // The reader has removed it.
-                std::mem::forget(call);
-                outcome
+        let end = now + limit.min(MAX_CALL);
+        let mut until = end.min(now + patience.min(MAX_CALL) + allowance(body.len()));
+        let mut was_leaving = call.is_bulk;
+        loop {
+            match tokio::time::timeout_at(until, &mut answered).await {
+                Ok(Ok(outcome)) => {
+                    // The reader has removed it.
+                    std::mem::forget(call);
+                    return outcome;
+                }
+                Ok(Err(_)) => return Err(CallError::Lost("the link broke")),
+                Err(_) if until < end && (was_leaving || self.is_coming(id)) => {
+                    was_leaving = self.requests.with_bulk(|bulk, _| bulk.holds(id)) == Some(true);
+                    until = end.min(until + LOOK_AGAIN);
+                }
+                Err(_) => return Err(CallError::Lost("timed out")),
             }
-            Ok(Err(_)) => Err(CallError::Lost("the link broke")),
-            Err(_) => Err(CallError::Lost("timed out")),
+        }
+    }
+
+    fn is_coming(&self, id: u64) -> bool {
+        lock(&self.pending).callers.get(&id).is_some_and(|caller| caller.is_coming)
+    }
+
+    fn note_coming(&self, id: u64) {
+        let forwards = lock(&self.pending).callers.get_mut(&id).and_then(|caller| {
+            caller.is_coming = true;
+            caller.forwards.take()
+        });
+        if let Some((link, id)) = forwards.filter(|(link, _)| link.peer.level >= Level::TWO) {
+            link.push_control(Kind::Coming, id);
         }
     }
 
@@ -279,13 +312,16 @@ impl Link {
     }
 
     pub(super) fn send(&self, body: &[u8]) -> Result<(), SendError> {
-        if body.len() > MAX_BODY_BYTES {
-            return Err(SendError::TooLarge);
-        }
-        self.messages.push(Kind::Message, 0, body).map_err(|error| match error {
-            PushError::Full => SendError::Full,
-            PushError::Closed => SendError::NoLink,
-        })
+        sent(body, || self.messages.push(Kind::Message, 0, body))
+    }
+
+    pub(super) fn send_bulk(&self, body: &[u8], flow: Option<Flow>) -> Result<(), SendError> {
+        sent(body, || self.messages.push_bulk(Kind::Message, 0, body, flow))
+    }
+
+    /// The bytes of bulk messages that would go at once now.
+    pub(super) fn room(&self) -> usize {
+        self.messages.with_bulk(|bulk, _| bulk.room(Clock.now())).unwrap_or(usize::MAX)
     }
 
     /// Closes the link after writing the queues. The peer gets the reason.
@@ -330,7 +366,11 @@ impl Link {
 
     /// Queues a frame without a body, even above the normal limit.
     fn push_control(&self, kind: Kind, id: u64) {
-        if self.requests.push_control(kind, id, &[]) == Err(PushError::Full) {
+        self.push_control_on(Channel::Requests, kind, id);
+    }
+
+    fn push_control_on(&self, channel: Channel, kind: Kind, id: u64) {
+        if self.outbox(channel).push_control(kind, id, &[]) == Err(PushError::Full) {
             self.stop_unread();
         }
     }
@@ -346,7 +386,7 @@ impl Link {
         let caller = lock(&self.pending).callers.remove(&id);
         if let Some(caller) = caller {
             // The caller may just have given up.
-            let _ = caller.send(outcome);
+            let _ = caller.answer.send(outcome);
         }
     }
 
@@ -363,6 +403,17 @@ impl Link {
     }
 }
 
+/// Queues a message by `push`, unless it is too large.
+fn sent(body: &[u8], push: impl FnOnce() -> Result<(), PushError>) -> Result<(), SendError> {
+    if body.len() > MAX_BODY_BYTES {
+        return Err(SendError::TooLarge);
+    }
+    push().map_err(|error| match error {
+        PushError::Full => SendError::Full,
+        PushError::Closed => SendError::NoLink,
+    })
+}
+
 impl fmt::Debug for Link {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Link({:?} at {})", self.node, self.address)
@@ -373,11 +424,15 @@ impl fmt::Debug for Link {
 struct Call<'a> {
     link: &'a Link,
     id: u64,
+    is_bulk: bool,
 }
 
 impl Drop for Call<'_> {
     fn drop(&mut self) {
         lock(&self.link.pending).callers.remove(&self.id);
+        if self.is_bulk {
+            self.link.requests.with_bulk(|bulk, _| bulk.withdraw(self.id));
+        }
     }
 }
 
@@ -578,6 +633,8 @@ async fn say_goodbye(link: &Link, tasks: &mut Tasks) -> String {
     let how = lock(&link.stop).clone();
     match how {
         Some(Stop::Gracefully(why)) => {
+            link.requests.flush_bulk();
+            link.messages.flush_bulk();
             // If the queue is full, the peer only sees that the connection closed.
             let _ = link.requests.push_control(Kind::Goodbye, 0, why.as_bytes());
             link.requests.close();
@@ -603,7 +660,6 @@ async fn write<W: AsyncWrite + Unpin>(mut writer: W, link: &Link, channel: Chann
             while !rest.is_empty() {
                 let written = writer.write(rest).await?;
                 outbox.note_written(written);
-                link.note_carried(channel, written);
                 rest = &rest[written..];
                 if written == 0 {
                     return Err(io::ErrorKind::WriteZero.into());
@@ -652,7 +708,6 @@ async fn read<R: AsyncRead + Unpin>(
             Ok(0) => return End::Finished,
             Ok(count) => {
                 frames.feed(&arrived[..count]);
-                link.note_carried(channel, count);
                 if count == arrived.len() && count < READ_BYTES {
                     arrived.resize(count * 2, 0);
                 }
@@ -669,7 +724,7 @@ async fn read<R: AsyncRead + Unpin>(
                         _ => None,
                     };
                     let started = (frame.body.len() >= BUSY_BYTES).then(Instant::now);
-                    if let Some(why) = handle(&link, &inbound, frame, unhandled) {
+                    if let Some(why) = handle(&link, channel, &inbound, frame, unhandled) {
                         return End::Goodbye(format!("closed by the other side: {why}"));
                     }
                     if let Some(took) = started.map(|started| started.elapsed()).filter(|took| *took >= BUSY)
@@ -690,6 +745,7 @@ async fn read<R: AsyncRead + Unpin>(
 /// Passes a frame on. `Some`: the other end closes the link, for this reason.
 fn handle(
     link: &Arc<Link>,
+    channel: Channel,
     inbound: &Arc<dyn Inbound>,
     frame: Frame,
     unhandled: Option<Unhandled>,
@@ -719,7 +775,13 @@ fn handle(
                 inbound.message(link.node, body, unhandled);
             }
         }
-        Kind::Heartbeat => {}
+        Kind::Mark => link.push_control_on(channel, Kind::Confirmation, 0),
+        Kind::Confirmation => {
+            link.outbox(channel).with_bulk(|bulk, out| bulk.confirm(out, Clock.now()));
+        }
+        Kind::Coming => link.note_coming(id),
+        // The reader has joined the pieces.
+        Kind::Heartbeat | Kind::Piece => {}
         Kind::Goodbye => return Some(clean(&String::from_utf8_lossy(&body))),
     }
     None
@@ -759,16 +821,43 @@ mod tests {
         fn message(&self, _: NodeId, _: Bytes, _: Unhandled) {}
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn a_link_is_closed_if_the_other_end_sends_but_does_not_read() {
+    fn link_with(role: Role) -> Arc<Link> {
         let node = NodeId::from_public_key([1; 32]);
         let ticket = crate::access::TicketId([0; 32]);
         let credentials = crate::access::Credentials { node, ticket, knows: None, at_ms: 0 };
-        let peer = Peer { role: Role::Client, instance: [0; 16], credentials, level: crate::Level::LATEST };
-        let link = Link::new(peer, Rights::Admin, String::new(), true, &QueueBudget::new(1 << 20));
-        let (requests, mut their_requests) = tokio::io::duplex(1024);
+        let peer = Peer { role, instance: [0; 16], credentials, level: Level::LATEST };
+        Link::new(peer, Rights::Admin, String::new(), true, &QueueBudget::new(1 << 20))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_outlasts_its_patience_only_while_bulk_is_on_its_way() {
+        let (patience, limit) = (Duration::from_secs(1), Duration::from_secs(30));
+        // Nothing confirms the pieces of the large request.
+        for (bytes, is_announced, seconds) in [(10, false, 1), (10, true, 30), (100_000, false, 30)] {
+            let (link, started) = (link_with(Role::Member), Instant::now());
+            let first = Responder { link: link_with(Role::Client), id: 9, answered: true };
+            let body = vec![0; bytes];
+            let announce = async { is_announced.then(|| link.note_coming(1)) };
+            let (outcome, _) = tokio::join!(link.call(&body, patience, limit, Some(&first)), announce);
+            assert!(outcome.is_err());
+            assert_eq!(started.elapsed().as_secs(), seconds);
+            assert_eq!(first.link.requests.progress().is_some(), is_announced, "the first caller is told");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_link_is_closed_if_the_other_end_sends_but_does_not_read() {
+        // The second has room for all but the bulk, which waits for confirmations.
+        for (response, buffer) in [(4096, 1024), (100_000, 1 << 20)] {
+            assert_eq!(end_without_reader(response, buffer).await, UNREAD);
+        }
+    }
+
+    async fn end_without_reader(response: usize, buffer: usize) -> String {
+        let link = link_with(Role::Client);
+        let (requests, mut their_requests) = tokio::io::duplex(buffer);
         let (messages, _their_messages) = tokio::io::duplex(1024);
-        link.requests.push(Kind::Response, 1, &[0; 4096]).unwrap();
+        link.requests.push(Kind::Response, 1, &vec![0; response]).unwrap();
         let heartbeats = async {
             let mut heartbeat = Vec::new();
             frame::append(&mut heartbeat, Kind::Heartbeat, 0, &[]);
@@ -778,11 +867,10 @@ mod tests {
         };
         let inbound: Arc<dyn Inbound> = Arc::new(Nothing);
         let rhythm = Rhythm::new(Heartbeat::default(), Role::Member, Role::Client);
-        let end = tokio::select! {
+        tokio::select! {
             end = run(&link, requests.compat(), messages.compat(), &inbound, rhythm) => end,
             () = heartbeats => panic!("the link ends first"),
-        };
-        assert_eq!(end, UNREAD);
+        }
     }
 
     #[test]

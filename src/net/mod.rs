@@ -3,7 +3,8 @@
 //!
 //! **Guarantees.** A process has at most one link with a node. For each node, calls of [`Inbound::link_up`] and
 //! [`Inbound::link_down`] alternate strictly, and requests and messages arrive only in between. The messages of a link
-//! arrive in order, or the link goes down. A call ends within its timeout: with its response, with
+//! arrive in order, or the link goes down; only the entries of a node's logs may be overtaken (`bulk`).
+//! A call ends within its timeout: with its response, with
 //! [`CallError::NotSent`] (it did not reach a handler) or with [`CallError::Lost`] (it may have). A target of
 //! [`keep`](Net::keep) or [`dial`](Net::dial) is dialled whenever it is not linked, without a time limit.
 //!
@@ -20,6 +21,7 @@ mod arrivals;
 mod behaviour;
 mod book;
 mod budget;
+mod bulk;
 mod cause;
 mod connection;
 mod frame;
@@ -63,10 +65,11 @@ pub(crate) use names::UnknownHost;
 pub use ticket::{Ticket, TicketError};
 
 use crate::access::AccessList;
-use crate::id::NodeId;
+use crate::codec::encode_into;
+use crate::id::{NodeId, PartitionId};
 use crate::level::{Level, UNFINISHED};
 use crate::sync::lock;
-use crate::wire::{self, PROTOCOL_VERSION, Refusal, Request, Response, Rpc, RpcError};
+use crate::wire::{self, Message, PROTOCOL_VERSION, Refusal, Request, Response, Rpc, RpcError};
 use access::Access;
 use admission::LocalNode;
 use book::Book;
@@ -538,7 +541,7 @@ impl Net {
     /// # Errors
     /// [`CallError`] says whether the request may have been applied.
     pub async fn call(&self, to: NodeId, body: Vec<u8>, timeout: Duration) -> Result<Bytes, CallError> {
-        self.member(to).ok_or(CallError::NotSent("no link"))?.call(&body, timeout).await
+        self.member(to).ok_or(CallError::NotSent("no link"))?.call(&body, timeout, timeout, None).await
     }
 
     /// The link with a member. Clients answer no requests, and must not see those for members.
@@ -552,6 +555,55 @@ impl Net {
     /// If there is no link or its queue is full. The message is dropped.
     pub fn send(&self, to: NodeId, body: impl AsRef<[u8]>) -> Result<(), SendError> {
         self.link(to).ok_or(SendError::NoLink)?.send(body.as_ref())
+    }
+
+    /// Queues a message of the node. Entries of logs are bulk: each group's keep their order, and other messages may
+    /// overtake them. `encoded` is a buffer.
+    pub(crate) fn send_message(
+        &self,
+        to: NodeId,
+        message: Message,
+        encoded: &mut Vec<u8>,
+    ) -> Result<(), SendError> {
+        let link = self.link(to).ok_or(SendError::NoLink)?;
+        let mut send = |message: &Message, flow: Option<PartitionId>| {
+            encoded.clear();
+            encode_into(message, encoded);
+            if message.has_appends() {
+                link.send_bulk(encoded, flow.map(|it| it.0))
+            } else {
+                link.send(encoded)
+            }
+        };
+        if !message.has_appends() || message.weight() <= link.room() {
+            return send(&message, None);
+        }
+        // One refusal must not keep the other parts back.
+        message.into_flows().map(|(flow, part)| send(&part, flow)).fold(Ok(()), Result::and)
+    }
+
+    /// As [`Rpc::call_patiently`]. If the request `forwards` another one, its caller waits for a large response too.
+    pub(crate) fn ask<'a>(
+        &'a self,
+        to: NodeId,
+        request: &Request,
+        (patience, limit): (Duration, Duration),
+        forwards: Option<&'a Responder>,
+    ) -> impl Future<Output = Result<Response, RpcError>> + use<'a> {
+        // Outside the future, which then holds the value only once.
+        let (body, level) = (wire::encode(request), request.level());
+        async move {
+            let link = self.member(to).ok_or(RpcError::NotSent("no link"))?;
+            if level > link.peer.level {
+                return Ok(Response::Refused(Refusal::BadRequest(UNFINISHED.to_owned())));
+            }
+            let response =
+                link.call(&body, patience, limit, forwards).await.map_err(|error| match error {
+                    CallError::NotSent(why) => RpcError::NotSent(why),
+                    CallError::Lost(why) => RpcError::Lost(why),
+                })?;
+            wire::decode(&response).map_err(|_| RpcError::Lost("the response is malformed"))
+        }
     }
 
     /// Writes all queues, closes all links and listeners, and waits a few seconds at most for the tasks to end.
@@ -589,19 +641,17 @@ impl Rpc for Net {
         request: Request,
         timeout: Duration,
     ) -> impl Future<Output = Result<Response, RpcError>> {
-        // Outside the future, which then holds the value only once.
-        let (body, level) = (wire::encode(&request), request.level());
-        async move {
-            let link = self.member(to).ok_or(RpcError::NotSent("no link"))?;
-            if level > link.peer.level {
-                return Ok(Response::Refused(Refusal::BadRequest(UNFINISHED.to_owned())));
-            }
-            let response = link.call(&body, timeout).await.map_err(|error| match error {
-                CallError::NotSent(why) => RpcError::NotSent(why),
-                CallError::Lost(why) => RpcError::Lost(why),
-            })?;
-            wire::decode(&response).map_err(|_| RpcError::Lost("the response is malformed"))
-        }
+        self.ask(to, &request, (timeout, timeout), None)
+    }
+
+    fn call_patiently(
+        &self,
+        to: NodeId,
+        request: Request,
+        patience: Duration,
+        limit: Duration,
+    ) -> impl Future<Output = Result<Response, RpcError>> {
+        self.ask(to, &request, (patience, limit), None)
     }
 
     /// Members only: clients answer no requests.
@@ -615,10 +665,6 @@ impl Rpc for Net {
 
     fn is_linked(&self, node: NodeId) -> bool {
         self.member(node).is_some()
-    }
-
-    fn carried(&self, node: NodeId) -> u64 {
-        self.link(node).map_or(0, |link| link.carried())
     }
 
     fn is_revoked(&self) -> bool {

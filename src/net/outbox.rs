@@ -11,10 +11,14 @@ use std::sync::{Arc, Mutex};
 
 use tokio::sync::Notify;
 
+use super::bulk::{Bulk, Flow};
 use super::frame::{self, Kind, MAX_BODY_BYTES};
+use crate::pace::SMALL_BYTES;
 use crate::sync::lock;
+use crate::time::Clock;
 
-/// Maximum number of queued bytes per substream. Twice that while a batch is being written.
+/// Maximum number of queued bytes per substream. As many may wait as bulk, and be in the batch that is
+/// being written.
 const MAX_QUEUED_BYTES: usize = 2 * MAX_BODY_BYTES;
 /// Maximum number of bytes of refusals and heartbeats above [`MAX_QUEUED_BYTES`], per substream. A peer that exceeds it
 /// sends requests without reading the responses, and the link is closed.
@@ -32,11 +36,30 @@ pub(super) struct Outbox {
     budget: Option<Arc<QueueBudget>>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Queue {
-    // Invariant: bytes.len() <= MAX_QUEUED_BYTES + MAX_QUEUED_CONTROL_BYTES.
+    // Invariant: self.held() <= 2 * MAX_QUEUED_BYTES + MAX_QUEUED_CONTROL_BYTES, and the headers of pieces.
     bytes: Vec<u8>,
+    /// `None`: all frames go whole and in order.
+    bulk: Option<Box<Bulk>>,
     closed: bool,
+}
+
+impl Queue {
+    fn held(&self) -> usize {
+        self.bytes.len() + self.bulk.as_ref().map_or(0, |bulk| bulk.waiting_bytes())
+    }
+
+    fn append(&mut self, limit: usize, kind: Kind, id: u64, body: &[u8]) -> Result<(), PushError> {
+        if self.closed {
+            return Err(PushError::Closed);
+        }
+        if self.bytes.len() + frame::FRAME_OVERHEAD_BYTES + body.len() > limit {
+            return Err(PushError::Full);
+        }
+        frame::append(&mut self.bytes, kind, id, body);
+        Ok(())
+    }
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -55,10 +78,11 @@ impl PushError {
 }
 
 impl Outbox {
-    /// `budget` is the common one of several, if any.
-    pub(super) fn new(budget: Option<Arc<QueueBudget>>) -> Self {
+    /// `budget` is the common one of several, if any. `is_paced`: the other end knows pieces and marks.
+    pub(super) fn new(budget: Option<Arc<QueueBudget>>, is_paced: bool) -> Self {
+        let bulk = is_paced.then(|| Box::new(Bulk::new()));
         Self {
-            queue: Mutex::default(),
+            queue: Mutex::new(Queue { bytes: Vec::new(), bulk, closed: false }),
             filled: Notify::new(),
             waiting: AtomicUsize::new(0),
             written: AtomicU64::new(0),
@@ -66,6 +90,7 @@ impl Outbox {
         }
     }
 
+    /// Queues a frame. Large requests and responses are bulk.
     pub(super) fn push(&self, kind: Kind, id: u64, body: &[u8]) -> Result<(), PushError> {
         let has_share = |budget: &QueueBudget| {
             let bytes = self.waiting.load(Ordering::Relaxed) + body.len();
@@ -74,34 +99,62 @@ impl Outbox {
         if !self.budget.as_deref().is_none_or(has_share) {
             return Err(PushError::Full);
         }
-        self.push_up_to(MAX_QUEUED_BYTES, kind, id, body)
+        if kind != Kind::Message && body.len() > SMALL_BYTES {
+            return self.push_bulk(kind, id, body, None);
+        }
+        self.change(|queue| queue.append(MAX_QUEUED_BYTES, kind, id, body))
+    }
+
+    /// Queues a frame as bulk.
+    pub(super) fn push_bulk(
+        &self,
+        kind: Kind,
+        id: u64,
+        body: &[u8],
+        flow: Option<Flow>,
+    ) -> Result<(), PushError> {
+        self.change(|queue| match &mut queue.bulk {
+            Some(bulk) if !queue.closed => {
+                let is_taken =
+                    bulk.push((kind, id, body), flow, MAX_QUEUED_BYTES, &mut queue.bytes, Clock.now());
+                if is_taken { Ok(()) } else { Err(PushError::Full) }
+            }
+            _ => queue.append(MAX_QUEUED_BYTES, kind, id, body),
+        })
     }
 
     /// Queues a short frame, even above the normal limits.
     pub(super) fn push_control(&self, kind: Kind, id: u64, body: &[u8]) -> Result<(), PushError> {
-        self.push_up_to(MAX_QUEUED_BYTES + MAX_QUEUED_CONTROL_BYTES, kind, id, body)
+        self.change(|queue| queue.append(MAX_QUEUED_BYTES + MAX_QUEUED_CONTROL_BYTES, kind, id, body))
     }
 
-    fn push_up_to(&self, limit: usize, kind: Kind, id: u64, body: &[u8]) -> Result<(), PushError> {
+    /// Lets `work` use the bulk and the queued bytes. `None`: this substream has no bulk, or is closed.
+    pub(super) fn with_bulk<T>(&self, work: impl FnOnce(&mut Bulk, &mut Vec<u8>) -> T) -> Option<T> {
+        self.change(|queue| Some(work(queue.bulk.as_mut().filter(|_| !queue.closed)?, &mut queue.bytes)))
+    }
+
+    /// Queues all bulk, and treats no later frame as bulk.
+    pub(super) fn flush_bulk(&self) {
+        self.change(|queue| queue.bulk.take().map(|bulk| bulk.flush(&mut queue.bytes)));
+    }
+
+    /// Changes the queue, counts its bytes, and wakes the writer.
+    fn change<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {
         let mut queue = lock(&self.queue);
-        if queue.closed {
-            return Err(PushError::Closed);
-        }
-        let bytes = frame::FRAME_OVERHEAD_BYTES + body.len();
-        if queue.bytes.len() + bytes > limit {
-            return Err(PushError::Full);
-        }
-        let was_empty = queue.bytes.is_empty();
-        frame::append(&mut queue.bytes, kind, id, body);
-        self.waiting.fetch_add(bytes, Ordering::Relaxed);
+        let (was_empty, before) = (queue.bytes.is_empty(), queue.held());
+        let result = change(&mut queue);
+        // Wraps around if there are fewer now.
+        let more = queue.held().wrapping_sub(before);
+        self.waiting.fetch_add(more, Ordering::Relaxed);
         if let Some(budget) = &self.budget {
-            budget.used.fetch_add(bytes, Ordering::Relaxed);
+            budget.used.fetch_add(more, Ordering::Relaxed);
         }
+        let is_filled = was_empty && !queue.bytes.is_empty();
         drop(queue);
-        if was_empty {
+        if is_filled {
             self.filled.notify_one();
         }
-        Ok(())
+        result
     }
 
     /// Waits for bytes. `false`: the queue is closed and empty.
@@ -139,9 +192,11 @@ impl Outbox {
         }
     }
 
-    /// Number of bytes written so far; `None`: there is nothing to write.
+    /// A count that grows as long as the other end reads; `None`: there is nothing to write.
     pub(super) fn progress(&self) -> Option<u64> {
-        (self.waiting.load(Ordering::Relaxed) > 0).then(|| self.written.load(Ordering::Relaxed))
+        let confirmed = lock(&self.queue).bulk.as_ref().and_then(|bulk| bulk.progress());
+        let is_waiting = self.waiting.load(Ordering::Relaxed) > 0;
+        confirmed.or_else(|| is_waiting.then(|| self.written.load(Ordering::Relaxed)))
     }
 
     /// Adds no more frames. Queued ones are still written.
@@ -179,7 +234,7 @@ mod tests {
     #[test]
     fn clients_that_do_not_read_leave_memory_to_others() {
         let budget = QueueBudget::new(1024 * KIB);
-        let outboxes: Vec<_> = (0..5).map(|_| Outbox::new(Some(Arc::clone(&budget)))).collect();
+        let outboxes: Vec<_> = (0..5).map(|_| Outbox::new(Some(Arc::clone(&budget)), true)).collect();
         let body = vec![0; KIB];
         let queued = outboxes.iter().map(|outbox| {
             let frames = (0..10_000).take_while(|_| outbox.push(Kind::Response, 1, &body).is_ok());
@@ -197,7 +252,7 @@ mod tests {
     #[test]
     fn written_bytes_are_free_again() {
         let budget = QueueBudget::new(100 * KIB);
-        let outbox = Outbox::new(Some(Arc::clone(&budget)));
+        let outbox = Outbox::new(Some(Arc::clone(&budget)), true);
         let mut batch = Vec::new();
         assert_eq!(outbox.progress(), None);
         for round in 0..1000 {

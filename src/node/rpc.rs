@@ -15,6 +15,7 @@ use crate::id::NodeId;
 use crate::invite::InvitationService;
 use crate::jobs::WorkQueue;
 use crate::net::Net;
+use crate::pace::allowance;
 use crate::time::Clock;
 use crate::wire::{Request, Response, Rpc, RpcError};
 
@@ -50,7 +51,15 @@ impl NodeRpc {
     }
 
     /// Asks this node.
-    async fn call_here(&self, request: Box<Request>, timeout: Duration) -> Result<Response, RpcError> {
+    async fn call_here(
+        &self,
+        request: Box<Request>,
+        patience: Duration,
+        limit: Duration,
+    ) -> Result<Response, RpcError> {
+        let bytes = encoded_bytes(&request);
+        // This node may have to send it on.
+        let timeout = patience.saturating_add(allowance(bytes)).min(limit);
         if matches!(
             *request,
             Request::Blocks { .. } | Request::Channels(_) | Request::Invite(_) | Request::Work { .. }
@@ -59,7 +68,7 @@ impl NodeRpc {
             let answer = Box::pin(tokio::time::timeout(timeout, self.beside_core(*request))).await;
             return answer.map_err(|_| RpcError::Lost("timed out"))?;
         }
-        let bytes = u32::try_from(encoded_bytes(&request)).unwrap_or(u32::MAX).min(MAX_QUEUED_LOCAL_BYTES);
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(MAX_QUEUED_LOCAL_BYTES);
         let mut held = Arc::clone(&self.bytes).try_acquire_many_owned(bytes).ok();
         if held.is_none() {
             // Requests beyond the budget wait for their turn.
@@ -82,10 +91,20 @@ impl Rpc for NodeRpc {
         request: Request,
         timeout: Duration,
     ) -> impl Future<Output = Result<Response, RpcError>> {
+        self.call_patiently(to, request, timeout, timeout)
+    }
+
+    fn call_patiently(
+        &self,
+        to: NodeId,
+        request: Request,
+        patience: Duration,
+        limit: Duration,
+    ) -> impl Future<Output = Result<Response, RpcError>> {
         if to == self.me {
-            Either::Left(self.call_here(Box::new(request), timeout))
+            Either::Left(self.call_here(Box::new(request), patience, limit))
         } else {
-            Either::Right(Rpc::call(&self.net, to, request, timeout))
+            Either::Right(self.net.call_patiently(to, request, patience, limit))
         }
     }
 
@@ -97,10 +116,6 @@ impl Rpc for NodeRpc {
 
     fn is_linked(&self, node: NodeId) -> bool {
         node == self.me || self.net.is_linked(node)
-    }
-
-    fn carried(&self, node: NodeId) -> u64 {
-        self.net.carried(node)
     }
 
     fn home(&self) -> Option<NodeId> {

@@ -34,6 +34,16 @@ pub const MAX_FRAME_MESSAGES: usize = FRAME_BYTES / FIXED + 1;
 pub const MAX_MESSAGE_ENTRIES: usize = 128 * 1024;
 
 impl GroupMessage {
+    /// Whether it appends to a log. Such messages of one group should arrive in order.
+    pub(crate) fn is_append(&self) -> bool {
+        matches!(&self.body, Body::Raft(message) if message.kind == RaftKind::Append)
+    }
+
+    /// Whether it is a piece of a snapshot, and not the last.
+    pub(crate) fn is_followed_by_piece(&self) -> bool {
+        matches!(&self.body, Body::SnapshotChunk(chunk) if !chunk.is_last)
+    }
+
     /// Approximate encoded size of the message, in bytes; bounds the frames.
     pub(crate) fn weight(&self) -> usize {
         const PER_ENTRY: usize = 24;

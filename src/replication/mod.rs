@@ -34,7 +34,6 @@ mod group;
 mod log;
 mod memory;
 mod message;
-mod pace;
 mod partitions;
 mod shared;
 mod snapshot;

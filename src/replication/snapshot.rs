@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 
 use super::config::{Roster, Voting};
 use super::message::SnapshotChunk;
-use super::pace::{PIECE_BYTES, Pace};
 use crate::codec::DecodeError;
 use crate::id::{NodeId, ReplicaId};
+use crate::pace::{PIECE_BYTES, Pace, WINDOW_PIECES};
 use crate::state_machine::{Frozen, Restoring, StateMachine};
 use crate::time::Timestamp;
 
@@ -112,7 +112,7 @@ impl Outgoing {
             frozen: state.freeze(),
             encoded: Bytes::new(),
             window: VecDeque::new(),
-            pace: Pace::new(),
+            pace: Pace::new(WINDOW_PIECES * PIECE_BYTES),
             confirmed: 0,
             progress_at: now,
             sent_at: now,

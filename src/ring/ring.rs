@@ -63,12 +63,7 @@ impl Ring {
         partitions: PartitionCount,
         replicas: usize,
     ) -> Self {
-        let mut weights = BTreeMap::new();
-        for (node, weight) in members {
-            let known = weights.entry(node).or_insert(0);
-            *known = weight.clamp(MIN_WEIGHT, MAX_WEIGHT).max(*known);
-        }
-        let weights: Vec<(NodeId, u32)> = weights.into_iter().collect();
+        let weights = weights(members);
         let width = replicas.min(weights.len());
         let replicas =
             placement::place(&weights, partitions, width, Spread::choose(&weights, hosts, width).as_ref());
@@ -78,6 +73,39 @@ impl Ring {
             width,
             replicas,
         }))
+    }
+
+    /// A ring that keeps the rule of [`spread`](Self::spread), and is as near to that of [`new`](Self::new) as it can be:
+    /// each partition keeps its owner and the other replicas that the rule allows, and takes the rest from `spread`.
+    /// Part of level 2.
+    pub(crate) fn apart(
+        members: impl IntoIterator<Item = (NodeId, u32)>,
+        hosts: &Hosts,
+        partitions: PartitionCount,
+        replicas: usize,
+    ) -> Self {
+        let weights = weights(members);
+        let plain = Self::new(weights.iter().copied(), partitions, replicas);
+        let (members, width) = (plain.members(), plain.0.width);
+        let Some(rule) = Spread::choose(&weights, hosts, width) else { return plain };
+        let spread = Self::spread(weights, hosts, partitions, replicas);
+        let mut replicas = Vec::new();
+        for partition in partitions.iter() {
+            let mut chosen: Vec<usize> = Vec::new();
+            let candidates = plain.replicas(partition).iter().chain(spread.replicas(partition));
+            for member in candidates.filter_map(|node| members.binary_search(node).ok()) {
+                if chosen.len() < width
+                    && !chosen.contains(&member)
+                    && rule.allows(chosen.iter().copied(), member)
+                {
+                    chosen.push(member);
+                }
+            }
+            // The replicas of `spread` keep the rule, so enough of them were allowed.
+            debug_assert_eq!(chosen.len(), width);
+            replicas.extend(chosen.into_iter().map(|member| members[member]));
+        }
+        Self(Arc::new(Inner { partitions, members: members.to_vec(), width, replicas }))
     }
 
     /// The position of a key.
@@ -126,6 +154,16 @@ impl Ring {
     pub fn is_empty(&self) -> bool {
         self.0.members.is_empty()
     }
+}
+
+/// The members in ascending order, each once and with a valid weight.
+fn weights(members: impl IntoIterator<Item = (NodeId, u32)>) -> Vec<(NodeId, u32)> {
+    let mut weights = BTreeMap::new();
+    for (node, weight) in members {
+        let known = weights.entry(node).or_insert(0);
+        *known = weight.clamp(MIN_WEIGHT, MAX_WEIGHT).max(*known);
+    }
+    weights.into_iter().collect()
 }
 
 impl fmt::Debug for Ring {

@@ -7,6 +7,7 @@
 //! gives up the link. Single messages, but not requests, may also be lost, as in a full queue.
 //!
 //! A node may be behind a *slow* link: all that is sent to it waits in one queue, which drains at the link's bandwidth.
+//! Appends are bulk there, as in `net::bulk`: they have a third lane, and take the bandwidth that is left.
 //!
 //! An *unruly* network also duplicates and reorders the groups' messages. No real link does that, but consensus must
 //! not depend on it.
@@ -25,11 +26,16 @@ use crate::wire::{Message, Request, Response};
 /// How long a node hears nothing before it gives up a link: least and most, in milliseconds.
 pub(in crate::node) const SILENCE_MS: (u64, u64) = (2_000, 2_300);
 
-/// One of the two lanes of a link.
+/// One of the lanes of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::node) enum Lane {
     Messages,
     Requests,
+    Bulk,
+}
+
+impl Lane {
+    const ALL: [Self; 3] = [Self::Messages, Self::Requests, Self::Bulk];
 }
 
 /// What is sent over a link.
@@ -82,26 +88,37 @@ struct Stream {
 /// The link through which everything reaches a node.
 #[derive(Debug, Default)]
 pub(in crate::node) struct SlowLink {
-    pub(in crate::node) bytes_per_second: u64,
+    bytes_per_second: u64,
     /// The bytes that were sent through it.
     pub(in crate::node) carried: u64,
-    /// The longest time that a transmission took in its queue.
+    /// The longest time that a transmission took in its queue, other than bulk.
     pub(in crate::node) longest_wait: Duration,
     /// When its queue will be empty.
-    pub(in crate::node) free_at: Timestamp,
+    free_at: Timestamp,
+    /// When the bulk will be through as well.
+    bulk_free_at: Timestamp,
 }
 
 impl SlowLink {
+    #[cfg(test)]
+    pub(in crate::node) fn new(bytes_per_second: u64) -> Self {
+        Self { bytes_per_second, ..Self::default() }
+    }
+
     /// Queues a transmission, and returns when it is through.
-    fn carry(&mut self, transmission: &Transmission, now: Timestamp) -> Timestamp {
+    fn carry(&mut self, transmission: &Transmission, lane: Lane, now: Timestamp) -> Timestamp {
         let bytes = match transmission {
             Transmission::Message(message) => encoded_bytes(message),
             Transmission::Request { request, .. } => encoded_bytes(request),
             Transmission::Response { response, .. } => encoded_bytes(response),
         } as u64;
         self.carried += bytes;
-        self.free_at =
-            self.free_at.max(now) + Duration::from_micros(bytes * 1_000_000 / self.bytes_per_second);
+        let takes = Duration::from_micros(bytes * 1_000_000 / self.bytes_per_second);
+        self.bulk_free_at = self.bulk_free_at.max(now) + takes;
+        if lane == Lane::Bulk {
+            return self.bulk_free_at;
+        }
+        self.free_at = self.free_at.max(now) + takes;
         self.longest_wait = self.longest_wait.max(self.free_at.since(now));
         self.free_at
     }
@@ -159,7 +176,7 @@ impl Network {
         for (from, to) in std::mem::take(&mut self.blocked) {
             // TCP has been retrying at growing intervals.
             let pause = Duration::from_millis(rng.random_range(1..400));
-            for lane in [Lane::Messages, Lane::Requests] {
+            for lane in Lane::ALL {
                 if let Some(stream) = self.streams.get_mut(&(from, to, lane)) {
                     stream.held_until = now + pause;
                     freed.push((from, to, lane));
@@ -180,7 +197,7 @@ impl Network {
     pub(in crate::node) fn disconnect(&mut self, a: NodeId, b: NodeId) -> Option<u64> {
         let epoch = self.links.remove(&Self::pair(a, b))?;
         for (from, to) in [(a, b), (b, a)] {
-            for lane in [Lane::Messages, Lane::Requests] {
+            for lane in Lane::ALL {
                 self.streams.remove(&(from, to, lane));
             }
         }
@@ -207,19 +224,22 @@ impl Network {
         rng: &mut StdRng,
     ) -> Option<(Lane, Timestamp)> {
         self.link(from, to)?;
-        let lane = match transmission {
+        let lane = match &transmission {
+            Transmission::Message(message) if self.slow.contains_key(&to) && message.has_appends() => {
+                Lane::Bulk
+            }
             Transmission::Message(_) => Lane::Messages,
             Transmission::Request { .. } | Transmission::Response { .. } => Lane::Requests,
         };
         let conditions = self.conditions.clone();
-        if lane == Lane::Messages && rng.random_bool(conditions.loss) {
+        if lane != Lane::Requests && rng.random_bool(conditions.loss) {
             return None;
         }
         let mut latency = rng.random_range(conditions.latency_us.0..=conditions.latency_us.1);
         if rng.random_bool(conditions.straggling) {
             latency *= rng.random_range(2..100);
         }
-        let through = self.slow.get_mut(&to).map_or(now, |link| link.carry(&transmission, now));
+        let through = self.slow.get_mut(&to).map_or(now, |link| link.carry(&transmission, lane, now));
         let due = through + Duration::from_micros(latency);
         let stream = self.streams.entry((from, to, lane)).or_default();
         let overtakes =

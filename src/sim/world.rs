@@ -736,6 +736,11 @@ impl World {
     }
 
     fn send_message(&mut self, from: NodeId, to: NodeId, message: Message) {
+        if self.network.slow.contains_key(&to) {
+            return message
+                .into_flows()
+                .for_each(|(_, part)| self.send(from, to, Transmission::Message(part)));
+        }
         self.send(from, to, Transmission::Message(message));
     }
 

@@ -544,6 +544,31 @@ pub struct Hello {
 }
 
 impl Message {
+    fn of_groups(&self) -> &[GroupMessage] {
+        if let Self::Groups { messages, .. } = self { messages } else { &[] }
+    }
+
+    /// Whether it appends to a log.
+    pub(crate) fn has_appends(&self) -> bool {
+        self.of_groups().iter().any(GroupMessage::is_append)
+    }
+
+    /// No less than its encoded size, if it is for groups.
+    pub(crate) fn weight(&self) -> usize {
+        const HEADER_BYTES: usize = 96;
+        self.of_groups().iter().map(|message| HEADER_BYTES + message.weight()).sum()
+    }
+
+    /// Takes it apart: first all but the appends, then each append with its partition.
+    pub(crate) fn into_flows(self) -> impl Iterator<Item = (Option<PartitionId>, Self)> {
+        let Self::Groups { swarm, messages } = self else { return vec![(None, self)].into_iter() };
+        let (appends, others): (Vec<_>, Vec<_>) = messages.into_iter().partition(GroupMessage::is_append);
+        let others = (!others.is_empty()).then_some((None, Self::Groups { swarm, messages: others }));
+        let alone =
+            |append: GroupMessage| (Some(append.partition), Self::Groups { swarm, messages: vec![append] });
+        others.into_iter().chain(appends.into_iter().map(alone)).collect::<Vec<_>>().into_iter()
+    }
+
     /// The level that the message belongs to: it is not sent over a link of a lower one.
     pub fn level(&self) -> Level {
         match self {

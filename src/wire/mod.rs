@@ -60,17 +60,27 @@ pub trait Rpc: Clone + Send + Sync + 'static {
         timeout: Duration,
     ) -> impl Future<Output = Result<Response, RpcError>> + Send;
 
+    /// As [`call`](Self::call) with `patience` as its timeout, which tells a node that hangs from a link that is slow: it
+    /// waits longer while a large request or response is on its way, but at most for `limit`.
+    ///
+    /// # Errors
+    /// As [`call`](Self::call).
+    fn call_patiently(
+        &self,
+        to: NodeId,
+        request: Request,
+        patience: Duration,
+        limit: Duration,
+    ) -> impl Future<Output = Result<Response, RpcError>> + Send {
+        self.call(to, request, patience.min(limit))
+    }
+
     /// The nodes with a link, including this node itself if it is one.
     fn linked(&self) -> Vec<NodeId>;
 
     /// Whether `node` has a link.
     fn is_linked(&self, node: NodeId) -> bool {
         self.linked().contains(&node)
-    }
-
-    /// The bytes of requests and responses that the link with `node` has carried in both directions, if that is known.
-    fn carried(&self, _node: NodeId) -> u64 {
-        0
     }
 
     /// The calling node, if it is a member: requests go to its swarm. `None` for a client.

@@ -31,7 +31,6 @@ use super::dissolve::{Attempt, AttemptResult};
 use super::inbox::{Inbox, Input, MAX_HELD, RenewalBatch, Respond};
 use super::pace::DiskPace;
 use super::rpc::NodeRpc;
-use crate::codec::encode_into;
 use crate::hidden::Hidden;
 use crate::id::{NodeId, SwarmId};
 use crate::net::{Net, NetEvent, Ticket, stand_back};
@@ -39,7 +38,7 @@ use crate::state_machine::Operation;
 use crate::storage;
 use crate::tags::TagMap;
 use crate::time::{Clock, Timestamp};
-use crate::wire::{MAX_RENEWALS, MAX_WAIT_MS, NodeRequest, Refusal, Request, Response, Rpc, RpcError};
+use crate::wire::{MAX_RENEWALS, MAX_WAIT_MS, NodeRequest, Refusal, Request, Response, RpcError};
 use access::AccessTasks;
 
 /// The longest pause between two turns of the task. If far more time has passed, the machine was suspended.
@@ -52,6 +51,8 @@ const MAX_TURN_INPUTS: usize = 1024;
 const MAX_FORWARDS: usize = 4096;
 /// How long a forwarded request may take, beyond the time that it asks to wait by itself.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
+/// How much longer it may take while it or its response is on the way through a slow link.
+const FORWARD_BULK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What the task of a node shares with its handle.
 #[derive(Debug)]
@@ -427,9 +428,7 @@ impl Runtime {
         while let Some(output) = self.core.poll_output(now) {
             match output {
                 Output::Send { to, message } => {
-                    self.encoded.clear();
-                    encode_into(&message, &mut self.encoded);
-                    if let Err(error) = self.net.send(to, &self.encoded) {
+                    if let Err(error) = self.net.send_message(to, message, &mut self.encoded) {
                         tracing::debug!(peer = %to, %error, "message not sent");
                     }
                 }
@@ -516,7 +515,10 @@ impl Runtime {
         let timeout = FORWARD_TIMEOUT + Duration::from_millis(u64::from(asked));
         let net = self.net.clone();
         self.forwards.spawn(async move {
-            let response = match Rpc::call(&net, to, *request, timeout).await {
+            let first = if let Respond::There(responder) = &respond { Some(responder) } else { None };
+            let answer = net.ask(to, &request, (timeout, timeout + FORWARD_BULK_TIMEOUT), first);
+            drop(request);
+            let response = match answer.await {
                 Ok(response) => response,
                 Err(RpcError::Lost(_)) if writes => Response::Unknown,
                 Err(_) => Response::Refused(Refusal::NotLeader { leader: None }),

@@ -16,7 +16,7 @@ use crate::node::inbox::{
 use crate::ring::PartitionCount;
 use crate::state_machine::{Answer, Imported, MAX_IMPORTED, Operation, Origin, Query};
 use crate::time::Clock;
-use crate::wire::{Consistency, Hello, JoinTicket, Message, NodeResponse, Renewal, Renewed, SwarmState};
+use crate::wire::{Consistency, Hello, JoinTicket, Message, NodeResponse, Renewal, Renewed, Rpc, SwarmState};
 
 fn blocks() -> Arc<Blocks> {
     let location = storage::BlockLocation::Temporary(std::env::temp_dir());

@@ -4,42 +4,93 @@ use std::time::Duration;
 
 use super::super::core::{MemberChange, NodeEvent};
 use super::super::sim::network::SlowLink;
-use super::{Scenario, keys};
+use super::{Scenario, for_seeds, keys, partition_of};
+use crate::id::NodeId;
 
 /// 4 Mbit/s.
 const BYTES_PER_SECOND: u64 = 500_000;
 const VALUES: u64 = 40;
 const VALUE_BYTES: usize = 100_000;
 
-/// A third node gets its copies through a slow link, with this delay in each direction.
-fn copy(keys: impl Iterator<Item = String>, latency_us: u64) {
-    let mut scenario = Scenario::new(1);
-    let old = scenario.swarm(2);
-    for (_, key) in (0..VALUES).zip(keys) {
-        scenario.put(&old, &key, &"x".repeat(VALUE_BYTES));
+impl Scenario {
+    fn put_values(&mut self, via: &[NodeId], keys: impl Iterator<Item = String>, count: u64) {
+        for (_, key) in (0..count).zip(keys) {
+            self.put(via, &key, &"x".repeat(VALUE_BYTES));
+        }
     }
-    scenario.world.network.conditions.latency_us = (latency_us, latency_us);
-    scenario.world.network.conditions.straggling = 0.0;
-    let new = scenario.start();
-    let link = SlowLink { bytes_per_second: BYTES_PER_SECOND, ..SlowLink::default() };
-    scenario.world.network.slow.insert(new, link);
-    scenario.run_until(Duration::from_secs(10), "it has joined", |it| it.core(new).swarm_id().is_some());
 
-    let bytes = VALUES * VALUE_BYTES as u64;
-    let limit = Duration::from_millis(bytes * 1_500 / BYTES_PER_SECOND);
-    scenario.run_until(limit, "it has all keys", |scenario| {
-        scenario.core(new).replicas().iter().map(|replica| replica.keys).sum::<u64>() == VALUES
-    });
-    let link = &scenario.world.network.slow[&new];
-    assert!(link.carried <= bytes * 13 / 10, "{link:?}");
-    assert!(link.longest_wait < Duration::from_millis(500), "{link:?}");
-    let is_doubt = |event: &&NodeEvent| {
-        matches!(event, NodeEvent::Member { change: MemberChange::Suspected | MemberChange::Died, .. })
-    };
-    assert_eq!(scenario.world.events.values().flatten().find(is_doubt), None);
+    /// Puts a node behind a slow link, with this round trip on all links.
+    fn slow_down(&mut self, node: NodeId, round_trip_ms: u64) {
+        self.world.network.conditions.latency_us = (round_trip_ms * 500, round_trip_ms * 500);
+        self.world.network.conditions.straggling = 0.0;
+        self.world.network.slow.insert(node, SlowLink::new(BYTES_PER_SECOND));
+    }
+
+    /// The node gets the [`VALUES`] that it lacks, and then has `all`: within 1.5 times the link's time and 1.3 times
+    /// their bytes, and nothing else waits for long.
+    fn assert_copies(&mut self, node: NodeId, all: u64, what: &str) {
+        let (bytes, started) = (VALUES * VALUE_BYTES as u64, self.now());
+        self.world.events.clear();
+        let has = |it: &Self| it.core(node).replicas().iter().map(|replica| replica.keys).sum::<u64>();
+        while has(self) < all && self.now().since(started) < Duration::from_secs(60) {
+            self.run(Duration::from_millis(100));
+        }
+        let (took, link) = (self.now().since(started), &self.world.network.slow[&node]);
+        let told = format!("seed {}, {what}: {took:?}, {link:?}", self.seed);
+        assert!(took <= Duration::from_millis(bytes * 1_500 / BYTES_PER_SECOND), "{told}");
+        assert!(link.carried <= bytes * 13 / 10 && link.longest_wait < Duration::from_millis(500), "{told}");
+        let is_doubt = |event: &&NodeEvent| {
+            matches!(event, NodeEvent::Member { change: MemberChange::Suspected | MemberChange::Died, .. })
+        };
+        assert_eq!(self.world.events.values().flatten().find(is_doubt), None, "{told}");
+    }
+}
+
+fn keys_of_one_partition() -> impl Iterator<Item = String> {
+    keys(usize::MAX).filter(|key| partition_of(key) == partition_of("key0"))
+}
+
+/// A third node gets its copies through a slow link.
+fn copy<K: Iterator<Item = String>>(keys: impl Fn() -> K) {
+    for round_trip_ms in [1, 150] {
+        for_seeds(|scenario| {
+            let old = scenario.swarm(2);
+            scenario.put_values(&old, keys(), VALUES);
+            let new = scenario.start();
+            scenario.slow_down(new, round_trip_ms);
+            scenario
+                .run_until(Duration::from_secs(10), "it has joined", |it| it.core(new).swarm_id().is_some());
+            scenario.assert_copies(new, VALUES, &format!("{round_trip_ms} ms"));
+        });
+    }
 }
 
 #[test]
 fn many_partitions_share_a_slow_link() {
-    copy(keys(usize::MAX), 500);
+    copy(|| keys(usize::MAX));
+}
+
+#[test]
+fn one_partition_fills_a_slow_link() {
+    copy(keys_of_one_partition);
+}
+
+#[test]
+fn a_follower_that_was_away_gets_each_entry_once() {
+    for_seeds(|scenario| {
+        let nodes = scenario.swarm(3);
+        // A log may have a quarter of the size of its state.
+        let mut keys = keys_of_one_partition();
+        scenario.put_values(&nodes, &mut keys, 5 * VALUES);
+        scenario.run(Duration::from_secs(1));
+        scenario.cut(&nodes[..2], &nodes[2..]);
+        scenario.run(Duration::from_secs(3));
+        scenario.put_values(&nodes[..2], &mut keys, VALUES);
+        scenario.slow_down(nodes[2], 1);
+        scenario.world.heal();
+        scenario.run_until(Duration::from_secs(10), "its links are back", |it| {
+            it.world.network.peers(nodes[2]).len() == 2
+        });
+        scenario.assert_copies(nodes[2], 6 * VALUES, "from the log");
+    });
 }

@@ -1,12 +1,21 @@
-//! Sends a replica the entries after its snapshot, a part at a time.
+//! Sends a replica the entries that it lacks: once, and after a snapshot a part at a time.
 //!
 //! **Problem.** The usual window is meant for many short appends. With full ones, all that was written during a long
 //! transfer would arrive at once, and hold up both nodes.
 //!
 //! **Rule.** The window is narrow from a snapshot on until the backlog fits into it. If the replica loses ground that
 //! way, it gets the usual window: a copy matters more than a pause.
+//!
+//! **Probes.** While the core doesn't know where a log ends, it repeats its append with every heartbeat. So a probe goes
+//! without its entries if they are large, and they follow when it is accepted.
+
+use raft::ProgressState;
+use raft::eraftpb::MessageType;
 
 use super::{Group, MAX_APPEND_BYTES, MAX_INFLIGHT_APPENDS};
+use crate::id::ReplicaId;
+use crate::pace::SMALL_BYTES;
+use crate::replication::message::RaftMessage;
 
 /// The narrow window has about this many entries, or this many bytes if that is less. A node handles either in some
 /// 10 ms.
@@ -16,6 +25,30 @@ const WINDOW_BYTES: u64 = 4 * 1024 * 1024;
 const LOST_WINDOWS: u64 = 8;
 
 impl Group {
+    /// Whether an append is a probe with too many bytes to repeat.
+    pub(super) fn is_large_probe(&self, to: ReplicaId, append: &RaftMessage) -> bool {
+        self.raw.raft.prs().get(to.0).is_some_and(|progress| progress.state == ProgressState::Probe)
+            && append.data_bytes() > SMALL_BYTES
+    }
+
+    /// A replica has accepted an append up to this index. The core ends its probing only if that is news.
+    pub(super) fn end_probing(&mut self, from: ReplicaId, index: u64) {
+        let (lacks, is_full) = (index < self.last_index(), self.is_full(from));
+        let Some(progress) = self.raw.raft.mut_prs().get_mut(from.0) else { return };
+        if progress.state != ProgressState::Probe || progress.next_idx != index + 1 || !lacks || is_full {
+            return;
+        }
+        let is_news = progress.matched < index;
+        if !is_news {
+            progress.become_replicate();
+        }
+        // Probes that have not left yet would go with their entries.
+        self.raw.raft.msgs.retain(|sent| sent.to != from.0 || sent.get_msg_type() != MessageType::MsgAppend);
+        if !is_news {
+            self.raw.raft.send_append(from.0);
+        }
+    }
+
     /// Sets the windows of the replicas that were sent a snapshot.
     pub(super) fn pace_backlogs(&mut self) {
         let Some(lead) = self.lead.as_mut().filter(|lead| !lead.paced.is_empty()) else { return };

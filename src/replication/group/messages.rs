@@ -216,6 +216,8 @@ impl Group {
                     }
                     if message.kind == RaftKind::HeartbeatResponse {
                         self.note_disk(from, std::mem::take(&mut message.reject), shared);
+                    } else if !message.reject && self.is_leader() && self.raw.raft.term == message.term {
+                        self.end_probing(from, message.index);
                     }
                 }
             }

@@ -13,7 +13,7 @@
 //! - `changes`: configuration changes, leadership transfers, removed replicas;
 //! - `elections`: votes and campaigns;
 //! - `transfers`: sends and receives snapshots for replicas that lag too far;
-//! - `backlog`: sends them the entries after the snapshot, a part at a time;
+//! - `backlog`: sends replicas the entries that they lack, once and a part at a time;
 //! - `saving`: snapshots on the disk;
 //! - `messages`: checks the messages of other replicas;
 //! - `disk_full`: leadership and proposals while disks are full;

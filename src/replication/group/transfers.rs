@@ -20,8 +20,8 @@ use super::messages::MAX_NUMBER;
 use super::{Group, Shared};
 use crate::codec;
 use crate::id::{NodeId, ReplicaId};
+use crate::pace::PIECE_BYTES;
 use crate::replication::message::{Body, SnapshotAck, SnapshotChunk, SnapshotState};
-use crate::replication::pace::PIECE_BYTES;
 use crate::replication::snapshot::{
     self, ABANDON_AFTER, Arrived, Incoming, Outgoing, SnapshotHeader, TimedOut,
 };

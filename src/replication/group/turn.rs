@@ -215,6 +215,7 @@ impl Group {
                 continue;
             };
             match raft.kind {
+                RaftKind::Append if !self.is_full(to) && self.is_large_probe(to, &raft) => raft.strip_data(),
                 RaftKind::Append if !self.is_full(to) => {}
                 RaftKind::Append if self.takes_over_on_full_disks(shared) => raft.mark_takeover(),
                 // The follower would refuse the entries. Tell it only how far its log matches, and the commit index.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::judge::History;
 use super::load::Work;
-use super::network::address;
+use super::network::{Way, address};
 use super::process::Process;
 use super::start::secret_file;
 use super::{LIMIT, Lab, PORT, measured, now, since, within};
@@ -193,6 +193,9 @@ fn a_login_outlasts_all_nodes_of_its_day() {
 #[ignore = "slow"]
 fn requests_go_around_a_cut_link() {
     let Some(mut lab) = Lab::open_swarm(3, 3) else { return };
+    for node in 0..3 {
+        lab.says(node, "any one node may stop");
+    }
     lab.cut(&[0], &[2]);
     let mut pair = [lab.id(0), lab.id(2)];
     pair.sort();
@@ -202,6 +205,25 @@ fn requests_go_around_a_cut_link() {
         named.sort();
         (named == pair).then_some(())
     });
+    // Without the node in the middle, nothing would serve.
+    for node in 0..3 {
+        for command in ["members", "status"] {
+            let said = within(LIMIT, "an answer", || lab.json(node, &[command]));
+            assert!(said["any_one_node"].is_object() && said["any_one_node"]["may_stop"] != true, "{said}");
+        }
+    }
+    let last_sentence = |node: usize| {
+        let output = lab.nodes[&node].output();
+        output
+            .lines()
+            .rfind(|line| line.contains("may stop") || line.contains("do not stop"))
+            .map(str::to_owned)
+    };
+    for node in 0..3 {
+        within(LIMIT, "`up` takes its word back", || {
+            last_sentence(node).filter(|it| it.contains("do not stop"))
+        });
+    }
     for key in 0..12 {
         for node in [0, 2] {
             lab.put(node, &format!("key{key}"), "value");
@@ -222,7 +244,7 @@ fn a_copy_through_a_slow_link_starves_nobody() {
     lab.up(2, &["--lan", "--open"]);
     lab.settled();
     measured("12 MB at 4 Mbit/s", since(started), Duration::from_secs(36));
-    let carried = lab.network().carried(2);
+    let carried = lab.network().carried(2, Way::In);
     assert!(carried < 12_000_000 * 13 / 10, "{carried} bytes");
     assert_eq!(lab.saying(" dead"), 0);
 }

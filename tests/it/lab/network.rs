@@ -12,6 +12,13 @@ use std::time::Duration;
 /// Number of networks that this process has created: part of their names.
 static MADE: AtomicU32 = AtomicU32::new(0);
 
+/// A direction of a host's link.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Way {
+    In,
+    Out,
+}
+
 /// A network; removed on drop.
 #[derive(Debug)]
 pub(super) struct Network {
@@ -143,9 +150,13 @@ impl Network {
         attempt(&["ip", "-n", &name, "addr", "add", &address, "dev", "eth0", "nodad"])
     }
 
-    /// The bytes that a host has received.
-    pub(super) fn carried(&self, host: usize) -> u64 {
-        let words = ["netns", "exec", &self.host(host), "cat", "/sys/class/net/eth0/statistics/rx_bytes"];
+    /// The bytes that a host has received, or sent.
+    pub(super) fn carried(&self, host: usize, way: Way) -> u64 {
+        let file = match way {
+            Way::In => "/sys/class/net/eth0/statistics/rx_bytes",
+            Way::Out => "/sys/class/net/eth0/statistics/tx_bytes",
+        };
+        let words = ["netns", "exec", &self.host(host), "cat", file];
         let output = Command::new("ip").args(words).output().expect("the tool runs");
         String::from_utf8_lossy(&output.stdout).trim().parse().expect("a number")
     }
@@ -195,12 +206,12 @@ impl Network {
 
     /// Limits the traffic to a host; a packet that would wait longer than `wait_ms` is dropped.
     pub(super) fn slow(&self, host: usize, kbit: u32, wait_ms: u32) {
-        let (switch, port) = (self.switch(), port(host));
-        let (rate, wait) = (format!("{kbit}kbit"), format!("{wait_ms}ms"));
-        run(&[
-            "tc", "-n", &switch, "qdisc", "replace", "dev", &port, "root", "tbf", "rate", &rate, "burst",
-            "16kb", "latency", &wait,
-        ]);
+        limit(&self.switch(), &port(host), kbit, wait_ms);
+    }
+
+    /// The same for the traffic from a host.
+    pub(super) fn slow_upload(&self, host: usize, kbit: u32, wait_ms: u32) {
+        limit(&self.host(host), "eth0", kbit, wait_ms);
     }
 
     /// Removes the limit for a host; returns how many packets had to wait or were dropped meanwhile.
@@ -286,6 +297,15 @@ fn cable(host: usize) -> [String; 2] {
 /// The interface of a host at the bridge.
 fn port(host: usize) -> String {
     format!("v{host}")
+}
+
+/// Limits what leaves through an interface.
+fn limit(namespace: &str, interface: &str, kbit: u32, wait_ms: u32) {
+    let (rate, wait) = (format!("{kbit}kbit"), format!("{wait_ms}ms"));
+    run(&[
+        "tc", "-n", namespace, "qdisc", "replace", "dev", interface, "root", "tbf", "rate", &rate, "burst",
+        "16kb", "latency", &wait,
+    ]);
 }
 
 fn attempt(words: &[&str]) -> bool {

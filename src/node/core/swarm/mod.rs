@@ -417,9 +417,15 @@ impl Swarm {
     fn drain_driver(&mut self, now: Timestamp) {
         while let Some(output) = self.driver.poll_output() {
             match output {
-                replication::Output::Frame { to, messages } => {
-                    let message = Message::Groups { swarm: self.id, messages };
-                    self.outputs.push_back(Output::Send { to, message });
+                replication::Output::Frame { to, mut messages } => {
+                    while !messages.is_empty() {
+                        // Pieces that travel together are confirmed together, and the link is idle meanwhile.
+                        let piece = messages.iter().position(GroupMessage::is_followed_by_piece);
+                        let rest = messages.split_off(piece.map_or(messages.len(), |at| at + 1));
+                        let message = Message::Groups { swarm: self.id, messages };
+                        self.outputs.push_back(Output::Send { to, message });
+                        messages = rest;
+                    }
                 }
                 replication::Output::Outcome { tag, result } => self.outcome(tag, result, now),
                 replication::Output::Transactions { partition } => self.transactions.changed(partition),

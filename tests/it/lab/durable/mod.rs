@@ -9,9 +9,10 @@ mod loss;
 mod many;
 mod one_of_three;
 mod restart;
+mod slow;
 mod upgrade;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -40,6 +41,34 @@ impl Lab {
     /// The directory of node `i`.
     fn data_dir(&self, node: usize) -> PathBuf {
         self.file(&format!("data{node}"))
+    }
+
+    /// Writes a file of lines, of which each megabyte is about a block; returns its name and text.
+    fn lines(&self, megabytes: usize) -> (String, String) {
+        let (file, text) = (self.file("lines"), ("x".repeat(99) + "\n").repeat(megabytes * 10_000));
+        std::fs::write(&file, &text).expect("a file");
+        (file.to_str().expect("a name").to_owned(), text)
+    }
+
+    /// Waits until each of these groups of nodes has each of so many blocks once.
+    fn each_has_all_blocks(&self, groups: &[&[usize]], count: usize) {
+        within(LIMIT, "each block is in each group once", || {
+            let has_all = |group: &&[usize]| {
+                let blocks: Vec<_> = group.iter().flat_map(|node| self.blocks(*node)).collect();
+                blocks.len() == count && blocks.iter().collect::<BTreeSet<_>>().len() == count
+            };
+            groups.iter().all(has_all).then_some(())
+        });
+    }
+
+    /// The blocks that node `i` stores, as `dataset/number`.
+    fn blocks(&self, node: usize) -> Vec<PathBuf> {
+        let below =
+            |path: PathBuf| std::fs::read_dir(path).into_iter().flatten().flatten().map(|it| it.path());
+        let files = below(self.data_dir(node).join("blocks")).flat_map(below).flat_map(below);
+        let is_block =
+            |file: &PathBuf| file.file_name().is_some_and(|it| it.to_string_lossy().parse::<u32>().is_ok());
+        files.filter(is_block).map(|file| file.iter().skip(file.iter().count() - 2).collect()).collect()
     }
 
     /// Starts node `i` with its directory. Does not wait for anything.

@@ -73,6 +73,24 @@ fn a_machine_with_two_nodes_may_die() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_zone_with_two_nodes_may_die() {
+    let Some(mut lab) = Lab::bridge(4) else { return };
+    for (node, zone) in ["a", "b", "c", "c"].into_iter().enumerate() {
+        lab.up_durable_with(node, &[&FLAGS[..], &["--partitions", "8", "--zone", zone]].concat());
+    }
+    lab.settled();
+    lab.members_say(0, "a zone may stop", |members| members["any_one_zone"]["may_stop"] == true);
+    let (file, text) = lab.lines(8);
+    assert_eq!(lab.cli(0, &["dataset", "put", "lines", &file]).code, Some(0));
+    lab.each_has_all_blocks(&[&[0], &[1], &[2, 3]], 8);
+    lab.kill(2);
+    lab.kill(3);
+    lab.writes_and_reads(0, "without the zone");
+    assert!(lab.cli(0, &["dataset", "get", "lines"]).out == text);
+}
+
+#[test]
 fn doctor_checks_the_disk_of_the_node_that_runs() {
     let mut lab = Lab::this_machine();
     std::fs::create_dir_all(lab.data_dir(0).join("lost+found")).expect("a directory");

@@ -233,3 +233,37 @@ fn an_empty_swarm_of_the_new_program_dissolves_into_an_old_one() {
     lab.settled();
     assert_eq!(lab.get(1, "key"), "kept");
 }
+
+#[test]
+#[ignore = "long"]
+fn blocks_move_apart_after_the_finish_and_old_clients_find_them() {
+    let Some(old) = released("e20d971") else { return };
+    let Some(mut lab) = Lab::bridge(6) else { return };
+    let start = |lab: &mut Lab, node: usize| {
+        lab.up_durable_with(node, &[&FLAGS[..], &["--zone", ["a", "b", "c"][node / 2]]].concat());
+    };
+    lab.programs.insert(0, old.clone());
+    lab.up_durable_with(0, &[&FLAGS[..], &["--partitions", "8"]].concat());
+    lab.ready(0);
+    (1..6).for_each(|node| start(&mut lab, node));
+    lab.settled();
+    let (file, text) = lab.lines(12);
+    let old_cli = |lab: &Lab, words: &[&str]| {
+        let mut command = lab.command(0, &old);
+        command.args(words);
+        let said = Lab::said(command);
+        assert_eq!(said.code, Some(0), "{words:?}: {}", said.err);
+        said.out
+    };
+    assert_eq!(lab.cli(1, &["dataset", "put", "before", &file]).code, Some(0));
+    lab.stop(0);
+    lab.programs.clear();
+    start(&mut lab, 0);
+    lab.settled();
+    assert_eq!(lab.cli(0, &["upgrade", "finish"]).code, Some(0));
+    old_cli(&lab, &["dataset", "put", "after", &file]);
+    lab.each_has_all_blocks(&[&[0, 1], &[2, 3], &[4, 5]], 2 * 12);
+    for name in ["before", "after"] {
+        assert!(old_cli(&lab, &["dataset", "get", name]) == text);
+    }
+}
