@@ -67,6 +67,8 @@ pub(super) enum Action {
     },
     Export {
         place: PartitionRef,
+        /// With all databases, which only nodes of level 2 know.
+        is_whole: bool,
     },
     Wait(Watch),
     /// Waits for a change in a given partition.
@@ -272,7 +274,7 @@ impl<'a, R: Rpc> Call<'a, R> {
             Action::Scan { place, .. }
             | Action::WritePartition { place, .. }
             | Action::Commit { place, .. }
-            | Action::Export { place }
+            | Action::Export { place, .. }
             | Action::WaitAt { place, .. } => {
                 if place.swarm != view.swarm {
                     return Next::Fail(Error::Dissolved);
@@ -384,6 +386,9 @@ impl<'a, R: Rpc> Call<'a, R> {
                 (Request::Write { swarm, partition, origin, turn, operation, forwarded }, timeout)
             }
             (Action::Ask { query } | Action::Scan { query, .. }, _) => (read(query.clone()), timeout),
+            (Action::Export { is_whole: true, .. }, _) => {
+                (Request::ExportAll { swarm, partition, forwarded }, timeout)
+            }
             (Action::Export { .. }, _) => (Request::Export { swarm, partition, forwarded }, timeout),
             (Action::Wait(watch) | Action::WaitAt { watch, .. }, _) => {
                 let slice = remaining.min(WAIT_SLICE);

@@ -92,6 +92,11 @@ pub enum Outcome {
 }
 
 impl Error {
+    /// Whether the request is above the level of a node or a partition.
+    pub(crate) fn is_unfinished(&self) -> bool {
+        matches!(self, Self::Refused(why) if why == crate::level::UNFINISHED)
+    }
+
     /// Whether the failed operation may have been applied.
     pub fn outcome(&self) -> Outcome {
         match self {

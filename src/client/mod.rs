@@ -57,7 +57,7 @@ pub use upgrade::{NodeProgram, UpgradeError, UpgradeStatus};
 pub use watch::{Changes, KeyChange};
 
 use crate::id::{NodeId, PartitionId, SessionId, SwarmId, Version};
-use crate::state_machine::{Answer, Operation, Query, Reply, Watch};
+use crate::state_machine::{Answer, Key, Operation, Query, Reply, Watch};
 
 use crate::time::Timestamp;
 use crate::wire::{
@@ -150,7 +150,12 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// If no answer came before the deadline.
     pub async fn get(&self, key: impl Into<Vec<u8>>) -> Result<Option<Entry>, Error> {
-        let query = Query::Get { key: key.into() };
+        self.get_in(Key::from(key)).await
+    }
+
+    /// [`Client::get`] for any database.
+    pub(crate) async fn get_in(&self, key: Key) -> Result<Option<Entry>, Error> {
+        let query = if key.is_plain() { Query::Get { key: key.name } } else { Query::GetIn { key } };
         query.check()?;
         Call::new(self, Action::Ask { query }).run().await?.entry()
     }

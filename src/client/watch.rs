@@ -16,7 +16,7 @@ use super::call::{Action, Call, Outcome, PartitionRef, unexpected};
 use super::router::partition_of;
 use super::{Client, Entry, Error};
 use crate::id::{PartitionId, Version};
-use crate::state_machine::{Answer, KeyBytes, KeyEvent, MAX_SCAN_ENTRIES, Position, Query, Watch};
+use crate::state_machine::{Answer, Key, KeyEvent, MAX_SCAN_ENTRIES, Position, Query, Watch};
 use crate::wire::Rpc;
 
 /// Most keys that one watch knows in one partition.
@@ -66,13 +66,14 @@ impl<R: Rpc> Client<R> {
 
 impl<R: Rpc> Client<R> {
     /// Waits for what happens next to the keys of a partition, after this position; `None`: from now on. Returns where to
-    /// continue. Some events are lost if the partition gets another leader, or too much happens at once.
+    /// continue. `watch` makes [`Watch::Events`] or [`Watch::AllEvents`]. Some events are lost if the partition gets another leader, or too much happens at once.
     pub(crate) async fn events_at(
         &self,
         place: PartitionRef,
         after: Option<Position>,
-    ) -> Result<(Option<Position>, Vec<(KeyBytes, KeyEvent)>), Error> {
-        let action = Action::WaitAt { place, watch: Watch::Events { after } };
+        watch: fn(Option<Position>) -> Watch,
+    ) -> Result<(Option<Position>, Vec<(Key, KeyEvent)>), Error> {
+        let action = Action::WaitAt { place, watch: watch(after) };
         match Call::new(self, action).run().await? {
             Outcome::Unchanged => Ok((after, Vec::new())),
             Outcome::Answer(Answer::Events { position, events }) => Ok((Some(position), events)),

@@ -75,14 +75,16 @@ fn kind(request: &Request) -> Option<RequestKind> {
             }
         },
         Request::Read { query, .. } => match query {
-            Query::Get { .. } => RequestKind::Get,
-            Query::Scan { .. } | Query::Locks { .. } | Query::Datasets { .. } => RequestKind::List,
+            Query::Get { .. } | Query::GetIn { .. } => RequestKind::Get,
+            Query::Scan { .. } | Query::Names { .. } | Query::Locks { .. } | Query::Datasets { .. } => {
+                RequestKind::List
+            }
             Query::Lock { .. } | Query::Claim { .. } => RequestKind::Lock,
             _ => RequestKind::Other,
         },
         Request::Renew { .. } => RequestKind::Lock,
         Request::Wait { .. } => RequestKind::Watch,
-        Request::Export { .. } | Request::Piece { .. } => RequestKind::Other,
+        Request::Export { .. } | Request::ExportAll { .. } | Request::Piece { .. } => RequestKind::Other,
         Request::Node(_)
         | Request::Blocks { .. }
         | Request::Work { .. }

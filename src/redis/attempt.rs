@@ -9,8 +9,8 @@ use tokio::sync::mpsc;
 use super::scripts::Engine;
 use super::store::{Failure, Store};
 use super::transaction::{Effects, Question, Read, Transaction, Unfinished};
-use crate::client::{Committed, Error, MAX_TURNS, Retry, TransactionError};
-use crate::state_machine::{Change, Condition};
+use crate::client::{Error, MAX_TURNS, Retry, TransactionError};
+use crate::state_machine::{Condition, Key};
 use crate::wire::Rpc;
 
 /// After this many attempts, a transaction takes turns also at keys that it has not seen change: others may have theirs
@@ -23,7 +23,7 @@ const MAX_LATE_RUNS: usize = 3;
 enum Attempt {
     /// `None`: a key that the client watches has changed, and nothing happened.
     Ended(Option<Effects>),
-    /// Another client was faster, or goes first, at one of these keys. Nothing happened.
+    /// Another client was faster, or goes first, at a key with one of these names. Nothing happened.
     Met { keys: Vec<Vec<u8>>, changed: Option<Vec<u8>> },
 }
 
@@ -90,10 +90,10 @@ impl<R: Rpc> Store<'_, R> {
         retry: &Retry<R>,
     ) -> Result<Option<Attempt>, Failure> {
         let Some(changes) = transaction.operations() else { return Ok(None) };
-        let keys = changes.keys().take(MAX_TURNS).cloned().collect();
-        match self.commit(retry, Vec::new(), changes).await {
-            Ok(committed) => {
-                let replies = transaction.answers_to(&committed);
+        let keys = changes.keys().take(MAX_TURNS).map(|key| key.name.clone()).collect();
+        match retry.client().try_commit(&[], &Vec::from_iter(changes)).await {
+            Ok(results) => {
+                let replies = transaction.answers_to(&results);
                 Ok(Some(Attempt::Ended(Some(Effects { replies, ..Effects::default() }))))
             }
             Err(TransactionError::Contended) => Ok(Some(Attempt::Met { keys, changed: None })),
@@ -116,17 +116,23 @@ impl<R: Rpc> Store<'_, R> {
         let (conditions, changes) = (take(&mut effects.conditions), take(&mut effects.changes));
         required.extend(conditions.into_iter().filter(|(key, _)| !transaction.watched.contains_key(key)));
         let written = changes.iter().map(|(key, _)| key);
-        let keys = required.iter().map(|(key, _)| key).chain(written).take(MAX_TURNS).cloned().collect();
+        let keys = required
+            .iter()
+            .map(|(key, _)| key)
+            .chain(written)
+            .take(MAX_TURNS)
+            .map(|key| key.name.clone())
+            .collect();
         let result = if changes.is_empty() {
             self.confirm(retry, &required, &read).await
         } else {
-            self.commit(retry, required.clone(), changes).await.map(drop)
+            retry.client().try_commit(&required, &changes).await.map(drop)
         };
         match result {
             Ok(()) => Ok(Attempt::Ended(Some(effects))),
             Err(TransactionError::Condition { number, .. }) if number < watched => Ok(Attempt::Ended(None)),
             Err(TransactionError::Condition { number, .. }) => {
-                Ok(Attempt::Met { keys, changed: required.get(number).map(|(key, _)| key.clone()) })
+                Ok(Attempt::Met { keys, changed: required.get(number).map(|(key, _)| key.name.clone()) })
             }
             Err(TransactionError::Contended) => Ok(Attempt::Met { keys, changed: None }),
             Err(error) => Err(error.into()),
@@ -197,7 +203,7 @@ impl<R: Rpc> Store<'_, R> {
     async fn confirm(
         &self,
         retry: &Retry<R>,
-        conditions: &[(Vec<u8>, Condition)],
+        conditions: &[(Key, Condition)],
         read: &Read,
     ) -> Result<(), TransactionError> {
         // What one read has found was true at one moment.
@@ -209,26 +215,9 @@ impl<R: Rpc> Store<'_, R> {
             Err(TransactionError::Store(Error::Refused(_))) => {}
             result => return result,
         }
-        match self.commit(retry, conditions.to_vec(), Vec::new()).await {
+        match retry.client().try_commit(conditions, &[]).await {
             Err(TransactionError::Store(Error::Unknown)) => Err(Error::TimedOut.into()),
             result => result.map(drop),
         }
-    }
-
-    /// Makes the changes if all conditions hold.
-    async fn commit(
-        &self,
-        retry: &Retry<R>,
-        conditions: Vec<(Vec<u8>, Condition)>,
-        changes: impl IntoIterator<Item = (Vec<u8>, Change)>,
-    ) -> Result<Committed, TransactionError> {
-        let mut transaction = retry.client().transaction();
-        for (key, condition) in conditions {
-            transaction = transaction.require(key, condition);
-        }
-        for (key, change) in changes {
-            transaction = transaction.change(key, change);
-        }
-        transaction.try_commit().await
     }
 }

@@ -17,7 +17,7 @@ use super::notices::{self, Selection};
 use super::reply::Reply;
 use crate::channels::{Topics, receive_all};
 use crate::client::Client;
-use crate::state_machine::KeyEvent;
+use crate::state_machine::{Key, KeyEvent};
 use crate::sync::lock;
 pub(super) use crate::wire::TopicKind as Kind;
 use crate::wire::{ChannelMessage, Rpc};
@@ -149,7 +149,7 @@ impl Channels {
     }
 
     /// Tells clients what happened to a key.
-    pub(super) fn tell(&self, key: &[u8], event: KeyEvent) {
+    pub(super) fn tell(&self, key: &Key, event: KeyEvent) {
         let selected = self.selected();
         for message in notices::messages(key, event, selected.as_ref()) {
             // Whoever listens to everything has not asked for these, unless somebody has selected them.

@@ -25,10 +25,11 @@ impl Description {
         let protocol = if *protocol == Protocol::Resp3 { 3 } else { 2 };
         let count = |kind| subscriber.as_ref().map_or(0, |subscriber| subscriber.count_of(kind));
         let rest = format!(
-            "idle=0 flags={} db=0 sub={} psub={} ssub={} multi=-1 qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 \
+            "idle=0 flags={} db={} sub={} psub={} ssub={} multi=-1 qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 \
              obl=0 oll=0 omem=0 tot-mem=0 events=r cmd=client|info user=default redir=-1 resp={protocol} lib-name={} \
              lib-ver={}",
             if subscriber.is_some() { 'P' } else { 'N' },
+            session.selected.database,
             count(Kind::Channel),
             count(Kind::Pattern),
             count(Kind::Shard),

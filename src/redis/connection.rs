@@ -60,6 +60,8 @@ struct Batch {
     known_bytes: usize,
     /// The command after these waits for memory.
     needs_memory: bool,
+    /// The command after these must know whether the swarm has databases.
+    needs_databases: bool,
 }
 
 /// Makes batches of what a client sends.
@@ -70,6 +72,8 @@ struct Commands {
     first: Option<Vec<Vec<u8>>>,
     /// Since when the next command waits for memory.
     waits_since: Option<Timestamp>,
+    /// The swarm was asked about databases for the next command.
+    has_looked: bool,
 }
 
 /// Serves a connection until its client leaves, or the server stops. Answers everything that it has read.
@@ -83,7 +87,8 @@ pub(super) async fn serve<R: Rpc>(
     let budget = &session.shared.budget;
     let mut input =
         Input { reader, bytes: BytesMut::new(), memory: budget.share(), ended: false, most_ahead: 0 };
-    let mut commands = Commands { parser: Parser::new(budget.share()), first: None, waits_since: None };
+    let mut commands =
+        Commands { parser: Parser::new(budget.share()), first: None, waits_since: None, has_looked: false };
     let _listed = session.list();
     let mut stopped = std::pin::pin!(stop.cancelled());
     session.tickets = client.rpc().access();
@@ -98,7 +103,7 @@ pub(super) async fn serve<R: Rpc>(
             return Ok(());
         }
         input.most_ahead = if patience.is_some() { MAX_UNTRUSTED_AHEAD_BYTES } else { MAX_AHEAD_BYTES };
-        let Batch { plans, protocols, wait, known_bytes, needs_memory } = batch;
+        let Batch { plans, protocols, wait, known_bytes, needs_memory, needs_databases } = batch;
         if !plans.is_empty() {
             // Holds its share of the memory until the answers are written.
             let store = Store::new(&client, &session.shared);
@@ -107,10 +112,15 @@ pub(super) async fn serve<R: Rpc>(
             drop(store);
             commands.answered();
             session.running.clear();
+            session.end_selecting();
             let messages = take_messages(&mut session, Vec::new());
             write_all(&mut writer, &mut input, &messages).await?;
         } else if needs_memory {
             commands.wait_for_memory(client.now(), client.deadline()).await;
+        } else if needs_databases {
+            let store = Store::new(&client, &session.shared);
+            session.no_databases = Box::pin(store.look_for_databases()).await.err();
+            commands.has_looked = true;
         } else if wait.is_none() {
             if input.ended {
                 return Ok(());
@@ -260,6 +270,7 @@ impl Commands {
         while batch.plans.len() < MAX_PIPELINE
             && batch.known_bytes < MAX_KNOWN_BYTES
             && !session.ends
+            && session.selecting.is_none()
             && ticket(session) == first_ticket
             // A script that is sent after `SCRIPT FLUSH` must be known afterwards.
             && !matches!(batch.plans.last(), Some(Plan::Scripts(_)))
@@ -276,7 +287,14 @@ impl Commands {
                     self.first = Some(words);
                     break;
                 }
+                Ok(Next::Command(words))
+                    if !self.has_looked && commands::needs_databases(session, &words) =>
+                {
+                    (self.first, batch.needs_databases) = (Some(words), true);
+                    break;
+                }
                 Ok(Next::Command(words)) => {
+                    self.has_looked = false;
                     commands::plan(session, words, Clock::unix_ms()).unwrap_or_else(Plan::Answer)
                 }
                 Ok(Next::Refused(refusal)) => Plan::Answer(commands::skipped(session, refusal)),

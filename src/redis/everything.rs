@@ -3,12 +3,15 @@
 //! **`SCAN`.** Any member can continue a scan that another one began, so the cursor itself says where: the partition,
 //! and the checksum of the next key within it. Each partition returns its keys in the order of their checksums. So a key
 //! that is there throughout is returned, whatever else is written or deleted meanwhile, and it may be returned twice.
+//!
+//! **`KEYS`** sees each partition at one moment: its leader keeps a listing until the last page is read.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
+use std::mem::take;
 
 use futures::{StreamExt, TryStreamExt, stream};
-use rand::RngExt;
+use rand::seq::IndexedRandom as _;
 use tokio::time::timeout;
 
 use super::glob;
@@ -17,13 +20,16 @@ use super::reply::Reply;
 use super::store::{Failure, Store, joined};
 use crate::client::{Error, PartitionRef, unexpected};
 use crate::id::{NodeId, PartitionId};
+use crate::level::Level;
 use crate::report::layout::Layout;
 use crate::report::location::KeyLocation;
-use crate::state_machine::{Answer, Kind, MAX_SCAN_ENTRIES, Operation, Query};
+use crate::state_machine::{
+    Answer, Database, DatabaseSize, KeyBytes, Kind, MAX_SCAN_ENTRIES, Operation, Query,
+};
 use crate::wire::{ChannelMessage, NodeStatus, Rpc};
 
 /// Partitions that one command asks at the same time.
-const PARALLEL_PARTITIONS: usize = 16;
+pub(super) const PARALLEL_PARTITIONS: usize = 16;
 /// Fewest keys that a scan asks a partition for, whatever the client wants: each page costs the partition a look at
 /// each of its chunks.
 const MIN_PAGE_KEYS: u32 = 500;
@@ -51,22 +57,42 @@ impl Cursor {
 /// Some keys of a partition, and the checksum of the next one.
 type Page = (Vec<Vec<u8>>, Option<u32>);
 
+/// The size of each database in each partition.
+struct Sizes(Vec<(PartitionRef, Vec<DatabaseSize>)>);
+
+impl Sizes {
+    fn of(&self, database: Database) -> impl Iterator<Item = (PartitionRef, DatabaseSize)> {
+        self.0.iter().filter_map(move |(place, sizes)| Some((*place, *sizes.get(database.index())?)))
+    }
+
+    fn total(&self, database: Database) -> DatabaseSize {
+        self.of(database).fold(DatabaseSize::default(), |sum, (_, size)| DatabaseSize {
+            keys: sum.keys + size.keys,
+            expiring: sum.expiring + size.expiring,
+        })
+    }
+}
+
 impl<R: Rpc> Store<'_, R> {
     pub(super) async fn ask_everything(&self, what: Everything) -> Result<Reply, Failure> {
         Ok(match what {
-            Everything::Scan { cursor, count, pattern, kind } => {
-                let (keys, next) = self.scan(cursor, count, kind).await?;
+            Everything::Scan { database, cursor, count, pattern, kind } => {
+                let (keys, next) = self.scan(database, cursor, count, kind).await?;
                 let fits = |key: &Vec<u8>| pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, key));
                 let next = next.map_or(0, Cursor::number).to_string();
                 Reply::Array(vec![Reply::bulk(next), names(keys.into_iter().filter(fits))])
             }
-            Everything::Keys { pattern } => match timeout(self.client.deadline(), self.keys(pattern)).await {
-                Ok(keys) => names(keys?),
-                Err(_) => return Err(Failure::Refused(Reply::error("too many keys for KEYS: use SCAN"))),
-            },
-            Everything::RandomKey => self.random_key().await?.map_or(Reply::Nil, Reply::Bulk),
-            Everything::Size => Reply::count(self.size().await?),
-            Everything::Flush => self.flush().await?,
+            Everything::Keys { database, pattern } => {
+                match timeout(self.client.deadline(), self.keys(database, &pattern)).await {
+                    Ok(keys) => names(keys?),
+                    Err(_) => return Err(Failure::Refused(Reply::error("too many keys for KEYS: use SCAN"))),
+                }
+            }
+            Everything::RandomKey(database) => {
+                self.random_key(database).await?.map_or(Reply::Nil, Reply::Bulk)
+            }
+            Everything::Size(database) => Reply::count(self.sizes().await?.total(database).keys),
+            Everything::Flush(database) => self.flush(database).await?,
             Everything::Info { text, memory, keyspace } => {
                 Reply::Text(self.info(text, memory, keyspace).await)
             }
@@ -93,8 +119,8 @@ impl<R: Rpc> Store<'_, R> {
             };
             Some(client.status(node).await.ok()?.memory.used)
         };
-        let size = async { if keyspace { self.size().await.ok() } else { None } };
-        let (used, size) = tokio::join!(used, size);
+        let sizes = async { if keyspace { self.sizes().await.ok() } else { None } };
+        let (used, sizes) = tokio::join!(used, sizes);
         // Writing to a `String` cannot fail.
         if memory {
             let used = used.map(|used| format!("used_memory:{used}\r\n")).unwrap_or_default();
@@ -103,8 +129,12 @@ impl<R: Rpc> Store<'_, R> {
         if keyspace {
             text.push_str("# Keyspace\r\n");
         }
-        if let Some(size @ 1..) = size {
-            let _ = write!(text, "db0:keys={size},expires=0,avg_ttl=0\r\n");
+        for database in Database::all() {
+            if let Some(DatabaseSize { keys: keys @ 1.., expiring }) =
+                sizes.as_ref().map(|it| it.total(database))
+            {
+                let _ = write!(text, "db{database}:keys={keys},expires={expiring},avg_ttl=0\r\n");
+            }
         }
         text
     }
@@ -143,7 +173,7 @@ impl<R: Rpc> Store<'_, R> {
     }
 
     /// The partitions from one on.
-    async fn partitions(&self, first: u32) -> Result<Vec<PartitionRef>, Error> {
+    pub(super) async fn partitions(&self, first: u32) -> Result<Vec<PartitionRef>, Error> {
         let view = self.client()?.known_view().await?;
         let place = |number| PartitionRef { swarm: view.swarm, partition: PartitionId(number) };
         Ok((first..view.partitions).map(place).collect())
@@ -152,13 +182,19 @@ impl<R: Rpc> Store<'_, R> {
     async fn page(
         &self,
         place: PartitionRef,
+        database: Database,
         from: u32,
         limit: u32,
         kind: Option<Kind>,
     ) -> Result<Page, Error> {
-        match self.client()?.read_at(place, Query::Keys { from, limit, kind: kind.map(Into::into) }).await? {
+        let kind = kind.map(Into::into);
+        let query = match database {
+            Database::FIRST => Query::Keys { from, limit, kind },
+            database => Query::KeysIn { database, from, limit, kind },
+        };
+        match self.client()?.read_at(place, query).await? {
             Answer::Keys { keys, next } if next.is_none_or(|next| next > from) => {
-                let keys: Vec<_> = keys.into_iter().map(serde_bytes::ByteBuf::into_vec).collect();
+                let keys: Vec<_> = keys.into_iter().map(KeyBytes::into_vec).collect();
                 self.count(keys.iter().map(Vec::len).sum())?;
                 Ok((keys, next))
             }
@@ -169,6 +205,7 @@ impl<R: Rpc> Store<'_, R> {
     /// At least `count` keys, unless these are the last, and where to continue.
     async fn scan(
         &self,
+        database: Database,
         cursor: u64,
         count: usize,
         kind: Option<Kind>,
@@ -177,13 +214,14 @@ impl<R: Rpc> Store<'_, R> {
         let limit = u32::try_from(count).unwrap_or(MAX_SCAN_ENTRIES).clamp(MIN_PAGE_KEYS, MAX_SCAN_ENTRIES);
         let mut places = self.partitions(partition).await?.into_iter();
         let Some(first) = places.next() else { return Ok((Vec::new(), None)) };
-        let (mut keys, next) = self.page(first, checksum, limit, kind).await?;
+        let (mut keys, next) = self.page(first, database, checksum, limit, kind).await?;
         if let Some(checksum) = next {
             return Ok((keys, Some(Cursor { partition, checksum })));
         }
         // Partitions with few keys: several in one answer.
-        let pages =
-            places.map(|place| async move { (place.partition.0, self.page(place, 0, limit, kind).await) });
+        let pages = places.map(|place| async move {
+            (place.partition.0, self.page(place, database, 0, limit, kind).await)
+        });
         let mut pages = std::pin::pin!(stream::iter(pages).buffered(PARALLEL_PARTITIONS));
         let mut after = partition;
         while keys.len() < count {
@@ -198,60 +236,119 @@ impl<R: Rpc> Store<'_, R> {
         Ok((keys, Some(Cursor { partition: after + 1, checksum: 0 })))
     }
 
-    async fn keys(&self, pattern: Vec<u8>) -> Result<Vec<Vec<u8>>, Error> {
-        let mut entries = self.client()?.scan(glob::literal_prefix(&pattern));
-        let mut keys = Vec::new();
-        while let Some((key, _)) = entries.try_next().await? {
-            if glob::matches(&pattern, &key) {
-                self.count(size_of::<Reply>() + key.len())?;
-                keys.push(key);
-            }
-        }
+    /// The names that fit a pattern, in order.
+    async fn keys(&self, database: Database, pattern: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
+        let asked = self.partitions(0).await?.into_iter().map(|place| self.keys_of(place, database, pattern));
+        let mut keys: Vec<_> = stream::iter(asked).buffer_unordered(PARALLEL_PARTITIONS).try_concat().await?;
+        keys.sort();
         Ok(keys)
     }
 
-    /// The number of keys of each partition.
-    async fn sizes(&self) -> Result<Vec<(PartitionRef, u64)>, Error> {
-        let ask = |place| async move {
-            match self.client()?.read_at(place, Query::Contents).await? {
-                Answer::Contents { keys, .. } => Ok((place, keys)),
-                _ => Err(unexpected()),
-            }
-        };
-        let places = self.partitions(0).await?;
-        stream::iter(places.into_iter().map(ask)).buffered(PARALLEL_PARTITIONS).try_collect().await
-    }
-
-    async fn size(&self) -> Result<u64, Error> {
-        Ok(self.sizes().await?.iter().map(|(_, keys)| keys).sum())
-    }
-
-    async fn random_key(&self) -> Result<Option<Vec<u8>>, Error> {
-        let sizes = self.sizes().await?;
-        let total: u64 = sizes.iter().map(|(_, keys)| keys).sum();
-        if total == 0 {
-            return Ok(None);
-        }
-        let mut chosen = rand::rng().random_range(0..total);
-        for (place, keys) in sizes {
-            if chosen < keys {
-                let from = rand::rng().random();
-                let (mut page, _) = self.page(place, from, 1, None).await?;
-                if page.is_empty() {
-                    (page, _) = self.page(place, 0, 1, None).await?;
+    /// The names in a partition that fit a pattern, at one moment.
+    async fn keys_of(
+        &self,
+        place: PartitionRef,
+        database: Database,
+        pattern: &[u8],
+    ) -> Result<Vec<Vec<u8>>, Error> {
+        let prefix = glob::literal_prefix(pattern);
+        let bytes = |name: &Vec<u8>| size_of::<Reply>() + name.len();
+        let (mut found, mut after, mut listing) = (Vec::new(), Vec::new(), None);
+        loop {
+            let query = Query::Names { database, prefix: prefix.to_vec(), after: after.clone(), listing };
+            let names: Vec<_> = match self.client()?.read_at(place, query).await {
+                Ok(Answer::Names { names, listing: next }) => {
+                    listing = next;
+                    names.into_iter().map(KeyBytes::into_vec).collect()
                 }
-                return Ok(page.pop());
+                Ok(Answer::NoListing) => {
+                    self.give_back(take(&mut found).iter().map(bytes).sum());
+                    (after, listing) = (Vec::new(), None);
+                    continue;
+                }
+                Ok(_) => return Err(unexpected()),
+                // A program of level 1 reads each page at its own moment. A newer leader doesn't have this listing.
+                Err(error) if error.is_unfinished() && database == Database::FIRST => {
+                    let (entries, more) =
+                        self.client()?.page_of(place.partition, prefix.to_vec(), after).await?;
+                    listing = more.then_some(0);
+                    entries.into_iter().map(|(name, _)| name).collect()
+                }
+                Err(error) => return Err(error),
+            };
+            after = names.last().cloned().unwrap_or_default();
+            for name in names.into_iter().filter(|name| glob::matches(pattern, name)) {
+                self.count(bytes(&name))?;
+                found.push(name);
             }
-            chosen -= keys;
+            if listing.is_none() {
+                return Ok(found);
+            }
         }
-        Ok(None)
+    }
+
+    /// The level of a partition, and the sizes of its databases.
+    pub(super) async fn sizes_of(&self, place: PartitionRef) -> Result<(Level, Vec<DatabaseSize>), Error> {
+        let answer = match self.client()?.read_at(place, Query::Sizes).await {
+            Err(error) if error.is_unfinished() => self.client()?.read_at(place, Query::Contents).await,
+            answer => answer,
+        };
+        match answer? {
+            Answer::Sizes { level, sizes } => Ok((level, sizes)),
+            Answer::Contents { keys, .. } => Ok((Level::ONE, vec![DatabaseSize { keys, expiring: 0 }])),
+            _ => Err(unexpected()),
+        }
+    }
+
+    async fn sizes(&self) -> Result<Sizes, Error> {
+        let ask = |place| async move { self.sizes_of(place).await.map(|(_, sizes)| (place, sizes)) };
+        let places = self.partitions(0).await?;
+        stream::iter(places.into_iter().map(ask)).buffered(PARALLEL_PARTITIONS).try_collect().await.map(Sizes)
+    }
+
+    async fn random_key(&self, database: Database) -> Result<Option<Vec<u8>>, Error> {
+        let mut places: Vec<_> = self.sizes().await?.of(database).collect();
+        // A partition may have lost its keys since.
+        loop {
+            let Ok(&(place, _)) = places.choose_weighted(&mut rand::rng(), |(_, size)| size.keys) else {
+                return Ok(None);
+            };
+            for from in [rand::random(), 0] {
+                if let Some(key) = self.page(place, database, from, 1, None).await?.0.pop() {
+                    return Ok(Some(key));
+                }
+            }
+            places.retain(|(other, _)| other.partition != place.partition);
+        }
+    }
+
+    /// The name of any key that a partition has in a database; `None`: in any.
+    async fn any_name(&self, place: PartitionRef, only: Option<Database>) -> Result<Option<Vec<u8>>, Error> {
+        let mut database = only.unwrap_or_default();
+        loop {
+            let name = self.page(place, database, 0, 1, None).await?.0.pop();
+            if name.is_some() || only.is_some() {
+                return Ok(name);
+            }
+            let (_, sizes) = self.sizes_of(place).await?;
+            let Some((used, _)) = Database::all().zip(sizes).find(|(_, size)| size.keys > 0) else {
+                return Ok(None);
+            };
+            database = used;
+        }
     }
 
     /// Deletes the keys of each partition at once.
-    async fn flush(&self) -> Result<Reply, Failure> {
+    async fn flush(&self, database: Option<Database>) -> Result<Reply, Failure> {
         let clear = |place| async move {
-            let (mut keys, _) = self.page(place, 0, 1, None).await?;
-            let Some(key) = keys.pop() else { return Ok(Reply::Integer(0)) };
+            let Some(key) = self.any_name(place, database).await? else { return Ok(Reply::Integer(0)) };
+            if database != Some(Database::FIRST) {
+                match self.client()?.write(Operation::Flush { key: key.clone(), database }).await {
+                    // The partition has only the first database.
+                    Err(error) if error.is_unfinished() && database.is_none() => {}
+                    result => return result.map(|_| Reply::OK),
+                }
+            }
             self.client()?.write(Operation::Clear { key }).await.map(|_| Reply::OK)
         };
         let places = self.partitions(0).await?;

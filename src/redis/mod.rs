@@ -39,6 +39,9 @@ mod channels;
 mod clients;
 mod commands;
 mod connection;
+#[cfg(test)]
+mod database_tests;
+mod databases;
 mod everything;
 mod glob;
 mod lines;

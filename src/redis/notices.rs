@@ -19,14 +19,16 @@ use tokio::time::sleep;
 use super::channels::{Channels, nobody};
 use crate::client::{Client, PartitionRef};
 use crate::id::PartitionId;
-use crate::state_machine::KeyEvent;
 use crate::state_machine::logged::Kind;
+use crate::state_machine::{Key, KeyEvent, Watch};
 use crate::wire::{ChannelMessage, Rpc};
 
 /// The names of all channels for events begin so.
 pub(super) const PREFIX: &[u8] = b"__key";
 /// Pause before a partition that did not answer is asked again.
 const PAUSE: Duration = Duration::from_millis(200);
+/// For this long, a partition whose leader runs a program of level 1 is asked only about the first database.
+const OLDER_PAUSE: Duration = Duration::from_secs(1);
 /// The classes of events, as Redis writes them; `A` stands for all but the last one.
 const CLASSES: &str = "g$lshzxetdn";
 
@@ -78,7 +80,7 @@ fn named(event: KeyEvent) -> (&'static str, char) {
 
 /// The messages about an event: to the channel of its key, and to that of its name.
 pub(super) fn messages(
-    key: &[u8],
+    key: &Key,
     event: KeyEvent,
     selected: Option<&Selection>,
 ) -> impl Iterator<Item = ChannelMessage> {
@@ -86,12 +88,12 @@ pub(super) fn messages(
     let selects =
         |flag| selected.is_none_or(|selected| selected.0.contains(class) && selected.0.contains(flag));
     let message = |kind: &str, about: &[u8], message: &[u8]| ChannelMessage {
-        channel: Bytes::from([b"__key", kind.as_bytes(), b"@0__:", about].concat()),
+        channel: Bytes::from([format!("__key{kind}@{}__:", key.database).as_bytes(), about].concat()),
         message: Bytes::copy_from_slice(message),
         sharded: false,
     };
-    let by_key = selects('K').then(|| message("space", key, name.as_bytes()));
-    let by_name = selects('E').then(|| message("event", name.as_bytes(), key));
+    let by_key = selects('K').then(|| message("space", &key.name, name.as_bytes()));
+    let by_name = selects('E').then(|| message("event", name.as_bytes(), &key.name));
     [by_key, by_name].into_iter().flatten()
 }
 
@@ -122,9 +124,12 @@ async fn listen<R: Rpc>(client: &Client<R>, channels: &Channels) {
 
 /// Tells what happens in one partition. `missing`: how many partitions have not begun.
 async fn follow<R: Rpc>(client: &Client<R>, place: PartitionRef, channels: &Channels, missing: &AtomicUsize) {
-    let mut position = None;
+    let (mut position, mut older_until) = (None, client.now());
     loop {
-        match client.events_at(place, position).await {
+        let is_older = client.now() < older_until;
+        let watch =
+            if is_older { |after| Watch::Events { after } } else { |after| Watch::AllEvents { after } };
+        match client.events_at(place, position, watch).await {
             Ok((next, events)) => {
                 if position.is_none() && next.is_some() && missing.fetch_sub(1, Ordering::Relaxed) == 1 {
                     channels.has_events.send_replace(true);
@@ -134,6 +139,7 @@ async fn follow<R: Rpc>(client: &Client<R>, place: PartitionRef, channels: &Chan
                     channels.tell(&key, event);
                 }
             }
+            Err(error) if error.is_unfinished() => older_until = client.now() + OLDER_PAUSE,
             Err(_) if client.known_view().await.is_ok_and(|view| view.swarm != place.swarm) => return,
             Err(_) => sleep(PAUSE).await,
         }
@@ -159,7 +165,8 @@ mod tests {
     fn an_event_goes_to_the_channels_that_are_selected() {
         let told = |flags: Option<&str>| {
             let selection = flags.map(|flags| Selection::read(flags.as_bytes()).unwrap());
-            let messages = messages(b"k", KeyEvent::Expired, selection.as_ref());
+            let key = "k".into();
+            let messages = messages(&key, KeyEvent::Expired, selection.as_ref());
             messages
                 .map(|it| format!("{} {}", it.channel.escape_ascii(), it.message.escape_ascii()))
                 .collect::<Vec<_>>()

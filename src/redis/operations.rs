@@ -8,12 +8,11 @@ use super::plan::Plan;
 use super::reply::Reply;
 use super::transaction::Transaction;
 use super::update::{Slot, Update};
-use crate::client::Committed;
-use crate::state_machine::{Change, Operation};
+use crate::state_machine::{Change, Key};
 
 impl Transaction {
     /// The change of each key. `None`: the commands must run over what was read, or lose nothing by that.
-    pub(super) fn operations(&self) -> Option<BTreeMap<Vec<u8>, Change>> {
+    pub(super) fn operations(&self) -> Option<BTreeMap<Key, Change>> {
         let updates: Vec<_> = self.steps.iter().map(|step| step.updates()).collect::<Option<_>>()?;
         let updates = || updates.iter().copied().flatten();
         if !self.watched.is_empty() || updates().all(|update| operation(update).is_none()) {
@@ -21,7 +20,7 @@ impl Transaction {
         }
         let mut changes = BTreeMap::new();
         // A partition changes a key once in a transaction.
-        let mut add = |key: &Vec<u8>, change| changes.insert(key.clone(), change).is_none().then_some(());
+        let mut add = |key: &Key, change| changes.insert(key.clone(), change).is_none().then_some(());
         for update in updates() {
             if let Some((key, change)) = operation(update) {
                 add(key, change)?;
@@ -38,10 +37,10 @@ impl Transaction {
     }
 
     /// The answers of the commands, when their [`Transaction::operations`] are committed.
-    pub(super) fn answers_to(&self, committed: &Committed) -> Vec<Reply> {
+    pub(super) fn answers_to(&self, results: &BTreeMap<Key, i64>) -> Vec<Reply> {
         let answer = |update: &Update| match operation(update) {
             // For a delete, the number of keys that it has found.
-            Some((key, _)) => committed.sum(key).map_or(Reply::Nil, Reply::Integer),
+            Some((key, _)) => results.get(key).copied().map_or(Reply::Nil, Reply::Integer),
             None => unread(update).0,
         };
         let answers = self.steps.iter().map(|step| match &**step {
@@ -55,12 +54,10 @@ impl Transaction {
 }
 
 /// The change that does what a command does, and whose result is its answer.
-fn operation(update: &Update) -> Option<(&Vec<u8>, Change)> {
-    match update.shortcut()? {
-        Operation::Delete { key } => Some((key, Change::Delete { token: None })),
-        Operation::Increment { key, by } => Some((key, Change::Increment { by: *by })),
-        _ => None,
-    }
+fn operation(update: &Update) -> Option<(&Key, Change)> {
+    let change =
+        update.shortcut().filter(|it| matches!(it, Change::Delete { .. } | Change::Increment { .. }))?;
+    Some((update.keys().first()?, change.clone()))
 }
 
 /// Runs a command on keys that were not read.

@@ -117,17 +117,17 @@ async fn commands_with_more_keys_than_a_transaction_still_work() {
 async fn after_a_failed_select_no_command_uses_data() {
     let client = Net::new().client();
     said(&client, &["set precious 1"]).await;
-    for select in ["select 1", "select x", "select"] {
+    for select in ["select 16", "select x", "select"] {
         for command in ["flushdb", "get precious", "del precious", "watch k", "eval return 0", "rt.lock l me"]
         {
             let said = said(&client, &[select, "ping", command]).await;
             assert!(said.contains("|+PONG|-ERR SELECT has failed"), "{select}, {command}: {said}");
         }
     }
-    let said_in_multi = said(&client, &["multi", "select 1", "del precious", "exec"]).await;
+    let said_in_multi = said(&client, &["multi", "select 16", "del precious", "exec"]).await;
     assert!(said_in_multi.contains("out of range|-ERR SELECT has failed"), "{said_in_multi}");
     for way_back in ["select 0", "reset"] {
-        assert!(said(&client, &["select 1", way_back, "get precious"]).await.ends_with("|$1|1|"));
+        assert!(said(&client, &["select 16", way_back, "get precious"]).await.ends_with("|$1|1|"));
     }
 }
 

@@ -8,9 +8,9 @@ use super::lock::LockCommand;
 use super::reply::Reply;
 use super::scripts::{Invocation, ScriptCommand};
 use super::sentinel::Sentinel;
-use super::transaction::{Transaction, Watched};
+use super::transaction::{HasRun, Transaction, Watched};
 use super::update::Update;
-use crate::state_machine::Kind;
+use crate::state_machine::{Database, Key, Kind};
 use crate::wire::ChannelMessage;
 
 /// What is to be done for a command.
@@ -26,8 +26,8 @@ pub(super) enum Plan {
     Everything(Everything),
     /// Note the versions that these keys have now.
     Watch(Watched),
-    /// Do all of it at one moment, or nothing.
-    Transaction(Arc<Transaction>),
+    /// Do all of it at one moment, or nothing. Note if it `has_run`.
+    Transaction { transaction: Arc<Transaction>, has_run: HasRun },
     /// Run a script, as a transaction.
     Script(Invocation),
     /// Look for scripts, or change which ones are known.
@@ -43,6 +43,7 @@ pub(super) enum Plan {
 pub(super) enum Everything {
     /// One page of the keys.
     Scan {
+        database: Database,
         cursor: u64,
         count: usize,
         pattern: Option<Vec<u8>>,
@@ -51,13 +52,14 @@ pub(super) enum Everything {
     },
     /// The keys that fit a pattern.
     Keys {
+        database: Database,
         pattern: Vec<u8>,
     },
-    RandomKey,
+    RandomKey(Database),
     /// The number of keys.
-    Size,
-    /// Delete all keys.
-    Flush,
+    Size(Database),
+    /// Delete the keys of a database; `None`: of all.
+    Flush(Option<Database>),
     /// This text, and the sections that only nodes know.
     Info {
         text: String,
@@ -79,7 +81,7 @@ pub(super) enum Everything {
 impl Plan {
     /// A plan for one key.
     pub(super) fn one(
-        key: Vec<u8>,
+        key: Key,
         run: impl Fn(&mut super::update::Slot) -> Reply + Send + Sync + 'static,
     ) -> Self {
         Self::Update(Update::one(key, run))
@@ -87,7 +89,7 @@ impl Plan {
 
     /// A plan for one key whose value must be of a certain kind.
     pub(super) fn typed(
-        key: Vec<u8>,
+        key: Key,
         run: impl Fn(&mut super::update::Slot) -> Result<Reply, Reply> + Send + Sync + 'static,
     ) -> Self {
         Self::Update(Update::typed(key, run))
@@ -95,7 +97,7 @@ impl Plan {
 
     /// A plan that only reads one key.
     pub(super) fn read(
-        key: Vec<u8>,
+        key: Key,
         run: impl Fn(&super::update::Slot) -> Result<Reply, Reply> + Send + Sync + 'static,
     ) -> Self {
         Self::Update(Update::read(key, run))
@@ -126,7 +128,7 @@ impl Plan {
     }
 
     /// The keys of its functions.
-    pub(super) fn keys(&self) -> impl Iterator<Item = &Vec<u8>> {
+    pub(super) fn keys(&self) -> impl Iterator<Item = &Key> {
         self.updates().into_iter().flatten().flat_map(Update::keys)
     }
 }

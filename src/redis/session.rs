@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use rand::RngExt;
@@ -13,11 +13,12 @@ use tokio::sync::watch;
 use super::budget::{Budget, Share, no_memory};
 use super::channels::{Channels, Subscriber};
 use super::clients::Descriptions;
+use super::databases::Selected;
 use super::lines::Lines;
 use super::reply::{Protocol, Reply};
 use super::request::{ARGUMENT_BYTES, MAX_COMMAND_BYTES};
 use super::scripts::Scripts;
-use super::transaction::Watched;
+use super::transaction::{HasRun, Watched};
 use crate::access::AccessList;
 use crate::client::Bearer;
 use crate::net::Ticket;
@@ -74,6 +75,8 @@ pub(super) struct Shared {
     pub(super) lines: Arc<Lines>,
     pub(super) channels: Arc<Channels>,
     pub(super) scripts: Scripts,
+    /// The swarm is known to have the level for all databases.
+    pub(super) has_databases: AtomicBool,
     next_id: AtomicU64,
     /// The latest time that a client was told.
     unix_ms: AtomicU64,
@@ -100,6 +103,7 @@ impl Shared {
             budget,
             lines: Arc::default(),
             scripts: Scripts::default(),
+            has_databases: AtomicBool::new(false),
             next_id: AtomicU64::new(1),
             unix_ms: AtomicU64::new(0),
         }
@@ -170,8 +174,11 @@ pub(super) struct Session {
     pub(super) watched_memory: Share,
     /// Memory of transactions that were planned, and are not answered yet.
     pub(super) running: Vec<Share>,
-    /// Its last `SELECT` has failed.
-    pub(super) lacks_database: bool,
+    pub(super) selected: Selected,
+    /// What the last `EXEC` selects, if it turns out to have run.
+    pub(super) selecting: Option<(Selected, HasRun)>,
+    /// Why it can select only the first database, as the swarm has last answered.
+    pub(super) no_databases: Option<Reply>,
     /// While the client listens to channels.
     pub(super) subscriber: Option<Subscriber>,
     /// Close the connection after the next answer.
@@ -184,7 +191,9 @@ impl Session {
             id: shared.next_id.fetch_add(1, Ordering::Relaxed),
             watched_memory: shared.budget.share(),
             running: Vec::new(),
-            lacks_database: false,
+            selected: Selected::default(),
+            selecting: None,
+            no_databases: None,
             shared,
             peer,
             local,
@@ -255,7 +264,7 @@ impl Session {
         self.queue = None;
         self.unwatch();
         self.subscriber = None;
-        self.lacks_database = false;
+        self.selected = Selected::default();
     }
 
     /// Stops watching keys, and returns them.

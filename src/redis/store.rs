@@ -19,7 +19,9 @@ use super::session::Shared;
 use super::transaction::{Effects, Read, Transaction, Watched};
 use super::update::{Slot, Update, answer_of};
 use crate::client::{Client, Error, LimitError, Outcome, TransactionError, failure};
-use crate::state_machine::{self, Abort, Entry, MAX_PART_BYTES, MAX_TRANSACTION_KEYS, Operation, Transacted};
+use crate::state_machine::{
+    self, Abort, Entry, Key, MAX_PART_BYTES, MAX_TRANSACTION_KEYS, Operation, Transacted,
+};
 use crate::time::Timestamp;
 use crate::wire::Rpc;
 
@@ -140,8 +142,10 @@ impl<'a, R: Rpc> Store<'a, R> {
             Plan::Answer(reply) => return Ok(reply.clone()),
             Plan::Update(_) | Plan::Script(_) => self.transact_one(&plan).await?,
             Plan::Watch(watched) => self.watch(watched).await?,
-            Plan::Transaction(transaction) => {
-                self.transact(transaction).await?.map_or(Reply::NilArray, Reply::Array)
+            Plan::Transaction { transaction, has_run } => {
+                let replies = self.transact(transaction).await?;
+                has_run.get_or_init(|| replies.is_some());
+                replies.map_or(Reply::NilArray, Reply::Array)
             }
             Plan::Scripts(command) => return Ok(self.script_command(command).await),
             Plan::Split { parts, join } if parts.len() > MAX_TRANSACTION_KEYS => {
@@ -192,8 +196,8 @@ impl<'a, R: Rpc> Store<'a, R> {
     }
 
     async fn carry_out(&self, update: &Update) -> Result<Option<Reply>, Error> {
-        if let Some(shortcut) = update.shortcut()
-            && let Some(reply) = answer_of(&self.client()?.write(shortcut.clone()).await?)
+        if let Some(shortcut) = update.operation()
+            && let Some(reply) = answer_of(&self.client()?.write(shortcut).await?)
         {
             return Ok(Some(reply));
         }
@@ -212,10 +216,10 @@ impl<'a, R: Rpc> Store<'a, R> {
         };
         match operation {
             Some(operation) => write(&self.client()?, operation).await.map(|()| Some(reply)),
-            None if self.is_contended(key) => Ok(None),
+            None if self.is_contended(&key.name) => Ok(None),
             None => match Box::pin(self.try_once(update, key)).await {
                 Err(Error::Conflict { .. } | Error::Locked) => {
-                    self.client.note_contended(key);
+                    self.client.note_contended(&key.name);
                     Ok(None)
                 }
                 result => result.map(Some),
@@ -225,7 +229,7 @@ impl<'a, R: Rpc> Store<'a, R> {
 
     /// Runs the function of a command on what its key holds now. `Conflict` or `Locked`: another client was
     /// faster, or goes first.
-    async fn try_once(&self, update: &Update, key: &[u8]) -> Result<Reply, Error> {
+    async fn try_once(&self, update: &Update, key: &Key) -> Result<Reply, Error> {
         let client = self.retry()?.client();
         let mut slot = Slot::read(self.read_one(key).await?);
         let read = slot.bytes();
@@ -234,7 +238,7 @@ impl<'a, R: Rpc> Store<'a, R> {
         let answer = reply.memory();
         let mut result = self.count(answer);
         if result.is_ok() {
-            result = write(&client, slot.into_operation(key.to_vec())).await;
+            result = write(&client, slot.into_operation(key.clone())).await;
             if result.is_err() {
                 self.give_back(answer);
             }
@@ -243,22 +247,25 @@ impl<'a, R: Rpc> Store<'a, R> {
         result.map(|()| reply)
     }
 
-    pub(super) async fn read_all(&self, keys: Vec<Vec<u8>>) -> Result<Read, Error> {
+    pub(super) async fn read_all(&self, keys: Vec<Key>) -> Result<Read, Error> {
         let entries =
             keys.into_iter().map(|key| async move { self.read_one(&key).await.map(|entry| (key, entry)) });
         stream::iter(entries).buffer_unordered(PARALLEL_KEYS).try_collect().await
     }
 
-    async fn read_one(&self, key: &[u8]) -> Result<Option<Entry>, Error> {
+    async fn read_one(&self, key: &Key) -> Result<Option<Entry>, Error> {
         loop {
-            let entry = self.client()?.get(key).await?;
+            let entry = self.client()?.get_in(key.clone()).await?;
             self.count(entry.as_ref().map_or(0, |entry| entry.value.len()))?;
-            let Some(due) = entry.as_ref().filter(|entry| entry.ttl_ms == Some(0)) else {
+            if entry.as_ref().is_none_or(|entry| entry.ttl_ms != Some(0)) {
                 return Ok(entry);
-            };
-            self.give_back(due.value.len());
+            }
+            let mut due = Slot::read(entry);
+            self.give_back(due.bytes());
+            due.depend();
+            due.delete();
             // Its time is over, but no command has removed it yet. This one does, so that no later read finds it.
-            match Box::pin(self.client()?.compare_and_delete(key, due.version)).await {
+            match Box::pin(write(&self.client()?, due.into_operation(key.clone()))).await {
                 Err(Error::Conflict { version: Some(_) }) => {}
                 // On a full disk, or for a client that may only read, it stays a while, but its time is over all the same.
                 Ok(()) | Err(Error::Conflict { version: None } | Error::StorageFull | Error::Denied(_)) => {
@@ -324,7 +331,7 @@ impl<'a, R: Rpc> Store<'a, R> {
     }
 
     /// What was read is no longer needed.
-    fn give_back(&self, bytes: usize) {
+    pub(super) fn give_back(&self, bytes: usize) {
         self.memory.resize(self.memory.bytes() - bytes);
     }
 }
@@ -338,6 +345,9 @@ async fn write<R: Rpc>(client: &Client<R>, operation: Option<Operation>) -> Resu
         | state_machine::Reply::Transaction(Transacted::Committed { .. }) => Ok(()),
         state_machine::Reply::Transaction(Transacted::Aborted(Abort::Condition { found, .. })) => {
             Err(Error::Conflict { version: found })
+        }
+        state_machine::Reply::Transaction(Transacted::Aborted(Abort::Fenced { current, .. })) => {
+            Err(Error::Fenced { current })
         }
         other => Err(failure(&other)),
     }

@@ -18,14 +18,17 @@ use super::reply::Reply;
 use super::scripts::{Engine, Invocation};
 use super::update::{Slot, Update};
 use crate::id::Version;
-use crate::state_machine::{Change, Condition, Entry, MAX_KEY_BYTES};
+use crate::state_machine::{Change, Condition, Entry, Key, MAX_KEY_BYTES};
 use crate::wire::ChannelMessage;
 
 /// The version of a key when a client began to watch it, once that is known; `None`: absent.
 pub(super) type Seen = Arc<OnceLock<Option<Version>>>;
 
+/// Whether a transaction has run, or a watched key had changed. Stays empty after an error.
+pub(super) type HasRun = Arc<OnceLock<bool>>;
+
 /// The keys that a client watches.
-pub(super) type Watched = BTreeMap<Vec<u8>, Seen>;
+pub(super) type Watched = BTreeMap<Key, Seen>;
 
 /// Commands that run together: those between `MULTI` and `EXEC`, neighbours in a pipeline, or one on several keys.
 #[derive(Debug)]
@@ -39,7 +42,7 @@ pub(super) struct Transaction {
 }
 
 /// What was read for a transaction; `None`: the key is absent.
-pub(super) type Read = BTreeMap<Vec<u8>, Option<Entry>>;
+pub(super) type Read = BTreeMap<Key, Option<Entry>>;
 
 /// Most bytes of what the keys of a transaction hold, and its commands answer.
 const MAX_BYTES: usize = 64 * 1024 * 1024;
@@ -51,7 +54,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_millis(200);
 /// What commands on another thread ask their connection, and where the answer goes.
 #[derive(Debug)]
 pub(super) enum Question {
-    Keys(Vec<Vec<u8>>, SyncSender<Read>),
+    Keys(Vec<Key>, SyncSender<Read>),
     Swarm(Everything, SyncSender<Reply>),
 }
 
@@ -59,7 +62,7 @@ pub(super) enum Question {
 #[derive(Debug)]
 pub(super) enum Unfinished {
     /// These keys must be read, too.
-    Missing(Vec<Vec<u8>>),
+    Missing(Vec<Key>),
     /// They read, write and answer more than [`MAX_BYTES`], or cannot be merged.
     TooMuch,
     /// They need an engine, or nobody waits for the result any more.
@@ -71,8 +74,8 @@ pub(super) enum Unfinished {
 pub(super) struct Effects {
     /// Of each command.
     pub(super) replies: Vec<Reply>,
-    pub(super) conditions: Vec<(Vec<u8>, Condition)>,
-    pub(super) changes: Vec<(Vec<u8>, Change)>,
+    pub(super) conditions: Vec<(Key, Condition)>,
+    pub(super) changes: Vec<(Key, Change)>,
     /// Messages that scripts have sent, each with the number of its command.
     pub(super) messages: Vec<(usize, ChannelMessage)>,
     /// Approximate memory of all this.
@@ -112,14 +115,14 @@ impl Transaction {
         keys.next().is_some_and(|first| keys.all(|key| key == first))
     }
 
-    /// The key at which it waits for others like it: its first one, or the hash of a script that declares none. `None`: it
+    /// The name at which it waits for others like it: that of its first key, or the hash of a script that declares none. `None`: it
     /// cannot run with others, as it watches keys.
     pub(super) fn line(&self) -> Option<Vec<u8>> {
         let first = |step: &Arc<Plan>| match &**step {
             Plan::Script(script) => {
                 Some(script.keys.first().cloned().unwrap_or_else(|| script.hash.to_string().into_bytes()))
             }
-            step => step.keys().next().cloned(),
+            step => step.keys().next().map(|key| key.name.clone()),
         };
         let key = self.steps.iter().find_map(first)?;
         (self.watched.is_empty() && (1..=MAX_KEY_BYTES).contains(&key.len())).then_some(key)
@@ -134,10 +137,12 @@ impl Transaction {
     }
 
     /// The keys that scripts declare, as far as they can be keys. A script that finds them there runs only once.
-    pub(super) fn declared_keys(&self) -> Vec<Vec<u8>> {
-        let keys = self.scripts().into_iter().flat_map(|script| &script.keys);
-        let keys: BTreeSet<_> = keys.filter(|key| (1..=MAX_KEY_BYTES).contains(&key.len())).collect();
-        keys.into_iter().cloned().collect()
+    pub(super) fn declared_keys(&self) -> Vec<Key> {
+        let keys = self.scripts().into_iter().flat_map(|script| {
+            let names = script.keys.iter().filter(|name| (1..=MAX_KEY_BYTES).contains(&name.len()));
+            names.map(|name| script.database.key(name.clone()))
+        });
+        keys.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Runs all commands on what was read. Scripts and much work need an engine.
@@ -193,8 +198,8 @@ impl Transaction {
 
     /// The conditions that the watched keys have not changed. `None`: one has, or could not be read when the client
     /// began to watch it.
-    pub(super) fn unchanged(&self, read: &Read) -> Option<Vec<(Vec<u8>, Condition)>> {
-        let condition = |(key, seen): (&Vec<u8>, &Seen)| {
+    pub(super) fn unchanged(&self, read: &Read) -> Option<Vec<(Key, Condition)>> {
+        let condition = |(key, seen): (&Key, &Seen)| {
             let seen = *seen.get()?;
             let is_same = |entry: &Option<Entry>| entry.as_ref().map(|entry| entry.version) == seen;
             let condition = seen.map_or(Condition::Absent, Condition::Version);
@@ -216,7 +221,7 @@ pub(super) struct View<'a> {
     is_late: bool,
     /// A command has depended on a key that was not read.
     pub(super) is_missing: bool,
-    pub(super) slots: BTreeMap<Vec<u8>, Slot>,
+    pub(super) slots: BTreeMap<Key, Slot>,
     /// Memory of what the keys hold that the commands have seen or written, each key once, and of messages.
     pub(super) held: usize,
     /// Memory of all answers.
@@ -264,7 +269,7 @@ impl View<'_> {
             Plan::Everything(_)
             | Plan::Scripts(_)
             | Plan::Watch(_)
-            | Plan::Transaction(_)
+            | Plan::Transaction { .. }
             | Plan::Lock(_) => Reply::Nil,
         }
     }
@@ -292,20 +297,20 @@ impl View<'_> {
         reply
     }
 
-    fn is_unknown(&self, key: &[u8]) -> bool {
+    fn is_unknown(&self, key: &Key) -> bool {
         !self.slots.contains_key(key) && !self.read.contains_key(key)
     }
 
     /// Whether a command depends on a key that is unknown. Tries it on copies.
     fn needs_reading(&self, update: &Update) -> bool {
-        let copy = |key: &Vec<u8>| self.slots.get(key).cloned().unwrap_or_else(|| self.as_read(key));
+        let copy = |key: &Key| self.slots.get(key).cloned().unwrap_or_else(|| self.as_read(key));
         let mut slots: Vec<_> = update.keys().iter().map(copy).collect();
         update.run(&mut slots);
         slots.iter().any(Slot::is_missing)
     }
 
     /// Lets the connection read those of the keys that are unknown.
-    fn fetch<'k>(&mut self, keys: impl Iterator<Item = &'k Vec<u8>>) {
+    fn fetch<'k>(&mut self, keys: impl Iterator<Item = &'k Key>) {
         let Some(connection) = self.connection else { return };
         let keys: BTreeSet<_> = keys.filter(|key| self.is_unknown(key)).cloned().collect();
         if keys.is_empty() {
@@ -331,7 +336,7 @@ impl View<'_> {
     }
 
     /// The key as it is now. It no longer counts.
-    fn take(&mut self, key: &[u8]) -> Slot {
+    fn take(&mut self, key: &Key) -> Slot {
         if let Some(slot) = self.slots.remove(key) {
             self.held = self.held.saturating_sub(slot.bytes());
             return slot;
@@ -339,7 +344,7 @@ impl View<'_> {
         self.as_read(key)
     }
 
-    fn as_read(&self, key: &[u8]) -> Slot {
+    fn as_read(&self, key: &Key) -> Slot {
         self.read.get(key).map_or_else(Slot::default, |entry| Slot::read(entry.clone()))
     }
 }

@@ -10,7 +10,7 @@ use std::fmt;
 
 use super::reply::Reply;
 use crate::id::{FencingToken, Version};
-use crate::state_machine::{self, Condition, Entry, Kind, Operation, Part};
+use crate::state_machine::{self, Abort, Condition, Entry, Key, Kind, Operation, Part, Transacted};
 
 /// A key, as a command sees and changes it.
 #[derive(Debug, Clone, Default)]
@@ -200,14 +200,12 @@ impl Slot {
     }
 
     /// What changes the key as the command did, if it still is as it was read. `None`: nothing changed.
-    pub(super) fn into_operation(self, key: Vec<u8>) -> Option<Operation> {
+    pub(super) fn into_operation(self, key: Key) -> Option<Operation> {
         let change = self.change?;
-        if self.value.is_some() && (self.kind != Kind::String || change == Change::Ttl) {
-            let conditions = self.condition().map(|condition| (key.clone().into(), condition.into()));
-            let changes = vec![(key.into(), self.into_change()?.into())];
-            let part = Part { conditions: conditions.into_iter().collect(), changes };
-            return Some(Operation::Transact { part });
+        if !key.is_plain() || (self.value.is_some() && (self.kind != Kind::String || change == Change::Ttl)) {
+            return Some(transact(key, self.condition(), self.into_change()?));
         }
+        let key = key.name;
         if let Some(token) = self.token {
             let ttl_ms = self.ttl_ms;
             return Some(match self.value {
@@ -231,6 +229,12 @@ impl Slot {
     }
 }
 
+/// Changes one key in any database.
+fn transact(key: Key, condition: Option<Condition>, change: state_machine::Change) -> Operation {
+    let conditions = condition.map(|condition| (key.clone(), condition.into())).into_iter().collect();
+    Operation::Transact { part: Part { conditions, changes: vec![(key, change.into())] } }
+}
+
 /// What makes the one value out of the other: beginning and end that they share stay.
 fn splice(before: &[u8], after: &[u8]) -> state_machine::Change {
     let same = |pair: &(&u8, &u8)| pair.0 == pair.1;
@@ -249,10 +253,10 @@ type Function = Box<dyn Fn(&mut [Slot]) -> Reply + Send + Sync>;
 /// What a command does with the keys that it names: all of it, or nothing.
 pub(super) struct Update {
     // Invariant: distinct.
-    keys: Vec<Vec<u8>>,
+    keys: Vec<Key>,
     run: Function,
-    /// One operation that does the same, without reading first.
-    shortcut: Option<Box<Operation>>,
+    /// One change that does the same, without reading first.
+    shortcut: Option<state_machine::Change>,
     only_reads: bool,
     /// How often it may go through each byte of what the keys hold.
     passes: usize,
@@ -260,13 +264,13 @@ pub(super) struct Update {
 
 impl Update {
     /// A function of one key.
-    pub(super) fn one(key: Vec<u8>, run: impl Fn(&mut Slot) -> Reply + Send + Sync + 'static) -> Self {
+    pub(super) fn one(key: Key, run: impl Fn(&mut Slot) -> Reply + Send + Sync + 'static) -> Self {
         Self::several(vec![key], move |slots| run(&mut slots[0]))
     }
 
     /// The same for a function that needs a certain kind of value. `Err`: the answer if it finds another one.
     pub(super) fn typed(
-        key: Vec<u8>,
+        key: Key,
         run: impl Fn(&mut Slot) -> Result<Reply, Reply> + Send + Sync + 'static,
     ) -> Self {
         Self::one(key, move |slot| run(slot).unwrap_or_else(|refusal| refusal))
@@ -274,7 +278,7 @@ impl Update {
 
     /// The same for a function that changes nothing.
     pub(super) fn read(
-        key: Vec<u8>,
+        key: Key,
         run: impl Fn(&Slot) -> Result<Reply, Reply> + Send + Sync + 'static,
     ) -> Self {
         Self { only_reads: true, ..Self::typed(key, move |slot| run(slot)) }
@@ -286,15 +290,15 @@ impl Update {
 
     /// A function of several keys, which must be distinct.
     pub(super) fn several(
-        keys: Vec<Vec<u8>>,
+        keys: Vec<Key>,
         run: impl Fn(&mut [Slot]) -> Reply + Send + Sync + 'static,
     ) -> Self {
         Self { keys, run: Box::new(run), shortcut: None, only_reads: false, passes: 1 }
     }
 
-    /// The same, by one operation: [`answer_of`] must translate its reply to that of the function.
-    pub(super) fn or(self, shortcut: Operation) -> Self {
-        Self { shortcut: Some(Box::new(shortcut)), ..self }
+    /// The same, by one change of its key: [`answer_of`] must translate the reply to that of the function.
+    pub(super) fn or(self, shortcut: state_machine::Change) -> Self {
+        Self { shortcut: Some(shortcut), ..self }
     }
 
     /// The same function, which goes through what the keys hold up to so many times.
@@ -302,7 +306,7 @@ impl Update {
         Self { passes: passes.max(1), ..self }
     }
 
-    pub(super) fn keys(&self) -> &[Vec<u8>] {
+    pub(super) fn keys(&self) -> &[Key] {
         &self.keys
     }
 
@@ -310,8 +314,20 @@ impl Update {
         self.passes
     }
 
-    pub(super) fn shortcut(&self) -> Option<&Operation> {
-        self.shortcut.as_deref()
+    pub(super) fn shortcut(&self) -> Option<&state_machine::Change> {
+        self.shortcut.as_ref()
+    }
+
+    /// The operation that makes its shortcut.
+    pub(super) fn operation(&self) -> Option<Operation> {
+        use state_machine::Change::{Delete, Expire, Increment};
+        let (shortcut, key) = (self.shortcut.clone()?, self.keys.first()?.clone());
+        Some(match shortcut {
+            Delete { token: None } if key.is_plain() => Operation::Delete { key: key.name },
+            Increment { by } if key.is_plain() => Operation::Increment { key: key.name, by },
+            Expire { ttl_ms } if key.is_plain() => Operation::Expire { key: key.name, ttl_ms },
+            change => transact(key, None, change),
+        })
     }
 
     /// Runs the function on the keys, in their order.
@@ -336,7 +352,13 @@ pub(super) fn answer_of(reply: &state_machine::Reply) -> Option<Reply> {
         Applied::Incremented { value, .. } => Some(Reply::Integer(*value)),
         Applied::Deleted { existed } => Some(Reply::Integer(i64::from(*existed))),
         Applied::Written { .. } => Some(Reply::Integer(1)),
-        Applied::NotFound => Some(Reply::Integer(0)),
+        // Only a new time to live has no result.
+        Applied::Transaction(Transacted::Committed { results }) => {
+            Some(Reply::Integer(results.first().copied().unwrap_or(1)))
+        }
+        Applied::NotFound | Applied::Transaction(Transacted::Aborted(Abort::Unfit { .. })) => {
+            Some(Reply::Integer(0))
+        }
         _ => None,
     }
 }

@@ -615,6 +615,7 @@ impl Driver {
         if now < self.next_active_tick() {
             return;
         }
+        self.shared.listings.expire(now);
         let tick = self.shared.config.tick;
         // After a pause, missed ticks are not repeated: continue at the next heartbeat, and from the current time.
         let mut passed = 1;

@@ -31,6 +31,7 @@ mod convert;
 mod driver;
 mod durable;
 mod group;
+mod listings;
 mod log;
 mod memory;
 mod message;

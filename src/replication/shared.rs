@@ -8,6 +8,7 @@ use rand::rngs::StdRng;
 
 use super::durable::{LargeSnapshot, Write};
 use super::group::{Full, Reading};
+use super::listings::Listings;
 use super::memory::Memory;
 use super::message::GroupMessage;
 use super::snapshot::Transfers;
@@ -32,6 +33,7 @@ pub(super) struct Shared {
     pub(super) saving: BTreeMap<u64, PartitionId>,
     pub(super) outgoing: Transfers,
     pub(super) incoming: Transfers,
+    pub(super) listings: Listings,
     pub(super) dropped: u64,
     /// The minimum for the numbers of a new generation of a group: see `group::recovery`.
     pub(super) date: u64,
@@ -71,6 +73,7 @@ impl Shared {
             saving: BTreeMap::new(),
             outgoing: Transfers::default(),
             incoming: Transfers::default(),
+            listings: Listings::default(),
             dropped: 0,
             date: 0,
             dates: BTreeMap::new(),

@@ -456,7 +456,7 @@ impl Transactors {
                         Condition::Version(version) => Some(*version),
                         _ => None,
                     };
-                    let (key, value) = (key.to_vec(), value.clone());
+                    let (key, value) = (key.name.clone(), value.clone());
                     (partition, Operation::CompareAndSwap { key, expected, value, ttl_ms: None })
                 }
                 _ => (partition, Operation::Transact { part }),

@@ -2,13 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::MAX_VERSION_FLOOR;
 use super::effect::{Step, Target, Write};
 use super::import::{ImportState, Imported, MAX_IMPORTED, MAX_IMPORTED_BYTES, check_items};
 use super::lock::{
     Claim, LockMode, MAX_HOLDERS, MAX_LEASE_MS, MAX_RENEWED, MIN_LEASE_MS, check_lease, check_note,
 };
 use super::transaction::{Decision, MAX_PARTICIPANTS, MAX_TRANSACTION_KEYS, Part, Transacted, TransactionId};
+use super::{Database, MAX_VERSION_FLOOR};
 use crate::codec::at_most as at_most_elements;
 use crate::dataset::{MAX_BLOCK_BYTES, MAX_BLOCKS, Manifest};
 use crate::id::{DatasetId, FencingToken, PartitionId, SessionId, SwarmId, Version};
@@ -308,7 +308,7 @@ pub enum Operation {
         #[serde(with = "crate::codec::bytes")]
         value: Vec<u8>,
     },
-    /// Remove all keys of the partition. Locks, datasets and fencing tokens stay. Answered by [`Reply::Deleted`].
+    /// Remove all keys of the first database from the partition. Locks, datasets and fencing tokens stay. Answered by [`Reply::Deleted`].
     Clear {
         /// Any of the keys: it selects the partition.
         #[serde(with = "crate::codec::bytes")]
@@ -333,6 +333,14 @@ pub enum Operation {
         epoch_ms: u64,
         /// Milliseconds to take from every time to live.
         off_ms: u64,
+    },
+    /// [`Clear`](Self::Clear) for any database, or for all at once.
+    Flush {
+        /// The name of any of the keys: it selects the partition.
+        #[serde(with = "crate::codec::bytes")]
+        key: Vec<u8>,
+        /// `None`: all.
+        database: Option<Database>,
     },
 }
 
@@ -413,6 +421,7 @@ impl Operation {
             | Self::Inquire { .. }
             | Self::CompareAndReplace { .. }
             | Self::Clear { .. }
+            | Self::Flush { .. }
             | Self::Refuse { .. }
             | Self::SetDate { .. }
             | Self::RaiseLevel { .. } => (0, Ok(())),

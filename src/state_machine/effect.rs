@@ -4,6 +4,7 @@
 //! default. So a new operation needs a line here, and one in `execute`. If it does something of a new kind, the compiler
 //! names every place that must decide about that.
 
+use super::Key;
 use super::command::Operation;
 use super::import::Imported;
 use super::transaction::{Decision, Part};
@@ -37,9 +38,9 @@ pub(crate) enum Sender {
 /// What an operation reads or changes.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Target<'a> {
-    /// One key.
+    /// One key of the first database.
     Key { key: &'a [u8], write: Write<'a>, token: Option<FencingToken> },
-    /// All keys. The one that is named selects the partition.
+    /// All keys of one database or more. The one that is named selects the partition.
     AllKeys(&'a [u8]),
     /// The keys of a transaction in this partition.
     Part(&'a Part, Step<'a>),
@@ -100,6 +101,7 @@ impl Operation {
             Self::Increment { key, .. } => first(Client, on(key, Write::Increment, None)),
             Self::Expire { key, ttl_ms } => first(Client, on(key, Write::Expire { ttl_ms: *ttl_ms }, None)),
             Self::Clear { key } => first(Client, Target::AllKeys(key)),
+            Self::Flush { key, .. } => second(Client, Target::AllKeys(key)),
             Self::Acquire { name, .. }
             | Self::Renew { name, .. }
             | Self::Release { name, .. }
@@ -133,12 +135,12 @@ impl Operation {
         part.map(Part::level).into_iter().chain(items.iter().map(Imported::level)).fold(level, Level::max)
     }
 
-    /// The key that a write changes, if it is only one.
+    /// The name of the key that a write changes, if it is only one.
     pub fn written_key(&self) -> Option<&[u8]> {
         match self.effect().target {
             Target::Key { key, .. } => Some(key),
             Target::Part(part, Step::Whole) => match part.changes.as_slice() {
-                [(key, _)] => Some(key),
+                [(key, _)] => Some(&key.name),
                 _ => None,
             },
             Target::Part(_, Step::Prepare | Step::Commit(_))
@@ -152,9 +154,9 @@ impl Operation {
     }
 
     /// The keys that it writes with a fencing token, each with the token.
-    pub(crate) fn tokens(&self) -> impl Iterator<Item = (&[u8], FencingToken)> {
+    pub(crate) fn tokens(&self) -> impl Iterator<Item = (Key, FencingToken)> {
         let (one, part) = match self.effect().target {
-            Target::Key { key, token, .. } => (token.map(|token| (key, token)), None),
+            Target::Key { key, token, .. } => (token.map(|token| (key.into(), token)), None),
             Target::Part(part, _) => (None, Some(part)),
             Target::AllKeys(_)
             | Target::Held(_)
@@ -171,7 +173,7 @@ impl Operation {
         self.tokens().map(|(_, token)| token).max()
     }
 
-    /// The keys that must all belong to the partition.
+    /// The names of the keys, which must all belong to the partition.
     pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
         let (one, part, items) = self.effect().target.names();
         one.into_iter()

@@ -23,6 +23,7 @@
 
 use std::collections::BTreeMap;
 
+use super::Key;
 use super::command::Reply;
 use super::memory::KEY_BYTES;
 use crate::id::FencingToken;
@@ -34,7 +35,7 @@ pub const MAX_DELETED_BYTES: usize = 8 * 1024 * 1024;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Fences {
     // Invariant: all tokens are above the floor.
-    deleted: BTreeMap<Vec<u8>, FencingToken>,
+    deleted: BTreeMap<Key, FencingToken>,
     // Invariant: bytes == sum over `deleted` of cost(key) <= MAX_DELETED_BYTES.
     bytes: usize,
     /// The highest forgotten token; 0: none was forgotten.
@@ -44,13 +45,13 @@ pub(super) struct Fences {
 }
 
 /// Bytes that the token of a deleted key takes.
-fn cost(key: &[u8]) -> usize {
-    key.len() + size_of::<FencingToken>() + KEY_BYTES
+fn cost(key: &Key) -> usize {
+    key.name.len() + size_of::<FencingToken>() + KEY_BYTES
 }
 
 impl Fences {
     /// Checks a write of a key that does not exist. `Err`: it must not be applied; this is its reply.
-    pub(super) fn check(&self, key: &[u8], token: FencingToken) -> Result<(), Reply> {
+    pub(super) fn check(&self, key: &Key, token: FencingToken) -> Result<(), Reply> {
         match self.deleted.get(key) {
             Some(current) if *current > token => Err(Reply::Fenced { current: *current }),
             None if self.floor > token => Err(Reply::TokenTooOld { oldest: self.floor }),
@@ -69,7 +70,7 @@ impl Fences {
     }
 
     /// A key is about to be created: returns the highest token that it may have been written with before.
-    pub(super) fn take(&mut self, key: &[u8]) -> Option<FencingToken> {
+    pub(super) fn take(&mut self, key: &Key) -> Option<FencingToken> {
         if let Some(token) = self.deleted.remove(key) {
             self.bytes -= cost(key);
             return Some(token);
@@ -78,7 +79,7 @@ impl Fences {
     }
 
     /// Remembers the token of a key that does not exist (any more).
-    pub(super) fn remember(&mut self, key: &[u8], token: FencingToken) {
+    pub(super) fn remember(&mut self, key: &Key, token: FencingToken) {
         self.accepted(token);
         if token <= self.floor {
             return;
@@ -86,7 +87,7 @@ impl Fences {
         if let Some(known) = self.deleted.get_mut(key) {
             *known = token.max(*known);
         } else {
-            self.deleted.insert(key.to_vec(), token);
+            self.deleted.insert(key.clone(), token);
             self.bytes += cost(key);
         }
         while self.bytes > MAX_DELETED_BYTES {
@@ -114,7 +115,7 @@ impl Fences {
     }
 
     /// Deleted keys and their tokens.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Vec<u8>, FencingToken)> {
+    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = (&Key, FencingToken)> {
         self.deleted.iter().map(|(key, token)| (key, *token))
     }
 

@@ -9,10 +9,12 @@
 //! **Slowly.** The allocator merges free pages later, on whichever thread calls it. After a gigabyte was freed at once,
 //! that held up the node for a third of a second.
 
-use std::sync::LazyLock;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::{Arc, LazyLock};
 use std::thread;
 use std::time::Duration;
+
+use super::kv::Chunk;
 
 /// From this number of chunks on, freeing their keys takes about a millisecond.
 pub(super) const MANY_CHUNKS: usize = 256;
@@ -37,6 +39,14 @@ pub(super) fn free(chunks: impl Iterator + Send + 'static) {
     drop(WAITING.try_send(Box::new(chunks.map(drop))));
 }
 
+/// Drops chunks that a partition may share. Shared ones go at once: until then, the partition copies each that it changes.
+pub(super) fn release(chunks: impl Iterator<Item = Arc<Chunk>>) {
+    let own: Vec<_> = chunks.filter(|chunk| Arc::strong_count(chunk) == 1).collect();
+    if own.len() >= MANY_CHUNKS {
+        free(own.into_iter());
+    }
+}
+
 fn collect(waiting: &Receiver<Garbage>) {
     for mut garbage in waiting {
         while garbage.by_ref().take(CHUNKS_AT_A_TIME).count() > 0 {
@@ -51,13 +61,12 @@ fn collect(waiting: &Receiver<Garbage>) {
 #[cfg(test)]
 mod tests {
     use std::iter;
-    use std::sync::Arc;
     use std::sync::mpsc::channel;
 
     use super::*;
     use crate::id::Version;
-    use crate::state_machine::StateMachine;
     use crate::state_machine::kv::Slot;
+    use crate::state_machine::{Database, StateMachine};
 
     #[test]
     fn many_keys_are_freed_but_not_by_the_thread_that_drops_them() {
@@ -65,11 +74,11 @@ mod tests {
         let value = vec![7; 40_000];
         let fill = |state: &mut StateMachine| {
             for key in 0..MANY_CHUNKS {
-                state.keys.insert(&key.to_be_bytes(), Slot::new(&value, Version(1)));
+                state.keys.insert(&key.to_be_bytes().into(), Slot::new(&value, Version(1)));
             }
         };
         fill(&mut state);
-        let first_chunk = |state: &StateMachine| Arc::downgrade(&state.keys.share()[0]);
+        let first_chunk = |state: &StateMachine| Arc::downgrade(&state.keys[Database::FIRST].share(&[])[0]);
         let (outdated, old) = (state.freeze(), first_chunk(&state));
         fill(&mut state);
         let (current, new) = (state.freeze(), first_chunk(&state));

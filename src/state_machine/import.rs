@@ -10,10 +10,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::StateMachine;
 use super::command::{LimitError, MAX_KEY_BYTES, MAX_VALUE_BYTES, Reply, at_most, check_key, check_ttl};
 use super::kind::Kind;
 use super::kv::Slot;
+use super::{Key, StateMachine};
 use crate::dataset::SCRIPT_PREFIX;
 use crate::id::{FencingToken, Version};
 use crate::level::Level;
@@ -42,8 +42,7 @@ pub enum Imported {
     /// The highest token that a key was ever written with.
     Fence {
         /// The key.
-        #[serde(with = "crate::codec::bytes")]
-        key: Vec<u8>,
+        key: Key,
         /// The token.
         token: FencingToken,
     },
@@ -53,11 +52,10 @@ pub enum Imported {
         /// The token.
         token: FencingToken,
     },
-    /// A key whose value is no string.
+    /// A key whose value is no string, or that is not in the first database.
     TypedKey {
         /// The key.
-        #[serde(with = "crate::codec::bytes")]
-        key: Vec<u8>,
+        key: Key,
         /// What its value is.
         kind: Kind,
         /// Its value.
@@ -72,8 +70,9 @@ impl Imported {
     /// The level that it belongs to.
     pub(super) fn level(&self) -> Level {
         match self {
-            Self::TypedKey { kind, .. } => kind.level(),
-            Self::Key { .. } | Self::Fence { .. } | Self::Forgotten { .. } => Level::ONE,
+            Self::TypedKey { key, kind, .. } => kind.level().max(key.database.level()),
+            Self::Fence { key, .. } => key.database.level(),
+            Self::Key { .. } | Self::Forgotten { .. } => Level::ONE,
         }
     }
 
@@ -82,10 +81,11 @@ impl Imported {
         matches!(self, Self::Key { .. } | Self::TypedKey { .. })
     }
 
-    /// The item's key, if it has one: it selects the partition.
+    /// The name of the item's key, if it has one: it selects the partition.
     pub fn key(&self) -> Option<&[u8]> {
         match self {
-            Self::Key { key, .. } | Self::TypedKey { key, .. } | Self::Fence { key, .. } => Some(key),
+            Self::Key { key, .. } => Some(key),
+            Self::TypedKey { key, .. } | Self::Fence { key, .. } => Some(&key.name),
             Self::Forgotten { .. } => None,
         }
     }
@@ -93,9 +93,19 @@ impl Imported {
     /// Bytes of key and value.
     pub fn bytes(&self) -> usize {
         match self {
-            Self::Key { key, value, .. } | Self::TypedKey { key, value, .. } => key.len() + value.len(),
-            Self::Fence { key, .. } => key.len(),
+            Self::Key { key, value, .. } => key.len() + value.len(),
+            Self::TypedKey { key, value, .. } => key.name.len() + value.len(),
+            Self::Fence { key, .. } => key.name.len(),
             Self::Forgotten { .. } => 0,
+        }
+    }
+
+    /// The item's key with its database, if it has one.
+    pub(super) fn whole_key(&self) -> Option<Key> {
+        match self {
+            Self::Key { key, .. } => Some(key.clone().into()),
+            Self::TypedKey { key, .. } | Self::Fence { key, .. } => Some(key.clone()),
+            Self::Forgotten { .. } => None,
         }
     }
 }
@@ -153,11 +163,11 @@ impl StateMachine {
         };
         if number == state.next {
             for item in items {
-                let exists = item.key().is_some_and(|key| self.keys.get(key).is_some());
+                let exists = item.whole_key().is_some_and(|key| self.keys.get(&key).is_some());
                 match item {
                     Imported::Key { .. } | Imported::TypedKey { .. } if exists => state.kept += 1,
                     Imported::Key { key, value, ttl_ms } => {
-                        self.set(&key, Slot::new(&value, version), ttl_ms);
+                        self.set(&key.into(), Slot::new(&value, version), ttl_ms);
                     }
                     Imported::TypedKey { key, kind, value, ttl_ms } => {
                         self.set(&key, Slot { kind, ..Slot::new(&value, version) }, ttl_ms);
@@ -173,7 +183,7 @@ impl StateMachine {
     }
 
     /// Sets the token of a key, which may exist. If it has a higher one by now, it keeps that.
-    pub(super) fn restore_token(&mut self, key: &[u8], token: FencingToken) {
+    pub(super) fn restore_token(&mut self, key: &Key, token: FencingToken) {
         let Some(slot) = self.keys.get(key) else {
             return self.fences.remember(key, token);
         };
@@ -187,17 +197,22 @@ impl StateMachine {
     /// know the new swarm, not sessions, and not the [`StateMachine::forgotten_token`].
     pub fn imports(&self) -> impl Iterator<Item = Imported> {
         let now = self.calendar.for_keys(self.time);
-        let keys = self.keys.iter().map(move |(key, slot)| {
+        let all = || {
+            let each = self.keys.each();
+            each.flat_map(|(database, keys)| keys.iter().map(move |(name, slot)| (database, name, slot)))
+        };
+        let keys = all().map(move |(database, name, slot)| {
             let ttl_ms = slot.expiry.map(|expiry| expiry.0.saturating_sub(now.0).max(1));
-            let (key, value) = (key.to_vec(), slot.value.to_vec());
+            let (key, value) = (database.key(name), slot.value.to_vec());
             match slot.kind {
-                Kind::String => Imported::Key { key, value, ttl_ms },
-                kind @ Kind::Hash => Imported::TypedKey { key, kind, value, ttl_ms },
+                Kind::String if key.is_plain() => Imported::Key { key: key.name, value, ttl_ms },
+                kind => Imported::TypedKey { key, kind, value, ttl_ms },
             }
         });
-        let existing = self.keys.iter().filter_map(|(key, slot)| Some((key, slot.token?)));
-        let deleted = self.fences.iter().map(|(key, token)| (key.as_slice(), token));
-        let fence = |(key, token): (&[u8], FencingToken)| Imported::Fence { key: key.to_vec(), token };
+        let existing =
+            all().filter_map(|(database, name, slot)| slot.token.map(|token| (database.key(name), token)));
+        let deleted = self.fences.iter().map(|(key, token)| (key.clone(), token));
+        let fence = |(key, token)| Imported::Fence { key, token };
         keys.chain(existing.chain(deleted).map(fence))
     }
 

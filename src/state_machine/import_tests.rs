@@ -210,7 +210,7 @@ fn a_backup_has_keys_with_their_remaining_ttl_and_fencing_tokens() {
     partition.run(Operation::Advance);
     let items: Vec<_> = partition.state.imports().collect();
     let b = Imported::Key { key: b"b".to_vec(), value: b"2".to_vec(), ttl_ms: Some(300) };
-    assert_eq!(items, [key("a", "1"), b, Imported::Fence { key: b"c".to_vec(), token }]);
+    assert_eq!(items, [key("a", "1"), b, Imported::Fence { key: "c".into(), token }]);
 }
 
 /// Events that affect a partition's versions.

@@ -79,7 +79,7 @@ fn a_time_to_live_changes_without_the_value() {
         let change = Change::Expire { ttl_ms };
         let changes = vec![(b"h".to_vec().into(), change.clone())];
         let operation = Operation::Transact { part: Part { conditions: vec![], changes } };
-        assert_eq!(partition.state.changed_by(&operation), [(b"h".to_vec(), Some(event))]);
+        assert_eq!(partition.state.changed_by(&operation), [("h".into(), Some(event))]);
         let committed = Transacted::Committed { results: vec![] };
         assert_eq!(partition.transact(&[], "h", change), committed);
         let entry = partition.get("h");

@@ -2,9 +2,9 @@
 
 use super::command::Reply;
 use super::effect::{Target, Write};
-use super::kv::Slot;
+use super::kv::{Keys, Slot};
 use super::transaction::{Change, Part};
-use super::{Operation, StateMachine};
+use super::{Database, Operation, StateMachine};
 use crate::id::FencingToken;
 
 /// Overhead of a key, or of the fencing token of a deleted one, in bytes: allocations, and an entry in a tree. Measured
@@ -21,8 +21,8 @@ impl StateMachine {
     /// The approximate memory of the state, in bytes. More than [`StateMachine::bytes`], which counts only the data.
     pub fn memory(&self) -> usize {
         self.bytes()
-            + (self.keys.len() + self.keys.expiring()) * KEY_BYTES
-            + self.keys.fenced() * size_of::<FencingToken>()
+            + self.keys.sum(|keys| keys.len() + keys.expiring()) * KEY_BYTES
+            + self.keys.sum(Keys::fenced) * size_of::<FencingToken>()
             + self.locks.len() * CLAIM_BYTES
             + self.sessions.len() * SESSION_BYTES
             + self.sessions.remembered() * ANSWER_BYTES
@@ -32,10 +32,10 @@ impl StateMachine {
     /// holders. Nor does a delete: the memory for the tokens of deleted keys is limited.
     pub fn needs_memory(&self, operation: &Operation) -> bool {
         match operation.effect().target {
-            Target::Key { key, write: Write::Set { value, .. }, .. } => {
-                self.keys.get(key).is_none_or(|Slot { value: old, .. }| old.len() < value.len())
-            }
-            Target::Key { key, write: Write::Increment, .. } => self.keys.get(key).is_none(),
+            Target::Key { key, write: Write::Set { value, .. }, .. } => self.keys[Database::FIRST]
+                .get(key)
+                .is_none_or(|Slot { value: old, .. }| old.len() < value.len()),
+            Target::Key { key, write: Write::Increment, .. } => self.keys[Database::FIRST].get(key).is_none(),
             // Locked keys and decisions are limited in number, and soon gone.
             Target::Part(part, _) => self.part_needs_memory(part),
             Target::Imported(_) => true,

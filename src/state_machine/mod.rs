@@ -19,6 +19,8 @@
 
 mod calendar;
 mod command;
+#[cfg(test)]
+mod database_tests;
 mod datasets;
 mod effect;
 mod fence;
@@ -30,10 +32,12 @@ mod garbage;
 mod import;
 #[cfg(test)]
 mod import_tests;
+mod key;
 mod kind;
 #[cfg(test)]
 mod kind_tests;
 mod kv;
+mod listing;
 mod lock;
 #[cfg(test)]
 mod lock_tests;
@@ -57,7 +61,9 @@ pub use datasets::{MAX_DATASETS, MAX_LISTED_DATASETS, MAX_MANIFEST_BYTES, Sealed
 pub(crate) use effect::{Sender, Step, Target, Write as KeyWrite};
 pub use fence::MAX_DELETED_BYTES;
 pub use import::{ImportState, Imported, MAX_IMPORTED, MAX_IMPORTED_BYTES};
+pub use key::{Database, Key};
 pub use kind::{KeyEvent, push_string, strings};
+pub(crate) use listing::Listing;
 pub use lock::{
     Claim, ClaimState, ClaimView, LockMode, LockView, MAX_CLAIMS, MAX_HOLDERS, MAX_LEASE_MS, MAX_LISTED,
     MAX_NOTE_BYTES, MAX_RENEWED, MAX_WAITERS, MIN_LEASE_MS,
@@ -66,7 +72,8 @@ pub use log_page::LogPage;
 pub(crate) use log_page::each_command;
 pub(crate) use protocol_6::Translator;
 pub use query::{
-    Answer, Entry, KeyBytes, MAX_EVENTS, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, Position, Query, Stamp, Watch,
+    Answer, DatabaseSize, Entry, KeyBytes, MAX_EVENTS, MAX_NAMES, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, Position,
+    Query, Stamp, Watch,
 };
 pub use released::{Change, Condition, Kind};
 pub use session::{
@@ -88,7 +95,7 @@ use crate::level::Level;
 use calendar::Calendar;
 use datasets::Datasets;
 use fence::Fences;
-use kv::{Keys, Slot};
+use kv::{Databases, Keys, Slot};
 use lock::{LockRequest, Locks};
 use session::Sessions;
 use transaction::{Decisions, KeyLocks};
@@ -116,7 +123,7 @@ pub struct StateMachine {
     version_offset: u64,
     /// The offset after the last recovery without a majority; 0: there was none.
     generation: u64,
-    keys: Keys,
+    keys: Databases,
     fences: Fences,
     locks: Locks,
     datasets: Datasets,
@@ -224,7 +231,7 @@ impl StateMachine {
     }
 
     /// The highest fencing token that a key was written with, if that is known.
-    pub(crate) fn fence(&self, key: &[u8]) -> Option<FencingToken> {
+    pub(crate) fn fence(&self, key: &Key) -> Option<FencingToken> {
         match self.check_token(key, FencingToken(0)) {
             Err(Reply::Fenced { current }) => Some(current),
             _ => None,
@@ -256,35 +263,34 @@ impl StateMachine {
 
     fn execute(&mut self, version: Version, operation: Operation) -> Reply {
         match operation {
-            Operation::Put { key, value, ttl_ms } => self.set(&key, Slot::new(&value, version), ttl_ms),
-            Operation::Delete { key } => self.delete(&key),
+            Operation::Put { key, value, ttl_ms } => {
+                self.set(&key.into(), Slot::new(&value, version), ttl_ms)
+            }
+            Operation::Delete { key } => self.delete(&key.into()),
             Operation::CompareAndSwap { key, expected, value, ttl_ms } => {
                 let found = self.version(&key);
                 if found == expected {
-                    self.set(&key, Slot::new(&value, version), ttl_ms)
+                    self.set(&key.into(), Slot::new(&value, version), ttl_ms)
                 } else {
                     Reply::Conflict { version: found }
                 }
             }
             Operation::CompareAndDelete { key, expected } => match self.version(&key) {
-                Some(found) if found == expected => self.delete(&key),
+                Some(found) if found == expected => self.delete(&key.into()),
                 found => Reply::Conflict { version: found },
             },
-            Operation::CompareAndReplace { key, expected, value } => match self.keys.get(&key) {
-                Some(Slot { version: found, expiry, .. }) if found == expected => {
-                    self.insert(&key, Slot { expiry, ..Slot::new(&value, version) })
+            Operation::CompareAndReplace { key, expected, value } => {
+                match self.keys[Database::FIRST].get(&key) {
+                    Some(Slot { version: found, expiry, .. }) if found == expected => {
+                        self.insert(&key.into(), Slot { expiry, ..Slot::new(&value, version) })
+                    }
+                    found => Reply::Conflict { version: found.map(|slot| slot.version) },
                 }
-                found => Reply::Conflict { version: found.map(|slot| slot.version) },
-            },
-            Operation::Clear { .. } => {
-                let keys = self.keys.clear();
-                for (key, token) in keys.iter().filter_map(|(key, slot)| Some((key, slot.token?))) {
-                    self.fences.remember(key, token);
-                }
-                Reply::Deleted { existed: keys.len() > 0 }
             }
-            Operation::Increment { key, by } => self.increment(&key, by, version),
-            Operation::Expire { key, ttl_ms } => self.expire(&key, ttl_ms, version),
+            Operation::Clear { .. } => self.clear(Some(Database::FIRST)),
+            Operation::Flush { database, .. } => self.clear(database),
+            Operation::Increment { key, by } => self.increment(&key.into(), by, version),
+            Operation::Expire { key, ttl_ms } => self.expire(&key.into(), ttl_ms, version),
             Operation::Advance => Reply::Advanced,
             Operation::SetDate { epoch_ms, off_ms } => {
                 self.calendar = Calendar {
@@ -321,14 +327,14 @@ impl StateMachine {
             Operation::Renew { session, numbers, .. } => self.locks.renew(session, &numbers, self.time),
             Operation::Release { name, claim } => self.locks.release(&name, claim, version, self.time),
             Operation::SetNote { name, claim, note } => self.locks.proclaim(&name, claim, note, version),
-            Operation::PutFenced { key, value, ttl_ms, token } => match self.check_token(&key, token) {
-                Ok(()) => self.set(&key, Slot { token: Some(token), ..Slot::new(&value, version) }, ttl_ms),
-                Err(answer) => answer,
-            },
-            Operation::DeleteFenced { key, token } => match self.check_token(&key, token) {
-                Ok(()) => self.delete_fenced(&key, token),
-                Err(answer) => answer,
-            },
+            Operation::PutFenced { key, value, ttl_ms, token } => {
+                let (key, slot) = (key.into(), Slot { token: Some(token), ..Slot::new(&value, version) });
+                self.check_token(&key, token).err().unwrap_or_else(|| self.set(&key, slot, ttl_ms))
+            }
+            Operation::DeleteFenced { key, token } => {
+                let key = key.into();
+                self.check_token(&key, token).err().unwrap_or_else(|| self.delete_fenced(&key, token))
+            }
             Operation::SealDataset { name, manifest } => self.datasets.seal(name, manifest, version),
             Operation::RemoveDataset { name, id } => self.datasets.remove(&name, id),
             Operation::Transact { part } => Reply::Transaction(self.transact(&part, version)),
@@ -371,7 +377,7 @@ impl StateMachine {
     }
 
     /// Writes a key that expires after this time. It accepts the token, if there is one.
-    fn set(&mut self, key: &[u8], slot: Slot<'_>, ttl_ms: Option<u64>) -> Reply {
+    fn set(&mut self, key: &Key, slot: Slot<'_>, ttl_ms: Option<u64>) -> Reply {
         if let Some(token) = slot.token {
             self.fences.accepted(token);
         }
@@ -380,23 +386,23 @@ impl StateMachine {
     }
 
     /// Sets the time to live of a key, and keeps its value.
-    fn expire(&mut self, key: &[u8], ttl_ms: Option<u64>, version: Version) -> Reply {
+    fn expire(&mut self, key: &Key, ttl_ms: Option<u64>, version: Version) -> Reply {
         let Some(slot) = self.keys.get(key) else { return Reply::NotFound };
         let (kind, value) = (slot.kind, slot.value.to_vec());
         self.set(key, Slot { kind, ..Slot::new(&value, version) }, ttl_ms)
     }
 
     /// Removes a key with a token that it accepts.
-    fn delete_fenced(&mut self, key: &[u8], token: FencingToken) -> Reply {
+    fn delete_fenced(&mut self, key: &Key, token: FencingToken) -> Reply {
         let existed = self.keys.remove(key);
         self.fences.remember(key, token);
         Reply::Deleted { existed }
     }
 
     /// Writes a key. Without a token, it keeps the one that it had, even if it was deleted since.
-    fn insert(&mut self, key: &[u8], slot: Slot<'_>) -> Reply {
+    fn insert(&mut self, key: &Key, slot: Slot<'_>) -> Reply {
         let mut known = None;
-        if self.keys.fenced() > 0 || !self.fences.is_empty() {
+        if self.keys[key.database].fenced() > 0 || !self.fences.is_empty() {
             known = match self.keys.get(key) {
                 Some(slot) => slot.token,
                 None => self.fences.take(key),
@@ -406,7 +412,7 @@ impl StateMachine {
         Reply::Written { version: slot.version }
     }
 
-    fn delete(&mut self, key: &[u8]) -> Reply {
+    fn delete(&mut self, key: &Key) -> Reply {
         let token = self.keys.get(key).and_then(|slot| slot.token);
         let existed = self.keys.remove(key);
         if let Some(token) = token {
@@ -415,8 +421,22 @@ impl StateMachine {
         Reply::Deleted { existed }
     }
 
+    /// Removes the keys of a database; `None`: of all.
+    fn clear(&mut self, only: Option<Database>) -> Reply {
+        let is_chosen = |database: &Database| only.is_none_or(|only| only == *database);
+        let chosen: Vec<_> = self.keys.each().map(|(database, _)| database).filter(is_chosen).collect();
+        let before = self.keys.len();
+        for database in chosen {
+            let keys = self.keys[database].clear();
+            for (name, token) in keys.iter().filter_map(|(name, slot)| Some((name, slot.token?))) {
+                self.fences.remember(&database.key(name), token);
+            }
+        }
+        Reply::Deleted { existed: self.keys.len() < before }
+    }
+
     /// `Err`: a write with this token must not be applied; this is its reply.
-    fn check_token(&self, key: &[u8], token: FencingToken) -> Result<(), Reply> {
+    fn check_token(&self, key: &Key, token: FencingToken) -> Result<(), Reply> {
         match self.keys.get(key) {
             Some(Slot { token: Some(current), .. }) if current > token => Err(Reply::Fenced { current }),
             Some(_) => Ok(()),
@@ -424,7 +444,7 @@ impl StateMachine {
         }
     }
 
-    fn increment(&mut self, key: &[u8], by: i64, version: Version) -> Reply {
+    fn increment(&mut self, key: &Key, by: i64, version: Version) -> Reply {
         let (sum, expiry) = match self.keys.get(key) {
             Some(slot) => (slot.integer().and_then(|value| value.checked_add(by)), slot.expiry),
             None => (Some(by), None),
@@ -449,15 +469,36 @@ impl StateMachine {
 
     /// Answers a query with the times to live that keys have left at `now`, which may be later than the last command.
     pub fn query_at(&self, query: &Query, now: PartitionTime) -> Answer {
+        let plain = &self.keys[Database::FIRST];
         match query {
-            Query::Get { key } => Answer::Entry(self.keys.entry(key, self.calendar.for_keys(now))),
-            Query::Scan { prefix, after, limit } => {
-                self.keys.page(prefix, after, None, *limit, self.calendar.for_keys(now))
+            Query::Get { key } => Answer::Entry(plain.entry(key, self.calendar.for_keys(now))),
+            Query::GetIn { key } => {
+                Answer::Entry(self.keys[key.database].entry(&key.name, self.calendar.for_keys(now)))
             }
-            Query::Keys { from, limit, kind } => self.keys.by_checksum(*from, *limit, *kind),
+            Query::Scan { prefix, after, limit } => {
+                plain.page(prefix, after, None, *limit, self.calendar.for_keys(now))
+            }
+            Query::Keys { from, limit, kind } => plain.by_checksum(*from, *limit, *kind),
+            Query::KeysIn { database, from, limit, kind } => {
+                self.keys[*database].by_checksum(*from, *limit, *kind)
+            }
+            // Only a leader keeps a listing from one page to the next.
+            Query::Names { database, prefix, after, listing } => {
+                let (names, more) = self.listing(*database, prefix, now).page(prefix, after);
+                Answer::Names { names, listing: more.then(|| listing.unwrap_or_default()) }
+            }
+            Query::Sizes => {
+                let size =
+                    |keys: &Keys| DatabaseSize { keys: keys.len() as u64, expiring: keys.expiring() as u64 };
+                Answer::Sizes {
+                    level: self.level,
+                    sizes: self.keys.each().map(|(_, keys)| size(keys)).collect(),
+                }
+            }
             Query::Stamps { keys } => {
                 let now = self.calendar.for_keys(now);
-                Answer::Stamps { term: 0, stamps: keys.iter().map(|key| self.keys.stamp(key, now)).collect() }
+                let stamps = keys.iter().map(|key| self.keys[key.database].stamp(&key.name, now));
+                Answer::Stamps { term: 0, stamps: stamps.collect() }
             }
             Query::Lock { name } => Answer::Lock(self.locks.view(name, self.time)),
             Query::Claim { name, claim } => Answer::Claim(self.locks.claim_state(name, *claim)),
@@ -470,7 +511,7 @@ impl StateMachine {
             Query::Contents => Answer::Contents {
                 empty: self.accepts_backup(),
                 import: self.import,
-                keys: self.keys.len() as u64,
+                keys: plain.len() as u64,
             },
         }
     }
@@ -478,8 +519,10 @@ impl StateMachine {
     /// The answer to a watch, if its condition holds.
     pub fn look(&self, watch: &Watch) -> Option<Answer> {
         match watch {
-            Watch::Key { key, seen } if self.version(key) != *seen && !self.key_locks.refuses_read(key) => {
-                Some(Answer::Entry(self.keys.entry(key, self.calendar.for_keys(self.time))))
+            Watch::Key { key, seen }
+                if self.version(key) != *seen && !self.key_locks.refuses_read(&key[..].into()) =>
+            {
+                Some(Answer::Entry(self.keys[Database::FIRST].entry(key, self.calendar.for_keys(self.time))))
             }
             Watch::Claim { name, claim } => match self.locks.claim_state(name, *claim) {
                 ClaimState::Waiting { .. } => None,
@@ -493,18 +536,19 @@ impl StateMachine {
             | Watch::Lock { .. }
             | Watch::Prefix { .. }
             | Watch::Events { .. }
+            | Watch::AllEvents { .. }
             | Watch::Turn { .. } => None,
         }
     }
 
     /// The version of a key; `None` if it is absent.
     pub fn version(&self, key: &[u8]) -> Option<Version> {
-        self.keys.get(key).map(|slot| slot.version)
+        self.keys[Database::FIRST].get(key).map(|slot| slot.version)
     }
 
-    /// What kind of value a key has; `None` if it is absent.
-    pub fn kind(&self, key: &[u8]) -> Option<logged::Kind> {
-        self.keys.get(key).map(|slot| slot.kind)
+    /// The version of a key of any database, and what kind of value it has; `None` if it is absent.
+    pub(crate) fn find(&self, key: &Key) -> Option<(Version, logged::Kind)> {
+        self.keys.get(key).map(|slot| (slot.version, slot.kind))
     }
 
     /// The partition's time: the latest timestamp applied.
@@ -513,8 +557,9 @@ impl StateMachine {
     }
 
     /// The keys that expire at a partition time.
-    pub fn keys_due(&self, at: PartitionTime) -> impl Iterator<Item = &[u8]> {
-        self.keys.due_by(self.calendar.for_keys(at))
+    pub fn keys_due(&self, at: PartitionTime) -> impl Iterator<Item = Key> {
+        let at = self.calendar.for_keys(at);
+        self.keys.each().flat_map(move |(database, keys)| keys.due_by(at).map(move |name| database.key(name)))
     }
 
     /// When the next key, lease or session is due: the leader then proposes [`Operation::Advance`].
@@ -533,7 +578,7 @@ impl StateMachine {
         self.sealed.map(|seal| seal.into)
     }
 
-    /// Number of keys.
+    /// Number of keys, in all databases.
     pub fn len(&self) -> usize {
         self.keys.len()
     }
@@ -559,7 +604,7 @@ impl StateMachine {
 
     /// Bytes of keys and values, and of the records of locks, datasets, fencing tokens of deleted keys, and transactions.
     pub fn bytes(&self) -> usize {
-        self.keys.bytes()
+        self.keys.sum(Keys::bytes)
             + self.locks.bytes()
             + self.fences.bytes()
             + self.datasets.bytes()
@@ -572,9 +617,17 @@ impl StateMachine {
         Frozen::new(self, self.level)
     }
 
-    /// [`StateMachine::freeze`] for a backup: without the level, so that older programs can read it.
+    /// [`StateMachine::freeze`] for a backup: of the lowest level that holds the state, so that older programs can read it.
     pub fn export(&self) -> Frozen {
-        Frozen::new(self, Level::ONE)
+        Frozen::new(self, self.level_of_contents())
+    }
+
+    /// The level that a program needs to read an export.
+    pub(crate) fn level_of_contents(&self) -> Level {
+        let used = self.keys.each().filter(|(_, keys)| keys.len() > 0).map(|(database, _)| database);
+        let fenced = self.fences.iter().next_back().map(|(key, _)| key.database);
+        let prepared = self.key_locks.iter().map(|(_, prepared)| prepared.part.level());
+        used.chain(fenced).map(Database::level).chain(prepared).max().unwrap_or_default()
     }
 
     /// The whole state, encoded for [`StateMachine::restore`]. Equal states have equal snapshots. Takes a second per GiB:

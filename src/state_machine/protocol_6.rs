@@ -59,7 +59,7 @@ impl Fences {
             Operation::Increment { key, by } => {
                 let slot = state
                     .keys
-                    .get(key)
+                    .get(&key[..].into())
                     .filter(|slot| slot.kind == Kind::String && slot.integer().is_none())?;
                 let sum = std::str::from_utf8(slot.value).ok()?.parse::<i64>().ok()?.checked_add(*by)?;
                 let (key, value) = (key.clone(), sum.to_string().into_bytes());
@@ -72,7 +72,7 @@ impl Fences {
             }
             Operation::PutFenced { key, token, .. } | Operation::DeleteFenced { key, token } => {
                 // Today's partition may have forgotten tokens, and then asks for the highest of those.
-                let token = match (self.pass(key, *token), state.check_token(key, *token)) {
+                let token = match (self.pass(key, *token), state.check_token(&key[..].into(), *token)) {
                     (false, Ok(())) => return NOTHING,
                     (true, Err(Reply::Fenced { current: token } | Reply::TokenTooOld { oldest: token })) => {
                         token
@@ -93,7 +93,7 @@ impl Fences {
                     _ => return None,
                 };
                 let fences = items.iter().filter(|_| *number == next).filter_map(|item| match item {
-                    Imported::Fence { key, token } => Some((key, *token)),
+                    Imported::Fence { key, token } => Some((&key.name, *token)),
                     _ => None,
                 });
                 if self.0.len() + fences.clone().filter(|(key, _)| !self.0.contains_key(*key)).count()

@@ -10,17 +10,20 @@ use super::kind::KeyEvent;
 use super::lock::{Claim, ClaimState, LockView, MAX_LISTED};
 use super::log_page::LogPage;
 use super::transaction::HomeClock;
-use super::{Kind, logged};
+use super::{Database, Key, Kind, logged};
 use crate::id::Version;
+use crate::level::Level;
 
 /// Maximum number of entries in one page of a scan.
 pub const MAX_SCAN_ENTRIES: u32 = 1000;
 /// A page of a scan ends after the entry that takes it over this many bytes of keys and values.
 pub const MAX_SCAN_BYTES: usize = 1024 * 1024;
+/// Maximum number of names in one page of a listing.
+pub const MAX_NAMES: usize = 10_000;
 /// Maximum number of events in one answer, and in the memory of a leader.
 pub const MAX_EVENTS: usize = 4096;
 
-/// A query to one partition.
+/// A query to one partition. Keys are those of the first database, unless it names another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Query {
     /// One key. Answered by [`Answer::Entry`].
@@ -105,20 +108,78 @@ pub enum Query {
     Stamps {
         /// At most [`MAX_SCAN_ENTRIES`].
         #[serde(deserialize_with = "crate::codec::at_most::<_, _, { MAX_SCAN_ENTRIES as usize }>")]
-        keys: Vec<KeyBytes>,
+        keys: Vec<Key>,
     },
+    /// [`Get`](Self::Get) for any database.
+    GetIn {
+        /// The key.
+        key: Key,
+    },
+    /// [`Keys`](Self::Keys) for any database.
+    KeysIn {
+        /// The database.
+        database: Database,
+        /// Start with this checksum.
+        from: u32,
+        /// Maximum number of keys.
+        limit: u32,
+        /// Only keys with this kind of value; `None`: all.
+        kind: Option<logged::Kind>,
+    },
+    /// The names of the keys with a prefix, in order. All pages of a listing show one moment. Answered by
+    /// [`Answer::Names`] or [`Answer::NoListing`].
+    Names {
+        /// The database.
+        database: Database,
+        /// The common prefix of the names.
+        #[serde(with = "crate::codec::bytes")]
+        prefix: Vec<u8>,
+        /// Start after this name; empty: at the first.
+        #[serde(with = "crate::codec::bytes")]
+        after: Vec<u8>,
+        /// From the page before; `None`: begin a listing.
+        listing: Option<u64>,
+    },
+    /// How many keys each database has. Answered by [`Answer::Sizes`].
+    Sizes,
 }
 
 impl Query {
+    /// The level that it came with.
+    pub(crate) fn level(&self) -> Level {
+        match self {
+            Self::Get { .. }
+            | Self::Scan { .. }
+            | Self::Lock { .. }
+            | Self::Claim { .. }
+            | Self::Locks { .. }
+            | Self::Contents
+            | Self::Dataset { .. }
+            | Self::Datasets { .. }
+            | Self::HomeClock
+            | Self::Keys { .. } => Level::ONE,
+            Self::Log { .. }
+            | Self::Stamps { .. }
+            | Self::GetIn { .. }
+            | Self::KeysIn { .. }
+            | Self::Names { .. }
+            | Self::Sizes => Level::TWO,
+        }
+    }
+
     /// The key, or the name of the lock or dataset, if the query has one.
     pub fn key(&self) -> Option<&[u8]> {
         match self {
             Self::Get { key }
+            | Self::GetIn { key: Key { name: key, .. } }
             | Self::Lock { name: key }
             | Self::Claim { name: key, .. }
             | Self::Dataset { name: key, .. } => Some(key),
             Self::Scan { .. }
             | Self::Keys { .. }
+            | Self::KeysIn { .. }
+            | Self::Names { .. }
+            | Self::Sizes
             | Self::Stamps { .. }
             | Self::Locks { .. }
             | Self::Contents
@@ -135,17 +196,25 @@ impl Query {
     pub fn check(&self) -> Result<(), LimitError> {
         match self {
             Self::Get { key }
+            | Self::GetIn { key: Key { name: key, .. } }
             | Self::Lock { name: key }
             | Self::Claim { name: key, .. }
             | Self::Dataset { name: key, .. } => check_key(key),
             Self::Locks { after, .. } | Self::Datasets { after, .. } => {
                 at_most("name to continue from", after.len(), MAX_KEY_BYTES)
             }
-            Self::Scan { prefix, after, .. } => [("prefix", prefix), ("key to continue from", after)]
-                .into_iter()
-                .try_for_each(|(what, bytes)| at_most(what, bytes.len(), MAX_KEY_BYTES)),
-            Self::Stamps { keys } => keys.iter().try_for_each(|key| check_key(key)),
-            Self::Contents | Self::HomeClock | Self::Keys { .. } | Self::Log { .. } => Ok(()),
+            Self::Scan { prefix, after, .. } | Self::Names { prefix, after, .. } => {
+                [("prefix", prefix), ("key to continue from", after)]
+                    .into_iter()
+                    .try_for_each(|(what, bytes)| at_most(what, bytes.len(), MAX_KEY_BYTES))
+            }
+            Self::Stamps { keys } => keys.iter().try_for_each(|key| check_key(&key.name)),
+            Self::Contents
+            | Self::HomeClock
+            | Self::Keys { .. }
+            | Self::KeysIn { .. }
+            | Self::Sizes
+            | Self::Log { .. } => Ok(()),
         }
     }
 }
@@ -181,7 +250,7 @@ pub enum Answer {
         empty: bool,
         /// The last backup that was restored here, if any.
         import: Option<ImportState>,
-        /// Number of keys.
+        /// Number of keys in the first database.
         keys: u64,
     },
     /// To [`Query::Dataset`]: the dataset, or `None` if there is none of that name.
@@ -218,7 +287,7 @@ pub enum Answer {
         /// What has happened, in order. At most [`MAX_EVENTS`]. Empty: the leader does not know what happened since the
         /// caller's position.
         #[serde(deserialize_with = "crate::codec::at_most::<_, _, MAX_EVENTS>")]
-        events: Vec<(KeyBytes, KeyEvent)>,
+        events: Vec<(Key, KeyEvent)>,
     },
     /// To [`Watch::Turn`].
     Turn,
@@ -232,6 +301,33 @@ pub enum Answer {
         #[serde(deserialize_with = "crate::codec::at_most::<_, _, { MAX_SCAN_ENTRIES as usize }>")]
         stamps: Vec<Stamp>,
     },
+    /// To [`Query::Names`].
+    Names {
+        /// In order. At most [`MAX_NAMES`].
+        #[serde(deserialize_with = "crate::codec::at_most::<_, _, MAX_NAMES>")]
+        names: Vec<KeyBytes>,
+        /// The listing that has the next page; `None`: this was the last one.
+        listing: Option<u64>,
+    },
+    /// To [`Query::Names`]: the leader doesn't have this listing. Begin again.
+    NoListing,
+    /// To [`Query::Sizes`].
+    Sizes {
+        /// The level of the partition.
+        level: Level,
+        /// By database. Those after the last are empty.
+        #[serde(deserialize_with = "crate::codec::at_most::<_, _, { Database::COUNT as usize }>")]
+        sizes: Vec<DatabaseSize>,
+    },
+}
+
+/// How many keys a database has in a partition.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DatabaseSize {
+    /// All of them.
+    pub keys: u64,
+    /// Those with a time to live.
+    pub expiring: u64,
 }
 
 /// What changes when a key does.
@@ -278,7 +374,7 @@ pub enum Watch {
         /// The position up to which the caller knows all changes; `None`: it begins.
         after: Option<Position>,
     },
-    /// Something has happened to any key of the partition. Answered by [`Answer::Events`].
+    /// Something has happened to any key of the first database. Answered by [`Answer::Events`].
     Events {
         /// The position up to which the caller knows all events; `None`: it begins.
         after: Option<Position>,
@@ -294,6 +390,11 @@ pub enum Watch {
         /// Ends the turn: nothing is to be changed.
         is_over: bool,
     },
+    /// [`Events`](Self::Events) of all databases.
+    AllEvents {
+        /// The position up to which the caller knows all events; `None`: it begins.
+        after: Option<Position>,
+    },
 }
 
 /// A position in the changes of a partition, as one leader records them.
@@ -306,6 +407,19 @@ pub struct Position {
 }
 
 impl Watch {
+    /// The level that it came with.
+    pub(crate) fn level(&self) -> Level {
+        match self {
+            Self::Key { .. }
+            | Self::Claim { .. }
+            | Self::Lock { .. }
+            | Self::Prefix { .. }
+            | Self::Events { .. }
+            | Self::Turn { .. } => Level::ONE,
+            Self::AllEvents { .. } => Level::TWO,
+        }
+    }
+
     /// The key or lock that is watched, if it is one.
     pub fn key(&self) -> Option<&[u8]> {
         match self {
@@ -313,7 +427,7 @@ impl Watch {
             | Self::Claim { name: key, .. }
             | Self::Lock { name: key, .. }
             | Self::Turn { key, .. } => Some(key),
-            Self::Prefix { .. } | Self::Events { .. } => None,
+            Self::Prefix { .. } | Self::Events { .. } | Self::AllEvents { .. } => None,
         }
     }
 
@@ -328,7 +442,7 @@ impl Watch {
             | Self::Lock { name: key, .. }
             | Self::Turn { key, .. } => check_key(key),
             Self::Prefix { prefix, .. } => at_most("prefix", prefix.len(), MAX_KEY_BYTES),
-            Self::Events { .. } => Ok(()),
+            Self::Events { .. } | Self::AllEvents { .. } => Ok(()),
         }
     }
 }

@@ -550,7 +550,7 @@ proptest! {
             model.keys.sort();
             let state = &partition.state;
             let held: Vec<_> = state
-                .keys
+                .keys[Database::FIRST]
                 .iter()
                 .map(|(key, slot)| {
                     (key.to_vec(), slot.value.to_vec(), slot.version.0, slot.expiry.map(|due| due.0))

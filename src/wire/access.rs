@@ -8,7 +8,7 @@ use super::{BlockRequest, ChannelRequest, NodeRequest, Request};
 use crate::access::{AccessList, CheckKey, Grant, Need, Rights, TicketId};
 use crate::hidden::Hidden;
 use crate::id::NodeId;
-use crate::state_machine::{Operation, Query, Sender, Target, Watch};
+use crate::state_machine::{Key, Operation, Query, Sender, Target, Watch};
 
 /// A request about the [`AccessList`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,7 +66,7 @@ impl Rights {
                 return renewals.iter().all(|renewal| self.cover(Need::Write(&renewal.name)));
             }
             Request::Read { query: Query::Stamps { keys }, .. } => {
-                return keys.iter().all(|key| self.cover(Need::Read(key)));
+                return keys.iter().all(|key| self.cover(Need::Read(&key.name)));
             }
             Request::Read { query, .. } => need_of_query(query),
             Request::Wait { watch, .. } => need_of_watch(watch),
@@ -92,6 +92,7 @@ impl Rights {
             | Request::Node(_)
             | Request::Invite(_)
             | Request::Export { .. }
+            | Request::ExportAll { .. }
             | Request::Piece { .. } => Need::Admin,
         })
     }
@@ -104,8 +105,8 @@ impl Rights {
             (_, Target::Key { key, .. } | Target::Lock(key)) => Need::Write(key),
             // Reading several keys at one moment is a transaction, too.
             (_, Target::Part(part, _)) => {
-                return part.conditions.iter().all(|(key, _)| self.cover(Need::Read(key)))
-                    && part.changes.iter().all(|(key, _)| self.cover(Need::Write(key)));
+                return part.conditions.iter().all(|(key, _)| self.cover(Need::Read(&key.name)))
+                    && part.changes.iter().all(|(key, _)| self.cover(Need::Write(&key.name)));
             }
             // Only its client knows the id of a transaction.
             (_, Target::Held(_)) => Need::Nothing,
@@ -117,15 +118,18 @@ impl Rights {
 fn need_of_query(query: &Query) -> Need<'_> {
     match query {
         Query::Get { key }
+        | Query::GetIn { key: Key { name: key, .. } }
         | Query::Scan { prefix: key, .. }
+        | Query::Names { prefix: key, .. }
         | Query::Lock { name: key }
         | Query::Claim { name: key, .. } => Need::Read(key),
         Query::Stamps { .. }
         | Query::Keys { .. }
+        | Query::KeysIn { .. }
         | Query::Locks { .. }
         | Query::Dataset { .. }
         | Query::Datasets { .. } => Need::READ_ALL,
-        Query::Contents | Query::HomeClock => Need::Nothing,
+        Query::Contents | Query::Sizes | Query::HomeClock => Need::Nothing,
         Query::Log { .. } => Need::Admin,
     }
 }
@@ -137,6 +141,6 @@ fn need_of_watch(watch: &Watch) -> Need<'_> {
         | Watch::Prefix { prefix: key, .. }
         | Watch::Claim { name: key, .. }
         | Watch::Lock { name: key, .. } => Need::Read(key),
-        Watch::Events { .. } => Need::READ_ALL,
+        Watch::Events { .. } | Watch::AllEvents { .. } => Need::READ_ALL,
     }
 }

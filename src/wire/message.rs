@@ -99,7 +99,7 @@ pub enum Request {
         forwarded: bool,
     },
     /// Take a snapshot of a partition and keep it for a while, to be fetched with [`Request::Piece`]. Linearizable.
-    /// Answered by [`Response::Exported`].
+    /// Answered by [`Response::Exported`], or refused if a program of level 1 could not read it.
     Export {
         /// The client's swarm, to which the partition belongs.
         swarm: SwarmId,
@@ -142,6 +142,15 @@ pub enum Request {
     Invite(InviteRequest),
     /// A request about who may connect. Answered by [`Response::Access`], outside the node's core.
     Access(Box<AccessRequest>),
+    /// [`Request::Export`] for a client that reads all databases.
+    ExportAll {
+        /// The client's swarm, to which the partition belongs.
+        swarm: SwarmId,
+        /// The partition.
+        partition: PartitionId,
+        /// Forwarded by a node that is not the leader. Must not be forwarded again.
+        forwarded: bool,
+    },
 }
 
 /// The node that answers a request.
@@ -167,7 +176,8 @@ impl Request {
             Self::Write { swarm, partition, .. }
             | Self::Read { swarm, partition, .. }
             | Self::Wait { swarm, partition, .. }
-            | Self::Export { swarm, partition, .. } => Recipient::Leader(*swarm, *partition),
+            | Self::Export { swarm, partition, .. }
+            | Self::ExportAll { swarm, partition, .. } => Recipient::Leader(*swarm, *partition),
             Self::Piece { node, .. } => Recipient::Exporter(*node),
             // The receiving node forwards each renewal by itself.
             Self::Renew { .. }
@@ -187,10 +197,10 @@ impl Request {
             Self::Write { operation, .. } => operation.level(),
             Self::Node(request) => request.level(),
             Self::Channels(request) => request.level(),
-            Self::Read { query: Query::Log { .. } | Query::Stamps { .. }, .. } => Level::TWO,
-            Self::Read { .. }
-            | Self::Renew { .. }
-            | Self::Wait { .. }
+            Self::Read { query, .. } => query.level(),
+            Self::Wait { watch, .. } => watch.level(),
+            Self::ExportAll { .. } => Level::TWO,
+            Self::Renew { .. }
             | Self::Export { .. }
             | Self::Piece { .. }
             | Self::Blocks { .. }
@@ -211,6 +221,7 @@ impl Request {
             Self::Read { .. }
             | Self::Wait { .. }
             | Self::Export { .. }
+            | Self::ExportAll { .. }
             | Self::Piece { .. }
             | Self::Node(_)
             | Self::Blocks { .. }
@@ -228,6 +239,7 @@ impl Request {
             | Self::Read { forwarded, .. }
             | Self::Wait { forwarded, .. }
             | Self::Export { forwarded, .. }
+            | Self::ExportAll { forwarded, .. }
             | Self::Piece { forwarded, .. } => !std::mem::replace(forwarded, true),
             Self::Renew { .. }
             | Self::Node(_)

@@ -13,7 +13,7 @@ use roundtable::net::{
     Identity, Inbound, LinkInfo, Net, NetConfig, NetEvent, Responder, Role, Ticket, Unhandled,
 };
 use roundtable::node::{Connection, Node, NodeEvent, StartError};
-use roundtable::state_machine::{Operation, Origin, Query, Watch};
+use roundtable::state_machine::{Database, Operation, Origin, Query, Watch};
 use roundtable::wire::{
     AccessChange, AccessRequest, ChannelRequest, Consistency, Discard, InviteRequest, JoinTicket, Leave,
     Recover, Refusal, Renewal, Request, Response, Rpc, Stop, View,
@@ -33,7 +33,7 @@ impl Inbound for Deaf {
 }
 
 /// Links a new identity with a node, or says why it is refused.
-async fn knock(node: &Node, ticket: &Ticket, role: Role) -> Result<Net, String> {
+pub(super) async fn knock(node: &Node, ticket: &Ticket, role: Role) -> Result<Net, String> {
     let config = NetConfig {
         secret: ticket.secret.clone(),
         role,
@@ -82,9 +82,11 @@ fn forbidden(node: &Node) -> Vec<Request> {
     let read = |query| Request::Read { swarm, partition, consistency: Consistency::Stale, query, forwarded };
     let wait = |watch| Request::Wait { swarm, partition, watch, timeout_ms: 0, forwarded };
     let access = |request| Request::Access(Box::new(request));
+    let database = Database::try_from(1).unwrap();
     vec![
         write(Operation::Delete { key: "other".into() }),
         write(Operation::Clear { key: "mine/".into() }),
+        write(Operation::Flush { key: "mine/".into(), database: Some(database) }),
         write(Operation::RemoveDataset { name: "mine/".into(), id: None }),
         write(Operation::RaiseVersions { above: Version(1000) }),
         write(Operation::Import { backup: 1, number: 0, items: Vec::new() }),
@@ -92,14 +94,19 @@ fn forbidden(node: &Node) -> Vec<Request> {
         read(Query::Get { key: "mine".into() }),
         read(Query::Scan { prefix: "mi".into(), after: "mine/".into(), limit: 9 }),
         read(Query::Keys { from: 0, limit: 9, kind: None }),
+        read(Query::GetIn { key: database.key("mine") }),
+        read(Query::KeysIn { database, from: 0, limit: 9, kind: None }),
+        read(Query::Names { database, prefix: "mi".into(), after: "mine/".into(), listing: Some(1) }),
         read(Query::Locks { after: "mine/".into(), limit: 9 }),
         wait(Watch::Prefix { prefix: Vec::new(), after: None }),
         wait(Watch::Events { after: None }),
+        wait(Watch::AllEvents { after: None }),
         Request::Renew {
             swarm,
             renewals: vec![Renewal { partition, origin, name: "other".into(), numbers: vec![0] }],
         },
         Request::Export { swarm, partition, forwarded },
+        Request::ExportAll { swarm, partition, forwarded },
         Request::Piece { node: node.id(), export: 0, offset: 0, forwarded },
         Request::Channels(ChannelRequest::Receive { mailbox: 1, timeout_ms: 0 }),
         Request::Invite(InviteRequest { id: 1, ticket: String::new().into(), known: 0, timeout_ms: 0 }),

@@ -29,6 +29,7 @@ mod memory;
 mod old_programs;
 mod redis;
 mod redis_bank;
+mod redis_databases;
 mod redis_differential;
 mod redis_history;
 #[cfg(feature = "lua")]

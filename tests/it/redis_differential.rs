@@ -16,7 +16,7 @@ use tokio::net::{TcpStream, UnixStream};
 use super::redis::serve;
 use super::swarm::{machine, on, start, within};
 
-/// Commands in which each capital letter is drawn: a key, a value, a number, a field, seconds. No answer depends on the
+/// Commands in which each capital letter is drawn: a key, a value, a number, a field, seconds, a database. No answer depends on the
 /// time, on an order that Redis doesn't promise, or on its version from 7.0 on.
 const COMMANDS: &[&str] = &[
     "get K",
@@ -52,6 +52,11 @@ const COMMANDS: &[&str] = &[
     "renamenx K K",
     "copy K K",
     "copy K K replace",
+    "copy K K db D",
+    "copy K K db D replace",
+    "move K D",
+    "select D",
+    "select D",
     "expire K S",
     "expire K S nx",
     "expire K S xx",
@@ -72,11 +77,12 @@ const COMMANDS: &[&str] = &[
     "set K V ex 0",
 ];
 /// What cannot be part of a transaction here, or is about one.
-const OUTSIDE: &[&str] = &["dbsize", "dbsize", "keys K", "exec", "discard", "unwatch", "flushdb"];
+const OUTSIDE: &[&str] = &["dbsize", "dbsize", "keys K", "exec", "discard", "unwatch", "flushdb", "flushall"];
 #[cfg(feature = "lua")]
 const SCRIPTS: &[&str] = &[
     "eval return{redis.pcall('incr',KEYS[1]),redis.pcall('get',ARGV[1])} 1 K K",
     "eval return{redis.pcall('getset',ARGV[1],ARGV[2]),#redis.call('keys','*')} 0 K V",
+    "eval return{redis.pcall('incr',KEYS[1]),redis.call('select',ARGV[1]),redis.pcall('append',KEYS[1],1),#redis.call('keys','*')} 1 K D",
     "eval return{struct.unpack('>!4bi3Hs',struct.pack('>!4bi3Hs',ARGV[1],ARGV[1],7,ARGV[2]))} 0 -3 V",
 ];
 #[cfg(not(feature = "lua"))]
@@ -91,6 +97,7 @@ fn draw(rng: &mut StdRng, commands: &[&'static str]) -> Vec<&'static str> {
             "N" => &["1", "-5", "9223372036854775807", "x"],
             "F" => &["f", "g", "h"],
             "S" => &["100000"],
+            "D" => &["0", "1", "15"],
             word => return word,
         };
         *choice.choose(rng).unwrap()
@@ -111,7 +118,11 @@ fn pipeline(rng: &mut StdRng) -> Vec<Vec<&'static str>> {
                 if rng.random() {
                     // It exists: a key that comes and goes between two looks is not noticed.
                     commands.extend([vec!["set", "a", "1"], vec!["watch", "a"]]);
-                    commands.push(draw(rng, &["set K V", "del K", "get K", "set K V nx", "expire K S"]));
+                    commands.extend(rng.random_ratio(1, 4).then(|| draw(rng, &["select D"])));
+                    commands.push(draw(
+                        rng,
+                        &["set K V", "del K", "get K", "set K V nx", "expire K S", "flushdb"],
+                    ));
                 }
                 commands.push(vec!["multi"]);
                 for _ in 0..rng.random_range(0..6) {

@@ -17,10 +17,10 @@ use Illuminate\Redis\Limiters\DurationLimiter;
 use Illuminate\Redis\RedisManager;
 
 foreach (["phpredis", "predis"] as $client) {
-    // There is only database 0, and Laravel's cache asks for 1 unless REDIS_CACHE_DB=0 is set.
+    // Laravel's cache uses database 1.
     $redis = new RedisManager(null, $client, [
-        "one" => ["host" => "127.0.0.1", "port" => (int) $argv[1], "database" => 0],
-        "two" => ["host" => "127.0.0.1", "port" => (int) $argv[2], "database" => 0],
+        "one" => ["host" => "127.0.0.1", "port" => (int) $argv[1], "database" => 1],
+        "two" => ["host" => "127.0.0.1", "port" => (int) $argv[2], "database" => 1],
     ]);
     $one = new Repository(new RedisStore($redis, $client, "one"));
     $two = new Repository(new RedisStore($redis, $client, "two"));

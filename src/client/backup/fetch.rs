@@ -19,7 +19,6 @@ use super::super::{Client, Error};
 use super::cut::Cutter;
 use super::file::{Header, Section, Writer};
 use crate::id::{NodeId, PartitionId, SwarmId, Version};
-use crate::level::UNFINISHED;
 use crate::state_machine::{Answer, LogPage, Operation, Query, Verified, Verifying};
 use crate::sync::lock;
 use crate::time::Timestamp;
@@ -212,7 +211,9 @@ impl<R: Rpc, W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> Fetc
             self.done.keys -= snapshot.keys;
         }
         let (client, place) = (self.logs.client.clone(), PartitionRef { swarm: self.logs.swarm, partition });
-        let Some((node, export)) = export(&client, place).await.map_err(failed)? else { return Ok(()) };
+        let Some((node, export)) = export(&client, place, self.has_logs).await.map_err(failed)? else {
+            return Ok(());
+        };
         let (mut verifying, mut offset) = (Verifying::default(), 0);
         while let Some(piece) = piece(&client, node, export, offset).await.map_err(failed)?
             && !piece.is_empty()
@@ -356,7 +357,7 @@ impl<R: Rpc> Logs<R> {
     /// Whether all partitions have the level for it.
     async fn can_be_read(&self, partitions: u32) -> Result<bool, BackupError> {
         match self.clone().ask_all(partitions).await {
-            Err(BackupError::Partition { error: Error::Refused(why), .. }) if why == UNFINISHED => Ok(false),
+            Err(BackupError::Partition { error, .. }) if error.is_unfinished() => Ok(false),
             asked => asked.map(|()| true),
         }
     }
@@ -368,12 +369,16 @@ impl<R: Rpc> Logs<R> {
 }
 
 /// Creates an export, and returns its node and id. `None`: other backups use the node's capacity for exports.
-async fn export<R: Rpc>(client: &Client<R>, place: PartitionRef) -> Result<Option<(NodeId, u64)>, Error> {
+async fn export<R: Rpc>(
+    client: &Client<R>,
+    place: PartitionRef,
+    is_whole: bool,
+) -> Result<Option<(NodeId, u64)>, Error> {
     // Changes nothing, but advances the partition's time, which stands still without writes: the export counts the
     // remaining times to live by it.
     let operation = Operation::RaiseVersions { above: Version(0) };
     Call::new(client, Action::WritePartition { place, operation }).run().await?;
-    match Call::new(client, Action::Export { place }).run().await {
+    match Call::new(client, Action::Export { place, is_whole }).run().await {
         Ok(Outcome::Exported { node, export }) => Ok(Some((node, export))),
         Ok(_) => Err(unexpected()),
         Err(Error::Overloaded) => Ok(None),

@@ -380,7 +380,7 @@ impl World {
                     },
                 }
             }
-            Request::Export { partition, .. } => {
+            Request::Export { partition, .. } | Request::ExportAll { partition, .. } => {
                 let export = self.partitions[partition.0 as usize].export().next_piece(usize::MAX);
                 self.exports.push(export);
                 Response::Exported { node: self.leader, export: self.exports.len() as u64 }

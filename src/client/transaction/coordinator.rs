@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use crate::id::{PartitionId, Version};
 use crate::state_machine::logged::Change;
-use crate::state_machine::{Abort, Operation, Part, Transacted, TransactionId};
+use crate::state_machine::{Abort, Key, Operation, Part, Transacted, TransactionId};
 
 /// The parts of a transaction, by partition.
 pub(crate) type Parts = BTreeMap<PartitionId, Part>;
@@ -85,7 +85,7 @@ impl Coordinator {
     }
 
     /// The results of all changes by key, once the home has replied with its own.
-    pub(crate) fn results(self, at_home: Vec<i64>) -> BTreeMap<Vec<u8>, i64> {
+    pub(crate) fn results(self, at_home: Vec<i64>) -> BTreeMap<Key, i64> {
         let Self { home, mut others, prepared, .. } = self;
         let mut by_key = results_by_key(home, at_home);
         for (partition, (_, results)) in prepared {
@@ -96,9 +96,8 @@ impl Coordinator {
 }
 
 /// The results of a part's deletes and increments.
-pub(super) fn results_by_key(part: Part, results: Vec<i64>) -> BTreeMap<Vec<u8>, i64> {
+pub(super) fn results_by_key(part: Part, results: Vec<i64>) -> BTreeMap<Key, i64> {
     let has_result = |change: &Change| matches!(change, Change::Delete { .. } | Change::Increment { .. });
-    let keys =
-        part.changes.into_iter().filter(|(_, change)| has_result(change)).map(|(key, _)| key.into_vec());
+    let keys = part.changes.into_iter().filter(|(_, change)| has_result(change)).map(|(key, _)| key);
     keys.zip(results).collect()
 }

@@ -24,7 +24,7 @@ use super::{Client, Entry, Error, ttl_ms};
 use crate::id::{FencingToken, PartitionId, SwarmId, Version};
 use crate::mutation::{Mutation, planted};
 use crate::state_machine::{
-    Abort, Answer, Change, Condition, HomeClock, MAX_TRANSACTION_KEYS, Operation, PartitionTime, Query,
+    Abort, Answer, Change, Condition, HomeClock, Key, MAX_TRANSACTION_KEYS, Operation, PartitionTime, Query,
     Reply, Transacted, TransactionId,
 };
 use crate::sync::lock;
@@ -86,16 +86,16 @@ pub enum TransactionError {
 #[must_use = "a transaction does nothing until it is committed"]
 pub struct Transaction<R> {
     client: Client<R>,
-    conditions: Vec<(Vec<u8>, Condition)>,
+    conditions: Vec<(Key, Condition)>,
     reads: Vec<Vec<u8>>,
-    changes: Vec<(Vec<u8>, Change)>,
+    changes: Vec<(Key, Change)>,
 }
 
 /// The results of a committed transaction.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Committed {
     reads: BTreeMap<Vec<u8>, Option<Entry>>,
-    results: BTreeMap<Vec<u8>, i64>,
+    results: BTreeMap<Key, i64>,
 }
 
 impl Committed {
@@ -106,12 +106,12 @@ impl Committed {
 
     /// Whether a key existed that the transaction deleted.
     pub fn existed(&self, key: impl AsRef<[u8]>) -> bool {
-        self.results.get(key.as_ref()) == Some(&1)
+        self.results.get(&key.as_ref().into()) == Some(&1)
     }
 
     /// The sum after an increment.
     pub fn sum(&self, key: impl AsRef<[u8]>) -> Option<i64> {
-        self.results.get(key.as_ref()).copied()
+        self.results.get(&key.as_ref().into()).copied()
     }
 }
 
@@ -135,7 +135,7 @@ impl<R: Rpc> Client<R> {
 impl<R: Rpc> Transaction<R> {
     /// Commits only if this holds.
     pub fn require(mut self, key: impl Into<Vec<u8>>, condition: Condition) -> Self {
-        self.conditions.push((key.into(), condition));
+        self.conditions.push((Key::from(key), condition));
         self
     }
 
@@ -172,7 +172,7 @@ impl<R: Rpc> Transaction<R> {
 
     /// Changes a key.
     pub fn change(mut self, key: impl Into<Vec<u8>>, change: Change) -> Self {
-        self.changes.push((key.into(), change));
+        self.changes.push((Key::from(key), change));
         self
     }
 
@@ -195,19 +195,10 @@ impl<R: Rpc> Transaction<R> {
         }
     }
 
-    /// [`Transaction::commit`], but returns [`TransactionError::Contended`] as soon as it meets another transaction. It
-    /// reads nothing, and a key can have a condition and a change and count once, except within one partition.
-    pub(crate) async fn try_commit(self) -> Result<Committed, TransactionError> {
-        let Self { client, conditions, changes, .. } = self;
-        check_size(conditions.len().max(changes.len()))?;
-        let results = client.run_transaction(&conditions, &changes, client.now() + client.deadline()).await?;
-        Ok(Committed { reads: BTreeMap::new(), results })
-    }
-
     /// All keys that it is about.
     fn keys(&self) -> impl Iterator<Item = &[u8]> {
-        let conditions = self.conditions.iter().map(|(key, _)| key);
-        let changes = self.changes.iter().map(|(key, _)| key);
+        let conditions = self.conditions.iter().map(|(key, _)| &key.name);
+        let changes = self.changes.iter().map(|(key, _)| &key.name);
         conditions.chain(&self.reads).chain(changes).map(Vec::as_slice)
     }
 
@@ -224,7 +215,7 @@ impl<R: Rpc> Transaction<R> {
         conditions.extend(reads.iter().map(|(key, entry)| {
             let unchanged =
                 entry.as_ref().map_or(Condition::Absent, |entry| Condition::Version(entry.version));
-            (key.clone(), unchanged)
+            (key.clone().into(), unchanged)
         }));
         if conditions.is_empty() && self.changes.is_empty() {
             return Ok(Committed::default());
@@ -246,19 +237,19 @@ fn check_size(keys: usize) -> Result<(), Error> {
 type Numbers = BTreeMap<PartitionId, Vec<usize>>;
 
 fn divide(
-    conditions: &[(Vec<u8>, Condition)],
-    changes: &[(Vec<u8>, Change)],
+    conditions: &[(Key, Condition)],
+    changes: &[(Key, Change)],
     partition_of: impl Fn(&[u8]) -> PartitionId,
 ) -> (Parts, Numbers) {
     let (mut parts, mut numbers) = (Parts::new(), Numbers::new());
     for (number, (key, condition)) in conditions.iter().enumerate() {
-        let partition = partition_of(key);
-        parts.entry(partition).or_default().conditions.push((key.clone().into(), condition.clone().into()));
+        let partition = partition_of(&key.name);
+        parts.entry(partition).or_default().conditions.push((key.clone(), condition.clone().into()));
         numbers.entry(partition).or_default().push(number);
     }
     for (key, change) in changes {
-        let part = parts.entry(partition_of(key)).or_default();
-        part.changes.push((key.clone().into(), change.clone().into()));
+        let part = parts.entry(partition_of(&key.name)).or_default();
+        part.changes.push((key.clone(), change.clone().into()));
     }
     for part in parts.values_mut() {
         part.changes.sort_by(|(one, _), (other, _)| one.cmp(other));
@@ -272,13 +263,24 @@ impl<R: Rpc> Client<R> {
         self.with_deadline(until.since(self.now()))
     }
 
+    /// [`Transaction::commit`] for keys of any database, but returns [`TransactionError::Contended`] as soon as it meets
+    /// another transaction. A key can have a condition and a change and count once, except within one partition.
+    pub(crate) async fn try_commit(
+        &self,
+        conditions: &[(Key, Condition)],
+        changes: &[(Key, Change)],
+    ) -> Result<BTreeMap<Key, i64>, TransactionError> {
+        check_size(conditions.len().max(changes.len()))?;
+        self.run_transaction(conditions, changes, self.now() + self.deadline()).await
+    }
+
     /// One attempt. Returns the results of deletes and increments by key.
     async fn run_transaction(
         &self,
-        conditions: &[(Vec<u8>, Condition)],
-        changes: &[(Vec<u8>, Change)],
+        conditions: &[(Key, Condition)],
+        changes: &[(Key, Change)],
         until: Timestamp,
-    ) -> Result<BTreeMap<Vec<u8>, i64>, TransactionError> {
+    ) -> Result<BTreeMap<Key, i64>, TransactionError> {
         let view = self.known_view().await?;
         let (mut parts, numbers) = divide(conditions, changes, |key| partition_of(key, &view));
         for part in parts.values() {
@@ -311,7 +313,7 @@ impl<R: Rpc> Client<R> {
         mut coordinator: Coordinator,
         numbers: &Numbers,
         until: Timestamp,
-    ) -> Result<BTreeMap<Vec<u8>, i64>, TransactionError> {
+    ) -> Result<BTreeMap<Key, i64>, TransactionError> {
         if let Err(refusal) = self.until(until).prepare(swarm, &mut coordinator, numbers).await {
             self.release(swarm, &coordinator).await;
             return Err(refusal);

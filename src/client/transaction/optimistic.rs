@@ -133,9 +133,9 @@ impl<R: Rpc> Attempt<R> {
             |entry: Option<Entry>| entry.map_or(Condition::Absent, |entry| Condition::Version(entry.version));
         Transaction {
             client: self.client,
-            conditions: read.into_iter().map(|(key, entry)| (key, unchanged(entry))).collect(),
+            conditions: read.into_iter().map(|(key, entry)| (key.into(), unchanged(entry))).collect(),
             reads: Vec::new(),
-            changes: changes.into_iter().collect(),
+            changes: changes.into_iter().map(|(key, change)| (key.into(), change)).collect(),
         }
     }
 }

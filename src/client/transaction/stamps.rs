@@ -11,7 +11,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use super::TransactionError;
 use crate::client::router::partition_of;
 use crate::client::{Client, Error, PartitionRef, unexpected};
-use crate::state_machine::{Answer, Condition, Query, Stamp};
+use crate::state_machine::{Answer, Condition, Key, Query, Stamp};
 use crate::wire::Rpc;
 
 /// Keys in one query: a megabyte at most.
@@ -27,7 +27,7 @@ impl<R: Rpc> Client<R> {
     ///
     /// # Errors
     /// [`Error::Refused`] if a node runs a program of level 1.
-    pub(crate) async fn confirm(&self, conditions: &[(Vec<u8>, Condition)]) -> Result<(), TransactionError> {
+    pub(crate) async fn confirm(&self, conditions: &[(Key, Condition)]) -> Result<(), TransactionError> {
         let all = self.stamps(conditions).await?;
         for (number, (_, stamp)) in &all {
             let found = if let Stamp::At(version) = stamp { Some(*version) } else { None };
@@ -46,11 +46,11 @@ impl<R: Rpc> Client<R> {
             .map_or(Ok(()), |(number, _)| Err(TransactionError::Condition { number: *number, found: None }))
     }
 
-    async fn stamps(&self, conditions: &[(Vec<u8>, Condition)]) -> Result<BTreeMap<usize, Seen>, Error> {
+    async fn stamps(&self, conditions: &[(Key, Condition)]) -> Result<BTreeMap<usize, Seen>, Error> {
         let view = self.known_view().await?;
         let mut numbers = BTreeMap::<_, Vec<usize>>::new();
         for (number, (key, _)) in conditions.iter().enumerate() {
-            numbers.entry(partition_of(key, &view)).or_default().push(number);
+            numbers.entry(partition_of(&key.name, &view)).or_default().push(number);
         }
         let mut pages = Vec::new();
         for (partition, numbers) in numbers {
@@ -58,7 +58,7 @@ impl<R: Rpc> Client<R> {
             pages.extend(numbers.chunks(PAGE_KEYS).map(|page| (place, page.to_vec())));
         }
         let ask = |(place, page): (PartitionRef, Vec<usize>)| async move {
-            let keys = page.iter().map(|number| conditions[*number].0.clone().into()).collect();
+            let keys = page.iter().map(|number| conditions[*number].0.clone()).collect();
             match self.read_at(place, Query::Stamps { keys }).await? {
                 Answer::Stamps { term, stamps } if stamps.len() == page.len() => Ok(page
                     .into_iter()

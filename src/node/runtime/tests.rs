@@ -111,7 +111,7 @@ async fn queued_inputs_are_bounded_in_bytes() {
 #[test]
 fn short_requests_that_are_large_in_memory_count_with_their_memory() {
     let (inlet, _inbox) = inlet();
-    let item = Imported::Fence { key: Vec::new(), token: FencingToken(0) };
+    let item = Imported::Fence { key: "".into(), token: FencingToken(0) };
     let items = vec![item; MAX_IMPORTED];
     let fitting = MAX_QUEUED_REQUEST_BYTES / size_of_val(items.as_slice());
     let request = write(Operation::Import { backup: 0, number: 0, items });

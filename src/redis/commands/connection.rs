@@ -41,13 +41,8 @@ fn ping(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> 
 }
 
 fn select(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
-    let number = integer(&arguments.word());
-    session.lacks_database = number != Some(0);
-    match number {
-        Some(0) => answer(Reply::OK),
-        Some(_) => Err(Reply::error("DB index is out of range")),
-        None => Err(super::not_an_integer()),
-    }
+    session.select(super::database(&arguments.word()))?;
+    answer(Reply::OK)
 }
 
 fn quit(session: &mut Session, _: Arguments) -> Result<Plan, Reply> {

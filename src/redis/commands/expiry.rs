@@ -6,7 +6,7 @@ use super::{Arguments, Command, ONE_KEY, not_an_integer, read, write};
 use crate::redis::plan::Plan;
 use crate::redis::reply::Reply;
 use crate::redis::update::{Slot, Update};
-use crate::state_machine::{Operation, integer};
+use crate::state_machine::{Change, integer};
 
 pub(super) const COMMANDS: &[Command] = &[
     write("expire", -3, ONE_KEY, expire),
@@ -117,7 +117,7 @@ impl Conditions {
 }
 
 fn expire(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (key, number) = (arguments.word(), arguments.word());
+    let (key, number) = (arguments.key(), arguments.word());
     let conditions = Conditions::read(&mut arguments)?;
     let number = integer(&number).ok_or_else(not_an_integer)?;
     let unit: &[u8] = match arguments.command {
@@ -129,8 +129,8 @@ fn expire(mut arguments: Arguments) -> Result<Plan, Reply> {
     let left = left_ms(unit, number, arguments.now_ms).ok_or_else(|| invalid_time(&arguments))?;
     let ttl_ms = u64::try_from(left).unwrap_or(0);
     let shortcut = match ttl_ms {
-        0 => Operation::Delete { key: key.clone() },
-        _ => Operation::Expire { key: key.clone(), ttl_ms: Some(ttl_ms) },
+        0 => Change::Delete { token: None },
+        _ => Change::Expire { ttl_ms: Some(ttl_ms) },
     };
     let update = Update::one(key, move |slot| {
         let changes = slot.exists() && conditions.hold(slot.ttl_ms(), left);
@@ -143,7 +143,7 @@ fn expire(mut arguments: Arguments) -> Result<Plan, Reply> {
 }
 
 fn persist(mut arguments: Arguments) -> Result<Plan, Reply> {
-    Ok(Plan::one(arguments.word(), |slot| {
+    Ok(Plan::one(arguments.key(), |slot| {
         let changes = slot.ttl_ms().is_some();
         if changes {
             slot.expire(None);
@@ -154,7 +154,7 @@ fn persist(mut arguments: Arguments) -> Result<Plan, Reply> {
 
 /// `TTL`, `PTTL`, `EXPIRETIME` and `PEXPIRETIME`.
 fn ttl(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let key = arguments.word();
+    let key = arguments.key();
     let since = if arguments.command.ends_with("time") { arguments.now_ms } else { 0 };
     let in_ms = arguments.command.starts_with('p');
     Ok(Plan::read(key, move |slot| {

@@ -30,7 +30,7 @@ pub(super) const COMMANDS: &[Command] = &[
         all(arguments, |fields| Reply::Array(fields.into_iter().map(|(_, value)| value).collect()))
     }),
     read("hlen", 2, ONE_KEY, |mut arguments| {
-        Ok(Plan::read(arguments.word(), |slot| Ok(Reply::count(fields(hash(slot)?).count()))))
+        Ok(Plan::read(arguments.key(), |slot| Ok(Reply::count(fields(hash(slot)?).count()))))
     }),
     read("hexists", 3, ONE_KEY, exists),
     read("hstrlen", 3, ONE_KEY, length),
@@ -119,7 +119,7 @@ fn store(slot: &mut Slot, hash: Vec<u8>) -> Result<(), Reply> {
 }
 
 fn set(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let key = arguments.word();
+    let key = arguments.key();
     if !arguments.words.len().is_multiple_of(2) {
         return Err(arguments.wrong_number());
     }
@@ -135,7 +135,7 @@ fn set(mut arguments: Arguments) -> Result<Plan, Reply> {
 }
 
 fn set_new(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (key, change) = (arguments.word(), (arguments.word(), arguments.word()));
+    let (key, change) = (arguments.key(), (arguments.word(), arguments.word()));
     Ok(Plan::typed(key, move |slot| {
         if find(hash(slot)?, &change.0).is_some() {
             return Ok(Reply::Integer(0));
@@ -145,12 +145,12 @@ fn set_new(mut arguments: Arguments) -> Result<Plan, Reply> {
 }
 
 fn get(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (key, field) = (arguments.word(), arguments.word());
+    let (key, field) = (arguments.key(), arguments.word());
     Ok(Plan::read(key, move |slot| Ok(find(hash(slot)?, &field).map_or(Reply::Nil, Reply::bulk))))
 }
 
 fn get_many(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let key = arguments.word();
+    let key = arguments.key();
     let names: Vec<_> = arguments.words.collect();
     Ok(Plan::read(key, move |slot| {
         let mut found: HashMap<&[u8], _> = names.iter().map(|name| (name.as_slice(), None)).collect();
@@ -171,7 +171,7 @@ fn get_many(mut arguments: Arguments) -> Result<Plan, Reply> {
 
 /// A command that returns something of every field.
 fn all(mut arguments: Arguments, answer: fn(Vec<(Reply, Reply)>) -> Reply) -> Result<Plan, Reply> {
-    Ok(Plan::read(arguments.word(), move |slot| Ok(answer(replies(fields(hash(slot)?))))))
+    Ok(Plan::read(arguments.key(), move |slot| Ok(answer(replies(fields(hash(slot)?))))))
 }
 
 fn replies<'a>(fields: impl IntoIterator<Item = Field<'a>>) -> Vec<(Reply, Reply)> {
@@ -179,17 +179,17 @@ fn replies<'a>(fields: impl IntoIterator<Item = Field<'a>>) -> Vec<(Reply, Reply
 }
 
 fn exists(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (key, field) = (arguments.word(), arguments.word());
+    let (key, field) = (arguments.key(), arguments.word());
     Ok(Plan::read(key, move |slot| Ok(Reply::Integer(i64::from(find(hash(slot)?, &field).is_some())))))
 }
 
 fn length(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (key, field) = (arguments.word(), arguments.word());
+    let (key, field) = (arguments.key(), arguments.word());
     Ok(Plan::read(key, move |slot| Ok(Reply::count(find(hash(slot)?, &field).map_or(0, <[u8]>::len)))))
 }
 
 fn delete(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let key = arguments.word();
+    let key = arguments.key();
     let names: HashSet<_> = arguments.words.collect();
     Ok(Plan::typed(key, move |slot| {
         let old = hash(slot)?;
@@ -213,7 +213,7 @@ fn delete(mut arguments: Arguments) -> Result<Plan, Reply> {
 }
 
 fn add(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (key, field, by) = (arguments.word(), arguments.word(), arguments.number()?);
+    let (key, field, by) = (arguments.key(), arguments.word(), arguments.number()?);
     Ok(Plan::typed(key, move |slot| {
         let value = find(hash(slot)?, &field).map_or(Some(0), integer);
         let value = value.ok_or_else(|| Reply::error("hash value is not an integer"))?;
@@ -224,7 +224,7 @@ fn add(mut arguments: Arguments) -> Result<Plan, Reply> {
 }
 
 fn add_decimal(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (key, field) = (arguments.word(), arguments.word());
+    let (key, field) = (arguments.key(), arguments.word());
     let by = Number::read(&arguments.word()).ok_or_else(not_a_float)?;
     if !by.is_finite() {
         return Err(Reply::error("value is NaN or Infinity"));
@@ -240,7 +240,7 @@ fn add_decimal(mut arguments: Arguments) -> Result<Plan, Reply> {
 
 /// `HRANDFIELD key [count [WITHVALUES]]`
 fn random(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let key = arguments.word();
+    let key = arguments.key();
     // The function may run several times, and must then choose the same.
     let seed = rand::rng().random();
     let Some(count) = arguments.words.next() else {
@@ -302,7 +302,7 @@ fn choose<'a>(
 
 /// `HSCAN key cursor [MATCH pattern] [COUNT count]` returns all fields at once, as Redis does for short hashes.
 fn scan(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (key, cursor) = (arguments.word(), arguments.word());
+    let (key, cursor) = (arguments.key(), arguments.word());
     let number = cursor.strip_prefix(b"-").unwrap_or(&cursor);
     if std::str::from_utf8(number).ok().and_then(|number| number.parse::<u64>().ok()).is_none() {
         return Err(Reply::error("invalid cursor"));

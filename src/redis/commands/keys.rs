@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use super::{ALL_KEYS, Arguments, Command, NO_KEY, ONE_KEY, alone, not_an_integer, read, sum, write};
+use super::{
+    ALL_KEYS, Arguments, Command, NO_KEY, ONE_KEY, alone, database, not_an_integer, read, sum, write,
+};
 use crate::redis::glob;
 use crate::redis::plan::{Everything, Plan};
 use crate::redis::reply::Reply;
 use crate::redis::update::{Slot, Update};
-use crate::state_machine::{Kind, Operation, integer};
+use crate::state_machine::{Change, Key, Kind, integer};
 
 pub(super) const COMMANDS: &[Command] = &[
     write("del", -2, ALL_KEYS, delete),
@@ -18,37 +20,40 @@ pub(super) const COMMANDS: &[Command] = &[
     write("rename", 3, (1, 2, 1), rename),
     write("renamenx", 3, (1, 2, 1), rename_new),
     write("copy", -3, (1, 2, 1), copy),
+    write("move", 3, ONE_KEY, move_to),
     alone(read("scan", -2, NO_KEY, scan)),
     alone(read("keys", 2, NO_KEY, |mut arguments| {
-        Ok(Plan::Everything(Everything::Keys { pattern: glob::checked(arguments.word())? }))
+        Ok(Plan::Everything(Everything::Keys {
+            database: arguments.database,
+            pattern: glob::checked(arguments.word())?,
+        }))
     })),
-    alone(read("randomkey", 1, NO_KEY, |_| Ok(Plan::Everything(Everything::RandomKey)))),
-    alone(read("dbsize", 1, NO_KEY, |_| Ok(Plan::Everything(Everything::Size)))),
+    alone(read("randomkey", 1, NO_KEY, |it| Ok(Plan::Everything(Everything::RandomKey(it.database))))),
+    alone(read("dbsize", 1, NO_KEY, |it| Ok(Plan::Everything(Everything::Size(it.database))))),
     alone(write("flushdb", -1, NO_KEY, flush)),
     alone(write("flushall", -1, NO_KEY, flush)),
 ];
 
 fn delete(arguments: Arguments) -> Result<Plan, Reply> {
-    let part = |key: Vec<u8>| {
-        let shortcut = Operation::Delete { key: key.clone() };
+    let part = |key| {
         let update = Update::one(key, |slot| {
             let existed = slot.exists();
             slot.delete();
             Reply::Integer(i64::from(existed))
         });
-        update.or(shortcut)
+        update.or(Change::Delete { token: None })
     };
-    let keys: BTreeSet<_> = arguments.words.collect();
+    let keys: BTreeSet<_> = arguments.keys().collect();
     Ok(Plan::Split { parts: keys.into_iter().map(part).collect(), join: sum })
 }
 
 fn count(arguments: Arguments) -> Result<Plan, Reply> {
     let part = |key| Update::read(key, |slot| Ok(Reply::Integer(i64::from(slot.exists()))));
-    Ok(Plan::Split { parts: arguments.words.map(part).collect(), join: sum })
+    Ok(Plan::Split { parts: arguments.keys().map(part).collect(), join: sum })
 }
 
 fn kind(mut arguments: Arguments) -> Result<Plan, Reply> {
-    Ok(Plan::read(arguments.word(), |slot| Ok(Reply::Status(slot.kind().map_or("none", Kind::name)))))
+    Ok(Plan::read(arguments.key(), |slot| Ok(Reply::Status(slot.kind().map_or("none", Kind::name)))))
 }
 
 fn no_such_key() -> Reply {
@@ -56,7 +61,7 @@ fn no_such_key() -> Reply {
 }
 
 fn rename(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (from, to) = (arguments.word(), arguments.word());
+    let (from, to) = (arguments.key(), arguments.key());
     if from == to {
         return Ok(Plan::one(from, |slot| if slot.exists() { Reply::OK } else { no_such_key() }));
     }
@@ -70,7 +75,7 @@ fn rename(mut arguments: Arguments) -> Result<Plan, Reply> {
 }
 
 fn rename_new(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (from, to) = (arguments.word(), arguments.word());
+    let (from, to) = (arguments.key(), arguments.key());
     if from == to {
         return Ok(Plan::one(from, |slot| if slot.exists() { Reply::Integer(0) } else { no_such_key() }));
     }
@@ -78,30 +83,44 @@ fn rename_new(mut arguments: Arguments) -> Result<Plan, Reply> {
         if !slots[0].exists() {
             return no_such_key();
         }
-        let renames = !slots[1].exists() && copy_first(slots);
-        if renames {
-            slots[0].delete();
-        }
-        Reply::Integer(i64::from(renames))
+        move_first(slots)
     })))
 }
 
+fn same_key() -> Reply {
+    Reply::error("source and destination objects are the same")
+}
+
+fn move_to(mut arguments: Arguments) -> Result<Plan, Reply> {
+    let from = arguments.key();
+    let to = Key { database: database(&arguments.word())?, ..from.clone() };
+    if from == to {
+        return Err(same_key());
+    }
+    Ok(Plan::Update(Update::several(vec![from, to], move_first)))
+}
+
+/// Moves the first key to the second, unless that exists. Answers whether it did.
+fn move_first(slots: &mut [Slot]) -> Reply {
+    let moves = !slots[1].exists() && copy_first(slots);
+    if moves {
+        slots[0].delete();
+    }
+    Reply::Integer(i64::from(moves))
+}
+
 fn copy(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (from, to) = (arguments.word(), arguments.word());
+    let (from, mut to) = (arguments.key(), arguments.key());
     let mut replaces = false;
     while let Some(option) = arguments.option() {
         match option.as_slice() {
             b"replace" => replaces = true,
-            b"db" => {
-                if integer(&arguments.value()?).ok_or_else(not_an_integer)? != 0 {
-                    return Err(Reply::error("DB index is out of range"));
-                }
-            }
+            b"db" => to.database = database(&arguments.value()?)?,
             _ => return Err(Reply::syntax_error()),
         }
     }
     if from == to {
-        return Err(Reply::error("source and destination objects are the same"));
+        return Err(same_key());
     }
     Ok(Plan::Update(Update::several(vec![from, to], move |slots| {
         let copies = (replaces || !slots[1].exists()) && copy_first(slots);
@@ -137,7 +156,13 @@ fn scan(mut arguments: Arguments) -> Result<Plan, Reply> {
         // There are no values of this type.
         return Ok(Plan::Answer(Reply::Array(vec![Reply::bulk("0"), Reply::Array(Vec::new())])));
     }
-    Ok(Plan::Everything(Everything::Scan { cursor, count, pattern, kind: kind.flatten() }))
+    Ok(Plan::Everything(Everything::Scan {
+        database: arguments.database,
+        cursor,
+        count,
+        pattern,
+        kind: kind.flatten(),
+    }))
 }
 
 fn flush(mut arguments: Arguments) -> Result<Plan, Reply> {
@@ -146,5 +171,5 @@ fn flush(mut arguments: Arguments) -> Result<Plan, Reply> {
     if !is_known || arguments.option().is_some() {
         return Err(Reply::syntax_error());
     }
-    Ok(Plan::Everything(Everything::Flush))
+    Ok(Plan::Everything(Everything::Flush((arguments.command == "flushdb").then_some(arguments.database))))
 }

@@ -59,7 +59,7 @@ fn release(_: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
 
 /// `RT.SET key value TOKEN token [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds]`
 fn set(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (key, value) = (arguments.word(), arguments.word());
+    let (key, value) = (arguments.key(), arguments.word());
     let (mut token, mut lives) = (None, None);
     while let Some(option) = arguments.option() {
         let is_new = if option == b"token" {

@@ -27,7 +27,7 @@ use super::plan::Plan;
 use super::reply::Reply;
 use super::session::Session;
 use crate::access::Need;
-use crate::state_machine::integer;
+use crate::state_machine::{Database, Key, integer};
 pub(super) use scripts::{called, not_for_scripts};
 
 /// All commands, by purpose.
@@ -155,9 +155,8 @@ const fn alone(command: Command) -> Command {
 /// The plan for a command that a client sent at `now_ms` by the wall clock. `Err` is an answer, too.
 pub(super) fn plan(session: &mut Session, words: Vec<Vec<u8>>, now_ms: u64) -> Result<Plan, Reply> {
     let admitted = admit(session, &words);
-    if admitted.is_err() && is_named(&words, &["select"]) && words.get(1).is_none_or(|number| number != b"0")
-    {
-        session.lacks_database = true;
+    if admitted.is_err() && selects_other(&words, session.selected.database) {
+        session.selected.has_failed = true;
     }
     if let Some(queue) = &mut session.queue {
         match admitted {
@@ -171,7 +170,7 @@ pub(super) fn plan(session: &mut Session, words: Vec<Vec<u8>>, now_ms: u64) -> R
     }
     let command = admitted?;
     let plan = run(command, session, words, now_ms);
-    if ["client", "hello", "reset"].contains(&command.name) || command.name.ends_with("subscribe") {
+    if ["client", "hello", "reset", "select"].contains(&command.name) || command.name.ends_with("subscribe") {
         session.describe();
     }
     plan
@@ -191,6 +190,21 @@ pub(super) fn acts_at_once(words: &[Vec<u8>]) -> bool {
     is_named(words, &channels) || is_named(words, &["config", "script", "time"])
 }
 
+/// Whether a command must wait until the swarm has said if it has databases.
+pub(super) fn needs_databases(session: &Session, words: &[Vec<u8>]) -> bool {
+    !session.has_databases() && session.is_trusted() && selects_other(words, Database::FIRST)
+}
+
+/// Whether a command is a `SELECT`, but not of this database.
+fn selects_other(words: &[Vec<u8>], than: Database) -> bool {
+    is_named(words, &["select"]) && words.get(1).is_none_or(|word| database(word) != Ok(than))
+}
+
+fn database(word: &[u8]) -> Result<Database, Reply> {
+    let number = u8::try_from(integer(word).ok_or_else(not_an_integer)?).ok();
+    number.and_then(|number| number.try_into().ok()).ok_or_else(|| Reply::error("DB index is out of range"))
+}
+
 /// Whether a command can use an argument that is longer than any value.
 pub(super) fn takes_long_arguments(words: &[Vec<u8>]) -> bool {
     is_named(words, &["eval", "eval_ro", "evalsha", "evalsha_ro", "echo", "ping"])
@@ -206,9 +220,9 @@ fn check_database(session: &Session, command: &Command) -> Result<(), Reply> {
         !matches!(command.kind, Kind::Server { .. })
             || ["eval", "watch", "rt."].iter().any(|name| command.name.starts_with(name))
     };
-    if session.lacks_database && is_on_data() {
+    if session.selected.has_failed && is_on_data() {
         return Err(Reply::error(
-            "SELECT has failed, so this command did not run: there is only database 0, set your client to it",
+            "SELECT has failed, so this command did not run: select a database that exists",
         ));
     }
     Ok(())
@@ -251,7 +265,7 @@ fn need(command: &Command, words: &[Vec<u8>]) -> Need<'static> {
 fn run(command: &Command, session: &mut Session, words: Vec<Vec<u8>>, now_ms: u64) -> Result<Plan, Reply> {
     let mut words = words.into_iter();
     words.next();
-    let arguments = Arguments { command: command.name, words, now_ms };
+    let arguments = Arguments { command: command.name, words, database: session.selected.database, now_ms };
     match command.plan {
         Function::Data(plan) => plan(arguments),
         Function::Session(plan) => plan(session, arguments),
@@ -290,6 +304,8 @@ fn unknown(words: &[Vec<u8>]) -> Reply {
 struct Arguments {
     command: &'static str,
     words: std::vec::IntoIter<Vec<u8>>,
+    /// The one that the client has selected.
+    database: Database,
     /// When the command arrived, in milliseconds since 1970.
     now_ms: u64,
 }
@@ -298,6 +314,16 @@ impl Arguments {
     /// The next word.
     fn word(&mut self) -> Vec<u8> {
         self.words.next().unwrap_or_default()
+    }
+
+    /// The key that the next word names.
+    fn key(&mut self) -> Key {
+        self.database.key(self.word())
+    }
+
+    /// The keys that all further words name.
+    fn keys(self) -> impl Iterator<Item = Key> {
+        self.words.map(move |name| self.database.key(name))
     }
 
     fn number(&mut self) -> Result<i64, Reply> {

@@ -4,25 +4,24 @@ use super::{Arguments, Command, ONE_KEY, not_an_integer, write};
 use crate::redis::plan::Plan;
 use crate::redis::reply::Reply;
 use crate::redis::update::Update;
-use crate::state_machine::{Operation, integer};
+use crate::state_machine::{Change, Key, integer};
 
 pub(super) const COMMANDS: &[Command] = &[
-    write("incr", 2, ONE_KEY, |mut arguments| Ok(add(arguments.word(), 1))),
-    write("decr", 2, ONE_KEY, |mut arguments| Ok(add(arguments.word(), -1))),
-    write("incrby", 3, ONE_KEY, |mut arguments| Ok(add(arguments.word(), arguments.number()?))),
+    write("incr", 2, ONE_KEY, |mut arguments| Ok(add(arguments.key(), 1))),
+    write("decr", 2, ONE_KEY, |mut arguments| Ok(add(arguments.key(), -1))),
+    write("incrby", 3, ONE_KEY, |mut arguments| Ok(add(arguments.key(), arguments.number()?))),
     write("decrby", 3, ONE_KEY, subtract),
     write("incrbyfloat", 3, ONE_KEY, add_decimal),
 ];
 
-fn add(key: Vec<u8>, by: i64) -> Plan {
-    let shortcut = Operation::Increment { key: key.clone(), by };
+fn add(key: Key, by: i64) -> Plan {
     let update = Update::typed(key, move |slot| {
         let value = slot.string()?.map_or(Some(0), integer).ok_or_else(not_an_integer)?;
         let sum = value.checked_add(by).ok_or_else(overflow)?;
         slot.replace(sum.to_string().into_bytes());
         Ok(Reply::Integer(sum))
     });
-    Plan::Update(update.or(shortcut))
+    Plan::Update(update.or(Change::Increment { by }))
 }
 
 pub(super) fn overflow() -> Reply {
@@ -30,13 +29,13 @@ pub(super) fn overflow() -> Reply {
 }
 
 fn subtract(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (key, by) = (arguments.word(), arguments.number()?);
+    let (key, by) = (arguments.key(), arguments.number()?);
     let by = by.checked_neg().ok_or_else(|| Reply::error("decrement would overflow"))?;
     Ok(add(key, by))
 }
 
 fn add_decimal(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (key, by) = (arguments.word(), arguments.word());
+    let (key, by) = (arguments.key(), arguments.word());
     Ok(Plan::typed(key, move |slot| {
         let (Some(value), Some(by)) =
             (slot.string()?.map_or(Some(Number::ZERO), Number::read), Number::read(&by))

@@ -63,6 +63,7 @@ fn eval(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> 
         (script.hash(), OnceLock::from(script))
     };
     Ok(Plan::Script(Invocation {
+        database: arguments.database,
         hash,
         script,
         keys: arguments.words.by_ref().take(count).collect(),

@@ -12,7 +12,7 @@ use crate::redis::plan::{Everything, Plan};
 use crate::redis::reply::Reply;
 use crate::redis::sentinel::{About, Sentinel};
 use crate::redis::session::Session;
-use crate::state_machine::MAX_VALUE_BYTES;
+use crate::state_machine::{Database, MAX_VALUE_BYTES};
 
 pub(super) const COMMANDS: &[Command] = &[
     server("info", -1, info),
@@ -99,7 +99,7 @@ fn settings(session: &Session) -> [(&'static str, String); 10] {
     [
         (NOTIFY, notify.to_string()),
         ("appendonly", "yes".to_owned()),
-        ("databases", "1".to_owned()),
+        ("databases", Database::COUNT.to_string()),
         ("maxclients", session.shared.max_clients.to_string()),
         ("maxmemory", "0".to_owned()),
         ("maxmemory-policy", "noeviction".to_owned()),

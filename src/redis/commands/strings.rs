@@ -7,7 +7,7 @@ use super::{ALL_KEYS, Arguments, Command, ONE_KEY, read, write};
 use crate::redis::plan::Plan;
 use crate::redis::reply::Reply;
 use crate::redis::update::{Slot, Update};
-use crate::state_machine::MAX_VALUE_BYTES;
+use crate::state_machine::{Key, MAX_VALUE_BYTES};
 
 pub(super) const COMMANDS: &[Command] = &[
     read("get", 2, ONE_KEY, get),
@@ -35,7 +35,7 @@ fn value_of(slot: &Slot) -> Result<Reply, Reply> {
 }
 
 fn get(mut arguments: Arguments) -> Result<Plan, Reply> {
-    Ok(Plan::read(arguments.word(), value_of))
+    Ok(Plan::read(arguments.key(), value_of))
 }
 
 /// On which condition a key is changed.
@@ -73,7 +73,7 @@ impl Condition {
 }
 
 fn set(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (key, value) = (arguments.word(), arguments.word());
+    let (key, value) = (arguments.key(), arguments.word());
     let (mut condition, mut lives, mut returns_old) = (Condition::Always, None, false);
     while let Some(option) = arguments.option() {
         if option == b"get" {
@@ -105,7 +105,7 @@ fn set(mut arguments: Arguments) -> Result<Plan, Reply> {
 }
 
 fn set_new(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (key, value) = (arguments.word(), arguments.word());
+    let (key, value) = (arguments.key(), arguments.word());
     Ok(Plan::one(key, move |slot| {
         if slot.exists() {
             return Reply::Integer(0);
@@ -117,7 +117,7 @@ fn set_new(mut arguments: Arguments) -> Result<Plan, Reply> {
 
 /// `SETEX` and `PSETEX`.
 fn set_for(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let key = arguments.word();
+    let key = arguments.key();
     let unit: &[u8] = if arguments.command == "setex" { b"ex" } else { b"px" };
     let lives = life(unit, &mut arguments)?.unwrap_or(Life::Forever);
     let value = arguments.word();
@@ -128,7 +128,7 @@ fn set_for(mut arguments: Arguments) -> Result<Plan, Reply> {
 }
 
 fn get_and_set(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (key, value) = (arguments.word(), arguments.word());
+    let (key, value) = (arguments.key(), arguments.word());
     Ok(Plan::typed(key, move |slot| {
         let old = value_of(slot)?;
         slot.put(value.clone(), None);
@@ -137,7 +137,7 @@ fn get_and_set(mut arguments: Arguments) -> Result<Plan, Reply> {
 }
 
 fn get_and_delete(mut arguments: Arguments) -> Result<Plan, Reply> {
-    Ok(Plan::typed(arguments.word(), |slot| {
+    Ok(Plan::typed(arguments.key(), |slot| {
         let old = value_of(slot)?;
         slot.delete();
         Ok(old)
@@ -145,7 +145,7 @@ fn get_and_delete(mut arguments: Arguments) -> Result<Plan, Reply> {
 }
 
 fn get_and_expire(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let key = arguments.word();
+    let key = arguments.key();
     let mut lives = None;
     while let Some(option) = arguments.option() {
         let given = if option == b"persist" { Some(Life::Forever) } else { life(&option, &mut arguments)? };
@@ -164,7 +164,7 @@ fn get_and_expire(mut arguments: Arguments) -> Result<Plan, Reply> {
 }
 
 fn delete_if(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let key = arguments.word();
+    let key = arguments.key();
     let condition = match arguments.option() {
         Some(option) => match Condition::read(&option, &mut arguments)? {
             Some(condition @ (Condition::Equal(_) | Condition::Unequal(_))) => condition,
@@ -184,18 +184,18 @@ fn delete_if(mut arguments: Arguments) -> Result<Plan, Reply> {
 
 fn get_many(arguments: Arguments) -> Result<Plan, Reply> {
     let value = |slot: &Slot| Ok(value_of(slot).unwrap_or(Reply::Nil));
-    let parts = arguments.words.map(|key| Update::read(key, value)).collect();
+    let parts = arguments.keys().map(|key| Update::read(key, value)).collect();
     Ok(Plan::Split { parts, join: Reply::Array })
 }
 
 /// Pairs of key and value; of several values of a key, the last one.
-fn pairs(mut arguments: Arguments) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, Reply> {
+fn pairs(mut arguments: Arguments) -> Result<BTreeMap<Key, Vec<u8>>, Reply> {
     if !arguments.words.len().is_multiple_of(2) {
         return Err(arguments.wrong_number());
     }
     let mut pairs = BTreeMap::new();
-    while let Some(key) = arguments.words.next() {
-        pairs.insert(key, arguments.word());
+    while arguments.words.len() > 0 {
+        pairs.insert(arguments.key(), arguments.word());
     }
     Ok(pairs)
 }
@@ -230,7 +230,7 @@ fn too_long() -> Reply {
 }
 
 fn append(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (key, end) = (arguments.word(), arguments.word());
+    let (key, end) = (arguments.key(), arguments.word());
     Ok(Plan::typed(key, move |slot| {
         let value = [slot.string()?.unwrap_or_default(), &end[..]].concat();
         let length = value.len();
@@ -243,11 +243,11 @@ fn append(mut arguments: Arguments) -> Result<Plan, Reply> {
 }
 
 fn length(mut arguments: Arguments) -> Result<Plan, Reply> {
-    Ok(Plan::read(arguments.word(), |slot| Ok(Reply::count(slot.string()?.map_or(0, <[u8]>::len)))))
+    Ok(Plan::read(arguments.key(), |slot| Ok(Reply::count(slot.string()?.map_or(0, <[u8]>::len)))))
 }
 
 fn range(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (key, first, last) = (arguments.word(), arguments.number()?, arguments.number()?);
+    let (key, first, last) = (arguments.key(), arguments.number()?, arguments.number()?);
     Ok(Plan::read(key, move |slot| Ok(Reply::bulk(slice(slot.string()?.unwrap_or_default(), first, last)))))
 }
 
@@ -264,7 +264,7 @@ fn slice(value: &[u8], first: i64, last: i64) -> &[u8] {
 }
 
 fn set_range(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (key, offset, part) = (arguments.word(), arguments.number()?, arguments.word());
+    let (key, offset, part) = (arguments.key(), arguments.number()?, arguments.word());
     let Ok(offset) = usize::try_from(offset) else { return Err(Reply::error("offset is out of range")) };
     Ok(Plan::typed(key, move |slot| {
         let old = slot.string()?.unwrap_or_default();

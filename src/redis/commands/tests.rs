@@ -367,7 +367,7 @@ async fn keys() {
             ("expire a 100", ":1"),
             ("copy a b replace", ":1"),
             ("ttl b", ":100"),
-            ("copy a c db 1", "-ERR DB index is out of range"),
+            ("copy a c db 16", "-ERR DB index is out of range"),
             ("msetnx e 1 f 2", ":1"),
             ("msetnx g 1 f 2", ":0"),
             ("del a a c e f g", ":3"),
@@ -390,7 +390,7 @@ async fn the_connection_and_the_server() {
             ("ping a b", "-ERR wrong number of arguments for 'ping' command"),
             ("echo hi", "$2|hi"),
             ("select 0", "+OK"),
-            ("select 1", "-ERR DB index is out of range"),
+            ("select 16", "-ERR DB index is out of range"),
             ("get", "-ERR wrong number of arguments for 'get' command"),
             ("Nope a b", "-ERR unknown command 'Nope', with args beginning with: 'a' 'b' "),
             ("hello 4", "-NOPROTO unsupported protocol version"),
@@ -459,7 +459,7 @@ fn a_command_that_changes_only_the_time_to_live_writes_no_value() {
         let mut slot = Slot::read(Some(Entry { value, kind, version, ttl_ms: Some(100) }));
         update.run(std::slice::from_mut(&mut slot));
         assert_eq!(slot.clone().into_change(), Some(Change::Expire { ttl_ms }), "{command}");
-        assert!(matches!(slot.into_operation(b"k".to_vec()), Some(Operation::Transact { .. })));
+        assert!(matches!(slot.into_operation("k".into()), Some(Operation::Transact { .. })));
     }
 }
 

@@ -1,5 +1,6 @@
 //! Commands that run at one moment. What a client sends after `MULTI` waits here; `EXEC` makes one plan of all.
 
+use std::mem::replace;
 use std::sync::Arc;
 
 use super::connection::answer;
@@ -9,7 +10,7 @@ use crate::redis::plan::Plan;
 use crate::redis::reply::Reply;
 use crate::redis::session::{Queue, Session};
 use crate::redis::transaction::{Transaction, Watched};
-use crate::state_machine::MAX_TRANSACTION_KEYS;
+use crate::state_machine::{Key, MAX_TRANSACTION_KEYS};
 
 pub(super) const COMMANDS: &[Command] = &[
     at_once(server("multi", 1, multi)),
@@ -36,19 +37,25 @@ fn exec(session: &mut Session, arguments: Arguments) -> Result<Plan, Reply> {
     if queue.refused {
         return Err(Reply::Error("EXECABORT Transaction discarded because of previous errors.".to_owned()));
     }
-    let mut steps = Vec::with_capacity(queue.commands.len());
-    for words in queue.commands {
+    let before = session.selected;
+    let step = |words| {
         // Times to live count from now. A command that cannot run answers its error, and the others run.
         let step = plan(session, words, arguments.now_ms).unwrap_or_else(Plan::Answer);
-        if !queue.memory.try_resize(queue.memory.bytes() + step.answer_bytes()) {
-            return Err(Reply::Error(
-                "EXECABORT Transaction discarded because its answers are too long.".to_owned(),
-            ));
-        }
-        steps.push(Arc::new(step));
+        queue.memory.try_resize(queue.memory.bytes() + step.answer_bytes()).then(|| Arc::new(step))
+    };
+    let steps: Option<_> = queue.commands.into_iter().map(step).collect();
+    let (after, has_run) = (replace(&mut session.selected, before), Arc::default());
+    if after != before {
+        session.selecting = Some((after, Arc::clone(&has_run)));
+        session.describe();
     }
+    let Some(steps) = steps else {
+        return Err(Reply::Error(
+            "EXECABORT Transaction discarded because its answers are too long.".to_owned(),
+        ));
+    };
     session.running.push(queue.memory);
-    Ok(Plan::Transaction(Arc::new(Transaction { steps, watched, is_merged: false })))
+    Ok(Plan::Transaction { transaction: Arc::new(Transaction { steps, watched, is_merged: false }), has_run })
 }
 
 fn discard(session: &mut Session, _: Arguments) -> Result<Plan, Reply> {
@@ -64,7 +71,7 @@ fn watch(session: &mut Session, arguments: Arguments) -> Result<Plan, Reply> {
         return Err(Reply::error("WATCH inside MULTI is not allowed"));
     }
     let mut new = Watched::new();
-    for key in arguments.words {
+    for key in arguments.keys() {
         // Watching a key again changes nothing.
         if !session.watched.contains_key(&key) {
             new.entry(key).or_default();
@@ -73,11 +80,11 @@ fn watch(session: &mut Session, arguments: Arguments) -> Result<Plan, Reply> {
     if session.watched.len() + new.len() > MAX_TRANSACTION_KEYS {
         return Err(Reply::error(format!("a client can watch {MAX_TRANSACTION_KEYS} keys")));
     }
-    let bytes: usize = new.keys().map(|key| key.len() + WATCHED_BYTES).sum();
+    let bytes: usize = new.keys().map(|key| key.name.len() + WATCHED_BYTES).sum();
     let has_memory = session.watched_memory.try_resize(session.watched_memory.bytes() + bytes);
     if !has_memory {
         // It is never seen, so the transaction does not happen.
-        session.watched.insert(Vec::new(), Arc::default());
+        session.watched.insert(Key::default(), Arc::default());
         return Err(no_memory());
     }
     session.watched.extend(new.iter().map(|(key, seen)| (key.clone(), Arc::clone(seen))));

@@ -11,7 +11,7 @@ use crate::redis::reply::Reply;
 use crate::redis::session::Session;
 use crate::redis::transaction::View;
 use crate::redis::{commands, glob};
-use crate::state_machine::{Kind, MAX_TRANSACTION_KEYS};
+use crate::state_machine::{Database, Key, Kind, MAX_TRANSACTION_KEYS};
 
 /// What a key or a message takes besides its own bytes, approximately.
 const ENTRY_BYTES: usize = 256;
@@ -43,6 +43,7 @@ impl View<'_> {
             // Otherwise an earlier command of the transaction did not see the truth.
             let shared = &invocation.shared;
             let mut session = Session::of_script(Arc::clone(shared));
+            session.selected.database = invocation.database;
             let is_read_only = invocation.is_read_only || script.is_read_only;
             let mut now_ms = shared.unix_ms();
             let mut call = |words: Vec<Vec<u8>>| {
@@ -77,14 +78,16 @@ impl View<'_> {
                 self.limit(self.slots.len());
                 (!self.is_too_large() && !self.is_missing).then_some(reply)
             }
-            Plan::Everything(Everything::Keys { pattern }) => {
-                let Reply::Array(found) = self.ask(Everything::Keys { pattern: pattern.clone() })? else {
+            Plan::Everything(Everything::Keys { database, pattern }) => {
+                let Reply::Array(found) =
+                    self.ask(Everything::Keys { database, pattern: pattern.clone() })?
+                else {
                     return None;
                 };
-                Some(self.with_own_writes(found, |key, _| glob::matches(&pattern, key)))
+                Some(self.with_own_writes(database, found, |key, _| glob::matches(&pattern, key)))
             }
-            Plan::Everything(Everything::Scan { cursor, count, pattern, kind }) => {
-                let scan = Everything::Scan { cursor, count, pattern: pattern.clone(), kind };
+            Plan::Everything(Everything::Scan { database, cursor, count, pattern, kind }) => {
+                let scan = Everything::Scan { database, cursor, count, pattern: pattern.clone(), kind };
                 let Reply::Array(page) = self.ask(scan)? else { return None };
                 let Ok([next, Reply::Array(found)]) = <[Reply; 2]>::try_from(page) else { return None };
                 // What the script has written comes with the first page.
@@ -93,7 +96,7 @@ impl View<'_> {
                         && kind.is_none_or(|kind| kind == of)
                         && pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, key))
                 };
-                Some(Reply::Array(vec![next, self.with_own_writes(found, fits)]))
+                Some(Reply::Array(vec![next, self.with_own_writes(database, found, fits)]))
             }
             Plan::Everything(Everything::Publish(message)) => {
                 let channel = (message.channel.clone(), message.sharded);
@@ -117,14 +120,20 @@ impl View<'_> {
     }
 
     /// Names that the swarm has, without those that the transaction has changed, and with those of them that exist and fit.
-    fn with_own_writes(&self, mut found: Vec<Reply>, fits: impl Fn(&[u8], Kind) -> bool) -> Reply {
-        let is_written = |key: &[u8]| self.slots.get(key).is_some_and(|slot| slot.written().is_some());
-        found.retain(|name| !matches!(name, Reply::Bulk(key) if is_written(key)));
+    fn with_own_writes(
+        &self,
+        database: Database,
+        mut found: Vec<Reply>,
+        fits: impl Fn(&[u8], Kind) -> bool,
+    ) -> Reply {
+        let is_written = |key: Key| self.slots.get(&key).is_some_and(|slot| slot.written().is_some());
+        found.retain(|name| !matches!(name, Reply::Bulk(key) if is_written(database.key(&key[..]))));
         let own = self
             .slots
             .iter()
-            .filter(|(key, slot)| slot.written().flatten().is_some_and(|kind| fits(key, kind)));
-        found.extend(own.map(|(key, _)| Reply::bulk(key.clone())));
+            .filter(|(key, _)| key.database == database)
+            .filter(|(key, slot)| slot.written().flatten().is_some_and(|kind| fits(&key.name, kind)));
+        found.extend(own.map(|(key, _)| Reply::bulk(key.name.clone())));
         Reply::Array(found)
     }
 

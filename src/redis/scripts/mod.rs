@@ -30,6 +30,7 @@ use sha1::{Digest, Sha1};
 
 use super::reply::Reply;
 use super::session::Shared;
+use crate::state_machine::Database;
 use crate::sync::lock;
 use crate::wire::hexadecimal;
 pub(super) use call::Engine;
@@ -143,6 +144,8 @@ fn options(text: &[u8]) -> Result<(usize, bool), String> {
 /// One execution of a script, as a step of a transaction.
 #[derive(Debug)]
 pub(super) struct Invocation {
+    /// Where its commands begin.
+    pub(super) database: Database,
     pub(super) hash: ScriptHash,
     /// Found before the transaction runs; empty: nobody knows the script.
     pub(super) script: OnceLock<Arc<Script>>,

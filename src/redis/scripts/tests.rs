@@ -300,6 +300,7 @@ async fn scripts_that_run_at_once_lose_no_change() {
 fn run(interpreter: &mut Interpreter, text: &str, must_stop: bool) -> Option<Reply> {
     let script = Script::new(ScriptHash::of(text.as_bytes()), text.into()).unwrap();
     let invocation = Invocation {
+        database: crate::state_machine::Database::FIRST,
         hash: script.hash(),
         script: std::sync::OnceLock::new(),
         keys: Vec::new(),

@@ -230,7 +230,11 @@ const ALL_KEYS: &[u8] = &[];
 
 /// The key that an operation waits for if it finds a lock.
 pub(super) fn wanted_by(operation: &Operation) -> Option<&[u8]> {
-    if matches!(operation, Operation::Clear { .. }) { Some(ALL_KEYS) } else { operation.written_key() }
+    if matches!(operation, Operation::Clear { .. } | Operation::Flush { .. }) {
+        Some(ALL_KEYS)
+    } else {
+        operation.written_key()
+    }
 }
 
 /// The key and the size of a write that has no condition.
@@ -243,6 +247,11 @@ fn plain_write(operation: &Operation) -> Option<(&[u8], usize)> {
         | Operation::DeleteFenced { key, .. }
         | Operation::Increment { key, .. }
         | Operation::Expire { key, .. } => Some((key, key.len())),
+        // The other databases have no operations of their own.
+        Operation::Transact { part } => match (&part.conditions[..], &part.changes[..]) {
+            ([], [(key, _)]) if !key.is_plain() => Some((&key.name, part.bytes())),
+            _ => None,
+        },
         _ => None,
     }
 }

@@ -49,7 +49,7 @@ impl Group {
         let is_beyond = |token: FencingToken| token.0 > known;
         if operation
             .tokens()
-            .any(|(key, token)| is_beyond(token) && !self.machine.fence(key).is_some_and(is_beyond))
+            .any(|(key, token)| is_beyond(token) && !self.machine.fence(&key).is_some_and(is_beyond))
         {
             return Err(Refusal::UnknownToken);
         }

@@ -417,7 +417,7 @@ impl Group {
             self.notify(None, shared);
         } else {
             for (key, _) in &keys {
-                self.notify(Some(key), shared);
+                self.notify(Some(&key.name), shared);
             }
         }
         if releases {

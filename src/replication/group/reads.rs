@@ -15,12 +15,14 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use rand::RngExt as _;
+
 use super::recent::Wanted;
 use super::{Group, Shared};
 use crate::id::Version;
 use crate::mutation::{Mutation, planted};
 use crate::replication::{Outcome, Refusal};
-use crate::state_machine::{Answer, Query, Watch};
+use crate::state_machine::{Answer, Database, Query, Watch};
 use crate::time::Timestamp;
 
 /// Maximum number of reads of one group that wait for a round.
@@ -69,7 +71,8 @@ pub(super) struct Round {
 impl Group {
     /// Reads a key, if that changes nothing in the group, which then needs no turn. So it is with most reads.
     pub(in crate::replication) fn get(&self, query: &Query, shared: &Shared) -> Option<Answer> {
-        let is_plain = matches!(query, Query::Get { .. }) && !self.machine.shows_time(query);
+        let is_plain =
+            matches!(query, Query::Get { .. } | Query::GetIn { .. }) && !self.machine.shows_time(query);
         let may_answer = self.holds_lease(shared.now) && self.quorum_linked && !self.lease_is_due(shared);
         if is_plain && may_answer { self.machine.read(query, self.machine.time()) } else { None }
     }
@@ -248,13 +251,26 @@ impl Group {
     pub(super) fn serve(&mut self, read: Read, shared: &mut Shared) {
         let tag = read.tag;
         match read.ask {
-            Ask::Query(query @ (Query::Keys { .. } | Query::Contents)) => {
+            Ask::Query(Query::Names { prefix, after, listing: Some(number), .. }) => {
+                let answer = shared.listings.page(number, &prefix, &after, shared.now);
+                shared.outcome(tag, Outcome::Answer { answer, stale: false });
+            }
+            Ask::Query(
+                query @ (Query::Keys { .. }
+                | Query::KeysIn { .. }
+                | Query::Names { .. }
+                | Query::Contents
+                | Query::Sizes),
+            ) => {
                 let newest = self.machine.latest();
                 self.serve(Read { tag, ask: Ask::QueryAfter(newest, query) }, shared);
             }
             Ask::Query(Query::Log { reader, after, keep }) => self.read_log(tag, reader, after, keep, shared),
             Ask::QueryAfter(newest, query) if self.holds_since(newest) => {
                 self.block(Read { tag, ask: Ask::QueryAfter(newest, query) }, shared);
+            }
+            Ask::QueryAfter(_, Query::Names { database, prefix, after, .. }) => {
+                self.begin_listing(tag, database, &prefix, &after, shared);
             }
             Ask::Query(query) | Ask::QueryAfter(_, query) => {
                 // Without new commands the state's own time stands still, and so would the times to live.
@@ -286,6 +302,9 @@ impl Group {
                 self.watch_changes(tag, Wanted::Keys(prefix), after, shared);
             }
             Ask::Wait(Watch::Events { after }) => self.watch_changes(tag, Wanted::Events, after, shared),
+            Ask::Wait(Watch::AllEvents { after }) => {
+                self.watch_changes(tag, Wanted::AllEvents, after, shared);
+            }
             Ask::Wait(Watch::Turn { key, turn, is_over: false }) => {
                 self.wait_for_turn(tag, key, turn, shared);
             }
@@ -307,6 +326,27 @@ impl Group {
                 }
             }
         }
+    }
+
+    /// Answers with the first page of a listing, and keeps the rest.
+    fn begin_listing(
+        &mut self,
+        tag: u64,
+        database: Database,
+        prefix: &[u8],
+        after: &[u8],
+        shared: &mut Shared,
+    ) {
+        let now = self.stamp(shared).unwrap_or_else(|| self.machine.time());
+        let mut rest = self.machine.listing(database, prefix, now);
+        let (names, more) = rest.page(prefix, after);
+        let listing = more.then(|| shared.rng.random());
+        if let Some(number) = listing
+            && !shared.listings.keep(number, rest, shared.memory.limit_for_copies(), shared.now)
+        {
+            return shared.refuse(tag, Refusal::Overloaded);
+        }
+        shared.outcome(tag, Outcome::Answer { answer: Answer::Names { names, listing }, stale: false });
     }
 
     /// Whether a transaction holds a key by this lock or an older one.

@@ -15,7 +15,7 @@ use std::time::Duration;
 use super::{Group, Shared};
 use crate::replication::{Outcome, Refusal};
 use crate::state_machine::{
-    Answer, Command, Entry, KeyBytes, KeyEvent, MAX_EVENTS, MAX_SCAN_BYTES, Position, Query, Reply,
+    Answer, Command, Entry, Key, KeyBytes, KeyEvent, MAX_EVENTS, MAX_SCAN_BYTES, Position, Query, Reply,
     StateMachine, Target,
 };
 use crate::time::Timestamp;
@@ -27,7 +27,7 @@ const MAX_BYTES: usize = 1024 * 1024;
 /// The record ends this long after the last request for it.
 const IDLE: Duration = Duration::from_secs(60);
 
-/// The keys that changed since the record began.
+/// The keys of the first database that changed since the record began.
 #[derive(Debug)]
 pub(super) struct Recent {
     /// All changes after this log index are in the record.
@@ -41,32 +41,32 @@ pub(super) struct Recent {
     asked: Timestamp,
 }
 
-/// Every change since the record began, in order, each with its log index.
+/// Every change in any database since the record began, in order, each with its log index.
 #[derive(Debug, Default)]
 struct Events {
     /// All events after this log index are in the record.
     from: u64,
-    log: VecDeque<(u64, Vec<u8>, KeyEvent)>,
-    // Invariant: bytes == sum over log of key.len().
+    log: VecDeque<(u64, Key, KeyEvent)>,
+    // Invariant: bytes == sum over log of key.name.len().
     bytes: usize,
 }
 
 impl Events {
-    fn note(&mut self, index: u64, key: Vec<u8>, event: KeyEvent) {
-        self.bytes += key.len();
+    fn note(&mut self, index: u64, key: Key, event: KeyEvent) {
+        self.bytes += key.name.len();
         self.log.push_back((index, key, event));
         while (self.log.len() > MAX_EVENTS || self.bytes > MAX_BYTES)
             && let Some((index, key, _)) = self.log.pop_front()
         {
             self.from = index;
-            self.bytes -= key.len();
+            self.bytes -= key.name.len();
         }
     }
 
-    fn after(&self, after: u64) -> Vec<(KeyBytes, KeyEvent)> {
+    fn after(&self, after: u64, wanted: &Wanted) -> Vec<(Key, KeyEvent)> {
         let first = self.log.partition_point(|(index, ..)| *index <= after);
-        let later = self.log.range(first..);
-        later.map(|(_, key, event)| (KeyBytes::from(key.as_slice()), *event)).collect()
+        let later = self.log.range(first..).filter(|(_, key, _)| wanted.concerns(key));
+        later.map(|(_, key, event)| (key.clone(), *event)).collect()
     }
 }
 
@@ -75,8 +75,10 @@ impl Events {
 pub(super) enum Wanted {
     /// The state of the keys with this prefix.
     Keys(Vec<u8>),
-    /// What happens to any key.
+    /// What happens to any key of the first database.
     Events,
+    /// What happens in any database.
+    AllEvents,
 }
 
 impl Wanted {
@@ -84,14 +86,15 @@ impl Wanted {
     fn begin(&self, position: Position) -> Answer {
         match self {
             Self::Keys(_) => Answer::Changes { position, changes: None },
-            Self::Events => Answer::Events { position, events: Vec::new() },
+            Self::Events | Self::AllEvents => Answer::Events { position, events: Vec::new() },
         }
     }
 
-    fn concerns(&self, key: &[u8]) -> bool {
+    fn concerns(&self, key: &Key) -> bool {
         match self {
-            Self::Keys(prefix) => key.starts_with(prefix),
-            Self::Events => true,
+            Self::Keys(prefix) => key.is_plain() && key.name.starts_with(prefix),
+            Self::Events => key.is_plain(),
+            Self::AllEvents => true,
         }
     }
 }
@@ -136,9 +139,9 @@ impl Recent {
                 let position = Position { index, ..now };
                 (!changes.is_empty()).then_some(Answer::Changes { position, changes: Some(changes) })
             }
-            Wanted::Events if after < self.events.from => Some(wanted.begin(now)),
-            Wanted::Events => {
-                let events = self.events.after(after);
+            Wanted::Events | Wanted::AllEvents if after < self.events.from => Some(wanted.begin(now)),
+            Wanted::Events | Wanted::AllEvents => {
+                let events = self.events.after(after, wanted);
                 (!events.is_empty()).then_some(Answer::Events { position: now, events })
             }
         }
@@ -210,17 +213,17 @@ impl Group {
             self.forget_changes(index, shared);
             return reply;
         }
-        let due: BTreeSet<_> = self.machine.keys_due(command.time).map(<[u8]>::to_vec).collect();
+        let due: BTreeSet<_> = self.machine.keys_due(command.time).collect();
         // What is due is gone before the operation begins.
-        let version = |key: &Vec<u8>| self.machine.version(key).filter(|_| !due.contains(key));
+        let find = |key: &Key| self.machine.find(key).filter(|_| !due.contains(key));
         let keys = self.machine.changed_by(&command.operation).into_iter();
-        let before: Vec<_> = keys.map(|(key, event)| (version(&key), key, event)).collect();
+        let before: Vec<_> = keys.map(|(key, event)| (find(&key), key, event)).collect();
         let mut changed: Vec<_> = due.into_iter().map(|key| (key, KeyEvent::Expired)).collect();
         let reply = self.machine.apply(index, command);
-        for (version, key, event) in before {
-            if self.machine.version(&key) != version {
-                let kind = self.machine.kind(&key);
-                let event = kind.map_or(KeyEvent::Deleted, |kind| event.unwrap_or(KeyEvent::Set(kind)));
+        for (was, key, event) in before {
+            let is = self.machine.find(&key);
+            if is != was {
+                let event = is.map_or(KeyEvent::Deleted, |(_, kind)| event.unwrap_or(KeyEvent::Set(kind)));
                 changed.push((key, event));
             }
         }
@@ -231,7 +234,7 @@ impl Group {
     }
 
     /// Records the keys that the entry at `index` has changed, and answers their watchers.
-    fn note_changes(&mut self, index: u64, keys: Vec<(Vec<u8>, KeyEvent)>, shared: &mut Shared) {
+    fn note_changes(&mut self, index: u64, keys: Vec<(Key, KeyEvent)>, shared: &mut Shared) {
         let Some(lead) = &mut self.lead else { return };
         let Some(recent) = &mut lead.recent else { return };
         if lead.change_waits.is_empty() && shared.now.since(recent.asked) > IDLE {
@@ -241,7 +244,9 @@ impl Group {
         let is_due = |wait: &mut ChangeWait| keys.iter().any(|(key, _)| wait.wanted.concerns(key));
         let due: Vec<ChangeWait> = lead.change_waits.extract_if(.., is_due).collect();
         for (key, event) in keys {
-            recent.note(index, key.clone());
+            if key.is_plain() {
+                recent.note(index, key.name.clone());
+            }
             recent.events.note(index, key, event);
         }
         lead.watcher_count -= due.len();

@@ -85,7 +85,7 @@ fn events(sim: &mut Sim, at: NodeId, after: Option<Position>) -> (Position, Vec<
     match sim.outcomes.get(&tag) {
         Some(Outcome::Answer { answer: Answer::Events { position, events }, .. }) => {
             let text = |key: &[u8]| String::from_utf8_lossy(key).into_owned();
-            (*position, events.iter().map(|(key, event)| (text(key), *event)).collect())
+            (*position, events.iter().map(|(key, event)| (text(&key.name), *event)).collect())
         }
         other => panic!("{other:?}"),
     }

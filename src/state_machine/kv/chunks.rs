@@ -130,9 +130,11 @@ impl Chunks {
         chunk.items.get(chunk.search(key).ok()?)
     }
 
-    /// All items as they are now, whatever happens to this list.
-    pub(super) fn share(&self) -> Vec<Arc<Chunk>> {
-        self.edges.iter().map(|edge| Arc::clone(&edge.chunk)).collect()
+    /// The chunks that may have keys with a prefix, as they are now, whatever happens to this list.
+    pub(super) fn share(&self, prefix: &[u8]) -> Vec<Arc<Chunk>> {
+        let Some((first, later)) = self.edges[self.locate(prefix)..].split_first() else { return Vec::new() };
+        let later = later.iter().take_while(|edge| edge.first.starts_with(prefix));
+        iter::once(first).chain(later).map(|edge| Arc::clone(&edge.chunk)).collect()
     }
 
     /// The position of the chunk that a key belongs to.
@@ -274,6 +276,11 @@ impl Chunk {
         for (block, first) in self.blocks.iter_mut().enumerate() {
             *first = self.heads.get(block * BLOCK_ITEMS).copied().unwrap_or(u64::MAX);
         }
+    }
+
+    /// The memory of its items.
+    pub(in crate::state_machine) fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// The key and the slot of each item.
@@ -475,7 +482,7 @@ mod tests {
         for number in 0..10_000_u32 {
             chunks.insert(&number.to_be_bytes(), slot(b"old"));
         }
-        let (before, frozen) = (chunks.clone(), chunks.share());
+        let (before, frozen) = (chunks.clone(), chunks.share(&[]));
         let shared = |chunks: &Chunks| {
             iter::zip(&chunks.edges, &before.edges).filter(|(a, b)| Arc::ptr_eq(&a.chunk, &b.chunk)).count()
         };

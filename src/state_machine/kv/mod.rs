@@ -1,9 +1,11 @@
 //! The keys of one partition, with an index by expiry and a running total of bytes.
 //!
+//! - [`Databases`]: one such map for each database;
 //! - [`Chunks`]: the keys in order; clones share them;
 //! - [`Item`](item::Item): a key with its value and metadata.
 
 mod chunks;
+mod databases;
 mod item;
 
 use std::collections::BTreeSet;
@@ -17,6 +19,7 @@ use super::{garbage, integer};
 use crate::id::{FencingToken, Version};
 pub(super) use chunks::Chunk;
 use chunks::{Chunks, MAX_ITEMS};
+pub(super) use databases::Databases;
 use item::Item;
 
 /// Counters of created keys, per partition. With fewer, absent keys would more often seem to have changed.
@@ -93,9 +96,9 @@ impl Keys {
         self.items.get(key).map(Item::slot)
     }
 
-    /// All keys as they are now, whatever happens to them later.
-    pub(super) fn share(&self) -> Vec<Arc<Chunk>> {
-        self.items.share()
+    /// The keys with a prefix, and some beside them, as they are now, whatever happens to them later.
+    pub(super) fn share(&self, prefix: &[u8]) -> Vec<Arc<Chunk>> {
+        self.items.share(prefix)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&[u8], Slot<'_>)> {

@@ -18,13 +18,13 @@ mod write;
 use bincode::error::DecodeError as Malformed;
 use serde::{Deserialize, Serialize};
 
-use super::Seal;
 use super::calendar::Calendar;
 use super::command::{PartitionTime, Reply};
 use super::import::ImportState;
 use super::kind::Kind;
 use super::lock::{Claim, LockMode};
 use super::transaction::{Record as DecisionRecord, TransactionId};
+use super::{Database, Seal};
 use crate::codec::DecodeError;
 use crate::id::{FencingToken, SessionId, Version};
 pub use read::Restoring;
@@ -148,6 +148,25 @@ enum Record<'a> {
     },
     /// At most one, before all keys.
     Calendar(Calendar),
+    /// Like [`Record::TypedKey`], of a key in any database but the first. In the order of databases.
+    KeyIn {
+        database: Database,
+        #[serde(borrow, with = "serde_bytes")]
+        key: &'a [u8],
+        kind: Kind,
+        #[serde(borrow, with = "serde_bytes")]
+        value: &'a [u8],
+        version: Version,
+        expiry: Option<PartitionTime>,
+        token: Option<FencingToken>,
+    },
+    /// The same for [`Record::Fence`].
+    FenceIn {
+        database: Database,
+        #[serde(borrow, with = "serde_bytes")]
+        key: &'a [u8],
+        token: FencingToken,
+    },
 }
 
 fn malformed(what: &'static str) -> DecodeError {

@@ -17,7 +17,7 @@ use crate::level::Level;
 use crate::state_machine::kv::Slot;
 use crate::state_machine::lock::{Claim, ClaimEntry};
 use crate::state_machine::transaction::{Part, Prepared, TransactionId};
-use crate::state_machine::{MAX_SESSIONS, MAX_VERSION_FLOOR, Reply, StateMachine};
+use crate::state_machine::{Database, MAX_SESSIONS, MAX_VERSION_FLOOR, Reply, StateMachine};
 
 /// Longest record. Each has at most the data of one command, which is part of a message.
 const MAX_RECORD_BYTES: usize = 2 * crate::codec::MAX_MESSAGE_BYTES;
@@ -182,18 +182,29 @@ impl Restoring {
         Ok(match record {
             Record::Header { .. } => false,
             Record::Key { key, value, version, expiry } => {
-                state.keys.insert(key, Slot { expiry, ..Slot::new(value, version) });
+                state.keys[Database::FIRST].insert(key, Slot { expiry, ..Slot::new(value, version) });
                 true
             }
             Record::FencedKey { key, value, version, expiry, token } => {
-                state.keys.insert(key, Slot { expiry, token: Some(token), ..Slot::new(value, version) });
+                state.keys[Database::FIRST]
+                    .insert(key, Slot { expiry, token: Some(token), ..Slot::new(value, version) });
                 state.fences.accepted(token);
                 true
             }
             Record::TypedKey { key, kind, value, version, expiry, token } => {
-                state.keys.insert(key, Slot { value, kind, version, expiry, token });
+                state.keys[Database::FIRST].insert(key, Slot { value, kind, version, expiry, token });
                 state.fences.accepted(token.unwrap_or_default());
                 self.format >= FORMAT_WITH_KINDS
+            }
+            Record::KeyIn { database, key, kind, value, version, expiry, token } => {
+                state.keys[database].insert(key, Slot { value, kind, version, expiry, token });
+                state.fences.accepted(token.unwrap_or_default());
+                self.format >= FORMAT_OF_LEVEL_TWO
+            }
+            Record::FenceIn { database, key, token } => {
+                self.fences_found += 1;
+                state.restore_token(&database.key(key), token);
+                self.format >= FORMAT_OF_LEVEL_TWO
             }
             Record::Calendar(calendar) => {
                 state.calendar = calendar;
@@ -205,7 +216,7 @@ impl Restoring {
             }
             Record::Fence { key, token } => {
                 self.fences_found += 1;
-                state.restore_token(key, token);
+                state.restore_token(&key.into(), token);
                 true
             }
             Record::Lock { name, changed } => {
@@ -236,7 +247,8 @@ impl Restoring {
             }
             Record::Prepared { id, lock, part, results } => {
                 let part: Part = decode(part)?;
-                let fits = part.check().is_ok() && !state.key_locks.refuses(&part);
+                let fits =
+                    part.check().is_ok() && part.level() <= state.level && !state.key_locks.refuses(&part);
                 state.hold(id, Prepared { lock, part, results });
                 fits
             }
@@ -296,9 +308,9 @@ fn check(state: &StateMachine, keys_dropped: usize, claimed: &Claimed) -> Result
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank<B> {
     Calendar,
-    Key(B),
+    Key(Database, B),
     Forgotten,
-    Fence(B),
+    Fence(Database, B),
     Lock(B),
     ClaimEntry(Claim),
     /// The session itself, then its answers.
@@ -312,10 +324,10 @@ enum Rank<B> {
 impl<B> Rank<B> {
     fn map<'a, C>(&'a self, convert: impl FnOnce(&'a B) -> C) -> Rank<C> {
         match self {
-            Self::Key(key) => Rank::Key(convert(key)),
+            Self::Key(database, key) => Rank::Key(*database, convert(key)),
             Self::Calendar => Rank::Calendar,
             Self::Forgotten => Rank::Forgotten,
-            Self::Fence(key) => Rank::Fence(convert(key)),
+            Self::Fence(database, key) => Rank::Fence(*database, convert(key)),
             Self::Lock(name) => Rank::Lock(convert(name)),
             Self::ClaimEntry(claim) => Rank::ClaimEntry(*claim),
             Self::Session(id, sequence) => Rank::Session(*id, *sequence),
@@ -331,11 +343,13 @@ impl<B> Rank<B> {
 fn rank<'a>(record: &Record<'a>, last: Option<Rank<&[u8]>>) -> Option<Rank<&'a [u8]>> {
     match (record, last) {
         (Record::Key { key, .. } | Record::FencedKey { key, .. } | Record::TypedKey { key, .. }, _) => {
-            Some(Rank::Key(key))
+            Some(Rank::Key(Database::FIRST, key))
         }
+        (Record::KeyIn { database, key, .. }, _) => Some(Rank::Key(*database, key)),
         (Record::Calendar(_), _) => Some(Rank::Calendar),
         (Record::Forgotten { .. }, _) => Some(Rank::Forgotten),
-        (Record::Fence { key, .. }, _) => Some(Rank::Fence(key)),
+        (Record::Fence { key, .. }, _) => Some(Rank::Fence(Database::FIRST, key)),
+        (Record::FenceIn { database, key, .. }, _) => Some(Rank::Fence(*database, key)),
         (Record::Lock { name, .. }, _) => Some(Rank::Lock(name)),
         (Record::ClaimEntry { claim, .. }, _) => Some(Rank::ClaimEntry(*claim)),
         (Record::Session { id, .. }, _) => Some(Rank::Session(*id, None)),

@@ -16,11 +16,11 @@ use crate::id::FencingToken;
 use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::state_machine::calendar::Calendar;
-use crate::state_machine::kv::{Chunk, Slot};
+use crate::state_machine::kv::{Chunk, Keys, Slot};
 use crate::state_machine::lock::ClaimEntry;
 use crate::state_machine::logged::Kind;
 use crate::state_machine::transaction::Prepared;
-use crate::state_machine::{StateMachine, garbage};
+use crate::state_machine::{Database, Key, StateMachine, garbage};
 
 /// Approximate bytes of a key's record in addition to key and value.
 const KEY_RECORD_BYTES: usize = 32;
@@ -34,7 +34,7 @@ const STEP_BYTES: usize = 64 * 1024;
 #[derive(Clone)]
 pub struct Frozen {
     /// The keys that are not encoded yet.
-    chunks: vec::IntoIter<Arc<Chunk>>,
+    chunks: vec::IntoIter<(Database, Arc<Chunk>)>,
     /// A snapshot of level 1 has no calendar: this one converts its expiries to partition time.
     left_out: Calendar,
     /// The records after the keys.
@@ -76,7 +76,9 @@ impl Frozen {
             push(&mut buffer, &Record::Calendar(state.calendar));
         }
         let hash = Some(Box::new(Sha1::new_with_prefix(&buffer)));
-        let chunks = state.keys.share().into_iter();
+        let shared =
+            |(database, keys): (_, &Keys)| keys.share(&[]).into_iter().map(move |chunk| (database, chunk));
+        let chunks = state.keys.each().flat_map(shared).collect::<Vec<_>>().into_iter();
         Self { chunks, left_out, others: others(state), others_read: 0, buffer, hash }
     }
 
@@ -104,10 +106,10 @@ impl Frozen {
     /// Adds some bytes to the buffer; `false`: everything is encoded.
     fn encode_more(&mut self) -> bool {
         let from = self.buffer.len();
-        if let Some(chunk) = self.chunks.next() {
+        if let Some((database, chunk)) = self.chunks.next() {
             for (key, slot) in chunk.iter() {
                 let expiry = slot.expiry.map(|expiry| self.left_out.for_partition(expiry));
-                push_key(&mut self.buffer, key, Slot { expiry, ..slot });
+                push_key(&mut self.buffer, database, key, Slot { expiry, ..slot });
             }
         } else if self.others_read < self.others.len() {
             let rest = &self.others[self.others_read..];
@@ -127,11 +129,7 @@ impl Frozen {
 
 impl Drop for Frozen {
     fn drop(&mut self) {
-        // Shared chunks are released at once: until then, the partition copies each one that it changes.
-        let own: Vec<_> = self.chunks.by_ref().filter(|chunk| Arc::strong_count(chunk) == 1).collect();
-        if own.len() >= garbage::MANY_CHUNKS {
-            garbage::free(own.into_iter());
-        }
+        garbage::release(self.chunks.by_ref().map(|(_, chunk)| chunk));
     }
 }
 
@@ -152,22 +150,25 @@ impl Eq for Frozen {}
 
 /// The whole snapshot.
 pub(in crate::state_machine) fn write(state: &StateMachine) -> Vec<u8> {
-    state.freeze().into_bytes(state.keys.bytes() + (1 + state.keys.len()) * KEY_RECORD_BYTES)
+    state.freeze().into_bytes(state.keys.sum(Keys::bytes) + (1 + state.keys.len()) * KEY_RECORD_BYTES)
 }
 
 /// Whether a value is no string, or could become one by a transaction that is not decided.
 fn has_kinds(state: &StateMachine) -> bool {
     let changes = || state.key_locks.iter().flat_map(|(_, prepared)| &prepared.part.changes);
-    state.keys.typed() > 0 || changes().any(|(_, change)| change.needs_kinds())
+    state.keys.sum(Keys::typed) > 0 || changes().any(|(_, change)| change.needs_kinds())
 }
 
 fn has_transactions(state: &StateMachine) -> bool {
     state.generation > 0 || state.key_locks.len() + state.decisions.len() > 0
 }
 
-fn push_key(out: &mut Vec<u8>, key: &[u8], slot: Slot<'_>) {
+fn push_key(out: &mut Vec<u8>, database: Database, key: &[u8], slot: Slot<'_>) {
     let Slot { value, kind, version, expiry, token } = slot;
     let record = match (kind, token) {
+        _ if database != Database::FIRST => {
+            Record::KeyIn { database, key, kind, value, version, expiry, token }
+        }
         (Kind::String, None) => Record::Key { key, value, version, expiry },
         (Kind::String, Some(token)) => Record::FencedKey { key, value, version, expiry, token },
         _ => Record::TypedKey { key, kind, value, version, expiry, token },
@@ -181,8 +182,12 @@ fn others(state: &StateMachine) -> Vec<u8> {
     if state.fences.floor() > FencingToken(0) {
         push(&mut out, &Record::Forgotten { token: state.fences.floor() });
     }
-    for (key, token) in state.fences.iter() {
-        push(&mut out, &Record::Fence { key, token });
+    for (Key { database, name: key }, token) in state.fences.iter() {
+        let record = match *database {
+            Database::FIRST => Record::Fence { key, token },
+            database => Record::FenceIn { database, key, token },
+        };
+        push(&mut out, &record);
     }
     for (name, changed) in state.locks.versions() {
         push(&mut out, &Record::Lock { name, changed });

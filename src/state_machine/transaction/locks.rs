@@ -9,14 +9,14 @@ use std::ops::Bound;
 use super::{Change, Condition, Part, TransactionId};
 use crate::id::Version;
 use crate::mutation::{Mutation, planted};
-use crate::state_machine::query::KeyBytes;
+use crate::state_machine::Key;
 
 /// Maximum number of transactions that are prepared in one partition.
 const MAX_PREPARED: usize = 65_536;
 /// Bytes of a prepared transaction in addition to its keys and values.
 const PREPARED_BYTES: usize = 512;
 /// Bytes of each of its conditions and changes, which stand in the part and in the table of locks.
-const LOCK_BYTES: usize = 2 * (size_of::<(KeyBytes, Change)>() + size_of::<(KeyBytes, Condition)>());
+const LOCK_BYTES: usize = 2 * (size_of::<(Key, Change)>() + size_of::<(Key, Condition)>());
 
 /// A transaction that waits for its home's decision.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,7 +48,7 @@ enum KeyLock {
 pub(in crate::state_machine) struct KeyLocks {
     prepared: BTreeMap<TransactionId, Prepared>,
     // Invariant: exactly the keys of all prepared parts.
-    keys: BTreeMap<Vec<u8>, KeyLock>,
+    keys: BTreeMap<Key, KeyLock>,
     // Invariant: exactly the locks of all prepared parts.
     by_lock: BTreeMap<Version, TransactionId>,
     // Invariant: bytes == sum over `prepared` of bytes().
@@ -86,19 +86,20 @@ impl KeyLocks {
     }
 
     /// Whether a plain write of this key must wait.
-    pub(in crate::state_machine) fn refuses_write(&self, key: &[u8]) -> bool {
+    pub(in crate::state_machine) fn refuses_write(&self, key: &Key) -> bool {
         self.keys.contains_key(key)
     }
 
     /// Whether a read of this key must wait.
-    pub(in crate::state_machine) fn refuses_read(&self, key: &[u8]) -> bool {
+    pub(in crate::state_machine) fn refuses_read(&self, key: &Key) -> bool {
         self.keys.get(key) == Some(&KeyLock::Changed)
     }
 
-    /// The first key from `from` on that cannot be read.
+    /// The first key of the first database, from `from` on, that cannot be read.
     pub(super) fn first_unreadable(&self, from: Bound<&[u8]>) -> Option<&[u8]> {
-        let mut keys = self.keys.range::<[u8], _>((from, Bound::Unbounded));
-        keys.find(|(_, lock)| **lock == KeyLock::Changed).map(|(key, _)| key.as_slice())
+        let mut keys =
+            self.keys.range((from.map(Key::from), Bound::Unbounded)).take_while(|(key, _)| key.is_plain());
+        keys.find(|(_, lock)| **lock == KeyLock::Changed).map(|(key, _)| &key.name[..])
     }
 
     /// Whether another transaction holds a key that this part needs.
@@ -109,20 +110,20 @@ impl KeyLocks {
     }
 
     /// Locks the keys of a transaction. Returns those that were free before.
-    pub(in crate::state_machine) fn lock(&mut self, id: TransactionId, prepared: Prepared) -> Vec<Vec<u8>> {
+    pub(in crate::state_machine) fn lock(&mut self, id: TransactionId, prepared: Prepared) -> Vec<Key> {
         let mut locked = Vec::new();
         let part = &prepared.part;
         for (key, _) in &part.changes {
-            self.keys.insert(key.to_vec(), KeyLock::Changed);
-            locked.push(key.to_vec());
+            self.keys.insert(key.clone(), KeyLock::Changed);
+            locked.push(key.clone());
         }
         for (key, _) in conditions_alone(part) {
-            match self.keys.get_mut(key.as_slice()) {
+            match self.keys.get_mut(key) {
                 Some(KeyLock::Read(count)) => *count += 1,
                 Some(KeyLock::Changed) => {}
                 None => {
-                    self.keys.insert(key.to_vec(), KeyLock::Read(1));
-                    locked.push(key.to_vec());
+                    self.keys.insert(key.clone(), KeyLock::Read(1));
+                    locked.push(key.clone());
                 }
             }
         }
@@ -133,21 +134,21 @@ impl KeyLocks {
     }
 
     /// Releases the keys of a transaction. Returns it, and the keys that are free now.
-    pub(super) fn release(&mut self, id: &TransactionId) -> Option<(Prepared, Vec<Vec<u8>>)> {
+    pub(super) fn release(&mut self, id: &TransactionId) -> Option<(Prepared, Vec<Key>)> {
         let prepared = self.prepared.remove(id)?;
         self.by_lock.remove(&prepared.lock);
         self.bytes -= prepared.bytes();
         let mut free = Vec::new();
         for (key, _) in &prepared.part.changes {
-            self.keys.remove(key.as_slice());
-            free.push(key.to_vec());
+            self.keys.remove(key);
+            free.push(key.clone());
         }
         for (key, _) in conditions_alone(&prepared.part) {
-            match self.keys.get_mut(key.as_slice()) {
+            match self.keys.get_mut(key) {
                 Some(KeyLock::Read(count)) if *count > 1 => *count -= 1,
                 Some(KeyLock::Read(_)) => {
-                    self.keys.remove(key.as_slice());
-                    free.push(key.to_vec());
+                    self.keys.remove(key);
+                    free.push(key.clone());
                 }
                 Some(KeyLock::Changed) | None => {}
             }
@@ -157,7 +158,7 @@ impl KeyLocks {
 }
 
 /// The conditions on keys that the transaction does not change.
-fn conditions_alone(part: &Part) -> impl Iterator<Item = &(KeyBytes, Condition)> {
+fn conditions_alone(part: &Part) -> impl Iterator<Item = &(Key, Condition)> {
     let conditions = part.conditions.iter().filter(|_| !planted(Mutation::ConditionsNotLocked));
     conditions.filter(|(key, _)| !part.changes(key))
 }

@@ -27,9 +27,9 @@ pub(super) use decisions::{Decisions, Record};
 pub(super) use locks::{KeyLocks, Prepared};
 
 use super::command::{LimitError, MAX_VALUE_BYTES, PartitionTime, at_most, check_key, check_ttl};
+use super::key::Key;
 use super::kind::{KeyEvent, Kind};
 use super::kv::Slot;
-use super::query::KeyBytes;
 use crate::codec::at_most as at_most_elements;
 use crate::id::{FencingToken, PartitionId, Version};
 use crate::level::Level;
@@ -68,10 +68,10 @@ pub struct HomeClock {
 pub struct Part {
     /// All must hold, or nothing changes.
     #[serde(deserialize_with = "at_most_elements::<_, _, MAX_TRANSACTION_KEYS>")]
-    pub conditions: Vec<(KeyBytes, Condition)>,
+    pub conditions: Vec<(Key, Condition)>,
     /// In the order of their keys; each key once.
     #[serde(deserialize_with = "at_most_elements::<_, _, MAX_TRANSACTION_KEYS>")]
-    pub changes: Vec<(KeyBytes, Change)>,
+    pub changes: Vec<(Key, Change)>,
 }
 
 /// What must be true of a key.
@@ -195,7 +195,7 @@ impl Change {
 }
 
 impl Part {
-    /// The level that its conditions and changes belong to.
+    /// The level that its keys, conditions and changes belong to.
     pub(super) fn level(&self) -> Level {
         let of_condition = |(_, condition): &(_, Condition)| match condition {
             Condition::Exists | Condition::Absent | Condition::Version(_) | Condition::Value(_) => Level::ONE,
@@ -213,6 +213,7 @@ impl Part {
             .iter()
             .map(of_condition)
             .chain(self.changes.iter().map(of_change))
+            .chain(self.whole_keys().map(|key| key.database.level()))
             .max()
             .unwrap_or_default()
     }
@@ -222,15 +223,18 @@ impl Part {
         self.keys().next()
     }
 
-    /// The keys of all conditions and changes.
+    /// The names of the keys of all conditions and changes.
     pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
-        let changed = self.changes.iter().map(|(key, _)| key.as_slice());
-        changed.chain(self.conditions.iter().map(|(key, _)| key.as_slice()))
+        self.whole_keys().map(|key| key.name.as_slice())
+    }
+
+    fn whole_keys(&self) -> impl Iterator<Item = &Key> {
+        self.changes.iter().map(|(key, _)| key).chain(self.conditions.iter().map(|(key, _)| key))
     }
 
     /// Whether the transaction changes this key.
-    fn changes(&self, key: &[u8]) -> bool {
-        self.changes.binary_search_by(|(changed, _)| changed.as_slice().cmp(key)).is_ok()
+    fn changes(&self, key: &Key) -> bool {
+        self.changes.binary_search_by(|(changed, _)| changed.cmp(key)).is_ok()
     }
 
     /// Memory for the two lists, which may be far more than their encoded length.
@@ -239,8 +243,8 @@ impl Part {
     }
 
     /// The keys that it changes with a fencing token, each with the token.
-    pub(super) fn tokens(&self) -> impl Iterator<Item = (&[u8], FencingToken)> {
-        self.changes.iter().filter_map(|(key, change)| Some((key.as_slice(), change.token()?)))
+    pub(super) fn tokens(&self) -> impl Iterator<Item = (Key, FencingToken)> {
+        self.changes.iter().filter_map(|(key, change)| change.token().map(|token| (key.clone(), token)))
     }
 
     /// Bytes of keys and values.
@@ -249,8 +253,8 @@ impl Part {
             Condition::Value(value) => value.len(),
             Condition::Exists | Condition::Absent | Condition::Version(_) => 0,
         };
-        self.conditions.iter().map(|(key, of)| key.len() + condition(of)).sum::<usize>()
-            + self.changes.iter().map(|(key, to)| key.len() + to.value().len()).sum::<usize>()
+        self.conditions.iter().map(|(key, of)| key.name.len() + condition(of)).sum::<usize>()
+            + self.changes.iter().map(|(key, to)| key.name.len() + to.value().len()).sum::<usize>()
     }
 
     /// Checks that the part is within the limits.

@@ -7,13 +7,13 @@ use super::{Abort, Change, Decision, Decisions, Part, Prepared, Record, Transact
 use crate::id::{PartitionId, Version};
 use crate::level::Level;
 use crate::mutation::{Mutation, planted};
-use crate::state_machine::StateMachine;
 use crate::state_machine::command::{MAX_VALUE_BYTES, Operation, PartitionTime, Reply};
 use crate::state_machine::effect::{Step, Target, Write};
 use crate::state_machine::import::Imported;
 use crate::state_machine::kind::KeyEvent;
 use crate::state_machine::kv::Slot;
 use crate::state_machine::query::{Answer, Query};
+use crate::state_machine::{Database, Key, StateMachine};
 
 impl StateMachine {
     /// Whether the operation writes a key that a transaction holds. It then changes nothing, and can be repeated.
@@ -22,10 +22,10 @@ impl StateMachine {
             return false;
         }
         match operation.effect().target {
-            Target::Key { key, .. } => self.key_locks.refuses_write(key),
+            Target::Key { key, .. } => self.key_locks.refuses_write(&key.into()),
             Target::Part(part, Step::Whole) => self.key_locks.refuses(part),
             Target::Imported(items) => {
-                items.iter().filter_map(Imported::key).any(|key| self.key_locks.refuses_write(key))
+                items.iter().filter_map(Imported::whole_key).any(|key| self.key_locks.refuses_write(&key))
             }
             Target::AllKeys(_) => true,
             // The steps of a transaction abort it instead.
@@ -76,7 +76,7 @@ impl StateMachine {
     /// Locks the keys of a transaction. They do not expire meanwhile.
     pub(in crate::state_machine) fn hold(&mut self, id: TransactionId, prepared: Prepared) {
         for key in self.key_locks.lock(id, prepared) {
-            self.keys.suspend_expiry(&key);
+            self.keys[key.database].suspend_expiry(&key.name);
         }
     }
 
@@ -84,7 +84,7 @@ impl StateMachine {
     pub(in crate::state_machine) fn release(&mut self, id: &TransactionId) -> Option<Prepared> {
         let (prepared, free) = self.key_locks.release(id)?;
         for key in free {
-            self.keys.resume_expiry(&key);
+            self.keys[key.database].resume_expiry(&key.name);
         }
         Some(prepared)
     }
@@ -268,9 +268,9 @@ impl StateMachine {
 
     /// The keys that an operation is about to change, as far as others may wait for that. Each with what happens to it,
     /// unless it gets a new value or is gone.
-    pub fn changed_by(&self, operation: &Operation) -> Vec<(Vec<u8>, Option<KeyEvent>)> {
+    pub fn changed_by(&self, operation: &Operation) -> Vec<(Key, Option<KeyEvent>)> {
         let changes = |part: &Part| {
-            part.changes.iter().map(|(key, change)| (key.to_vec(), change.event())).collect::<Vec<_>>()
+            part.changes.iter().map(|(key, change)| (key.clone(), change.event())).collect::<Vec<_>>()
         };
         match operation.effect().target {
             Target::Key { key, write, .. } => {
@@ -279,7 +279,7 @@ impl StateMachine {
                     Write::Expire { ttl_ms } => Some(KeyEvent::of_ttl(ttl_ms)),
                     Write::Set { .. } | Write::Delete => None,
                 };
-                vec![(key.to_vec(), event)]
+                vec![(key.into(), event)]
             }
             Target::Part(part, Step::Whole | Step::Commit(_)) => changes(part),
             Target::Held(decisions) => {
@@ -287,9 +287,9 @@ impl StateMachine {
                 held.flat_map(|held| changes(&held.part)).collect()
             }
             Target::Imported(items) => {
-                items.iter().filter_map(Imported::key).map(|key| (key.to_vec(), None)).collect()
+                items.iter().filter_map(Imported::whole_key).map(|key| (key, None)).collect()
             }
-            Target::Lock(name) => vec![(name.to_vec(), None)],
+            Target::Lock(name) => vec![(name.into(), None)],
             // The caller tells everybody of a change of all keys.
             Target::AllKeys(_)
             | Target::Part(_, Step::Prepare)
@@ -305,14 +305,21 @@ impl StateMachine {
             return Some(self.query_at(query, now));
         }
         match query {
-            Query::Get { key } if self.key_locks.refuses_read(key) => None,
+            Query::Get { key } if self.key_locks.refuses_read(&key[..].into()) => None,
+            Query::GetIn { key } if self.key_locks.refuses_read(key) => None,
             Query::Stamps { keys } if keys.iter().any(|key| self.key_locks.refuses_read(key)) => None,
             Query::Scan { prefix, after, limit } => {
                 // The page ends before the first key that may just be changing.
                 let from =
                     if after < prefix { Bound::Included(&prefix[..]) } else { Bound::Excluded(&after[..]) };
                 let until = self.key_locks.first_unreadable(from).filter(|key| key.starts_with(prefix));
-                let page = self.keys.page(prefix, after, until, *limit, self.calendar.for_keys(now));
+                let page = self.keys[Database::FIRST].page(
+                    prefix,
+                    after,
+                    until,
+                    *limit,
+                    self.calendar.for_keys(now),
+                );
                 let waits = matches!(&page, Answer::Page { entries, more: true } if entries.is_empty());
                 (!waits).then_some(page)
             }

@@ -69,7 +69,7 @@ fn id(random: u64) -> TransactionId {
     TransactionId { expiry: PartitionTime(10 * SECOND), home: HOME, generation: 0, random }
 }
 
-fn put(key: &str, value: &str) -> (KeyBytes, Change) {
+fn put(key: &str, value: &str) -> (Key, Change) {
     (key.as_bytes().to_vec().into(), Change::Put { value: value.into(), ttl_ms: None, token: None })
 }
 
@@ -77,7 +77,7 @@ fn plain_put(key: &str, value: &str) -> Operation {
     Operation::Put { key: key.into(), value: value.into(), ttl_ms: None }
 }
 
-fn changes(changes: impl IntoIterator<Item = (KeyBytes, Change)>) -> Part {
+fn changes(changes: impl IntoIterator<Item = (Key, Change)>) -> Part {
     Part { conditions: Vec::new(), changes: changes.into_iter().collect() }
 }
 
@@ -90,7 +90,7 @@ fn in_one_partition_all_changes_happen_or_none() {
     let mut partition = Partition::default();
     partition.run(plain_put("n", "5"));
     partition.run(plain_put("gone", "x"));
-    let key = |key: &str| KeyBytes::from(key.as_bytes().to_vec());
+    let key = |key: &str| Key::from(key.as_bytes().to_vec());
     let part = Part {
         conditions: vec![(key("n"), Condition::Value(b"5".to_vec())), (key("new"), Condition::Absent)],
         changes: vec![
@@ -207,7 +207,7 @@ fn a_late_copy_of_a_prepared_transaction_does_not_change_anything_again() {
 #[test]
 fn a_home_answers_a_repeated_commit_from_memory_until_all_have_confirmed_and_it_expired() {
     let mut home = Partition::default();
-    let key = KeyBytes::from(b"n".to_vec());
+    let key = Key::from(b"n".to_vec());
     let part = changes([(key, Change::Increment { by: 1 })]);
     let committed = Transacted::Committed { results: vec![1] };
     assert_eq!(home.commit(id(1), &part, Version(7)), committed);

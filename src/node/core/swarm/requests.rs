@@ -7,6 +7,7 @@ use super::Swarm;
 use super::placement::STEP_INTERVAL;
 use super::transactions::Transactions;
 use crate::id::{NodeId, PartitionId};
+use crate::level::Level;
 use crate::membership::MemberState;
 use crate::node::core::Output;
 use crate::replication::{self, Outcome};
@@ -155,7 +156,17 @@ impl Swarm {
                 self.waits.insert(now + timeout, tag);
                 self.driver.wait(partition, tag, watch, now);
             }
-            Request::Export { partition, .. } => {
+            Request::Export { partition, .. }
+                if self
+                    .driver
+                    .state(partition)
+                    .is_some_and(|state| state.level_of_contents() > Level::ONE) =>
+            {
+                let why =
+                    "the swarm has keys in Redis databases other than 0: back it up with a newer program";
+                return Err(Box::new(Response::Refused(Refusal::BadRequest(why.to_owned()))));
+            }
+            Request::Export { partition, .. } | Request::ExportAll { partition, .. } => {
                 let bytes = self.driver.state(partition).map_or(0, StateMachine::bytes);
                 if !self.exports.reserve(tag, bytes, now) {
                     return Err(Box::new(Response::Refused(Refusal::Overloaded)));
@@ -204,6 +215,7 @@ impl Swarm {
                 watch.key()
             }
             Request::Export { .. }
+            | Request::ExportAll { .. }
             | Request::Renew { .. }
             | Request::Piece { .. }
             | Request::Node(_)

@@ -1,0 +1,80 @@
+//! The keys of all databases of one partition.
+
+use std::ops::{Index, IndexMut};
+use std::sync::LazyLock;
+
+use super::{Keys, Slot};
+use crate::id::FencingToken;
+use crate::state_machine::{Database, Key, PartitionTime};
+
+/// The databases up to the last that was used.
+#[derive(Debug, Clone, Default)]
+pub(in crate::state_machine) struct Databases(Vec<Keys>);
+
+impl PartialEq for Databases {
+    fn eq(&self, other: &Self) -> bool {
+        Database::all().all(|database| self[database] == other[database])
+    }
+}
+
+impl Eq for Databases {}
+
+impl Index<Database> for Databases {
+    type Output = Keys;
+
+    fn index(&self, database: Database) -> &Keys {
+        static UNUSED: LazyLock<Keys> = LazyLock::new(Keys::default);
+        self.0.get(database.index()).unwrap_or_else(|| &UNUSED)
+    }
+}
+
+impl IndexMut<Database> for Databases {
+    fn index_mut(&mut self, database: Database) -> &mut Keys {
+        if self.0.len() <= database.index() {
+            self.0.resize_with(database.index() + 1, Keys::default);
+        }
+        &mut self.0[database.index()]
+    }
+}
+
+impl Databases {
+    /// In order. Those after the last are empty.
+    pub(in crate::state_machine) fn each(&self) -> impl Iterator<Item = (Database, &Keys)> {
+        Database::all().zip(&self.0)
+    }
+
+    pub(in crate::state_machine) fn sum(&self, of: impl Fn(&Keys) -> usize) -> usize {
+        self.0.iter().map(of).sum()
+    }
+
+    pub(in crate::state_machine) fn len(&self) -> usize {
+        self.sum(Keys::len)
+    }
+
+    pub(in crate::state_machine) fn get(&self, key: &Key) -> Option<Slot<'_>> {
+        self[key.database].get(&key.name)
+    }
+
+    pub(in crate::state_machine) fn insert(&mut self, key: &Key, slot: Slot<'_>) {
+        self[key.database].insert(&key.name, slot);
+    }
+
+    pub(in crate::state_machine) fn remove(&mut self, key: &Key) -> bool {
+        self[key.database].remove(&key.name)
+    }
+
+    /// See [`Keys::pop_due`].
+    pub(in crate::state_machine) fn pop_due(
+        &mut self,
+        now: PartitionTime,
+    ) -> Option<(Key, Option<FencingToken>)> {
+        Database::all()
+            .zip(&mut self.0)
+            .find_map(|(database, keys)| keys.pop_due(now).map(|(name, token)| (database.key(name), token)))
+    }
+
+    /// When the next key expires.
+    pub(in crate::state_machine) fn next_due(&self) -> Option<PartitionTime> {
+        self.0.iter().filter_map(Keys::next_due).min()
+    }
+}
