@@ -98,9 +98,21 @@
 //! assert_eq!(Error::Unknown.outcome(), Outcome::MayBeApplied);
 //! ```
 //!
+//! # A smaller build
+//!
+//! To leave out the command line, its crates and tokio's `test-util`, add this to your `.cargo/config.toml`:
+//!
+//! ```toml
+//! [build]
+//! rustflags = ["--cfg", "roundtable_without_cli"]
+//! ```
+//!
 //! # How it works
 //!
 //! [`docs`] explains the architecture, the guarantees and the formats.
+
+// Some of the lower layers serve only the command line.
+#![cfg_attr(roundtable_without_cli, allow(dead_code, unused_imports))]
 
 #[cfg(not(unix))]
 compile_error!("Roundtable needs Linux or macOS: on Windows, build and run it in WSL");
@@ -113,6 +125,7 @@ pub mod access;
 #[cfg_attr(doc, doc(hidden))]
 pub mod blocks;
 mod channels;
+#[cfg(not(roundtable_without_cli))]
 #[cfg_attr(doc, doc(hidden))]
 pub mod cli;
 #[cfg_attr(doc, doc(hidden))]
