@@ -209,7 +209,7 @@ impl Converter {
             (Kind::Records, _) => Syntax::Records,
             (Kind::Csv | Kind::Tsv, Some(separator)) => Syntax::Table(separator),
             (Kind::Tsv, None) => Syntax::Table(b'\t'),
-            (Kind::Csv, None) => match (layout::separator(rows)?, &self.form) {
+            (Kind::Csv, None) => match (layout::separator(rows, self.reading.decimal)?, &self.form) {
                 (Some(separator), _) => Syntax::Table(separator),
                 (None, Some(form)) => form.syntax,
                 // One column, which may have decimal commas.
@@ -243,6 +243,14 @@ impl Converter {
             if !self.reading.has_header && layout::looks_like_header(&sample[at..]) {
                 self.notes
                     .push(format!("line {line} looks like a header, but is read as data: give --header"));
+            } else if self.reading.has_header
+                && names.is_empty()
+                && let Some(second) = layout::second_header(&sample, at)
+            {
+                self.notes.push(format!(
+                    "line {line} is read as the header; if it is line {}, name one of its columns with --by",
+                    sample[second].line
+                ));
             } else if self.reading.has_header
                 && names.is_empty()
                 && !sample[..at].iter().all(|row| row.is_empty())

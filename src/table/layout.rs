@@ -50,23 +50,21 @@ fn sampled(rows: &Rows<impl Read>, separator: u8) -> Vec<Row<'_>> {
 ///
 /// # Errors
 /// If two fit equally well.
-pub(super) fn separator(rows: &Rows<impl Read>) -> Result<Option<u8>, String> {
+pub(super) fn separator(rows: &Rows<impl Read>, decimal: Option<u8>) -> Result<Option<u8>, String> {
     let mut fits: Vec<Fit> =
         SEPARATORS.iter().filter_map(|byte| Fit::of(&sampled(rows, *byte), *byte)).collect();
     let most = fits.iter().map(|fit| fit.score).max().unwrap_or_default();
     // A title may fit one of them by chance.
     fits.retain(|fit| 3 * fit.score >= 2 * most);
-    fits.sort_by_key(|fit| (fit.may_be_text, std::cmp::Reverse(fit.score)));
+    fits.sort_by_key(|fit| (fit.stands != Stands::Alone, std::cmp::Reverse(fit.score)));
+    let comma = fits.iter().find(|fit| fit.separator == b',');
     match fits[..] {
-        [one, other, ..]
-            if (one.separator, other.separator) == (b';', b',')
-                && !other.may_be_text
-                && one.score == other.score =>
-        {
-            Err("both `;` and `,` could separate the cells: name the separator with -t".to_owned())
-        }
-        [Fit { separator: b',', .. }] if is_one_column_of_numbers(&sampled(rows, b',')) => Ok(None),
-        [first, ..] => Ok(Some(first.separator)),
+        [best, ..] if comma.is_some_and(|comma| comma.rivals(best)) => Err(format!(
+            "both `{}` and `,` could separate the cells: name the separator with -t",
+            char::from(best.separator)
+        )),
+        [Fit { separator: b',', .. }] if is_one_column_of_numbers(&sampled(rows, b','), decimal) => Ok(None),
+        [best, ..] => Ok(Some(best.separator)),
         [] => Ok(None),
     }
 }
@@ -76,7 +74,8 @@ pub(super) fn likely_separator(rows: &Rows<impl Read>) -> Option<u8> {
     [b';', b','].into_iter().find(|byte| {
         let sample = sampled(rows, *byte);
         sample.len() > 1
-            && Fit::of(&sample, *byte).is_some_and(|fit| fit.score == 2 * sample.len() && !fit.may_be_text)
+            && Fit::of(&sample, *byte)
+                .is_some_and(|fit| fit.score == 2 * sample.len() && fit.stands == Stands::Alone)
     })
 }
 
@@ -86,8 +85,40 @@ struct Fit {
     separator: u8,
     /// 2 for each row with the usual number of cells; 1 if it leaves a quote within a cell.
     score: usize,
-    /// It always stands as in a sentence or a number.
-    may_be_text: bool,
+    /// The usual number of cells.
+    width: usize,
+    stands: Stands,
+}
+
+/// How a separator stands in the text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Stands {
+    /// Always as a decimal mark, or between thousands.
+    InNumbers,
+    /// So, or before a space.
+    InSentences,
+    Alone,
+}
+
+impl Stands {
+    fn at(row: &[u8], at: usize) -> Self {
+        let is_digit = |at: Option<usize>| at.and_then(|at| row.get(at)).is_some_and(u8::is_ascii_digit);
+        if row.get(at + 1) == Some(&b' ') {
+            return Self::InSentences;
+        } else if row[at] != b',' || !is_digit(at.checked_sub(1)) || !is_digit(Some(at + 1)) {
+            return Self::Alone;
+        }
+        let digits =
+            |bytes: &mut dyn Iterator<Item = &u8>| bytes.take_while(|byte| byte.is_ascii_digit()).count();
+        let (before, after) = (digits(&mut row[..at].iter().rev()), digits(&mut row[at + 1..].iter()));
+        // Of several commas in a number, the last has three digits after it, and the others two or three.
+        let follows_one = row[..at - before].ends_with(b",") && is_digit((at - before).checked_sub(2));
+        let is_followed = row.get(at + after + 1) == Some(&b',') && is_digit(Some(at + after + 2));
+        match (follows_one, is_followed, after) {
+            (false, false, _) | (_, true, 2) | (_, _, 3) => Self::InNumbers,
+            _ => Self::Alone,
+        }
+    }
 }
 
 impl Fit {
@@ -100,25 +131,34 @@ impl Fit {
         let fitting = || rows.iter().filter(|row| row.cells().count() == width);
         let score =
             fitting().map(|row| if row.cells().any(|cell| cell.contains(&b'"')) { 1 } else { 2 }).sum();
-        let is_text = |row: &Row<'_>| {
-            memchr_iter(separator, row.bytes).all(|at| match row.bytes.get(at + 1) {
-                Some(b' ') => true,
-                Some(b'0'..=b'9') => {
-                    separator == b',' && row.bytes[..at].last().is_some_and(u8::is_ascii_digit)
-                }
-                _ => false,
-            })
-        };
         // A title doesn't count.
-        let may_be_text = separator != b'\t' && fitting().rev().take(rows.len().div_ceil(2)).all(is_text);
-        Some(Self { separator, score, may_be_text })
+        let last = fitting().rev().take(rows.len().div_ceil(2));
+        let all = last.flat_map(|row| memchr_iter(separator, row.bytes).map(|at| Stands::at(row.bytes, at)));
+        let stands = all.max().filter(|_| separator != b'\t').unwrap_or(Stands::Alone);
+        Some(Self { separator, score, width, stands })
+    }
+
+    /// Whether this comma is as likely as the separator that fits best.
+    fn rivals(&self, best: Self) -> bool {
+        let (ours, theirs) = ((self.score, self.width), (best.score, best.width));
+        match (best.separator, self.stands) {
+            (b';', Stands::Alone) => self.score == best.score,
+            // Names such as `Lee, Ann` are usual between semicolons.
+            (b';', Stands::InSentences) => ours > theirs,
+            (b'|', Stands::InSentences) => self.score >= best.score,
+            _ => false,
+        }
     }
 }
 
-/// Whether these are numbers with a decimal comma, below one name.
-fn is_one_column_of_numbers(rows: &[Row<'_>]) -> bool {
-    let is_number = |row: &Row<'_>| is_figure(row.bytes) && row.cells().count() <= 2;
-    matches!(rows, [name, rest @ ..] if name.cells().count() == 1 && rest.iter().all(is_number))
+/// Whether these are numbers with a decimal comma: below a name, or because the user says so.
+fn is_one_column_of_numbers(rows: &[Row<'_>], decimal: Option<u8>) -> bool {
+    let is_name = |row: &&Row<'_>| row.cells().count() == 1 && !is_figure(row.bytes);
+    let is_number =
+        |row: &Row<'_>| is_figure(row.bytes) && row.cells().count() <= 2 && !row.bytes.contains(&b'"');
+    let names = rows.iter().take_while(is_name).count();
+    let begins_alone = rows.first().is_some_and(|row| row.cells().count() == 1);
+    (begins_alone || decimal == Some(b',')) && rows[names..].iter().all(is_number)
 }
 
 /// The most frequent number; of several, the greatest.
@@ -145,22 +185,31 @@ pub(super) fn header(rows: &[Row<'_>], names: &[&str]) -> usize {
     }
     // The last columns may have no name.
     let above = full.checked_sub(1).filter(|above| rows[*above].extent() > (width / 2).max(1));
-    above.filter(|_| !looks_like_header(&rows[full..])).unwrap_or(full)
+    let at = above.filter(|_| !looks_like_header(&rows[full..])).unwrap_or(full);
+    // A title may reach the last column, as with a date at the right.
+    let filled = |at: usize| rows[at].cells().filter(|cell| !cell.trim_ascii().is_empty()).count();
+    second_header(rows, at).filter(|second| filled(*second) > filled(at)).unwrap_or(at)
 }
 
-/// Whether the first row has text in a column in which all others have numbers or dates.
+/// The row below this one, if it has no figures and looks like a header as well.
+pub(super) fn second_header(rows: &[Row<'_>], first: usize) -> Option<usize> {
+    let second = (first + 1..rows.len()).find(|at| !rows[*at].is_empty())?;
+    (!rows[second].cells().any(|cell| is_figure(&cell)) && looks_like_header(&rows[second..]))
+        .then_some(second)
+}
+
+/// Whether the first row has text in a column in which most others have numbers or dates.
 pub(super) fn looks_like_header(rows: &[Row<'_>]) -> bool {
     let [first, rest @ ..] = rows else { return false };
-    // For each column with text in the first row: whether it has figures alone below.
+    // For each column: whether the first row has text, and how many more figures than texts are below.
     let is_text = |cell: &[u8]| !cell.trim_ascii().is_empty() && !is_figure(cell);
-    let mut columns: Vec<_> = first.cells().map(|cell| (is_text(&cell), false)).collect();
+    let mut columns: Vec<_> = first.cells().map(|cell| (is_text(&cell), 0)).collect();
     for row in rest {
-        for ((fits, has_figure), cell) in columns.iter_mut().zip(row.cells()) {
-            *fits &= !is_text(&cell);
-            *has_figure |= is_figure(&cell);
+        for ((_, surplus), cell) in columns.iter_mut().zip(row.cells()) {
+            *surplus += i32::from(is_figure(&cell)) - i32::from(is_text(&cell));
         }
     }
-    columns.contains(&(true, true))
+    columns.iter().any(|(has_name, surplus)| *has_name && *surplus > 0)
 }
 
 fn is_figure(cell: &[u8]) -> bool {

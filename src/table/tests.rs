@@ -168,6 +168,12 @@ fn the_separator_and_the_header_are_found() {
         (CSV, "2:n", "Lee, Ann;30\nRoe, Bo;4\n", "Roe, Bo;4\nLee, Ann;30\n"),
         (CSV, "2:n", "a; b,30\nc; d,4\n", "c; d,4\na; b,30\n"),
         (CSV, "2:n", "a, 30\nb, 4\n", "b, 4\na, 30\n"),
+        (CSV, "2:n", "7,300,1|2\n8,100,3|4\n", "8,100,3|4\n7,300,1|2\n"),
+        (CSV, "2:n", "a;3,000,000\nb;4,00,000\n", "b;4,00,000\na;3,000,000\n"),
+        (HEADED, "b:n", "a,b,c\n7,30,1;2\n8,4,3;4\n", "a,b,c\n8,4,3;4\n7,30,1;2\n"),
+        (Reading { decimal: Some(b','), ..CSV }, "1:n", "-1,25\n-1,5\n", "-1,5\n-1,25\n"),
+        (HEADED, "sum:n", "Report\n\nsum\n1,5\n1,25\n", "Report\n\nsum\n1,25\n1,5\n"),
+        (HEADED, "1", "Report;;May\nwho;x;n\nz;y;5\na;b;7\n", "Report;;May\nwho;x;n\na;b;7\nz;y;5\n"),
         (CSV, "2:n", "sep=:\na:30\nb:4\n", "sep=:\nb:4\na:30\n"),
         (CSV, "2:n", "a,1\nb,\nc\nd,-1\n", "b,\nc\nd,-1\na,1\n"),
         (CSV, "2:g", "a,Inf\nb,1\nc,-inf\nd,info\n", "d,info\nc,-inf\nb,1\na,Inf\n"),
@@ -234,6 +240,22 @@ fn what_may_surprise_gets_a_note() {
     ] {
         let (_, notes) = run(reading, SORT, by, &[text.as_bytes()]).unwrap();
         assert!(notes.contains(expected), "{expected}: {notes}");
+    }
+}
+
+#[test]
+fn a_separator_or_header_in_doubt_is_never_chosen_in_silence() {
+    for text in
+        ["7,300,1;2\n8,100,3;4\n", "1, ann, red|blue\n2, bob, red|blue\n", "1, ann, a;b\n2, bob, a;b\n"]
+    {
+        assert!(refused(CSV, "2", text).ends_with("name the separator with -t"), "{text}");
+    }
+    for (reading, text, note) in [
+        (HEADED, "Sales, first quarter\nwho,n\nz,5\na,7\n", "line 1 is read as the header; if it is line 2"),
+        (CSV, "who,n\nz,5\na,n/a\nb,7\n", "line 1 looks like a header"),
+    ] {
+        let (_, notes) = run(reading, SORT, "1", &[text.as_bytes()]).unwrap();
+        assert!(notes.starts_with(note), "{text}: {notes}");
     }
 }
 
