@@ -6,6 +6,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use tokio::sync::{Semaphore, SemaphorePermit};
+
 use super::reply::Reply;
 
 /// Memory of all shares of a server.
@@ -18,6 +20,9 @@ const MAX_AHEAD_BYTES: usize = 160 * 1024 * 1024;
 const REQUEST_COPIES: usize = 3;
 /// What each share has without counting.
 pub(super) const FREE_BYTES: usize = 16 * 1024;
+
+/// Reads that all pipelines together have under way, beyond one each.
+const MAX_READS: usize = 192;
 
 /// The answer to a command for which too little is left.
 pub(super) fn no_memory() -> Reply {
@@ -35,6 +40,40 @@ impl Budget {
     /// A share that has nothing yet.
     pub(super) fn share(&self) -> Share {
         Share { budget: self.clone(), bytes: AtomicUsize::new(0) }
+    }
+
+    /// Whether an answer of this size fits, and its encoded copy.
+    pub(super) fn has_room_for(&self, bytes: usize) -> bool {
+        self.share().resize_within(bytes, MAX_BYTES / 2)
+    }
+}
+
+/// Limits the reads under way: each may bring a large value, which is counted only when it has come.
+#[derive(Debug)]
+pub(super) struct Reads(Semaphore);
+
+impl Reads {
+    pub(super) fn of_server() -> Self {
+        Self(Semaphore::new(MAX_READS))
+    }
+
+    /// One read needs nothing from the server, so reads that wait for a quorum hold up no other client.
+    pub(super) fn of_pipeline() -> Self {
+        Self(Semaphore::new(1))
+    }
+
+    /// Waits until this pipeline may have one more read under way.
+    pub(super) async fn begin<'a>(&'a self, server: &'a Self) -> Option<SemaphorePermit<'a>> {
+        let wait = async {
+            tokio::select! {
+                permit = self.0.acquire() => permit.ok(),
+                permit = server.0.acquire() => permit.ok(),
+            }
+        };
+        match self.0.try_acquire().or_else(|_| server.0.try_acquire()) {
+            Ok(permit) => Some(permit),
+            Err(_) => Box::pin(wait).await,
+        }
     }
 }
 
@@ -103,6 +142,19 @@ impl Drop for Share {
 mod tests {
     use super::*;
     use crate::redis::request::MAX_COMMAND_BYTES;
+
+    #[test]
+    fn reads_under_way_are_limited_and_each_pipeline_has_one() {
+        use futures::FutureExt as _;
+        let (server, greedy, other) = (Reads::of_server(), Reads::of_pipeline(), Reads::of_pipeline());
+        let mut begun: Vec<_> = std::iter::from_fn(|| greedy.begin(&server).now_or_never()).collect();
+        assert_eq!(begun.len(), MAX_READS + 1);
+        let first = other.begin(&server).now_or_never();
+        let mut second = Box::pin(other.begin(&server));
+        assert!(first.is_some() && (&mut second).now_or_never().is_none());
+        begun.pop();
+        assert!(second.now_or_never().is_some());
+    }
 
     #[test]
     fn requests_leave_memory_for_answers_and_short_commands_always_have_some() {

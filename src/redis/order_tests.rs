@@ -173,6 +173,18 @@ async fn a_long_command_waits_for_memory_and_short_ones_go_on() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_long_list_of_clients_needs_memory() {
+    let (client, first) = (Net::new().client(), session(None));
+    let others =
+        (0..100).map(|_| Session::new(Arc::clone(&first.shared), first.peer, first.local, first.now));
+    let _listed: Vec<_> = others.map(|other| other.list()).collect();
+    assert!(said_to(&first.shared, &client, b"client list\n").await.starts_with('$'));
+    let taken = first.shared.budget.share();
+    taken.resize(1 << 30);
+    assert!(said_to(&first.shared, &client, b"client list\n").await.starts_with("-TRYAGAIN"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_pipeline_without_quorum_says_so_for_each_command() {
     let net = Net::new();
     let client = net.client();

@@ -46,7 +46,8 @@ pub(super) async fn announce<R: Rpc>(client: Client<R>, address: SocketAddr) {
 
 impl<R: Rpc> Store<'_, R> {
     pub(super) async fn sentinel(&self, Sentinel { about, name, local }: Sentinel) -> Result<Reply, Error> {
-        let client = self.client()?;
+        // Clients with any rights must find a node.
+        let client = self.client()?.on_behalf_of(None);
         let view = client.view().await?;
         if name.as_ref().is_some_and(|name| name != view.name.as_bytes()) {
             let unknown = format!("No such master with that name: the swarm is called '{}'", view.name);

@@ -10,7 +10,7 @@ use rand::RngExt;
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
-use super::budget::{Budget, Share, no_memory};
+use super::budget::{Budget, Reads, Share, no_memory};
 use super::channels::{Channels, Subscriber};
 use super::clients::Descriptions;
 use super::databases::Selected;
@@ -72,6 +72,7 @@ pub(super) struct Shared {
     pub(super) clients: AtomicUsize,
     pub(super) descriptions: Descriptions,
     pub(super) budget: Budget,
+    pub(super) reads: Reads,
     pub(super) lines: Arc<Lines>,
     pub(super) channels: Arc<Channels>,
     pub(super) scripts: Scripts,
@@ -96,6 +97,7 @@ impl Shared {
             run_id: digits.concat(),
             address,
             max_clients,
+            reads: Reads::of_server(),
             started,
             clients: AtomicUsize::new(0),
             descriptions: Descriptions::default(),

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
 
-use super::budget::Share;
+use super::budget::{Reads, Share};
 use super::plan::Plan;
 use super::reply::Reply;
 use super::scripts::Interrupted;
@@ -100,6 +100,7 @@ pub(super) struct Store<'a, R> {
     pub(super) shared: &'a Shared,
     /// What was read, and the answers.
     pub(super) memory: Share,
+    reads: Reads,
 }
 
 impl<'a, R: Rpc> Store<'a, R> {
@@ -107,7 +108,13 @@ impl<'a, R: Rpc> Store<'a, R> {
     /// takes, and those after it in a pipeline if it fails.
     pub(super) fn new(client: &Client<R>, shared: &'a Shared) -> Self {
         let until = AtomicU64::new((client.now() + client.deadline()).as_micros());
-        Self { client: client.clone(), until, shared, memory: shared.budget.share() }
+        Self {
+            client: client.clone(),
+            until,
+            shared,
+            memory: shared.budget.share(),
+            reads: Reads::of_pipeline(),
+        }
     }
 
     /// A client whose next operation ends in time.
@@ -254,6 +261,7 @@ impl<'a, R: Rpc> Store<'a, R> {
     }
 
     async fn read_one(&self, key: &Key) -> Result<Option<Entry>, Error> {
+        let _under_way = self.reads.begin(&self.shared.reads).await;
         loop {
             let entry = self.client()?.get_in(key.clone()).await?;
             self.count(entry.as_ref().map_or(0, |entry| entry.value.len()))?;

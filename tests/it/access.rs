@@ -298,6 +298,8 @@ async fn a_redis_client_has_the_rights_of_the_ticket_that_it_gives() {
     assert_eq!(redis.ask(&["auth", &reader.to_string()]).await.unwrap(), "+OK");
     assert!(redis.ask(&["del", "mine/1"]).await.unwrap().starts_with("-NOPERM"));
     assert_eq!(redis.ask(&["get", "mine/1"]).await.unwrap(), "1");
+    let name = node.client().view().await.unwrap().name;
+    assert_eq!(redis.ask(&["sentinel", "replicas", &name]).await.unwrap(), "*0");
     assert_eq!(redis.ask(&["exists", "mine/1", "mine/2", "mine/3"]).await.unwrap(), ":1");
     revoke(&node, &reader).await;
     assert_eq!(redis.line().await, None);

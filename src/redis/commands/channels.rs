@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::connection::answer;
 use super::server::unknown_part;
 use super::{Arguments, Command, alone, server, wrong_number};
+use crate::channels::MAX_MESSAGE_BYTES;
 use crate::redis::channels::{Kind, Subscriber};
 use crate::redis::glob;
 use crate::redis::listeners::Listeners;
@@ -64,6 +65,10 @@ fn checked(kind: Kind, name: Vec<u8>) -> Result<Vec<u8>, Reply> {
 fn publish(_: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
     let channel = Bytes::from(checked(Kind::Channel, arguments.word())?);
     let message = Bytes::from(arguments.word());
+    // Here, because a script's messages are sent when it has ended.
+    if channel.len() + message.len() > MAX_MESSAGE_BYTES {
+        return Err(Reply::error(format!("a message has at most {MAX_MESSAGE_BYTES} bytes")));
+    }
     let message = ChannelMessage { channel, message, sharded: arguments.command == "spublish" };
     Ok(Plan::Everything(Everything::Publish(message)))
 }

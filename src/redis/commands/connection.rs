@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::server::unknown_part;
 use super::{Arguments, Command, at_once, open, server};
+use crate::redis::budget::no_memory;
 use crate::redis::clients::Description;
 use crate::redis::plan::Plan;
 use crate::redis::reply::{Protocol, Reply};
@@ -146,7 +147,10 @@ fn client(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply
         (b"getname", 0) if session.name.is_empty() => Reply::Nil,
         (b"getname", 0) => Reply::bulk(session.name.clone()),
         (b"info", 0) => Reply::Text(Description::of(session).line(session.now)),
-        (b"list", _) => Reply::Text(list(session, arguments)?),
+        (b"list", _) => match list(session, arguments)? {
+            list if session.shared.budget.has_room_for(list.len()) => Reply::Text(list),
+            _ => no_memory(),
+        },
         (b"setname", 1) => {
             session.name = checked_name(arguments.word(), "Client names")?;
             Reply::OK

@@ -244,6 +244,13 @@ async fn a_script_that_writes_without_end_is_refused() {
 }
 
 #[tokio::test]
+async fn a_script_is_told_that_its_message_is_too_long() {
+    let script = eval("return redis.call('publish', 'c', string.rep('x', 1100000))");
+    let said = said(&patient_client(), &[&script]).await;
+    assert!(said.contains("a message has at most"), "{said}");
+}
+
+#[tokio::test]
 async fn scripts_are_steps_of_a_transaction() {
     let client = patient_client();
     let lines = [
