@@ -239,7 +239,7 @@ impl From<DatasetError> for Failure {
             ),
             DatasetError::Data(CutError { error: RecordError::TooLong, .. }) => (
                 Code::Failed,
-                "there is no dataset; put a table with a lone `\"` in a cell as lines, and sort it `--as csv`",
+                "there is no dataset; in a table, a quote at the beginning of a cell must be closed",
             ),
             _ => (Code::Failed, "there is no dataset"),
         };

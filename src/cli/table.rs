@@ -52,7 +52,7 @@ impl TableOptions {
     }
 }
 
-/// The format of a dataset with the rows of these inputs. Rows with a quote in the middle of a cell can only be lines.
+/// The format of a dataset with the rows of these inputs. Only lines can hold rows with any separator.
 pub(super) fn format_of_rows(reading: Reading, inputs: &[Input]) -> Format {
     match reading.kind.format() {
         Format::Csv if inputs.iter().any(|input| input.stored != Some(Format::Csv)) => Format::Lines,

@@ -144,7 +144,7 @@ mod tests {
             for (at, length) in lengths.iter().enumerate() {
                 let mut content = vec![b'a' + u8::try_from(at).unwrap(); *length];
                 if format == Format::Csv && *length > 4 {
-                    content[1..4].copy_from_slice(b"\"\n\"");
+                    content[..5].copy_from_slice(b"\"\n\"a\"");
                 }
                 format.append(&mut stream, &content);
             }
@@ -177,6 +177,15 @@ mod tests {
             drop(cut(format, &[&bytes]));
             let _ = format.records(&bytes).count();
         }
+    }
+
+    #[test]
+    fn a_quote_in_the_middle_of_a_cell_is_text() {
+        let rows = ["\u{feff}\"a\nb\",c", "tv 55\" wide;\"x\"\"\n\"", "5\"\"\t\"\n\"", "\"a\"b\"|\"\n\"", "z"];
+        let text = rows.join("\n");
+        let blocks = cut(Format::Csv, &text.as_bytes().chunks(1).collect::<Vec<_>>()).unwrap();
+        assert_eq!(blocks[0].records, 5);
+        assert!(Format::Csv.counted(&blocks[0].bytes, 5_u32).eq(rows.map(str::as_bytes)));
     }
 
     #[test]

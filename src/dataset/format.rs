@@ -19,8 +19,8 @@ pub enum Format {
     Lines,
     /// Each record begins with its length, as 32 bits little endian.
     Records,
-    /// Like lines, but a line end within double quotes does not end a record (RFC 4180). A header line is a record like
-    /// any other.
+    /// Like lines, but a line end in a quoted cell does not end a record (RFC 4180). A cell begins after a comma, a
+    /// semicolon, a tab or a bar; a quote in the middle of a cell is text. A header line is a record like any other.
     Csv,
 }
 
@@ -38,7 +38,12 @@ impl Format {
                 let at = searched.at + at;
                 searched.at = at + 1;
                 match bytes[at] {
-                    b'"' => searched.quoted = !searched.quoted,
+                    b'"' if searched.quoted => (searched.quoted, searched.closed) = (false, at + 1),
+                    b'"' => {
+                        searched.quoted = searched.any_quote_opens
+                            || at == searched.closed
+                            || matches!(bytes[..at], [.., b',' | b';' | b'\t' | b'|'] | [0xef, 0xbb, 0xbf]);
+                    }
                     _ if !searched.quoted => break Some(at + 1),
                     _ => {}
                 }
@@ -94,7 +99,14 @@ impl Format {
 
     /// The records of a block, without their terminators.
     pub fn records(self, block: &[u8]) -> Records<'_> {
-        Records { format: self, rest: block }
+        Records { format: self, rest: block, any_quote_opens: false }
+    }
+
+    /// The records of a block whose writer counted `count`. Programs of level 1 let any quote begin a quoted text; only
+    /// the count tells such a block.
+    pub(crate) fn counted(self, block: &[u8], count: impl Into<u64>) -> Records<'_> {
+        let any_quote_opens = self == Self::Csv && self.records(block).count() as u64 != count.into();
+        Records { any_quote_opens, ..self.records(block) }
     }
 
     /// The name for the command line.
@@ -130,6 +142,9 @@ pub(super) struct Search {
     at: usize,
     /// The position is within double quotes.
     quoted: bool,
+    /// The position after the last closing quote: a quote there is the second of two.
+    closed: usize,
+    any_quote_opens: bool,
 }
 
 /// Why bytes are not valid records.
@@ -149,6 +164,7 @@ pub enum RecordError {
 pub struct Records<'a> {
     format: Format,
     rest: &'a [u8],
+    any_quote_opens: bool,
 }
 
 impl<'a> Iterator for Records<'a> {
@@ -158,7 +174,8 @@ impl<'a> Iterator for Records<'a> {
         if self.rest.is_empty() {
             return None;
         }
-        let end = self.format.end(self.rest, &mut Search::default()).ok().flatten();
+        let mut search = Search { any_quote_opens: self.any_quote_opens, ..Search::default() };
+        let end = self.format.end(self.rest, &mut search).ok().flatten();
         // The last line of a dataset may lack its line end.
         let (record, rest) = self.rest.split_at(end.unwrap_or(self.rest.len()));
         self.rest = rest;

@@ -343,8 +343,8 @@ impl<R: Rpc> Job<R> {
         progress: impl FnMut(JobProgress) + Send,
     ) -> Result<(Vec<Vec<u8>>, JobSummary), JobError> {
         let (ranges, summary, format) = self.carry_out(None, progress).await?;
-        let records = ranges.iter().flat_map(|range| format.records(&range.told).map(<[u8]>::to_vec));
-        let records: Vec<Vec<u8>> = records.collect();
+        let records = ranges.iter().flat_map(|range| format.counted(&range.told, range.records));
+        let records: Vec<Vec<u8>> = records.map(<[u8]>::to_vec).collect();
         if records.len() as u64 != summary.records {
             return Err(JobError::Wrong("the nodes did not return all reduced records"));
         }

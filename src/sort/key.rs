@@ -3,11 +3,12 @@
 //! For every order, each record gets a key that is compared byte by byte: numbers are encoded so that their bytes sort
 //! like the numbers. The comparison handles reversed orders.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
-use memchr::memchr2;
+use memchr::memchr;
 use serde::{Deserialize, Serialize};
 
 use super::Position;
@@ -197,47 +198,39 @@ fn number(text: &[u8], made: &mut Vec<u8>) {
 fn csv_fields(record: &[u8], first: u32, last: u32, mut field: impl FnMut(&[u8])) {
     let mut rest = record.strip_suffix(b"\r").unwrap_or(record);
     for number in 1..=last {
-        let (end, quoted) = csv_field_end(rest);
+        let (cell, end) = first_cell(rest, b',');
         if number >= first {
-            if quoted { field(&unquoted(&rest[..end])) } else { field(&rest[..end]) }
+            field(&cell);
         }
-        if end == rest.len() {
-            return;
-        }
-        rest = &rest[end + 1..];
+        let Some(after) = rest.get(end + 1..) else { return };
+        rest = after;
     }
 }
 
-/// Removes the quotes of a field. Two quotes within quotes stand for one.
-fn unquoted(field: &[u8]) -> Vec<u8> {
-    let mut meant = Vec::with_capacity(field.len());
-    let mut quoted = false;
-    let mut bytes = field.iter().copied().peekable();
-    while let Some(byte) = bytes.next() {
-        if byte != b'"' {
-            meant.push(byte);
-        } else if quoted && bytes.next_if_eq(&b'"').is_some() {
-            meant.push(b'"');
-        } else {
-            quoted = !quoted;
-        }
+/// The first cell of a row without its quotes, and its end. Two quotes within quotes stand for one.
+pub(crate) fn first_cell(text: &[u8], separator: u8) -> (Cow<'_, [u8]>, usize) {
+    if !text.starts_with(b"\"") {
+        let end = memchr(separator, text).unwrap_or(text.len());
+        return (Cow::Borrowed(&text[..end]), end);
     }
-    meant
-}
-
-/// The end of the first field, and whether it contains quotes.
-fn csv_field_end(rest: &[u8]) -> (usize, bool) {
-    let (mut at, mut quotes, mut quoted) = (0, false, false);
-    while let Some(found) = memchr2(b',', b'"', &rest[at..]) {
-        at += found;
-        match rest[at] {
-            b'"' => (quotes, quoted) = (true, !quoted),
-            _ if !quoted => return (at, quotes),
-            _ => {}
+    let (mut cell, mut from) = (Vec::new(), 1);
+    loop {
+        let quote = memchr(b'"', &text[from..]).map_or(text.len(), |at| from + at);
+        let after = text.get(quote + 1..).unwrap_or_default();
+        if after.starts_with(b"\"") {
+            cell.extend_from_slice(&text[from..=quote]);
+            from = quote + 2;
+            continue;
         }
-        at += 1;
+        let more = &after[..after.iter().position(|byte| *byte == separator).unwrap_or(after.len())];
+        let end = quote + 1 + more.len();
+        if cell.is_empty() && more.is_empty() {
+            return (Cow::Borrowed(&text[from..quote]), end);
+        }
+        cell.extend_from_slice(&text[from..quote]);
+        cell.extend_from_slice(more);
+        return (Cow::Owned(cell), end);
     }
-    (rest.len(), quotes)
 }
 
 /// The text is not a valid key.

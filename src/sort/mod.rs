@@ -18,10 +18,11 @@ mod splitter;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use key::prefix;
+pub(crate) use key::{first_cell, prefix};
 pub use key::{Key, KeyError, Order};
 pub(crate) use merge::sift_down;
 pub use merge::{Merge, MergeError, Merged};
+pub(crate) use run::sort_records;
 pub use run::{InputBlock, Run, RunPart, sort_into_run};
 pub use splitter::{MAX_SPLITTER_KEY_BYTES, Sample, Splitter, sample, splitters};
 

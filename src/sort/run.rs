@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use super::key::Order;
 use super::splitter::Splitter;
 use super::{Fingerprint, Position};
-use crate::dataset::Format;
+use crate::dataset::{Format, Records};
 
 /// Bytes of a record's position in a run, if the order needs it.
 pub(super) const POSITION_BYTES: usize = 8;
@@ -105,8 +105,19 @@ pub fn sort_into_run(
     blocks: &[InputBlock<'_>],
     out: &mut impl Write,
 ) -> io::Result<Run> {
+    sort_records(order, format, splitters, (blocks, blocks.iter().map(|block| format.records(block.bytes))), out)
+}
+
+/// [`sort_into_run`], given the records of each block.
+pub(crate) fn sort_records<'a>(
+    order: Order,
+    format: Format,
+    splitters: &[Splitter],
+    (blocks, records): (&'a [InputBlock<'a>], impl Iterator<Item = Records<'a>>),
+    out: &mut impl Write,
+) -> io::Result<Run> {
     let mut table = Table { order, blocks, places: Vec::new(), keys: Vec::new(), ends: Vec::new() };
-    let (mut items, input) = collect(&mut table, format)?;
+    let (mut items, input) = collect(&mut table, format, records)?;
     items.sort_unstable_by(|one, other| table.compare(one, other));
     let mut run =
         Run { parts: vec![RunPart::default(); splitters.len() + 1], input, dropped: Fingerprint::default() };
@@ -138,14 +149,14 @@ pub fn sort_into_run(
 }
 
 /// Finds the records and their keys.
-fn collect(table: &mut Table<'_>, format: Format) -> io::Result<(Vec<Item>, Fingerprint)> {
+fn collect<'a>(table: &mut Table<'a>, format: Format, records: impl Iterator<Item = Records<'a>>) -> io::Result<(Vec<Item>, Fingerprint)> {
     let mut items = Vec::new();
     let mut input = Fingerprint::default();
     let mut made = Vec::new();
-    for (block, input_block) in table.blocks.iter().enumerate() {
+    for (block, (input_block, records)) in table.blocks.iter().zip(records).enumerate() {
         let block = u32::try_from(block).map_err(io::Error::other)?;
         let base = input_block.bytes.as_ptr() as usize;
-        for (record, bytes) in format.records(input_block.bytes).enumerate() {
+        for (record, bytes) in records.enumerate() {
             let at = u32::try_from(table.places.len()).map_err(io::Error::other)?;
             let start = bytes.as_ptr() as usize - base;
             let number = |number: usize| u32::try_from(number).map_err(io::Error::other);

@@ -189,6 +189,7 @@ fn fields_of_csv_are_what_they_mean() {
     assert_eq!(key(order(2, 2), record), "b,\"c\"\nd\0");
     assert_eq!(key(order(3, 4), record), "\0e\0");
     assert_eq!(key(order(9, 9), record), "\0");
+    assert_eq!(key(order(1, 2), "tv 55\" wide,300"), "tv 55\" wide\x00300\0");
 }
 
 #[test]

@@ -8,6 +8,7 @@ use std::io::{self, Read};
 use memchr::{memchr, memchr_iter, memchr3, memrchr};
 
 use crate::dataset::MAX_RECORD_BYTES;
+use crate::sort::first_cell;
 
 /// Bytes read at once. The first of them are the sample from which the form of an input is found.
 pub(super) const READ_BYTES: usize = 256 * 1024;
@@ -218,8 +219,8 @@ impl<'a> Row<'a> {
         std::iter::from_fn(move || {
             let text = rest?;
             let (cell, end) = match self.syntax {
-                Syntax::Table(separator) if text.starts_with(b"\"") => quoted(text, separator),
-                Syntax::Table(separator) | Syntax::Separated(separator) => {
+                Syntax::Table(separator) => first_cell(text, separator),
+                Syntax::Separated(separator) => {
                     let end = memchr(separator, text).unwrap_or(text.len());
                     (Cow::Borrowed(&text[..end]), end)
                 }
@@ -248,27 +249,5 @@ impl<'a> Row<'a> {
     pub(super) fn is_empty(self) -> bool {
         let Syntax::Table(separator) = self.syntax else { return false };
         self.bytes.iter().all(|byte| [separator, b'"', b' ', b'\t'].contains(byte)) && self.extent() == 0
-    }
-}
-
-/// The cell that begins with a quote, and its end. Two quotes within quotes stand for one.
-fn quoted(text: &[u8], separator: u8) -> (Cow<'_, [u8]>, usize) {
-    let (mut cell, mut from) = (Vec::new(), 1);
-    loop {
-        let quote = memchr(b'"', &text[from..]).map_or(text.len(), |at| from + at);
-        let after = text.get(quote + 1..).unwrap_or_default();
-        if after.starts_with(b"\"") {
-            cell.extend_from_slice(&text[from..=quote]);
-            from = quote + 2;
-            continue;
-        }
-        let more = &after[..after.iter().position(|byte| *byte == separator).unwrap_or(after.len())];
-        let end = quote + 1 + more.len();
-        if cell.is_empty() && more.is_empty() {
-            return (Cow::Borrowed(&text[from..quote]), end);
-        }
-        cell.extend_from_slice(&text[from..quote]);
-        cell.extend_from_slice(more);
-        return (Cow::Owned(cell), end);
     }
 }

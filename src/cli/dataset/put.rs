@@ -31,8 +31,8 @@ pub(super) struct Put {
     name: Key,
     /// The file to write; `-` reads standard input
     file: PathBuf,
-    /// The kind of records: lines, records (each after its length, 32 bits little endian), or csv (a line end within
-    /// double quotes does not end a record; also for tabs and semicolons)
+    /// The kind of records: lines, records (each after its length, 32 bits little endian), or csv (a line end in a
+    /// quoted cell does not end a record; also for tabs and semicolons)
     #[arg(long = "as", value_name = "RECORDS", default_value = "lines")]
     records: Kind,
 }

@@ -100,7 +100,8 @@ async fn map_blocks<R: Rpc>(
         let mut site = Site::Start;
         for (block, (position, bytes)) in blocks.iter().zip(&found) {
             site = Site::Block(block.info.number);
-            task.0.block(*position, format.records(bytes)).map_err(|error| failed(error, site))?;
+            let records = format.counted(bytes, block.info.records);
+            task.0.block(*position, records).map_err(|error| failed(error, site))?;
         }
         finish(task, site)
     };

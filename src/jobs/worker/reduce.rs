@@ -108,7 +108,7 @@ fn check_record(format: Format, record: &[u8], encoded: &mut Vec<u8>) -> Result<
     if encoded.len() > MAX_BLOCK_BYTES {
         return Err(ProgramError::bad_output(format!("a record is longer than {MAX_BLOCK_BYTES} bytes")));
     }
-    if !format.records(encoded).eq([record]) {
+    if !format.counted(encoded, 1_u32).eq([record]) {
         return Err(ProgramError::bad_output(format!(
             "a record that cannot be written in the format {format}"
         )));

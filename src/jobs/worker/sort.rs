@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{Service, memory};
 use crate::dataset::{Format, MAX_BLOCK_BYTES};
 use crate::id::JobId;
-use crate::sort::{InputBlock, Order, Run, Sample, Splitter, sample, sort_into_run};
+use crate::sort::{InputBlock, Order, Run, Sample, Splitter, sample, sort_records};
 use crate::wire::{InputRef, MAX_BLOCK_SAMPLES, MAX_RANGES, MAX_TASK_BLOCKS, Rpc, WorkError, WorkResponse};
 
 /// Most bytes that a run adds to each record.
@@ -43,12 +43,13 @@ impl SortBlocks {
         let records: u64 = self.blocks.iter().map(|block| u64::from(block.info.records)).sum();
         let most =
             found.iter().map(|(_, bytes)| bytes.len() as u64).sum::<u64>() + records * RECORD_OVERHEAD_BYTES;
-        let Self { job, task, order, format, splitters, .. } = self;
+        let Self { job, task, order, format, splitters, blocks: stored } = self;
         let runs = Arc::clone(&service.runs);
         let sorted = service.compute(move || {
             let blocks: Vec<_> =
                 found.iter().map(|(position, bytes)| InputBlock { position: *position, bytes }).collect();
-            runs.write(most, |out| sort_into_run(order, format, &splitters, &blocks, out))
+            let records = blocks.iter().zip(&stored).map(|(block, it)| format.counted(block.bytes, it.info.records));
+            runs.write(most, |out| sort_records(order, format, &splitters, (&blocks, records), out))
         });
         let (file, run) = sorted.await??;
         service.keep(job, task, file)?;
