@@ -141,7 +141,7 @@ pub enum DatasetError {
     #[error("too many datasets")]
     TooMany,
     /// Fewer than a majority of its replicas stored a block before the deadline. No dataset was created.
-    #[error("a block was stored by {stored} nodes, but {needed} are needed{}", because(reason.as_ref()))]
+    #[error("too few nodes stored a block, {stored} instead of {needed}{}", because(reason.as_ref()))]
     NotKept {
         /// The number of nodes that stored it.
         stored: usize,

@@ -18,6 +18,7 @@ use crate::membership::MemberState;
 use crate::report::health::Health;
 use crate::report::layout::Layout;
 use crate::report::names::{self, named_view};
+use crate::report::plural::some_of;
 use crate::ring::Domain;
 use crate::wire::{MemoryStatus, NodeStatus, SwarmView};
 
@@ -77,11 +78,11 @@ fn listing(
     let led = view.leaders.iter().flatten().count();
     let level = upgrade.map_or_else(String::new, |upgrade| format!("\n{}", level_text(upgrade)));
     format!(
-        "{}\n\nswarm `{}` {}: {alive} alive, {led} of {} partitions have a leader; * answered{level}",
+        "{}\n\nswarm `{}` {}: {alive} alive, {} a leader; * answered{level}",
         table.render(output),
         view.name,
         view.swarm,
-        view.partitions,
+        some_of(led, view.partitions, "partition", ["has", "have"]),
     )
 }
 

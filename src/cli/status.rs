@@ -18,7 +18,7 @@ use crate::id::{NodeId, PartitionId};
 use crate::report::health::Health;
 use crate::report::layout::Layout;
 use crate::report::names;
-use crate::report::plural::counted;
+use crate::report::plural::{counted, some_of};
 use crate::wire::{MemberView, NodeStatus, StorageStatus, SwarmState};
 
 /// Show the state of a node
@@ -308,7 +308,7 @@ fn verdict(status: &NodeStatus) -> Result<(), Failure> {
         0 => Ok(()),
         count => Err(Failure::new(
             Code::NoQuorum,
-            format!("{count} of {} replicas have no quorum", status.replicas.len()),
+            format!("{} no quorum", some_of(count, status.replicas.len(), "replica", ["has", "have"])),
         )),
     }
 }
@@ -332,7 +332,7 @@ mod tests {
         assert!(text.contains("serving") && text.contains("memory only"), "{text}");
         status.replicas.push(PartitionStatus { keys: 3, ..replica(0, &[1, 2], (9, 1)) });
         assert_eq!(verdict(&status).expect_err("no quorum").code, Code::NoQuorum);
-        assert!(status_text(&status, &[], false).contains("1 of 1 replicas have no quorum"));
+        assert!(status_text(&status, &[], false).contains("1 of 1 replica has no quorum"));
         assert_eq!(status_json(&status, &[], false)["keys"], 3);
     }
 

@@ -181,7 +181,8 @@ mod tests {
 
     #[test]
     fn a_quote_in_the_middle_of_a_cell_is_text() {
-        let rows = ["\u{feff}\"a\nb\",c", "tv 55\" wide;\"x\"\"\n\"", "5\"\"\t\"\n\"", "\"a\"b\"|\"\n\"", "z"];
+        let rows =
+            ["\u{feff}\"a\nb\",c", "tv 55\" wide;\"x\"\"\n\"", "5\"\"\t\"\n\"", "\"a\"b\"|\"\n\"", "z"];
         let text = rows.join("\n");
         let blocks = cut(Format::Csv, &text.as_bytes().chunks(1).collect::<Vec<_>>()).unwrap();
         assert_eq!(blocks[0].records, 5);

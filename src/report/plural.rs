@@ -13,6 +13,11 @@ pub(crate) fn counted(count: impl TryInto<u64>, noun: &str) -> String {
     }
 }
 
+/// `1 of 3 replicas has`, `0 of 1 partition have`: the verb is the first of the two if `count` is 1.
+pub(crate) fn some_of(count: usize, all: impl TryInto<u64>, noun: &str, [one, other]: [&str; 2]) -> String {
+    format!("{count} of {} {}", counted(all, noun), if count == 1 { one } else { other })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -105,7 +105,13 @@ pub fn sort_into_run(
     blocks: &[InputBlock<'_>],
     out: &mut impl Write,
 ) -> io::Result<Run> {
-    sort_records(order, format, splitters, (blocks, blocks.iter().map(|block| format.records(block.bytes))), out)
+    sort_records(
+        order,
+        format,
+        splitters,
+        (blocks, blocks.iter().map(|block| format.records(block.bytes))),
+        out,
+    )
 }
 
 /// [`sort_into_run`], given the records of each block.
@@ -149,7 +155,11 @@ pub(crate) fn sort_records<'a>(
 }
 
 /// Finds the records and their keys.
-fn collect<'a>(table: &mut Table<'a>, format: Format, records: impl Iterator<Item = Records<'a>>) -> io::Result<(Vec<Item>, Fingerprint)> {
+fn collect<'a>(
+    table: &mut Table<'a>,
+    format: Format,
+    records: impl Iterator<Item = Records<'a>>,
+) -> io::Result<(Vec<Item>, Fingerprint)> {
     let mut items = Vec::new();
     let mut input = Fingerprint::default();
     let mut made = Vec::new();

@@ -28,6 +28,7 @@ use super::exit::Failure;
 use super::progress;
 use super::render::Output;
 use crate::client::{Error, LockError};
+use crate::report::plural;
 use plan::{Mix, Plan};
 use report::Report;
 
@@ -154,7 +155,7 @@ impl Bench {
                 _ = progress.tick() => {
                     let passed = start.elapsed().min(self.plan.duration);
                     bar.set_position(passed.as_millis().try_into().unwrap_or(u64::MAX));
-                    bar.set_message(format!("measuring: {} operations", done.load(Ordering::Relaxed)));
+                    bar.set_message(format!("measuring: {}", plural::counted(done.load(Ordering::Relaxed), "operation")));
                 }
                 _ = seconds.tick() => {
                     let now = done.load(Ordering::Relaxed);

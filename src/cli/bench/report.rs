@@ -80,9 +80,9 @@ impl Report {
         let _ = write!(latency, "max {}", nanos(self.latencies.max()));
         let plan = &self.plan;
         let mut text = format!(
-            "{}: {} operations in {}, {} per second\nlatency   {latency}\nload      {} x {} in flight, {}, {} values, {}",
+            "{}: {} in {}, {} per second\nlatency   {latency}\nload      {} x {} in flight, {}, {} values, {}",
             self.what(),
-            units::count(self.latencies.len()),
+            counted(self.latencies.len(), "operation"),
             units::duration(self.elapsed),
             units::count(self.rate()),
             counted(plan.clients, "client"),
@@ -98,9 +98,9 @@ impl Report {
         if let (Some(slowest), Some(fastest)) = (self.per_second.iter().min(), self.per_second.iter().max()) {
             let _ = write!(
                 text,
-                "\nseconds   slowest {}, fastest {} operations",
+                "\nseconds   slowest {}, fastest {}",
                 units::count(*slowest),
-                units::count(*fastest)
+                counted(*fastest, "operation")
             );
         }
         if plan.mix == Mix::Lock {
@@ -111,7 +111,7 @@ impl Report {
                 write!(text, "\nfairness  {fewest} to {most} cycles in each lane ({ratio:.2} times as many)");
         }
         if self.missing > 0 {
-            let _ = write!(text, "\nmissing   {} gets found nothing", units::count(self.missing));
+            let _ = write!(text, "\nmissing   {} found nothing", counted(self.missing, "get"));
         }
         if self.errors.is_empty() {
             text.push_str("\nerrors    none");

@@ -202,9 +202,9 @@ fn show(bar: &ProgressBar, progress: &JobProgress, start: Instant) {
     bar.set_position(share(tasks) + if stage == JobStage::Reducing { share(ranges) } else { 0 });
     let mut parts = vec![match stage {
         JobStage::Mapping => {
-            format!("mapping: {} of {} tasks, {local} where their data is", tasks.0, tasks.1)
+            format!("mapping: {} of {}, {local} where their data is", tasks.0, counted(tasks.1, "task"))
         }
-        JobStage::Reducing => format!("reducing: {} of {} ranges", ranges.0, ranges.1),
+        JobStage::Reducing => format!("reducing: {} of {}", ranges.0, counted(ranges.1, "range")),
     }];
     if of > 0 && stage == JobStage::Mapping {
         #[expect(

@@ -27,6 +27,7 @@ use super::view::name;
 use crate::client::Error;
 use crate::id::{NodeId, PartitionId};
 use crate::report::names::named_view;
+use crate::report::plural::some_of;
 use crate::wire::SwarmView;
 use survey::{ANSWER_LIMIT, Condition, Findings, Survey};
 
@@ -213,8 +214,8 @@ fn conclude(
     output.answer(
         || {
             format!(
-                "{serving} of {} partitions serve again; other copies that come back are rebuilt",
-                asked.len()
+                "{} again; other copies that come back are rebuilt",
+                some_of(serving, asked.len(), "partition", ["serves", "serve"])
             )
         },
         || {

@@ -19,13 +19,14 @@ impl Survey {
         if findings.is_empty() {
             return format!(
                 "{swarm}: nothing to recover: the partitions have a quorum ({} answered)",
-                members(self.statuses.len())
+                counted(self.statuses.len(), "member")
             );
         }
         let mut lines = vec![format!(
-            "{swarm}: {} of {all} partitions cannot serve ({} answered)",
+            "{swarm}: {} of {} cannot serve ({} answered)",
             findings.len(),
-            members(self.statuses.len())
+            counted(all, "partition"),
+            counted(self.statuses.len(), "member")
         )];
         let groups = grouped(findings);
         for (condition, partitions) in &groups {
@@ -175,10 +176,6 @@ majority of the voters each partition continues by itself, with all its data. If
   - deletes all other copies, also those of members that come back later, and rebuilds them;
   - raises versions and fencing tokens far above all that were issued, so that none is issued twice;
   - cannot be undone.";
-
-fn members(count: usize) -> String {
-    if count == 1 { "1 member".to_owned() } else { format!("{count} members") }
-}
 
 /// Groups the partitions by their condition.
 fn grouped(findings: &Findings) -> BTreeMap<&Condition, Vec<PartitionId>> {

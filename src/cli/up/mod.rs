@@ -304,7 +304,7 @@ impl Command for Up {
                                     }
                                 }
                                 Err(RecvError::Lagged(missed)) => {
-                                    note(&format!("({missed} events are not shown: they came too fast)"));
+                                    note(&format!("(events came too fast: {missed} not shown)"));
                                 }
                                 Err(RecvError::Closed) => return Err(Failure::other("the node ended unexpectedly")),
                             },

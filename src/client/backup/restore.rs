@@ -86,7 +86,7 @@ pub enum RestoreError {
     #[error(transparent)]
     Store(#[from] Error),
     /// The swarm holds a part of the backup. Restore the same file again to continue.
-    #[error("interrupted after {keys} of {of} keys: {error}")]
+    #[error("interrupted after key {keys} of {of}: {error}")]
     Interrupted {
         /// Keys that are known to be restored.
         keys: u64,

@@ -410,7 +410,7 @@ impl<R: Rpc> fmt::Debug for LockGuard<R> {
 #[non_exhaustive]
 pub enum LockError {
     /// Others held the lock or were ahead until the end of the wait. The position in the queue is given up.
-    #[error("not acquired: {ahead} holders or waiters are ahead")]
+    #[error("not acquired: others hold it or wait for it, {ahead} ahead")]
     NotAcquired {
         /// Holders and waiters ahead at the time of the request.
         ahead: u32,

@@ -48,7 +48,8 @@ impl SortBlocks {
         let sorted = service.compute(move || {
             let blocks: Vec<_> =
                 found.iter().map(|(position, bytes)| InputBlock { position: *position, bytes }).collect();
-            let records = blocks.iter().zip(&stored).map(|(block, it)| format.counted(block.bytes, it.info.records));
+            let records =
+                blocks.iter().zip(&stored).map(|(block, it)| format.counted(block.bytes, it.info.records));
             runs.write(most, |out| sort_records(order, format, &splitters, (&blocks, records), out))
         });
         let (file, run) = sorted.await??;
