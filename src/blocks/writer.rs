@@ -146,13 +146,7 @@ impl<R: Rpc> DatasetWriter<R> {
         self.next += 1;
         let (transfer, name) = (Arc::clone(&self.transfer), Arc::clone(&self.name));
         let id = BlockId { dataset: self.id, number };
-        self.under_way.spawn(async move {
-            let Block { bytes, records } = block;
-            let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-            let (checksum, bytes) = (crc32c::crc32c(&bytes), Bytes::from(bytes));
-            transfer.put(id, &name, checksum, &bytes).await?;
-            Ok(BlockInfo { number, length, records, checksum })
-        });
+        self.under_way.spawn(async move { transfer.write(id, &name, block).await });
         Ok(())
     }
 
@@ -170,6 +164,22 @@ impl<R: Rpc> DatasetWriter<R> {
                 Err(_) => Err(Error::Unreachable.into()),
             },
         }
+    }
+}
+
+impl<R: Rpc> BlockTransfer<R> {
+    /// Stores a new block of the dataset that will have this name.
+    pub(crate) async fn write(
+        &self,
+        id: BlockId,
+        name: &[u8],
+        block: Block,
+    ) -> Result<BlockInfo, DatasetError> {
+        let Block { bytes, records } = block;
+        let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+        let (checksum, bytes) = (crc32c::crc32c(&bytes), Bytes::from(bytes));
+        self.put(id, name, checksum, &bytes).await?;
+        Ok(BlockInfo { number: id.number, length, records, checksum })
     }
 }
 

@@ -17,7 +17,12 @@ use super::location::{Input, Location};
 use super::progress::copying;
 use super::render::note;
 use crate::blocks::DatasetError;
+use crate::dataset::Format;
+use crate::jobs::Rows;
+use crate::level::Level;
 use crate::table::Converter;
+use crate::text::Encoding;
+use crate::wire::Describe;
 
 /// Pieces that wait between the thread and the network.
 const WAITING_PIECES: usize = 2;
@@ -75,6 +80,26 @@ pub(super) async fn converted(
             Err(failure)
         }
     }
+}
+
+/// What nodes need to convert a dataset themselves, and its encoding. `None`: it must be [`converted`].
+pub(super) async fn keyed(
+    client: &Client,
+    name: &[u8],
+    converter: &Converter,
+    format: Format,
+) -> Option<(Rows, Encoding, Converter)> {
+    let mut converter = converter.makes_keys().then(|| converter.clone())?;
+    let node = client.ask(client.view().await.ok()?.node, Describe).await.ok()?;
+    if node.facts.level < Level::TWO {
+        return None;
+    }
+    let dataset = client.dataset(name).info().await.ok()??.summary.id;
+    let source = Blocks::of(client.clone(), name.to_vec(), Arc::default());
+    let read = spawn_blocking(move || Some((converter.keying(format, source)?.into(), converter)));
+    let (keying, converter) = read.await.ok()??;
+    let restorer = converter.clone().finish(true, format).ok()?;
+    Some((Rows { dataset, keying, top: restorer.top() }, restorer.encoding(), converter))
 }
 
 async fn on_thread<T: Send + 'static>(

@@ -140,8 +140,8 @@ pub(super) fn output_location(output: Option<&OsStr>, input: &Location) -> Locat
 
 /// How records get to a job and back.
 pub(super) enum Passage<'a> {
-    /// The job reads this name as it is.
-    Direct(Vec<u8>),
+    /// The job reads this name as it is. A file gets its output in this encoding.
+    Direct(Vec<u8>, Encoding),
     /// See [`Converter::finish`].
     Converted { inputs: &'a [Input], converter: Box<Converter>, are_rows: bool, format: Format },
 }
@@ -172,9 +172,13 @@ pub(super) async fn with_datasets<T>(
     let temporary = |what| format!("{prefix}{id:016x}/{what}").into_bytes();
     // It may not exist. `dataset list` shows what cannot be removed now.
     let remove = async |what| drop(client.dataset(temporary(what)).remove().await);
+    let mut encoding = Encoding::default();
     let made = async {
         let (from, restorer) = match passage {
-            Passage::Direct(name) => (name, None),
+            Passage::Direct(name, direct) => {
+                encoding = direct;
+                (name, None)
+            }
             Passage::Converted { inputs, converter, are_rows, format } => {
                 let (name, converter) = converted(client, inputs, *converter, temporary("input")).await?;
                 let restorer = converter.finish(are_rows, format);
@@ -194,7 +198,7 @@ pub(super) async fn with_datasets<T>(
     remove("input").await;
     let result = async {
         let (summary, restorer) = made?;
-        Ok((summary, fetch(client, &temporary("output"), restorer, output).await?))
+        Ok((summary, fetch(client, &temporary("output"), restorer, encoding, output).await?))
     };
     let result = result.await;
     remove("output").await;
@@ -206,9 +210,10 @@ async fn fetch(
     client: &Client,
     temporary: &[u8],
     restorer: Option<Restorer>,
+    encoding: Encoding,
     output: &Location,
 ) -> Result<Option<(DatasetSummary, u64)>, Failure> {
-    let encoding = restorer.as_ref().map(Restorer::encoding).unwrap_or_default();
+    let encoding = restorer.as_ref().map_or(encoding, Restorer::encoding);
     let mut restorer = restorer.filter(|restorer| !restorer.changes_nothing());
     let (to, encoder) = match (output, &restorer) {
         (Location::Dataset(_), None) => return Ok(None),

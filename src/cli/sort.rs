@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::command::Command;
 use super::connect::{Client, Target, connect};
+use super::convert::keyed;
 use super::copy::{interrupted, summary_json};
 use super::exit::{Code, Failure};
 use super::location::{Input, Location, Passage, Staged, output_location, with_datasets};
@@ -16,10 +17,13 @@ use super::progress::bar;
 use super::render::{Output, note};
 use super::table::{TableOptions, format_of_rows};
 use super::units;
-use crate::jobs::{SortError, SortProgress, SortStage, SortSummary};
+use crate::dataset::Format;
+use crate::jobs::{self, SortError, SortProgress, SortStage, SortSummary};
+use crate::net::Net;
 use crate::report::plural::counted;
 use crate::sort::{Key, Order};
 use crate::table::{By, Compare, Converter, Purpose, Reading};
+use crate::wire::WorkError;
 
 /// Name prefix of the temporary datasets of `sort`.
 const TEMPORARY: &str = ".sort/";
@@ -88,14 +92,15 @@ impl Command for Sort {
         let reading = self.table.reading(&inputs, &self.by, true)?;
         let (order, converter) = self.plan(reading);
         let format = format_of_rows(reading, &inputs);
-        let passage =
-            Passage::Converted { inputs: &inputs, converter: converter.into(), are_rows: true, format };
         let start = Instant::now();
-        let sort = async |staged| Self::sort(client, staged, order).await;
-        let (mut summary, restored) = with_datasets(client, TEMPORARY, passage, &to, sort).await?;
-        if let Some((output, rows)) = restored {
-            (summary.output, summary.dropped) = (output, summary.records.saturating_sub(rows));
-        }
+        let sorted = Self::on_nodes(client, &inputs, &converter, format, &to).await?;
+        let summary = if let Some(summary) = sorted {
+            summary
+        } else {
+            let passage =
+                Passage::Converted { inputs: &inputs, converter: converter.into(), are_rows: true, format };
+            Self::through_command(client, passage, order, &to).await?
+        };
         let json = json(&summary, start.elapsed().as_secs_f64());
         to.report(output, text(&summary, start), json)
     }
@@ -136,9 +141,59 @@ impl Sort {
         )
     }
 
-    async fn sort(client: &Client, staged: Staged, order: Order) -> Result<SortSummary, Failure> {
+    /// Lets the nodes make the keys of a dataset. `None`: they cannot, and nothing was written.
+    async fn on_nodes(
+        client: &Client,
+        inputs: &[Input],
+        converter: &Converter,
+        format: Format,
+        to: &Location,
+    ) -> Result<Option<SortSummary>, Failure> {
+        let [Input { location: from @ Location::Dataset(name), .. }] = inputs else { return Ok(None) };
+        let Some((rows, encoding, mut converter)) = keyed(client, name, converter, format).await else {
+            return Ok(None);
+        };
+        let mut has_keys = true;
+        let sort = async |staged: Staged| {
+            let sorted =
+                Self::sort(client.sort(staged.from, staged.into, Order::default()).of_rows(rows)).await?;
+            has_keys = !matches!(sorted, Err(SortError::Task { error: WorkError::NoKeys, .. }));
+            let summary = sorted?;
+            for text in converter.notes_of(summary.tally) {
+                note(&format!("{}: {text}", from.shown()));
+            }
+            Ok(summary)
+        };
+        let sorted =
+            with_datasets(client, TEMPORARY, Passage::Direct(name.clone(), encoding), to, sort).await;
+        if !has_keys {
+            return Ok(None);
+        }
+        let (mut summary, _) = sorted?;
+        if !matches!(to, Location::Dataset(_)) {
+            summary.output.records = summary.records - summary.dropped;
+        }
+        Ok(Some(summary))
+    }
+
+    async fn through_command(
+        client: &Client,
+        passage: Passage<'_>,
+        order: Order,
+        to: &Location,
+    ) -> Result<SortSummary, Failure> {
+        let sort =
+            async |staged: Staged| Ok(Self::sort(client.sort(staged.from, staged.into, order)).await??);
+        let (mut summary, restored) = with_datasets(client, TEMPORARY, passage, to, sort).await?;
+        if let Some((output, rows)) = restored {
+            (summary.output, summary.dropped) = (output, summary.records.saturating_sub(rows));
+        }
+        Ok(summary)
+    }
+
+    /// Runs a sort with a progress bar. Fails if the user interrupts it.
+    async fn sort(sort: jobs::Sort<Net>) -> Result<Result<SortSummary, SortError>, Failure> {
         let bar = bar("{bar:40} {percent:>3}% {msg}, {bytes_per_sec}, {eta} left");
-        let sort = client.sort(staged.from, staged.into, order);
         let progress = |progress: SortProgress| {
             let (stage, before) = match progress.stage {
                 SortStage::Sampling => ("sampling", 0),
@@ -152,11 +207,11 @@ impl Sort {
             bar.set_message(format!("{stage}{again}"));
         };
         let summary = tokio::select! {
-            summary = sort.run(progress) => summary.map_err(Failure::from),
+            summary = sort.run(progress) => Ok(summary),
             _ = tokio::signal::ctrl_c() => Err(interrupted()),
         };
         bar.finish_and_clear();
-        if summary.as_ref().is_err_and(|failure| failure.code == Code::Interrupted) {
+        if summary.is_err() {
             sort.cancel().await;
         }
         summary

@@ -190,6 +190,14 @@ mod tests {
     }
 
     #[test]
+    fn a_block_that_was_cut_by_every_quote_keeps_its_records() {
+        let records = ["55\" tv\n12\" pan", "\"a\nb\"", "c"];
+        let block = records.join("\n");
+        assert!(Format::Csv.counted(block.as_bytes(), 3_u32).eq(records.map(str::as_bytes)));
+        assert_eq!(Format::Csv.counted(block.as_bytes(), 4_u32).count(), 4);
+    }
+
+    #[test]
     fn blocks_are_as_full_as_records_allow() {
         let line = [&[b'x'; 99][..], b"\n"].concat();
         let stream = line.repeat(3 * (MAX_BLOCK_BYTES / 100));

@@ -20,6 +20,7 @@ mod upload;
 mod worker;
 
 pub use job::{Job, JobError, JobProgress, JobStage, JobSummary};
+pub(crate) use sort::Rows;
 pub use sort::{Sort, SortError, SortProgress, SortStage, SortSummary};
 pub use upload::UploadError;
 pub(crate) use worker::{Assignments, Programs, WorkQueue, Worker};

@@ -19,9 +19,10 @@ use super::coordinator::{self, Failure, PlanOf, REST, Work};
 use super::plan::{Attempt, GivenUp, Made, Next, Parts, Plan, Sizes, cut_blocks};
 use crate::blocks::{BlockTransfer, DatasetError, give_up, seal};
 use crate::client::{Client, Error};
-use crate::dataset::{BlockInfo, DatasetSummary, Manifest};
+use crate::dataset::{Block, BlockId, BlockInfo, DatasetSummary, Manifest};
 use crate::id::{DatasetId, JobId};
 use crate::sort::{Fingerprint, Order, RunPart, Sample, Splitter, splitters};
+use crate::table::{Keying, Tally};
 use crate::wire::{InputRef, MAX_BLOCK_SAMPLES, MAX_RANGES, Rpc, WorkError, WorkRequest, WorkResponse};
 
 /// Most blocks of the input to sample.
@@ -40,6 +41,9 @@ const RANGE_BYTES: u64 = 32 * 1024 * 1024;
 const TASK_BYTES: u64 = 16 * 1024 * 1024;
 /// Most memory that one task needs beside its blocks: for inputs of very short records.
 const TASK_TABLE_BYTES: u64 = 64 * 1024 * 1024;
+/// The number of the block with the header of a table. No range uses it.
+const TOP_BLOCK: u32 = u32::MAX;
+
 /// The stage of a sort.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SortStage {
@@ -82,6 +86,8 @@ pub struct SortSummary {
     pub fetched_blocks: u64,
     /// Bytes of runs moved between nodes.
     pub moved_bytes: u64,
+    /// Of a sort of [`Rows`].
+    pub(crate) tally: Tally,
 }
 
 /// Why a sort failed. Unless stated otherwise, there is no output.
@@ -121,6 +127,7 @@ impl<R: Rpc> Client<R> {
             input: input.into(),
             output: output.into(),
             order,
+            rows: None,
             job: JobId(rand::random()),
             id: DatasetId(rand::random()),
         }
@@ -136,12 +143,28 @@ pub struct Sort<R> {
     input: Vec<u8>,
     output: Vec<u8>,
     order: Order,
+    rows: Option<Rows>,
     job: JobId,
     /// The id of the output.
     id: DatasetId,
 }
 
+/// An input whose keys the nodes make.
+#[derive(Debug, Clone)]
+pub(crate) struct Rows {
+    /// The dataset from whose beginning the rest is known.
+    pub(crate) dataset: DatasetId,
+    pub(crate) keying: Box<Keying>,
+    /// What stands above the sorted rows.
+    pub(crate) top: Vec<u8>,
+}
+
 impl<R: Rpc> Sort<R> {
+    /// Sorts rows instead of records, which needs level 2. May fail with [`WorkError::NoKeys`].
+    pub(crate) fn of_rows(self, rows: Rows) -> Self {
+        Self { order: rows.keying.order(), rows: Some(rows), ..self }
+    }
+
     /// Sorts the dataset. Returns when the output is verified and complete.
     ///
     /// # Errors
@@ -173,7 +196,9 @@ impl<R: Rpc> Sort<R> {
         progress: &mut (impl FnMut(SortProgress) + Send),
     ) -> Result<SortSummary, SortError> {
         let dataset = self.client.dataset(self.input.clone());
-        let manifest = dataset.manifest().await?.ok_or(DatasetError::NotFound)?;
+        let is_meant =
+            |manifest: &Manifest| self.rows.as_ref().is_none_or(|rows| rows.dataset == manifest.id);
+        let manifest = dataset.manifest().await?.filter(is_meant).ok_or(DatasetError::NotFound)?;
         if self.client.dataset(self.output.clone()).info().await?.is_some() {
             return Err(DatasetError::Exists.into());
         }
@@ -196,16 +221,25 @@ impl<R: Rpc> Sort<R> {
             progress(SortProgress { stage, bytes: now.bytes, of, again: now.again });
         })
         .await?;
-        let blocks = self.check(&plan, &manifest)?;
-        let output = Manifest { id: self.id, format: manifest.format, blocks };
+        let tally = plan.made_runs().fold(Tally::default(), |tally, sorted| tally.and(sorted.tally));
+        let mut blocks = self.check(&plan, &manifest, tally)?;
+        let format = self.rows.as_ref().map_or(manifest.format, |rows| rows.keying.format);
+        if let Some(Rows { top, .. }) = self.rows.as_ref().filter(|rows| !rows.top.is_empty()) {
+            let records = u32::try_from(format.records(top).count()).unwrap_or(u32::MAX);
+            let id = BlockId { dataset: self.id, number: TOP_BLOCK };
+            blocks.insert(0, transfer.write(id, &self.output, Block { bytes: top.clone(), records }).await?);
+        }
+        let output = Manifest { id: self.id, format, blocks };
+        let records: u64 = plan.made_runs().map(|sorted| sorted.input.records).sum();
         let summary = SortSummary {
             output: output.summary(),
-            records: manifest.records(),
-            dropped: manifest.records() - output.records(),
+            records,
+            dropped: records - plan.made_ranges().map(|merged| merged.output.records).sum::<u64>(),
             tasks: (plan.progress().runs.1, plan.progress().ranges.1),
             again: plan.progress().again,
             fetched_blocks: plan.made_runs().map(|sorted| u64::from(sorted.fetched)).sum(),
             moved_bytes: plan.made_ranges().map(|merged| merged.moved).sum(),
+            tally,
         };
         if !output.is_sound() {
             return Err(DatasetError::TooLong.into());
@@ -227,6 +261,7 @@ struct Sorted {
     parts: Vec<RunPart>,
     input: Fingerprint,
     dropped: Fingerprint,
+    tally: Tally,
     fetched: u32,
 }
 
@@ -252,8 +287,23 @@ impl<R: Rpc> Work for Sorting<'_, R> {
 
     fn request(&self, attempt: Attempt, plan: &PlanOf<Self>) -> WorkRequest {
         let (job, order, format) = (self.sort.job, self.sort.order, self.manifest.format);
-        match attempt.task {
-            Next::Run(at) => WorkRequest::Sort {
+        match (attempt.task, self.sort.rows.as_ref().map(|rows| rows.keying.clone())) {
+            (Next::Run(at), Some(keying)) => WorkRequest::SortRows {
+                job,
+                task: attempt.run_name(),
+                keying,
+                splitters: self.splitters.clone(),
+                blocks: plan.part(at).input.clone(),
+            },
+            (Next::Range(_), Some(keying)) => WorkRequest::MergeRows {
+                job,
+                range: attempt.place(),
+                keying,
+                runs: plan.sources(attempt).to_vec(),
+                output: self.sort.id,
+                name: self.sort.output.clone(),
+            },
+            (Next::Run(at), None) => WorkRequest::Sort {
                 job,
                 task: attempt.run_name(),
                 order,
@@ -261,7 +311,7 @@ impl<R: Rpc> Work for Sorting<'_, R> {
                 splitters: self.splitters.clone(),
                 blocks: plan.part(at).input.clone(),
             },
-            Next::Range(_) => WorkRequest::Merge {
+            (Next::Range(_), None) => WorkRequest::Merge {
                 job,
                 range: attempt.place(),
                 order,
@@ -276,8 +326,15 @@ impl<R: Rpc> Work for Sorting<'_, R> {
     fn made(&self, response: WorkResponse) -> Option<Made<Sorted, Merged>> {
         match response {
             WorkResponse::Sorted { parts, input, dropped, fetched } => {
-                Some(Made::Run(Sorted { parts, input, dropped, fetched }))
+                Some(Made::Run(Sorted { parts, input, dropped, tally: Tally::default(), fetched }))
             }
+            WorkResponse::SortedRows { parts, input, tally, fetched } => Some(Made::Run(Sorted {
+                parts,
+                input,
+                dropped: Fingerprint::default(),
+                tally: *tally,
+                fetched,
+            })),
             WorkResponse::Merged { blocks, output, dropped, ends, moved } => {
                 Some(Made::Range(Merged { blocks, output, dropped, ends, moved }))
             }
@@ -312,7 +369,10 @@ impl<R: Rpc> Sort<R> {
         let count = u32::try_from(desired).unwrap_or(u32::MAX).clamp(MIN_BLOCK_SAMPLES, MAX_BLOCK_SAMPLES);
         let format = manifest.format;
         let samples = stream::iter(sampled).map(|block| async move {
-            let request = WorkRequest::Sample { order: self.order, format, blocks: vec![block], count };
+            let request = match &self.rows {
+                Some(rows) => WorkRequest::SampleRows { keying: rows.keying.clone(), block, count },
+                None => WorkRequest::Sample { order: self.order, format, blocks: vec![block], count },
+            };
             let mut last = None;
             for _ in 0..MAX_SAMPLE_ROUNDS {
                 let placement = transfer.placement(last.is_some()).await?;
@@ -320,6 +380,7 @@ impl<R: Rpc> Sort<R> {
                     match coordinator::ask(&self.client, &placement, node, request.clone()).await {
                         Ok(WorkResponse::Sampled(samples)) => return Ok(samples),
                         Ok(_) => last = Some(WorkError::UnexpectedAnswer),
+                        Err(error @ WorkError::NoKeys) => return Err(SortError::Task { attempts: 1, error }),
                         Err(error) => last = Some(error),
                     }
                 }
@@ -339,12 +400,19 @@ impl<R: Rpc> Sort<R> {
     }
 
     /// Checks the output against the input. Returns its blocks.
-    fn check(&self, plan: &PlanOf<Sorting<'_, R>>, manifest: &Manifest) -> Result<Vec<BlockInfo>, SortError> {
+    fn check(
+        &self,
+        plan: &PlanOf<Sorting<'_, R>>,
+        manifest: &Manifest,
+        tally: Tally,
+    ) -> Result<Vec<BlockInfo>, SortError> {
         let none = (Fingerprint::default(), Fingerprint::default());
         let (input, dropped) = plan
             .made_runs()
             .fold(none, |(input, dropped), sorted| (input.and(sorted.input), dropped.and(sorted.dropped)));
-        if input.records != manifest.records() {
+        // A row may be several records, or none.
+        let are_rows = self.rows.is_some();
+        if if are_rows { tally.bytes != manifest.bytes() } else { input.records != manifest.records() } {
             return Err(SortError::Wrong("the number of sorted records is not that of the input"));
         }
         let mut written = dropped;
@@ -359,7 +427,7 @@ impl<R: Rpc> Sort<R> {
                 last = Some(end);
             }
             let records: u64 = merged.blocks.iter().map(|block| u64::from(block.records)).sum();
-            if records != merged.output.records {
+            if records != merged.output.records && !are_rows {
                 return Err(SortError::Wrong("the blocks do not hold the merged records"));
             }
             blocks.extend_from_slice(&merged.blocks);

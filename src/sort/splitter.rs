@@ -33,6 +33,13 @@ pub struct Sample {
     weight: u64,
 }
 
+impl Sample {
+    /// A sample for a sort of whole records: the beginning of one, which represents `weight` bytes.
+    pub(crate) fn of(start: &[u8], position: Position, weight: u64) -> Self {
+        Self { splitter: Splitter::new(Order::default(), start, start, position), weight }
+    }
+}
+
 impl Splitter {
     fn new(order: Order, key: &[u8], record: &[u8], position: Position) -> Self {
         let cut = |bytes: &[u8]| bytes[..bytes.len().min(MAX_SPLITTER_KEY_BYTES)].to_vec();

@@ -8,7 +8,7 @@ use super::key::{self, By, Compare, Part};
 use super::layout::{self, SAMPLED_ROWS};
 use super::restore::{Form, Restorer};
 use super::rows::{Cut, LineEnd, READ_BYTES, Row, Rows, Syntax};
-use super::{Kind, Purpose, Reading, shown};
+use super::{Keying, Kind, Purpose, Reading, Tally, shown};
 use crate::dataset::{Format, MAX_RECORD_BYTES};
 use crate::sort::Key;
 use crate::text::{Encoding, Reader};
@@ -24,11 +24,13 @@ pub(crate) struct Converter {
     /// Known from the first input that is not empty.
     form: Option<Form>,
     names: Vec<Vec<u8>>,
-    parts: Vec<Part>,
+    pub(super) parts: Vec<Part>,
     /// Rows so far, without headers and empty rows.
-    rows: u64,
-    /// The first row with more cells than the header.
-    wide: Option<u64>,
+    pub(super) rows: u64,
+    /// The number of cells in the header, until a row has more.
+    pub(super) columns: Option<usize>,
+    /// The line of that row.
+    pub(super) wide: Option<u64>,
     scratch: Vec<u8>,
     notes: Vec<String>,
 }
@@ -37,7 +39,19 @@ impl Converter {
     /// Without `by`, a sort compares whole rows, and [`Purpose::Rank`] takes the last column.
     pub(crate) fn new(reading: Reading, purpose: Purpose, by: Vec<By>) -> Self {
         let (names, parts, scratch, notes) = Default::default();
-        Self { reading, purpose, by, form: None, names, parts, rows: 0, wide: None, scratch, notes }
+        Self {
+            reading,
+            purpose,
+            by,
+            form: None,
+            names,
+            parts,
+            rows: 0,
+            columns: None,
+            wide: None,
+            scratch,
+            notes,
+        }
     }
 
     /// The format of the converted records.
@@ -65,10 +79,10 @@ impl Converter {
         {
             return Ok(false);
         }
-        let (mut rows, encoding, is_decoded) = self.open(source)?;
+        let (mut rows, encoding, mark_bytes) = self.open(source)?;
         let is_unix = layout::line_end(&rows, Syntax::Lines) == LineEnd::Lf
             && (self.purpose == Purpose::Lines || memchr(b'\r', rows.ahead()).is_none());
-        if is_decoded || format == Format::Lines && !is_unix {
+        if mark_bytes != Some(0) || format == Format::Lines && !is_unix {
             return Ok(false);
         }
         let cut = self.begin(&mut rows, encoding)?;
@@ -78,6 +92,35 @@ impl Converter {
             self.convert(row, &mut Vec::new())?;
         }
         Ok(true)
+    }
+
+    /// Whether its records begin with a sort key.
+    pub(crate) fn makes_keys(&self) -> bool {
+        matches!(self.purpose, Purpose::Sort { .. })
+    }
+
+    /// Reads the beginning of a dataset, so that nodes can convert all of it and write rows in this format. `None`: they
+    /// cannot, or [`read`](Self::read) has something to say first.
+    pub(crate) fn keying(&mut self, format: Format, source: impl Read + Send) -> Option<Keying> {
+        let Purpose::Sort { stable, unique, reverse } = self.purpose else { return None };
+        let (mut rows, encoding, mark_bytes) = self.open(source).ok()?;
+        let cut = self.begin(&mut rows, encoding).ok()?;
+        rows.sample(cut).try_for_each(|row| self.convert(row, &mut Vec::new())).ok()?;
+        self.check(cut.syntax).ok()?;
+        let (top_bytes, end) = (mark_bytes? + rows.offset(), self.form.as_ref()?.end);
+        let (parts, columns) = (self.parts.clone(), self.columns);
+        let keying = Keying { cut, top_bytes, parts, columns, stable, unique, reverse, end, format };
+        // Datasets are cut at line feeds.
+        (keying.is_sound() && top_bytes <= READ_BYTES && end != LineEnd::Cr).then_some(keying)
+    }
+
+    /// Takes the notes about a dataset that nodes have converted.
+    pub(crate) fn notes_of(&mut self, tally: Tally) -> Vec<String> {
+        for (part, all) in self.parts.iter_mut().zip(tally.strays) {
+            part.strays.iter_mut().for_each(|(count, _)| *count = all);
+        }
+        self.note_oddities();
+        self.notes()
     }
 
     /// Reads an input, and passes its records to `emit`, many at once, until that returns `false`.
@@ -109,14 +152,22 @@ impl Converter {
             }
         }
         emit(records);
+        self.note_oddities();
+        self.check(cut.syntax)
+    }
+
+    fn note_oddities(&mut self) {
         if let Some(line) = self.wide.take() {
             self.notes
                 .push(format!("line {line} has more cells than the header: is a separator not in quotes?"));
         }
-        let Syntax::Table(separator) = cut.syntax else { return Ok(()) };
         for (count, first) in self.parts.iter_mut().filter_map(|part| part.strays.take()) {
             self.notes.push(format!("what is not a number counts as the lowest: {first}, {count} in all"));
         }
+    }
+
+    fn check(&self, syntax: Syntax) -> Result<(), String> {
+        let Syntax::Table(separator) = syntax else { return Ok(()) };
         self.parts.iter().try_for_each(|part| part.check(separator))
     }
 
@@ -141,22 +192,24 @@ impl Converter {
             };
             return Err(format!("no record has a field {first}: fields are separated by {between}"));
         }
-        let inverted = self.parts.iter().map(|part| part.is_inverted).collect();
         let form = self.form.clone().filter(|_| are_rows).unwrap_or_default();
         // Nodes write the format themselves, unless it could cut a row in two.
         let is_final = self.format() == self.reading.kind.format() && form.adds_nothing(self.purpose);
         let from = if is_final { format } else { self.format() };
-        Ok(Restorer::new(self.purpose, inverted, form, (from, format)))
+        Ok(Restorer::new(self.purpose, &self.parts, form, (from, format)))
     }
 
-    /// The rows of an input, its encoding, and whether they differ from its bytes.
-    fn open<'a>(&self, source: impl Read + Send + 'a) -> Result<(Source<'a>, Encoding, bool), String> {
+    /// The rows of an input, its encoding, and how many bytes stand before them; `None`: they differ from its bytes.
+    fn open<'a>(
+        &self,
+        source: impl Read + Send + 'a,
+    ) -> Result<(Source<'a>, Encoding, Option<usize>), String> {
         let opened = if self.reading.kind == Kind::Records {
-            Source::new(Box::new(source)).map(|rows| (rows, Encoding::Plain, false))
+            Source::new(Box::new(source)).map(|rows| (rows, Encoding::Plain, Some(0)))
         } else {
             Reader::new(source).and_then(|text| {
-                let (encoding, is_decoded) = (text.encoding(), text.is_decoded());
-                Ok((Source::new(Box::new(text))?, encoding, is_decoded))
+                let (encoding, mark_bytes) = (text.encoding(), text.mark_bytes());
+                Ok((Source::new(Box::new(text))?, encoding, mark_bytes))
             })
         };
         opened.map_err(|error| error.to_string())
@@ -197,6 +250,7 @@ impl Converter {
             self.parts = self.parts(&names, is_table, width)?;
             (self.names, self.form) = (names, Some(Form { syntax, end, encoding, top }));
         }
+        self.columns = self.reading.has_header.then_some(self.names.len());
         if is_table {
             rows.sample(cut)
                 .try_for_each(|row| self.parts.iter_mut().try_for_each(|part| part.look_at(row)))?;
@@ -283,17 +337,16 @@ impl Converter {
     }
 
     /// Appends the record of a row.
-    fn convert(&mut self, row: Row<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+    pub(super) fn convert(&mut self, row: Row<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         if row.is_empty() {
             return Ok(());
         }
         if let Syntax::Table(separator) = row.syntax
-            && self.reading.has_header
-            && self.wide.is_none()
-            && memchr_iter(separator, row.bytes).count() >= self.names.len()
-            && row.extent() > self.names.len()
+            && let Some(columns) = self.columns
+            && memchr_iter(separator, row.bytes).count() >= columns
+            && row.extent() > columns
         {
-            self.wide = Some(row.line);
+            (self.columns, self.wide) = (None, Some(row.line));
         }
         self.rows += 1;
         let (start, format) = (out.len(), self.format());
@@ -317,7 +370,7 @@ impl Converter {
     }
 
     /// Appends the content of a row's record; `false`: it gets none.
-    fn write(&mut self, row: Row<'_>, out: &mut Vec<u8>) -> Result<bool, String> {
+    pub(super) fn write(&mut self, row: Row<'_>, out: &mut Vec<u8>) -> Result<bool, String> {
         let mut is_kept = true;
         match self.purpose {
             Purpose::Rows | Purpose::Lines => {

@@ -5,12 +5,18 @@
 use std::str::FromStr;
 
 use memchr::{memchr, memchr_iter, memchr2, memrchr};
+use serde::{Deserialize, Serialize};
 
 use super::number::{self, Notation, Number};
 use super::rows::{Row, Syntax};
 use super::{layout, shown};
+use crate::codec::at_most;
 use crate::sort::{Key, KeyError};
 
+/// Most parts of a key that nodes make.
+pub(super) const MAX_PARTS: usize = 8;
+/// Most columns of numbers in such a part.
+const MAX_COLUMNS: usize = 64;
 /// Between the cells of one part: after its end, and before every byte of a cell.
 const NEXT_CELL: [u8; 2] = [1, 1];
 /// In the distances between quotes: this many bytes, and no quote yet.
@@ -19,7 +25,7 @@ const FAR: u8 = 255;
 const ADVICE: &str = " (-g accepts it; `--by 1 --by 2:n` takes only one key as numbers)";
 
 /// What cells are compared as.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub(crate) enum Compare {
     #[default]
     Bytes,
@@ -65,7 +71,7 @@ impl FromStr for By {
 }
 
 /// The cells that one [`By`] means, and what their rows have shown so far.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Part {
     pub(super) key: Key,
     compare: Compare,
@@ -74,7 +80,9 @@ pub(super) struct Part {
     pub(super) is_seen: bool,
     decimal: Option<u8>,
     /// One for each column.
+    #[serde(deserialize_with = "at_most::<_, _, MAX_COLUMNS>")]
     notations: Vec<Notation>,
+    #[serde(skip)]
     number: Number,
     /// Cells that are no numbers, and the first of them.
     pub(super) strays: Option<(u64, String)>,
@@ -106,6 +114,22 @@ impl Part {
             number,
             strays: None,
         })
+    }
+
+    /// Whether nodes may make it.
+    pub(super) fn is_sound(&self) -> bool {
+        let is_narrow =
+            !matches!(self.key, Key::Fields { first, last } if last.abs_diff(first) as usize >= MAX_COLUMNS);
+        self.key.is_sound() && self.is_seen && (is_narrow || self.compare < Compare::Numbers)
+    }
+
+    /// The cells that were no numbers since it was `before`; `None`: it has learnt something else.
+    pub(super) fn strays_since(&self, before: &Self) -> Option<u64> {
+        let strays = match (&self.strays, &before.strays) {
+            (Some((now, _)), Some((before, _))) => now.checked_sub(*before),
+            (now, _) => now.is_none().then_some(0),
+        };
+        strays.filter(|_| self.notations == before.notations)
     }
 
     /// Passes each of its cells to `each`, with its place among them; an empty one if the row has none.
@@ -174,7 +198,9 @@ impl Part {
         if let Some(infinity) = number::infinity(cell) {
             return Ok(Err(infinity));
         }
-        self.strays.get_or_insert_with(|| (0, format!("{} in line {}", shown(cell), row.line))).0 += 1;
+        let (count, _) =
+            self.strays.get_or_insert_with(|| (0, format!("{} in line {}", shown(cell), row.line)));
+        *count = count.saturating_add(1);
         Ok(Err(number::TEXT))
     }
 

@@ -6,10 +6,12 @@
 //! **Method.** Only a reader that goes through an input from its beginning knows its header, its line numbers and its
 //! decimal mark. So the command that starts a job reads it, and turns each row into a record that needs none of this
 //! ([`Converter`]): for a sort, the key as bytes and then the row. Nodes of any version work on these records. The
-//! command then turns the result back into rows ([`Restorer`]).
+//! command then turns the result back into rows ([`Restorer`]). To sort a dataset, nodes of level 2 do both themselves
+//! if its beginning tells all that they need ([`Keying`]).
 
 mod convert;
 mod key;
+mod keying;
 mod layout;
 mod number;
 mod restore;
@@ -21,6 +23,7 @@ use std::str::FromStr;
 
 pub(crate) use convert::Converter;
 pub(crate) use key::{By, Compare};
+pub use keying::{Keying, Tally};
 pub(crate) use restore::Restorer;
 
 use crate::dataset::Format;

@@ -1,5 +1,7 @@
 //! Numbers in lines and in cells. They stay decimal digits, so any two are compared exactly.
 
+use serde::{Deserialize, Serialize};
+
 use super::shown;
 use crate::text::narrow;
 
@@ -21,7 +23,7 @@ const MAX_POINT: i64 = 1 << 20;
 const MAX_EXPONENT_DIGITS: usize = 3;
 
 /// The number 0.`digits` × 10^`point`. Reused from row to row.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Number {
     is_negative: bool,
     /// Neither the first nor the last is 0.
@@ -132,14 +134,14 @@ fn exponent(text: &[u8]) -> i64 {
 ///
 /// `1,5` and `1.234,5` show that the comma is the decimal mark, `1,200` doesn't. While no cell has shown it, such a
 /// mark is taken as the decimal one. That gives the right order unless the column also has numbers without a mark.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Notation {
     /// The decimal mark, once it is known.
     mark: Option<u8>,
     /// The mark that was taken as the decimal one, and the first such cell with its line.
     guess: Option<(u8, String)>,
     has_whole_numbers: bool,
-    currency: Option<&'static str>,
+    currency: Option<char>,
 }
 
 /// A cell without what stands around its digits.
@@ -148,7 +150,7 @@ struct Parts<'a> {
     mantissa: &'a [u8],
     exponent: Option<i64>,
     is_percent: bool,
-    currency: Option<&'static str>,
+    currency: Option<char>,
 }
 
 const ADVICE: &str = "give `--decimal .` or `--decimal ,`";
@@ -259,7 +261,7 @@ impl<'a> Parts<'a> {
                 if let Some(rest) =
                     text.strip_prefix(sign.as_bytes()).or_else(|| text.strip_suffix(sign.as_bytes()))
                 {
-                    (currency, text) = (Some(sign), rest.trim_ascii());
+                    (currency, text) = (sign.chars().next(), rest.trim_ascii());
                     if !is_negative {
                         (is_negative, text) = signed(text);
                     }

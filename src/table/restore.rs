@@ -1,5 +1,6 @@
 //! Turns the result of a job back into rows.
 
+use super::key::Part;
 use super::rows::{LineEnd, Syntax};
 use super::{Purpose, key};
 use crate::dataset::Format;
@@ -50,12 +51,8 @@ pub(crate) struct Restorer {
 }
 
 impl Restorer {
-    pub(super) fn new(
-        purpose: Purpose,
-        inverted: Vec<bool>,
-        form: Form,
-        (from, into): (Format, Format),
-    ) -> Self {
+    pub(super) fn new(purpose: Purpose, parts: &[Part], form: Form, (from, into): (Format, Format)) -> Self {
+        let inverted = parts.iter().map(|part| part.is_inverted).collect();
         Self { purpose, inverted, form, from, into, last: None, row: Vec::new(), rows: 0 }
     }
 
@@ -85,31 +82,42 @@ impl Restorer {
     pub(crate) fn block(&mut self, block: &[u8]) -> Option<Vec<u8>> {
         let mut out = Vec::with_capacity(block.len());
         for record in self.from.records(block) {
-            let row = match self.purpose {
-                Purpose::Sort { stable, unique, .. } => {
-                    let (key, rest) = record.split_at(key::length(record, &self.inverted)?);
-                    if unique {
-                        if self.last.as_deref() == Some(key) {
-                            continue;
-                        }
-                        key.clone_into(self.last.get_or_insert_default());
-                    }
-                    let row = rest.get(if stable || unique { POSITION_BYTES } else { 0 }..)?;
-                    if let Syntax::Table(separator) = self.form.syntax {
-                        self.row.clear();
-                        key::unpack(row, separator, &mut self.row)?;
-                        &self.row
-                    } else {
-                        row
-                    }
-                }
-                Purpose::Rank => &record[memchr::memchr(b' ', record)? + 1..],
-                Purpose::Rows | Purpose::Lines | Purpose::Cell | Purpose::Words => record,
-            };
-            self.append(row, &mut out);
-            self.rows += 1;
+            self.record(record, &mut out)?;
         }
         Some(out)
+    }
+
+    /// Appends the row of the next record, unless it repeats a unique key; `None`: no converter made it.
+    pub(crate) fn record(&mut self, record: &[u8], out: &mut Vec<u8>) -> Option<()> {
+        let row = match self.purpose {
+            Purpose::Sort { stable, unique, .. } => {
+                let key = self.key(record)?;
+                if unique {
+                    if self.last.as_deref() == Some(key) {
+                        return Some(());
+                    }
+                    key.clone_into(self.last.get_or_insert_default());
+                }
+                let row = record.get(key.len() + if stable || unique { POSITION_BYTES } else { 0 }..)?;
+                if let Syntax::Table(separator) = self.form.syntax {
+                    self.row.clear();
+                    key::unpack(row, separator, &mut self.row)?;
+                    &self.row
+                } else {
+                    row
+                }
+            }
+            Purpose::Rank => &record[memchr::memchr(b' ', record)? + 1..],
+            Purpose::Rows | Purpose::Lines | Purpose::Cell | Purpose::Words => record,
+        };
+        self.append(row, out);
+        self.rows += 1;
+        Some(())
+    }
+
+    /// The key at the beginning of a record of a sort.
+    pub(super) fn key<'a>(&self, record: &'a [u8]) -> Option<&'a [u8]> {
+        Some(&record[..key::length(record, &self.inverted)?])
     }
 
     fn append(&self, row: &[u8], out: &mut Vec<u8>) {

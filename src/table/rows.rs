@@ -6,6 +6,7 @@ use std::borrow::Cow;
 use std::io::{self, Read};
 
 use memchr::{memchr, memchr_iter, memchr3, memrchr};
+use serde::{Deserialize, Serialize};
 
 use crate::dataset::MAX_RECORD_BYTES;
 use crate::sort::first_cell;
@@ -14,7 +15,7 @@ use crate::sort::first_cell;
 pub(super) const READ_BYTES: usize = 256 * 1024;
 
 /// What ends rows and cells.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Syntax {
     /// Lines, in which spaces and tabs separate fields.
     Lines,
@@ -27,7 +28,7 @@ pub(super) enum Syntax {
 }
 
 /// What ends the rows of a text.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) enum LineEnd {
     #[default]
     Lf,
@@ -46,7 +47,7 @@ impl LineEnd {
 }
 
 /// How to find the end of a row.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Cut {
     pub(super) syntax: Syntax,
     /// With `Lf`, a carriage return is a part of its line.
@@ -78,11 +79,33 @@ pub(super) struct Rows<R> {
     /// The next row: its place in `buffer`, and its line.
     at: usize,
     line: u64,
+    /// Bytes before those of `buffer`.
+    dropped: usize,
+}
+
+/// The whole rows of some bytes, up to the first that is wrong.
+pub(super) struct RowsOf<'a> {
+    cut: Cut,
+    /// The bytes from the next row on.
+    pub(super) rest: &'a [u8],
+    is_all: bool,
+    line: u64,
+}
+
+impl<'a> Iterator for RowsOf<'a> {
+    type Item = Row<'a>;
+
+    fn next(&mut self) -> Option<Row<'a>> {
+        let found = self.cut.first(self.rest, self.is_all).ok()??;
+        let row = Row { bytes: &self.rest[found.content], line: self.line, syntax: self.cut.syntax };
+        (self.rest, self.line) = (&self.rest[found.bytes..], self.line + found.lines);
+        Some(row)
+    }
 }
 
 impl<R: Read> Rows<R> {
     pub(super) fn new(source: R) -> io::Result<Self> {
-        let mut rows = Self { source, has_ended: false, buffer: Vec::new(), at: 0, line: 1 };
+        let mut rows = Self { source, has_ended: false, buffer: Vec::new(), at: 0, line: 1, dropped: 0 };
         rows.fill()?;
         Ok(rows)
     }
@@ -93,14 +116,13 @@ impl<R: Read> Rows<R> {
     }
 
     /// The rows of [`ahead`](Self::ahead), up to the first that is wrong.
-    pub(super) fn sample(&self, cut: Cut) -> impl Iterator<Item = Row<'_>> {
-        let (mut rest, mut line) = (self.ahead(), self.line);
-        std::iter::from_fn(move || {
-            let found = cut.first(rest, self.has_ended).ok()??;
-            let row = Row { bytes: &rest[found.content], line, syntax: cut.syntax };
-            (rest, line) = (&rest[found.bytes..], line + found.lines);
-            Some(row)
-        })
+    pub(super) fn sample(&self, cut: Cut) -> RowsOf<'_> {
+        cut.rows(self.ahead(), self.has_ended, self.line)
+    }
+
+    /// Bytes before the next row.
+    pub(super) fn offset(&self) -> usize {
+        self.dropped.saturating_add(self.at)
     }
 
     /// The next row.
@@ -144,6 +166,7 @@ impl<R: Read> Rows<R> {
     }
 
     fn fill(&mut self) -> io::Result<()> {
+        self.dropped = self.offset();
         self.buffer.drain(..std::mem::take(&mut self.at));
         self.buffer.reserve(READ_BYTES);
         self.has_ended =
@@ -153,6 +176,11 @@ impl<R: Read> Rows<R> {
 }
 
 impl Cut {
+    /// The rows of bytes that begin in this line. `is_all`: no more follow.
+    pub(super) fn rows(self, bytes: &[u8], is_all: bool, line: u64) -> RowsOf<'_> {
+        RowsOf { cut: self, rest: bytes, is_all, line }
+    }
+
     /// `None`: the bytes hold no whole row.
     fn first(self, bytes: &[u8], is_all: bool) -> Result<Option<Found>, &'static str> {
         let or_end = if self.end == LineEnd::Cr { b'\r' } else { b'\n' };

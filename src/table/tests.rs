@@ -4,7 +4,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use super::rows::{Cut, LineEnd, READ_BYTES, Rows, Syntax};
 use super::*;
 use crate::seeds::seeds;
-use crate::sort::{Key, Order};
+use crate::sort::{InputBlock, Key, Merge, Order, sort_into_run, splitters};
 use crate::text::tests::{Trickle, saved};
 
 const CSV: Reading = Reading { kind: Kind::Csv, separator: None, has_header: false, decimal: None };
@@ -38,6 +38,36 @@ fn run(reading: Reading, purpose: Purpose, by: &str, inputs: &[&[u8]]) -> Result
     }
     let text = [restorer.top(), restorer.block(&block).unwrap()].concat();
     Ok((String::from_utf8(text).unwrap(), notes))
+}
+
+/// The same as nodes do it, with one run in three ranges. The command reads the first block. `None`: they give up.
+fn run_on_nodes(reading: Reading, purpose: Purpose, by: &str, blocks: &[String]) -> Option<(String, String)> {
+    let mut converter =
+        Converter::new(reading, purpose, by.split_whitespace().map(|by| by.parse().unwrap()).collect());
+    let keying = converter.keying(Format::Lines, blocks[0].as_bytes())?;
+    let keying: Keying = crate::codec::decode(&crate::codec::encode(&keying)).unwrap();
+    let (order, mut tally, mut room) = (keying.order(), Tally::default(), u64::MAX);
+    let (mut converted, mut samples) = (Vec::new(), Vec::new());
+    for block in (0..).zip(blocks.iter().map(String::as_bytes)) {
+        converted.push(keying.convert(block, (&mut room, 0), &mut tally)?);
+        samples.extend(keying.sample(block, 3).unwrap());
+    }
+    assert_eq!(tally.bytes, blocks.concat().len() as u64);
+    let input: Vec<_> =
+        (0..).zip(&converted).map(|(position, bytes)| InputBlock { position, bytes }).collect();
+    let mut out = Vec::new();
+    let run = sort_into_run(order, Format::Records, &splitters(order, samples, 3), &input, &mut out).unwrap();
+    let (mut out, mut text) =
+        (bytes::Bytes::from(out), converter.clone().finish(true, Format::Lines).unwrap().top());
+    for part in run.parts {
+        let source = std::iter::once(Ok::<_, ()>(out.split_to(part.bytes.try_into().unwrap())));
+        let (mut merge, mut restorer) =
+            (Merge::new(order, Format::Records, [source]).unwrap(), keying.restorer());
+        while let Some(merged) = merge.next_record().unwrap() {
+            restorer.record(merged.record, &mut text).unwrap();
+        }
+    }
+    Some((String::from_utf8(text).unwrap(), converter.notes_of(tally).join("\n")))
 }
 
 fn sorted(reading: Reading, by: &str, text: &str) -> String {
@@ -265,6 +295,53 @@ fn of_equal_keys_the_first_row_stays() {
     assert_eq!(run(CSV, UNIQUE, "2:g", &[text]).unwrap().0, "c;?\nb;x\nz;1,0\ny;2\n");
     let backwards = Purpose::Sort { stable: true, unique: false, reverse: true };
     assert_eq!(run(CSV, backwards, "2:g", &[text]).unwrap().0, "y;2\nz;1,0\na;1\nb;x\nc;?\n");
+}
+
+#[test]
+fn nodes_give_the_result_and_the_notes_of_one_reader_or_give_up() {
+    let (mut agreed, mut given_up) = (0, 0);
+    for seed in seeds(1500) {
+        let rng = &mut StdRng::seed_from_u64(seed);
+        let mut pick = |all: &[&'static str]| all[rng.random_range(0..all.len())];
+        let (top, end) = (pick(&["", "\u{feff}", "Report\n\n", "sep=;\n"]), pick(&["\n", "\r\n"]));
+        let by = pick(&["2:n", "2:g", "2:gr 1:f", "1", "", "1-2:r"]);
+        let numbers = [pick(&["7", "1,5", "1.200", "$3"]), pick(&["30", "", "-2", "n/a"]), "4"];
+        let oddities = ["2.5", "0,25", "1,200", "€1", "?", "1;2", "\"", "\"\n\""];
+        let names = ["a", "B", "b", "\"x;y\"", "5\" z", ""];
+        let mut text = format!("{top}who;n;x\n");
+        for _ in 0..rng.random_range(8..40) {
+            let cells = if rng.random_ratio(1, 50) { &oddities[..] } else { &numbers };
+            text.extend([
+                names[rng.random_range(0..6)],
+                ";",
+                cells[rng.random_range(0..cells.len())],
+                ";x\n",
+            ]);
+            text.push_str(if rng.random_ratio(1, 20) { ";\n" } else { "" });
+        }
+        let text = text.replace('\n', end);
+        let lines: Vec<&str> = text.split_inclusive('\n').collect();
+        let blocks: Vec<String> = lines.chunks(rng.random_range(8..14)).map(<[&str]>::concat).collect();
+        let (stable, unique, reverse) = rng.random();
+        let kind = if rng.random_ratio(1, 5) { Kind::Lines } else { Kind::Csv };
+        let reading = Reading { kind, separator: Some(b';'), ..HEADED };
+        let purpose = Purpose::Sort { stable, unique, reverse };
+        if let Some(result) = run_on_nodes(reading, purpose, by, &blocks) {
+            assert_eq!(Ok(result), run(reading, purpose, by, &[text.as_bytes()]), "seed {seed}: {blocks:?}");
+            agreed += 1;
+        } else {
+            given_up += 1;
+        }
+    }
+    assert!(agreed + 1 >= given_up, "{agreed} and {given_up}");
+}
+
+#[test]
+fn nodes_give_up_on_keys_that_take_too_much_memory() {
+    let keying =
+        Converter::new(CSV, SORT, vec!["1".parse().unwrap()]).keying(Format::Csv, &b"a,b\n"[..]).unwrap();
+    let convert = |mut room| keying.convert((0, b"a,b\nc,d\n"), (&mut room, 5), &mut Tally::default());
+    assert_eq!((convert(30).map(|records| records.len()), convert(29)), (Some(20), None));
 }
 
 #[test]

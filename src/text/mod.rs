@@ -102,9 +102,10 @@ impl<'a> Reader<'a> {
         self.encoding
     }
 
-    /// Whether the text differs from the bytes of its source.
-    pub(crate) fn is_decoded(&self) -> bool {
-        self.is_packed || self.encoding != Encoding::Plain
+    /// The length of the byte order mark, if the text is the rest of its source byte for byte.
+    pub(crate) fn mark_bytes(&self) -> Option<usize> {
+        let is_as_read = !self.is_packed && matches!(self.encoding, Encoding::Plain | Encoding::Marked);
+        is_as_read.then_some(self.encoding.mark().len())
     }
 
     /// The next line, without its LF or CRLF; `None` at the end.

@@ -197,6 +197,7 @@ impl Request {
             Self::Write { operation, .. } => operation.level(),
             Self::Node(request) => request.level(),
             Self::Channels(request) => request.level(),
+            Self::Work { request, .. } => request.level(),
             Self::Read { query, .. } => query.level(),
             Self::Wait { watch, .. } => watch.level(),
             Self::ExportAll { .. } => Level::TWO,
@@ -204,7 +205,6 @@ impl Request {
             | Self::Export { .. }
             | Self::Piece { .. }
             | Self::Blocks { .. }
-            | Self::Work { .. }
             | Self::Invite(_)
             | Self::Access(_) => Level::ONE,
         }

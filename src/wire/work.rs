@@ -8,7 +8,9 @@ use crate::codec::at_most;
 use crate::compute::{Limits, MAX_ARGUMENTS, ProgramError, Shape};
 use crate::dataset::{BlockId, BlockInfo, Format};
 use crate::id::{DatasetId, JobId, NodeId, PartitionId};
+use crate::level::Level;
 use crate::sort::{Fingerprint, Order, RunPart, Sample, Splitter};
+use crate::table::{Keying, Tally};
 
 /// Maximum number of blocks that one task sorts or maps, or one request samples.
 pub const MAX_TASK_BLOCKS: usize = 64;
@@ -240,6 +242,63 @@ pub enum WorkRequest {
         /// Where to write the output.
         destination: Destination,
     },
+    /// [`WorkRequest::Sample`] of rows, whose keys the node makes.
+    SampleRows {
+        /// How to make the keys.
+        keying: Box<Keying>,
+        /// The block.
+        block: InputRef,
+        /// Number of samples; at most [`MAX_BLOCK_SAMPLES`].
+        count: u32,
+    },
+    /// [`WorkRequest::Sort`] of such rows. Answered by [`WorkResponse::SortedRows`].
+    SortRows {
+        /// The job.
+        job: JobId,
+        /// Identifies the run.
+        task: u32,
+        /// How to make the keys.
+        keying: Box<Keying>,
+        /// The beginnings of the ranges after the first; fewer than [`MAX_RANGES`].
+        #[serde(deserialize_with = "at_most::<_, _, MAX_RANGES>")]
+        splitters: Vec<Splitter>,
+        /// At most [`MAX_TASK_BLOCKS`].
+        #[serde(deserialize_with = "at_most::<_, _, MAX_TASK_BLOCKS>")]
+        blocks: Vec<InputRef>,
+    },
+    /// [`WorkRequest::Merge`] of such rows. The output has them without keys, the fingerprints with them.
+    MergeRows {
+        /// The job.
+        job: JobId,
+        /// The range.
+        range: u32,
+        /// How to remove the keys.
+        keying: Box<Keying>,
+        /// At most [`MAX_RUNS`].
+        #[serde(deserialize_with = "at_most::<_, _, MAX_RUNS>")]
+        runs: Vec<RunRef>,
+        /// The dataset to write to.
+        output: DatasetId,
+        /// The name that the dataset will have.
+        #[serde(with = "crate::codec::bytes")]
+        name: Vec<u8>,
+    },
+}
+
+impl WorkRequest {
+    pub(super) fn level(&self) -> Level {
+        match self {
+            Self::Sample { .. }
+            | Self::Sort { .. }
+            | Self::Part { .. }
+            | Self::Merge { .. }
+            | Self::End { .. }
+            | Self::Describe { .. }
+            | Self::Map { .. }
+            | Self::Reduce { .. } => Level::ONE,
+            Self::SampleRows { .. } | Self::SortRows { .. } | Self::MergeRows { .. } => Level::TWO,
+        }
+    }
 }
 
 /// The answer to a [`WorkRequest`].
@@ -311,6 +370,18 @@ pub enum WorkResponse {
         records: u64,
         /// Number of bytes fetched from other nodes.
         moved: u64,
+    },
+    /// The run of rows is stored.
+    SortedRows {
+        /// The size of each range. At most [`MAX_RANGES`].
+        #[serde(deserialize_with = "at_most::<_, _, MAX_RANGES>")]
+        parts: Vec<RunPart>,
+        /// Fingerprint of the rows with their keys.
+        input: Fingerprint,
+        /// What the blocks held.
+        tally: Box<Tally>,
+        /// Number of blocks fetched from other nodes.
+        fetched: u32,
     },
 }
 
@@ -400,4 +471,7 @@ pub enum WorkError {
     /// The result is too long for a response.
     #[error("the result is longer than {MAX_TOLD_RANGE_BYTES} bytes: it needs a dataset")]
     TooLong,
+    /// The node cannot make the keys of a block by itself, and no other node could.
+    #[error("the keys of these rows need a reader of the whole dataset")]
+    NoKeys,
 }

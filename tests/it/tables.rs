@@ -128,6 +128,32 @@ async fn datasets_are_read_as_files_are() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn nodes_sort_a_dataset_themselves_if_its_beginning_tells_how() {
+    let desk = Desk::new().await;
+    let summary = async |name| client_of(&desk.node).dataset(name).info().await.unwrap().unwrap().summary;
+    desk.save("t", "\u{feff}what;n\r\ntv 55\" wide;30,5\r\n\"a\nb\";4\r\n;\r\npan;n/a\r\nradio;4,0\r\n");
+    desk.out("dataset put a t --as csv");
+    assert_eq!(summary("a").await.records, 6);
+    desk.says("sort a --by n -gu -o b", 0, "`n/a` in line 6, 1 in all");
+    let sorted = "what;n\r\npan;n/a\r\n\"a\nb\";4\r\ntv 55\" wide;30,5\r\n";
+    assert_eq!(desk.out("dataset get b"), sorted);
+    // The command has written only the header, as a block of its own.
+    assert_eq!((summary("b").await.blocks, summary("b").await.records), (2, 4));
+    assert_eq!(desk.out("sort a --by n -gu"), format!("\u{feff}{sorted}"));
+    assert_eq!(desk.out("sort b --by what -r"), "what;n\r\ntv 55\" wide;30,5\r\npan;n/a\r\n\"a\nb\";4\r\n");
+
+    // What only a later row shows.
+    let rows = format!("{};2\n", "x".repeat(997)).repeat(300);
+    desk.save("t", format!("{rows}y;1,5\n"));
+    desk.out("dataset put c.csv t");
+    assert!(desk.out("sort c.csv --by 2 -n") == format!("y;1,5\n{rows}"));
+    desk.save("t", format!("{rows}y;?\n"));
+    desk.out("dataset put d.csv t");
+    desk.says("sort d.csv --by 2 -n -o e", 1, "line 301: `?` is not a number");
+    assert_eq!(desk.datasets().await, 4);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn built_in_programs_read_tables_and_any_text() {
     let desk = Desk::new().await;
     let cities = "name;city;n\r\nAnn Lee;Paris;3,5\r\n;;\r\nBob;Paris;4E1\r\nCy;\"New York\";5\r\n";

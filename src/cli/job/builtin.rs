@@ -9,6 +9,7 @@ use crate::cli::table::{TableOptions, format_of_rows};
 use crate::dataset::Format;
 use crate::sort::Key;
 use crate::table::{By, Compare, Converter, Purpose};
+use crate::text::Encoding;
 
 /// A program with its arguments.
 pub(super) struct Call {
@@ -38,7 +39,7 @@ impl Call {
             && !(are_rows || are_counts)
             && *options == TableOptions::default()
         {
-            return Ok(Passage::Direct(name.clone()));
+            return Ok(Passage::Direct(name.clone(), Encoding::Plain));
         }
         let mut by = match (&*self.name, &self.arguments[..]) {
             ("frequency", [field]) | ("top", [_, field]) => vec![one_field(field)?],

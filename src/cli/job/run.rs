@@ -26,6 +26,7 @@ use crate::dataset::Format;
 use crate::jobs::{Job, JobError, JobProgress, JobStage, JobSummary, UploadError};
 use crate::net::Net;
 use crate::report::plural::counted;
+use crate::text::Encoding;
 
 /// Name prefix of the temporary datasets of `job run`.
 const TEMPORARY: &str = ".run/";
@@ -142,7 +143,7 @@ impl Command for Run {
         let name = if let Found::Named(name) = &program { name.as_str() } else { "" };
         let mut call = Call::new(name, &self.arguments);
         let passage = match &self.keys {
-            Some(prefix) => Passage::Direct(prefix.clone().into_encoded_bytes()),
+            Some(prefix) => Passage::Direct(prefix.clone().into_encoded_bytes(), Encoding::Plain),
             None => call.passage(&self.table, &inputs, self.output_records)?,
         };
         let start = Instant::now();

@@ -422,6 +422,7 @@ impl<T> State<T> {
                 self.failed_at = now;
                 MAX_PROGRAM_FAILURES
             }
+            WorkError::NoKeys => 1,
             _ => MAX_ATTEMPTS,
         };
         self.failures += 1;

@@ -22,9 +22,11 @@ pub const MIN_JOB_MEMORY: u64 = 128 * 1024 * 1024;
 /// The unit of the semaphore.
 const UNIT_BYTES: u64 = 1024;
 /// Bytes that sorting needs per record beside the record: its position and its key's prefix, in vectors that grow.
-const RECORD_BYTES: u64 = 64;
+pub(super) const RECORD_BYTES: u64 = 64;
 /// Bytes that sorting needs per record for the end of its key, if the key is not the whole record.
 const KEY_END_BYTES: u64 = 8;
+/// Bytes that a row grows by with a short key, and its position.
+const ROW_BYTES: u64 = 32;
 /// Output blocks that are being filled, wait, or are being sent; each of the latter counts once per replica.
 const OUTPUT_BLOCKS: u64 = 12;
 /// Factor for the memory of a table and its sort order over its counted bytes: vectors that grow.
@@ -74,6 +76,12 @@ pub(super) fn of_sorting(blocks: &[InputRef], makes_keys: bool) -> u64 {
     // A key is at most about as long as its record, and the vector of keys grows.
     let keys = if makes_keys { 2 * bytes + records * KEY_END_BYTES } else { 0 };
     bytes + records * RECORD_BYTES + keys
+}
+
+/// Memory to sort rows with their keys, beside their blocks. A task whose keys need more gives up.
+pub(super) fn of_keyed(blocks: &[InputRef]) -> u64 {
+    let records: u64 = blocks.iter().map(|block| u64::from(block.info.records)).sum();
+    3 * of_blocks(blocks) + records * (RECORD_BYTES + ROW_BYTES)
 }
 
 /// Memory to map input of `input_bytes` with a program that may use `own_bytes` itself.

@@ -3,10 +3,12 @@
 use bytes::Bytes;
 
 use super::shuffle::{self, CutShort, Fetching, Filler, NotTaken, Source};
+use super::sort::Sorted;
 use super::{Service, memory};
 use crate::dataset::Format;
 use crate::id::{DatasetId, JobId, SwarmId};
 use crate::sort::{Fingerprint, Merge, MergeError, Order};
+use crate::table::Restorer;
 use crate::wire::{
     MAX_RANGES, MAX_RUNS, MAX_TOLD_KEY_BYTES, RANGE_BLOCKS, Rpc, RunRef, WorkError, WorkResponse,
 };
@@ -17,8 +19,7 @@ pub(super) struct MergeRange {
     pub(super) swarm: SwarmId,
     pub(super) job: JobId,
     pub(super) range: u32,
-    pub(super) order: Order,
-    pub(super) format: Format,
+    pub(super) sorted: Sorted,
     pub(super) runs: Vec<RunRef>,
     pub(super) output: DatasetId,
     pub(super) name: Vec<u8>,
@@ -33,7 +34,7 @@ struct Summed {
 
 impl MergeRange {
     pub(super) async fn run<R: Rpc>(self, service: &Service<R>) -> Result<WorkResponse, WorkError> {
-        if !self.order.key.is_sound() || self.runs.len() > MAX_RUNS || self.range as usize >= MAX_RANGES {
+        if !self.sorted.is_sound() || self.runs.len() > MAX_RUNS || self.range as usize >= MAX_RANGES {
             return Err(WorkError::Limit);
         }
         let opened = service.open(self.job)?;
@@ -48,16 +49,19 @@ impl MergeRange {
     async fn merge<R: Rpc>(self, service: &Service<R>) -> Result<WorkResponse, WorkError> {
         let mut fetching = Fetching::begin(service, self.swarm, self.job, self.range, &self.runs);
         let sources = std::mem::take(&mut fetching.sources);
-        let (order, format) = (self.order, self.format);
+        let (order, format, restorer) = match &self.sorted {
+            Sorted::Records(order, format) => (*order, *format, None),
+            Sorted::Rows(keying) => (keying.order(), keying.format, Some(keying.restorer())),
+        };
         let (filler, blocks) = Filler::new(format);
-        let merging = service.compute(move || merge(order, format, sources, filler));
+        let merging = service.compute(move || merge(order, format, restorer, sources, filler));
         let writing = shuffle::write(service, (self.output, &self.name), self.range * RANGE_BLOCKS, blocks);
         let (merged, written) = tokio::join!(merging, writing);
         // A write error is the cause of the merge error, so report it first.
         let blocks = written?;
         let Summed { output, dropped, ends } = merged?.map_err(|error| match error {
             Failed::Merge(MergeError::Source { at, .. }) => WorkError::RunLost { task: self.runs[at].task },
-            Failed::Merge(_) => WorkError::UnexpectedAnswer,
+            Failed::Merge(_) | Failed::NoRow => WorkError::UnexpectedAnswer,
             Failed::NotTaken => WorkError::Ended,
         })?;
         Ok(WorkResponse::Merged { blocks, output, dropped, ends, moved: fetching.moved() })
@@ -66,6 +70,8 @@ impl MergeRange {
 
 enum Failed {
     Merge(MergeError<CutShort>),
+    /// A record is no row with a key.
+    NoRow,
     /// The receiver of the blocks is gone.
     NotTaken,
 }
@@ -83,17 +89,33 @@ impl From<NotTaken> for Failed {
 }
 
 /// Merges sources into blocks. Blocks the thread.
-fn merge(order: Order, format: Format, sources: Vec<Source>, mut filler: Filler) -> Result<Summed, Failed> {
+fn merge(
+    order: Order,
+    format: Format,
+    mut restorer: Option<Restorer>,
+    sources: Vec<Source>,
+    mut filler: Filler,
+) -> Result<Summed, Failed> {
     let mut merge = Merge::new(order, format, sources)?;
-    let mut output = Fingerprint::default();
+    let (mut output, mut dropped) = (Fingerprint::default(), Fingerprint::default());
     let mut ends: Option<(Bytes, Bytes)> = None;
-    let mut last_key = Vec::new();
+    let (mut last_key, mut row) = (Vec::new(), Vec::new());
     let told = |key: &[u8]| Bytes::copy_from_slice(&key[..key.len().min(MAX_TOLD_KEY_BYTES)]);
     while let Some(merged) = merge.next_record()? {
         if ends.is_none() {
             ends = Some((told(merged.key), Bytes::new()));
         }
-        filler.push(merged.record)?;
+        if let Some(restorer) = &mut restorer {
+            row.clear();
+            restorer.record(merged.record, &mut row).ok_or(Failed::NoRow)?;
+            if row.is_empty() {
+                dropped.add(merged.record);
+                continue;
+            }
+            filler.push_row(&row)?;
+        } else {
+            filler.push(merged.record)?;
+        }
         output.add(merged.record);
         last_key.clear();
         last_key.extend_from_slice(&merged.key[..merged.key.len().min(MAX_TOLD_KEY_BYTES)]);
@@ -102,5 +124,5 @@ fn merge(order: Order, format: Format, sources: Vec<Source>, mut filler: Filler)
         *last = Bytes::from(last_key);
     }
     filler.finish()?;
-    Ok(Summed { output, dropped: merge.dropped(), ends })
+    Ok(Summed { output, dropped: dropped.and(merge.dropped()), ends })
 }

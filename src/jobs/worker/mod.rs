@@ -41,7 +41,7 @@ use merge::MergeRange;
 use queue::Assignment;
 use reduce::ReduceRange;
 use runs::{Opened, RequestedPart, RunFile, Runs};
-use sort::SortBlocks;
+use sort::{SortBlocks, Sorted};
 
 /// Requests that a worker handles in parallel, tasks and parts of runs. Further ones are refused.
 const MAX_WORK: usize = 256;
@@ -122,10 +122,18 @@ impl<R: Rpc> Service<R> {
                 Ok(WorkResponse::Ended)
             }
             WorkRequest::Sample { order, format, blocks, count } => {
-                sort::pick(self, order, format, blocks, count).await
+                sort::pick(self, Sorted::Records(order, format), blocks, count).await
+            }
+            WorkRequest::SampleRows { keying, block, count } => {
+                sort::pick(self, Sorted::Rows(keying), vec![block], count).await
             }
             WorkRequest::Sort { job, task, order, format, splitters, blocks } => {
-                SortBlocks { job, task, order, format, splitters, blocks }.run(self).await
+                SortBlocks { job, task, sorted: Sorted::Records(order, format), splitters, blocks }
+                    .run(self)
+                    .await
+            }
+            WorkRequest::SortRows { job, task, keying, splitters, blocks } => {
+                SortBlocks { job, task, sorted: Sorted::Rows(keying), splitters, blocks }.run(self).await
             }
             WorkRequest::Part { job, task, range, offset, limit } => {
                 let limit = u64::from(limit.min(MAX_PART_BYTES));
@@ -133,7 +141,13 @@ impl<R: Rpc> Service<R> {
                 self.runs.part(requested, self.client.now()).await.map(WorkResponse::Part)
             }
             WorkRequest::Merge { job, range, order, format, runs, output, name } => {
-                MergeRange { swarm, job, range, order, format, runs, output, name }.run(self).await
+                let sorted = Sorted::Records(order, format);
+                MergeRange { swarm, job, range, sorted, runs, output, name }.run(self).await
+            }
+            WorkRequest::MergeRows { job, range, keying, runs, output, name } => {
+                MergeRange { swarm, job, range, sorted: Sorted::Rows(keying), runs, output, name }
+                    .run(self)
+                    .await
             }
             WorkRequest::Describe { program } => {
                 let found = self.programs.find(&program, self).await;

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 
 use super::Service;
 use crate::blocks::{BlockTransfer, DatasetError};
-use crate::dataset::{BlockId, BlockInfo, Format, MAX_BLOCK_BYTES};
+use crate::dataset::{Block, BlockId, BlockInfo, Format, MAX_BLOCK_BYTES};
 use crate::id::{DatasetId, JobId, SwarmId};
 use crate::wire::{
     MAX_PART_BYTES, RANGE_BLOCKS, Refusal, Request, Response, Rpc, RpcError, RunRef, WorkError, WorkRequest,
@@ -173,18 +173,13 @@ impl Iterator for Source {
     }
 }
 
-/// A block of the output.
-pub(super) struct Full {
-    bytes: Vec<u8>,
-    records: u32,
-}
-
 /// Fills blocks with records. Blocks the thread while two of them wait to be written.
 pub(super) struct Filler {
     format: Format,
     block: Vec<u8>,
-    records: u32,
-    full: mpsc::Sender<Full>,
+    /// `None`: they are still to be counted.
+    records: Option<u32>,
+    full: mpsc::Sender<Block>,
 }
 
 /// The receiver of the blocks is gone.
@@ -192,31 +187,45 @@ pub(super) struct NotTaken;
 
 impl Filler {
     /// A filler, and the receiver of its blocks for [`write`].
-    pub(super) fn new(format: Format) -> (Self, mpsc::Receiver<Full>) {
+    pub(super) fn new(format: Format) -> (Self, mpsc::Receiver<Block>) {
         let (full, blocks) = mpsc::channel(WAITING_BLOCKS);
-        (Self { format, block: Vec::with_capacity(MAX_BLOCK_BYTES), records: 0, full }, blocks)
+        (Self { format, block: Vec::with_capacity(MAX_BLOCK_BYTES), records: Some(0), full }, blocks)
     }
 
     /// Adds a record, which must be valid in the format and not longer than a block.
     pub(super) fn push(&mut self, record: &[u8]) -> Result<(), NotTaken> {
-        if self.block.len() + self.format.encoded_len(record) > MAX_BLOCK_BYTES {
-            let bytes = std::mem::replace(&mut self.block, Vec::with_capacity(MAX_BLOCK_BYTES));
-            self.send(bytes)?;
-        }
+        self.make_room(self.format.encoded_len(record))?;
         self.format.append(&mut self.block, record);
-        self.records += 1;
+        self.records = self.records.map(|records| records + 1);
         Ok(())
+    }
+
+    /// Adds a row with its line end. In this format it may be several records.
+    pub(super) fn push_row(&mut self, row: &[u8]) -> Result<(), NotTaken> {
+        self.make_room(row.len())?;
+        self.block.extend_from_slice(row);
+        self.records = None;
+        Ok(())
+    }
+
+    fn make_room(&mut self, bytes: usize) -> Result<(), NotTaken> {
+        if self.block.len() + bytes <= MAX_BLOCK_BYTES {
+            return Ok(());
+        }
+        let bytes = std::mem::replace(&mut self.block, Vec::with_capacity(MAX_BLOCK_BYTES));
+        self.send(bytes)
     }
 
     /// Sends the last block.
     pub(super) fn finish(mut self) -> Result<(), NotTaken> {
         let bytes = std::mem::take(&mut self.block);
-        if self.records > 0 { self.send(bytes) } else { Ok(()) }
+        if bytes.is_empty() { Ok(()) } else { self.send(bytes) }
     }
 
     fn send(&mut self, bytes: Vec<u8>) -> Result<(), NotTaken> {
-        let full = Full { bytes, records: std::mem::take(&mut self.records) };
-        self.full.blocking_send(full).map_err(|_| NotTaken)
+        let count = || u32::try_from(self.format.records(&bytes).count()).unwrap_or(u32::MAX);
+        let records = self.records.replace(0).unwrap_or_else(count);
+        self.full.blocking_send(Block { bytes, records }).map_err(|_| NotTaken)
     }
 }
 
@@ -225,7 +234,7 @@ pub(super) async fn write<R: Rpc>(
     service: &Service<R>,
     (dataset, name): (DatasetId, &[u8]),
     first: u32,
-    mut blocks: mpsc::Receiver<Full>,
+    mut blocks: mpsc::Receiver<Block>,
 ) -> Result<Vec<BlockInfo>, WorkError> {
     let not_written = |error: DatasetError| WorkError::NotWritten(error.to_string());
     let transfer = BlockTransfer::new(service.client.clone()).await.map_err(not_written)?;
@@ -233,14 +242,14 @@ pub(super) async fn write<R: Rpc>(
     let mut under_way: JoinSet<Result<BlockInfo, DatasetError>> = JoinSet::new();
     let mut kept = Vec::new();
     let mut number = first;
-    while let Some(Full { bytes, records }) = blocks.recv().await {
+    while let Some(block) = blocks.recv().await {
         let id = BlockId { dataset, number };
         number = number.wrapping_add(1);
         if number.is_multiple_of(RANGE_BLOCKS) {
             return Err(WorkError::Limit);
         }
         let (transfer, name) = (Arc::clone(&transfer), Arc::clone(&name));
-        under_way.spawn(async move { put(&transfer, id, &name, bytes, records).await });
+        under_way.spawn(async move { transfer.write(id, &name, block).await });
         while under_way.len() >= MAX_UNDER_WAY {
             kept.extend(take(&mut under_way).await.map_err(not_written)?);
         }
@@ -250,19 +259,6 @@ pub(super) async fn write<R: Rpc>(
     }
     kept.sort_unstable_by_key(|block| block.number);
     Ok(kept)
-}
-
-async fn put<R: Rpc>(
-    transfer: &BlockTransfer<R>,
-    id: BlockId,
-    name: &[u8],
-    bytes: Vec<u8>,
-    records: u32,
-) -> Result<BlockInfo, DatasetError> {
-    let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-    let (checksum, bytes) = (crc32c::crc32c(&bytes), Bytes::from(bytes));
-    transfer.put(id, name, checksum, &bytes).await?;
-    Ok(BlockInfo { number: id.number, length, records, checksum })
 }
 
 async fn take(
