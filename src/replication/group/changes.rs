@@ -60,7 +60,11 @@ impl Group {
         }
         let steps = match change {
             Change::AddLearners(nodes) => self.learner_steps(nodes)?,
-            Change::Replace { promote, remove } => self.replace_steps(promote, remove, shared)?,
+            Change::Replace { promote, remove } => {
+                let steps = self.replace_steps(promote, remove, shared)?;
+                self.note_dates_of(promote, shared).ok_or(ChangeError::Pending)?;
+                steps
+            }
         };
         self.flush_batch(shared);
         let context = codec::encode(&steps);

@@ -17,7 +17,7 @@ use super::messages::MAX_NUMBER;
 use super::recovery::date;
 use super::{Group, Shared};
 use crate::codec;
-use crate::id::ReplicaId;
+use crate::id::{NodeId, ReplicaId};
 use crate::level::Level;
 use crate::replication::message::{RaftKind, RaftMessage};
 use crate::state_machine::{Command, Operation, PartitionTime};
@@ -164,6 +164,20 @@ impl Group {
         if stays_earlier || epoch_ms > noted.saturating_add(MAX_DRIFT_MS) {
             self.set_date(epoch_ms, 0, shared);
         }
+    }
+
+    /// These nodes are about to vote. If fewer than three clocks stand behind the noted epoch, the newcomers could
+    /// outvote it and take its error for time off: so notes the latest of their dates first. `None`: one has not told it.
+    pub(super) fn note_dates_of(&mut self, newcomers: &[NodeId], shared: &mut Shared) -> Option<()> {
+        let noted = self.lead.as_ref().and_then(|lead| lead.dates.epoch_ms);
+        let Some(noted) = noted.filter(|_| self.voting.voters.len() < 3) else { return Some(()) };
+        let shows = |node| Some(shared.dates.get(node)?.shows(shared.now));
+        let latest = newcomers.iter().try_fold(0, |latest, node| Some(shows(node)?.max(latest)))?;
+        let epoch_ms = latest.saturating_sub(self.stamp(shared)?.0);
+        if epoch_ms > noted.saturating_add(MAX_DRIFT_MS) {
+            self.set_date(epoch_ms, 0, shared);
+        }
+        Some(())
     }
 
     fn set_date(&mut self, epoch_ms: u64, off_ms: u64, shared: &mut Shared) {

@@ -247,6 +247,21 @@ fn keys_age_while_all_nodes_are_off_and_never_faster_by_one_wrong_clock() {
 }
 
 #[test]
+fn a_first_node_whose_clock_is_behind_ages_no_key_when_others_take_over() {
+    let (mut sim, first) = with_clocks(&[-DAY_MS]);
+    let nodes = [first[0], sim.start(2), sim.start(3)];
+    set_clocks(&mut sim, &nodes[1..], &[0, 0]);
+    sim.run(ms(10));
+    grow(&mut sim, P, &nodes);
+    let now = sim.now;
+    sim.driver(nodes[0]).hand_over(&BTreeSet::new(), now);
+    sim.settle(nodes[0]);
+    sim.run(ms(100));
+    assert!(!leads(&sim, nodes[0]));
+    assert!(age(&mut sim, b"key") < ms(25_000));
+}
+
+#[test]
 fn a_single_node_trusts_its_clock_unless_it_is_told_to_ignore_the_time_off() {
     for ignores in [false, true] {
         let (mut sim, nodes) = with_clocks(&[0]);
