@@ -99,6 +99,9 @@ impl Copied {
     }
 }
 
+/// How often a dataset is copied that others keep replacing.
+const MAX_ATTEMPTS: u32 = 3;
+
 fn is_script(name: &[u8]) -> bool {
     name.starts_with(SCRIPT_PREFIX.as_bytes())
 }
@@ -120,14 +123,24 @@ async fn copy<R: Rpc, W: AsyncWrite + Unpin + Send>(
             continue;
         }
         let dataset = client.dataset(name.clone());
-        match copy_one(&dataset, writer, &mut written).await {
-            Ok(()) => copied.count(&name),
-            // It was removed meanwhile.
-            Err(BackupError::Dataset { .. })
-                if dataset.info().await?.is_none_or(|now| now.summary.id != sealed.summary.id) => {}
-            // Clients send a script again if it is missing.
-            Err(BackupError::Dataset { .. }) if is_script(&name) => copied.left_out += 1,
-            Err(error) => return Err(error),
+        let mut id = sealed.summary.id;
+        for attempt in 1.. {
+            match copy_one(&dataset, writer, &mut written).await {
+                Ok(()) => copied.count(&name),
+                Err(error @ BackupError::Dataset { .. }) => match dataset.info().await? {
+                    // It was removed meanwhile, or replaced.
+                    None => {}
+                    Some(now) if now.summary.id != id && attempt < MAX_ATTEMPTS => {
+                        id = now.summary.id;
+                        continue;
+                    }
+                    // Clients send a script again if it is missing.
+                    Some(_) if is_script(&name) => copied.left_out += 1,
+                    Some(_) => return Err(error),
+                },
+                Err(error) => return Err(error),
+            }
+            break;
         }
     }
     Ok(copied)
