@@ -191,11 +191,14 @@ pub(super) fn header(rows: &[Row<'_>], names: &[&str]) -> usize {
     second_header(rows, at).filter(|second| filled(*second) > filled(at)).unwrap_or(at)
 }
 
-/// The row below this one, if it has no figures and looks like a header as well.
+/// The row below this one, if it looks like a header as well: it has no figures, and no cell that later rows repeat.
 pub(super) fn second_header(rows: &[Row<'_>], first: usize) -> Option<usize> {
     let second = (first + 1..rows.len()).find(|at| !rows[*at].is_empty())?;
-    (!rows[second].cells().any(|cell| is_figure(&cell)) && looks_like_header(&rows[second..]))
-        .then_some(second)
+    let repeats = |row: &Row<'_>| {
+        row.cells().zip(rows[second].cells()).any(|(cell, name)| !name.is_empty() && cell == name)
+    };
+    let is_data = rows[second].cells().any(|cell| is_figure(&cell)) || rows[second + 1..].iter().any(repeats);
+    (!is_data && looks_like_header(&rows[second..])).then_some(second)
 }
 
 /// Whether the first row has text in a column in which most others have numbers or dates.
