@@ -157,3 +157,15 @@ async fn transactions_whose_turns_run_out_do_not_wait_for_each_other_in_a_circle
     };
     futures::future::join_all((0..6).map(work)).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_without_changes_has_no_unknown_outcome() {
+    let net = Net::new();
+    let client = net.client();
+    client.put("other", "1").await.unwrap();
+    for node in 1..=3 {
+        net.behaviour(node, NodeBehaviour::Silent);
+    }
+    let result = client.transaction().require("key", Condition::Absent).commit().await;
+    assert!(matches!(result, Err(TransactionError::Store(Error::TimedOut))), "{result:?}");
+}

@@ -185,10 +185,16 @@ impl<R: Rpc> Transaction<R> {
     pub async fn commit(self) -> Result<Committed, TransactionError> {
         let mut retry = Retry::new(&self.client);
         loop {
-            match self.attempt(&retry.client()).await {
+            let client = retry.client();
+            match self.attempt(&client).await {
                 Err(TransactionError::Contended) => {}
                 // A key changed after this attempt had read it.
                 Err(TransactionError::Condition { number, .. }) if number >= self.conditions.len() => {}
+                Err(TransactionError::Store(Error::Unknown | Error::TimedOut)) if self.changes.is_empty() => {
+                    // Nothing can have changed. Earlier attempts may have used up most of the time.
+                    let is_late = client.deadline() < self.client.deadline() / 2;
+                    return Err(if is_late { TransactionError::Contended } else { Error::TimedOut.into() });
+                }
                 result => return result,
             }
             retry.wait(self.keys()).await?;
