@@ -62,7 +62,7 @@ fn each_side_of_a_cut_serves_what_it_has_a_majority_of() {
     lab.cut(&[&few[..], &[with_few]].concat(), &[&many[..], &[with_many]].concat());
     let (at_few, at_many) = std::thread::scope(|scope| {
         let lab = &lab;
-        let write = |host, join: Vec<String>| lab.each_key_or_refusal(host, &join, Work::WriteEachOnce);
+        let write = |host, join: Vec<String>| lab.each_key_or_timeout(host, &join, Work::WriteEachOnce);
         let few = scope.spawn(move || write(with_few, addresses(&few)));
         let many = scope.spawn(move || write(with_many, addresses(&many)));
         (few.join().expect("probed"), many.join().expect("probed"))

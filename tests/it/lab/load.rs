@@ -72,8 +72,17 @@ struct Plan {
     output: PathBuf,
     clients: usize,
     first_client: u32,
-    /// Whether clients wait for a quorum until their deadline.
-    patient: bool,
+    patience: Patience,
+}
+
+/// How long clients wait for a quorum.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+enum Patience {
+    Long,
+    /// Until the short deadline.
+    Short,
+    /// As users' clients: an election on a slow machine may take longer.
+    Usual,
 }
 
 /// One operation as its client saw it.
@@ -148,11 +157,10 @@ pub(super) struct Load {
 impl Lab {
     /// Starts `clients` clients on a host, which connect to these addresses.
     pub(super) fn load(&self, host: usize, join: &[String], clients: usize, work: Work) -> Load {
-        self.load_of(true, host, join, clients, work)
+        self.load_of(Patience::Long, host, join, clients, work)
     }
 
-    /// The same; impatient clients soon report that there is no quorum.
-    fn load_of(&self, patient: bool, host: usize, join: &[String], clients: usize, work: Work) -> Load {
+    fn load_of(&self, patience: Patience, host: usize, join: &[String], clients: usize, work: Work) -> Load {
         static WORKERS: AtomicU32 = AtomicU32::new(0);
         let number = WORKERS.fetch_add(1, Ordering::Relaxed);
         let plan = Plan {
@@ -162,7 +170,7 @@ impl Lab {
             output: self.file(&format!("worker{number}.history")),
             clients,
             first_client: number * CLIENT_NUMBERS,
-            patient,
+            patience,
         };
         let program = std::env::current_exe().expect("a program");
         let mut command = self.command(host, &program);
@@ -187,7 +195,12 @@ impl Lab {
 
     /// The same, where some keys have no quorum and clients must report that.
     pub(super) fn each_key_or_refusal(&self, host: usize, join: &[String], work: Work) -> Vec<Seen> {
-        self.load_of(false, host, join, 32, work).finish()
+        self.load_of(Patience::Usual, host, join, 32, work).finish()
+    }
+
+    /// The same, while the keys that do have a quorum may still elect their leaders.
+    pub(super) fn each_key_or_timeout(&self, host: usize, join: &[String], work: Work) -> Vec<Seen> {
+        self.load_of(Patience::Short, host, join, 32, work).finish()
     }
 }
 
@@ -205,9 +218,11 @@ impl Load {
         history.seek(SeekFrom::End(0)).expect("a history");
         let mut count = 0;
         within(LIMIT, "the load goes on", || {
+            let has_ended = self.process.try_ended().is_some();
             let mut more = Vec::new();
             history.read_to_end(&mut more).expect("a history");
             count += more.split(|byte| *byte == b'\n').count() - 1;
+            assert!(count >= operations || !has_ended, "a worker has ended: {}", self.process.output());
             (count >= operations).then_some(())
         });
     }
@@ -272,10 +287,12 @@ async fn work(plan: &Plan, stopped: &Arc<AtomicBool>) {
     for number in 0..clients {
         let client = Worker {
             shared: Arc::clone(&shared),
-            client: if plan.patient {
-                connection.client().with_deadline(DEADLINE).with_attempt_timeout(DEADLINE)
-            } else {
-                connection.client().with_deadline(SHORT_DEADLINE)
+            client: match plan.patience {
+                Patience::Long => connection.client().with_deadline(DEADLINE).with_attempt_timeout(DEADLINE),
+                Patience::Short => {
+                    connection.client().with_deadline(SHORT_DEADLINE).with_attempt_timeout(SHORT_DEADLINE)
+                }
+                Patience::Usual => connection.client().with_deadline(SHORT_DEADLINE),
             },
             number: shared.next_client.fetch_add(1, Ordering::Relaxed),
             first_number: plan.first_client,
