@@ -11,6 +11,7 @@ mod access;
 pub(crate) mod backup;
 mod call;
 mod error;
+mod glance;
 mod list;
 mod lock;
 mod outbox;

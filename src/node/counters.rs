@@ -82,6 +82,13 @@ fn kind(request: &Request) -> Option<RequestKind> {
             Query::Lock { .. } | Query::Claim { .. } => RequestKind::Lock,
             _ => RequestKind::Other,
         },
+        Request::Glance { with_values, .. } => {
+            if *with_values {
+                RequestKind::Get
+            } else {
+                RequestKind::Other
+            }
+        }
         Request::Renew { .. } => RequestKind::Lock,
         Request::Wait { .. } => RequestKind::Watch,
         Request::Export { .. } | Request::ExportAll { .. } | Request::Piece { .. } => RequestKind::Other,

@@ -38,7 +38,16 @@ impl<R: Rpc> Store<'_, R> {
         &self,
         transaction: &Arc<Transaction>,
     ) -> Result<Option<Effects>, Failure> {
-        match self.attempt(transaction, &self.retry()?).await? {
+        self.attempt_in_turn(transaction, &self.retry()?).await
+    }
+
+    /// The same, with the turn that this has.
+    pub(super) async fn attempt_in_turn(
+        &self,
+        transaction: &Arc<Transaction>,
+        retry: &Retry<R>,
+    ) -> Result<Option<Effects>, Failure> {
+        match self.attempt(transaction, retry).await? {
             Attempt::Ended(effects) => Ok(effects),
             Attempt::Met { .. } => Err(TransactionError::Contended.into()),
         }

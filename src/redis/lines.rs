@@ -6,6 +6,8 @@
 //! **Method.** Within a server they wait in a line. The first takes a turn at the key, and runs the commands of all that
 //! have come meanwhile as one transaction. Each sees what those before it have written, and all were sent before it
 //! began, so no client can tell. If that is refused for the sake of one of them, each runs by itself.
+//!
+//! [Pipelines](super::pipeline) have a line, too.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex};
@@ -19,7 +21,7 @@ use crate::sync::lock;
 use crate::wire::Rpc;
 
 /// Commands of others that join a transaction: no more once it has this many.
-const MAX_STEPS: usize = 256;
+const MAX_STEPS: usize = 1024;
 
 /// The lines of a server, by key. A line exists while one of its transactions runs.
 #[derive(Debug, Default)]
@@ -33,7 +35,7 @@ struct Waiting {
 }
 
 #[derive(Debug)]
-enum Told {
+pub(super) enum Told {
     /// It is the first of the line now.
     First(First),
     /// It ran with others.
@@ -44,7 +46,7 @@ enum Told {
 
 /// The first place of a line. Dropping it passes it on.
 #[derive(Debug)]
-struct First {
+pub(super) struct First {
     lines: Arc<Lines>,
     /// `None`: it was passed on.
     key: Option<Vec<u8>>,
@@ -55,7 +57,12 @@ impl Lines {
         lock(&self.0).contains_key(key)
     }
 
-    async fn wait(self: &Arc<Self>, key: &[u8], transaction: &Arc<Transaction>, rights: &Rights) -> Told {
+    pub(super) async fn wait(
+        self: &Arc<Self>,
+        key: &[u8],
+        transaction: &Arc<Transaction>,
+        rights: &Rights,
+    ) -> Told {
         let (tell, told) = oneshot::channel();
         {
             let mut lines = lock(&self.0);
@@ -68,17 +75,56 @@ impl Lines {
         // The one that ran it was cancelled.
         told.await.unwrap_or_else(|_| Told::Done(Err(Error::Unknown.into())))
     }
+}
 
-    /// Takes the next ones out of a line, as long as they have these rights.
-    fn take(&self, key: &[u8], rights: &Rights) -> Vec<Waiting> {
-        let (mut taken, mut steps) = (Vec::new(), 0);
-        if let Some(line) = lock(&self.0).get_mut(key) {
+/// A transaction with those that have waited behind it.
+#[derive(Debug)]
+pub(super) struct Joined {
+    pub(super) all: Arc<Transaction>,
+    others: Vec<Waiting>,
+}
+
+impl First {
+    /// Takes the next ones out of the line, as long as they have these rights.
+    pub(super) fn join(&self, own: &Arc<Transaction>, rights: &Rights) -> Joined {
+        let (mut others, mut steps) = (Vec::new(), 0);
+        if let Some(key) = &self.key
+            && let Some(line) = lock(&self.lines.0).get_mut(key)
+        {
             while steps < MAX_STEPS && line.front().is_some_and(|next| next.rights == *rights) {
                 steps += line[0].transaction.steps.len();
-                taken.extend(line.pop_front());
+                others.extend(line.pop_front());
             }
         }
-        taken
+        if others.is_empty() {
+            return Joined { all: Arc::clone(own), others };
+        }
+        let all = std::iter::once(own).chain(others.iter().map(|other| &other.transaction));
+        let all = Arc::new(Transaction::merged(all.flat_map(|it| it.steps.iter().cloned()).collect()));
+        Joined { all, others }
+    }
+}
+
+// Telling fails only if the other one was cancelled.
+impl Joined {
+    pub(super) fn is_alone(&self) -> bool {
+        self.others.is_empty()
+    }
+
+    /// Tells the others how it has ended. Returns the result for the first.
+    pub(super) fn share(self, mut result: Result<Effects, Failure>) -> Result<Effects, Failure> {
+        for other in self.others.into_iter().rev() {
+            let theirs = result.as_mut().map(|all| all.split_off(other.transaction.steps.len()));
+            drop(other.tell.send(Told::Done(theirs.map_err(|failure| failure.clone()))));
+        }
+        result
+    }
+
+    /// Nothing has happened: each runs by itself.
+    pub(super) fn part(self) {
+        for other in self.others {
+            drop(other.tell.send(Told::Alone));
+        }
     }
 }
 
@@ -113,13 +159,20 @@ impl<R: Rpc> Store<'_, R> {
         }
         match self.shared.lines.wait(&key, transaction, self.client.rights()).await {
             Told::First(first) => self.lead(first, &key, transaction).await,
-            Told::Done(result) => {
-                let effects = result?;
-                self.memory.resize(self.memory.bytes() + effects.answer_bytes());
-                Ok(Some(effects))
-            }
+            Told::Done(result) => self.answered(self.memory.bytes(), result),
             Told::Alone => self.insist(transaction, self.retry()?).await,
         }
+    }
+
+    /// Counts the answers of a transaction that ran with others, beside the memory that was taken `before`.
+    pub(super) fn answered(
+        &self,
+        before: usize,
+        result: Result<Effects, Failure>,
+    ) -> Result<Option<Effects>, Failure> {
+        let effects = result?;
+        self.memory.resize(before + effects.answer_bytes());
+        Ok(Some(effects))
     }
 
     async fn lead(
@@ -130,41 +183,22 @@ impl<R: Rpc> Store<'_, R> {
     ) -> Result<Option<Effects>, Failure> {
         let mut retry = self.retry()?;
         retry.begin(key).await?;
-        let others = self.shared.lines.take(key, self.client.rights());
-        if others.is_empty() {
+        let joined = first.join(own, self.client.rights());
+        if joined.is_alone() {
             return self.insist(own, retry).await;
         }
-        let all = std::iter::once(own).chain(others.iter().map(|other| &other.transaction));
-        let all = Arc::new(Transaction::merged(all.flat_map(|it| it.steps.iter().cloned()).collect()));
         let before = self.memory.bytes();
-        let result = self.insist(&all, retry).await;
+        let result = self.insist(&joined.all, retry).await;
         // The next ones take a turn, too: without one, another server could waste all their work.
         self.client.note_contended(key);
         drop(first);
-        // Telling fails only if the other one was cancelled.
         match result {
-            Ok(effects) => {
-                let mut effects = effects.unwrap_or_default();
-                for other in others.into_iter().rev() {
-                    let theirs = effects.split_off(other.transaction.steps.len());
-                    drop(other.tell.send(Told::Done(Ok(theirs))));
-                }
-                self.memory.resize(before + effects.answer_bytes());
-                Ok(Some(effects))
-            }
-            Err(failure) if failure.is_of_the_swarm() => {
-                for other in others {
-                    drop(other.tell.send(Told::Done(Err(failure.clone()))));
-                }
-                Err(failure)
-            }
-            Err(failure) => {
-                for other in others {
-                    drop(other.tell.send(Told::Alone));
-                }
+            Err(failure) if !failure.is_of_the_swarm() => {
+                joined.part();
                 let Ok(retry) = self.retry() else { return Err(failure) };
                 self.insist(own, retry).await
             }
+            result => self.answered(before, joined.share(result.map(Option::unwrap_or_default))),
         }
     }
 }

@@ -158,6 +158,33 @@ async fn transactions_that_meet_at_a_server_commit_together() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn pipelines_of_many_clients_commit_together_and_keep_their_own_answers() {
+    let net = Net::new();
+    let servers = [1, 2].map(|seed| (session(None).shared, net.client_drawing(seed)));
+    let work = servers.iter().cycle().take(40).enumerate().map(async |(own, (server, client))| {
+        for round in 1..=10 {
+            let sets = (0..8).map(|key| format!("set k{} {own}\n", (own * round + key * 7) % 100));
+            let pipeline = format!("{}set own{own} {round}\nget own{own}\n", sets.collect::<String>());
+            let said = said_to(server, client, pipeline.as_bytes()).await;
+            assert_eq!(said, format!("{}${}\n{round}\n", "+OK\n".repeat(9), round.to_string().len()));
+        }
+    });
+    join_all(work).await;
+    // Apart, each pipeline would need a request for each of its partitions.
+    assert!(net.asked() < 2 * 400, "{}", net.asked());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pipeline_of_reads_asks_each_leader_twice() {
+    let net = Net::new();
+    let client = net.client();
+    said(&client, &["mset a 1 b 2 c 3 d 4 e 5 f 6"]).await;
+    let before = net.asked();
+    let seen = numbers(&said(&client, &["get a", "get b", "mget c d", "get e", "get f"]).await);
+    assert_eq!((seen, net.asked() - before), (vec![1, 2, 3, 4, 5, 6], 2));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_long_command_waits_for_memory_and_short_ones_go_on() {
     let (client, server) = (Net::new().client(), session(None).shared);
     let taken = server.budget.share();

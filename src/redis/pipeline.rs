@@ -6,20 +6,50 @@
 //! **Method.** Neighbouring commands on keys run as one transaction: they travel together, and happen at one moment.
 //! That is only a faster way. If it meets other clients, or one of the commands is refused, nothing has happened, and the
 //! commands run in smaller groups, at last one by one.
+//!
+//! **Many pipelines.** Each would cost two log entries in each of its partitions, and they would often meet. So they wait
+//! in one [line](super::lines), and commit together. If those of different servers meet, the servers take turns.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::time::timeout;
 
+use super::lines::{First, Told};
 use super::plan::Plan;
 use super::reply::Reply;
 use super::store::{Failure, Store};
-use super::transaction::Transaction;
+use super::transaction::{Effects, Transaction};
+use crate::client::{Error, Retry, TransactionError};
 use crate::wire::Rpc;
 
 /// Fewer commands than this are faster one by one. A group that has failed is cut into this many.
 const MIN_GROUP: usize = 4;
+/// The name of the line and the turn of pipelines. A client that has such a key only shares them.
+const LINE: &[u8] = b"\0pipelines";
+/// So many pipelines of a server write without waiting for each other, unless they meet.
+const MAX_ALONE: usize = 4;
+/// Longest wait for a turn: most of the deadline must be left for the commands.
+const MAX_TURN_WAIT: Duration = Duration::from_millis(500);
+/// After a partition has failed them, pipelines run apart for this long: many of them don't need it.
+const APART: Duration = Duration::from_secs(10);
+
+/// What the pipelines of a server know of each other.
+#[derive(Debug)]
+pub(super) struct Pipelines {
+    alone: Semaphore,
+    /// In microseconds, by the client's clock.
+    apart_until: AtomicU64,
+}
+
+impl Default for Pipelines {
+    fn default() -> Self {
+        Self { alone: Semaphore::new(MAX_ALONE), apart_until: AtomicU64::new(0) }
+    }
+}
 
 /// Neighbouring commands.
 type Group = Vec<Arc<Plan>>;
@@ -77,11 +107,79 @@ impl<R: Rpc> Store<'_, R> {
         let transaction = Arc::new(transaction);
         let effects = if transaction.has_one_key() {
             self.change(&transaction).await?
-        } else {
+        } else if transaction.steps.iter().all(|step| step.only_reads()) {
             self.attempt_once(&transaction).await?
+        } else {
+            self.write_with_others(&transaction).await?
         };
         self.extend();
         Ok(effects.map(|effects| effects.replies).unwrap_or_default())
+    }
+
+    async fn write_with_others(&self, own: &Arc<Transaction>) -> Result<Option<Effects>, Failure> {
+        let Pipelines { alone, apart_until } = &self.shared.pipelines;
+        if self.client.now().as_micros() < apart_until.load(Ordering::Relaxed) {
+            return self.attempt_once(own).await;
+        }
+        if !self.is_contended(LINE)
+            && let Ok(_alone) = alone.try_acquire()
+        {
+            match self.attempt_once(own).await {
+                Err(Failure::Swarm(TransactionError::Contended)) => self.client.note_contended(LINE),
+                result => return result,
+            }
+        }
+        match self.shared.lines.wait(LINE, own, self.client.rights()).await {
+            Told::First(first) => self.lead_pipelines(first, own).await,
+            Told::Done(result) => self.answered(self.memory.bytes(), result),
+            Told::Alone => self.attempt_once(own).await,
+        }
+    }
+
+    async fn lead_pipelines(&self, first: First, own: &Arc<Transaction>) -> Result<Option<Effects>, Failure> {
+        let (before, mut retry) = (self.memory.bytes(), self.retry()?);
+        let turn = self.wait_for_turn(&mut retry).await;
+        let joined = first.join(own, self.client.rights());
+        let mut result = self.attempt_in_turn(&joined.all, &retry).await;
+        if matches!(result, Err(Failure::Swarm(TransactionError::Contended))) {
+            self.client.note_contended(LINE);
+            if !turn && self.wait_for_turn(&mut retry).await {
+                result = self.attempt_in_turn(&joined.all, &retry).await;
+            }
+        }
+        drop((retry, first));
+        if result.as_ref().is_err_and(Failure::is_of_the_swarm) {
+            self.keep_apart();
+        }
+        match result {
+            Err(failure)
+                if !joined.is_alone()
+                    && (!failure.is_of_the_swarm()
+                        || matches!(failure, Failure::Swarm(TransactionError::Store(Error::NoQuorum)))) =>
+            {
+                joined.part();
+                let Ok(retry) = self.retry() else { return Err(failure) };
+                self.attempt_in_turn(own, &retry).await
+            }
+            result => self.answered(before, joined.share(result.map(Option::unwrap_or_default))),
+        }
+    }
+
+    /// Waits for the server's turn, if pipelines have met lately. Returns whether it did.
+    async fn wait_for_turn(&self, retry: &mut Retry<R>) -> bool {
+        if !self.client.is_contended(LINE) {
+            return false;
+        }
+        // The partition of the turn may have no quorum, or another server may have gone in its turn.
+        let has_turn = matches!(timeout(MAX_TURN_WAIT, retry.begin(LINE)).await, Ok(Ok(())));
+        if !has_turn {
+            self.keep_apart();
+        }
+        has_turn
+    }
+
+    fn keep_apart(&self) {
+        self.shared.pipelines.apart_until.store((self.client.now() + APART).as_micros(), Ordering::Relaxed);
     }
 }
 

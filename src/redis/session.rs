@@ -15,6 +15,7 @@ use super::channels::{Channels, Subscriber};
 use super::clients::Descriptions;
 use super::databases::Selected;
 use super::lines::Lines;
+use super::pipeline::Pipelines;
 use super::reply::{Protocol, Reply};
 use super::request::{ARGUMENT_BYTES, MAX_COMMAND_BYTES};
 use super::scripts::Scripts;
@@ -74,6 +75,7 @@ pub(super) struct Shared {
     pub(super) budget: Budget,
     pub(super) reads: Reads,
     pub(super) lines: Arc<Lines>,
+    pub(super) pipelines: Pipelines,
     pub(super) channels: Arc<Channels>,
     pub(super) scripts: Scripts,
     /// The swarm is known to have the level for all databases.
@@ -104,6 +106,7 @@ impl Shared {
             channels: Arc::new(Channels::new(budget.clone())),
             budget,
             lines: Arc::default(),
+            pipelines: Pipelines::default(),
             scripts: Scripts::default(),
             has_databases: AtomicBool::new(false),
             next_id: AtomicU64::new(1),

@@ -20,7 +20,7 @@ use super::transaction::{Effects, Read, Transaction, Watched};
 use super::update::{Slot, Update, answer_of};
 use crate::client::{Client, Error, LimitError, Outcome, TransactionError, failure};
 use crate::state_machine::{
-    self, Abort, Entry, Key, MAX_PART_BYTES, MAX_TRANSACTION_KEYS, Operation, Transacted,
+    self, Abort, Answer, Entry, Key, MAX_PART_BYTES, MAX_TRANSACTION_KEYS, Operation, Transacted,
 };
 use crate::time::Timestamp;
 use crate::wire::Rpc;
@@ -255,9 +255,27 @@ impl<'a, R: Rpc> Store<'a, R> {
     }
 
     pub(super) async fn read_all(&self, keys: Vec<Key>) -> Result<Read, Error> {
+        if keys.is_empty() {
+            return Ok(Read::new());
+        }
+        let glances = {
+            let _under_way = self.reads.begin(&self.shared.reads).await;
+            self.client()?.glance(&Vec::from_iter(&keys), true).await
+        };
+        let (mut read, mut rest) = (Read::new(), Vec::new());
+        for (key, answer) in keys.into_iter().zip(glances) {
+            match answer {
+                Some(Answer::Entry(entry)) if entry.as_ref().is_none_or(|entry| entry.ttl_ms != Some(0)) => {
+                    self.count(entry.as_ref().map_or(0, |entry| entry.value.len()))?;
+                    read.insert(key, entry);
+                }
+                _ => rest.push(key),
+            }
+        }
         let entries =
-            keys.into_iter().map(|key| async move { self.read_one(&key).await.map(|entry| (key, entry)) });
-        stream::iter(entries).buffer_unordered(PARALLEL_KEYS).try_collect().await
+            rest.into_iter().map(|key| async move { self.read_one(&key).await.map(|entry| (key, entry)) });
+        read.extend(stream::iter(entries).buffer_unordered(PARALLEL_KEYS).try_collect::<Vec<_>>().await?);
+        Ok(read)
     }
 
     async fn read_one(&self, key: &Key) -> Result<Option<Entry>, Error> {

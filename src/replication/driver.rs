@@ -16,7 +16,7 @@ use super::{
 use crate::id::{NodeId, PartitionId, ReplicaId, Version};
 use crate::level::Level;
 use crate::mutation::{Mutation, planted};
-use crate::state_machine::{Operation, Origin, Query, StateMachine, Watch};
+use crate::state_machine::{Answer, Operation, Origin, Query, StateMachine, Watch};
 use crate::time::Timestamp;
 
 /// Interval at which a damaged replica asks whether its group has removed it.
@@ -370,6 +370,12 @@ impl Driver {
         }
         let served = self.with(partition, |group, shared| group.read(tag, query, shared));
         self.refuse_unless(served, tag);
+    }
+
+    /// [`Driver::read`] of keys, if it can be answered at once.
+    pub(crate) fn glance(&mut self, partition: PartitionId, query: &Query, now: Timestamp) -> Option<Answer> {
+        self.advance_to(now);
+        self.groups.get_mut(partition)?.glance(query, &self.shared)
     }
 
     /// Reads this node's copy, which may be outdated; of a damaged replica, what is left of it.

@@ -73,6 +73,11 @@ pub struct Key {
 }
 
 impl Key {
+    /// Checks that its name is within the limits.
+    pub(crate) fn check(&self) -> Result<(), super::LimitError> {
+        super::command::check_key(&self.name)
+    }
+
     /// Whether it is in the first database.
     pub(crate) fn is_plain(&self) -> bool {
         self.database == Database::FIRST

@@ -65,7 +65,7 @@ impl Rights {
             Request::Renew { renewals, .. } => {
                 return renewals.iter().all(|renewal| self.cover(Need::Write(&renewal.name)));
             }
-            Request::Read { query: Query::Stamps { keys }, .. } => {
+            Request::Read { query: Query::Stamps { keys }, .. } | Request::Glance { keys, .. } => {
                 return keys.iter().all(|key| self.cover(Need::Read(&key.name)));
             }
             Request::Read { query, .. } => need_of_query(query),

@@ -78,6 +78,12 @@ fn renewals_of_many_partitions_stay_small() {
     check(MAX_RENEWED, 0_u64, |numbers| Request::Renew { swarm: SWARM, renewals: vec![renewal(numbers)] });
     check(MAX_RENEWALS, renewal(Vec::new()), |renewals| Request::Renew { swarm: SWARM, renewals });
     check(MAX_RENEWALS, Renewed::Unknown, Response::Renewals);
+    check(MAX_GLANCED, crate::state_machine::Key::default(), |keys| Request::Glance {
+        swarm: SWARM,
+        keys,
+        with_values: true,
+    });
+    check(MAX_GLANCED, None, Response::Glances);
     check(MAX_RENEWED, (0_u64, None), |alive| Response::Reply(Reply::Renewed { alive }));
 }
 

@@ -16,7 +16,7 @@ use crate::level::Level;
 use crate::replication::{GroupMessage, MAX_FRAME_MESSAGES};
 use crate::ring::{Host, MAX_PARTITIONS};
 use crate::state_machine::{
-    Answer, Decision, MAX_RENEWED, Operation, Origin, Query, Reply, TransactionId, Watch,
+    Answer, Decision, Key, MAX_RENEWED, Operation, Origin, Query, Reply, TransactionId, Watch,
 };
 
 /// The protocol version of this build. Peers of this version agree on a [`Level`]; those of version 15 have level 1.
@@ -27,6 +27,9 @@ pub const MAX_WAIT_MS: u32 = 30_000;
 /// Maximum number of partitions in a [`Request::Renew`]. Even with the longest names and the most claims, it fits into
 /// a message.
 pub const MAX_RENEWALS: usize = 128;
+
+/// Maximum number of keys in a [`Request::Glance`].
+pub const MAX_GLANCED: usize = 256;
 
 /// Maximum number of notices in a [`Message::Transactions`].
 pub const MAX_NOTICES: usize = 1024;
@@ -151,6 +154,16 @@ pub enum Request {
         /// Forwarded by a node that is not the leader. Must not be forwarded again.
         forwarded: bool,
     },
+    /// Read keys of several partitions that the node leads. Each read is linearizable. Answered by [`Response::Glances`].
+    Glance {
+        /// The client's swarm.
+        swarm: SwarmId,
+        /// At most [`MAX_GLANCED`].
+        #[serde(deserialize_with = "at_most::<_, _, MAX_GLANCED>")]
+        keys: Vec<Key>,
+        /// Whether to answer as to [`Query::GetIn`], or else as to [`Query::Stamps`].
+        with_values: bool,
+    },
 }
 
 /// The node that answers a request.
@@ -181,6 +194,7 @@ impl Request {
             Self::Piece { node, .. } => Recipient::Exporter(*node),
             // The receiving node forwards each renewal by itself.
             Self::Renew { .. }
+            | Self::Glance { .. }
             | Self::Node(_)
             | Self::Blocks { .. }
             | Self::Work { .. }
@@ -200,7 +214,7 @@ impl Request {
             Self::Work { request, .. } => request.level(),
             Self::Read { query, .. } => query.level(),
             Self::Wait { watch, .. } => watch.level(),
-            Self::ExportAll { .. } => Level::TWO,
+            Self::ExportAll { .. } | Self::Glance { .. } => Level::TWO,
             Self::Renew { .. }
             | Self::Export { .. }
             | Self::Piece { .. }
@@ -218,6 +232,7 @@ impl Request {
                 let numbers = renewals.iter().map(|renewal| size_of_val(renewal.numbers.as_slice()));
                 size_of_val(renewals.as_slice()) + numbers.sum::<usize>()
             }
+            Self::Glance { keys, .. } => size_of_val(keys.as_slice()),
             Self::Read { .. }
             | Self::Wait { .. }
             | Self::Export { .. }
@@ -242,6 +257,7 @@ impl Request {
             | Self::ExportAll { forwarded, .. }
             | Self::Piece { forwarded, .. } => !std::mem::replace(forwarded, true),
             Self::Renew { .. }
+            | Self::Glance { .. }
             | Self::Node(_)
             | Self::Blocks { .. }
             | Self::Work { .. }
@@ -338,6 +354,8 @@ pub enum Response {
     Invitation(InvitationView),
     /// The response to a [`Request::Access`].
     Access(AccessResponse),
+    /// For each key of a [`Request::Glance`]. `None`: the node cannot tell at once, or the response is long enough.
+    Glances(#[serde(deserialize_with = "at_most::<_, _, MAX_GLANCED>")] Vec<Option<Answer>>),
 }
 
 /// The result of one renewal; each variant is like the [`Response`] of the same name.

@@ -13,7 +13,8 @@ use crate::level::{Level, UNFINISHED};
 use crate::membership::MemberState;
 use crate::replication::Turns;
 use crate::state_machine::{
-    Abort, Command, Decision, Imported, MAX_LISTED, Origin, PartitionTime, StateMachine, Transacted, Verdict,
+    Abort, Command, Decision, Imported, Key, MAX_LISTED, Origin, PartitionTime, StateMachine, Transacted,
+    Verdict,
 };
 use crate::sync::lock;
 use crate::wire::{MemberView, NodeRequest, NodeResponse, Recipient, Refusal, Response, RpcError};
@@ -393,6 +394,18 @@ impl World {
                 let at = usize::try_from(*export).unwrap() - 1;
                 let rest = &self.exports[at][usize::try_from(*offset).unwrap()..];
                 Response::Piece(rest[..rest.len().min(PIECE_BYTES)].to_vec())
+            }
+            Request::Glance { keys, with_values, .. } => {
+                let view = self.view(self.leader);
+                let read = |key: &Key| {
+                    let (partition, key) = (router::partition_of(&key.name, &view), key.clone());
+                    self.advance(partition);
+                    let query =
+                        if *with_values { Query::GetIn { key } } else { Query::Stamps { keys: vec![key] } };
+                    let state = &self.partitions[partition.0 as usize];
+                    state.read(&query, state.time())
+                };
+                Response::Glances(keys.iter().map(read).collect())
             }
             other => panic!("not about data: {other:?}"),
         }

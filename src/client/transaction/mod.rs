@@ -290,7 +290,7 @@ impl<R: Rpc> Client<R> {
         let view = self.known_view().await?;
         let (mut parts, numbers) = divide(conditions, changes, |key| partition_of(key, &view));
         for part in parts.values() {
-            Operation::Transact { part: part.clone() }.check().map_err(Error::from)?;
+            part.check().map_err(Error::from)?;
         }
         if parts.len() == 1
             && let Some((partition, part)) = parts.pop_first()

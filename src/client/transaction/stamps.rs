@@ -49,8 +49,16 @@ impl<R: Rpc> Client<R> {
     async fn stamps(&self, conditions: &[(Key, Condition)]) -> Result<BTreeMap<usize, Seen>, Error> {
         let view = self.known_view().await?;
         let mut numbers = BTreeMap::<_, Vec<usize>>::new();
-        for (number, (key, _)) in conditions.iter().enumerate() {
-            numbers.entry(partition_of(&key.name, &view)).or_default().push(number);
+        let mut seen = BTreeMap::new();
+        let keys: Vec<_> = conditions.iter().map(|(key, _)| key).collect();
+        for (number, answer) in self.glance(&keys, false).await.into_iter().enumerate() {
+            if let Some(Answer::Stamps { term, stamps }) = answer
+                && let [stamp] = stamps[..]
+            {
+                seen.insert(number, (term, stamp));
+            } else {
+                numbers.entry(partition_of(&keys[number].name, &view)).or_default().push(number);
+            }
         }
         let mut pages = Vec::new();
         for (partition, numbers) in numbers {
@@ -69,6 +77,7 @@ impl<R: Rpc> Client<R> {
             }
         };
         let pages: Vec<_> = stream::iter(pages).map(ask).buffer_unordered(PARALLEL).try_collect().await?;
-        Ok(pages.into_iter().flatten().collect())
+        seen.extend(pages.into_iter().flatten());
+        Ok(seen)
     }
 }

@@ -73,8 +73,26 @@ impl Group {
     pub(in crate::replication) fn get(&self, query: &Query, shared: &Shared) -> Option<Answer> {
         let is_plain =
             matches!(query, Query::Get { .. } | Query::GetIn { .. }) && !self.machine.shows_time(query);
-        let may_answer = self.holds_lease(shared.now) && self.quorum_linked && !self.lease_is_due(shared);
-        if is_plain && may_answer { self.machine.read(query, self.machine.time()) } else { None }
+        if is_plain && self.may_answer(shared) { self.machine.read(query, self.machine.time()) } else { None }
+    }
+
+    /// [`Group::get`] for any query about given keys.
+    pub(in crate::replication) fn glance(&mut self, query: &Query, shared: &Shared) -> Option<Answer> {
+        self.may_answer(shared).then(|| self.answer_now(query, shared))?
+    }
+
+    fn may_answer(&self, shared: &Shared) -> bool {
+        self.holds_lease(shared.now) && self.quorum_linked && !self.lease_is_due(shared)
+    }
+
+    /// Answers from the current state. `None`: a transaction is changing a key.
+    fn answer_now(&mut self, query: &Query, shared: &Shared) -> Option<Answer> {
+        // Without new commands the state's own time stands still, and so would the times to live.
+        let stamp = if self.machine.shows_time(query) { self.stamp(shared) } else { None };
+        match self.machine.read(query, stamp.unwrap_or_else(|| self.machine.time()))? {
+            Answer::Stamps { stamps, .. } => Some(Answer::Stamps { term: self.raw.raft.term, stamps }),
+            answer => Some(answer),
+        }
     }
 
     pub(in crate::replication) fn read(&mut self, tag: u64, query: Query, shared: &mut Shared) {
@@ -273,17 +291,11 @@ impl Group {
                 self.begin_listing(tag, database, &prefix, &after, shared);
             }
             Ask::Query(query) | Ask::QueryAfter(_, query) => {
-                // Without new commands the state's own time stands still, and so would the times to live.
-                let stamp = if self.machine.shows_time(&query) { self.stamp(shared) } else { None };
-                let now = stamp.unwrap_or_else(|| self.machine.time());
-                if query == Query::HomeClock {
-                    self.log_time(now, shared);
+                let answer = self.answer_now(&query, shared);
+                if let Some(Answer::HomeClock(clock)) = &answer {
+                    self.log_time(clock.time, shared);
                 }
-                match self.machine.read(&query, now) {
-                    Some(Answer::Stamps { stamps, .. }) => {
-                        let answer = Answer::Stamps { term: self.raw.raft.term, stamps };
-                        shared.outcome(tag, Outcome::Answer { answer, stale: false });
-                    }
+                match answer {
                     Some(answer) => shared.outcome(tag, Outcome::Answer { answer, stale: false }),
                     None => self.block(Read { tag, ask: Ask::Query(query) }, shared),
                 }

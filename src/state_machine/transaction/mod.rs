@@ -258,7 +258,7 @@ impl Part {
     }
 
     /// Checks that the part is within the limits.
-    pub(super) fn check(&self) -> Result<(), LimitError> {
+    pub(crate) fn check(&self) -> Result<(), LimitError> {
         if self.key().is_none() || self.conditions.len() + self.changes.len() > MAX_TRANSACTION_KEYS {
             return Err(LimitError::TransactionKeys);
         }

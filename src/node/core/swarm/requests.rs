@@ -11,7 +11,7 @@ use crate::level::Level;
 use crate::membership::MemberState;
 use crate::node::core::Output;
 use crate::replication::{self, Outcome};
-use crate::state_machine::{Operation, StateMachine};
+use crate::state_machine::{Answer, Key, Operation, Query, StateMachine};
 use crate::time::Timestamp;
 use crate::wire::{
     Consistency, MAX_WAIT_MS, MemberView, PartitionStatus, Recipient, Refusal, Request, Response, SwarmView,
@@ -19,6 +19,8 @@ use crate::wire::{
 
 /// The most requests per node that wait for a key to change.
 const MAX_WAITS: usize = 16 * 1024;
+/// The most bytes of values in one answer to [`Request::Glance`].
+const MAX_GLANCED_BYTES: usize = 64 * 1024;
 
 /// Requests that wait for a key to change, by the time at which they are answered `Unchanged`.
 #[derive(Debug, Default)]
@@ -60,9 +62,31 @@ enum Route {
 
 impl Swarm {
     pub(crate) fn request(&mut self, tag: u64, request: Box<Request>, now: Timestamp) {
-        if let Err(response) = self.dispatch(tag, request, now) {
+        if let Request::Glance { swarm, keys, with_values } = *request {
+            let response = if swarm == self.id {
+                Response::Glances(self.glance(keys, with_values, now))
+            } else {
+                Response::Refused(Refusal::OtherSwarm)
+            };
+            self.respond(tag, response);
+        } else if let Err(response) = self.dispatch(tag, request, now) {
             self.respond(tag, *response);
         }
+    }
+
+    fn glance(&mut self, keys: Vec<Key>, with_values: bool, now: Timestamp) -> Vec<Option<Answer>> {
+        let mut left = Some(MAX_GLANCED_BYTES);
+        let read = |key: Key| {
+            let room = left?;
+            let partition = self.partition_of(&key.name);
+            let query = if with_values { Query::GetIn { key } } else { Query::Stamps { keys: vec![key] } };
+            let answer = self.driver.glance(partition, &query, now)?;
+            if let Answer::Entry(Some(entry)) = &answer {
+                left = room.checked_sub(entry.value.len());
+            }
+            left.map(|_| answer)
+        };
+        keys.into_iter().map(read).collect()
     }
 
     /// Hands the request to the driver or forwards it. `Err`: an immediate response.
@@ -175,6 +199,7 @@ impl Swarm {
             }
             // These are not sent to a partition.
             Request::Renew { .. }
+            | Request::Glance { .. }
             | Request::Piece { .. }
             | Request::Node(_)
             | Request::Blocks { .. }
@@ -217,6 +242,7 @@ impl Swarm {
             Request::Export { .. }
             | Request::ExportAll { .. }
             | Request::Renew { .. }
+            | Request::Glance { .. }
             | Request::Piece { .. }
             | Request::Node(_)
             | Request::Blocks { .. }
