@@ -166,7 +166,7 @@ impl Client for EtcdClient {
                 let answer = self.kv.txn(Txn::new().and_then(puts.collect::<Vec<_>>())).await?;
                 ensure!(answer.succeeded(), "etcd refused the transaction");
             }
-            Step::Pipeline { .. } => bail!("pipelines are not measured"),
+            Step::Pipeline { .. } | Step::Queue { .. } => bail!("pipelines and queues are not measured"),
             Step::Cycle { lock } => {
                 let options = LockOptions::new().with_lease(self.lease);
                 let held = self.lock.lock(lock, Some(options)).await?;

@@ -36,6 +36,8 @@ pub(crate) const REDIS_LOADS: [(Op, usize); 8] = [
     (Op::PipelinedPut, 50),
     (Op::PipelinedGet, 50),
 ];
+/// Clients of the queue.
+pub(crate) const QUEUE_CLIENTS: usize = 50;
 /// Lower bound of the histogram; a shorter latency counts as this.
 const LEAST_NANOS: u64 = 1_000;
 /// Upper bound of the histogram; a longer latency counts as this.
@@ -59,6 +61,8 @@ pub(crate) enum Op {
     PipelinedPut,
     /// Reads, [`PIPELINE`] at a time.
     PipelinedGet,
+    /// Pushes to one list and pops from it, in turn.
+    Queue,
     /// The mix of [`day`].
     Day,
     /// Transactions that set one key.
@@ -118,6 +122,8 @@ pub(crate) enum Step<'a> {
     Transaction { keys: &'a [String], value: &'a [u8] },
     /// Write all these keys, or read them if there is no value, without waiting in between.
     Pipeline { keys: &'a [String], value: Option<&'a [u8]> },
+    /// Push a value to a list; without one, pop a value, which must exist.
+    Queue { key: &'a str, value: Option<&'a [u8]> },
     /// Take and release a lock.
     Cycle { lock: &'a str },
 }
@@ -245,6 +251,7 @@ async fn closed_loop<C: Client>(mut client: C, number: usize, op: Op, end: Insta
     let mut tally = Tally::new()?;
     let lock = key_name(if op == Op::LockDistinct { number } else { 0 });
     let mut value = vec![0; VALUE_BYTES];
+    let mut pushes = false;
     let operations = if matches!(op, Op::PipelinedPut | Op::PipelinedGet) { PIPELINE } else { 1 };
     while Instant::now() < end {
         let chosen = if op == Op::Day { day::key(&mut rng, KEYS) } else { rng.random_range(0..KEYS) };
@@ -255,6 +262,10 @@ async fn closed_loop<C: Client>(mut client: C, number: usize, op: Op, end: Insta
                 keys = (0..PIPELINE).map(|_| key_name(rng.random_range(0..KEYS))).collect();
                 rng.fill_bytes(&mut value);
                 Step::Pipeline { keys: &keys, value: (op == Op::PipelinedPut).then_some(&value) }
+            }
+            Op::Queue => {
+                pushes = !pushes;
+                Step::Queue { key: "jobs", value: pushes.then_some(&value) }
             }
             Op::Day if day::writes(&mut rng) => {
                 value.resize(day::value_bytes(chosen), 0);

@@ -91,6 +91,7 @@ async fn run(setup: &Setup) -> Result<()> {
             Mode::Kv => results.kv(&peers, &setup.clients),
             Mode::Transactions => results.transactions(&peers, setup.transaction_clients),
             Mode::RedisClients => results.redis_clients(&peers),
+            Mode::Queues => results.queues(&peers),
             Mode::Day => results.day(&peers, &setup.clients),
             Mode::Locks => results.locks(&peers, setup.lock_clients),
             Mode::Failover => results.failover(&peers),
@@ -118,6 +119,7 @@ async fn measure(setup: &Setup, mode: Mode, peer: Peer, results: &mut Results) -
             [Op::Put, Op::OneKey, Op::TwoKeys].map(|op| (op, setup.transaction_clients)).to_vec()
         }
         Mode::RedisClients => load::REDIS_LOADS.to_vec(),
+        Mode::Queues => vec![(Op::Put, load::QUEUE_CLIENTS), (Op::Queue, load::QUEUE_CLIENTS)],
         Mode::Day => setup.clients.iter().map(|clients| (Op::Day, *clients)).collect(),
         Mode::Locks => vec![(Op::LockDistinct, setup.lock_clients), (Op::LockContended, setup.lock_clients)],
         Mode::Failover => {

@@ -167,7 +167,7 @@ impl Client for NatsClient {
                     return Err(error.into());
                 }
             }
-            Step::Pipeline { .. } => bail!("pipelines are not measured"),
+            Step::Pipeline { .. } | Step::Queue { .. } => bail!("pipelines and queues are not measured"),
             Step::Transaction { .. } | Step::Cycle { .. } => bail!("NATS has no transactions and no locks"),
         }
         Ok(())

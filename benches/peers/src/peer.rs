@@ -48,6 +48,8 @@ pub(crate) enum Peer {
     RoundtableDisk,
     /// Roundtable, three nodes in memory, through their ports for Redis clients
     RoundtableRedis,
+    /// The same on disk
+    RoundtableRedisDisk,
 }
 
 impl Peer {
@@ -64,6 +66,7 @@ impl Peer {
             Self::Roundtable => "Roundtable, memory",
             Self::RoundtableDisk => "Roundtable, disk",
             Self::RoundtableRedis => "Roundtable, memory, Redis port",
+            Self::RoundtableRedisDisk => "Roundtable, disk, Redis port",
         }
     }
 
@@ -80,10 +83,14 @@ impl Peer {
             (Self::RoundtableDisk, Mode::Transactions) => {
                 "over any keys, here of two partitions, on the disk of two of three; encrypted"
             }
-            (Self::Etcd, Mode::Kv | Mode::RedisClients | Mode::Day | Mode::Failover | Mode::Idle) => {
-                "put: on the disk of two of three; get: linearizable; failover loses nothing"
-            }
-            (Self::ZooKeeper, Mode::Kv | Mode::RedisClients | Mode::Day | Mode::Failover | Mode::Idle) => {
+            (
+                Self::Etcd,
+                Mode::Kv | Mode::RedisClients | Mode::Queues | Mode::Day | Mode::Failover | Mode::Idle,
+            ) => "put: on the disk of two of three; get: linearizable; failover loses nothing",
+            (
+                Self::ZooKeeper,
+                Mode::Kv | Mode::RedisClients | Mode::Queues | Mode::Day | Mode::Failover | Mode::Idle,
+            ) => {
                 "put: setData, in kv mode, or create, on the disk of two of three; get: getData without sync, from the \
                  leader alone: may be stale after a partition (from a follower, always); failover loses \
                  nothing; unencrypted"
@@ -102,13 +109,16 @@ impl Peer {
                 "put: in the flushed append-only files of two of two; get: from the master, may be stale after a \
                  partition; failover may lose acknowledged writes; unencrypted"
             }
-            (Self::Roundtable, Mode::Kv | Mode::RedisClients | Mode::Day | Mode::Failover | Mode::Idle) => {
+            (
+                Self::Roundtable,
+                Mode::Kv | Mode::RedisClients | Mode::Queues | Mode::Day | Mode::Failover | Mode::Idle,
+            ) => {
                 "put: in the memory of two of three; get: linearizable; failover loses nothing, a crash of all loses \
                  everything; encrypted"
             }
             (
                 Self::RoundtableDisk,
-                Mode::Kv | Mode::RedisClients | Mode::Day | Mode::Failover | Mode::Idle,
+                Mode::Kv | Mode::RedisClients | Mode::Queues | Mode::Day | Mode::Failover | Mode::Idle,
             ) => "put: on the disk of two of three; get: linearizable; failover loses nothing; encrypted",
             (Self::Etcd, Mode::Locks) => {
                 "on the disk of two of three; waiters in order; a growing revision that the holder may use to fence"
@@ -119,6 +129,9 @@ impl Peer {
             (Self::RoundtableRedis, _) => {
                 "SET: in the memory of two of three; GET: linearizable; each client talks to one node, which asks the \
                  key's leader; encrypted between nodes"
+            }
+            (Self::RoundtableRedisDisk, _) => {
+                "on the disk of two of three; failover loses nothing; encrypted between nodes"
             }
             (Self::Redlock, _) => {
                 "in the memory of three of five; by clocks alone, no fencing token, no order among waiters"
@@ -135,6 +148,8 @@ impl Peer {
     /// Whether `mode` measures this store.
     pub(crate) fn does(self, mode: Mode) -> bool {
         match self {
+            _ if mode == Mode::Queues => matches!(self, Self::RedisDisk | Self::RoundtableRedisDisk),
+            Self::RoundtableRedisDisk => false,
             Self::Etcd | Self::Roundtable | Self::RoundtableDisk => mode != Mode::RedisClients,
             Self::RoundtableRedis => matches!(mode, Mode::RedisClients | Mode::Day),
             Self::ZooKeeper => matches!(mode, Mode::Kv | Mode::Locks | Mode::Failover | Mode::Idle),
@@ -155,14 +170,23 @@ impl Peer {
             | Self::Nats
             | Self::Roundtable
             | Self::RoundtableDisk
-            | Self::RoundtableRedis => 3,
+            | Self::RoundtableRedis
+            | Self::RoundtableRedisDisk => 3,
             Self::Redlock => 5,
         }
     }
 
     /// Whether it writes to disk.
     pub(crate) fn durable(self) -> bool {
-        matches!(self, Self::Etcd | Self::ZooKeeper | Self::Nats | Self::RedisDisk | Self::RoundtableDisk)
+        matches!(
+            self,
+            Self::Etcd
+                | Self::ZooKeeper
+                | Self::Nats
+                | Self::RedisDisk
+                | Self::RoundtableDisk
+                | Self::RoundtableRedisDisk
+        )
     }
 
     /// Starts new servers. With `strace`, their fsyncs are counted, which slows them down.
@@ -177,7 +201,9 @@ impl Peer {
             Self::RedisDisk => Running::Redis(redis(Durability::Flushed, Connections::Own).await?),
             Self::Redlock => Running::Redlock(Redlock::start(setup, strace).await?),
             Self::Roundtable => Running::Roundtable(Roundtable::start(setup, false, strace).await?),
-            Self::RoundtableRedis => Running::Roundtable(Roundtable::start_for_redis(setup).await?),
+            Self::RoundtableRedis | Self::RoundtableRedisDisk => {
+                Running::Roundtable(Roundtable::start_for_redis(setup, self.durable()).await?)
+            }
             Self::RoundtableDisk => Running::Roundtable(Roundtable::start(setup, true, strace).await?),
         })
     }

@@ -256,6 +256,17 @@ impl OwnClient {
         Ok(clients)
     }
 
+    async fn write(&mut self, key: &str, words: &[&[u8]]) -> Result<()> {
+        command(&mut self.out, words);
+        if self.waits {
+            command(&mut self.out, &[b"WAIT", b"1", WAIT_MILLIS.as_bytes()]);
+        }
+        let connection = &mut self.connections[self.slots.master_of(key)];
+        connection.send(&self.out).await?;
+        found(connection.reply().await?)?;
+        if self.waits { acknowledged(connection.reply().await?) } else { Ok(()) }
+    }
+
     /// Sends each master its commands in one packet, with one `WAIT` for all writes, and then reads all replies.
     async fn pipeline(&mut self, keys: &[String], value: Option<&[u8]>) -> Result<()> {
         let waits = self.waits && value.is_some();
@@ -313,16 +324,11 @@ impl Client for OwnClient {
     async fn step(&mut self, step: Step<'_>) -> Result<()> {
         self.out.clear();
         match step {
-            Step::Put { key, value } => {
-                command(&mut self.out, &[b"SET", key.as_bytes(), value]);
-                if self.waits {
-                    command(&mut self.out, &[b"WAIT", b"1", WAIT_MILLIS.as_bytes()]);
-                }
-                let connection = &mut self.connections[self.slots.master_of(key)];
-                connection.send(&self.out).await?;
-                connection.reply().await?.ok()?;
-                if self.waits { acknowledged(connection.reply().await?) } else { Ok(()) }
+            Step::Put { key, value } => self.write(key, &[b"SET", key.as_bytes(), value]).await,
+            Step::Queue { key, value: Some(value) } => {
+                self.write(key, &[b"LPUSH", key.as_bytes(), value]).await
             }
+            Step::Queue { key, value: None } => self.write(key, &[b"RPOP", key.as_bytes()]).await,
             Step::Pipeline { keys, value } => self.pipeline(keys, value).await,
             Step::Get { key } => {
                 command(&mut self.out, &[b"GET", key.as_bytes()]);
@@ -459,7 +465,9 @@ impl Client for SharedClient {
                 Ok(())
             }
             Step::Get { key } => found(self.call(key, &[b"GET", key.as_bytes()], false).await?),
-            Step::Transaction { .. } | Step::Pipeline { .. } => bail!("this needs a connection of its own"),
+            Step::Transaction { .. } | Step::Pipeline { .. } | Step::Queue { .. } => {
+                bail!("this needs a connection of its own")
+            }
             Step::Cycle { .. } => bail!("Redis Cluster has no locks; see Redlock"),
         }
     }

@@ -114,9 +114,9 @@ impl Roundtable {
         Self::start_with(setup, shape, durable, Vec::new(), strace).await
     }
 
-    pub(crate) async fn start_for_redis(setup: &Setup) -> Result<Self> {
+    pub(crate) async fn start_for_redis(setup: &Setup, durable: bool) -> Result<Self> {
         let shape = Shape::default();
-        Self::start_with(setup, shape, false, free_ports(shape.nodes)?, None).await
+        Self::start_with(setup, shape, durable, free_ports(shape.nodes)?, None).await
     }
 
     async fn start_with(
@@ -183,7 +183,9 @@ impl Roundtable {
             return measure(&mut self.servers, clients, task).await;
         }
         let (op, keys) = match task.op {
-            Op::PipelinedPut | Op::PipelinedGet => bail!("only Redis clients send pipelines"),
+            Op::PipelinedPut | Op::PipelinedGet | Op::Queue => {
+                bail!("only Redis clients have pipelines and queues")
+            }
             Op::Day => ("day", self.shape.keys),
             Op::Put => ("put", self.shape.keys),
             Op::Get => ("get", self.shape.keys),
@@ -279,7 +281,9 @@ impl Client for Cli {
                 command.args(["put", key]).arg(String::from_utf8_lossy(value).as_ref())
             }
             Step::Get { key } => command.args(["get", key]),
-            Step::Transaction { .. } | Step::Pipeline { .. } | Step::Cycle { .. } => bail!("only keys"),
+            Step::Transaction { .. } | Step::Pipeline { .. } | Step::Queue { .. } | Step::Cycle { .. } => {
+                bail!("only keys")
+            }
         };
         let answer = tokio::process::Command::from(command).kill_on_drop(true).output().await?;
         ensure!(answer.status.code() != Some(NOT_FOUND), Missing);

@@ -100,6 +100,8 @@ pub(crate) enum Mode {
     Transactions,
     /// `SET` and `GET` by Redis clients, with 1, 50 and 500 connections and in pipelines.
     RedisClients,
+    /// Pushes to a list and pops from it by Redis clients, on disk
+    Queues,
     /// A mixed day: 90 % gets, popular keys, values of 16 B to 64 KiB.
     Day,
     /// Acquiring and releasing locks.
@@ -157,7 +159,9 @@ impl Setup {
     pub(crate) fn rounds(&self, mode: Mode) -> u32 {
         match mode {
             _ if self.quick => 1,
-            Mode::Kv | Mode::Transactions | Mode::RedisClients | Mode::Day | Mode::Locks => self.rounds,
+            Mode::Kv | Mode::Transactions | Mode::RedisClients | Mode::Queues | Mode::Day | Mode::Locks => {
+                self.rounds
+            }
             Mode::Failover => self.kills,
             Mode::Idle => 1,
         }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use crate::failover::Outage;
-use crate::load::{Op, PIPELINE, REDIS_LOADS, Sample};
+use crate::load::{Op, PIPELINE, QUEUE_CLIENTS, REDIS_LOADS, Sample};
 use crate::peer::{Idle, Peer};
 use crate::setup::Mode;
 
@@ -108,6 +108,23 @@ impl Results {
             (format!("{clients}, {at_once} {command} at a time"), op, clients)
         });
         self.beside_redis(peers, loads)
+    }
+
+    /// The table of the queue.
+    pub(crate) fn queues(&self, peers: &[Peer]) -> String {
+        let mut table = "| | `SET`/s | pushes and pops/s | of the `SET`s |\n|---|---|---|---|\n".to_owned();
+        for peer in peers {
+            let [sets, jobs] = [Op::Put, Op::Queue].map(|op| self.rate(*peer, op, QUEUE_CLIENTS));
+            let _ = writeln!(
+                table,
+                "| {} | {} | {} | {:.2} |",
+                peer.label(),
+                thousands(sets),
+                thousands(jobs),
+                jobs / sets
+            );
+        }
+        table
     }
 
     /// The table of the mixed day.

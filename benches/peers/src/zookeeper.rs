@@ -220,7 +220,7 @@ impl Client for ZooKeeperClient {
                 ensure!(data != Err(Error::NoNode), Missing);
                 data?;
             }
-            (Step::Transaction { .. } | Step::Pipeline { .. }, _) => {
+            (Step::Transaction { .. } | Step::Pipeline { .. } | Step::Queue { .. }, _) => {
                 bail!("transactions and pipelines are not measured")
             }
             (Step::Cycle { lock }, _) => {
