@@ -8,14 +8,15 @@ use super::entry::{entry_json, not_found, readable};
 use super::exit::Failure;
 use super::input::Key;
 use super::render::{Output, note, printable, write_line};
-use crate::client::Kind;
+use crate::report::json::kind_of;
+use crate::state_machine::logged::Kind;
 
 /// Print a key's value
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Writes the value's bytes as they are; a line end follows only on a terminal. \
 With --format json: value, encoding (utf8 or base64), version and time to live. \
-A hash of a Redis client is printed as a JSON object. \
+A collection of a Redis client is printed as JSON, up to 1 MiB of it. \
 Exit code 3: no such key.")]
 pub(super) struct Get {
     /// The key
@@ -36,8 +37,8 @@ impl Command for Get {
         if output.json() {
             write_line(&entry_json(&key, &entry).to_string())?;
         } else {
-            if entry.kind != Kind::String {
-                note(&format!("`{}` is a {} of a Redis client", printable(&key), entry.kind.name()));
+            if kind_of(&entry) != Kind::String {
+                note(&format!("`{}` is a {} of a Redis client", printable(&key), kind_of(&entry).name()));
             }
             output.raw(&readable(&entry))?;
         }

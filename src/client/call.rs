@@ -418,7 +418,12 @@ impl<'a, R: Rpc> Call<'a, R> {
             Ok(Response::Exported { node, export: name }) if export => {
                 Next::Done(Outcome::Exported { node, export: name })
             }
-            Ok(Response::Answer { answer, .. }) if !write && !export => Next::Done(Outcome::Answer(answer)),
+            Ok(Response::Answer { answer, .. }) if !write && !export => {
+                match answer.unreadable().filter(|_| !self.client.takes_envelopes) {
+                    Some(why) => Next::Fail(Error::Refused(why)),
+                    None => Next::Done(Outcome::Answer(answer)),
+                }
+            }
             Ok(Response::Unchanged) if matches!(self.action, Action::Wait(_) | Action::WaitAt { .. }) => {
                 // The leader works; ask again until the deadline.
                 self.was_answered = true;

@@ -10,6 +10,7 @@
 mod access;
 pub(crate) mod backup;
 mod call;
+mod elements;
 mod error;
 mod glance;
 mod list;
@@ -58,7 +59,7 @@ pub use upgrade::{NodeProgram, UpgradeError, UpgradeStatus};
 pub use watch::{Changes, KeyChange};
 
 use crate::id::{NodeId, PartitionId, SessionId, SwarmId, Version};
-use crate::state_machine::{Answer, Key, Operation, Query, Reply, Watch};
+use crate::state_machine::{Answer, Operation, Query, Reply, Watch};
 
 use crate::time::Timestamp;
 use crate::wire::{
@@ -91,6 +92,8 @@ pub struct Client<R> {
     turn: u32,
     /// Those of the Redis or HTTP client that this one works for.
     rights: Rights,
+    /// Its caller knows that an entry may be an envelope.
+    takes_envelopes: bool,
 }
 
 struct Shared<R> {
@@ -122,6 +125,7 @@ impl<R: Rpc> Client<R> {
             consistency: Consistency::default(),
             turn: 0,
             rights: Rights::Member,
+            takes_envelopes: false,
         }
     }
 
@@ -149,14 +153,10 @@ impl<R: Rpc> Client<R> {
     /// Reads a key; `None` if it is absent.
     ///
     /// # Errors
-    /// If no answer came before the deadline.
+    /// If no answer came before the deadline. [`Error::Refused`] if it holds what only Redis clients can read: a list, a
+    /// set, a sorted set, a stream, or a hash of more than 1 MiB. Scans and watches end at such a key with that error.
     pub async fn get(&self, key: impl Into<Vec<u8>>) -> Result<Option<Entry>, Error> {
-        self.get_in(Key::from(key)).await
-    }
-
-    /// [`Client::get`] for any database.
-    pub(crate) async fn get_in(&self, key: Key) -> Result<Option<Entry>, Error> {
-        let query = if key.is_plain() { Query::Get { key: key.name } } else { Query::GetIn { key } };
+        let query = Query::Get { key: key.into() };
         query.check()?;
         Call::new(self, Action::Ask { query }).run().await?.entry()
     }

@@ -450,6 +450,11 @@ impl Responder {
         &self.link.rights
     }
 
+    /// The level of the caller's link.
+    pub(crate) fn level(&self) -> Level {
+        self.link.peer.level
+    }
+
     /// The caller; `None`: its link has ended, perhaps because it was shut out.
     pub fn caller(&self) -> Option<NodeId> {
         let is_out = self.link.refuses_requests.load(Ordering::Relaxed) || lock(&self.link.pending).closed;

@@ -68,14 +68,14 @@ fn kind(request: &Request) -> Option<RequestKind> {
             {
                 RequestKind::Delete
             }
-            Target::Key { .. } | Target::Part(..) => RequestKind::Put,
+            Target::Key { .. } | Target::Collection(..) | Target::Part(..) => RequestKind::Put,
             Target::Lock(_) => RequestKind::Lock,
             Target::Held(_) | Target::Imported(_) | Target::Dataset { .. } | Target::Records => {
                 RequestKind::Other
             }
         },
         Request::Read { query, .. } => match query {
-            Query::Get { .. } | Query::GetIn { .. } => RequestKind::Get,
+            Query::Get { .. } | Query::GetIn { .. } | Query::Try { .. } => RequestKind::Get,
             Query::Scan { .. } | Query::Names { .. } | Query::Locks { .. } | Query::Datasets { .. } => {
                 RequestKind::List
             }

@@ -91,7 +91,10 @@ pub(super) enum Respond {
 impl Respond {
     pub(super) fn send(self, response: Response) {
         match self {
-            Self::There(responder) => responder.send(encode(&response)),
+            Self::There(responder) => {
+                let response = response.at(responder.level());
+                responder.send(encode(&response));
+            }
             // The caller may have given up.
             Self::Here(caller) => drop(caller.send(response)),
             Self::RenewalBatch(others, at) => others.put(at, response.into()),

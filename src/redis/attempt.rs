@@ -8,8 +8,9 @@ use tokio::sync::mpsc;
 
 use super::scripts::Engine;
 use super::store::{Failure, Store};
-use super::transaction::{Effects, Question, Read, Transaction, Unfinished};
+use super::transaction::{Effects, Question, Read, Transaction, Unfinished, learn};
 use crate::client::{Error, MAX_TURNS, Retry, TransactionError};
+use crate::state_machine::logged::Change;
 use crate::state_machine::{Condition, Key};
 use crate::wire::Rpc;
 
@@ -82,7 +83,12 @@ impl<R: Rpc> Store<'_, R> {
     async fn attempt(&self, transaction: &Arc<Transaction>, retry: &Retry<R>) -> Result<Attempt, Failure> {
         let before = self.memory.bytes();
         let attempt = match self.attempt_without_reading(transaction, retry).await {
-            Ok(None) => self.read_and_commit(transaction, retry).await,
+            Ok(None) => match self.read_and_commit(transaction, retry).await {
+                Err(Failure::Changed(key)) => {
+                    Ok(Attempt::Met { keys: vec![key.clone()], changed: Some(key) })
+                }
+                attempt => attempt,
+            },
             Ok(Some(attempt)) => Ok(attempt),
             Err(failure) => Err(failure),
         };
@@ -99,6 +105,10 @@ impl<R: Rpc> Store<'_, R> {
         retry: &Retry<R>,
     ) -> Result<Option<Attempt>, Failure> {
         let Some(changes) = transaction.operations() else { return Ok(None) };
+        let has_edits = changes.values().any(|change| matches!(change, Change::Edit { .. }));
+        if has_edits && self.is_older() {
+            return Ok(None);
+        }
         let keys = changes.keys().take(MAX_TURNS).map(|key| key.name.clone()).collect();
         match retry.client().try_commit(&[], &Vec::from_iter(changes)).await {
             Ok(results) => {
@@ -108,6 +118,12 @@ impl<R: Rpc> Store<'_, R> {
             Err(TransactionError::Contended) => Ok(Some(Attempt::Met { keys, changed: None })),
             // That command answers an error, and the others run.
             Err(TransactionError::Store(Error::NotAnInteger)) => Ok(None),
+            Err(TransactionError::Store(error @ (Error::Refused(_) | Error::Limit(_)))) if has_edits => {
+                if error.is_unfinished() {
+                    self.note_older();
+                }
+                Ok(None)
+            }
             Err(error) => Err(error.into()),
         }
     }
@@ -155,7 +171,10 @@ impl<R: Rpc> Store<'_, R> {
             match self.run_commands(transaction, read).await? {
                 Ok(effects) if effects.is_late && late_runs < MAX_LATE_RUNS => late_runs += 1,
                 Ok(effects) => return Ok(effects),
-                Err(Unfinished::Missing(keys)) => read.extend(self.read_all(keys).await?),
+                Err(Unfinished::Missing(keys, steps)) => {
+                    read.extend(self.read_all(keys).await?);
+                    learn(read, self.try_all(steps).await?);
+                }
                 Err(Unfinished::TooMuch | Unfinished::TooLong) => {
                     let why = "the commands of this transaction read and write too much: nothing was changed";
                     return Err(Error::Refused(why.to_owned()).into());
@@ -198,6 +217,7 @@ impl<R: Rpc> Store<'_, R> {
         while let Some(question) = questions.recv().await {
             match question {
                 Question::Keys(keys, answer) => drop(answer.try_send(self.read_all(keys).await?)),
+                Question::Steps(steps, answer) => drop(answer.try_send(self.try_all(steps).await?)),
                 Question::Swarm(question, answer) => {
                     let before = self.memory.bytes();
                     drop(answer.try_send(self.ask_everything(question).await?));

@@ -9,6 +9,7 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::blocking::Blocks;
 use super::budget::{Share, no_memory};
 use super::commands;
 use super::lock::{self, LockCommand};
@@ -17,6 +18,7 @@ use super::reply::{Protocol, Reply};
 use super::request::{MAX_COMMAND_BYTES, Next, Parser};
 use super::session::Session;
 use super::store::Store;
+use super::update::Update;
 use crate::client::{Bearer, ClaimTerms, Client};
 use crate::time::{Clock, Timestamp};
 use crate::wire::Rpc;
@@ -54,14 +56,20 @@ struct Batch {
     plans: Vec<Plan>,
     /// The protocol of each answer: a client may change it within a pipeline.
     protocols: Vec<Protocol>,
-    /// A lock that the client waits for, after all of these are answered.
-    wait: Option<ClaimTerms>,
+    /// What the client waits for, after all of these are answered.
+    wait: Option<Wait>,
     /// Memory of the answers that are known.
     known_bytes: usize,
     /// The command after these waits for memory.
     needs_memory: bool,
     /// The command after these must know whether the swarm has databases.
     needs_databases: bool,
+}
+
+#[derive(Debug)]
+enum Wait {
+    Lock(ClaimTerms),
+    Elements(Update, Blocks),
 }
 
 /// Makes batches of what a client sends.
@@ -143,9 +151,10 @@ pub(super) async fn serve<R: Rpc>(
                 () = async { sleep(patience.unwrap_or_default()).await }, if patience.is_some() => return Ok(()),
             }
         }
-        if let Some(terms) = wait {
+        if let Some(wait) = wait {
+            let store = Store::new(&client, &session.shared);
             let reply = tokio::select! {
-                reply = lock::wait(&client, terms, &mut input.reader, &mut input.bytes, &stop) => reply?,
+                reply = Box::pin(wait.run(&store, &mut input, &stop)) => reply?,
                 () = Bearer::revoked(session.bearer.clone()) => break,
             };
             let mut output = Vec::new();
@@ -155,6 +164,27 @@ pub(super) async fn serve<R: Rpc>(
         }
     }
     writer.shutdown().await
+}
+
+impl Wait {
+    /// `Err`: the client has left, or the server stops.
+    async fn run<R: Rpc>(
+        self,
+        store: &Store<'_, R>,
+        input: &mut Input<impl AsyncRead + Unpin>,
+        stop: &CancellationToken,
+    ) -> io::Result<Reply> {
+        let left = input.left();
+        match self {
+            Self::Lock(terms) => lock::wait(&store.client, terms, left, stop).await,
+            Self::Elements(update, blocks) => {
+                let gone = async {
+                    stop.run_until_cancelled(left).await.unwrap_or(io::ErrorKind::Interrupted.into())
+                };
+                store.block(update, blocks, gone).await
+            }
+        }
+    }
 }
 
 /// Runs the commands of a batch, and writes their answers.
@@ -207,6 +237,18 @@ impl<S: AsyncRead + Unpin> Input<S> {
         self.memory.resize(self.memory.bytes().max(needed));
         self.ended = self.reader.read_buf(&mut (&mut self.bytes).limit(space)).await? == 0;
         Ok(())
+    }
+
+    /// Reads what a client sends while it waits, until it has left.
+    async fn left(&mut self) -> io::Error {
+        while self.ended || self.bytes.len() < READ_BYTES || self.may_read_ahead() {
+            match self.read(0).await {
+                Ok(()) if self.ended => return io::ErrorKind::UnexpectedEof.into(),
+                Ok(()) => {}
+                Err(error) => return error,
+            }
+        }
+        std::future::pending().await
     }
 
     fn may_read_ahead(&self) -> bool {
@@ -276,7 +318,7 @@ impl Commands {
             && !matches!(batch.plans.last(), Some(Plan::Scripts(_)))
         {
             let first = self.first.take().map(|words| Ok(Next::Command(words)));
-            let plan = match first.unwrap_or_else(|| self.parser.next(input, session.is_trusted())) {
+            let mut plan = match first.unwrap_or_else(|| self.parser.next(input, session.is_trusted())) {
                 Ok(Next::Incomplete) => break,
                 Ok(Next::NeedsMemory) => {
                     batch.needs_memory = true;
@@ -306,9 +348,17 @@ impl Commands {
             if let Plan::Lock(LockCommand::Take(terms)) = &plan
                 && !terms.wait.is_zero()
             {
-                batch.wait = Some(terms.clone());
+                batch.wait = Some(Wait::Lock(terms.clone()));
                 break;
             }
+            let blocks = if let Plan::Update(update) = &mut plan { update.take_blocks() } else { None };
+            let plan = match (plan, blocks) {
+                (Plan::Update(update), Some(blocks)) => {
+                    batch.wait = Some(Wait::Elements(update, blocks));
+                    break;
+                }
+                (plan, _) => plan,
+            };
             batch.known_bytes += plan.answer_bytes();
             batch.plans.push(plan);
             batch.protocols.push(session.protocol);

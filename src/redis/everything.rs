@@ -23,9 +23,8 @@ use crate::id::{NodeId, PartitionId};
 use crate::level::Level;
 use crate::report::layout::Layout;
 use crate::report::location::KeyLocation;
-use crate::state_machine::{
-    Answer, Database, DatabaseSize, KeyBytes, Kind, MAX_SCAN_ENTRIES, Operation, Query,
-};
+use crate::state_machine::logged::Kind;
+use crate::state_machine::{Answer, Database, DatabaseSize, KeyBytes, MAX_SCAN_ENTRIES, Operation, Query};
 use crate::wire::{ChannelMessage, NodeStatus, Rpc};
 
 /// Partitions that one command asks at the same time.
@@ -187,7 +186,6 @@ impl<R: Rpc> Store<'_, R> {
         limit: u32,
         kind: Option<Kind>,
     ) -> Result<Page, Error> {
-        let kind = kind.map(Into::into);
         let query = match database {
             Database::FIRST => Query::Keys { from, limit, kind },
             database => Query::KeysIn { database, from, limit, kind },

@@ -11,8 +11,6 @@
 use std::time::Duration;
 use std::{fmt, io};
 
-use bytes::BytesMut;
-use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio_util::sync::CancellationToken;
 
 use super::reply::Reply;
@@ -22,8 +20,6 @@ use crate::wire::Rpc;
 
 /// The longest that a client can wait for a lock.
 pub(super) const MAX_WAIT: Duration = Duration::from_secs(60 * 60);
-/// What a client may send before its lock is granted. The rest waits in the network.
-const MAX_AHEAD_BYTES: usize = 64 * 1024;
 
 /// What to do with a lock.
 #[derive(Debug, Clone)]
@@ -68,26 +64,13 @@ fn try_again(why: impl fmt::Display) -> Reply {
 pub(super) async fn wait<R: Rpc>(
     client: &Client<R>,
     terms: ClaimTerms,
-    stream: &mut (impl AsyncRead + Unpin),
-    input: &mut BytesMut,
+    left: impl Future<Output = io::Error>,
     stop: &CancellationToken,
 ) -> io::Result<Reply> {
     tokio::select! {
         biased;
         reply = take(client, terms) => Ok(reply),
         () = stop.cancelled() => Ok(try_again("the server stops")),
-        error = left(stream, input) => Err(error),
+        error = left => Err(error),
     }
-}
-
-/// Reads what a client sends, until it has left.
-async fn left(stream: &mut (impl AsyncRead + Unpin), input: &mut BytesMut) -> io::Error {
-    while input.len() < MAX_AHEAD_BYTES {
-        match stream.read_buf(input).await {
-            Ok(0) => return io::ErrorKind::UnexpectedEof.into(),
-            Ok(_) => {}
-            Err(error) => return error,
-        }
-    }
-    std::future::pending().await
 }

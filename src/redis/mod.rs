@@ -32,6 +32,7 @@
 //! ```
 
 mod attempt;
+mod blocking;
 mod budget;
 #[cfg(test)]
 mod channel_tests;
@@ -42,6 +43,7 @@ mod connection;
 #[cfg(test)]
 mod database_tests;
 mod databases;
+mod elements;
 mod everything;
 mod glob;
 mod lines;
@@ -60,6 +62,7 @@ mod request;
 mod scripts;
 mod sentinel;
 mod session;
+mod slot;
 mod store;
 #[cfg(test)]
 mod tests;

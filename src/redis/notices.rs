@@ -20,7 +20,7 @@ use super::channels::{Channels, nobody};
 use crate::client::{Client, PartitionRef};
 use crate::id::PartitionId;
 use crate::state_machine::logged::Kind;
-use crate::state_machine::{Key, KeyEvent, Watch};
+use crate::state_machine::{Key, KeyEvent, Verb, Watch};
 use crate::wire::{ChannelMessage, Rpc};
 
 /// The names of all channels for events begin so.
@@ -70,6 +70,20 @@ fn named(event: KeyEvent) -> (&'static str, char) {
     match event {
         KeyEvent::Set(Kind::String) => ("set", '$'),
         KeyEvent::Set(Kind::Hash) => ("hset", 'h'),
+        KeyEvent::Set(kind) => named(KeyEvent::Edited(kind, Verb::Add)),
+        KeyEvent::Edited(kind, verb) => {
+            // By verb.
+            let (names, class) = match kind {
+                Kind::List => (["rpush", "lpush", "linsert", "lset", "lpop", "rpop", "lrem", "ltrim"], 'l'),
+                Kind::Set => (["sadd", "sadd", "sadd", "sadd", "spop", "spop", "srem", "srem"], 's'),
+                Kind::SortedSet => {
+                    (["zadd", "zadd", "zadd", "zincr", "zpopmin", "zpopmax", "zrem", "zrem"], 'z')
+                }
+                Kind::Stream => (["xadd", "xadd", "xadd", "xsetid", "xdel", "xdel", "xdel", "xtrim"], 't'),
+                Kind::String | Kind::Hash => return named(KeyEvent::Set(kind)),
+            };
+            (names[verb as usize], class)
+        }
         KeyEvent::Incremented => ("incrby", '$'),
         KeyEvent::Expire => ("expire", 'g'),
         KeyEvent::Persist => ("persist", 'g'),

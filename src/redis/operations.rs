@@ -6,9 +6,12 @@ use std::collections::BTreeMap;
 
 use super::plan::Plan;
 use super::reply::Reply;
+use super::slot::Slot;
 use super::transaction::Transaction;
-use super::update::{Slot, Update};
-use crate::state_machine::{Change, Key};
+use super::update::Update;
+use crate::state_machine::Key;
+use crate::state_machine::collection::Returned;
+use crate::state_machine::logged::Change;
 
 impl Transaction {
     /// The change of each key. `None`: the commands must run over what was read, or lose nothing by that.
@@ -40,7 +43,10 @@ impl Transaction {
     pub(super) fn answers_to(&self, results: &BTreeMap<Key, i64>) -> Vec<Reply> {
         let answer = |update: &Update| match operation(update) {
             // For a delete, the number of keys that it has found.
-            Some((key, _)) => results.get(key).copied().map_or(Reply::Nil, Reply::Integer),
+            Some((key, _)) => match (results.get(key).copied(), update.single()) {
+                (number, Some(single)) => (single.answer)(Returned { number, strings: Vec::new() }),
+                (number, None) => number.map_or(Reply::Nil, Reply::Integer),
+            },
             None => unread(update).0,
         };
         let answers = self.steps.iter().map(|step| match &**step {
@@ -55,8 +61,7 @@ impl Transaction {
 
 /// The change that does what a command does, and whose result is its answer.
 fn operation(update: &Update) -> Option<(&Key, Change)> {
-    let change =
-        update.shortcut().filter(|it| matches!(it, Change::Delete { .. } | Change::Increment { .. }))?;
+    let change = update.shortcut().filter(|change| change.has_result())?;
     Some((update.keys().first()?, change.clone()))
 }
 

@@ -23,7 +23,7 @@ use super::plan::Plan;
 use super::reply::Reply;
 use super::store::{Failure, Store};
 use super::transaction::{Effects, Transaction};
-use crate::client::{Error, Retry, TransactionError};
+use crate::client::{Error, TransactionError};
 use crate::wire::Rpc;
 
 /// Fewer commands than this are faster one by one. A group that has failed is cut into this many.
@@ -32,6 +32,8 @@ const MIN_GROUP: usize = 4;
 const LINE: &[u8] = b"\0pipelines";
 /// So many pipelines of a server write without waiting for each other, unless they meet.
 const MAX_ALONE: usize = 4;
+/// Attempts of pipelines together, before each runs by itself.
+const MAX_ATTEMPTS: usize = 4;
 /// Longest wait for a turn: most of the deadline must be left for the commands.
 const MAX_TURN_WAIT: Duration = Duration::from_millis(500);
 /// After a partition has failed them, pipelines run apart for this long: many of them don't need it.
@@ -138,19 +140,29 @@ impl<R: Rpc> Store<'_, R> {
 
     async fn lead_pipelines(&self, first: First, own: &Arc<Transaction>) -> Result<Option<Effects>, Failure> {
         let (before, mut retry) = (self.memory.bytes(), self.retry()?);
-        let turn = self.wait_for_turn(&mut retry).await;
+        let mut has_turn = self.client.is_contended(LINE) && self.in_time(retry.begin(LINE)).await;
         let joined = first.join(own, self.client.rights());
-        let mut result = self.attempt_in_turn(&joined.all, &retry).await;
-        if matches!(result, Err(Failure::Swarm(TransactionError::Contended))) {
-            self.client.note_contended(LINE);
-            if !turn && self.wait_for_turn(&mut retry).await {
-                result = self.attempt_in_turn(&joined.all, &retry).await;
+        let mut attempts = 0;
+        let result = loop {
+            let result = self.attempt_in_turn(&joined.all, &retry).await;
+            attempts += 1;
+            match &result {
+                Err(Failure::Swarm(TransactionError::Contended)) if attempts < MAX_ATTEMPTS => {
+                    has_turn = self.in_time(retry.wait([LINE])).await;
+                    if has_turn {
+                        continue;
+                    }
+                }
+                // Other clients keep changing their keys.
+                Err(Failure::Swarm(TransactionError::Contended)) => self.keep_apart(APART / 10),
+                Err(failure) if failure.is_of_the_swarm() => self.keep_apart(APART),
+                // Without turns, the next ones would meet again.
+                Ok(_) if has_turn && !joined.is_alone() => self.client.note_contended(LINE),
+                _ => {}
             }
-        }
+            break result;
+        };
         drop((retry, first));
-        if result.as_ref().is_err_and(Failure::is_of_the_swarm) {
-            self.keep_apart();
-        }
         match result {
             Err(failure)
                 if !joined.is_alone()
@@ -165,21 +177,17 @@ impl<R: Rpc> Store<'_, R> {
         }
     }
 
-    /// Waits for the server's turn, if pipelines have met lately. Returns whether it did.
-    async fn wait_for_turn(&self, retry: &mut Retry<R>) -> bool {
-        if !self.client.is_contended(LINE) {
-            return false;
-        }
-        // The partition of the turn may have no quorum, or another server may have gone in its turn.
-        let has_turn = matches!(timeout(MAX_TURN_WAIT, retry.begin(LINE)).await, Ok(Ok(())));
+    /// Whether the server gets its turn soon. The turn's partition may have no quorum, or another server may have gone.
+    async fn in_time(&self, turn: impl Future<Output = Result<(), TransactionError>>) -> bool {
+        let has_turn = matches!(timeout(MAX_TURN_WAIT, turn).await, Ok(Ok(())));
         if !has_turn {
-            self.keep_apart();
+            self.keep_apart(APART);
         }
         has_turn
     }
 
-    fn keep_apart(&self) {
-        self.shared.pipelines.apart_until.store((self.client.now() + APART).as_micros(), Ordering::Relaxed);
+    fn keep_apart(&self, time: Duration) {
+        self.shared.pipelines.apart_until.store((self.client.now() + time).as_micros(), Ordering::Relaxed);
     }
 }
 

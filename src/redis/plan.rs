@@ -8,9 +8,11 @@ use super::lock::LockCommand;
 use super::reply::Reply;
 use super::scripts::{Invocation, ScriptCommand};
 use super::sentinel::Sentinel;
+use super::slot::Slot;
 use super::transaction::{HasRun, Transaction, Watched};
 use super::update::Update;
-use crate::state_machine::{Database, Key, Kind};
+use crate::state_machine::logged::Kind;
+use crate::state_machine::{Database, Key};
 use crate::wire::ChannelMessage;
 
 /// What is to be done for a command.
@@ -80,17 +82,14 @@ pub(super) enum Everything {
 
 impl Plan {
     /// A plan for one key.
-    pub(super) fn one(
-        key: Key,
-        run: impl Fn(&mut super::update::Slot) -> Reply + Send + Sync + 'static,
-    ) -> Self {
+    pub(super) fn one(key: Key, run: impl Fn(&mut Slot) -> Reply + Send + Sync + 'static) -> Self {
         Self::Update(Update::one(key, run))
     }
 
     /// A plan for one key whose value must be of a certain kind.
     pub(super) fn typed(
         key: Key,
-        run: impl Fn(&mut super::update::Slot) -> Result<Reply, Reply> + Send + Sync + 'static,
+        run: impl Fn(&mut Slot) -> Result<Reply, Reply> + Send + Sync + 'static,
     ) -> Self {
         Self::Update(Update::typed(key, run))
     }
@@ -98,7 +97,7 @@ impl Plan {
     /// A plan that only reads one key.
     pub(super) fn read(
         key: Key,
-        run: impl Fn(&super::update::Slot) -> Result<Reply, Reply> + Send + Sync + 'static,
+        run: impl Fn(&Slot) -> Result<Reply, Reply> + Send + Sync + 'static,
     ) -> Self {
         Self::Update(Update::read(key, run))
     }

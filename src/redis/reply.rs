@@ -27,6 +27,11 @@ pub(super) enum Reply {
     Map(Vec<(Reply, Reply)>),
     /// An array of pairs; in the old protocol one array of all.
     Pairs(Vec<(Reply, Reply)>),
+    /// A map; in the old protocol an array of pairs.
+    Keyed(Vec<(Reply, Reply)>),
+    Set(Vec<Reply>),
+    /// A floating-point number as text.
+    Double(String),
     /// Not an answer: a message, or one of those about subscriptions.
     Push(Vec<Reply>),
     /// The answers of a command that has several.
@@ -43,10 +48,7 @@ pub(super) enum Reply {
 pub(super) enum ScriptReply {
     Status(String),
     Boolean(bool),
-    /// A floating-point number as text.
-    Double(String),
     BigNumber(String),
-    Set(Vec<Reply>),
     /// Text with the three letters of its format.
     Verbatim(String, Vec<u8>),
 }
@@ -81,18 +83,17 @@ impl Reply {
         let all = |replies: &[Self]| replies.iter().map(Self::memory).sum();
         size_of::<Self>()
             + match self {
-                Self::Error(text) | Self::Text(text) => text.len(),
+                Self::Error(text) | Self::Text(text) | Self::Double(text) => text.len(),
                 Self::Bulk(bytes) => ALLOCATION_BYTES + bytes.len(),
-                Self::Array(replies) | Self::Push(replies) | Self::Several(replies) => all(replies),
-                Self::Map(entries) | Self::Pairs(entries) => {
+                Self::Array(replies) | Self::Set(replies) | Self::Push(replies) | Self::Several(replies) => {
+                    all(replies)
+                }
+                Self::Map(entries) | Self::Pairs(entries) | Self::Keyed(entries) => {
                     entries.iter().map(|(key, value)| key.memory() + value.memory()).sum()
                 }
                 Self::Script(reply) => match &**reply {
-                    ScriptReply::Status(text) | ScriptReply::Double(text) | ScriptReply::BigNumber(text) => {
-                        text.len()
-                    }
+                    ScriptReply::Status(text) | ScriptReply::BigNumber(text) => text.len(),
                     ScriptReply::Verbatim(_, text) => text.len(),
-                    ScriptReply::Set(replies) => all(replies),
                     ScriptReply::Boolean(_) => 0,
                 },
                 Self::Status(_) | Self::Integer(_) | Self::Nil | Self::NilArray => 0,
@@ -110,21 +111,27 @@ impl Reply {
             Self::Nil | Self::NilArray if is_new => out.extend(b"_\r\n"),
             Self::NilArray => out.extend(b"*-1\r\n"),
             Self::Nil => out.extend(b"$-1\r\n"),
-            Self::Array(items) | Self::Push(items) => {
-                let kind = if is_new && matches!(self, Self::Push(_)) { b'>' } else { b'*' };
+            Self::Double(number) if is_new => line(out, b',', number),
+            Self::Double(number) => string(out, b'$', &[number.as_bytes()]),
+            Self::Array(items) | Self::Push(items) | Self::Set(items) => {
+                let kind = match self {
+                    Self::Push(_) if is_new => b'>',
+                    Self::Set(_) if is_new => b'~',
+                    _ => b'*',
+                };
                 line(out, kind, &items.len().to_string());
                 for item in items {
                     item.encode(protocol, out);
                 }
             }
             Self::Several(answers) => answers.iter().for_each(|answer| answer.encode(protocol, out)),
-            Self::Map(entries) | Self::Pairs(entries) => {
-                let is_map = matches!(self, Self::Map(_));
-                let length = if is_new { entries.len() } else { 2 * entries.len() };
-                let kind = if is_new && is_map { b'%' } else { b'*' };
-                line(out, kind, &length.to_string());
+            Self::Map(entries) | Self::Pairs(entries) | Self::Keyed(entries) => {
+                let is_map = is_new && !matches!(self, Self::Pairs(_));
+                let is_nested = !is_map && (is_new || matches!(self, Self::Keyed(_)));
+                let length = if is_map || is_nested { entries.len() } else { 2 * entries.len() };
+                line(out, if is_map { b'%' } else { b'*' }, &length.to_string());
                 for (key, value) in entries {
-                    if is_new && !is_map {
+                    if is_nested {
                         line(out, b'*', "2");
                     }
                     key.encode(protocol, out);
@@ -151,15 +158,8 @@ impl ScriptReply {
             Self::Status(text) => line(out, b'+', &text.replace(['\r', '\n'], " ")),
             Self::Boolean(value) if is_new => line(out, b'#', if *value { "t" } else { "f" }),
             Self::Boolean(value) => line(out, b':', if *value { "1" } else { "0" }),
-            Self::Double(number) if is_new => line(out, b',', number),
             Self::BigNumber(number) if is_new => line(out, b'(', number),
-            Self::Double(number) | Self::BigNumber(number) => string(out, b'$', &[number.as_bytes()]),
-            Self::Set(items) => {
-                line(out, if is_new { b'~' } else { b'*' }, &items.len().to_string());
-                for item in items {
-                    item.encode(protocol, out);
-                }
-            }
+            Self::BigNumber(number) => string(out, b'$', &[number.as_bytes()]),
             Self::Verbatim(format, text) if is_new => string(out, b'=', &[format.as_bytes(), b":", text]),
             Self::Verbatim(_, text) => string(out, b'$', &[text]),
         }

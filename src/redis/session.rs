@@ -10,6 +10,7 @@ use rand::RngExt;
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
+use super::blocking::Blocked;
 use super::budget::{Budget, Reads, Share, no_memory};
 use super::channels::{Channels, Subscriber};
 use super::clients::Descriptions;
@@ -76,10 +77,13 @@ pub(super) struct Shared {
     pub(super) reads: Reads,
     pub(super) lines: Arc<Lines>,
     pub(super) pipelines: Pipelines,
+    pub(super) blocked: Blocked,
     pub(super) channels: Arc<Channels>,
     pub(super) scripts: Scripts,
     /// The swarm is known to have the level for all databases.
     pub(super) has_databases: AtomicBool,
+    /// Until when it is taken to have level 1, in microseconds by the client's clock; 0: it never was.
+    pub(super) older_until: AtomicU64,
     next_id: AtomicU64,
     /// The latest time that a client was told.
     unix_ms: AtomicU64,
@@ -109,6 +113,8 @@ impl Shared {
             pipelines: Pipelines::default(),
             scripts: Scripts::default(),
             has_databases: AtomicBool::new(false),
+            older_until: AtomicU64::new(0),
+            blocked: Blocked::default(),
             next_id: AtomicU64::new(1),
             unix_ms: AtomicU64::new(0),
         }

@@ -12,21 +12,24 @@ use std::time::Duration;
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::budget::{Reads, Share};
+use super::elements::Fetched;
 use super::plan::Plan;
 use super::reply::Reply;
 use super::scripts::Interrupted;
 use super::session::Shared;
+use super::slot::Slot;
 use super::transaction::{Effects, Read, Transaction, Watched};
-use super::update::{Slot, Update, answer_of};
-use crate::client::{Client, Error, LimitError, Outcome, TransactionError, failure};
+use super::update::{Update, answer_of};
+use crate::client::{Client, Error, LimitError, Outcome, TransactionError, failure, unexpected};
+use crate::state_machine::collection::Found;
 use crate::state_machine::{
-    self, Abort, Answer, Entry, Key, MAX_PART_BYTES, MAX_TRANSACTION_KEYS, Operation, Transacted,
+    self, Abort, Answer, Entry, Key, MAX_PART_BYTES, MAX_TRANSACTION_KEYS, Operation, Query, Transacted,
 };
 use crate::time::Timestamp;
 use crate::wire::Rpc;
 
 /// Keys that one command reads or changes at the same time.
-const PARALLEL_KEYS: usize = 64;
+pub(super) const PARALLEL_KEYS: usize = 64;
 /// Memory for what the commands of one pipeline have read, and for their answers.
 const MAX_READ_BYTES: usize = 128 * 1024 * 1024;
 
@@ -36,6 +39,8 @@ pub(super) enum Failure {
     Swarm(TransactionError),
     /// For a reason of its own.
     Refused(Reply),
+    /// The key of this name has changed while it was read.
+    Changed(Vec<u8>),
 }
 
 impl From<TransactionError> for Failure {
@@ -87,6 +92,7 @@ impl Failure {
             Self::Swarm(TransactionError::Store(error)) => refusal(&error),
             Self::Swarm(conflict) => Reply::Error(format!("TRYAGAIN {conflict}: nothing was changed")),
             Self::Refused(reply) => reply,
+            Self::Changed(_) => Self::from(TransactionError::Contended).into_reply(),
         }
     }
 }
@@ -100,7 +106,7 @@ pub(super) struct Store<'a, R> {
     pub(super) shared: &'a Shared,
     /// What was read, and the answers.
     pub(super) memory: Share,
-    reads: Reads,
+    pub(super) reads: Reads,
 }
 
 impl<'a, R: Rpc> Store<'a, R> {
@@ -109,7 +115,7 @@ impl<'a, R: Rpc> Store<'a, R> {
     pub(super) fn new(client: &Client<R>, shared: &'a Shared) -> Self {
         let until = AtomicU64::new((client.now() + client.deadline()).as_micros());
         Self {
-            client: client.clone(),
+            client: client.of_all_kinds(),
             until,
             shared,
             memory: shared.budget.share(),
@@ -130,7 +136,7 @@ impl<'a, R: Rpc> Store<'a, R> {
     pub(super) async fn run(&self, plan: impl Borrow<Plan> + Into<Arc<Plan>>) -> Reply {
         let result = match plan.borrow() {
             Plan::Answer(reply) => return reply.clone(),
-            Plan::Update(update) if update.keys().len() == 1 => self.update(update).await.transpose(),
+            Plan::Update(update) if update.is_simple() => self.update(update).await.transpose(),
             Plan::Split { parts, join } if parts.len() == 1 => {
                 self.update(&parts[0]).await.transpose().map(|reply| reply.map(|reply| join(vec![reply])))
             }
@@ -193,7 +199,7 @@ impl<'a, R: Rpc> Store<'a, R> {
         joined(results, join)
     }
 
-    /// Runs a command on one key. `None`: it meets other clients there, and has changed nothing.
+    /// Runs a command on one key. `None`: it has changed nothing, as it meets other clients there, or a large collection.
     async fn update(&self, update: &Update) -> Result<Option<Reply>, Error> {
         let reply = self.carry_out(update).await?;
         if reply.is_some() {
@@ -209,12 +215,22 @@ impl<'a, R: Rpc> Store<'a, R> {
             return Ok(Some(reply));
         }
         let [key] = update.keys() else { return Ok(None) };
+        if let Some(single) = update.single()
+            && let Some(reply) = Box::pin(self.at_leader(key, single)).await?
+        {
+            return Ok(Some(reply));
+        }
         if update.only_reads() {
             // It needs no turn, however many others change the key.
             let mut slot = Slot::read(self.read_one(key).await?);
+            let read = slot.bytes();
             let reply = update.run(std::slice::from_mut(&mut slot));
-            self.give_back(slot.bytes());
-            return self.count(reply.memory()).map(|()| Some(reply));
+            self.give_back(read);
+            return if slot.is_missing() {
+                Ok(None)
+            } else {
+                self.count(reply.memory()).map(|()| Some(reply))
+            };
         }
         let (reply, operation) = {
             let mut slot = Slot::default();
@@ -229,18 +245,22 @@ impl<'a, R: Rpc> Store<'a, R> {
                     self.client.note_contended(&key.name);
                     Ok(None)
                 }
-                result => result.map(Some),
+                result => result,
             },
         }
     }
 
     /// Runs the function of a command on what its key holds now. `Conflict` or `Locked`: another client was
     /// faster, or goes first.
-    async fn try_once(&self, update: &Update, key: &Key) -> Result<Reply, Error> {
+    async fn try_once(&self, update: &Update, key: &Key) -> Result<Option<Reply>, Error> {
         let client = self.retry()?.client();
         let mut slot = Slot::read(self.read_one(key).await?);
         let read = slot.bytes();
         let reply = update.run(std::slice::from_mut(&mut slot));
+        if slot.is_missing() {
+            self.give_back(read);
+            return Ok(None);
+        }
         // The answer must fit before anything is changed.
         let answer = reply.memory();
         let mut result = self.count(answer);
@@ -251,7 +271,7 @@ impl<'a, R: Rpc> Store<'a, R> {
             }
         }
         self.give_back(read);
-        result.map(|()| reply)
+        result.map(|()| Some(reply))
     }
 
     pub(super) async fn read_all(&self, keys: Vec<Key>) -> Result<Read, Error> {
@@ -266,8 +286,7 @@ impl<'a, R: Rpc> Store<'a, R> {
         for (key, answer) in keys.into_iter().zip(glances) {
             match answer {
                 Some(Answer::Entry(entry)) if entry.as_ref().is_none_or(|entry| entry.ttl_ms != Some(0)) => {
-                    self.count(entry.as_ref().map_or(0, |entry| entry.value.len()))?;
-                    read.insert(key, entry);
+                    read.insert(key, self.fetched(entry)?);
                 }
                 _ => rest.push(key),
             }
@@ -278,12 +297,31 @@ impl<'a, R: Rpc> Store<'a, R> {
         Ok(read)
     }
 
-    async fn read_one(&self, key: &Key) -> Result<Option<Entry>, Error> {
+    fn fetched(&self, entry: Option<Entry>) -> Result<Option<Fetched>, Error> {
+        let found = entry.map(Found::from);
+        self.count(found.as_ref().map_or(0, |found| found.value.len()))?;
+        Ok(found.map(Fetched::from))
+    }
+
+    async fn read_one(&self, key: &Key) -> Result<Option<Fetched>, Error> {
         let _under_way = self.reads.begin(&self.shared.reads).await;
         loop {
-            let entry = self.client()?.get_in(key.clone()).await?;
-            self.count(entry.as_ref().map_or(0, |entry| entry.value.len()))?;
-            if entry.as_ref().is_none_or(|entry| entry.ttl_ms != Some(0)) {
+            let is_older = key.is_plain() && self.is_older();
+            let query = if is_older {
+                Query::Get { key: key.name.clone() }
+            } else {
+                Query::GetIn { key: key.clone() }
+            };
+            let entry = match self.client()?.read(query).await {
+                Ok(Answer::Entry(entry)) => self.fetched(entry)?,
+                Ok(_) => return Err(unexpected()),
+                Err(error) if error.is_unfinished() && key.is_plain() && !is_older => {
+                    self.note_older();
+                    continue;
+                }
+                Err(error) => return Err(error),
+            };
+            if entry.as_ref().is_none_or(|entry| entry.found.ttl_ms != Some(0)) {
                 return Ok(entry);
             }
             let mut due = Slot::read(entry);
@@ -309,7 +347,7 @@ impl<'a, R: Rpc> Store<'a, R> {
         self.memory.resize(before);
         let read = read?;
         for (key, seen) in watched {
-            let version = read.get(key).and_then(Option::as_ref).map(|entry| entry.version);
+            let version = read.get(key).and_then(Option::as_ref).map(|entry| entry.found.version);
             seen.get_or_init(|| version);
         }
         Ok(Reply::OK)

@@ -39,7 +39,7 @@ pub(super) async fn answers<R: Rpc>(client: &Client<R>, password: Option<&str>, 
 }
 
 pub(super) async fn answers_in<R: Rpc>(session: Session, client: &Client<R>, input: &[u8]) -> String {
-    let (mut ours, theirs) = duplex(BUFFER);
+    let (mut ours, theirs) = duplex(BUFFER.max(input.len()));
     ours.write_all(input).await.unwrap();
     ours.shutdown().await.unwrap();
     let served = connection::serve(theirs, session, client.clone(), CancellationToken::new());

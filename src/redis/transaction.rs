@@ -13,12 +13,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
+use super::elements::{Fetched, Steps};
 use super::plan::{Everything, Plan};
 use super::reply::Reply;
 use super::scripts::{Engine, Invocation};
-use super::update::{Slot, Update};
+use super::slot::Slot;
+use super::update::Update;
 use crate::id::Version;
-use crate::state_machine::{Change, Condition, Entry, Key, MAX_KEY_BYTES};
+use crate::state_machine::logged::Change;
+use crate::state_machine::{Condition, Edited, Key, MAX_KEY_BYTES};
 use crate::wire::ChannelMessage;
 
 /// The version of a key when a client began to watch it, once that is known; `None`: absent.
@@ -42,12 +45,14 @@ pub(super) struct Transaction {
 }
 
 /// What was read for a transaction; `None`: the key is absent.
-pub(super) type Read = BTreeMap<Key, Option<Entry>>;
+pub(super) type Read = BTreeMap<Key, Option<Fetched>>;
 
 /// Most bytes of what the keys of a transaction hold, and its commands answer.
 const MAX_BYTES: usize = 64 * 1024 * 1024;
 /// Work that other tasks can wait for: bytes that commands go through, as each looks at all that its keys hold.
 const QUICK_WORK: usize = 64 * 1024 * 1024;
+/// The same for bytes of elements that commands have got from large collections.
+const QUICK_ELEMENTS: usize = 256 * 1024;
 /// A thread waits this long for keys. Then it serves others, and the commands begin again when the keys are there.
 const FETCH_TIMEOUT: Duration = Duration::from_millis(200);
 
@@ -55,14 +60,15 @@ const FETCH_TIMEOUT: Duration = Duration::from_millis(200);
 #[derive(Debug)]
 pub(super) enum Question {
     Keys(Vec<Key>, SyncSender<Read>),
+    Steps(Vec<Steps>, SyncSender<Vec<(Steps, Vec<Edited>)>>),
     Swarm(Everything, SyncSender<Reply>),
 }
 
 /// Why commands did not run to their end.
 #[derive(Debug)]
 pub(super) enum Unfinished {
-    /// These keys must be read, too.
-    Missing(Vec<Key>),
+    /// These keys must be read, too, and these steps tried.
+    Missing(Vec<Key>, Vec<Steps>),
     /// They read, write and answer more than [`MAX_BYTES`], or cannot be merged.
     TooMuch,
     /// They need an engine, or nobody waits for the result any more.
@@ -152,6 +158,11 @@ impl Transaction {
         engine: Option<Engine<'a>>,
         connection: Option<&'a mpsc::Sender<Question>>,
     ) -> Result<Effects, Unfinished> {
+        if engine.is_none()
+            && read.values().flatten().map(Fetched::tried_bytes).sum::<usize>() > QUICK_ELEMENTS
+        {
+            return Err(Unfinished::TooLong);
+        }
         let mut view = View {
             read,
             connection,
@@ -179,10 +190,9 @@ impl Transaction {
                 return Err(Unfinished::TooLong);
             }
         }
-        let missing: Vec<_> =
-            view.slots.iter().filter(|(_, slot)| slot.is_missing()).map(|(key, _)| key.clone()).collect();
-        if !missing.is_empty() {
-            return Err(Unfinished::Missing(missing));
+        if view.slots.values().any(Slot::is_missing) {
+            let (keys, steps) = missing(view.slots);
+            return Err(Unfinished::Missing(keys, steps));
         }
         if self.is_merged && view.slots.values().any(Slot::is_fenced) {
             return Err(Unfinished::TooMuch);
@@ -201,11 +211,32 @@ impl Transaction {
     pub(super) fn unchanged(&self, read: &Read) -> Option<Vec<(Key, Condition)>> {
         let condition = |(key, seen): (&Key, &Seen)| {
             let seen = *seen.get()?;
-            let is_same = |entry: &Option<Entry>| entry.as_ref().map(|entry| entry.version) == seen;
+            let is_same = |entry: &Option<Fetched>| entry.as_ref().map(|entry| entry.found.version) == seen;
             let condition = seen.map_or(Condition::Absent, Condition::Version);
             read.get(key).is_none_or(is_same).then(|| (key.clone(), condition))
         };
         self.watched.iter().map(condition).collect()
+    }
+}
+
+/// The keys to read and the steps to try, before commands can run on these slots.
+fn missing(slots: impl IntoIterator<Item = (Key, Slot)>) -> (Vec<Key>, Vec<Steps>) {
+    let (mut keys, mut steps) = (Vec::new(), Vec::new());
+    for (key, slot) in slots.into_iter().filter(|(_, slot)| slot.is_missing()) {
+        match slot.into_steps(&key) {
+            Some(more) => steps.push(more),
+            None => keys.push(key),
+        }
+    }
+    (keys, steps)
+}
+
+/// Adds what leaders have tried to what was read.
+pub(super) fn learn(read: &mut Read, tried: Vec<(Steps, Vec<Edited>)>) {
+    for (steps, answers) in tried {
+        if let Some(Some(fetched)) = read.get_mut(&steps.key) {
+            fetched.learn(steps, answers);
+        }
     }
 }
 
@@ -279,15 +310,22 @@ impl View<'_> {
         let depends = self.has_seen_time;
         if self.connection.is_some()
             && update.keys().iter().any(|key| self.is_unknown(key))
-            && (depends || self.needs_reading(update))
+            && (depends || !self.lacks(update).0.is_empty())
         {
             self.fetch(update.keys().iter());
         }
+        while self.connection.is_some()
+            && update.keys().iter().any(|key| self.is_far(key))
+            && self.try_steps(update)
+        {}
         let mut slots: Vec<_> = update.keys().iter().map(|key| self.take(key)).collect();
         if depends {
             slots.iter().for_each(Slot::depend);
         }
-        let reply = update.run(&mut slots);
+        let work = slots.iter().map(Slot::bytes).sum::<usize>().saturating_mul(update.passes());
+        // The commands begin again on another thread.
+        let reply =
+            if self.engine.is_none() && work > QUICK_WORK { Reply::Nil } else { update.run(&mut slots) };
         self.is_missing |= slots.iter().any(Slot::is_missing);
         let held: usize = slots.iter().map(Slot::bytes).sum();
         self.held += held;
@@ -301,12 +339,39 @@ impl View<'_> {
         !self.slots.contains_key(key) && !self.read.contains_key(key)
     }
 
-    /// Whether a command depends on a key that is unknown. Tries it on copies.
-    fn needs_reading(&self, update: &Update) -> bool {
+    fn is_far(&self, key: &Key) -> bool {
+        let as_read =
+            || self.read.get(key).is_some_and(|it| it.as_ref().is_some_and(|it| it.found.length.is_some()));
+        self.slots.get(key).map_or_else(as_read, Slot::is_far)
+    }
+
+    /// What a command is missing. Tries it on copies.
+    fn lacks(&self, update: &Update) -> (Vec<Key>, Vec<Steps>) {
         let copy = |key: &Key| self.slots.get(key).cloned().unwrap_or_else(|| self.as_read(key));
         let mut slots: Vec<_> = update.keys().iter().map(copy).collect();
         update.run(&mut slots);
-        slots.iter().any(Slot::is_missing)
+        missing(update.keys().iter().cloned().zip(slots))
+    }
+
+    /// Lets the connection try the steps that a command is missing. Returns whether there were any.
+    fn try_steps(&mut self, update: &Update) -> bool {
+        let (_, steps) = self.lacks(update);
+        let Some(connection) = self.connection.filter(|_| !steps.is_empty() && !self.is_missing) else {
+            return false;
+        };
+        let (answer, answered) = sync_channel(1);
+        drop(connection.blocking_send(Question::Steps(steps, answer)));
+        // Without a timeout: a script that began again would draw other numbers, and ask for other steps.
+        match answered.recv() {
+            Ok(tried) => learn(self.read, tried),
+            Err(_) => self.connection = None,
+        }
+        for key in update.keys() {
+            if let (Some(slot), Some(Some(fetched))) = (self.slots.get_mut(key), self.read.get(key)) {
+                slot.catch_up(fetched);
+            }
+        }
+        true
     }
 
     /// Lets the connection read those of the keys that are unknown.

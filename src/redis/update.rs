@@ -5,250 +5,26 @@
 //! and writes the result only if no key has changed meanwhile; otherwise it starts again. The function reads no clock
 //! and keeps no state, so it can run as often as needed.
 
-use std::cell::Cell;
 use std::fmt;
+use std::sync::Arc;
 
+use super::blocking::Blocks;
 use super::reply::Reply;
-use crate::id::{FencingToken, Version};
-use crate::state_machine::{self, Abort, Condition, Entry, Key, Kind, Operation, Part, Transacted};
-
-/// A key, as a command sees and changes it.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Slot {
-    value: Option<Vec<u8>>,
-    kind: Kind,
-    /// The value as it was read, if [`Slot::edit`] has changed it.
-    before: Option<Vec<u8>>,
-    /// Milliseconds until it expires; `None`: never.
-    ttl_ms: Option<u64>,
-    known: Known,
-    change: Option<Change>,
-    /// Change it only if no later holder of the lock has.
-    token: Option<FencingToken>,
-    /// The command depends on what the key held.
-    was_read: Cell<bool>,
-}
-
-/// What was read of the key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-enum Known {
-    #[default]
-    Nothing,
-    Absent,
-    At(Version),
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Change {
-    /// The value changes, the time to live is kept.
-    Value,
-    /// The time to live changes, the value is kept.
-    Ttl,
-    /// Both change.
-    Both,
-}
-
-impl Slot {
-    /// A key that was read.
-    pub(super) fn read(entry: Option<Entry>) -> Self {
-        match entry {
-            Some(Entry { value, kind, version, ttl_ms }) => {
-                Self { value: Some(value), kind, ttl_ms, known: Known::At(version), ..Self::default() }
-            }
-            None => Self { known: Known::Absent, ..Self::default() },
-        }
-    }
-
-    /// The command depends on what the key held, unless an earlier one of its transaction has replaced that.
-    pub(super) fn depend(&self) {
-        if self.change != Some(Change::Both) {
-            self.was_read.set(true);
-        }
-    }
-
-    /// Notes what a command changes, beside what earlier ones of its transaction have.
-    fn note(&mut self, change: Change) {
-        let same = self.change.is_none_or(|before| before == change);
-        self.change = Some(if same { change } else { Change::Both });
-    }
-
-    /// Length of what it holds. Nothing depends on it.
-    pub(super) fn bytes(&self) -> usize {
-        [&self.value, &self.before].into_iter().flatten().map(Vec::len).sum()
-    }
-
-    /// What kind of value the commands have left, if they have changed the key; `None` within: they have deleted it.
-    #[expect(clippy::option_option, reason = "unchanged, or deleted")]
-    pub(super) fn written(&self) -> Option<Option<Kind>> {
-        self.change.map(|_| self.value.as_ref().map(|_| self.kind))
-    }
-
-    /// The value, which must be of this kind. `Err` is the answer if it is another one.
-    pub(super) fn value(&self, kind: Kind) -> Result<Option<&[u8]>, Reply> {
-        match self.kind() {
-            Some(found) if found != kind => Err(Reply::wrong_type()),
-            _ => Ok(self.value.as_deref()),
-        }
-    }
-
-    /// The value, which must be a string.
-    pub(super) fn string(&self) -> Result<Option<&[u8]>, Reply> {
-        self.value(Kind::String)
-    }
-
-    /// What kind of value the key has. `None`: it is absent.
-    pub(super) fn kind(&self) -> Option<Kind> {
-        self.depend();
-        self.value.as_ref().map(|_| self.kind)
-    }
-
-    pub(super) fn exists(&self) -> bool {
-        self.kind().is_some()
-    }
-
-    /// Milliseconds until it expires; `None`: never, or absent.
-    pub(super) fn ttl_ms(&self) -> Option<u64> {
-        self.depend();
-        self.ttl_ms
-    }
-
-    /// Sets the value to a string, and the time to live.
-    pub(super) fn put(&mut self, value: Vec<u8>, ttl_ms: Option<u64>) {
-        (self.value, self.kind) = (Some(value), Kind::String);
-        (self.ttl_ms, self.change) = (ttl_ms, Some(Change::Both));
-    }
-
-    /// Sets the value to a string, and keeps the time to live.
-    pub(super) fn replace(&mut self, value: Vec<u8>) {
-        self.depend();
-        (self.value, self.kind, self.before) = (Some(value), Kind::String, None);
-        self.note(Change::Value);
-    }
-
-    /// Changes a value of this kind, or creates one, and keeps the time to live. Only what differs is written.
-    pub(super) fn edit(&mut self, kind: Kind, value: Vec<u8>) {
-        self.depend();
-        let old = self.value.replace(value).filter(|_| self.kind == kind);
-        if self.change.is_none() {
-            self.before = old;
-        }
-        self.kind = kind;
-        self.note(Change::Value);
-    }
-
-    /// Becomes a copy of another key, with its time to live. `false`: that one is absent.
-    pub(super) fn copy(&mut self, from: &Self) -> bool {
-        let copies = from.exists();
-        if copies {
-            (self.value, self.kind) = (from.value.clone(), from.kind);
-            (self.ttl_ms, self.change) = (from.ttl_ms(), Some(Change::Both));
-        }
-        copies
-    }
-
-    /// Sets the time to live, and keeps the value.
-    pub(super) fn expire(&mut self, ttl_ms: Option<u64>) {
-        self.depend();
-        self.ttl_ms = ttl_ms;
-        self.note(Change::Ttl);
-    }
-
-    /// Protects the change by the fencing token of a lock.
-    pub(super) fn fence(&mut self, token: FencingToken) {
-        self.token = self.token.max(Some(token));
-    }
-
-    pub(super) fn is_fenced(&self) -> bool {
-        self.token.is_some()
-    }
-
-    pub(super) fn delete(&mut self) {
-        (self.value, self.ttl_ms, self.change) = (None, None, Some(Change::Both));
-    }
-
-    /// Whether the command depends on a key that was not read, so its result means nothing.
-    pub(super) fn is_missing(&self) -> bool {
-        self.was_read.get() && self.known == Known::Nothing
-    }
-
-    /// What must still be so when a transaction changes keys, as its commands depend on it.
-    pub(super) fn condition(&self) -> Option<Condition> {
-        match self.known {
-            _ if !self.was_read.get() => None,
-            Known::Nothing => None,
-            Known::Absent => Some(Condition::Absent),
-            Known::At(version) => Some(Condition::Version(version)),
-        }
-    }
-
-    /// The part of a transaction that changes the key as its commands did. `None`: nothing changed.
-    pub(super) fn into_change(self) -> Option<state_machine::Change> {
-        let (change, kind, ttl_ms, token) = (self.change?, self.kind, self.ttl_ms, self.token);
-        Some(match (self.value, self.before) {
-            // It is a condition that the key is absent.
-            (None, _) if self.known == Known::Absent && self.was_read.get() => return None,
-            (None, _) => state_machine::Change::Delete { token },
-            (Some(_), _) if change == Change::Ttl => state_machine::Change::Expire { ttl_ms },
-            // It is a condition that the key is still as it was read.
-            (Some(value), Some(before)) if change == Change::Value => splice(&before, &value),
-            (Some(value), _) if kind != Kind::String => {
-                state_machine::Change::PutKind { kind, value, ttl_ms, token }
-            }
-            (Some(value), _) if change == Change::Value => state_machine::Change::Replace { value },
-            (Some(value), _) => state_machine::Change::Put { value, ttl_ms, token },
-        })
-    }
-
-    /// What changes the key as the command did, if it still is as it was read. `None`: nothing changed.
-    pub(super) fn into_operation(self, key: Key) -> Option<Operation> {
-        let change = self.change?;
-        if !key.is_plain() || (self.value.is_some() && (self.kind != Kind::String || change == Change::Ttl)) {
-            return Some(transact(key, self.condition(), self.into_change()?));
-        }
-        let key = key.name;
-        if let Some(token) = self.token {
-            let ttl_ms = self.ttl_ms;
-            return Some(match self.value {
-                Some(value) => Operation::PutFenced { key, value, ttl_ms, token },
-                None => Operation::DeleteFenced { key, token },
-            });
-        }
-        Some(match (self.value, self.known) {
-            (None, Known::Absent) => return None,
-            (None, Known::Nothing) => Operation::Delete { key },
-            (None, Known::At(expected)) => Operation::CompareAndDelete { key, expected },
-            (Some(value), Known::Nothing) => Operation::Put { key, value, ttl_ms: self.ttl_ms },
-            (Some(value), Known::At(expected)) if change == Change::Value => {
-                Operation::CompareAndReplace { key, expected, value }
-            }
-            (Some(value), known) => {
-                let expected = if let Known::At(version) = known { Some(version) } else { None };
-                Operation::CompareAndSwap { key, expected, value, ttl_ms: self.ttl_ms }
-            }
-        })
-    }
-}
-
-/// Changes one key in any database.
-fn transact(key: Key, condition: Option<Condition>, change: state_machine::Change) -> Operation {
-    let conditions = condition.map(|condition| (key.clone(), condition.into())).into_iter().collect();
-    Operation::Transact { part: Part { conditions, changes: vec![(key, change.into())] } }
-}
-
-/// What makes the one value out of the other: beginning and end that they share stay.
-fn splice(before: &[u8], after: &[u8]) -> state_machine::Change {
-    let same = |pair: &(&u8, &u8)| pair.0 == pair.1;
-    let at = before.iter().zip(after).take_while(same).count();
-    let (removed, inserted) = (&before[at..], &after[at..]);
-    let end = removed.iter().rev().zip(inserted.iter().rev()).take_while(same).count();
-    let (removed, inserted) = (removed.len() - end, inserted[..inserted.len() - end].to_vec());
-    // No value is longer than a megabyte.
-    let short = |length| u32::try_from(length).unwrap_or(u32::MAX);
-    state_machine::Change::Splice { at: short(at), removed: short(removed), inserted }
-}
+use super::slot::{Slot, transact};
+use crate::state_machine::collection::{Action, Returned};
+use crate::state_machine::logged::{self, Kind};
+use crate::state_machine::{self, Abort, Edits, Key, Operation, Transacted};
 
 /// Changes keys, and returns the answer.
 type Function = Box<dyn Fn(&mut [Slot]) -> Reply + Send + Sync>;
+
+/// A command that is actions on one collection, and an answer to what the first returns.
+pub(super) struct Single {
+    pub(super) kind: Kind,
+    pub(super) edits: Edits,
+    pub(super) changes: bool,
+    pub(super) answer: Box<dyn Fn(Returned) -> Reply + Send + Sync>,
+}
 
 /// What a command does with the keys that it names: all of it, or nothing.
 pub(super) struct Update {
@@ -256,7 +32,10 @@ pub(super) struct Update {
     keys: Vec<Key>,
     run: Function,
     /// One change that does the same, without reading first.
-    shortcut: Option<state_machine::Change>,
+    shortcut: Option<logged::Change>,
+    /// The same for a collection.
+    single: Option<Arc<Single>>,
+    blocks: Option<Box<Blocks>>,
     only_reads: bool,
     /// How often it may go through each byte of what the keys hold.
     passes: usize,
@@ -281,7 +60,58 @@ impl Update {
         key: Key,
         run: impl Fn(&Slot) -> Result<Reply, Reply> + Send + Sync + 'static,
     ) -> Self {
-        Self { only_reads: true, ..Self::typed(key, move |slot| run(slot)) }
+        Self::typed(key, move |slot| run(slot)).only_reading()
+    }
+
+    /// Actions on a collection.
+    pub(super) fn edit(
+        key: Key,
+        kind: Kind,
+        edits: Edits,
+        answer: impl Fn(Returned) -> Reply + Send + Sync + 'static,
+    ) -> Self {
+        let changes = edits.iter().any(|(_, action)| action.verb().is_some());
+        let is_quick = |(_, action)| {
+            matches!(action, Action::Put { .. } | Action::Push { .. } | Action::Increment { .. })
+        };
+        let passes = usize::from(!edits.iter().all(is_quick));
+        let single = Arc::new(Single { kind, edits, changes, answer: Box::new(answer) });
+        let same = Arc::clone(&single);
+        let update = Self::typed(key, move |slot| slot.edit(kind, &same.edits).map(&same.answer));
+        Self { single: Some(single), only_reads: !changes, passes, ..update }
+    }
+
+    /// The same, whose answer needs only the number that it returns. So a transaction need not read its key.
+    pub(super) fn by_number(self) -> Self {
+        let change = |single: &Single| logged::Change::Edit {
+            edits: single.edits.clone(),
+            sets_ttl: false,
+            ttl_ms: None,
+        };
+        Self { shortcut: self.single.as_deref().filter(|single| single.changes).map(change), ..self }
+    }
+
+    /// Whether it can run without a transaction.
+    pub(super) fn is_simple(&self) -> bool {
+        self.keys.len() == 1 && (self.passes <= 1 || self.single.is_some())
+    }
+
+    pub(super) fn single(&self) -> Option<&Single> {
+        self.single.as_deref()
+    }
+
+    /// The same function, which changes nothing.
+    pub(super) fn only_reading(self) -> Self {
+        Self { only_reads: true, ..self }
+    }
+
+    /// The same command, which waits if it is not part of a transaction.
+    pub(super) fn blocking(self, blocks: Blocks) -> Self {
+        Self { blocks: Some(Box::new(blocks)), ..self }
+    }
+
+    pub(super) fn take_blocks(&mut self) -> Option<Blocks> {
+        self.blocks.take().map(|blocks| *blocks)
     }
 
     pub(super) fn only_reads(&self) -> bool {
@@ -293,11 +123,19 @@ impl Update {
         keys: Vec<Key>,
         run: impl Fn(&mut [Slot]) -> Reply + Send + Sync + 'static,
     ) -> Self {
-        Self { keys, run: Box::new(run), shortcut: None, only_reads: false, passes: 1 }
+        Self {
+            keys,
+            run: Box::new(run),
+            shortcut: None,
+            single: None,
+            blocks: None,
+            only_reads: false,
+            passes: 1,
+        }
     }
 
     /// The same, by one change of its key: [`answer_of`] must translate the reply to that of the function.
-    pub(super) fn or(self, shortcut: state_machine::Change) -> Self {
+    pub(super) fn or(self, shortcut: logged::Change) -> Self {
         Self { shortcut: Some(shortcut), ..self }
     }
 
@@ -314,14 +152,15 @@ impl Update {
         self.passes
     }
 
-    pub(super) fn shortcut(&self) -> Option<&state_machine::Change> {
+    pub(super) fn shortcut(&self) -> Option<&logged::Change> {
         self.shortcut.as_ref()
     }
 
     /// The operation that makes its shortcut.
     pub(super) fn operation(&self) -> Option<Operation> {
-        use state_machine::Change::{Delete, Expire, Increment};
-        let (shortcut, key) = (self.shortcut.clone()?, self.keys.first()?.clone());
+        use crate::state_machine::logged::Change::{Delete, Expire, Increment};
+        let (shortcut, key) =
+            (self.shortcut.as_ref().filter(|_| self.single.is_none())?.clone(), self.keys.first()?.clone());
         Some(match shortcut {
             Delete { token: None } if key.is_plain() => Operation::Delete { key: key.name },
             Increment { by } if key.is_plain() => Operation::Increment { key: key.name, by },

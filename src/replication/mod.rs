@@ -45,7 +45,7 @@ pub use config::DriverConfig;
 pub use driver::Driver;
 pub use durable::{Gap, HardState, LargeSnapshot, Stored, StoredReplica, StoredSnapshot, Write};
 #[cfg(test)]
-pub(crate) use group::Turns;
+pub(crate) use group::{Takers, Turns};
 pub use memory::MemoryUse;
 pub use message::{
     Body, GroupMessage, LogEntry, MAX_FRAME_MESSAGES, MAX_MESSAGE_ENTRIES, RaftKind, RaftMessage,

@@ -5,8 +5,10 @@ use std::borrow::Cow;
 use data_encoding::BASE64;
 use serde_json::{Map, Value, json};
 
-use crate::client::{ClaimView, Entry, Kind, LockMode, LockView};
+use crate::client::{ClaimView, Entry, LockMode, LockView};
 use crate::dataset::DatasetSummary;
+use crate::state_machine::collection::{Found, Score, id_text, split_id};
+use crate::state_machine::logged::Kind;
 use crate::state_machine::strings;
 
 /// Bytes in JSON: the text itself, or Base64 when it is not UTF-8; `name_encoding` says which.
@@ -22,18 +24,45 @@ pub(crate) fn json_bytes(object: &mut Map<String, Value>, name: &str, bytes: &[u
 /// The longest that a value can be, in relation to its length in memory: `\u0000` is one byte.
 pub(crate) const MAX_READABLE_TIMES: usize = 6;
 
-/// A value as people can read it: a string as it is, a hash as a JSON object. If some of a hash is not UTF-8, the object
-/// has one member `base64`, and that has all fields and values in Base64.
+/// The kind of an entry's value.
+pub(crate) fn kind_of(entry: &Entry) -> Kind {
+    Found::kind_of(entry)
+}
+
+/// A value as people can read it: a string as it is, a hash as a JSON object, any other collection as an array. If some of
+/// it is not UTF-8, an object with one member `base64` has it all in Base64. Of a collection that is too long, an object
+/// has the `length` and the `first` elements.
 pub(crate) fn readable(entry: &Entry) -> Cow<'_, [u8]> {
-    match entry.kind {
-        Kind::String => Cow::Borrowed(&entry.value),
-        Kind::Hash => {
-            let text = |string: &[u8]| std::str::from_utf8(string).ok().map(str::to_owned);
-            let object = object(&entry.value, text).unwrap_or_else(
-                || json!({"base64": object(&entry.value, |string| Some(BASE64.encode(string)))}),
-            );
-            Cow::Owned(object.to_string().into_bytes())
+    if kind_of(entry) == Kind::String {
+        return Cow::Borrowed(&entry.value);
+    }
+    let Found { kind, value, length, .. } = entry.clone().into();
+    let text = |string: &[u8]| std::str::from_utf8(string).ok().map(str::to_owned);
+    let json = elements(kind, &value, text)
+        .unwrap_or_else(|| json!({"base64": elements(kind, &value, |string| Some(BASE64.encode(string)))}));
+    let json = if let Some(length) = length { json!({"length": length, "first": json}) } else { json };
+    Cow::Owned(json.to_string().into_bytes())
+}
+
+/// A flat collection as JSON. `None`: a string has no such text.
+fn elements(kind: Kind, flat: &[u8], text: impl Fn(&[u8]) -> Option<String> + Copy) -> Option<Value> {
+    let element = |element: &[u8]| match kind {
+        Kind::SortedSet => {
+            let (score, member) = Score::split(element);
+            // JSON has no infinite numbers.
+            let score =
+                if score.number().is_finite() { json!(score.number()) } else { json!(score.to_string()) };
+            Some(json!([text(member)?, score]))
         }
+        Kind::Stream => {
+            let (id, fields) = split_id(element);
+            Some(json!([id_text(id), strings(fields).map(text).collect::<Option<Vec<_>>>()?]))
+        }
+        _ => text(element).map(Value::String),
+    };
+    match kind {
+        Kind::Hash => object(flat, text),
+        _ => strings(flat).skip(usize::from(kind == Kind::Stream)).map(element).collect(),
     }
 }
 
@@ -52,8 +81,8 @@ pub(crate) fn entry_json(key: &[u8], entry: &Entry) -> Value {
     let mut object = Map::new();
     json_bytes(&mut object, "key", key);
     json_bytes(&mut object, "value", &readable(entry));
-    if entry.kind != Kind::String {
-        object.insert("kind".to_owned(), json!(entry.kind.name()));
+    if kind_of(entry) != Kind::String {
+        object.insert("kind".to_owned(), json!(kind_of(entry).name()));
     }
     object.insert("version".to_owned(), json!(entry.version.0));
     object.insert("ttl_ms".to_owned(), json!(entry.ttl_ms));
@@ -96,6 +125,7 @@ pub(crate) fn summary_json(summary: &DatasetSummary) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::client::Kind;
     use crate::id::Version;
     use crate::state_machine::push_string;
 

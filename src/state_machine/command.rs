@@ -2,13 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::collection::MAX_NAMED;
 use super::effect::{Step, Target, Write};
 use super::import::{ImportState, Imported, MAX_IMPORTED, MAX_IMPORTED_BYTES, check_items};
 use super::lock::{
     Claim, LockMode, MAX_HOLDERS, MAX_LEASE_MS, MAX_RENEWED, MIN_LEASE_MS, check_lease, check_note,
 };
 use super::transaction::{Decision, MAX_PARTICIPANTS, MAX_TRANSACTION_KEYS, Part, Transacted, TransactionId};
-use super::{Database, MAX_VERSION_FLOOR};
+use super::{Database, Edited, Edits, Key, MAX_VERSION_FLOOR};
 use crate::codec::at_most as at_most_elements;
 use crate::dataset::{MAX_BLOCK_BYTES, MAX_BLOCKS, Manifest};
 use crate::id::{DatasetId, FencingToken, PartitionId, SessionId, SwarmId, Version};
@@ -342,6 +343,13 @@ pub enum Operation {
         /// `None`: all.
         database: Option<Database>,
     },
+    /// Change the elements of a collection. Answered by [`Reply::Edited`].
+    Edit {
+        /// Its key.
+        key: Key,
+        /// What to do.
+        edits: Edits,
+    },
 }
 
 impl Operation {
@@ -352,7 +360,7 @@ impl Operation {
             Target::Part(part, Step::Whole | Step::Prepare) => part.held_bytes(),
             Target::Part(part, Step::Commit(participants)) => part.held_bytes() + size_of_val(participants),
             Target::Held(decisions) => size_of_val(decisions),
-            Target::Key { .. } | Target::AllKeys(_) => 0,
+            Target::Key { .. } | Target::Collection(..) | Target::AllKeys(_) => 0,
             Target::Lock(_) | Target::Dataset { .. } | Target::Records => self.own_limits().0,
         }
     }
@@ -374,6 +382,7 @@ impl Operation {
             Target::Key { write: Write::Increment | Write::Delete, .. }
             | Target::AllKeys(_)
             | Target::Held(_) => Ok(()),
+            Target::Collection(_, edits) => edits.check(),
             Target::Part(part, _) => part.check(),
             Target::Imported(items) => check_items(items),
             Target::Lock(_) | Target::Dataset { .. } | Target::Records => self.own_limits().1,
@@ -422,6 +431,7 @@ impl Operation {
             | Self::CompareAndReplace { .. }
             | Self::Clear { .. }
             | Self::Flush { .. }
+            | Self::Edit { .. }
             | Self::Refuse { .. }
             | Self::SetDate { .. }
             | Self::RaiseLevel { .. } => (0, Ok(())),
@@ -473,6 +483,14 @@ pub enum LimitError {
     /// The transaction changes a key more than once.
     #[error("a transaction changes each key at most once")]
     ChangedTwice,
+    /// The actions on collections name too many elements.
+    #[error(
+        "one command or transaction names at most {MAX_NAMED} members or fields in a partition: send fewer at a time"
+    )]
+    Elements,
+    /// The actions on a collection cannot be read.
+    #[error("these are no actions on a collection")]
+    Edits,
 }
 
 pub(super) fn check_key(key: &[u8]) -> Result<(), LimitError> {
@@ -626,4 +644,6 @@ pub enum Reply {
     Transaction(Transacted),
     /// Nothing changed: a transaction that is being decided holds the key. The same write can be sent again.
     Locked,
+    /// What has come of [`Operation::Edit`].
+    Edited(Edited),
 }

@@ -4,10 +4,10 @@
 //! default. So a new operation needs a line here, and one in `execute`. If it does something of a new kind, the compiler
 //! names every place that must decide about that.
 
-use super::Key;
 use super::command::Operation;
 use super::import::Imported;
 use super::transaction::{Decision, Part};
+use super::{Edits, Key};
 use crate::id::{FencingToken, PartitionId, Version};
 use crate::level::Level;
 
@@ -40,6 +40,8 @@ pub(crate) enum Sender {
 pub(crate) enum Target<'a> {
     /// One key of the first database.
     Key { key: &'a [u8], write: Write<'a>, token: Option<FencingToken> },
+    /// The elements of one key.
+    Collection(&'a Key, &'a Edits),
     /// All keys of one database or more. The one that is named selects the partition.
     AllKeys(&'a [u8]),
     /// The keys of a transaction in this partition.
@@ -101,6 +103,7 @@ impl Operation {
             Self::Increment { key, .. } => first(Client, on(key, Write::Increment, None)),
             Self::Expire { key, ttl_ms } => first(Client, on(key, Write::Expire { ttl_ms: *ttl_ms }, None)),
             Self::Clear { key } => first(Client, Target::AllKeys(key)),
+            Self::Edit { key, edits } => second(Client, Target::Collection(key, edits)),
             Self::Flush { key, .. } => second(Client, Target::AllKeys(key)),
             Self::Acquire { name, .. }
             | Self::Renew { name, .. }
@@ -139,6 +142,7 @@ impl Operation {
     pub fn written_key(&self) -> Option<&[u8]> {
         match self.effect().target {
             Target::Key { key, .. } => Some(key),
+            Target::Collection(key, _) => Some(&key.name),
             Target::Part(part, Step::Whole) => match part.changes.as_slice() {
                 [(key, _)] => Some(&key.name),
                 _ => None,
@@ -158,7 +162,8 @@ impl Operation {
         let (one, part) = match self.effect().target {
             Target::Key { key, token, .. } => (token.map(|token| (key.into(), token)), None),
             Target::Part(part, _) => (None, Some(part)),
-            Target::AllKeys(_)
+            Target::Collection(..)
+            | Target::AllKeys(_)
             | Target::Held(_)
             | Target::Imported(_)
             | Target::Lock(_)
@@ -209,6 +214,7 @@ impl<'a> Target<'a> {
             | Self::AllKeys(name)
             | Self::Lock(name)
             | Self::Dataset { name, .. } => (Some(name), None, &[]),
+            Self::Collection(key, _) => (Some(&key.name), None, &[]),
             Self::Part(part, _) => (None, Some(part), &[]),
             Self::Imported(items) => (None, None, items),
             Self::Held(_) | Self::Records => (None, None, &[]),

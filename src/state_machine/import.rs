@@ -8,12 +8,15 @@
 //! session, and a restarted restore continues where the first one stopped. Part 0 starts the restore, and only an empty
 //! partition accepts it. A key that exists when its part arrives was written in the meantime, and stays.
 
+use std::borrow::Cow;
+
 use serde::{Deserialize, Serialize};
 
+use super::collection::{Collection, PIECE_BYTES};
 use super::command::{LimitError, MAX_KEY_BYTES, MAX_VALUE_BYTES, Reply, at_most, check_key, check_ttl};
 use super::kind::Kind;
 use super::kv::Slot;
-use super::{Key, StateMachine};
+use super::{Key, MAX_PART_BYTES, StateMachine};
 use crate::dataset::SCRIPT_PREFIX;
 use crate::id::{FencingToken, Version};
 use crate::level::Level;
@@ -64,6 +67,25 @@ pub enum Imported {
         /// Milliseconds until it expires; `None`: never.
         ttl_ms: Option<u64>,
     },
+    /// The next piece of a large collection. No client sees it yet.
+    Piece {
+        /// Its key.
+        key: Key,
+        /// What it is.
+        kind: Kind,
+        /// Whether this is its first piece.
+        is_first: bool,
+        /// Some elements, in their flat form.
+        #[serde(with = "crate::codec::bytes")]
+        flat: Vec<u8>,
+    },
+    /// The key that has the pieces before it.
+    Large {
+        /// The key.
+        key: Key,
+        /// Milliseconds until it expires; `None`: never.
+        ttl_ms: Option<u64>,
+    },
 }
 
 impl Imported {
@@ -73,19 +95,23 @@ impl Imported {
             Self::TypedKey { key, kind, .. } => kind.level().max(key.database.level()),
             Self::Fence { key, .. } => key.database.level(),
             Self::Key { .. } | Self::Forgotten { .. } => Level::ONE,
+            Self::Piece { .. } | Self::Large { .. } => Level::TWO,
         }
     }
 
     /// Whether the item is a key with its value.
     pub fn has_value(&self) -> bool {
-        matches!(self, Self::Key { .. } | Self::TypedKey { .. })
+        matches!(self, Self::Key { .. } | Self::TypedKey { .. } | Self::Large { .. })
     }
 
     /// The name of the item's key, if it has one: it selects the partition.
     pub fn key(&self) -> Option<&[u8]> {
         match self {
             Self::Key { key, .. } => Some(key),
-            Self::TypedKey { key, .. } | Self::Fence { key, .. } => Some(&key.name),
+            Self::TypedKey { key, .. }
+            | Self::Fence { key, .. }
+            | Self::Piece { key, .. }
+            | Self::Large { key, .. } => Some(&key.name),
             Self::Forgotten { .. } => None,
         }
     }
@@ -94,8 +120,10 @@ impl Imported {
     pub fn bytes(&self) -> usize {
         match self {
             Self::Key { key, value, .. } => key.len() + value.len(),
-            Self::TypedKey { key, value, .. } => key.name.len() + value.len(),
-            Self::Fence { key, .. } => key.name.len(),
+            Self::TypedKey { key, value, .. } | Self::Piece { key, flat: value, .. } => {
+                key.name.len() + value.len()
+            }
+            Self::Fence { key, .. } | Self::Large { key, .. } => key.name.len(),
             Self::Forgotten { .. } => 0,
         }
     }
@@ -104,7 +132,10 @@ impl Imported {
     pub(super) fn whole_key(&self) -> Option<Key> {
         match self {
             Self::Key { key, .. } => Some(key.clone().into()),
-            Self::TypedKey { key, .. } | Self::Fence { key, .. } => Some(key.clone()),
+            Self::TypedKey { key, .. }
+            | Self::Fence { key, .. }
+            | Self::Piece { key, .. }
+            | Self::Large { key, .. } => Some(key.clone()),
             Self::Forgotten { .. } => None,
         }
     }
@@ -136,6 +167,8 @@ pub(super) fn check_items(items: &[Imported]) -> Result<(), LimitError> {
                 at_most("value", value.len(), MAX_VALUE_BYTES)?;
                 check_ttl(*ttl_ms)
             }
+            Imported::Piece { flat, .. } => at_most("element", flat.len(), MAX_PART_BYTES + PIECE_BYTES),
+            Imported::Large { ttl_ms, .. } => check_ttl(*ttl_ms),
             Imported::Fence { .. } | Imported::Forgotten { .. } => Ok(()),
         }
     })
@@ -158,7 +191,10 @@ impl StateMachine {
     ) -> Reply {
         let mut state = match self.import {
             Some(state) if state.backup == backup => state,
-            _ if number == 0 && self.accepts_backup() => ImportState { backup, next: 0, kept: 0 },
+            _ if number == 0 && self.accepts_backup() => {
+                self.staged = Collection::default();
+                ImportState { backup, next: 0, kept: 0 }
+            }
             _ => return Reply::NotEmpty,
         };
         if number == state.next {
@@ -171,6 +207,17 @@ impl StateMachine {
                     }
                     Imported::TypedKey { key, kind, value, ttl_ms } => {
                         self.set(&key, Slot { kind, ..Slot::new(&value, version) }, ttl_ms);
+                    }
+                    Imported::Piece { kind, is_first, flat, .. } => self.stage(kind, is_first, &flat),
+                    Imported::Large { key, ttl_ms } => {
+                        let large = std::mem::take(&mut self.staged);
+                        if exists {
+                            state.kept += 1;
+                        } else if large.len() > 0 {
+                            let slot =
+                                Slot { kind: large.kind(), large: Some(&large), ..Slot::new(&[], version) };
+                            self.set(&key, slot, ttl_ms);
+                        }
                     }
                     Imported::Fence { key, token } => self.restore_token(&key, token),
                     Imported::Forgotten { token } => self.fences.forget(token),
@@ -188,8 +235,9 @@ impl StateMachine {
             return self.fences.remember(key, token);
         };
         self.fences.accepted(token);
-        let value = slot.value.to_vec();
-        let slot = Slot { value: &value, token: slot.token.max(Some(token)), ..slot };
+        let (value, large) = (slot.value.to_vec(), slot.large.cloned());
+        let slot =
+            Slot { value: &value, large: large.as_ref(), token: slot.token.max(Some(token)), ..slot.bare() };
         self.keys.insert(key, slot);
     }
 
@@ -201,13 +249,23 @@ impl StateMachine {
             let each = self.keys.each();
             each.flat_map(|(database, keys)| keys.iter().map(move |(name, slot)| (database, name, slot)))
         };
-        let keys = all().map(move |(database, name, slot)| {
+        let keys = all().flat_map(move |(database, name, slot)| {
             let ttl_ms = slot.expiry.map(|expiry| expiry.0.saturating_sub(now.0).max(1));
-            let (key, value) = (database.key(name), slot.value.to_vec());
-            match slot.kind {
-                Kind::String if key.is_plain() => Imported::Key { key: key.name, value, ttl_ms },
-                kind => Imported::TypedKey { key, kind, value, ttl_ms },
-            }
+            let (key, kind) = (database.key(name), slot.kind);
+            let large = slot.large.filter(|_| slot.level() > Level::ONE);
+            let value = || slot.flat().map_or_else(|| slot.value.to_vec(), Cow::into_owned);
+            let last = match kind {
+                _ if large.is_some() => Imported::Large { key, ttl_ms },
+                Kind::String if key.is_plain() => Imported::Key { key: key.name, value: value(), ttl_ms },
+                _ => Imported::TypedKey { key, kind, value: value(), ttl_ms },
+            };
+            let mut next = 0;
+            let pieces = std::iter::from_fn(move || {
+                let (flat, end) = large.filter(|large| next < large.len())?.piece(next, PIECE_BYTES);
+                let is_first = std::mem::replace(&mut next, end) == 0;
+                Some(Imported::Piece { key: database.key(name), kind, is_first, flat })
+            });
+            pieces.chain([last])
         });
         let existing =
             all().filter_map(|(database, name, slot)| slot.token.map(|token| (database.key(name), token)));

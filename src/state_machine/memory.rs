@@ -2,7 +2,7 @@
 
 use super::command::Reply;
 use super::effect::{Target, Write};
-use super::kv::{Keys, Slot};
+use super::kv::Keys;
 use super::transaction::{Change, Part};
 use super::{Database, Operation, StateMachine};
 use crate::id::FencingToken;
@@ -26,15 +26,17 @@ impl StateMachine {
             + self.locks.len() * CLAIM_BYTES
             + self.sessions.len() * SESSION_BYTES
             + self.sessions.remembered() * ANSWER_BYTES
+            + self.sessions.elements_bytes()
     }
 
     /// Whether the operation needs additional memory. No lock operation counts: locks are small, and end with their
     /// holders. Nor does a delete: the memory for the tokens of deleted keys is limited.
     pub fn needs_memory(&self, operation: &Operation) -> bool {
         match operation.effect().target {
-            Target::Key { key, write: Write::Set { value, .. }, .. } => self.keys[Database::FIRST]
-                .get(key)
-                .is_none_or(|Slot { value: old, .. }| old.len() < value.len()),
+            Target::Key { key, write: Write::Set { value, .. }, .. } => {
+                self.keys[Database::FIRST].get(key).is_none_or(|old| old.bytes() < value.len())
+            }
+            Target::Collection(_, edits) => edits.may_grow(),
             Target::Key { key, write: Write::Increment, .. } => self.keys[Database::FIRST].get(key).is_none(),
             // Locked keys and decisions are limited in number, and soon gone.
             Target::Part(part, _) => self.part_needs_memory(part),
@@ -51,8 +53,9 @@ impl StateMachine {
     fn part_needs_memory(&self, part: &Part) -> bool {
         part.changes.iter().any(|(key, change)| match change {
             Change::Put { value, .. } | Change::PutKind { value, .. } | Change::Replace { value } => {
-                self.keys.get(key).is_none_or(|Slot { value: old, .. }| old.len() < value.len())
+                self.keys.get(key).is_none_or(|old| old.bytes() < value.len())
             }
+            Change::Edit { edits, .. } => edits.may_grow(),
             Change::Increment { .. } => self.keys.get(key).is_none(),
             Change::Splice { removed, inserted, .. } => inserted.len() > *removed as usize,
             Change::Delete { .. } | Change::Expire { .. } => false,

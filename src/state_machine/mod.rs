@@ -18,6 +18,7 @@
 //! **Retries** are recognised by sessions: see [`MAX_DEADLINE`], [`SESSION_TTL`].
 
 mod calendar;
+pub(crate) mod collection;
 mod command;
 #[cfg(test)]
 mod database_tests;
@@ -54,6 +55,7 @@ mod testing;
 mod tests;
 mod transaction;
 
+pub use collection::{Edited, Edits};
 pub use command::{
     Command, LimitError, MAX_KEY_BYTES, MAX_VALUE_BYTES, Operation, Origin, PartitionTime, Reply,
 };
@@ -62,7 +64,8 @@ pub(crate) use effect::{Sender, Step, Target, Write as KeyWrite};
 pub use fence::MAX_DELETED_BYTES;
 pub use import::{ImportState, Imported, MAX_IMPORTED, MAX_IMPORTED_BYTES};
 pub use key::{Database, Key};
-pub use kind::{KeyEvent, push_string, strings};
+pub(crate) use kind::joined;
+pub use kind::{KeyEvent, Verb, push_string, strings};
 pub(crate) use listing::Listing;
 pub use lock::{
     Claim, ClaimState, ClaimView, LockMode, LockView, MAX_CLAIMS, MAX_HOLDERS, MAX_LEASE_MS, MAX_LISTED,
@@ -72,8 +75,8 @@ pub use log_page::LogPage;
 pub(crate) use log_page::each_command;
 pub(crate) use protocol_6::Translator;
 pub use query::{
-    Answer, DatabaseSize, Entry, KeyBytes, MAX_EVENTS, MAX_NAMES, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, Position,
-    Query, Stamp, Watch,
+    Answer, DatabaseSize, Entry, KeyBytes, MAX_EVENTS, MAX_NAMES, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES,
+    MAX_TRIED, Position, Query, Stamp, Want, Watch,
 };
 pub use released::{Change, Condition, Kind};
 pub use session::{
@@ -93,6 +96,7 @@ use crate::codec::DecodeError;
 use crate::id::{FencingToken, SwarmId, Version};
 use crate::level::Level;
 use calendar::Calendar;
+use collection::Collection;
 use datasets::Datasets;
 use fence::Fences;
 use kv::{Databases, Keys, Slot};
@@ -132,6 +136,8 @@ pub struct StateMachine {
     decisions: Decisions,
     /// Progress of the last backup that was restored here, if any.
     import: Option<ImportState>,
+    /// A large collection of that backup, until it is whole and its key appears.
+    staged: Collection,
     // Invariant: sealed.is_some() implies that the state is_empty() and that there are no sessions.
     sealed: Option<Seal>,
 }
@@ -291,6 +297,7 @@ impl StateMachine {
             Operation::Flush { database, .. } => self.clear(database),
             Operation::Increment { key, by } => self.increment(&key.into(), by, version),
             Operation::Expire { key, ttl_ms } => self.expire(&key.into(), ttl_ms, version),
+            Operation::Edit { key, edits } => Reply::Edited(self.edit(&key, &edits, version)),
             Operation::Advance => Reply::Advanced,
             Operation::SetDate { epoch_ms, off_ms } => {
                 self.calendar = Calendar {
@@ -388,8 +395,8 @@ impl StateMachine {
     /// Sets the time to live of a key, and keeps its value.
     fn expire(&mut self, key: &Key, ttl_ms: Option<u64>, version: Version) -> Reply {
         let Some(slot) = self.keys.get(key) else { return Reply::NotFound };
-        let (kind, value) = (slot.kind, slot.value.to_vec());
-        self.set(key, Slot { kind, ..Slot::new(&value, version) }, ttl_ms)
+        let (kind, value, large) = (slot.kind, slot.value.to_vec(), slot.large.cloned());
+        self.set(key, Slot { kind, large: large.as_ref(), ..Slot::new(&value, version) }, ttl_ms)
     }
 
     /// Removes a key with a token that it accepts.
@@ -408,7 +415,12 @@ impl StateMachine {
                 None => self.fences.take(key),
             };
         }
-        self.keys.insert(key, Slot { token: slot.token.max(known), ..slot });
+        let slot = Slot { token: slot.token.max(known), ..slot };
+        match self.enlarged(slot) {
+            Some(empty) if empty.len() == 0 => self.keys.insert(key, Slot { value: &empty.flat(), ..slot }),
+            Some(large) => self.keys.insert(key, Slot { large: Some(&large), ..slot.bare() }),
+            None => self.keys.insert(key, slot),
+        }
         Reply::Written { version: slot.version }
     }
 
@@ -473,7 +485,10 @@ impl StateMachine {
         match query {
             Query::Get { key } => Answer::Entry(plain.entry(key, self.calendar.for_keys(now))),
             Query::GetIn { key } => {
-                Answer::Entry(self.keys[key.database].entry(&key.name, self.calendar.for_keys(now)))
+                Answer::Entry(self.keys[key.database].outline(&key.name, self.calendar.for_keys(now)))
+            }
+            Query::Try { key, version, before, each } => {
+                Answer::Tried(self.try_edits(key, *version, (before, each), self.calendar.for_keys(now)))
             }
             Query::Scan { prefix, after, limit } => {
                 plain.page(prefix, after, None, *limit, self.calendar.for_keys(now))
@@ -537,7 +552,8 @@ impl StateMachine {
             | Watch::Prefix { .. }
             | Watch::Events { .. }
             | Watch::AllEvents { .. }
-            | Watch::Turn { .. } => None,
+            | Watch::Turn { .. }
+            | Watch::Elements { .. } => None,
         }
     }
 
@@ -605,6 +621,7 @@ impl StateMachine {
     /// Bytes of keys and values, and of the records of locks, datasets, fencing tokens of deleted keys, and transactions.
     pub fn bytes(&self) -> usize {
         self.keys.sum(Keys::bytes)
+            + self.staged.bytes()
             + self.locks.bytes()
             + self.fences.bytes()
             + self.datasets.bytes()
@@ -627,7 +644,8 @@ impl StateMachine {
         let used = self.keys.each().filter(|(_, keys)| keys.len() > 0).map(|(database, _)| database);
         let fenced = self.fences.iter().next_back().map(|(key, _)| key.database);
         let prepared = self.key_locks.iter().map(|(_, prepared)| prepared.part.level());
-        used.chain(fenced).map(Database::level).chain(prepared).max().unwrap_or_default()
+        let newer = (self.keys.sum(Keys::newer) > 0 || !self.staged.is_absent()).then_some(Level::TWO);
+        used.chain(fenced).map(Database::level).chain(prepared).chain(newer).max().unwrap_or_default()
     }
 
     /// The whole state, encoded for [`StateMachine::restore`]. Equal states have equal snapshots. Takes a second per GiB:

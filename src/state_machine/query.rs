@@ -3,6 +3,7 @@
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 
+use super::collection::MAX_NAMED;
 use super::command::{LimitError, MAX_KEY_BYTES, at_most, check_key};
 use super::datasets::{MAX_LISTED_DATASETS, SealedDataset};
 use super::import::ImportState;
@@ -10,7 +11,7 @@ use super::kind::KeyEvent;
 use super::lock::{Claim, ClaimState, LockView, MAX_LISTED};
 use super::log_page::LogPage;
 use super::transaction::HomeClock;
-use super::{Database, Key, Kind, logged};
+use super::{Database, Edited, Edits, Key, Kind, MAX_PART_BYTES, logged};
 use crate::id::Version;
 use crate::level::Level;
 
@@ -22,6 +23,8 @@ pub const MAX_SCAN_BYTES: usize = 1024 * 1024;
 pub const MAX_NAMES: usize = 10_000;
 /// Maximum number of events in one answer, and in the memory of a leader.
 pub const MAX_EVENTS: usize = 4096;
+/// Maximum number of steps in one [`Query::Try`].
+pub const MAX_TRIED: usize = 1024;
 
 /// A query to one partition. Keys are those of the first database, unless it names another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,7 +113,7 @@ pub enum Query {
         #[serde(deserialize_with = "crate::codec::at_most::<_, _, { MAX_SCAN_ENTRIES as usize }>")]
         keys: Vec<Key>,
     },
-    /// [`Get`](Self::Get) for any database.
+    /// [`Get`](Self::Get) for any database, but without the elements of a large collection.
     GetIn {
         /// The key.
         key: Key,
@@ -142,6 +145,18 @@ pub enum Query {
     },
     /// How many keys each database has. Answered by [`Answer::Sizes`].
     Sizes,
+    /// What would come of actions on a collection. Nothing changes. Answered by [`Answer::Tried`].
+    Try {
+        /// Its key.
+        key: Key,
+        /// The version that the key must be at, if any.
+        version: Option<Version>,
+        /// What to do first. May be empty.
+        before: Edits,
+        /// The steps. At most [`MAX_TRIED`].
+        #[serde(deserialize_with = "crate::codec::at_most::<_, _, MAX_TRIED>")]
+        each: Vec<Edits>,
+    },
 }
 
 impl Query {
@@ -157,8 +172,10 @@ impl Query {
             | Self::Dataset { .. }
             | Self::Datasets { .. }
             | Self::HomeClock
-            | Self::Keys { .. } => Level::ONE,
+            | Self::Keys { kind: None, .. } => Level::ONE,
+            Self::Keys { kind: Some(kind), .. } => kind.level(),
             Self::Log { .. }
+            | Self::Try { .. }
             | Self::Stamps { .. }
             | Self::GetIn { .. }
             | Self::KeysIn { .. }
@@ -172,6 +189,7 @@ impl Query {
         match self {
             Self::Get { key }
             | Self::GetIn { key: Key { name: key, .. } }
+            | Self::Try { key: Key { name: key, .. }, .. }
             | Self::Lock { name: key }
             | Self::Claim { name: key, .. }
             | Self::Dataset { name: key, .. } => Some(key),
@@ -207,6 +225,14 @@ impl Query {
                 [("prefix", prefix), ("key to continue from", after)]
                     .into_iter()
                     .try_for_each(|(what, bytes)| at_most(what, bytes.len(), MAX_KEY_BYTES))
+            }
+            Self::Try { key, before, each, .. } => {
+                check_key(&key.name)?;
+                let all = || each.iter().chain([before]);
+                if all().map(Edits::named).sum::<usize>() > MAX_NAMED {
+                    return Err(LimitError::Elements);
+                }
+                at_most("command", all().map(Edits::bytes).sum(), MAX_PART_BYTES)
             }
             Self::Stamps { keys } => keys.iter().try_for_each(|key| check_key(&key.name)),
             Self::Contents
@@ -289,7 +315,7 @@ pub enum Answer {
         #[serde(deserialize_with = "crate::codec::at_most::<_, _, MAX_EVENTS>")]
         events: Vec<(Key, KeyEvent)>,
     },
-    /// To [`Watch::Turn`].
+    /// To [`Watch::Turn`] and [`Watch::Elements`].
     Turn,
     /// To [`Query::Log`]. `None`: the replica doesn't have these commands.
     Log(Option<LogPage>),
@@ -319,6 +345,8 @@ pub enum Answer {
         #[serde(deserialize_with = "crate::codec::at_most::<_, _, { Database::COUNT as usize }>")]
         sizes: Vec<DatabaseSize>,
     },
+    /// To [`Query::Try`]: what has come of the first steps. Empty: the key is at another version, or its time is over.
+    Tried(#[serde(deserialize_with = "crate::codec::at_most::<_, _, MAX_TRIED>")] Vec<Edited>),
 }
 
 /// How many keys a database has in a partition.
@@ -395,6 +423,33 @@ pub enum Watch {
         /// The position up to which the caller knows all events; `None`: it begins.
         after: Option<Position>,
     },
+    /// A key has an element for the caller, or another kind of value. Answered by [`Answer::Turn`].
+    Elements {
+        /// The key.
+        key: Key,
+        /// What the caller waits for. `None`: it waits no longer, and takes nothing.
+        want: Option<Want>,
+        /// When the caller began to wait, in microseconds of Unix time, and a random number. The lowest goes first.
+        place: (u64, u32),
+    },
+}
+
+/// What a client waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Want {
+    /// An element of a collection of this kind, to take it.
+    Element(logged::Kind),
+    /// An entry of a stream after this id, to read it.
+    After(u128),
+}
+
+impl Want {
+    pub(crate) fn kind(self) -> logged::Kind {
+        match self {
+            Self::Element(kind) => kind,
+            Self::After(_) => logged::Kind::Stream,
+        }
+    }
 }
 
 /// A position in the changes of a partition, as one leader records them.
@@ -416,7 +471,7 @@ impl Watch {
             | Self::Prefix { .. }
             | Self::Events { .. }
             | Self::Turn { .. } => Level::ONE,
-            Self::AllEvents { .. } => Level::TWO,
+            Self::AllEvents { .. } | Self::Elements { .. } => Level::TWO,
         }
     }
 
@@ -426,6 +481,7 @@ impl Watch {
             Self::Key { key, .. }
             | Self::Claim { name: key, .. }
             | Self::Lock { name: key, .. }
+            | Self::Elements { key: Key { name: key, .. }, .. }
             | Self::Turn { key, .. } => Some(key),
             Self::Prefix { .. } | Self::Events { .. } | Self::AllEvents { .. } => None,
         }
@@ -440,6 +496,7 @@ impl Watch {
             Self::Key { key, .. }
             | Self::Claim { name: key, .. }
             | Self::Lock { name: key, .. }
+            | Self::Elements { key: Key { name: key, .. }, .. }
             | Self::Turn { key, .. } => check_key(key),
             Self::Prefix { prefix, .. } => at_most("prefix", prefix.len(), MAX_KEY_BYTES),
             Self::Events { .. } | Self::AllEvents { .. } => Ok(()),

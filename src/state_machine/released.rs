@@ -116,15 +116,6 @@ impl From<Kind> for logged::Kind {
     }
 }
 
-impl From<logged::Kind> for Kind {
-    fn from(kind: logged::Kind) -> Self {
-        match kind {
-            logged::Kind::String => Self::String,
-            logged::Kind::Hash => Self::Hash,
-        }
-    }
-}
-
 impl From<Condition> for logged::Condition {
     fn from(condition: Condition) -> Self {
         match condition {

@@ -77,15 +77,14 @@ impl Session {
         true
     }
 
-    /// Forgets the answers below the floor, and returns their weight.
-    fn forget_settled(&mut self) -> usize {
+    /// Forgets the answers below the floor.
+    fn forget_settled(&mut self, remembered: &mut Remembered) {
         let settled = self.answers.iter().take_while(|(number, _)| *number < self.floor).count();
-        let forgotten = self.answers.drain(..settled).map(|(_, reply)| weight(&reply)).sum();
+        self.answers.drain(..settled).for_each(|(_, reply)| remembered.remove(&reply));
         // Only answers are counted as memory, not the space that a burst has left.
         if self.answers.capacity() > SPARE_ANSWERS + 4 * self.answers.len() {
             self.answers.shrink_to(SPARE_ANSWERS);
         }
-        forgotten
     }
 }
 
@@ -95,8 +94,34 @@ pub(super) struct Sessions {
     by_id: BTreeMap<SessionId, Session>,
     // Invariant: (t, s) is in `idle` exactly when by_id[s].seen == t.
     idle: BTreeSet<(PartitionTime, SessionId)>,
-    // Invariant: remembered == sum over all answers of weight().
-    remembered: usize,
+    remembered: Remembered,
+}
+
+/// The sums over all answers.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct Remembered {
+    weight: usize,
+    /// Of the elements that they have taken from collections: no more than these had.
+    bytes: usize,
+}
+
+impl Remembered {
+    fn of(reply: &Reply) -> Self {
+        match reply {
+            Reply::Transaction(reply) => Self { weight: 1 + reply.results() / RESULTS_PER_ANSWER, bytes: 0 },
+            Reply::Edited(edited) => Self { weight: 1, bytes: edited.bytes() },
+            _ => Self { weight: 1, bytes: 0 },
+        }
+    }
+
+    fn add(&mut self, Self { weight, bytes }: Self) {
+        (self.weight, self.bytes) = (self.weight + weight, self.bytes + bytes);
+    }
+
+    fn remove(&mut self, reply: &Reply) {
+        let Self { weight, bytes } = Self::of(reply);
+        (self.weight, self.bytes) = (self.weight - weight, self.bytes - bytes);
+    }
 }
 
 impl Sessions {
@@ -110,7 +135,12 @@ impl Sessions {
 
     /// Number of remembered answers of all sessions.
     pub(super) fn remembered(&self) -> usize {
-        self.remembered
+        self.remembered.weight
+    }
+
+    /// Bytes of the elements in these answers.
+    pub(super) fn elements_bytes(&self) -> usize {
+        self.remembered.bytes
     }
 
     /// Registers a write that arrived. `Err`: the write must not be applied; this is its reply. After `Ok` the caller
@@ -134,14 +164,14 @@ impl Sessions {
         session.floor = session.floor.max(origin.settled_below);
         // Before pruning: a client that contradicts itself still gets the true answer.
         let answer = session.find(origin.sequence).ok().map(|at| session.answers[at].1.clone());
-        self.remembered -= session.forget_settled();
+        session.forget_settled(&mut self.remembered);
         if let Some(answer) = answer {
             return Err(answer);
         }
         if origin.sequence < session.floor {
             return Err(Reply::Settled);
         }
-        if session.answers.len() >= MAX_REMEMBERED || self.remembered >= MAX_REMEMBERED_IN_ALL {
+        if session.answers.len() >= MAX_REMEMBERED || self.remembered.weight >= MAX_REMEMBERED_IN_ALL {
             return Err(Reply::TooManySessions);
         }
         Ok(())
@@ -149,11 +179,11 @@ impl Sessions {
 
     /// Remembers the answer of an admitted write that was applied.
     pub(super) fn remember(&mut self, origin: Origin, reply: Reply) {
-        let weight = weight(&reply);
+        let size = Remembered::of(&reply);
         if let Some(session) = self.by_id.get_mut(&origin.session)
             && session.add(origin.sequence, reply)
         {
-            self.remembered += weight;
+            self.remembered.add(size);
         }
     }
 
@@ -188,12 +218,12 @@ impl Sessions {
         if sequence < session.floor || session.answers.len() >= MAX_REMEMBERED {
             return false;
         }
-        self.remembered += weight(&reply);
+        self.remembered.add(Remembered::of(&reply));
         session.add(sequence, reply)
     }
 
     fn evict_idle(&mut self, now: PartitionTime) {
-        while (self.by_id.len() >= MAX_SESSIONS || self.remembered >= MAX_REMEMBERED_IN_ALL)
+        while (self.by_id.len() >= MAX_SESSIONS || self.remembered.weight >= MAX_REMEMBERED_IN_ALL)
             && let Some((seen, _)) = self.idle.first()
             && after(*seen, SESSION_GUARD) <= now
         {
@@ -205,15 +235,8 @@ impl Sessions {
         if let Some((_, id)) = self.idle.pop_first()
             && let Some(session) = self.by_id.remove(&id)
         {
-            self.remembered -= session.answers.iter().map(|(_, reply)| weight(reply)).sum::<usize>();
+            session.answers.iter().for_each(|(_, reply)| self.remembered.remove(reply));
         }
-    }
-}
-
-fn weight(reply: &Reply) -> usize {
-    match reply {
-        Reply::Transaction(reply) => 1 + reply.results() / RESULTS_PER_ANSWER,
-        _ => 1,
     }
 }
 

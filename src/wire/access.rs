@@ -8,7 +8,7 @@ use super::{BlockRequest, ChannelRequest, NodeRequest, Request};
 use crate::access::{AccessList, CheckKey, Grant, Need, Rights, TicketId};
 use crate::hidden::Hidden;
 use crate::id::NodeId;
-use crate::state_machine::{Key, Operation, Query, Sender, Target, Watch};
+use crate::state_machine::{Key, Operation, Query, Sender, Target, Want, Watch};
 
 /// A request about the [`AccessList`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,6 +103,7 @@ impl Rights {
             (Sender::Member | Sender::Leader, _) => Need::Member,
             (Sender::Admin, _) | (_, Target::Imported(_) | Target::Records) => Need::Admin,
             (_, Target::Key { key, .. } | Target::Lock(key)) => Need::Write(key),
+            (_, Target::Collection(key, _)) => Need::Write(&key.name),
             // Reading several keys at one moment is a transaction, too.
             (_, Target::Part(part, _)) => {
                 return part.conditions.iter().all(|(key, _)| self.cover(Need::Read(&key.name)))
@@ -119,6 +120,7 @@ fn need_of_query(query: &Query) -> Need<'_> {
     match query {
         Query::Get { key }
         | Query::GetIn { key: Key { name: key, .. } }
+        | Query::Try { key: Key { name: key, .. }, .. }
         | Query::Scan { prefix: key, .. }
         | Query::Names { prefix: key, .. }
         | Query::Lock { name: key }
@@ -136,7 +138,10 @@ fn need_of_query(query: &Query) -> Need<'_> {
 
 fn need_of_watch(watch: &Watch) -> Need<'_> {
     match watch {
+        // Others don't get what is promised to it.
+        Watch::Elements { key, want: Some(Want::Element(_)), .. } => Need::Write(&key.name),
         Watch::Key { key, .. }
+        | Watch::Elements { key: Key { name: key, .. }, .. }
         | Watch::Turn { key, .. }
         | Watch::Prefix { prefix: key, .. }
         | Watch::Claim { name: key, .. }

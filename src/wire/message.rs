@@ -232,6 +232,7 @@ impl Request {
                 let numbers = renewals.iter().map(|renewal| size_of_val(renewal.numbers.as_slice()));
                 size_of_val(renewals.as_slice()) + numbers.sum::<usize>()
             }
+            Self::Read { query: Query::Try { each, .. }, .. } => size_of_val(each.as_slice()),
             Self::Glance { keys, .. } => size_of_val(keys.as_slice()),
             Self::Read { .. }
             | Self::Wait { .. }
@@ -356,6 +357,18 @@ pub enum Response {
     Access(AccessResponse),
     /// For each key of a [`Request::Glance`]. `None`: the node cannot tell at once, or the response is long enough.
     Glances(#[serde(deserialize_with = "at_most::<_, _, MAX_GLANCED>")] Vec<Option<Answer>>),
+}
+
+impl Response {
+    /// The response for a caller of this level: a refusal in place of values that it would misread.
+    pub(crate) fn at(self, level: Level) -> Self {
+        match &self {
+            Self::Answer { answer, .. } if level < Level::TWO => {
+                answer.unreadable().map_or(self, |why| Self::Refused(Refusal::BadRequest(why)))
+            }
+            _ => self,
+        }
+    }
 }
 
 /// The result of one renewal; each variant is like the [`Response`] of the same name.

@@ -20,9 +20,10 @@ use crate::cli::command::Command;
 use crate::cli::connect::{Client, Target, connect};
 use crate::cli::exit::{Code, Failure};
 use crate::cli::progress::counting;
-use crate::cli::render::{Output, printable};
-use crate::client::{Change, Condition, Error, Kind, TransactionError};
+use crate::cli::render::{Output, note, printable};
+use crate::client::{Condition, Error, TransactionError};
 use crate::report::plural::counted;
+use crate::state_machine::logged::{Change, Kind};
 use crate::text::Reader;
 
 /// Most writes under way, and the bytes from which no further one begins.
@@ -95,25 +96,42 @@ impl Import {
         let mut writes = FuturesUnordered::new();
         let (mut keys, mut bytes) = (HashSet::new(), 0);
         let (mut next, mut failure) = (None::<Record>, None);
+        // Collections that were kept: the lines that continue them are left out.
+        let (mut kept, mut named) = (HashSet::new(), HashSet::new());
         loop {
             let has_room = failure.is_none() && writes.len() < MAX_WRITES && bytes < MAX_WRITE_BYTES;
             if let Some(record) = next.take_if(|record| has_room && keys.insert(record.key.clone())) {
-                let (key, size) = (record.key.clone(), record.value.len());
+                let (key, size, is_first) =
+                    (record.key.clone(), record.value.len(), record.continues.is_none());
+                let (is_left_out, may_continue) =
+                    (!is_first && kept.contains(&key), record.kind != Kind::String);
+                if is_left_out && named.insert(key.clone()) {
+                    let key = printable(&key);
+                    note(&format!(
+                        "kept the large `{key}`: if an import ended within it, delete it and import again"
+                    ));
+                }
                 bytes += size;
-                writes.push(async move { (key, size, self.write(client, record).await) });
+                writes.push(async move {
+                    let result = if is_left_out { Ok(false) } else { self.write(client, record).await };
+                    (key, size, is_first, may_continue, result)
+                });
             }
             tokio::select! {
                 Some(record) = records.recv(), if next.is_none() && failure.is_none() => match record {
                     Ok(record) => next = Some(record),
                     Err(why) => failure = Some(Failure::other(why)),
                 },
-                Some((key, size, result)) = writes.next() => {
+                Some((key, size, is_first, may_continue, result)) = writes.next() => {
                     keys.remove(&key);
                     bytes -= size;
                     bar.inc(1);
                     match result {
-                        Ok(true) => done.written += 1,
-                        Ok(false) => done.kept += 1,
+                        Ok(written) if written || !is_first => done.written += u64::from(is_first),
+                        Ok(_) => {
+                            done.kept += 1;
+                            kept.extend(may_continue.then_some(key));
+                        }
                         // A write that may have happened matters more than one that has not.
                         Err(error) if failure.is_none() || error.code == Code::Unknown => {
                             failure = Some(Failure::new(error.code, format!("`{}`: {}", printable(&key), error.message)));
@@ -128,19 +146,23 @@ impl Import {
 
     /// Writes one key; returns false if an existing one was kept.
     async fn write(&self, client: &Client, record: Record) -> Result<bool, Failure> {
-        let Record { key, kind, value, ttl_ms } = record;
+        let Record { key, kind, value, ttl_ms, continues } = record;
         if kind != Kind::String {
-            let mut transaction = client.transaction();
-            if self.if_absent {
-                transaction = transaction.require(key.clone(), Condition::Absent);
+            let (mut transaction, is_first) = (client.transaction(), continues.is_none());
+            if self.if_absent || !is_first {
+                transaction = transaction
+                    .require(key.clone(), if is_first { Condition::Absent } else { Condition::Exists });
             }
-            return match transaction
-                .change(key, Change::PutKind { kind, value, ttl_ms, token: None })
-                .commit()
-                .await
-            {
+            let change = match continues {
+                Some(edits) => Change::Edit { edits, sets_ttl: false, ttl_ms: None },
+                None => Change::PutKind { kind, value, ttl_ms, token: None },
+            };
+            return match transaction.change_any(key, change).commit().await {
                 Ok(_) => Ok(true),
-                Err(TransactionError::Condition { .. }) => Ok(false),
+                Err(TransactionError::Condition { .. }) if is_first => Ok(false),
+                Err(TransactionError::Condition { .. }) => {
+                    Err(Failure::new(Code::Conflict, "a line continues this key, which is absent".to_owned()))
+                }
                 Err(TransactionError::Store(error)) => Err(error.into()),
                 Err(error) => Err(Failure::new(Code::Conflict, error.to_string())),
             };

@@ -4,17 +4,20 @@
 //! {"key":"greeting","value":"hello","ttl_ms":60000}
 //! {"key":"picture","value":"iVBORw==","value_encoding":"base64"}
 //! {"key":"user/ann","kind":"hash","items":["role","admin"]}
+//! {"key":"scores","kind":"zset","items":["ann","7.5"]}
+//! {"key":"events","kind":"stream","entries":[["1-0","door","open"]],"head":["1-0",1,"0-0"]}
 //! ```
 //!
-//! A hash is a list and not an object, because its fields have an order, and JSON's members have none.
-
-use std::collections::BTreeSet;
+//! A hash is a list and not an object, because its fields have an order, and JSON's members have none. A large collection
+//! has several lines, of which each but the first `continues` it. The last line of a stream has its head: the last id, the
+//! number of entries that it ever had, and the highest deleted id.
 
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
-use crate::client::{Entry, Kind};
-use crate::state_machine::{MAX_KEY_BYTES, MAX_VALUE_BYTES, push_string, strings};
+use crate::state_machine::collection::{Action, Collection, Head, NewId, Score, id_text, parse_id, split_id};
+use crate::state_machine::logged::Kind;
+use crate::state_machine::{Edits, MAX_KEY_BYTES, MAX_PART_BYTES, MAX_VALUE_BYTES, joined, strings};
 
 /// Longest line, in bytes: JSON takes up to six for one.
 pub(super) const MAX_LINE_BYTES: usize = 8 * MAX_VALUE_BYTES;
@@ -24,8 +27,33 @@ pub(super) const MAX_LINE_BYTES: usize = 8 * MAX_VALUE_BYTES;
 pub(super) struct Record {
     pub(super) key: Vec<u8>,
     pub(super) kind: Kind,
+    /// A string, or the flat form of a collection.
     pub(super) value: Vec<u8>,
     pub(super) ttl_ms: Option<u64>,
+    /// What adds the value to the line before, if it continues that.
+    pub(super) continues: Option<Edits>,
+}
+
+/// What one line shows of a key.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Shown<'a> {
+    pub(super) kind: Kind,
+    /// A string, or elements in their flat form, without the head of a stream.
+    pub(super) value: &'a [u8],
+    pub(super) head: Option<Head>,
+    pub(super) ttl_ms: Option<u64>,
+    pub(super) continues: bool,
+}
+
+impl<'a> Shown<'a> {
+    /// All of a key.
+    pub(super) fn whole(kind: Kind, mut value: &'a [u8], ttl_ms: Option<u64>) -> Self {
+        let head = strings(value).next().filter(|_| kind == Kind::Stream);
+        if let Some(head) = head {
+            value = &value[1 + head.len()..];
+        }
+        Self { kind, value, head: head.and_then(Head::decode), ttl_ms, continues: false }
+    }
 }
 
 /// A misspelt member is refused: `"ttl"` must not make a key that stays for ever.
@@ -41,7 +69,13 @@ struct Line {
     value: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     items: Option<Vec<String>>,
-    /// Of the value, or of all items.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    entries: Option<Vec<Vec<String>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    head: Option<(String, u64, String)>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    continues: bool,
+    /// Of the value, or of all items but scores and ids.
     #[serde(default, skip_serializing_if = "Encoding::is_text")]
     value_encoding: Encoding,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -92,23 +126,44 @@ impl Encoding {
 }
 
 /// The line of a key, without its end.
-pub(super) fn line(key: &[u8], entry: &Entry) -> serde_json::Result<String> {
-    let key_encoding = Encoding::of([key]);
+pub(super) fn line(key: &[u8], shown: Shown<'_>) -> serde_json::Result<String> {
+    let encoding = match shown.kind {
+        Kind::String => Encoding::of([shown.value]),
+        Kind::SortedSet => Encoding::of(strings(shown.value).map(|element| Score::split(element).1)),
+        Kind::Stream => Encoding::of(strings(shown.value).flat_map(|element| strings(split_id(element).1))),
+        Kind::Hash | Kind::List | Kind::Set => Encoding::of(strings(shown.value)),
+    };
+    let line = encoded(key, shown, encoding)?;
+    if line.len() < MAX_LINE_BYTES { Ok(line) } else { encoded(key, shown, Encoding::Base64) }
+}
+
+fn encoded(key: &[u8], shown: Shown<'_>, value_encoding: Encoding) -> serde_json::Result<String> {
+    let (key_encoding, text) = (Encoding::of([key]), |bytes| value_encoding.encode(bytes));
     let mut line = Line {
         key: key_encoding.encode(key),
         key_encoding,
-        ttl_ms: entry.ttl_ms.map(|left| left.max(1)),
+        kind: (shown.kind != Kind::String).then(|| shown.kind.name().to_owned()),
+        head: shown.head.map(|head| (id_text(head.last), head.added, id_text(head.deleted))),
+        continues: shown.continues,
+        value_encoding,
+        ttl_ms: shown.ttl_ms.map(|left| left.max(1)),
         ..Line::default()
     };
-    match entry.kind {
-        Kind::String => {
-            line.value_encoding = Encoding::of([entry.value.as_slice()]);
-            line.value = Some(line.value_encoding.encode(&entry.value));
+    let elements = strings(shown.value);
+    match shown.kind {
+        Kind::String => line.value = Some(text(shown.value)),
+        Kind::Hash | Kind::List | Kind::Set => line.items = Some(elements.map(text).collect()),
+        Kind::SortedSet => {
+            line.items = Some(
+                elements
+                    .map(Score::split)
+                    .flat_map(|(score, name)| [text(name), score.to_string()])
+                    .collect(),
+            );
         }
-        Kind::Hash => {
-            line.kind = Some(entry.kind.name().to_owned());
-            line.value_encoding = Encoding::of(strings(&entry.value));
-            line.items = Some(strings(&entry.value).map(|item| line.value_encoding.encode(item)).collect());
+        Kind::Stream => {
+            let entry = |(id, fields)| [id_text(id)].into_iter().chain(strings(fields).map(text)).collect();
+            line.entries = Some(elements.map(split_id).map(entry).collect());
         }
     }
     serde_json::to_string(&line)
@@ -127,41 +182,121 @@ pub(super) fn parse(line: &[u8]) -> Result<Record, String> {
         .map_err(|error| error.to_string().replace(" at line 1 column", " at column"))?;
     let kind = line.kind.as_deref().unwrap_or("string");
     let kind = Kind::named(kind.as_bytes()).ok_or_else(|| format!("`{kind}` is no kind of value"))?;
-    let value = match (kind, line.value, line.items) {
-        (Kind::String, Some(value), None) => line.value_encoding.decode("the value", value)?,
+    let encoding = line.value_encoding;
+    let (value, edits) = match (kind, line.value, line.items, line.entries) {
+        (Kind::String, Some(value), None, None) if !line.continues && line.head.is_none() => {
+            (encoding.decode("the value", value)?, None)
+        }
         (Kind::String, ..) => return Err("a string needs `value`, and has no `items`".to_owned()),
-        (Kind::Hash, None, Some(items)) => hash(items, line.value_encoding)?,
-        (Kind::Hash, ..) => {
-            return Err("a hash needs `items` as `export` writes them, and has no `value`".to_owned());
+        (Kind::Stream, None, None, Some(entries)) => {
+            built(kind, entries.len(), stream(entries, line.head, encoding)?)?
+        }
+        (Kind::Stream, ..) => return Err("a stream needs `entries` as `export` writes them".to_owned()),
+        (_, None, Some(items), None) if line.head.is_none() => collection(kind, items, encoding)?,
+        _ => {
+            return Err(format!(
+                "a {} needs `items` as `export` writes them, and has no `value`",
+                kind.name()
+            ));
         }
     };
     let key = line.key_encoding.decode("the key", line.key)?;
     if key.is_empty() || key.len() > MAX_KEY_BYTES {
         return Err(format!("a key needs 1 to {MAX_KEY_BYTES} bytes"));
     }
-    if value.len() > MAX_VALUE_BYTES {
-        return Err(format!("the value is larger than {MAX_VALUE_BYTES} bytes"));
+    let continues = edits.filter(|_| line.continues);
+    if continues.as_ref().is_some_and(|edits| edits.check().is_err()) {
+        return Err("it continues a collection by too many items: make several lines of it".to_owned());
+    }
+    let most = if kind == Kind::String { MAX_VALUE_BYTES } else { MAX_PART_BYTES - 2 * key.len() };
+    if continues.as_ref().map_or(value.len(), Edits::bytes) > most {
+        return Err(format!("the value is larger than {most} bytes"));
     }
     // Other programs write 0 for "never".
     if line.ttl_ms == Some(0) {
         return Err("`ttl_ms` is 0: leave it out for a key that never expires".to_owned());
     }
-    Ok(Record { key, kind, value, ttl_ms: line.ttl_ms })
+    Ok(Record { key, kind, value, ttl_ms: line.ttl_ms, continues })
 }
 
-fn hash(items: Vec<String>, encoding: Encoding) -> Result<Vec<u8>, String> {
-    if items.is_empty() || !items.len().is_multiple_of(2) {
-        return Err("the `items` of a hash are a field, its value, the next field, and so on".to_owned());
+fn collection(
+    kind: Kind,
+    items: Vec<String>,
+    encoding: Encoding,
+) -> Result<(Vec<u8>, Option<Edits>), String> {
+    let has_pairs = matches!(kind, Kind::Hash | Kind::SortedSet);
+    if items.is_empty() || (has_pairs && !items.len().is_multiple_of(2)) {
+        return Err(match kind {
+            Kind::Hash => {
+                "the `items` of a hash are a field, its value, the next field, and so on".to_owned()
+            }
+            Kind::SortedSet => {
+                "the `items` of a zset are a member, its score, the next member, and so on".to_owned()
+            }
+            _ => format!("a {} needs at least one item", kind.name()),
+        });
     }
-    let mut value = Vec::new();
-    for item in items {
-        push_string(&mut value, &encoding.decode("an item", item)?);
+    let (mut items, mut elements) = (items.into_iter(), Vec::new());
+    while let Some(item) = items.next() {
+        let item = encoding.decode("an item", item)?;
+        elements.push(match if has_pairs { items.next() } else { None } {
+            Some(value) if kind == Kind::Hash => joined([item, encoding.decode("an item", value)?]),
+            Some(score) => Score::parse(score.as_bytes()).ok_or("a score is no number")?.with(&item),
+            None => item,
+        });
     }
-    let mut fields = BTreeSet::new();
-    if !strings(&value).step_by(2).all(|field| fields.insert(field)) {
-        return Err("the hash has a field twice".to_owned());
+    let (count, elements) = (elements.len(), &joined(elements));
+    let action = if kind == Kind::List {
+        Action::Push { elements, front: false, creates: true }
+    } else {
+        Action::put(elements)
+    };
+    built(kind, count, Edits::of(kind, action))
+}
+
+fn stream(
+    entries: Vec<Vec<String>>,
+    head: Option<(String, u64, String)>,
+    encoding: Encoding,
+) -> Result<Edits, String> {
+    let id = |text: &str| {
+        parse_id(text.as_bytes(), 0).ok_or("an id of a stream is two numbers, such as 1700000000000-0")
+    };
+    let mut edits = Edits::default();
+    for entry in entries {
+        if entry.len() < 3 || entry.len().is_multiple_of(2) {
+            return Err(
+                "an entry of a stream is its id, a field, its value, the next field, and so on".to_owned()
+            );
+        }
+        let id = NewId::Exactly(id(&entry[0])?);
+        let fields: Vec<_> =
+            entry.into_iter().skip(1).map(|it| encoding.decode("an item", it)).collect::<Result<_, _>>()?;
+        edits.append(&Edits::of(Kind::Stream, Action::Append { id, fields: &joined(fields), creates: true }));
     }
-    Ok(value)
+    if let Some((last, added, deleted)) = head {
+        let (last, added, deleted) = (id(&last)?, Some(added), Some(id(&deleted)?));
+        edits.append(&Edits::of(Kind::Stream, Action::SetHead { last, added, deleted, creates: true }));
+    }
+    Ok(edits)
+}
+
+/// The flat form of the collection that these actions make. It must have so many elements.
+fn built(kind: Kind, count: usize, edits: Edits) -> Result<(Vec<u8>, Option<Edits>), String> {
+    let mut collection = Collection::new(kind);
+    let has_failed =
+        edits.iter().any(|(_, action)| collection.run_all(&Edits::of(kind, action), 0).result.is_err());
+    match kind {
+        Kind::Stream if has_failed || collection.is_absent() => {
+            Err("the ids of a stream must grow, and its `head` must fit them".to_owned())
+        }
+        _ if collection.len() < count => Err(format!(
+            "the {} has a {} twice",
+            kind.name(),
+            if kind == Kind::Hash { "field" } else { "member" }
+        )),
+        _ => Ok((collection.flat(), Some(edits))),
+    }
 }
 
 #[cfg(test)]
@@ -170,7 +305,9 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::client::Entry;
     use crate::id::Version;
+    use crate::state_machine::push_string;
 
     fn bytes() -> impl Strategy<Value = Vec<u8>> {
         prop_oneof![vec(any::<u8>(), 1..20), ".{1,20}".prop_map(String::into_bytes)]
@@ -191,22 +328,40 @@ mod tests {
     proptest! {
         #[test]
         fn a_key_survives_its_line(key in bytes(), (kind, value) in values(), ttl_ms in prop::option::of(1..u64::MAX)) {
-            let line = line(&key, &Entry { value: value.clone(), kind, version: Version(7), ttl_ms }).unwrap();
+            let line = line(&key, Shown::whole(kind, &value, ttl_ms)).unwrap();
             prop_assert!(!line.contains('\n'));
-            prop_assert_eq!(parse(line.as_bytes()), Ok(Record { key, kind, value, ttl_ms }));
+            prop_assert_eq!(parse(line.as_bytes()), Ok(Record { key, kind, value, ttl_ms, continues: None }));
         }
     }
 
     #[test]
     fn the_longest_key_and_value_fit_a_line() {
-        let entry =
-            Entry { value: vec![0; MAX_VALUE_BYTES], kind: Kind::String, version: Version(7), ttl_ms: None };
-        assert!(line(&[0; MAX_KEY_BYTES], &entry).unwrap().len() < MAX_LINE_BYTES);
+        let value = vec![0; MAX_VALUE_BYTES];
+        for (kind, value) in [(Kind::String, &value), (Kind::List, &joined([&value, &value]))] {
+            assert!(
+                line(&[0; MAX_KEY_BYTES], Shown::whole(kind, value, None)).unwrap().len() < MAX_LINE_BYTES
+            );
+        }
+    }
+
+    #[test]
+    fn collections_survive_their_lines() {
+        for text in [
+            r#"{"key":"k","kind":"list","items":["b","","b"]}"#,
+            r#"{"key":"k","kind":"set","items":["1","2"]}"#,
+            r#"{"key":"k","kind":"zset","items":["/w==","-inf","YQ==","0.1"],"value_encoding":"base64"}"#,
+            r#"{"key":"k","kind":"stream","entries":[["1-0","a","b"]],"head":["5-1",3,"5-1"]}"#,
+            r#"{"key":"k","kind":"stream","entries":[],"head":["5-1",3,"5-1"]}"#,
+        ] {
+            let Record { key, kind, value, ttl_ms, .. } = parse(text.as_bytes()).unwrap();
+            assert_eq!(line(&key, Shown::whole(kind, &value, ttl_ms)).unwrap(), text);
+        }
     }
 
     #[test]
     fn a_line_of_scan_is_read() {
-        let entry = Entry { value: vec![0xff], kind: Kind::String, version: Version(7), ttl_ms: None };
+        let entry =
+            Entry { value: vec![0xff], kind: crate::client::Kind::String, version: Version(7), ttl_ms: None };
         let line = crate::cli::entry::entry_json(b"k", &entry).to_string();
         assert_eq!(parse(line.as_bytes()).unwrap().value, [0xff]);
     }

@@ -353,6 +353,7 @@ async fn renew_batch<R: Rpc>(shared: Arc<Shared<R>>, outbox: Arc<Outbox>, batch:
         consistency: Consistency::default(),
         turn: 0,
         rights: crate::access::Rights::Member,
+        takes_envelopes: false,
         shared,
     };
     let operation = Operation::Renew {

@@ -11,10 +11,10 @@ use super::super::*;
 use crate::channels::Mailboxes;
 use crate::level::{Level, UNFINISHED};
 use crate::membership::MemberState;
-use crate::replication::Turns;
+use crate::replication::{Takers, Turns};
 use crate::state_machine::{
     Abort, Command, Decision, Imported, Key, MAX_LISTED, Origin, PartitionTime, StateMachine, Transacted,
-    Verdict,
+    Verdict, Want,
 };
 use crate::sync::lock;
 use crate::wire::{MemberView, NodeRequest, NodeResponse, Recipient, Refusal, Response, RpcError};
@@ -94,6 +94,7 @@ pub(super) struct World {
     pub(super) gone: usize,
     pub(super) mailboxes: BTreeMap<NodeId, Arc<Mailboxes>>,
     turns: Turns,
+    takers: Takers,
     /// Requests for a turn, and those that wait for it.
     turns_asked: u64,
     waiting: BTreeSet<u64>,
@@ -129,6 +130,7 @@ impl Net {
             delayed: Vec::new(),
             asked: Vec::new(),
             turns: Turns::default(),
+            takers: Takers::default(),
             turns_asked: 0,
             waiting: BTreeSet::new(),
             views: 0,
@@ -341,6 +343,9 @@ impl World {
                     }
                 }
                 assert_eq!(operation.check(), Ok(()));
+                if operation.level() > self.partitions[partition.0 as usize].level() {
+                    return Response::Refused(Refusal::BadRequest(UNFINISHED.to_owned()));
+                }
                 let origin = (!operation.is_idempotent()).then_some(*origin);
                 let mut operation = operation.clone();
                 if self.turns.refuse(&operation, *turn, self.now()) {
@@ -436,6 +441,23 @@ impl World {
         }
         self.waiting.insert(tag);
         Err(tag)
+    }
+
+    /// The request waits with this number.
+    fn ask_for_elements(&mut self, partition: PartitionId, asked: (&Key, (u64, u32), Option<Want>)) -> u64 {
+        self.turns_asked += 1;
+        let (tag, now) = (self.turns_asked, self.now());
+        self.waiting.insert(tag);
+        let woken = self.takers.ask(tag, asked, self.partitions[partition.0 as usize].outline(asked.0), now);
+        self.begin_turns(woken);
+        tag
+    }
+
+    fn waits_for_elements(&mut self, partition: PartitionId, key: &Key, tag: u64) -> bool {
+        let now = self.now();
+        let woken = self.takers.wake(key, self.partitions[partition.0 as usize].outline(key), now);
+        self.begin_turns(woken);
+        self.waiting.contains(&tag)
     }
 
     fn is_waiting(&mut self, tag: u64) -> bool {
@@ -614,6 +636,17 @@ impl Net {
                 }
             }
             self.world().turns.cancel(tag);
+            return Ok(Response::Unchanged);
+        }
+        if let Watch::Elements { key, want, place } = &watch {
+            let tag = self.world().ask_for_elements(partition, (key, *place, *want));
+            for _ in 0..timeout_ms {
+                if !self.world().waits_for_elements(partition, key, tag) {
+                    return Ok(Response::Answer { answer: Answer::Turn, stale: false });
+                }
+                sleep(MS).await;
+            }
+            self.world().takers.cancel(tag);
             return Ok(Response::Unchanged);
         }
         for _ in 0..timeout_ms {

@@ -10,7 +10,6 @@
 use std::collections::BTreeMap;
 
 use crate::id::{PartitionId, Version};
-use crate::state_machine::logged::Change;
 use crate::state_machine::{Abort, Key, Operation, Part, Transacted, TransactionId};
 
 /// The parts of a transaction, by partition.
@@ -97,7 +96,6 @@ impl Coordinator {
 
 /// The results of a part's deletes and increments.
 pub(super) fn results_by_key(part: Part, results: Vec<i64>) -> BTreeMap<Key, i64> {
-    let has_result = |change: &Change| matches!(change, Change::Delete { .. } | Change::Increment { .. });
-    let keys = part.changes.into_iter().filter(|(_, change)| has_result(change)).map(|(key, _)| key);
+    let keys = part.changes.into_iter().filter(|(_, change)| change.has_result()).map(|(key, _)| key);
     keys.zip(results).collect()
 }

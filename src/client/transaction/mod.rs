@@ -25,7 +25,7 @@ use crate::id::{FencingToken, PartitionId, SwarmId, Version};
 use crate::mutation::{Mutation, planted};
 use crate::state_machine::{
     Abort, Answer, Change, Condition, HomeClock, Key, MAX_TRANSACTION_KEYS, Operation, PartitionTime, Query,
-    Reply, Transacted, TransactionId,
+    Reply, Transacted, TransactionId, logged,
 };
 use crate::sync::lock;
 use crate::time::Timestamp;
@@ -88,7 +88,7 @@ pub struct Transaction<R> {
     client: Client<R>,
     conditions: Vec<(Key, Condition)>,
     reads: Vec<Vec<u8>>,
-    changes: Vec<(Key, Change)>,
+    changes: Vec<(Key, logged::Change)>,
 }
 
 /// The results of a committed transaction.
@@ -171,7 +171,12 @@ impl<R: Rpc> Transaction<R> {
     }
 
     /// Changes a key.
-    pub fn change(mut self, key: impl Into<Vec<u8>>, change: Change) -> Self {
+    pub fn change(self, key: impl Into<Vec<u8>>, change: Change) -> Self {
+        self.change_any(key.into(), change.into())
+    }
+
+    /// The same for every change that the log knows.
+    pub(crate) fn change_any(mut self, key: Vec<u8>, change: logged::Change) -> Self {
         self.changes.push((Key::from(key), change));
         self
     }
@@ -244,7 +249,7 @@ type Numbers = BTreeMap<PartitionId, Vec<usize>>;
 
 fn divide(
     conditions: &[(Key, Condition)],
-    changes: &[(Key, Change)],
+    changes: &[(Key, logged::Change)],
     partition_of: impl Fn(&[u8]) -> PartitionId,
 ) -> (Parts, Numbers) {
     let (mut parts, mut numbers) = (Parts::new(), Numbers::new());
@@ -255,7 +260,7 @@ fn divide(
     }
     for (key, change) in changes {
         let part = parts.entry(partition_of(&key.name)).or_default();
-        part.changes.push((key.clone(), change.clone().into()));
+        part.changes.push((key.clone(), change.clone()));
     }
     for part in parts.values_mut() {
         part.changes.sort_by(|(one, _), (other, _)| one.cmp(other));
@@ -274,7 +279,7 @@ impl<R: Rpc> Client<R> {
     pub(crate) async fn try_commit(
         &self,
         conditions: &[(Key, Condition)],
-        changes: &[(Key, Change)],
+        changes: &[(Key, logged::Change)],
     ) -> Result<BTreeMap<Key, i64>, TransactionError> {
         check_size(conditions.len().max(changes.len()))?;
         self.run_transaction(conditions, changes, self.now() + self.deadline()).await
@@ -284,7 +289,7 @@ impl<R: Rpc> Client<R> {
     async fn run_transaction(
         &self,
         conditions: &[(Key, Condition)],
-        changes: &[(Key, Change)],
+        changes: &[(Key, logged::Change)],
         until: Timestamp,
     ) -> Result<BTreeMap<Key, i64>, TransactionError> {
         let view = self.known_view().await?;

@@ -135,7 +135,7 @@ impl<R: Rpc> Attempt<R> {
             client: self.client,
             conditions: read.into_iter().map(|(key, entry)| (key.into(), unchanged(entry))).collect(),
             reads: Vec::new(),
-            changes: changes.into_iter().map(|(key, change)| (key.into(), change)).collect(),
+            changes: changes.into_iter().map(|(key, change)| (key.into(), change.into())).collect(),
         }
     }
 }

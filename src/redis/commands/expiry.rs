@@ -5,8 +5,10 @@ use std::cmp::Ordering;
 use super::{Arguments, Command, ONE_KEY, not_an_integer, read, write};
 use crate::redis::plan::Plan;
 use crate::redis::reply::Reply;
-use crate::redis::update::{Slot, Update};
-use crate::state_machine::{Change, integer};
+use crate::redis::slot::Slot;
+use crate::redis::update::Update;
+use crate::state_machine::integer;
+use crate::state_machine::logged::Change;
 
 pub(super) const COMMANDS: &[Command] = &[
     write("expire", -3, ONE_KEY, expire),

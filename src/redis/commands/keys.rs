@@ -8,8 +8,10 @@ use super::{
 use crate::redis::glob;
 use crate::redis::plan::{Everything, Plan};
 use crate::redis::reply::Reply;
-use crate::redis::update::{Slot, Update};
-use crate::state_machine::{Change, Key, Kind, integer};
+use crate::redis::slot::Slot;
+use crate::redis::update::Update;
+use crate::state_machine::logged::{Change, Kind};
+use crate::state_machine::{Key, integer};
 
 pub(super) const COMMANDS: &[Command] = &[
     write("del", -2, ALL_KEYS, delete),
@@ -65,13 +67,13 @@ fn rename(mut arguments: Arguments) -> Result<Plan, Reply> {
     if from == to {
         return Ok(Plan::one(from, |slot| if slot.exists() { Reply::OK } else { no_such_key() }));
     }
-    Ok(Plan::Update(Update::several(vec![from, to], |slots| {
-        if !copy_first(slots) {
-            return no_such_key();
+    Ok(two(from, to, |slots| {
+        if !copy_first(slots)? {
+            return Err(no_such_key());
         }
         slots[0].delete();
-        Reply::OK
-    })))
+        Ok(Reply::OK)
+    }))
 }
 
 fn rename_new(mut arguments: Arguments) -> Result<Plan, Reply> {
@@ -79,12 +81,16 @@ fn rename_new(mut arguments: Arguments) -> Result<Plan, Reply> {
     if from == to {
         return Ok(Plan::one(from, |slot| if slot.exists() { Reply::Integer(0) } else { no_such_key() }));
     }
-    Ok(Plan::Update(Update::several(vec![from, to], |slots| {
-        if !slots[0].exists() {
-            return no_such_key();
-        }
-        move_first(slots)
-    })))
+    Ok(two(from, to, |slots| if slots[0].exists() { move_first(slots) } else { Err(no_such_key()) }))
+}
+
+/// A plan for two keys that differ. `Err` is an answer, too.
+fn two(
+    from: Key,
+    to: Key,
+    run: impl Fn(&mut [Slot]) -> Result<Reply, Reply> + Send + Sync + 'static,
+) -> Plan {
+    Plan::Update(Update::several(vec![from, to], move |slots| run(slots).unwrap_or_else(|refusal| refusal)))
 }
 
 fn same_key() -> Reply {
@@ -97,16 +103,16 @@ fn move_to(mut arguments: Arguments) -> Result<Plan, Reply> {
     if from == to {
         return Err(same_key());
     }
-    Ok(Plan::Update(Update::several(vec![from, to], move_first)))
+    Ok(two(from, to, move_first))
 }
 
 /// Moves the first key to the second, unless that exists. Answers whether it did.
-fn move_first(slots: &mut [Slot]) -> Reply {
-    let moves = !slots[1].exists() && copy_first(slots);
+fn move_first(slots: &mut [Slot]) -> Result<Reply, Reply> {
+    let moves = !slots[1].exists() && copy_first(slots)?;
     if moves {
         slots[0].delete();
     }
-    Reply::Integer(i64::from(moves))
+    Ok(Reply::Integer(i64::from(moves)))
 }
 
 fn copy(mut arguments: Arguments) -> Result<Plan, Reply> {
@@ -122,16 +128,16 @@ fn copy(mut arguments: Arguments) -> Result<Plan, Reply> {
     if from == to {
         return Err(same_key());
     }
-    Ok(Plan::Update(Update::several(vec![from, to], move |slots| {
-        let copies = (replaces || !slots[1].exists()) && copy_first(slots);
-        Reply::Integer(i64::from(copies))
-    })))
+    Ok(two(from, to, move |slots| {
+        let copies = (replaces || !slots[1].exists()) && copy_first(slots)?;
+        Ok(Reply::Integer(i64::from(copies)))
+    }))
 }
 
 /// Copies the first key to the second, with its time to live. `false`: it is absent.
-fn copy_first(slots: &mut [Slot]) -> bool {
+fn copy_first(slots: &mut [Slot]) -> Result<bool, Reply> {
     let (from, to) = slots.split_at_mut(1);
-    to[0].copy(&from[0])
+    to[0].copy(&mut from[0])
 }
 
 fn scan(mut arguments: Arguments) -> Result<Plan, Reply> {

@@ -8,9 +8,9 @@
 )]
 
 mod channels;
+mod collections;
 mod connection;
 mod expiry;
-mod hashes;
 mod keys;
 mod locks;
 mod numbers;
@@ -34,7 +34,13 @@ pub(super) use scripts::{called, not_for_scripts};
 const GROUPS: &[&[Command]] = &[
     strings::COMMANDS,
     numbers::COMMANDS,
-    hashes::COMMANDS,
+    collections::hashes::COMMANDS,
+    collections::lists::COMMANDS,
+    collections::sets::COMMANDS,
+    collections::sorted::COMMANDS,
+    collections::ranges::COMMANDS,
+    collections::combine::COMMANDS,
+    collections::streams::COMMANDS,
     keys::COMMANDS,
     expiry::COMMANDS,
     connection::COMMANDS,

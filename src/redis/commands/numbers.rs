@@ -4,7 +4,8 @@ use super::{Arguments, Command, ONE_KEY, not_an_integer, write};
 use crate::redis::plan::Plan;
 use crate::redis::reply::Reply;
 use crate::redis::update::Update;
-use crate::state_machine::{Change, Key, integer};
+use crate::state_machine::logged::Change;
+use crate::state_machine::{Key, integer};
 
 pub(super) const COMMANDS: &[Command] = &[
     write("incr", 2, ONE_KEY, |mut arguments| Ok(add(arguments.key(), 1))),
@@ -24,7 +25,7 @@ fn add(key: Key, by: i64) -> Plan {
     Plan::Update(update.or(Change::Increment { by }))
 }
 
-pub(super) fn overflow() -> Reply {
+fn overflow() -> Reply {
     Reply::error("increment or decrement would overflow")
 }
 

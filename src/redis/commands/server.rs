@@ -69,9 +69,10 @@ fn info(session: &mut Session, arguments: Arguments) -> Result<Plan, Reply> {
         (
             "Clients",
             format!(
-                "connected_clients:{}\r\nmaxclients:{}\r\nblocked_clients:0\r\n",
+                "connected_clients:{}\r\nmaxclients:{}\r\nblocked_clients:{}\r\n",
                 shared.clients.load(Ordering::Relaxed),
                 shared.max_clients,
+                shared.blocked.count.load(Ordering::Relaxed),
             ),
         ),
         ("Persistence", "loading:0\r\n".to_owned()),

@@ -6,7 +6,8 @@ use super::expiry::{Life, life};
 use super::{ALL_KEYS, Arguments, Command, ONE_KEY, read, write};
 use crate::redis::plan::Plan;
 use crate::redis::reply::Reply;
-use crate::redis::update::{Slot, Update};
+use crate::redis::slot::Slot;
+use crate::redis::update::Update;
 use crate::state_machine::{Key, MAX_VALUE_BYTES};
 
 pub(super) const COMMANDS: &[Command] = &[

@@ -3,10 +3,12 @@
 use super::*;
 use crate::client::tests::Net;
 use crate::id::Version;
+use crate::redis::slot::Slot;
 use crate::redis::store::Store;
 use crate::redis::tests::{answers, converse, session};
-use crate::redis::update::Slot;
-use crate::state_machine::{Change, Entry, Kind, Operation};
+use crate::state_machine::Operation;
+use crate::state_machine::collection::Found;
+use crate::state_machine::logged::{Change, Kind};
 
 #[tokio::test(start_paused = true)]
 async fn strings() {
@@ -222,7 +224,7 @@ async fn other_commands_know_hashes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hash_may_have_ten_thousand_fields_but_not_more_than_a_value() {
+async fn at_level_1_a_hash_may_have_ten_thousand_fields_but_not_more_than_a_value() {
     let client = Net::new().client();
     let set = async |fields: Vec<String>| {
         let mut command = format!("*{}\r\n$4\r\nHSET\r\n$1\r\nh\r\n", 2 + fields.len());
@@ -233,7 +235,7 @@ async fn a_hash_may_have_ten_thousand_fields_but_not_more_than_a_value() {
     };
     let fields = (0..10_000).flat_map(|number| [format!("field{number}"), number.to_string()]);
     assert_eq!(set(fields.collect()).await, ":10000\n");
-    let refusal = "-ERR a hash has at most 1 MiB of fields and values: nothing was changed\n";
+    let refusal = format!("-ERR refused: {}\n", crate::level::UNFINISHED);
     assert_eq!(set(vec!["long".to_owned(), "x".repeat(1_000_000)]).await, refusal);
     converse(
         &client,
@@ -433,7 +435,7 @@ async fn a_shortcut_answers_as_the_function_of_its_command() {
             assert!(update.shortcut().is_some());
             let entry = value.map(|value| {
                 let kind = Kind::String;
-                Entry { value: value.into(), kind, version: Version(1), ttl_ms: None }
+                Found { value: value.into(), kind, length: None, version: Version(1), ttl_ms: None }.into()
             });
             let expected = update.run(&mut [Slot::read(entry)]);
             assert_eq!(
@@ -456,7 +458,8 @@ fn a_command_that_changes_only_the_time_to_live_writes_no_value() {
         let words = command.split(' ').map(|word| word.as_bytes().to_vec()).collect();
         let Ok(Plan::Update(update)) = plan(&mut session(None), words, 0) else { panic!("{command}") };
         let (value, kind, version) = (b"v".to_vec(), Kind::String, Version(1));
-        let mut slot = Slot::read(Some(Entry { value, kind, version, ttl_ms: Some(100) }));
+        let mut slot =
+            Slot::read(Some(Found { value, kind, length: None, version, ttl_ms: Some(100) }.into()));
         update.run(std::slice::from_mut(&mut slot));
         assert_eq!(slot.clone().into_change(), Some(Change::Expire { ttl_ms }), "{command}");
         assert!(matches!(slot.into_operation("k".into()), Some(Operation::Transact { .. })));
@@ -465,7 +468,7 @@ fn a_command_that_changes_only_the_time_to_live_writes_no_value() {
 
 #[test]
 fn each_command_has_one_line_in_the_table_of_the_documentation() {
-    let table = include_str!("../../docs/redis.md");
+    let table = [include_str!("../../docs/redis.md"), include_str!("../../docs/queues.md")].concat();
     for command in GROUPS.iter().copied().flatten() {
         let name = format!("`{}`", command.name.to_uppercase());
         assert!(table.contains(&name), "{name} is not in redis.md");

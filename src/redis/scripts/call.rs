@@ -11,7 +11,8 @@ use crate::redis::reply::Reply;
 use crate::redis::session::Session;
 use crate::redis::transaction::View;
 use crate::redis::{commands, glob};
-use crate::state_machine::{Database, Key, Kind, MAX_TRANSACTION_KEYS};
+use crate::state_machine::logged::Kind;
+use crate::state_machine::{Database, Key, MAX_TRANSACTION_KEYS};
 
 /// What a key or a message takes besides its own bytes, approximately.
 const ENTRY_BYTES: usize = 256;

@@ -610,3 +610,15 @@ fn only_the_scripts_used_last_are_remembered() {
     assert!(scripts.known(first.hash()).is_none() && scripts.known(ScriptHash::of(&long(19))).is_some());
     assert!(scripts.remember(vec![b' '; super::MAX_SCRIPT_BYTES + 1]).is_err());
 }
+
+#[tokio::test]
+async fn a_script_that_changes_a_large_collection_often_fetches_it_once() {
+    let net = crate::client::tests::Net::new().upgraded();
+    let (client, server) = (net.client().with_deadline(MAX_DEADLINE), session(None));
+    // This network stores no scripts.
+    server.shared.scripts.add_after.store(u64::MAX, Ordering::Relaxed);
+    let script = "for i=1,2000 do redis.call('hset','h',i,i) end return redis.call('hlen','h')";
+    let input = format!("hset h long {}\neval \"{script}\" 0\nhget h 2000\n", "x".repeat(5000));
+    assert_eq!(answers_in(server, &client, input.as_bytes()).await, ":1\n:2001\n$4\n2000\n");
+    assert!(net.asked() < 50, "{}", net.asked());
+}

@@ -247,6 +247,7 @@ fn plain_write(operation: &Operation) -> Option<(&[u8], usize)> {
         | Operation::DeleteFenced { key, .. }
         | Operation::Increment { key, .. }
         | Operation::Expire { key, .. } => Some((key, key.len())),
+        Operation::Edit { key, edits } => Some((&key.name, key.name.len() + edits.bytes())),
         // The other databases have no operations of their own.
         Operation::Transact { part } => match (&part.conditions[..], &part.changes[..]) {
             ([], [(key, _)]) if !key.is_plain() => Some((&key.name, part.bytes())),

@@ -11,6 +11,7 @@ use super::disk_full::FollowerDisk;
 use super::readers::Readers;
 use super::reads::{Read, Round};
 use super::recent::{ChangeWait, Recent};
+use super::takers::Takers;
 use super::transfers::CatchingUp;
 use super::{Group, Shared};
 use crate::id::{NodeId, ReplicaId};
@@ -51,6 +52,7 @@ pub(super) struct Lead {
     /// Keys that refused a plain write because of a transaction, each with the time until which it has priority.
     pub(super) wanted: BTreeMap<Vec<u8>, Timestamp>,
     pub(super) turns: Turns,
+    pub(super) takers: Takers,
     /// `None`: nobody watches a prefix, or listens to events.
     pub(super) recent: Option<Recent>,
     pub(super) readers: Readers,
@@ -102,6 +104,7 @@ impl Lead {
             blocked: VecDeque::new(),
             wanted: BTreeMap::new(),
             turns: Turns::default(),
+            takers: Takers::default(),
             recent: None,
             readers: Readers::new(),
             advancing: false,
@@ -132,6 +135,7 @@ impl Group {
         if let Some(lead) = &mut self.lead {
             begin_turns(lead.turns.expire(now), shared);
         }
+        self.end_promises(shared);
         self.propose_advance(shared);
         self.keep_date(shared);
         let joint = !self.voting.outgoing.is_empty();

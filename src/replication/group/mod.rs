@@ -37,6 +37,7 @@ mod recent;
 mod recovery;
 mod saving;
 mod status;
+mod takers;
 mod transfers;
 mod turn;
 
@@ -62,6 +63,8 @@ pub(super) use disk_full::Full;
 use lead::Lead;
 use proposals::{MAX_UNCOMMITTED_BYTES, Pending};
 pub(super) use recovery::{Damaged, date};
+#[cfg(test)]
+pub(crate) use takers::Takers;
 use turn::Unpersisted;
 
 /// Bytes of entries in one message; a single longer entry is still sent.

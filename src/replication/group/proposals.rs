@@ -394,7 +394,9 @@ impl Group {
         }
         self.report_time_off(index, command.time);
         let watched = self.lead.as_ref().is_some_and(|lead| lead.watcher_count > 0);
-        let keys = if watched { self.machine.changed_by(&command.operation) } else { Vec::new() };
+        let has_takers = self.lead.as_ref().is_some_and(|lead| !lead.takers.is_empty());
+        let keys =
+            if watched || has_takers { self.machine.changed_by(&command.operation) } else { Vec::new() };
         let expires = watched && self.machine.next_due().is_some_and(|due| due <= command.time);
         let target = command.operation.effect().target;
         let releases = matches!(target, Target::Held(_));
@@ -419,6 +421,9 @@ impl Group {
             for (key, _) in &keys {
                 self.notify(Some(&key.name), shared);
             }
+        }
+        for (key, _) in &keys {
+            self.wake_takers(key, shared);
         }
         if releases {
             self.serve_blocked(shared);

@@ -125,6 +125,7 @@ impl Group {
         lead.waiting.retain(|read| read.tag != tag);
         lead.blocked.retain(|(_, read)| read.tag != tag);
         lead.turns.cancel(tag);
+        lead.takers.cancel(tag);
         if let Some(round) = &mut lead.round {
             round.reads.retain(|read| read.tag != tag);
         }
@@ -323,6 +324,9 @@ impl Group {
             Ask::Wait(Watch::Turn { key, turn, is_over: true }) => {
                 self.end_turn(tag, &key, turn, shared);
             }
+            Ask::Wait(Watch::Elements { key, want, place }) => {
+                self.wait_for_elements(tag, (&key, place, want), shared);
+            }
             Ask::Wait(watch) => {
                 if let Some(answer) = self.machine.look(&watch) {
                     return shared.outcome(tag, Outcome::Answer { answer, stale: false });
@@ -441,7 +445,7 @@ impl Group {
         let blocked = std::mem::take(&mut lead.blocked).into_iter().map(|(_, read)| read);
         let watchers = std::mem::take(&mut lead.watchers);
         let change_waits = std::mem::take(&mut lead.change_waits);
-        let turns = lead.turns.close();
+        let turns = lead.turns.close().chain(lead.takers.close());
         lead.watcher_count = 0;
         for read in round.into_iter().chain(waiting).chain(blocked) {
             shared.refuse(read.tag, refusal);

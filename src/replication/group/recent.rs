@@ -13,6 +13,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use super::{Group, Shared};
+use crate::level::Level;
 use crate::replication::{Outcome, Refusal};
 use crate::state_machine::{
     Answer, Command, Entry, Key, KeyBytes, KeyEvent, MAX_EVENTS, MAX_SCAN_BYTES, Position, Query, Reply,
@@ -65,7 +66,8 @@ impl Events {
 
     fn after(&self, after: u64, wanted: &Wanted) -> Vec<(Key, KeyEvent)> {
         let first = self.log.partition_point(|(index, ..)| *index <= after);
-        let later = self.log.range(first..).filter(|(_, key, _)| wanted.concerns(key));
+        let knows = |event: KeyEvent| matches!(wanted, Wanted::AllEvents) || event.level() == Level::ONE;
+        let later = self.log.range(first..).filter(|(_, key, event)| wanted.concerns(key) && knows(*event));
         later.map(|(_, key, event)| (key.clone(), *event)).collect()
     }
 }
@@ -163,7 +165,14 @@ impl Recent {
             if bytes > MAX_SCAN_BYTES && *index > last {
                 return (last, changes);
             }
-            let entry = match machine.query(&Query::Get { key: key.clone() }) {
+            // Beyond that, large collections come without elements: one entry of the log can change many.
+            let key_of = key.clone();
+            let query = if bytes > MAX_SCAN_BYTES {
+                Query::GetIn { key: key_of.into() }
+            } else {
+                Query::Get { key: key_of }
+            };
+            let entry = match machine.query(&query) {
                 Answer::Entry(entry) => entry,
                 _ => None,
             };

@@ -342,6 +342,7 @@ impl Group {
         waits
             || !lead.blocked.is_empty()
             || !lead.turns.is_empty()
+            || lead.takers.has_promises()
             || lead.told_to_all < self.raw.raft.raft_log.committed
             || lead.round.is_some()
             || lead.transfer_until.is_some()

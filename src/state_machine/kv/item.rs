@@ -2,6 +2,7 @@
 
 use super::Slot;
 use crate::id::{FencingToken, Version};
+use crate::state_machine::collection::Collection;
 use crate::state_machine::command::PartitionTime;
 use crate::state_machine::logged::Kind;
 
@@ -11,28 +12,26 @@ const FIXED_BYTES: usize = size_of::<u64>() + size_of::<u32>();
 /// bits. The length of the key is above.
 const HAS_EXPIRY: u32 = 1;
 const HAS_TOKEN: u32 = 2;
-const HASH: u32 = 1 << 2;
-const KIND_BITS: u32 = 15 << 2;
+const KIND_SHIFT: u32 = 2;
 const FLAG_BITS: u32 = 6;
-
-/// How the flags name a kind.
-fn kind_bits(kind: Kind) -> u32 {
-    match kind {
-        Kind::String => 0,
-        Kind::Hash => HASH,
-    }
-}
 
 /// Version, length of the key and flags, expiry and fencing token if it has them, key, value.
 #[derive(Debug, Clone)]
-pub(super) struct Item(Box<[u8]>);
+pub(super) enum Item {
+    Flat(Box<[u8]>),
+    /// The same bytes, without a value.
+    Large(Box<(Box<[u8]>, Collection)>),
+}
+
+const _: () = assert!(size_of::<Item>() == size_of::<Box<[u8]>>());
 
 impl Item {
     pub(super) fn new(key: &[u8], slot: Slot<'_>) -> Self {
         let optional = [slot.expiry.map(|expiry| expiry.0), slot.token.map(|token| token.0)];
         let flags = optional.iter().zip([HAS_EXPIRY, HAS_TOKEN]).filter(|(number, _)| number.is_some());
         // Every key is far shorter: it is part of a message.
-        let key_length = u32::try_from(key.len()).unwrap_or(u32::MAX) << FLAG_BITS | kind_bits(slot.kind);
+        let key_length =
+            u32::try_from(key.len()).unwrap_or(u32::MAX) << FLAG_BITS | (slot.kind as u32) << KIND_SHIFT;
         let numbers = optional.iter().flatten().count() * size_of::<u64>();
         // The exact capacity, so that boxing does not reallocate.
         let mut bytes = Vec::with_capacity(FIXED_BYTES + numbers + key.len() + slot.value.len());
@@ -43,12 +42,22 @@ impl Item {
         }
         bytes.extend_from_slice(key);
         bytes.extend_from_slice(slot.value);
-        Self(bytes.into_boxed_slice())
+        match slot.large {
+            Some(large) => Self::Large(Box::new((bytes.into_boxed_slice(), large.clone()))),
+            None => Self::Flat(bytes.into_boxed_slice()),
+        }
+    }
+
+    fn split(&self) -> (&[u8], Option<&Collection>) {
+        match self {
+            Self::Flat(bytes) => (bytes, None),
+            Self::Large(both) => (&both.0, Some(&both.1)),
+        }
     }
 
     /// Length of the allocation.
     pub(super) fn bytes(&self) -> usize {
-        self.0.len()
+        self.split().0.len()
     }
 
     pub(super) fn key(&self) -> &[u8] {
@@ -60,7 +69,8 @@ impl Item {
     }
 
     pub(super) fn parts(&self) -> (&[u8], Slot<'_>) {
-        let (version, rest) = number(&self.0);
+        let (bytes, large) = self.split();
+        let (version, rest) = number(bytes);
         let (length, rest) = rest.split_first_chunk().unwrap_or((&[0; 4], rest));
         let length = u32::from_le_bytes(*length);
         let optional = |flag: u32, rest| {
@@ -74,8 +84,9 @@ impl Item {
         let (token, rest) = optional(HAS_TOKEN, rest);
         let (key, value) = rest.split_at_checked((length >> FLAG_BITS) as usize).unwrap_or((rest, &[]));
         let (expiry, token) = (expiry.map(PartitionTime), token.map(FencingToken));
-        let kind = if length & KIND_BITS == HASH { Kind::Hash } else { Kind::String };
-        (key, Slot { value, kind, version: Version(version), expiry, token })
+        let kind =
+            Kind::ALL.get((length as usize % (1 << FLAG_BITS)) >> KIND_SHIFT).copied().unwrap_or_default();
+        (key, Slot { value, large, kind, version: Version(version), expiry, token })
     }
 }
 

@@ -8,15 +8,18 @@ mod chunks;
 mod databases;
 mod item;
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::mem;
 use std::sync::Arc;
 
-use super::command::PartitionTime;
+use super::collection::{Collection, Found};
+use super::command::{MAX_VALUE_BYTES, PartitionTime};
 use super::logged::Kind;
 use super::query::{Answer, Entry, KeyBytes, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, Stamp};
 use super::{garbage, integer};
 use crate::id::{FencingToken, Version};
+use crate::level::Level;
 pub(super) use chunks::Chunk;
 use chunks::{Chunks, MAX_ITEMS};
 pub(super) use databases::Databases;
@@ -25,10 +28,17 @@ use item::Item;
 /// Counters of created keys, per partition. With fewer, absent keys would more often seem to have changed.
 const CREATION_COUNTERS: usize = 512;
 
+/// An entry leaves out a first element that is longer: a page with it might not fit a message.
+const MAX_SHOWN_BYTES: usize = 2 * MAX_VALUE_BYTES;
+/// From this many bytes on, freeing a collection takes about a millisecond.
+const MANY_BYTES: usize = 16 * 1024 * 1024;
+
 /// The value of a key and its metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Slot<'a> {
+    /// Empty if it is `large`.
     pub(super) value: &'a [u8],
+    pub(super) large: Option<&'a Collection>,
     pub(super) kind: Kind,
     pub(super) version: Version,
     /// The key expires as soon as the partition's time is at least this.
@@ -40,7 +50,7 @@ pub(super) struct Slot<'a> {
 impl<'a> Slot<'a> {
     /// A string that stays until it is deleted.
     pub(super) fn new(value: &'a [u8], version: Version) -> Self {
-        Self { value, kind: Kind::String, version, expiry: None, token: None }
+        Self { value, large: None, kind: Kind::String, version, expiry: None, token: None }
     }
 
     /// The value as a decimal integer, if it is one.
@@ -48,13 +58,49 @@ impl<'a> Slot<'a> {
         integer(self.value).filter(|_| self.kind == Kind::String)
     }
 
-    fn entry(&self, now: PartitionTime) -> Entry {
-        Entry {
-            value: self.value.to_vec(),
-            kind: self.kind.into(),
+    /// The same without its value.
+    pub(super) fn bare(&self) -> Slot<'static> {
+        Slot {
+            value: &[],
+            large: None,
+            kind: self.kind,
             version: self.version,
-            ttl_ms: self.expiry.map(|expiry| expiry.0.saturating_sub(now.0)),
+            expiry: self.expiry,
+            token: self.token,
         }
+    }
+
+    /// The level that a program needs to read the value.
+    pub(super) fn level(&self) -> Level {
+        let is_long = self.large.is_some_and(|large| self.kind == Kind::Hash && !large.fits(MAX_VALUE_BYTES));
+        if is_long { Level::TWO } else { self.kind.level() }
+    }
+
+    /// The value as programs of level 1 have it. `None`: they cannot.
+    pub(super) fn flat(&self) -> Option<Cow<'a, [u8]>> {
+        (self.level() == Level::ONE)
+            .then(|| self.large.map_or(self.value.into(), |large| large.flat().into()))
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.value.len() + self.large.map_or(0, Collection::bytes)
+    }
+
+    /// Of a large collection it has the first megabyte, if it `shows_large`.
+    fn entry(&self, shows_large: bool, now: PartitionTime) -> Entry {
+        let (value, length) = match self.large {
+            None => (self.value.to_vec(), None),
+            Some(large) => {
+                let first = shows_large.then(|| large.piece(0, MAX_VALUE_BYTES));
+                let (value, count) =
+                    first.filter(|(value, _)| value.len() <= MAX_SHOWN_BYTES).unwrap_or_default();
+                let is_whole =
+                    count == large.len() && (self.kind != Kind::Hash || value.len() <= MAX_VALUE_BYTES);
+                (value, (!is_whole).then_some(large.len() as u64))
+            }
+        };
+        let ttl_ms = self.expiry.map(|expiry| expiry.0.saturating_sub(now.0));
+        Found { kind: self.kind, value, length, version: self.version, ttl_ms }.into()
     }
 }
 
@@ -64,12 +110,16 @@ pub(super) struct Keys {
     items: Chunks,
     // Invariant: (t, k) is in `due` exactly when the item of k expires at t, and its expiry is not suspended.
     due: BTreeSet<(PartitionTime, Box<[u8]>)>,
-    // Invariant: bytes == sum over items of key.len() + value.len().
+    // Invariant: bytes == sum over items of key.len() + slot.bytes().
     bytes: usize,
+    /// Number of keys with an expiry, suspended or not.
+    mortal: usize,
     /// Number of keys with a fencing token.
     fenced: usize,
     /// Number of keys whose value is no string.
     typed: usize,
+    /// Number of keys whose value programs of level 1 cannot read.
+    newer: usize,
     /// How many keys were created, by their checksums; empty: none. Not replicated: it counts from the last snapshot on.
     created: Vec<u32>,
 }
@@ -84,7 +134,7 @@ impl Eq for Keys {}
 
 impl Drop for Keys {
     fn drop(&mut self) {
-        if self.items.chunks() >= garbage::MANY_CHUNKS {
+        if self.items.chunks() >= garbage::MANY_CHUNKS || (self.typed > 0 && self.bytes >= MANY_BYTES) {
             let due = mem::take(&mut self.due).into_iter().step_by(MAX_ITEMS);
             garbage::free(mem::take(&mut self.items).into_chunks().map(drop).chain(due.map(drop)));
         }
@@ -124,16 +174,23 @@ impl Keys {
         self.typed
     }
 
+    /// Number of keys whose value programs of level 1 cannot read.
+    pub(super) fn newer(&self) -> usize {
+        self.newer
+    }
+
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
     pub(super) fn insert(&mut self, key: &[u8], slot: Slot<'_>) {
-        self.bytes += key.len() + slot.value.len();
+        self.bytes += key.len() + slot.bytes();
+        self.newer += usize::from(slot.level() > Level::ONE);
+        self.mortal += usize::from(slot.expiry.is_some());
         self.fenced += usize::from(slot.token.is_some());
         self.typed += usize::from(slot.kind != Kind::String);
         if let Some(old) = self.items.insert(key, slot) {
-            self.forget(key, old.slot());
+            self.forget(key, old);
         } else {
             self.created.resize(CREATION_COUNTERS, 0);
             let created = &mut self.created[counter_of(key)];
@@ -163,17 +220,23 @@ impl Keys {
         let Some(old) = self.items.remove(key) else {
             return false;
         };
-        self.forget(key, old.slot());
+        self.forget(key, old);
         true
     }
 
-    /// Updates index and totals: the item with this slot is no longer there.
-    fn forget(&mut self, key: &[u8], old: Slot<'_>) {
-        self.bytes -= key.len() + old.value.len();
+    /// Updates index and totals: this item is no longer there.
+    fn forget(&mut self, key: &[u8], item: Item) {
+        let old = item.slot();
+        self.bytes -= key.len() + old.bytes();
+        self.newer -= usize::from(old.level() > Level::ONE);
+        self.mortal -= usize::from(old.expiry.is_some());
         self.fenced -= usize::from(old.token.is_some());
         self.typed -= usize::from(old.kind != Kind::String);
         if let Some(expiry) = old.expiry {
             self.due.remove(&(expiry, key.into()));
+        }
+        if old.large.is_some_and(|large| large.bytes() >= MANY_BYTES && !large.is_shared()) {
+            garbage::free(std::iter::once(item));
         }
     }
 
@@ -182,19 +245,24 @@ impl Keys {
         self.due.first().filter(|(expiry, _)| *expiry <= now)?;
         let (_, key) = self.due.pop_first()?;
         let old = self.items.remove(&key)?;
-        self.forget(&key, old.slot());
-        Some((key, old.slot().token))
+        let token = old.slot().token;
+        self.forget(&key, old);
+        Some((key, token))
+    }
+
+    fn expiry(&self, key: &[u8]) -> Option<PartitionTime> {
+        if self.mortal == 0 { None } else { self.get(key)?.expiry }
     }
 
     /// Keeps a key, should it be due, until [`Keys::resume_expiry`].
     pub(super) fn suspend_expiry(&mut self, key: &[u8]) {
-        if let Some(expiry) = self.get(key).and_then(|slot| slot.expiry) {
+        if let Some(expiry) = self.expiry(key) {
             self.due.remove(&(expiry, key.into()));
         }
     }
 
     pub(super) fn resume_expiry(&mut self, key: &[u8]) {
-        if let Some(expiry) = self.get(key).and_then(|slot| slot.expiry) {
+        if let Some(expiry) = self.expiry(key) {
             self.due.insert((expiry, key.into()));
         }
     }
@@ -210,7 +278,12 @@ impl Keys {
     }
 
     pub(super) fn entry(&self, key: &[u8], now: PartitionTime) -> Option<Entry> {
-        self.get(key).map(|slot| slot.entry(now))
+        self.get(key).map(|slot| slot.entry(true, now))
+    }
+
+    /// The same without the elements of a large collection.
+    pub(super) fn outline(&self, key: &[u8], now: PartitionTime) -> Option<Entry> {
+        self.get(key).map(|slot| slot.entry(false, now))
     }
 
     /// One page of the keys with a prefix, after the key `after` and before `until`, which also has the prefix.
@@ -237,8 +310,9 @@ impl Keys {
             && bytes <= MAX_SCAN_BYTES
             && let Some((key, slot)) = rest.next()
         {
-            bytes += key.len() + slot.value.len();
-            entries.push((KeyBytes::from(key), slot.entry(now)));
+            let entry = slot.entry(true, now);
+            bytes += key.len() + entry.value.len();
+            entries.push((KeyBytes::from(key), entry));
         }
         Answer::Page { entries, more: until.is_some() || rest.peek().is_some() }
     }
@@ -291,7 +365,8 @@ mod tests {
         for expiry in [None, Some(PartitionTime(0)), Some(PartitionTime(u64::MAX))] {
             for token in [None, Some(FencingToken(0)), Some(FencingToken(u64::MAX))] {
                 for kind in [Kind::String, Kind::Hash] {
-                    let slot = Slot { value: b"value", kind, version: Version(7), expiry, token };
+                    let slot =
+                        Slot { value: b"value", large: None, kind, version: Version(7), expiry, token };
                     let mut keys = Keys::default();
                     keys.insert(b"key", slot);
                     assert_eq!(keys.get(b"key"), Some(slot));

@@ -167,6 +167,27 @@ enum Record<'a> {
         key: &'a [u8],
         token: FencingToken,
     },
+    /// The elements of a large collection from a rank on, before its key. Without a key: of the one that a restore is
+    /// bringing, after all keys.
+    Piece {
+        database: Database,
+        #[serde(borrow, with = "serde_bytes")]
+        key: &'a [u8],
+        kind: Kind,
+        from: u64,
+        #[serde(borrow, with = "serde_bytes")]
+        flat: &'a [u8],
+    },
+    /// Like [`Record::KeyIn`], of the key that has the pieces before it.
+    Large {
+        database: Database,
+        #[serde(borrow, with = "serde_bytes")]
+        key: &'a [u8],
+        kind: Kind,
+        version: Version,
+        expiry: Option<PartitionTime>,
+        token: Option<FencingToken>,
+    },
 }
 
 fn malformed(what: &'static str) -> DecodeError {

@@ -14,6 +14,7 @@ use crate::codec::{DecodeError, decode};
 use crate::dataset::Manifest;
 use crate::id::{FencingToken, SessionId, Version};
 use crate::level::Level;
+use crate::state_machine::collection::Collection;
 use crate::state_machine::kv::Slot;
 use crate::state_machine::lock::{Claim, ClaimEntry};
 use crate::state_machine::transaction::{Part, Prepared, TransactionId};
@@ -192,14 +193,26 @@ impl Restoring {
                 true
             }
             Record::TypedKey { key, kind, value, version, expiry, token } => {
-                state.keys[Database::FIRST].insert(key, Slot { value, kind, version, expiry, token });
+                state.keys[Database::FIRST]
+                    .insert(key, Slot { value, large: None, kind, version, expiry, token });
                 state.fences.accepted(token.unwrap_or_default());
                 self.format >= FORMAT_WITH_KINDS
             }
             Record::KeyIn { database, key, kind, value, version, expiry, token } => {
-                state.keys[database].insert(key, Slot { value, kind, version, expiry, token });
+                state.keys[database].insert(key, Slot { value, large: None, kind, version, expiry, token });
                 state.fences.accepted(token.unwrap_or_default());
                 self.format >= FORMAT_OF_LEVEL_TWO
+            }
+            Record::Piece { kind, from, flat, .. } => {
+                state.stage(kind, from == 0, flat);
+                self.format >= FORMAT_OF_LEVEL_TWO
+            }
+            Record::Large { database, key, kind, version, expiry, token } => {
+                let large = mem::take(&mut state.staged);
+                state.keys[database]
+                    .insert(key, Slot { value: &[], large: Some(&large), kind, version, expiry, token });
+                state.fences.accepted(token.unwrap_or_default());
+                self.format >= FORMAT_OF_LEVEL_TWO && large.kind() == kind
             }
             Record::FenceIn { database, key, token } => {
                 self.fences_found += 1;
@@ -277,6 +290,7 @@ impl Verifying {
     pub(crate) fn push(&mut self, piece: &[u8]) -> Result<(), DecodeError> {
         self.0.push(piece)?;
         self.0.keys_dropped += mem::take(&mut self.0.state.keys).len();
+        self.0.state.staged = Collection::new(self.0.state.staged.kind());
         Ok(())
     }
 
@@ -308,7 +322,9 @@ fn check(state: &StateMachine, keys_dropped: usize, claimed: &Claimed) -> Result
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank<B> {
     Calendar,
-    Key(Database, B),
+    /// The pieces of its value, then the key itself.
+    Key(Database, B, u64),
+    Staged(u64),
     Forgotten,
     Fence(Database, B),
     Lock(B),
@@ -324,7 +340,8 @@ enum Rank<B> {
 impl<B> Rank<B> {
     fn map<'a, C>(&'a self, convert: impl FnOnce(&'a B) -> C) -> Rank<C> {
         match self {
-            Self::Key(database, key) => Rank::Key(*database, convert(key)),
+            Self::Key(database, key, from) => Rank::Key(*database, convert(key), *from),
+            Self::Staged(from) => Rank::Staged(*from),
             Self::Calendar => Rank::Calendar,
             Self::Forgotten => Rank::Forgotten,
             Self::Fence(database, key) => Rank::Fence(*database, convert(key)),
@@ -343,9 +360,13 @@ impl<B> Rank<B> {
 fn rank<'a>(record: &Record<'a>, last: Option<Rank<&[u8]>>) -> Option<Rank<&'a [u8]>> {
     match (record, last) {
         (Record::Key { key, .. } | Record::FencedKey { key, .. } | Record::TypedKey { key, .. }, _) => {
-            Some(Rank::Key(Database::FIRST, key))
+            Some(Rank::Key(Database::FIRST, key, u64::MAX))
         }
-        (Record::KeyIn { database, key, .. }, _) => Some(Rank::Key(*database, key)),
+        (Record::KeyIn { database, key, .. } | Record::Large { database, key, .. }, _) => {
+            Some(Rank::Key(*database, key, u64::MAX))
+        }
+        (Record::Piece { key: [], from, .. }, _) => Some(Rank::Staged(*from)),
+        (Record::Piece { database, key, from, .. }, _) => Some(Rank::Key(*database, key, *from)),
         (Record::Calendar(_), _) => Some(Rank::Calendar),
         (Record::Forgotten { .. }, _) => Some(Rank::Forgotten),
         (Record::Fence { key, .. }, _) => Some(Rank::Fence(Database::FIRST, key)),

@@ -16,11 +16,12 @@ use crate::id::FencingToken;
 use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::state_machine::calendar::Calendar;
+use crate::state_machine::collection::{Collection, PIECE_BYTES};
 use crate::state_machine::kv::{Chunk, Keys, Slot};
 use crate::state_machine::lock::ClaimEntry;
 use crate::state_machine::logged::Kind;
 use crate::state_machine::transaction::Prepared;
-use crate::state_machine::{Database, Key, StateMachine, garbage};
+use crate::state_machine::{Database, Key, Reply, StateMachine, garbage};
 
 /// Approximate bytes of a key's record in addition to key and value.
 const KEY_RECORD_BYTES: usize = 32;
@@ -35,6 +36,12 @@ const STEP_BYTES: usize = 64 * 1024;
 pub struct Frozen {
     /// The keys that are not encoded yet.
     chunks: vec::IntoIter<(Database, Arc<Chunk>)>,
+    /// How much of the first chunk is encoded: keys, and elements of the next one. Without chunks: elements of `staged`.
+    done: (usize, usize),
+    /// The collection that a restore is bringing, until it is encoded.
+    staged: Option<Box<Collection>>,
+    /// A snapshot of level 1 has every hash in its flat form.
+    level: Level,
     /// A snapshot of level 1 has no calendar: this one converts its expiries to partition time.
     left_out: Calendar,
     /// The records after the keys.
@@ -79,7 +86,18 @@ impl Frozen {
         let shared =
             |(database, keys): (_, &Keys)| keys.share(&[]).into_iter().map(move |chunk| (database, chunk));
         let chunks = state.keys.each().flat_map(shared).collect::<Vec<_>>().into_iter();
-        Self { chunks, left_out, others: others(state), others_read: 0, buffer, hash }
+        let staged = (!state.staged.is_absent()).then(|| Box::new(state.staged.clone()));
+        Self {
+            chunks,
+            done: (0, 0),
+            staged,
+            level,
+            left_out,
+            others: others(state, level),
+            others_read: 0,
+            buffer,
+            hash,
+        }
     }
 
     /// The next `bytes` bytes of the snapshot, or what is left of it; empty after the end.
@@ -106,11 +124,11 @@ impl Frozen {
     /// Adds some bytes to the buffer; `false`: everything is encoded.
     fn encode_more(&mut self) -> bool {
         let from = self.buffer.len();
-        if let Some((database, chunk)) = self.chunks.next() {
-            for (key, slot) in chunk.iter() {
-                let expiry = slot.expiry.map(|expiry| self.left_out.for_partition(expiry));
-                push_key(&mut self.buffer, database, key, Slot { expiry, ..slot });
-            }
+        if !self.chunks.as_slice().is_empty() {
+            self.encode_keys();
+        } else if let Some(staged) = &self.staged {
+            self.done.1 = push_piece(&mut self.buffer, Database::FIRST, &[], staged, self.done.1);
+            self.staged.take_if(|staged| self.done.1 == staged.len());
         } else if self.others_read < self.others.len() {
             let rest = &self.others[self.others_read..];
             let next = &rest[..rest.len().min(STEP_BYTES)];
@@ -124,6 +142,30 @@ impl Frozen {
             hash.update(&self.buffer[from..]);
         }
         self.hash.is_some()
+    }
+
+    /// Encodes the first chunk, or goes on to the end of its next piece of a large collection.
+    fn encode_keys(&mut self) {
+        let Some((database, chunk)) = self.chunks.as_slice().first() else { return };
+        for (key, slot) in chunk.iter().skip(self.done.0) {
+            let expiry = slot.expiry.map(|expiry| self.left_out.for_partition(expiry));
+            let slot = Slot { expiry, ..slot };
+            match slot.large {
+                Some(large) if self.level < Level::TWO => {
+                    push_key(&mut self.buffer, *database, key, Slot { value: &large.flat(), ..slot.bare() });
+                    self.done.0 += 1;
+                    return;
+                }
+                Some(large) if self.done.1 < large.len() => {
+                    self.done.1 = push_piece(&mut self.buffer, *database, key, large, self.done.1);
+                    return;
+                }
+                _ => push_key(&mut self.buffer, *database, key, slot),
+            }
+            self.done = (self.done.0 + 1, 0);
+        }
+        self.chunks.next();
+        self.done = (0, 0);
     }
 }
 
@@ -163,9 +205,17 @@ fn has_transactions(state: &StateMachine) -> bool {
     state.generation > 0 || state.key_locks.len() + state.decisions.len() > 0
 }
 
+/// Returns the rank of the next element.
+fn push_piece(out: &mut Vec<u8>, database: Database, key: &[u8], large: &Collection, from: usize) -> usize {
+    let (flat, next) = large.piece(from, PIECE_BYTES);
+    push(out, &Record::Piece { database, key, kind: large.kind(), from: from as u64, flat: &flat });
+    next
+}
+
 fn push_key(out: &mut Vec<u8>, database: Database, key: &[u8], slot: Slot<'_>) {
-    let Slot { value, kind, version, expiry, token } = slot;
+    let Slot { value, large, kind, version, expiry, token } = slot;
     let record = match (kind, token) {
+        _ if large.is_some() => Record::Large { database, key, kind, version, expiry, token },
         _ if database != Database::FIRST => {
             Record::KeyIn { database, key, kind, value, version, expiry, token }
         }
@@ -177,7 +227,7 @@ fn push_key(out: &mut Vec<u8>, database: Database, key: &[u8], slot: Slot<'_>) {
 }
 
 /// The records after the keys.
-fn others(state: &StateMachine) -> Vec<u8> {
+fn others(state: &StateMachine, level: Level) -> Vec<u8> {
     let mut out = Vec::new();
     if state.fences.floor() > FencingToken(0) {
         push(&mut out, &Record::Forgotten { token: state.fences.floor() });
@@ -201,7 +251,9 @@ fn others(state: &StateMachine) -> Vec<u8> {
     for (id, session) in state.sessions.iter().filter(|_| !planted(Mutation::RetryTableDropped)) {
         push(&mut out, &Record::Session { id: *id, floor: session.floor, seen: session.seen });
         for (sequence, reply) in &session.answers {
-            let (sequence, reply) = (*sequence, reply.clone());
+            // An export needs only know that the write was applied.
+            let is_newer = level < Level::TWO && matches!(reply, Reply::Edited(_));
+            let (sequence, reply) = (*sequence, if is_newer { Reply::Advanced } else { reply.clone() });
             push(&mut out, &Record::Answer { sequence, reply });
         }
     }

@@ -109,13 +109,17 @@ impl KeyLocks {
                 || part.conditions.iter().any(|(key, _)| self.refuses_read(key)))
     }
 
-    /// Locks the keys of a transaction. Returns those that were free before.
-    pub(in crate::state_machine) fn lock(&mut self, id: TransactionId, prepared: Prepared) -> Vec<Key> {
-        let mut locked = Vec::new();
+    /// Locks the keys of a transaction. Tells those that were free before.
+    pub(in crate::state_machine) fn lock(
+        &mut self,
+        id: TransactionId,
+        prepared: Prepared,
+        mut locked: impl FnMut(&Key),
+    ) {
         let part = &prepared.part;
         for (key, _) in &part.changes {
             self.keys.insert(key.clone(), KeyLock::Changed);
-            locked.push(key.clone());
+            locked(key);
         }
         for (key, _) in conditions_alone(part) {
             match self.keys.get_mut(key) {
@@ -123,37 +127,35 @@ impl KeyLocks {
                 Some(KeyLock::Changed) => {}
                 None => {
                     self.keys.insert(key.clone(), KeyLock::Read(1));
-                    locked.push(key.clone());
+                    locked(key);
                 }
             }
         }
         self.bytes += prepared.bytes();
         self.by_lock.insert(prepared.lock, id);
         self.prepared.insert(id, prepared);
-        locked
     }
 
-    /// Releases the keys of a transaction. Returns it, and the keys that are free now.
-    pub(super) fn release(&mut self, id: &TransactionId) -> Option<(Prepared, Vec<Key>)> {
+    /// Releases the keys of a transaction. Returns it, and tells the keys that are free now.
+    pub(super) fn release(&mut self, id: &TransactionId, mut free: impl FnMut(&Key)) -> Option<Prepared> {
         let prepared = self.prepared.remove(id)?;
         self.by_lock.remove(&prepared.lock);
         self.bytes -= prepared.bytes();
-        let mut free = Vec::new();
         for (key, _) in &prepared.part.changes {
             self.keys.remove(key);
-            free.push(key.clone());
+            free(key);
         }
         for (key, _) in conditions_alone(&prepared.part) {
             match self.keys.get_mut(key) {
                 Some(KeyLock::Read(count)) if *count > 1 => *count -= 1,
                 Some(KeyLock::Read(_)) => {
                     self.keys.remove(key);
-                    free.push(key.clone());
+                    free(key);
                 }
                 Some(KeyLock::Changed) | None => {}
             }
         }
-        Some((prepared, free))
+        Some(prepared)
     }
 }
 

@@ -26,6 +26,8 @@ use serde::{Deserialize, Serialize};
 pub(super) use decisions::{Decisions, Record};
 pub(super) use locks::{KeyLocks, Prepared};
 
+use super::Edits;
+use super::collection::MAX_NAMED;
 use super::command::{LimitError, MAX_VALUE_BYTES, PartitionTime, at_most, check_key, check_ttl};
 use super::key::Key;
 use super::kind::{KeyEvent, Kind};
@@ -156,9 +158,23 @@ pub enum Change {
         /// Milliseconds until it expires; `None`: never.
         ttl_ms: Option<u64>,
     },
+    /// Change the elements of a collection. The result is the number that the first action returns.
+    Edit {
+        /// What to do.
+        edits: Edits,
+        /// Whether it gets a new time to live.
+        sets_ttl: bool,
+        /// Milliseconds until it expires; `None`: never.
+        ttl_ms: Option<u64>,
+    },
 }
 
 impl Change {
+    /// Whether it has a result.
+    pub(crate) fn has_result(&self) -> bool {
+        matches!(self, Self::Delete { .. } | Self::Increment { .. } | Self::Edit { .. })
+    }
+
     /// Whether it came with values that are no strings, so that older programs cannot read it.
     pub(in crate::state_machine) fn needs_kinds(&self) -> bool {
         matches!(self, Self::PutKind { .. } | Self::Splice { .. } | Self::Expire { .. })
@@ -168,6 +184,7 @@ impl Change {
     pub(super) fn event(&self) -> Option<KeyEvent> {
         match self {
             Self::Increment { .. } => Some(KeyEvent::Incremented),
+            Self::Edit { edits, .. } => edits.event(),
             Self::Expire { ttl_ms } => Some(KeyEvent::of_ttl(*ttl_ms)),
             Self::Put { .. }
             | Self::PutKind { .. }
@@ -180,16 +197,21 @@ impl Change {
     fn token(&self) -> Option<FencingToken> {
         match self {
             Self::Put { token, .. } | Self::PutKind { token, .. } | Self::Delete { token } => *token,
-            Self::Increment { .. } | Self::Replace { .. } | Self::Splice { .. } | Self::Expire { .. } => None,
+            Self::Increment { .. }
+            | Self::Replace { .. }
+            | Self::Splice { .. }
+            | Self::Expire { .. }
+            | Self::Edit { .. } => None,
         }
     }
 
-    /// What it adds to the value of the key.
-    fn value(&self) -> &[u8] {
+    /// Bytes that it adds to the value of the key.
+    fn bytes(&self) -> usize {
         match self {
-            Self::Put { value, .. } | Self::PutKind { value, .. } | Self::Replace { value } => value,
-            Self::Splice { inserted, .. } => inserted,
-            Self::Delete { .. } | Self::Increment { .. } | Self::Expire { .. } => &[],
+            Self::Put { value, .. } | Self::PutKind { value, .. } | Self::Replace { value } => value.len(),
+            Self::Splice { inserted, .. } => inserted.len(),
+            Self::Edit { edits, .. } => edits.bytes(),
+            Self::Delete { .. } | Self::Increment { .. } | Self::Expire { .. } => 0,
         }
     }
 }
@@ -201,7 +223,8 @@ impl Part {
             Condition::Exists | Condition::Absent | Condition::Version(_) | Condition::Value(_) => Level::ONE,
         };
         let of_change = |(_, change): &(_, Change)| match change {
-            Change::PutKind { kind, .. } => kind.level(),
+            Change::PutKind { kind, value, .. } if value.len() <= MAX_VALUE_BYTES => kind.level(),
+            Change::PutKind { .. } | Change::Edit { .. } => Level::TWO,
             Change::Put { .. }
             | Change::Delete { .. }
             | Change::Increment { .. }
@@ -254,7 +277,7 @@ impl Part {
             Condition::Exists | Condition::Absent | Condition::Version(_) => 0,
         };
         self.conditions.iter().map(|(key, of)| key.name.len() + condition(of)).sum::<usize>()
-            + self.changes.iter().map(|(key, to)| key.name.len() + to.value().len()).sum::<usize>()
+            + self.changes.iter().map(|(key, to)| key.name.len() + to.bytes()).sum::<usize>()
     }
 
     /// Checks that the part is within the limits.
@@ -263,16 +286,27 @@ impl Part {
             return Err(LimitError::TransactionKeys);
         }
         at_most("part of a transaction", self.bytes(), MAX_PART_BYTES)?;
+        let named = |(_, change): &(_, Change)| {
+            if let Change::Edit { edits, .. } = change { edits.named() } else { 0 }
+        };
+        if self.changes.iter().map(named).sum::<usize>() > MAX_NAMED {
+            return Err(LimitError::Elements);
+        }
         if !self.changes.is_sorted_by(|(one, _), (next, _)| one < next) {
             return Err(LimitError::ChangedTwice);
         }
         self.keys().try_for_each(check_key)?;
         self.changes.iter().try_for_each(|(_, change)| {
-            at_most("value", change.value().len(), MAX_VALUE_BYTES)?;
             match change {
-                Change::Put { ttl_ms, .. } | Change::PutKind { ttl_ms, .. } | Change::Expire { ttl_ms } => {
-                    check_ttl(*ttl_ms)
-                }
+                Change::Edit { edits, .. } => edits.check()?,
+                Change::PutKind { kind, .. } if *kind != Kind::String => {}
+                _ => at_most("value", change.bytes(), MAX_VALUE_BYTES)?,
+            }
+            match change {
+                Change::Edit { ttl_ms, .. }
+                | Change::Put { ttl_ms, .. }
+                | Change::PutKind { ttl_ms, .. }
+                | Change::Expire { ttl_ms } => check_ttl(*ttl_ms),
                 _ => Ok(()),
             }
         })

@@ -23,6 +23,7 @@ impl StateMachine {
         }
         match operation.effect().target {
             Target::Key { key, .. } => self.key_locks.refuses_write(&key.into()),
+            Target::Collection(key, _) => self.key_locks.refuses_write(key),
             Target::Part(part, Step::Whole) => self.key_locks.refuses(part),
             Target::Imported(items) => {
                 items.iter().filter_map(Imported::whole_key).any(|key| self.key_locks.refuses_write(&key))
@@ -75,18 +76,12 @@ impl StateMachine {
 
     /// Locks the keys of a transaction. They do not expire meanwhile.
     pub(in crate::state_machine) fn hold(&mut self, id: TransactionId, prepared: Prepared) {
-        for key in self.key_locks.lock(id, prepared) {
-            self.keys[key.database].suspend_expiry(&key.name);
-        }
+        self.key_locks.lock(id, prepared, |key| self.keys[key.database].suspend_expiry(&key.name));
     }
 
     /// Releases the keys of a transaction. Returns it, if it held any.
     pub(in crate::state_machine) fn release(&mut self, id: &TransactionId) -> Option<Prepared> {
-        let (prepared, free) = self.key_locks.release(id)?;
-        for key in free {
-            self.keys[key.database].resume_expiry(&key.name);
-        }
-        Some(prepared)
+        self.key_locks.release(id, |key| self.keys[key.database].resume_expiry(&key.name))
     }
 
     /// Decides a transaction, as its home. `participants` have locked its other keys, each with the given lock.
@@ -217,12 +212,15 @@ impl StateMachine {
                 | Change::Replace { .. }
                 | Change::Expire { .. } => {}
                 Change::Splice { at, removed, inserted } => {
-                    let length = self.keys.get(key).map(|slot| slot.value.len());
+                    let length = self.keys.get(key).and_then(|slot| Some(slot.flat()?.len()));
                     let rest = length.and_then(|length| length.checked_sub(*at as usize + *removed as usize));
                     let sum = rest.map(|rest| *at as usize + inserted.len() + rest);
                     if sum.is_none_or(|sum| sum > MAX_VALUE_BYTES) {
                         return Err(Abort::Unfit { number });
                     }
+                }
+                Change::Edit { edits, .. } => {
+                    results.push(self.examine_edits(key, edits).ok_or(Abort::Unfit { number })?);
                 }
                 Change::Delete { .. } => results.push(i64::from(self.keys.get(key).is_some())),
                 Change::Increment { by } => {
@@ -248,11 +246,18 @@ impl StateMachine {
                 }
                 Change::Splice { at, removed, inserted } => {
                     let Some(slot) = self.keys.get(key) else { continue };
-                    let (before, rest) = slot.value.split_at(slot.value.len().min(*at as usize));
+                    let old = slot.flat().unwrap_or_default();
+                    let (before, rest) = old.split_at(old.len().min(*at as usize));
                     let after = rest.get(*removed as usize..).unwrap_or_default();
                     let value = [before, inserted, after].concat();
                     let (kind, expiry) = (slot.kind, slot.expiry);
                     self.insert(key, Slot { kind, expiry, ..Slot::new(&value, version) });
+                }
+                Change::Edit { edits, sets_ttl, ttl_ms } => {
+                    self.edit(key, edits, version);
+                    if *sets_ttl {
+                        self.expire(key, *ttl_ms, version);
+                    }
                 }
                 Change::Expire { ttl_ms } => drop(self.expire(key, *ttl_ms, version)),
                 Change::Delete { token: None } => drop(self.delete(key)),
@@ -281,6 +286,7 @@ impl StateMachine {
                 };
                 vec![(key.into(), event)]
             }
+            Target::Collection(key, edits) => vec![(key.clone(), edits.event())],
             Target::Part(part, Step::Whole | Step::Commit(_)) => changes(part),
             Target::Held(decisions) => {
                 let held = decisions.iter().filter_map(|decision| self.key_locks.get(&decision.id));
@@ -306,7 +312,7 @@ impl StateMachine {
         }
         match query {
             Query::Get { key } if self.key_locks.refuses_read(&key[..].into()) => None,
-            Query::GetIn { key } if self.key_locks.refuses_read(key) => None,
+            Query::GetIn { key } | Query::Try { key, .. } if self.key_locks.refuses_read(key) => None,
             Query::Stamps { keys } if keys.iter().any(|key| self.key_locks.refuses_read(key)) => None,
             Query::Scan { prefix, after, limit } => {
                 // The page ends before the first key that may just be changing.

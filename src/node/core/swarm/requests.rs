@@ -186,8 +186,7 @@ impl Swarm {
                     .state(partition)
                     .is_some_and(|state| state.level_of_contents() > Level::ONE) =>
             {
-                let why =
-                    "the swarm has keys in Redis databases other than 0: back it up with a newer program";
+                let why = "the swarm has Redis databases or kinds of values that this program lacks: back it up with a newer program";
                 return Err(Box::new(Response::Refused(Refusal::BadRequest(why.to_owned()))));
             }
             Request::Export { partition, .. } | Request::ExportAll { partition, .. } => {

@@ -96,18 +96,26 @@ pub(super) fn value(lua: &Lua, reply: &Reply, protocol: Protocol) -> mlua::Resul
         Reply::Integer(number) => Ok(Value::Integer(*number)),
         Reply::Bulk(text) => string(text),
         Reply::Nil | Reply::NilArray => Ok(if is_new { Value::Nil } else { Value::Boolean(false) }),
-        Reply::Array(items) | Reply::Push(items) | Reply::Several(items) => {
+        Reply::Double(text) if is_new => field("double", Value::Number(text.parse().unwrap_or(f64::NAN))),
+        Reply::Set(members) if is_new => {
+            let table = lua.create_table()?;
+            for member in members {
+                table.raw_set(value(lua, member, protocol)?, true)?;
+            }
+            field("set", Value::Table(table))
+        }
+        Reply::Array(items) | Reply::Set(items) | Reply::Push(items) | Reply::Several(items) => {
             let table = lua.create_table_with_capacity(items.len(), 0)?;
             for (number, item) in (1_i64..).zip(items) {
                 table.raw_set(number, value(lua, item, protocol)?)?;
             }
             Ok(Value::Table(table))
         }
-        Reply::Pairs(entries) if is_new => {
+        Reply::Pairs(entries) | Reply::Keyed(entries) if is_new == matches!(reply, Reply::Pairs(_)) => {
             let pair = |(key, value): &(Reply, Reply)| Reply::Array(vec![key.clone(), value.clone()]);
             value(lua, &Reply::Array(entries.iter().map(pair).collect()), protocol)
         }
-        Reply::Map(entries) | Reply::Pairs(entries) => {
+        Reply::Map(entries) | Reply::Pairs(entries) | Reply::Keyed(entries) => {
             let table = lua.create_table()?;
             for (number, (key, entry)) in (0_i64..).zip(entries) {
                 let (key, entry) = (value(lua, key, protocol)?, value(lua, entry, protocol)?);
@@ -126,7 +134,7 @@ pub(super) fn value(lua: &Lua, reply: &Reply, protocol: Protocol) -> mlua::Resul
             table.raw_set("format", "txt")?;
             field("verbatim_string", Value::Table(table))
         }
-        Reply::Text(text) => string(text.as_bytes()),
+        Reply::Text(text) | Reply::Double(text) => string(text.as_bytes()),
         // No command answers so.
         Reply::Script(_) => Ok(Value::Nil),
     }
@@ -265,7 +273,7 @@ impl Answer<'_> {
             for entry in set.pairs::<Value, Value>() {
                 items.push(self.reply(&entry.map_err(|error| text_of(&error))?.0, depth)?);
             }
-            return Ok(Some(ScriptReply::Set(items).into()));
+            return Ok(Some(Reply::Set(items)));
         }
         Ok(None)
     }
@@ -284,7 +292,7 @@ fn get(table: &Table, key: impl IntoLua) -> Result<Value, String> {
 }
 
 fn double(number: f64) -> Reply {
-    ScriptReply::Double(number_text(number)).into()
+    Reply::Double(number_text(number))
 }
 
 /// A line of an answer. Bytes that are not UTF-8 take three.

@@ -1,0 +1,56 @@
+//! The elements of collections, for the Redis port and the command line.
+
+use rand::RngExt as _;
+
+use super::call::{Action, Call, Outcome};
+use super::{Client, Error, failure, unexpected};
+use crate::id::Version;
+use crate::state_machine::{Answer, Edited, Edits, Key, Operation, Query, Reply, Want, Watch};
+use crate::sync::lock;
+use crate::wire::Rpc;
+
+impl<R: Rpc> Client<R> {
+    /// A clone whose entries may be envelopes: make a [`Found`](crate::state_machine::collection::Found) of each.
+    pub(crate) fn of_all_kinds(&self) -> Self {
+        Self { takes_envelopes: true, ..self.clone() }
+    }
+
+    /// Changes a collection, exactly once.
+    pub(crate) async fn edit(&self, key: Key, edits: Edits) -> Result<Edited, Error> {
+        match self.write(Operation::Edit { key, edits }).await? {
+            Reply::Edited(edited) => Ok(edited),
+            other => Err(failure(&other)),
+        }
+    }
+
+    /// Asks [`Query::Try`].
+    pub(crate) async fn try_edits(
+        &self,
+        key: Key,
+        version: Option<Version>,
+        before: Edits,
+        each: Vec<Edits>,
+    ) -> Result<Vec<Edited>, Error> {
+        match self.read(Query::Try { key, version, before, each }).await? {
+            Answer::Tried(tried) => Ok(tried),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// A place for [`Client::wait_for_elements`].
+    pub(crate) fn place_since(&self, unix_us: u64) -> (u64, u32) {
+        (unix_us, lock(&self.shared.router.rng).random())
+    }
+
+    /// Waits for [`Watch::Elements`]. `false`: the deadline came first.
+    pub(crate) async fn wait_for_elements(
+        &self,
+        key: Key,
+        want: Option<Want>,
+        place: (u64, u32),
+    ) -> Result<bool, Error> {
+        let watch = Watch::Elements { key, want, place };
+        watch.check()?;
+        Ok(!matches!(Call::new(self, Action::Wait(watch)).run().await?, Outcome::Unchanged))
+    }
+}

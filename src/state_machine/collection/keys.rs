@@ -1,0 +1,123 @@
+//! How a partition keeps and changes its collections.
+
+use super::{Collection, Edited, Edits, MAX_RESULT_BYTES};
+use crate::id::Version;
+use crate::level::Level;
+use crate::state_machine::kind::Kind;
+use crate::state_machine::kv::Slot;
+use crate::state_machine::{Key, MAX_VALUE_BYTES, PartitionTime, StateMachine};
+
+/// A flat collection with more bytes becomes a large one. That becomes flat again at a quarter of it.
+const MAX_FLAT_BYTES: usize = 4096;
+
+/// What those who wait for elements need to know of a key.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Outline {
+    pub(crate) kind: Kind,
+    pub(crate) length: usize,
+    /// Of a stream's last element.
+    pub(crate) last_id: Option<u128>,
+}
+
+impl StateMachine {
+    /// `None`: the key is absent.
+    pub(crate) fn outline(&self, key: &Key) -> Option<Outline> {
+        let it = self.collection(key);
+        (!it.is_absent()).then(|| Outline { kind: it.kind(), length: it.len(), last_id: it.last_id() })
+    }
+
+    /// What a key holds, as a collection that the partition doesn't have to keep.
+    fn collection(&self, key: &Key) -> Collection {
+        match self.keys.get(key) {
+            Some(Slot { large: Some(large), .. }) => large.clone(),
+            Some(Slot { kind, value, .. }) => Collection::from_flat(kind, value),
+            None => Collection::default(),
+        }
+    }
+
+    /// Runs actions on a key, which keeps its time to live. Returns what has come of the first.
+    pub(in crate::state_machine) fn edit(&mut self, key: &Key, edits: &Edits, version: Version) -> Edited {
+        let mut collection = self.collection(key);
+        let old = self.keys.get(key).map(|slot| (slot.large.is_some(), slot.bare()));
+        let (was_large, old) = old.unwrap_or((false, Slot::new(&[], version)));
+        if was_large {
+            // Nodes that it still shared with the key would be copied.
+            self.keys.insert(key, old);
+        }
+        let edited = collection.run_all(edits, MAX_RESULT_BYTES);
+        let has_changed = edited.has_changed;
+        let slot =
+            Slot { kind: collection.kind(), version: if has_changed { version } else { old.version }, ..old };
+        if !has_changed && !was_large {
+            return edited;
+        }
+        if collection.is_absent() {
+            self.delete(key);
+        } else if collection.fits(if was_large { MAX_FLAT_BYTES / 4 } else { MAX_FLAT_BYTES }) {
+            self.insert(key, Slot { value: &collection.flat(), ..slot });
+        } else {
+            collection.indexed();
+            self.insert(key, Slot { large: Some(&collection), ..slot });
+        }
+        edited
+    }
+
+    /// The number that [`StateMachine::edit`] would return. `None`: it would fail.
+    pub(in crate::state_machine) fn examine_edits(&self, key: &Key, edits: &Edits) -> Option<i64> {
+        self.collection(key)
+            .run_all(edits, MAX_RESULT_BYTES)
+            .result
+            .ok()
+            .map(|returned| returned.number.unwrap_or(0))
+    }
+
+    /// Answers [`Query::Try`](crate::state_machine::Query::Try). `now` is by the time of keys.
+    pub(in crate::state_machine) fn try_edits(
+        &self,
+        key: &Key,
+        version: Option<Version>,
+        (before, each): (&Edits, &[Edits]),
+        now: PartitionTime,
+    ) -> Vec<Edited> {
+        let slot = self.keys.get(key);
+        let is_due = slot.and_then(|slot| slot.expiry).is_some_and(|expiry| expiry <= now);
+        if is_due || (version.is_some() && version != slot.map(|slot| slot.version)) {
+            return Vec::new();
+        }
+        let mut collection = self.collection(key);
+        collection.run_all(before, MAX_RESULT_BYTES);
+        let (mut all, mut bytes) = (Vec::new(), 0);
+        for edits in each {
+            let edited = collection.run_all(edits, MAX_RESULT_BYTES);
+            bytes += edited.bytes();
+            if bytes > MAX_RESULT_BYTES && !all.is_empty() {
+                break;
+            }
+            all.push(edited);
+        }
+        all
+    }
+
+    /// The large collection that takes the place of a flat value, if that is too long.
+    pub(in crate::state_machine) fn enlarged(&self, slot: Slot<'_>) -> Option<Collection> {
+        if slot.kind == Kind::String || slot.value.len() <= MAX_FLAT_BYTES || self.level < Level::TWO {
+            return None;
+        }
+        let mut collection = Collection::from_flat(slot.kind, slot.value);
+        // Clients of level 1 can write any bytes as a hash, and read them again.
+        if slot.value.len() <= MAX_VALUE_BYTES && collection.fits(slot.value.len() - 1) {
+            return None;
+        }
+        collection.indexed();
+        Some(collection)
+    }
+
+    /// Adds a piece to the large collection that a snapshot or a restore is bringing.
+    pub(in crate::state_machine) fn stage(&mut self, kind: Kind, is_first: bool, flat: &[u8]) {
+        if is_first || self.staged.kind() != kind {
+            self.staged = Collection::new(kind);
+            self.staged.indexed();
+        }
+        self.staged.extend(flat);
+    }
+}
