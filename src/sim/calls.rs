@@ -293,6 +293,7 @@ fn may_need_memory(ask: &Ask) -> bool {
         | Operation::CompareAndReplace { .. }
         | Operation::Increment { .. }
         | Operation::PutFenced { .. } => true,
+        Operation::Edit { edits, .. } => edits.may_grow(),
         _ => false,
     }
 }

@@ -18,9 +18,9 @@
 //! - `storm`: which faults strike when; `disaster`: loss of majorities, after all other checks; `upgrade`:
 //!   machines change their programs meanwhile, in every fourth run; `idle`: stretches without clients;
 //! - `outages`: whole machines and zones stop, whenever the health report allows it;
-//! - `calls`, `clients`, `contenders`, `transactors`, `backups`: the users of the swarm;
+//! - `calls`, `clients`, `contenders`, `transactors`, `workers`, `backups`: the users of the swarm;
 //! - `invariants`: one property per file; `checker`: whether operations were linearizable, transactions strictly
-//!   serializable, locks exclusive and fair, and a set lost nothing.
+//!   serializable, locks exclusive and fair, and a set and a queue lost nothing.
 
 mod backups;
 mod calls;
@@ -42,6 +42,7 @@ mod storm;
 mod tests;
 mod transactors;
 mod upgrade;
+mod workers;
 pub(super) mod world;
 
 pub use run::{Failure, Options, Report, simulate};

@@ -20,6 +20,7 @@ use super::invariants::{
 use super::storm::{Durability, Storm};
 use super::transactors::Transactors;
 use super::upgrade::FINISHED;
+use super::workers::Workers;
 use super::world::{Alarm, MAX_GAIN_PPM, Setting, StepOutcome, World};
 use crate::id::{PartitionId, SessionId};
 use crate::level::Level;
@@ -147,6 +148,7 @@ pub(super) struct Simulation {
     clients: Option<Clients>,
     contenders: Option<Contenders>,
     pub(super) transactors: Option<Transactors>,
+    workers: Option<Workers>,
     pub(super) restored: Vec<transactions::Restored>,
     storm: Option<Storm>,
     /// Until then, clients are paused wherever they are, and no fault strikes.
@@ -180,6 +182,7 @@ impl Simulation {
             clients: None,
             contenders: None,
             transactors: None,
+            workers: None,
             restored: Vec::new(),
             storm: None,
             rests_until: Timestamp::ZERO,
@@ -256,6 +259,8 @@ impl Simulation {
         self.clients = Some(Clients::new(&mut self.world, &nodes, think_ms));
         self.contenders = Some(Contenders::new(&mut self.world, &nodes));
         self.transactors = Some(Transactors::new(&mut self.world, &nodes));
+        // Half of all seeds have a queue.
+        self.workers = (self.seed & 32 != 0).then(|| Workers::new(&mut self.world, &nodes));
         self.storm = Some(Storm::new(&mut self.world, durable));
         if self.upgrades() {
             self.world.alarm(Duration::from_secs(2), Alarm::Upgrade);
@@ -342,6 +347,9 @@ impl Simulation {
         if let Some(transactors) = &mut self.transactors {
             transactors.close();
         }
+        if let Some(workers) = &mut self.workers {
+            workers.close();
+        }
         // Longer than any call and any lease.
         self.run_for(Duration::from_secs(15))?;
         replicas_agree::check(&mut self.world)?;
@@ -353,6 +361,9 @@ impl Simulation {
         }
         if let Some(transactors) = &mut self.transactors {
             transactors.read_all(&mut self.world, &mut self.calls);
+        }
+        if let Some(workers) = &mut self.workers {
+            workers.read_all(&mut self.world, &mut self.calls);
         }
         self.read_set()
     }
@@ -419,6 +430,9 @@ impl Simulation {
         if let Some(what) = self.restored.iter().find_map(|restored| restored.violation(history)) {
             return Err(Violation::new("backups have whole transactions", what).into());
         }
+        if let Some(what) = self.workers.as_ref().and_then(Workers::violation) {
+            return Err(Violation::new("a queue loses no job, and keeps their order", what).into());
+        }
         let Some(contenders) = &self.contenders else { return Ok(()) };
         for lock in 0..LOCKS {
             let sections = contenders.sections_of(lock);
@@ -476,6 +490,11 @@ impl Simulation {
                     transactors.act(world, calls, index);
                 }
             }
+            StepOutcome::Alarm(Alarm::Worker(index)) => {
+                if let Some(workers) = &mut self.workers {
+                    workers.act(world, calls, index);
+                }
+            }
             StepOutcome::Alarm(Alarm::Renew(index)) => {
                 if let Some(contenders) = &mut self.contenders {
                     contenders.renew(world, calls, index);
@@ -507,6 +526,8 @@ impl Simulation {
             contenders.done(&mut self.world, &mut self.calls, call, done);
         } else if let Some(transactors) = self.transactors.as_mut().filter(|all| all.owns(call)) {
             transactors.done(&mut self.world, &mut self.calls, call, done);
+        } else if let Some(workers) = self.workers.as_mut().filter(|all| all.owns(call)) {
+            workers.done(&mut self.world, &mut self.calls, call, done);
         } else if let Some(answer) = self.asked.get_mut(&call) {
             *answer = Some(done);
         } else {

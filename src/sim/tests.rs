@@ -35,6 +35,17 @@ fn nothing_is_violated_during_an_upgrade() {
     }
 }
 
+#[test]
+#[ignore = "slow"]
+fn a_queue_loses_no_job() {
+    let options = Options { operations: 400, ..Options::default() };
+    for seed in seeds(2).map(|seed| (seed & !2) | 32) {
+        let report = simulate(seed, &options);
+        assert_eq!(report.failure, None, "seed {seed} (ROUNDTABLE_SEED={seed})");
+        assert!(report.counts.get("pops") > Some(&10), "{report:?}");
+    }
+}
+
 /// Every planted fault is found within a few seeds. Otherwise, a run without violations would prove nothing.
 /// `ROUNDTABLE_MUTATION` names one of them.
 #[cfg(feature = "mutations")]

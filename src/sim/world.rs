@@ -86,6 +86,8 @@ pub(in crate::node) enum Alarm {
     Client(usize),
     /// A client starts its next transaction.
     Transactor(usize),
+    /// A client of the queue continues.
+    Worker(usize),
     /// A contender for a lock continues.
     Contender(usize),
     /// A contender renews its lease.

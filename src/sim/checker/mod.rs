@@ -18,6 +18,7 @@
 //! Running out of steps is a verdict of its own, [`Verdict::GaveUp`], not a pass.
 
 pub(crate) mod locks;
+pub(crate) mod queue;
 mod search;
 pub(crate) mod set;
 #[cfg(test)]
