@@ -32,6 +32,7 @@ mod redis_bank;
 mod redis_databases;
 mod redis_differential;
 mod redis_history;
+mod redis_queues;
 #[cfg(feature = "lua")]
 mod redis_scripts;
 mod released;

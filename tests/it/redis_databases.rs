@@ -19,14 +19,14 @@ async fn check(redis: &mut Redis, lines: &[(&str, &str)]) {
     }
 }
 
-async fn converse(node: &Node, lines: &[(&str, &str)]) {
+pub(super) async fn converse(node: &Node, lines: &[(&str, &str)]) {
     let server = serve(node).await;
     check(&mut Redis::connect(&server.address().to_string()).await, lines).await;
     server.stop().await;
 }
 
 /// The next strings that the server sends.
-async fn strings(redis: &mut Redis, count: usize) -> Vec<String> {
+pub(super) async fn strings(redis: &mut Redis, count: usize) -> Vec<String> {
     let mut strings = Vec::new();
     while strings.len() < count {
         if redis.line().await.unwrap().starts_with('$') {

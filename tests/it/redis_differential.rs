@@ -5,6 +5,7 @@
 use std::fmt::Write as _;
 use std::io::Write as _;
 use std::process::Stdio;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use rand::rngs::StdRng;
@@ -76,6 +77,21 @@ const COMMANDS: &[&str] = &[
     "get",
     "set K V ex 0",
 ];
+/// The same for collections, with an element, an index, a score, the end of a range of scores, and an id. Each kind mostly
+/// has a key of its own, so that it grows.
+const COLLECTIONS: &str = "lpush L E E,rpush L E E E,rpushx L E,lpop L,rpop L 2,lpop L 0,llen L,lrange L I I,lindex L I,\
+    lset L I E,linsert L after E E,lrem L I E,ltrim L I I,lpos L E rank -1 count 0,lmove L L left right,rpoplpush L L,\
+    lmpop 2 L L right count 2,blpop L L 0.001,blmove L L right right 0.001,\
+    sadd T E E E,srem T E,scard T,smismember T E E,smove T T E,sintercard 2 T T,sinterstore T T T,sunionstore T T T,\
+    sdiffstore T T T,zunion 2 T Z withscores,zinter 2 Z T weights 2 C aggregate min withscores,zdiffstore Z 2 Z Z,\
+    zadd Z C E C E,zadd Z C E C E,zadd Z gt ch C E,zadd Z xx incr C E,zincrby Z C E,zrem Z E,zmscore Z E E,zrevrank Z E,\
+    zcount Z B B,zrange Z I I rev withscores,zrangebyscore Z B B limit I I,zrevrangebyscore Z B B,zpopmin Z,zpopmax Z 2,\
+    zrangestore Z Z B B byscore,zremrangebyrank Z I I,zremrangebyscore Z B B,zmpop 2 Z Z max,bzpopmin Z 0.001,\
+    xadd X J f E,xadd X maxlen 3 9-* f E,xadd X 9-* f E g E,xlen X,xrange X J + count 2,xrevrange X + J,xdel X J,\
+    xtrim X minid J,xread count 2 streams X X J J,hset H E E,hdel H E,hgetall H,hincrby H F 2,hmget H E F,\
+    del L T,del Z X H,rename L L,copy Z Z replace,copy X X,rename H H,expire L S,type L,exists T Z X H";
+/// Two of them make a collection large.
+static LONG: LazyLock<[String; 3]> = LazyLock::new(|| ["x", "y", "z"].map(|letter| letter.repeat(2100)));
 /// What cannot be part of a transaction here, or is about one.
 const OUTSIDE: &[&str] = &["dbsize", "dbsize", "keys K", "exec", "discard", "unwatch", "flushdb", "flushall"];
 #[cfg(feature = "lua")]
@@ -83,6 +99,8 @@ const SCRIPTS: &[&str] = &[
     "eval return{redis.pcall('incr',KEYS[1]),redis.pcall('get',ARGV[1])} 1 K K",
     "eval return{redis.pcall('getset',ARGV[1],ARGV[2]),#redis.call('keys','*')} 0 K V",
     "eval return{redis.pcall('incr',KEYS[1]),redis.call('select',ARGV[1]),redis.pcall('append',KEYS[1],1),#redis.call('keys','*')} 1 K D",
+    "eval return{redis.pcall('rpush',ARGV[1],ARGV[2]),redis.pcall('lpop',ARGV[1]),redis.pcall('lrange',ARGV[1],0,-1)} 0 L E",
+    "eval return{redis.pcall('zadd',KEYS[1],1,ARGV[1]),redis.pcall('zpopmax',KEYS[1]),redis.pcall('zcard',KEYS[1])} 1 Z E",
     "eval return{struct.unpack('>!4bi3Hs',struct.pack('>!4bi3Hs',ARGV[1],ARGV[1],7,ARGV[2]))} 0 -3 V",
 ];
 #[cfg(not(feature = "lua"))]
@@ -98,6 +116,17 @@ fn draw(rng: &mut StdRng, commands: &[&'static str]) -> Vec<&'static str> {
             "F" => &["f", "g", "h"],
             "S" => &["100000"],
             "D" => &["0", "1", "15"],
+            "L" | "T" | "Z" | "X" | "H" if rng.random_ratio(1, 12) => &["a", "L", "Z"],
+            "L" => &["L", "L2"],
+            "T" => &["T", "T2"],
+            "Z" => &["Z", "Z2"],
+            "X" => &["X", "X2"],
+            "H" => &["H", "H2"],
+            "E" => &["p", "q", "", "7", &LONG[0], &LONG[1], &LONG[2]],
+            "I" => &["0", "0", "1", "3", "-1", "-1", "-2", "100", "-100"],
+            "C" => &["1", "2", "-2.5", "0.25", "inf"],
+            "B" => &["-inf", "+inf", "1", "(1", "2", "(3"],
+            "J" => &["0", "1-1", "5", "9-0", "9-2", "9-9"],
             word => return word,
         };
         *choice.choose(rng).unwrap()
@@ -108,8 +137,9 @@ fn draw(rng: &mut StdRng, commands: &[&'static str]) -> Vec<&'static str> {
 fn pipeline(rng: &mut StdRng) -> Vec<Vec<&'static str>> {
     let mut commands = Vec::new();
     // Some pipelines have few kinds of commands: those take other ways.
-    let few: Vec<_> = (0..3).map(|_| *COMMANDS.choose(rng).unwrap()).collect();
-    let usual = if rng.random_ratio(1, 3) { &few[..] } else { COMMANDS };
+    let all = if rng.random() { COMMANDS.to_vec() } else { COLLECTIONS.split(',').collect() };
+    let few: Vec<_> = (0..3).map(|_| *all.choose(rng).unwrap()).collect();
+    let usual = if rng.random_ratio(1, 3) { &few[..] } else { &all[..] };
     for _ in 0..rng.random_range(1..16) {
         match rng.random_range(0..30) {
             0 => commands.push(draw(rng, OUTSIDE)),
@@ -172,6 +202,8 @@ async fn compare(pipelines: usize) {
     let machine = machine();
     let socket = machine.path().join("redis.sock");
     let mut command = tokio::process::Command::new("redis-server");
+    // Its hashes then keep their order, and its short waits are short.
+    command.args(["--hash-max-listpack-value", "9999", "--hz", "500"]);
     command.args(["--port", "0", "--save", "", "--unixsocket"]).arg(&socket).current_dir(machine.path());
     let Ok(_process) = command.stdout(Stdio::null()).kill_on_drop(true).spawn() else {
         // An error stream that is gone is no reason to fail.
@@ -204,7 +236,7 @@ async fn compare(pipelines: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn random_pipelines_are_answered_as_by_redis() {
-    compare(300).await;
+    compare(600).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
