@@ -511,7 +511,9 @@ async fn no_call_hangs_when_the_disk_of_a_node_has_failed() {
     let machine = machine();
     let node = start(durable(&machine, "a")).await;
     let file = machine.path().join("a").join("swarm");
-    std::fs::remove_file(&file).unwrap();
-    std::fs::create_dir(&file).unwrap();
+    // The node runs, and may write the file again between the two steps.
+    while std::fs::create_dir(&file).is_err() {
+        std::fs::remove_file(&file).unwrap();
+    }
     within("it ends", node.leave()).await;
 }
