@@ -21,7 +21,7 @@ pub(super) struct Slot {
     /// A string, or the flat form of a collection before its first action.
     value: Option<Vec<u8>>,
     kind: Kind,
-    /// The collection since then, if it is here.
+    /// The collection from its first action on, if this server has all its elements.
     here: Option<Box<Collection>>,
     /// What was read is a large collection.
     far: Option<Box<Far>>,

@@ -40,6 +40,17 @@ struct Line {
     length: usize,
 }
 
+impl Line {
+    fn is_empty(&self) -> bool {
+        self.waiting.is_empty() && self.promised.is_empty()
+    }
+
+    /// Whether the oldest promise was not kept.
+    fn is_overdue(&self, now: Timestamp) -> bool {
+        self.promised.front().is_some_and(|(_, until)| *until <= now)
+    }
+}
+
 impl Takers {
     pub(super) fn is_empty(&self) -> bool {
         self.lines.is_empty()
@@ -82,7 +93,7 @@ impl Takers {
         let taken = std::mem::replace(&mut line.length, length).saturating_sub(length);
         line.promised.drain(..taken.min(line.promised.len()));
         // If one of them is gone, so may be those behind it.
-        let is_broken = line.promised.front().is_some_and(|(_, until)| *until <= now);
+        let is_broken = line.is_overdue(now);
         if is_broken {
             line.promised.clear();
         }
@@ -104,7 +115,7 @@ impl Takers {
         for (_, place) in woken.iter().filter_map(|tag| self.by_tag.remove(tag)) {
             line.waiting.remove(&place);
         }
-        if line.waiting.is_empty() && line.promised.is_empty() {
+        if line.is_empty() {
             self.lines.remove(key);
         }
         woken
@@ -112,15 +123,14 @@ impl Takers {
 
     /// The keys with a promise that was not kept.
     fn overdue(&self, now: Timestamp) -> Vec<Key> {
-        let is_overdue = |line: &Line| line.promised.front().is_some_and(|(_, until)| *until <= now);
-        self.lines.iter().filter(|(_, line)| is_overdue(line)).map(|(key, _)| key.clone()).collect()
+        self.lines.iter().filter(|(_, line)| line.is_overdue(now)).map(|(key, _)| key.clone()).collect()
     }
 
     pub(crate) fn cancel(&mut self, tag: u64) {
         let Some((key, place)) = self.by_tag.remove(&tag) else { return };
         let Some(line) = self.lines.get_mut(&key) else { return };
         line.waiting.remove(&place);
-        if line.waiting.is_empty() && line.promised.is_empty() {
+        if line.is_empty() {
             self.lines.remove(&key);
         }
     }
