@@ -54,6 +54,8 @@ pub enum Mutation {
     IdleTimeForgotten,
     /// A backup ends the log of each partition wherever it happened to read it.
     CutIgnoresCauses,
+    /// In a large swarm, a member suspects another one whose link was closed because nobody used it.
+    IdleCloseIsBreak,
 }
 
 /// Whether this fault is planted on this thread.
@@ -85,7 +87,7 @@ mod planting {
 
     impl Mutation {
         /// All faults.
-        pub const ALL: [Self; 20] = [
+        pub const ALL: [Self; 21] = [
             Self::AckBeforeMajority,
             Self::StaleLease,
             Self::ExpiryByOwnClock,
@@ -106,7 +108,14 @@ mod planting {
             Self::AbortNotRecorded,
             Self::IdleTimeForgotten,
             Self::CutIgnoresCauses,
+            Self::IdleCloseIsBreak,
         ];
+
+        /// This many seeds whose runs can find it.
+        pub fn seeds(self, count: u64) -> impl Iterator<Item = u64> {
+            let large = if self == Self::IdleCloseIsBreak { crate::node::sim::LARGE_SWARM } else { 0 };
+            (0..count).map(move |seed| seed | large)
+        }
     }
 }
 

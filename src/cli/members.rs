@@ -11,15 +11,17 @@ use super::exit::Failure;
 use super::render::{Output, Table};
 use super::spare::statuses;
 use super::upgrade::{level_text, program_json, program_text};
-use super::view::{alive, confirm_leaders, leads, memory_json, memory_text, name, plain_address, standing};
+use super::view::{
+    alive, confirm_leaders, leads, memory_json, memory_text, name, needs_link, plain_address, standing,
+};
 use crate::client::UpgradeStatus;
 use crate::id::NodeId;
-use crate::membership::MemberState;
+use crate::membership::{MemberState, SMALL_SWARM};
 use crate::report::health::Health;
 use crate::report::layout::Layout;
 use crate::report::names::{self, named_view};
 use crate::report::plural::some_of;
-use crate::ring::Domain;
+use crate::ring::{Domain, MAX_PARTITIONS};
 use crate::wire::{MemoryStatus, NodeStatus, SwarmView};
 
 /// Show the swarm's members
@@ -38,7 +40,8 @@ impl Command for Members {
         output.answer(
             || {
                 let listing = listing(&view, &statuses, Some(&upgrade), output);
-                format!("{listing}{}\n{}", unlinked_text(&view, &statuses), health.text())
+                let notes = unlinked_text(&view, &statuses) + &crowded_text(&view);
+                format!("{listing}{notes}\n{}", health.text())
             },
             || health.beside(members_json(&view, &statuses, &upgrade, &layout)),
         )?;
@@ -86,13 +89,17 @@ fn listing(
     )
 }
 
-/// The pairs of living members without a link, as far as one of the two has answered.
+/// The pairs of living members that lack a link, as far as one of the two has answered.
 fn unlinked(view: &SwarmView, statuses: &[NodeStatus]) -> BTreeSet<[NodeId; 2]> {
     let alive: Vec<NodeId> =
         view.members.iter().filter(|it| it.state == MemberState::Alive).map(|member| member.node).collect();
     let mut pairs = BTreeSet::new();
-    for NodeStatus { node, links, .. } in statuses.iter().filter(|status| alive.contains(&status.node)) {
-        let others = alive.iter().filter(|other| *other != node && !links.contains(other));
+    for status @ NodeStatus { node, links, .. } in
+        statuses.iter().filter(|status| alive.contains(&status.node))
+    {
+        let is_needed = needs_link(view, status);
+        let others =
+            alive.iter().filter(|other| *other != node && is_needed(**other) && !links.contains(other));
         pairs.extend(others.map(|other| [*node.min(other), *node.max(other)]));
     }
     pairs
@@ -108,6 +115,19 @@ fn unlinked_text(view: &SwarmView, statuses: &[NodeStatus]) -> String {
          tells more",
         name(*one),
         name(*other)
+    )
+}
+
+/// A line if some members cannot lead a partition.
+fn crowded_text(view: &SwarmView) -> String {
+    let (members, partitions) = (alive(view), view.partitions as usize);
+    if members <= partitions.max(SMALL_SWARM) {
+        return String::new();
+    }
+    let enough = (2 * members).next_power_of_two().min(MAX_PARTITIONS as usize);
+    format!(
+        "\ntoo few partitions: only {partitions} of the {members} members can lead one; to use all, restore a backup \
+         into a new swarm with --partitions {enough}"
     )
 }
 
@@ -152,4 +172,28 @@ fn members_json(
         "members": members,
         "unlinked": unlinked(view, statuses).iter().map(|pair| pair.map(|node| node.to_string())).collect::<Vec<_>>(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::testing::{member, node, replica, status, view};
+
+    fn swarm(members: u8) -> SwarmView {
+        SwarmView { members: (1..=members).map(member).collect(), partitions: 32, ..view(1) }
+    }
+
+    #[test]
+    fn a_large_swarm_lacks_only_the_links_within_a_partition() {
+        let statuses =
+            [NodeStatus { links: vec![node(2)], ..status(1, vec![replica(0, &[1, 2, 3], (1, 1))]) }];
+        assert_eq!(unlinked(&swarm(16), &statuses).len(), 14);
+        assert_eq!(unlinked(&swarm(17), &statuses), [[node(1), node(3)]].into());
+    }
+
+    #[test]
+    fn more_members_than_partitions_are_pointed_out() {
+        assert_eq!(crowded_text(&swarm(32)), "");
+        assert!(crowded_text(&swarm(100)).ends_with("--partitions 256"));
+    }
 }

@@ -70,6 +70,23 @@ fn seconds(micros: u64) -> String {
 
 /// The metrics of a node, and the health of its swarm if it has one.
 pub(super) fn text(metrics: &NodeMetrics, health: Option<&Health>) -> String {
+    let mut page = Page(of_node(metrics));
+    let node = health.is_some_and(|health| health.node == Spare::Any);
+    let machine = health.is_some_and(|health| health.machine.may_stop == Some(true));
+    page.gauge("roundtable_node_may_stop", "1 while any one node of the swarm may stop.", u8::from(node));
+    page.gauge("roundtable_machine_may_stop", "1 while any one machine may stop.", u8::from(machine));
+    if let Some(zone) = health.and_then(|health| health.zone.as_ref()) {
+        page.gauge(
+            "roundtable_zone_may_stop",
+            "1 while any one zone may stop.",
+            u8::from(zone.may_stop == Some(true)),
+        );
+    }
+    page.0
+}
+
+/// The metrics of a node alone.
+pub(super) fn of_node(metrics: &NodeMetrics) -> String {
     let mut page = Page::default();
     let status = &metrics.status;
     let replicas = &status.replicas;
@@ -115,18 +132,6 @@ pub(super) fn text(metrics: &NodeMetrics, health: Option<&Health>) -> String {
     page.gauge("roundtable_memory_limit_bytes", "The most that it may use.", status.memory.limit);
     let full = u8::from(status.memory.full);
     page.gauge("roundtable_memory_full", "1 while the node refuses writes that need more.", full);
-
-    let node = health.is_some_and(|health| health.node == Spare::Any);
-    let machine = health.is_some_and(|health| health.machine.may_stop == Some(true));
-    page.gauge("roundtable_node_may_stop", "1 while any one node of the swarm may stop.", u8::from(node));
-    page.gauge("roundtable_machine_may_stop", "1 while any one machine may stop.", u8::from(machine));
-    if let Some(zone) = health.and_then(|health| health.zone.as_ref()) {
-        page.gauge(
-            "roundtable_zone_may_stop",
-            "1 while any one zone may stop.",
-            u8::from(zone.may_stop == Some(true)),
-        );
-    }
 
     page.gauge("roundtable_links", "Members that the node is connected with.", status.links.len());
     page.gauge("roundtable_locks", "Holders and waiters of locks, where this node leads.", metrics.locks);

@@ -14,8 +14,10 @@ use super::response::{Answer, Body, Problem, whole};
 use super::{Site, health, keys, live, locks, metrics, watch};
 use crate::access::Need;
 use crate::client::{Bearer, Error};
+use crate::membership::SMALL_SWARM;
 use crate::report::health::Health;
-use crate::wire::{Metrics, Rpc, SwarmState};
+use crate::report::view::alive;
+use crate::wire::{Metrics, Rpc, SwarmState, SwarmView};
 
 /// The description of this interface.
 const DESCRIPTION: &str = include_str!("openapi.json");
@@ -194,11 +196,23 @@ async fn counted<R: Rpc>(site: &Site<R>) -> Result<Answer, Problem> {
         Error::Refused(why) => Problem::new(StatusCode::BAD_GATEWAY, why),
         error => error.into(),
     })?;
-    let health = match metrics.status.state {
-        SwarmState::Created { .. } => Some(Health::look(&site.client, &site.client.view().await?).await),
-        SwarmState::Searching { .. } | SwarmState::Client => None,
+    let text = match metrics.status.state {
+        SwarmState::Created { .. } => match site.client.view().await? {
+            view if reports_health(&view) => {
+                metrics::text(&metrics, Some(&Health::look(&site.client, &view).await))
+            }
+            _ => metrics::of_node(&metrics),
+        },
+        SwarmState::Searching { .. } | SwarmState::Client => metrics::text(&metrics, None),
     };
-    Ok(whole(StatusCode::OK, metrics::CONTENT_TYPE, metrics::text(&metrics, health.as_ref())))
+    Ok(whole(StatusCode::OK, metrics::CONTENT_TYPE, text))
+}
+
+/// Whether the node of this view asks all members for its metrics. In a large swarm, only the three with the smallest ids
+/// do: otherwise each scrape would link every member with every other.
+fn reports_health(view: &SwarmView) -> bool {
+    let before = view.members.iter().filter(|member| member.state.is_present() && member.node < view.node);
+    alive(view) <= SMALL_SWARM || before.count() < 3
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@
 //!   node that is not known as alive. So new nodes join, and those wrongly declared dead learn of it and refute it.
 //! - *Links*: a member whose link breaks and is not soon restored becomes suspect, as if a probe had failed. A crash
 //!   breaks the links to all peers at once, so it is detected no matter which member is probed next.
+//! - *Neighbours*: in a large swarm, a member gossips with a few others and watches only their links (`sparse`).
 //! - *Identity*: members gossip (node, incarnation) with addresses, weight, and whether the node is draining or has
 //!   left. A member that changes any of it takes a new incarnation, and the highest one wins. So does a member that
 //!   refutes its death: **incarnations may increase at any time; use [`NodeId`] as the key**.
@@ -40,6 +41,7 @@ use crate::time::Timestamp;
 
 pub use identity::{MAX_ADDRESS_BYTES, MAX_ADDRESSES};
 pub use protocol::{MAX_DEPARTED, MAX_GOSSIP_BYTES, MAX_MEMBERS, Membership};
+pub(crate) use protocol::{SMALL_SWARM, neighbours};
 
 /// The state of a member, as the swarm sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]

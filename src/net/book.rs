@@ -6,6 +6,9 @@
 //! linked; when that node is gone, another one may answer. To dial a name is to look it up: each of its addresses then
 //! has a request of its own, as long as the name has it. The book does no I/O: time and randomness are arguments.
 //!
+//! In a large swarm, most members are *spare*: the book knows their addresses, and dials them only for a request. As
+//! long as any member is linked, discovery and addresses from a user don't bring their links back.
+//!
 //! If two nodes dialled each other at the same time, they would have to drop one connection. So the smaller one dials
 //! at once, and the other one a little later. This only saves work: if both dial, admission keeps one connection.
 
@@ -34,6 +37,8 @@ const MAX_ADDRESS_BACKOFF: Duration = Duration::from_secs(30);
 const MAX_STRANGER_BACKOFF: Duration = Duration::from_secs(60);
 /// How much later than the smaller node the larger one dials.
 const LARGER_WAITS: Duration = Duration::from_millis(500);
+/// In a large swarm, a discovered node is dialled this much later: by then, gossip says whether its link is needed.
+const GOSSIP_WAITS: Duration = Duration::from_secs(3);
 /// How long [`want`](Book::want) keeps dialling a node.
 const WANT_LIMIT: Duration = Duration::from_secs(10);
 /// A dial that lasts longer than this leaves its slot to others: a node that hangs must not delay the dials of all
@@ -109,6 +114,8 @@ pub(super) struct Book {
     requests: BTreeMap<Target, DialRequest>,
     /// The linked members.
     linked: BTreeSet<NodeId>,
+    /// The spare members, and their addresses.
+    spare: BTreeMap<NodeId, Vec<Multiaddr>>,
     /// Whether addresses from a user serve only to reach any member: true for a client.
     one_is_enough: bool,
 }
@@ -120,6 +127,7 @@ impl Book {
             rng: StdRng::seed_from_u64(seed),
             requests: BTreeMap::new(),
             linked: BTreeSet::new(),
+            spare: BTreeMap::new(),
             one_is_enough: false,
         }
     }
@@ -131,6 +139,7 @@ impl Book {
 
     /// Keeps a link to `node`.
     pub(super) fn keep(&mut self, node: NodeId, addresses: Vec<Multiaddr>, now: Instant) {
+        self.spare.remove(&node);
         let first = self.first_dial(node, now);
         if let Some(request) = self.request(Target::Node(node)) {
             let is_news = !request.kept || request.addresses != addresses;
@@ -142,8 +151,29 @@ impl Book {
         }
     }
 
+    /// Dials `node` only for [`request_link`](Self::request_link), until it is kept or forgotten.
+    pub(super) fn spare(&mut self, node: NodeId, addresses: Vec<Multiaddr>) {
+        if let Some(request) = self.requests.get_mut(&Target::Node(node)) {
+            request.kept = false;
+            request.set_addresses(addresses.clone());
+        }
+        self.spare.insert(node, addresses);
+    }
+
+    pub(super) fn is_spare(&self, node: NodeId) -> bool {
+        self.spare.contains_key(&node)
+    }
+
+    /// Whether the last dial of `node` has failed, and the next one has not begun.
+    pub(super) fn has_failed(&self, node: NodeId, now: Instant) -> bool {
+        self.requests.get(&Target::Node(node)).is_none_or(|request| {
+            request.failures > 0 && request.dialling.is_none() && request.next_dial.is_none_or(|at| now < at)
+        })
+    }
+
     /// Tries to link with `node` for a while.
     pub(super) fn request_link(&mut self, node: NodeId, addresses: Vec<Multiaddr>, now: Instant) {
+        let addresses = self.spare.get(&node).cloned().unwrap_or(addresses);
         if let Some(request) = self.request(Target::Node(node)) {
             request.wanted_until = Some(now + WANT_LIMIT);
             if !addresses.is_empty() {
@@ -158,6 +188,7 @@ impl Book {
     /// Ends [`keep`](Self::keep) and [`want`](Self::want). Keeps the addresses from discovery, which reports each only
     /// once.
     pub(super) fn forget(&mut self, node: NodeId) {
+        self.spare.remove(&node);
         if let Some(request) = self.requests.get_mut(&Target::Node(node)) {
             request.kept = false;
             request.wanted_until = None;
@@ -219,7 +250,9 @@ impl Book {
         {
             return;
         }
-        let first = self.first_dial(node, now);
+        let is_kept = self.requests.get(&Target::Node(node)).is_some_and(|request| request.kept);
+        let first =
+            if self.spare.is_empty() || is_kept { self.first_dial(node, now) } else { now + GOSSIP_WAITS };
         if let Some(request) = self.request(Target::Node(node))
             && request.hints.len() < MAX_ADDRESSES
             && request.hints.insert(address)
@@ -344,7 +377,10 @@ impl Book {
     /// since any program on the network can announce them. Report the result of each with
     /// [`succeeded`](Self::succeeded) or [`failed`](Self::failed).
     pub(super) fn due(&mut self, now: Instant, most: usize) -> Vec<(Target, Vec<Multiaddr>)> {
-        self.requests.retain(|_, request| request.dialling.is_some() || request.is_live(now));
+        self.requests.retain(|_, request| {
+            request.wanted_until.take_if(|until| *until <= now);
+            request.dialling.is_some() || request.is_live(now)
+        });
         let mut free = self.free_slots(most, now, |_| true);
         let mut free_for_discovered =
             self.free_slots(most.div_ceil(2), now, |request| !request.is_requested(now));
@@ -352,7 +388,8 @@ impl Book {
             .requests
             .iter_mut()
             .filter(|(target, request)| {
-                request.dialling.is_none() && !request.is_fulfilled(target, &self.linked, self.one_is_enough)
+                request.dialling.is_none()
+                    && !request.is_fulfilled(target, &self.linked, &self.spare, self.one_is_enough)
             })
             .filter_map(|(target, request)| {
                 Some((request.next_dial.filter(|at| *at <= now)?, target, request))
@@ -392,7 +429,8 @@ impl Book {
         self.requests
             .iter()
             .filter(|(target, request)| {
-                request.dialling.is_none() && !request.is_fulfilled(target, &self.linked, self.one_is_enough)
+                request.dialling.is_none()
+                    && !request.is_fulfilled(target, &self.linked, &self.spare, self.one_is_enough)
             })
             .filter_map(|(_, request)| request.next_dial)
             .min()
@@ -415,13 +453,20 @@ impl Book {
 }
 
 impl DialRequest {
-    fn is_fulfilled(&self, target: &Target, linked: &BTreeSet<NodeId>, one_is_enough: bool) -> bool {
+    fn is_fulfilled(
+        &self,
+        target: &Target,
+        linked: &BTreeSet<NodeId>,
+        spare: &BTreeMap<NodeId, Vec<Multiaddr>>,
+        one_is_enough: bool,
+    ) -> bool {
         let node = match target {
             Target::Node(node) => Some(node),
             Target::Address(_) if one_is_enough => return !linked.is_empty(),
             Target::Address(_) => self.answered_by.as_ref(),
         };
-        node.is_some_and(|node| linked.contains(node))
+        let may_wait = self.wanted_until.is_none() && !linked.is_empty();
+        node.is_some_and(|node| linked.contains(node) || may_wait && spare.contains_key(node))
     }
 
     fn reset_failures(&mut self) {
@@ -473,6 +518,31 @@ mod tests {
             book.keep(node(them), vec![address(1)], now);
             assert_eq!(book.next_deadline(), Some(expected));
         }
+    }
+
+    #[test]
+    fn a_spare_member_is_dialled_only_for_a_request_or_when_no_link_is_left() {
+        let now = start();
+        let mut book = Book::new(node(1), 0);
+        book.link_up(node(3), true, now);
+        // It is kept, discovered, and at an address from the user.
+        book.keep(node(2), vec![address(2)], now);
+        book.hint(node(2), address(2), now);
+        book.dial(address(2), now);
+        book.succeeded(&Target::Address(address(2)), node(2), now);
+        book.spare(node(2), vec![address(2)]);
+        assert_eq!(book.next_deadline(), None);
+
+        book.request_link(node(2), Vec::new(), now);
+        assert_eq!(book.due(now, 8), [(Target::Node(node(2)), vec![address(2)])]);
+        assert!(!book.has_failed(node(2), now));
+        book.failed(&Target::Node(node(2)), Failure::Unreachable, now);
+        assert!(book.has_failed(node(2), now));
+        let later = now + WANT_LIMIT;
+        assert_eq!((book.due(later, 8), book.next_deadline()), (Vec::new(), None));
+
+        book.link_down(node(3), later);
+        assert_eq!(book.due(later, 8).len(), 2);
     }
 
     #[test]

@@ -79,6 +79,7 @@ pub(super) async fn serve(shared: Arc<Shared>, connection: Connection, opened: O
     }
     shared.dial_succeeded(&connection, node);
     shared.inbound.link_up(&link.info());
+    shared.dial_ended.notify_waiters();
     let end = {
         let rhythm = Rhythm::new(shared.heartbeat, shared.us.role, peer.role);
         let mut running = std::pin::pin!(link::run(&link, requests, messages, &shared.inbound, rhythm));
@@ -187,6 +188,7 @@ impl Shared {
     pub(super) fn failed(&self, target: &Target, failure: Failure) {
         lock(&self.book).failed(target, failure, Instant::now());
         self.book_changed.notify_one();
+        self.dial_ended.notify_waiters();
         self.report_end(target);
     }
 

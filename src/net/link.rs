@@ -159,6 +159,12 @@ struct Pending {
     callers: TagMap<Caller>,
 }
 
+impl Pending {
+    fn is_unused(&self, since: Instant, limit: Duration) -> bool {
+        self.callers.is_empty() && self.last_used.unwrap_or(since).elapsed() >= limit
+    }
+}
+
 struct Caller {
     answer: oneshot::Sender<Result<Bytes, CallError>>,
     /// The other end has announced the response.
@@ -298,11 +304,15 @@ impl Link {
         lock(&self.pending).last_used = Some(Instant::now());
     }
 
+    /// Whether this end has not used the link within `limit`.
+    pub(super) fn is_unused(&self, limit: Duration) -> bool {
+        lock(&self.pending).is_unused(self.since, limit)
+    }
+
     /// Closes the link unless it was used within `limit`. Calls from now on are not sent, so none gets lost.
     pub(super) fn close_unused(&self, limit: Duration) -> bool {
         let mut pending = lock(&self.pending);
-        let last_used = pending.last_used.unwrap_or(self.since);
-        if !pending.callers.is_empty() || last_used.elapsed() < limit {
+        if !pending.is_unused(self.since, limit) {
             return false;
         }
         pending.closed = true;

@@ -33,6 +33,7 @@ mod names;
 mod outbox;
 pub(crate) mod protocol_6;
 mod registry;
+mod spare;
 mod swarm;
 #[cfg(test)]
 mod tests;
@@ -62,6 +63,8 @@ pub(crate) use interfaces::Interfaces;
 pub(crate) use link::stand_back;
 pub use link::{Heartbeat, Responder, Unhandled};
 pub(crate) use names::UnknownHost;
+#[cfg(any(test, feature = "sim"))]
+pub(crate) use spare::UNUSED_AFTER;
 pub use ticket::{Ticket, TicketError};
 
 use crate::access::AccessList;
@@ -129,7 +132,7 @@ pub enum PortPolicy {
 
 impl Default for PortPolicy {
     fn default() -> Self {
-        Self::CountUp { base: DEFAULT_PORT, tries: 100 }
+        Self::CountUp { base: DEFAULT_PORT, tries: 1000 }
     }
 }
 
@@ -376,6 +379,8 @@ struct Shared {
     client_queues: Arc<QueueBudget>,
     book: Mutex<Book>,
     book_changed: Notify,
+    /// A link is up, or a dial has failed.
+    dial_ended: Notify,
     listening: RwLock<BTreeSet<Multiaddr>>,
     announced: Mutex<announce::Announced>,
     events: mpsc::Sender<NetEvent>,
@@ -421,6 +426,7 @@ impl Net {
                 Role::Client => Book::of_client(us.node, rand::random()),
             }),
             book_changed: Notify::new(),
+            dial_ended: Notify::new(),
             listening: RwLock::default(),
             announced: Mutex::default(),
             events,
@@ -489,6 +495,8 @@ impl Net {
     /// Ends [`keep`](Self::keep) and [`request_link`](Self::request_link). An existing link stays up.
     pub fn forget(&self, node: NodeId) {
         lock(&self.shared.book).forget(node);
+        // Discovery or an address from a user may still ask for it.
+        self.shared.book_changed.notify_one();
     }
 
     /// Closes the link with `node`, if there is one, and sends it the reason. If the node is kept, it is dialled again.
@@ -593,7 +601,13 @@ impl Net {
         // Outside the future, which then holds the value only once.
         let (body, level) = (wire::encode(request), request.level());
         async move {
-            let link = self.member(to).ok_or(RpcError::NotSent("no link"))?;
+            let link = match self.member(to) {
+                Some(link) => link,
+                // Boxed: every request would otherwise copy its space.
+                None => Box::pin(self.dial_spare(to, patience.min(DIAL_LIMIT)))
+                    .await
+                    .ok_or(RpcError::NotSent("no link"))?,
+            };
             if level > link.peer.level {
                 return Ok(Response::Refused(Refusal::BadRequest(UNFINISHED.to_owned())));
             }

@@ -94,9 +94,14 @@ impl Registry {
         let mut links = self.links();
         links.sort_by_key(|link| Reverse(link.last_used()));
         for link in links.into_iter().skip(UNUSED_LINKS) {
-            if link.close_unused(limit) {
-                self.withdraw(&link);
-            }
+            self.close_if_unused(&link, limit);
+        }
+    }
+
+    /// Closes a link unless this process has used it within `limit`.
+    pub(super) fn close_if_unused(&self, link: &Link, limit: Duration) {
+        if link.close_unused(limit) {
+            self.withdraw(link);
         }
     }
 

@@ -1,7 +1,7 @@
 //! A node and the other nodes of its user on this machine: one of them creates the swarm, and the others join it.
 //!
 //! Nodes find each other through the runtime directory ([`Rendezvous`]). A node that has no swarm, or no link, looks
-//! there again and again, and asks a few members for a link; membership brings the links to all others. As long as a
+//! there again and again, and asks a few members for a link; membership brings the other links. As long as a
 //! live node of this machine is in the swarm, no other one creates it again, however slow the machine is. If there are
 //! two swarms all the same, for example because somebody emptied the directory, their members link after a while, and
 //! one of the swarms dissolves.
@@ -130,7 +130,9 @@ impl Neighbours {
         let of_others =
             members.iter().copied().filter(|member| chosen.iter().all(|one| one.stage != member.stage));
         for member in chosen.iter().copied().chain(of_others.take(1)) {
-            if let Ok(node) = member.node.parse() {
+            if let Ok(node) = member.node.parse()
+                && (!self.net.reaches(node) || Rpc::linked(&self.net).is_empty())
+            {
                 self.net.request_link(node, member.addresses.clone());
             }
         }

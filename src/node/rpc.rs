@@ -114,8 +114,9 @@ impl Rpc for NodeRpc {
         nodes
     }
 
+    /// A call dials a spare member, so that one is as good as linked.
     fn is_linked(&self, node: NodeId) -> bool {
-        node == self.me || self.net.is_linked(node)
+        node == self.me || self.net.reaches(node)
     }
 
     fn home(&self) -> Option<NodeId> {

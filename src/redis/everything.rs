@@ -21,6 +21,7 @@ use super::store::{Failure, Store, joined};
 use crate::client::{Error, PartitionRef, unexpected};
 use crate::id::{NodeId, PartitionId};
 use crate::level::Level;
+use crate::membership::SMALL_SWARM;
 use crate::report::layout::Layout;
 use crate::report::location::KeyLocation;
 use crate::state_machine::logged::Kind;
@@ -143,7 +144,10 @@ impl<R: Rpc> Store<'_, R> {
         let client = self.client()?;
         let view = client.view().await?;
         let present = view.members.iter().filter(|member| member.state.is_present());
-        let present: Vec<_> = present.map(|member| member.node).collect();
+        let mut present: Vec<_> = present.map(|member| member.node).collect();
+        if present.len() > SMALL_SWARM {
+            present.retain(|node| view.leaders.contains(&Some(*node)));
+        }
         let ask = |node| {
             let client = client.clone();
             async move { client.status(node).await }

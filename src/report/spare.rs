@@ -11,9 +11,10 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::units;
-use super::view::{missing_text, name};
+use super::view::{alive, missing_text, name};
 use crate::client::Client;
 use crate::id::{NodeId, PartitionId};
+use crate::membership::SMALL_SWARM;
 use crate::wire::{NodeStatus, PartitionStatus, Rpc, SwarmState, SwarmView};
 
 /// How long a member has to answer.
@@ -34,6 +35,8 @@ pub(crate) enum Spare {
     Needed(Why),
     /// These members (as text) did not answer.
     Unknown(String),
+    /// The swarm is too large for each member to ask all others.
+    Unasked,
 }
 
 /// Why some node must not stop now; the most serious reason is reported.
@@ -62,6 +65,18 @@ impl Spare {
     /// Asks all members that are alive.
     pub(crate) async fn look<R: Rpc>(client: &Client<R>, view: &SwarmView) -> Self {
         Self::judge(view, &statuses(client, view).await)
+    }
+
+    /// The same for what every member does again and again. In a large swarm, it asks only the node whose view this is.
+    pub(crate) async fn glance<R: Rpc>(client: &Client<R>, view: &SwarmView) -> Self {
+        if alive(view) <= SMALL_SWARM {
+            return Self::look(client, view).await;
+        }
+        let replicas = client.status(view.node).await.map(|status| status.replicas).unwrap_or_default();
+        match replicas.iter().filter(|replica| !replica.has_quorum).count() {
+            0 => Self::Unasked,
+            count => Self::Needed(Why::NoQuorum(count)),
+        }
     }
 
     /// Combines a node's view of the swarm with the statuses of its members.
@@ -153,7 +168,7 @@ impl Spare {
 
     /// Whether the answer stays the same until the membership changes.
     fn is_settled(&self) -> bool {
-        matches!(self, Self::Any | Self::Needed(Why::Few(_)))
+        matches!(self, Self::Any | Self::Unasked | Self::Needed(Why::Few(_)))
     }
 
     /// Whether both differ at most in numbers and times.
@@ -168,6 +183,7 @@ impl Spare {
     pub(crate) fn text(&self) -> String {
         match self {
             Self::Any => "any one node may stop now: every partition keeps a quorum".to_owned(),
+            Self::Unasked => "`roundtable members` says whether a node may stop".to_owned(),
             Self::Needed(why) => format!("do not stop a node now: {}", why.text()),
             Self::Unknown(silent) => {
                 format!("do not stop a node now: no answer from {silent}, so other nodes may be needed")
@@ -178,7 +194,7 @@ impl Spare {
     /// The same in at most 80 columns, without the names of nodes.
     pub(crate) fn short(&self) -> String {
         let why = match self {
-            Self::Any => return self.text(),
+            Self::Any | Self::Unasked => return self.text(),
             Self::Needed(Why::NoQuorum(count)) => format!("{} without a quorum", units::partitions(*count)),
             Self::Needed(Why::Missing(count, _)) => {
                 format!("{} would lose the quorum", units::partitions(*count))
@@ -199,7 +215,7 @@ impl Spare {
         let may_stop = match self {
             Self::Any => Some(true),
             Self::Needed(_) => Some(false),
-            Self::Unknown(_) => None,
+            Self::Unknown(_) | Self::Unasked => None,
         };
         json!({"may_stop": may_stop, "reason": self.text()})
     }
@@ -263,7 +279,7 @@ impl<R: Rpc> Watch<R> {
             let Some(pause) = self.pause else { return std::future::pending().await };
             tokio::time::sleep(pause).await;
             let Ok(view) = super::names::named_view(&self.client).await else { continue };
-            let spare = Spare::look(&self.client, &view).await;
+            let spare = Spare::glance(&self.client, &view).await;
             self.pause = (!spare.is_settled()).then_some((pause * 2).min(MAX_PAUSE));
             if !self.reported.as_ref().is_some_and(|last| last.is_like(&spare)) {
                 self.reported = Some(spare.clone());

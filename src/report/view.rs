@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::units;
 use crate::id::NodeId;
-use crate::membership::MemberState;
+use crate::membership::{MemberState, SMALL_SWARM};
 use crate::wire::{MemberView, MemoryStatus, NodeStatus, SwarmView};
 
 /// A node for people: its name if that is known, and the end of its id, as in `kitchen..9fK2aQ`.
@@ -70,6 +70,13 @@ pub(crate) fn missing_json(node: NodeId, members: &[MemberView]) -> Value {
 pub(crate) fn alive(view: &SwarmView) -> usize {
     let counts = |member: &&MemberView| matches!(member.state, MemberState::Alive | MemberState::Suspect);
     view.members.iter().filter(counts).count()
+}
+
+/// Whether a node should be linked with another member. In a large swarm, that is known only of those that share a
+/// partition with it.
+pub(crate) fn needs_link(view: &SwarmView, status: &NodeStatus) -> impl Fn(NodeId) -> bool {
+    let is_small = alive(view) <= SMALL_SWARM;
+    move |other| is_small || status.replicas.iter().any(|replica| replica.voters.contains(&other))
 }
 
 /// Corrects the leaders of a view by what the nodes say of themselves: a leader tells no other node when it loses its

@@ -14,6 +14,7 @@ mod host;
 mod placement;
 mod plan;
 mod position;
+mod recent;
 #[expect(clippy::module_inception, reason = "the file of the type `Ring`, named after it like its siblings")]
 mod ring;
 mod spread;

@@ -57,6 +57,14 @@ pub(in crate::node) struct Machine {
     pub(in crate::node) forwarded: BTreeMap<u64, Forwarded>,
     /// The peers that it believes to be linked with, and the numbers of these links.
     pub(in crate::node) links: BTreeMap<NodeId, u64>,
+    /// What it has said about its links with members: `true`: keep it; `false`: the member is spare.
+    pub(super) keeps: BTreeMap<NodeId, bool>,
+    /// When it last used each link for a request.
+    pub(super) used: BTreeMap<NodeId, Timestamp>,
+    /// The only node that it finds by itself; `None`: it finds all.
+    pub(super) joins: Option<NodeId>,
+    /// It can dial, but not be dialled.
+    pub(in crate::node) is_behind_firewall: bool,
     /// It has agreed to leave.
     pub(in crate::node) is_leaving: bool,
     /// It is down for good: it left, or lost all its data.
@@ -81,6 +89,10 @@ impl Machine {
             life: 0,
             forwarded: BTreeMap::new(),
             links: BTreeMap::new(),
+            keeps: BTreeMap::new(),
+            used: BTreeMap::new(),
+            joins: None,
+            is_behind_firewall: false,
             is_leaving: false,
             is_gone: false,
         }
@@ -88,6 +100,11 @@ impl Machine {
 
     pub(in crate::node) fn is_up(&self) -> bool {
         self.core.is_some()
+    }
+
+    /// Whether it dials a node whenever that is not linked.
+    pub(super) fn dials(&self, node: NodeId) -> bool {
+        self.keeps.get(&node).copied().unwrap_or(self.joins.is_none_or(|joins| joins == node))
     }
 
     pub(in crate::node) fn is_durable(&self) -> bool {

@@ -45,4 +45,6 @@ mod upgrade;
 mod workers;
 pub(super) mod world;
 
+#[cfg(any(test, feature = "mutations"))]
+pub(crate) use run::LARGE_SWARM;
 pub use run::{Failure, Options, Report, simulate};

@@ -15,7 +15,8 @@ use super::contenders::{Contenders, LOCKS};
 use super::idle;
 use super::invariants::available::{self, Available};
 use super::invariants::{
-    Violation, leaders_known, no_removed_voter, replicas_agree, rings_agree, transactions_end,
+    Violation, leaders_known, no_removed_voter, nobody_suspected, replicas_agree, rings_agree,
+    transactions_end,
 };
 use super::storm::{Durability, Storm};
 use super::transactors::Transactors;
@@ -24,6 +25,7 @@ use super::workers::Workers;
 use super::world::{Alarm, MAX_GAIN_PPM, Setting, StepOutcome, World};
 use crate::id::{PartitionId, SessionId};
 use crate::level::Level;
+use crate::net::UNUSED_AFTER;
 use crate::state_machine::{Answer, Operation, Origin, Query, Reply};
 use crate::time::Timestamp;
 
@@ -37,6 +39,9 @@ const LOOK: Duration = Duration::from_millis(250);
 const BACKS_UP: f64 = 0.5;
 /// The most time with faults, if the clients don't complete their operations.
 const LONGEST_STORM: Duration = Duration::from_secs(180);
+
+/// Seeds with these bits have so many nodes that they link on need, or soon will.
+pub(crate) const LARGE_SWARM: u64 = 0b100_0010;
 
 /// The options of a run.
 #[derive(Debug, Clone)]
@@ -245,7 +250,8 @@ impl Simulation {
         if self.upgrades() {
             self.world.program = Level::ONE;
         }
-        let count = self.world.rng.random_range(3..=6);
+        let is_large = self.seed & LARGE_SWARM == LARGE_SWARM;
+        let count = self.world.rng.random_range(if is_large { 16..=24 } else { 3..=6 });
         for _ in 0..count {
             let durable = durable.draw(&mut self.world);
             self.world.start(durable, false);
@@ -253,6 +259,10 @@ impl Simulation {
             self.run_for(pause)?;
         }
         self.settle(CREATED)?;
+        if is_large {
+            self.run_for(2 * UNUSED_AFTER)?;
+            nobody_suspected::check(&self.world)?;
+        }
         self.age_keys()?;
         let nodes = self.world.up();
         let think_ms = self.world.rng.random_range(20..80);
@@ -261,7 +271,7 @@ impl Simulation {
         self.transactors = Some(Transactors::new(&mut self.world, &nodes));
         // Half of all seeds have a queue.
         self.workers = (self.seed & 32 != 0).then(|| Workers::new(&mut self.world, &nodes));
-        self.storm = Some(Storm::new(&mut self.world, durable));
+        self.storm = Some(Storm::new(&mut self.world, durable, (count + 2).max(8)));
         if self.upgrades() {
             self.world.alarm(Duration::from_secs(2), Alarm::Upgrade);
         }
@@ -354,6 +364,7 @@ impl Simulation {
         self.run_for(Duration::from_secs(15))?;
         replicas_agree::check(&mut self.world)?;
         leaders_known::check(&mut self.world)?;
+        nobody_suspected::any_more(&self.world)?;
         transactions_end::check(&mut self.world)?;
         if !self.calls.is_empty() {
             let what = format!("{:?}", self.calls);

@@ -20,8 +20,8 @@ use crate::mutation::{Mutation, planted};
 use crate::replication::Role;
 use crate::time::Timestamp;
 
-/// The fewest and the most nodes of a swarm.
-const NODES: (usize, usize) = (3, 8);
+/// The fewest nodes of a swarm.
+const MIN_NODES: usize = 3;
 
 /// A group whose voters changed within this time cannot spare a node: the remaining ones must learn of the change,
 /// even if their disks are slow.
@@ -120,6 +120,7 @@ pub(super) struct Storm {
     /// The longest time between two faults.
     pace_ms: u64,
     durable: Durability,
+    max_nodes: usize,
     /// By the number of the alarm that ends the fault.
     lasting: BTreeMap<u32, Lasting>,
     next: u32,
@@ -146,7 +147,7 @@ impl Durability {
 
 impl Storm {
     /// Each run has only some kinds of faults, so that frequent ones don't drown out rare ones.
-    pub(super) fn new(world: &mut World, durable: Durability) -> Self {
+    pub(super) fn new(world: &mut World, durable: Durability, max_nodes: usize) -> Self {
         let mut kinds: Vec<Fault> = ALL.to_vec();
         kinds.shuffle(&mut world.rng);
         kinds.truncate(world.rng.random_range(3..=10));
@@ -161,7 +162,7 @@ impl Storm {
         let pace_ms = world.rng.random_range(400..2500);
         world.network.conditions = LinkConditions::usual();
         world.alarm(Duration::from_millis(500), Alarm::Fault);
-        Self { kinds, pace_ms, durable, lasting: BTreeMap::new(), next: 0, is_over: false }
+        Self { kinds, pace_ms, durable, max_nodes, lasting: BTreeMap::new(), next: 0, is_over: false }
     }
 
     /// The next fault strikes.
@@ -302,7 +303,8 @@ impl Storm {
     }
 
     fn join(&mut self, world: &mut World) {
-        if world.machines.values().filter(|machine| !machine.is_gone && !machine.is_leaving).count() < NODES.1
+        if world.machines.values().filter(|machine| !machine.is_gone && !machine.is_leaving).count()
+            < self.max_nodes
         {
             world.count("joins");
             let durable = self.durable.draw(world);
@@ -511,7 +513,7 @@ fn blackout(world: &mut World) {
 fn leave(world: &mut World, node: NodeId) {
     let is_there = |machine: &&Machine| machine.is_up() && !machine.is_paused && !machine.is_leaving;
     let staying = world.machines.values().filter(is_there).count();
-    if staying > NODES.0 && !world.machines[&node].is_leaving && !world.machines[&node].is_paused {
+    if staying > MIN_NODES && !world.machines[&node].is_leaving && !world.machines[&node].is_paused {
         world.count("leaves");
         world.leave(node);
     }

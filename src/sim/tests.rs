@@ -46,6 +46,16 @@ fn a_queue_loses_no_job() {
     }
 }
 
+#[test]
+#[ignore = "slow"]
+fn nothing_is_violated_with_links_on_need() {
+    let options = Options { operations: 400, ..Options::default() };
+    for seed in seeds(1).map(|seed| seed | super::LARGE_SWARM) {
+        let report = simulate(seed, &options);
+        assert_eq!(report.failure, None, "seed {seed} (ROUNDTABLE_SEED={seed})");
+    }
+}
+
 /// Every planted fault is found within a few seeds. Otherwise, a run without violations would prove nothing.
 /// `ROUNDTABLE_MUTATION` names one of them.
 #[cfg(feature = "mutations")]
@@ -59,7 +69,7 @@ fn planted_faults_are_found() {
     let find_all = || {
         // A fault is planted on one thread.
         while let Some(mutation) = next() {
-            let finder = (0..20).find_map(|seed| {
+            let finder = mutation.seeds(20).find_map(|seed| {
                 plant(Some(mutation));
                 let report = simulate(seed, &Options::default());
                 plant(None);

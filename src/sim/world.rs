@@ -16,6 +16,7 @@ use super::disk::Disk;
 use super::invariants::{Judge, Violation, within_level};
 use super::machine::{Forwarded, Machine, Spot};
 use super::network::{Lane, Network, SILENCE_MS, Transmission};
+use crate::codec::encoded_bytes;
 use crate::id::{NodeId, PartitionId, SwarmId};
 use crate::level::Level;
 use crate::node::core::{Core, CoreConfig, Creation, NodeEvent, Output};
@@ -44,6 +45,8 @@ pub(in crate::node) enum Event {
     Silence { at: NodeId, peer: NodeId, epoch: u64 },
     /// The two nodes try to link.
     Connect { a: NodeId, b: NodeId },
+    /// A node dials a spare member once, perhaps to forward a request with this tag.
+    Dial { node: NodeId, life: u64, to: NodeId, forwards: Option<(u64, Request)> },
     /// Something may be due on a lane.
     Look { from: NodeId, to: NodeId, lane: Lane },
     /// A transmission arrives.
@@ -164,6 +167,10 @@ pub(in crate::node) struct World {
     pub(in crate::node) setting: Setting,
     /// The level of the program on new machines.
     pub(in crate::node) program: Level,
+    /// New nodes are told the address of this one; `None`: they discover all others.
+    pub(in crate::node) joins: Option<NodeId>,
+    /// The bytes of all messages between nodes, except those of Raft groups.
+    pub(in crate::node) gossip_bytes: u64,
     /// New nodes start on one of this many physical machines.
     pub(in crate::node) physical: u8,
     /// How often each of those has rebooted.
@@ -194,6 +201,8 @@ impl World {
             now: Timestamp::from_micros(1_000_000),
             setting,
             program: Level::LATEST,
+            joins: None,
+            gossip_bytes: 0,
             physical: 1,
             reboots: BTreeMap::new(),
             expelled: BTreeSet::new(),
@@ -241,7 +250,7 @@ impl World {
 
     // -- verbs --
 
-    /// Starts a new machine with an empty node, which links to all others as fast as the setting allows.
+    /// Starts a new machine with an empty node, which links to those it finds as fast as the setting allows.
     pub(in crate::node) fn start(&mut self, durable: bool, joining: bool) -> NodeId {
         self.start_at(None, durable, joining)
     }
@@ -253,7 +262,8 @@ impl World {
         let most = self.setting.gain_ppm;
         let clock = MachineClock::new(self.rng.random_range(0..1 << 36), self.rng.random_range(-most..=most));
         let disk = durable.then(Disk::new);
-        self.machines.insert(me, Machine { spot, ..Machine::new(clock, disk, self.program) });
+        self.machines
+            .insert(me, Machine { spot, joins: self.joins, ..Machine::new(clock, disk, self.program) });
         self.boot(me, joining);
         me
     }
@@ -293,9 +303,10 @@ impl World {
         if machine.disk.is_some() {
             core.note_storage(StorageStatus::default());
         }
-        for other in self.machines.keys().copied().filter(|other| *other != me).collect::<Vec<_>>() {
-            let soon = self.ms(self.setting.linking_ms.0, self.setting.linking_ms.1);
-            self.schedule(soon, Event::Connect { a: me, b: other });
+        for other in
+            self.machines.keys().copied().filter(|other| self.either_dials(me, *other)).collect::<Vec<_>>()
+        {
+            self.link_soon(Event::Connect { a: me, b: other });
         }
         self.drain(me);
     }
@@ -313,6 +324,7 @@ impl World {
         (machine.pace, machine.takes_in) = (DiskPace::default(), true);
         machine.forwarded.clear();
         machine.links.clear();
+        machine.keeps.clear();
         if let Some(disk) = &mut machine.disk {
             // What a dying process has handed to the kernel is written; what it still held is not.
             disk.lose_unwritten(&mut self.rng);
@@ -426,7 +438,7 @@ impl World {
     }
 
     /// The ring of the nodes that are up, by where they really run.
-    pub(super) fn ring(&self) -> Ring {
+    pub(in crate::node) fn ring(&self) -> Ring {
         let name = |number: u8| number.to_string().try_into().ok();
         let host = |Spot { zone, machine }| Host {
             machine: name(machine),
@@ -558,6 +570,7 @@ impl World {
             | Event::Persisted { node, .. }
             | Event::Saved { node, .. }
             | Event::LookAtDisk { node, .. }
+            | Event::Dial { node, .. }
             | Event::ForwardTimeout { node, .. } => self.receive(node, event),
         }
         StepOutcome::Inside
@@ -608,6 +621,12 @@ impl World {
             Event::Persisted { node, life, batch } if self.lives(node, life) => self.persisted(node, batch),
             Event::Saved { node, life, id } if self.lives(node, life) => self.saved(node, id),
             Event::LookAtDisk { node, life } if self.lives(node, life) => self.let_in(node),
+            Event::Dial { node, life, to, forwards } if self.lives(node, life) => {
+                self.dial_once(node, to);
+                if let Some((tag, request)) = forwards {
+                    self.forward_if_linked(node, tag, to, request);
+                }
+            }
             Event::ForwardTimeout { node, life, tag } if self.lives(node, life) => {
                 self.forward_lost(node, tag);
             }
@@ -676,6 +695,15 @@ impl World {
     }
 
     fn forward(&mut self, node: NodeId, tag: u64, to: NodeId, request: Request) {
+        let Some(machine) = self.machines.get(&node) else { return };
+        if machine.keeps.get(&to) == Some(&false) && !machine.links.contains_key(&to) {
+            let life = machine.life;
+            return self.link_soon(Event::Dial { node, life, to, forwards: Some((tag, request)) });
+        }
+        self.forward_if_linked(node, tag, to, request);
+    }
+
+    fn forward_if_linked(&mut self, node: NodeId, tag: u64, to: NodeId, request: Request) {
         let Some(machine) = self.machines.get_mut(&node) else { return };
         let link =
             machine.links.get(&to).copied().filter(|epoch| self.network.link(node, to) == Some(*epoch));
@@ -685,6 +713,7 @@ impl World {
             let refused = Response::Refused(Refusal::NotLeader { leader: None });
             return self.respond(node, tag, refused);
         };
+        machine.used.insert(to, self.now);
         machine.forwarded.insert(tag, Forwarded { to, epoch, is_write });
         let wait = if matches!(request, Request::Wait { .. }) { MAX_WAIT } else { Duration::ZERO };
         self.send(node, to, Transmission::Request { tag, request });
@@ -718,8 +747,16 @@ impl World {
                 }
                 Output::Require(level) => self.require(node, level),
                 Output::SaveLevel(level) => self.save_level(node, level),
-                // Links need no upkeep here.
-                Output::Keep { .. } | Output::Forget { .. } => {}
+                Output::Keep { node: peer, .. } => self.keep_link(node, peer, Some(true)),
+                Output::Spare { node: peer, .. } => self.keep_link(node, peer, Some(false)),
+                Output::Forget { node: peer } => self.keep_link(node, peer, None),
+                Output::Dial { node: to } => self.dial(node, to),
+                Output::SendIfUnused { to, message } => {
+                    if self.is_unused(node, to) {
+                        self.send_message(node, to, message);
+                    }
+                }
+                Output::CloseIfUnused { node: peer } => self.close_if_unused(node, peer),
                 Output::Begin { .. }
                 | Output::Abandon { .. }
                 | Output::Remember { .. }
@@ -738,6 +775,9 @@ impl World {
     }
 
     fn send_message(&mut self, from: NodeId, to: NodeId, message: Message) {
+        if !matches!(message, Message::Groups { .. }) {
+            self.gossip_bytes += encoded_bytes(&message) as u64;
+        }
         if self.network.slow.contains_key(&to) {
             return message
                 .into_flows()

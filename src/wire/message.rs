@@ -7,7 +7,7 @@ use super::access::{AccessRequest, AccessResponse};
 use super::blocks::{BlockRequest, BlockResponse};
 use super::channels::{ChannelRequest, ChannelResponse};
 use super::invite::{InvitationView, InviteRequest};
-use super::node::{Facts, MAX_SHOWN_MEMBERS, NodeRequest, NodeResponse};
+use super::node::{Facts, MAX_SHOWN_MEMBERS, NodeName, NodeRequest, NodeResponse};
 use super::work::{WorkRequest, WorkResponse};
 use crate::access::Rights;
 use crate::codec::at_most;
@@ -510,14 +510,52 @@ pub enum Message {
         /// The facts.
         facts: Facts,
     },
-    /// Where the members run, as far as the sender knows: on each new link, and with every hello to one member.
+    /// Where members run, and their names, as far as the sender knows.
     Hosts {
         /// Members of other swarms ignore the message.
         swarm: SwarmId,
         /// At most [`MAX_SHOWN_MEMBERS`].
         #[serde(deserialize_with = "at_most::<_, _, MAX_SHOWN_MEMBERS>")]
-        hosts: Vec<(NodeId, Host)>,
+        hosts: Vec<(NodeId, Host, Option<NodeName>)>,
     },
+    /// Who leads, as far as the sender knows: in a large swarm, few members hear it from the leader.
+    Leaders {
+        /// Members of other swarms ignore the message.
+        swarm: SwarmId,
+        /// Partition, term and leader; each partition once.
+        #[serde(deserialize_with = "at_most::<_, _, { MAX_PARTITIONS as usize }>")]
+        leaders: Vec<(PartitionId, u64, NodeId)>,
+    },
+    /// Asks for [`Message::Leaders`] and [`Message::Hosts`], where the receiver knows something else.
+    Compare {
+        /// Members of other swarms ignore the message.
+        swarm: SwarmId,
+        /// Of what the sender knows.
+        checksums: Checksums,
+        /// Whether the receiver should then ask as well.
+        reply: bool,
+    },
+    /// The sender doesn't need this link. The receiver may close it.
+    Spare {
+        /// Members of other swarms ignore the message.
+        swarm: SwarmId,
+    },
+    /// A member cannot dial another one, and asks to be dialled. A neighbour of that one passes it on.
+    CallBack {
+        /// Members of other swarms ignore the message.
+        swarm: SwarmId,
+        /// The member whose dial failed.
+        caller: NodeId,
+        /// The member that should dial it.
+        called: NodeId,
+    },
+}
+
+/// Sums up what a member knows. Equal if two know the same, otherwise different but for chance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Checksums {
+    pub(crate) leaders: u32,
+    pub(crate) hosts: u32,
 }
 
 /// A message about one transaction to the leader of a partition.
@@ -623,7 +661,12 @@ impl Message {
             | Self::Stopping { .. }
             | Self::Dissolved { .. }
             | Self::Transactions { .. } => Level::ONE,
-            Self::Facts { .. } | Self::Hosts { .. } => Level::TWO,
+            Self::Facts { .. }
+            | Self::Hosts { .. }
+            | Self::Leaders { .. }
+            | Self::Compare { .. }
+            | Self::Spare { .. }
+            | Self::CallBack { .. } => Level::TWO,
         }
     }
 
@@ -632,13 +675,17 @@ impl Message {
         match self {
             Self::Groups { messages, .. } => messages.iter().map(GroupMessage::held_bytes).sum(),
             Self::Leading { leads, .. } => size_of_val(leads.as_slice()),
+            Self::Leaders { leaders, .. } => size_of_val(leaders.as_slice()),
             Self::Hosts { hosts, .. } => size_of_val(hosts.as_slice()),
             Self::Transactions { notices, .. } => size_of_val(notices.as_slice()),
             Self::Hello(_)
             | Self::Gossip { .. }
             | Self::Stopping { .. }
             | Self::Dissolved { .. }
-            | Self::Facts { .. } => 0,
+            | Self::Facts { .. }
+            | Self::Compare { .. }
+            | Self::Spare { .. }
+            | Self::CallBack { .. } => 0,
         }
     }
 }

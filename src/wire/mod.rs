@@ -32,8 +32,9 @@ pub use channels::{
 };
 pub use invite::{InvitationState, InvitationView, InviteRequest};
 pub use message::{
-    Consistency, Hello, MAX_GLANCED, MAX_NOTICES, MAX_PIECE_BYTES, MAX_RENEWALS, MAX_WAIT_MS, Message,
-    PROTOCOL_VERSION, Recipient, Refusal, Renewal, Renewed, Request, Response, SwarmState, TransactionNotice,
+    Checksums, Consistency, Hello, MAX_GLANCED, MAX_NOTICES, MAX_PIECE_BYTES, MAX_RENEWALS, MAX_WAIT_MS,
+    Message, PROTOCOL_VERSION, Recipient, Refusal, Renewal, Renewed, Request, Response, SwarmState,
+    TransactionNotice,
 };
 // A glob, so that only one list names each request.
 pub use node::*;

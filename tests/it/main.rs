@@ -38,6 +38,7 @@ mod redis_scripts;
 mod released;
 mod skew;
 mod sorting;
+mod sparse;
 mod swarm;
 mod tables;
 #[cfg(feature = "wasm")]

@@ -14,6 +14,7 @@ use crate::id::NodeId;
 use crate::net::{Interfaces, Ticket};
 use crate::node::{ConnectError, Connection};
 use crate::report::names::named_view;
+use crate::report::view::needs_link;
 use crate::wire::{MemberView, NodeStatus, SwarmView};
 
 /// Members that are dialled, all at the same time.
@@ -145,7 +146,7 @@ fn reach(Reading { dialled, misleading, .. }: &Reading) -> Finding {
     Finding::problem("reach", format!("not reached from here: {}", named(&failed)), fix)
 }
 
-/// Whether the nodes of this machine have a link with each other member; one of the two has to reach the other.
+/// Whether the nodes of this machine have a link with each other member that they need; one of the two has to reach the other.
 fn links(Reading { view, statuses, here, misleading, .. }: &Reading) -> Finding {
     let status = |node: NodeId| statuses.iter().find(|status| status.node == node);
     let links = |from: NodeId, to: NodeId| status(from).is_some_and(|status| status.links.contains(&to));
@@ -165,8 +166,10 @@ fn links(Reading { view, statuses, here, misleading, .. }: &Reading) -> Finding 
     }
     let (mut apart, mut is_misled) = (Vec::new(), false);
     for our in ours {
-        let unlinked =
-            others.iter().filter(|other| !links(our.node, other.node) && !links(other.node, our.node));
+        let is_needed = status(our.node).map(|status| needs_link(view, status));
+        let needed =
+            others.iter().filter(|other| is_needed.as_ref().is_none_or(|is_needed| is_needed(other.node)));
+        let unlinked = needed.filter(|other| !links(our.node, other.node) && !links(other.node, our.node));
         for other in unlinked {
             is_misled |= misleading.contains(&other.node);
             apart.push(format!("{} and {}", name(our.node), located(other)));

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cli::spare::statuses;
 use crate::cli::units;
+use crate::cli::view::alive;
 use crate::id::{NodeId, PartitionId};
+use crate::membership::SMALL_SWARM;
 use crate::node::Node;
 use crate::wire::{NodeStatus, PartitionStatus};
 
@@ -26,13 +28,22 @@ pub(super) async fn loss_without(node: &Node) -> Option<String> {
     })
 }
 
+/// The statuses of the members. In a large swarm, only as far as they concern this node's partitions: all nodes may ask
+/// at once.
 async fn ask(node: &Node) -> Vec<NodeStatus> {
     let client = node.client();
-    match client.view().await {
-        Ok(view) => statuses(&client, &view).await,
-        // The node has no swarm yet.
-        Err(_) => Vec::new(),
+    // The node may have no swarm yet.
+    let Ok(mut view) = client.view().await else { return Vec::new() };
+    if alive(&view) <= SMALL_SWARM {
+        return statuses(&client, &view).await;
     }
+    let own = client.status(node.id()).await.map(|status| status.replicas).unwrap_or_default();
+    view.members.retain(|member| own.iter().any(|replica| replica.voters.contains(&member.node)));
+    let mut statuses = statuses(&client, &view).await;
+    for status in &mut statuses {
+        status.replicas.retain(|replica| own.iter().any(|ours| ours.partition == replica.partition));
+    }
+    statuses
 }
 
 /// Each partition, according to the replica with the latest term.

@@ -100,7 +100,7 @@ impl<R: Rpc> View<R> {
             self.live.show(text(&view, "checking whether a node may stop now", self.output));
             self.members = members;
         }
-        let spare = Spare::look(&self.client, &view).await;
+        let spare = Spare::glance(&self.client, &view).await;
         self.live.show(text(&view, &spare.short(), self.output));
     }
 }

@@ -135,6 +135,7 @@ fn sentence(
                 missing.map_or_else(|| format!("see {nodes}"), |missing| format!("{missing} is missing"));
             ("care", format!("Working, but do not stop another node: {why}"))
         }
+        Spare::Unasked => ("care", Spare::Unasked.text()),
         Spare::Unknown(nodes) => {
             let missing = missing.unwrap_or(nodes);
             ("care", format!("Do not stop a node now: {missing} does not answer"))

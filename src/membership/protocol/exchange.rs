@@ -98,18 +98,28 @@ impl Membership {
             self.send_exchange(from, &[self.entry_of_me()], false);
             return Ok(false);
         }
+        let incarnation = self.foca.identity().incarnation;
         self.outbid_rumours(&named);
+        self.refute(entries);
         self.contradict(from, entries, now);
+        let entries: Vec<&Entry> = entries.iter().filter(|entry| self.is_news(entry)).collect();
+        if entries.is_empty() && self.foca.identity().incarnation == incarnation {
+            return Ok(true);
+        }
         let remember =
             |entry: &Entry| Duration::from_millis(entry.remember_ms).min(self.config.remember_departed);
         let down = |entry: &&Entry| entry.standing == Standing::Down;
-        let forget_at: BTreeMap<NodeId, Timestamp> =
-            entries.iter().filter(down).map(|entry| (entry.identity.node, now + remember(entry))).collect();
+        let forget_at: BTreeMap<NodeId, Timestamp> = entries
+            .iter()
+            .copied()
+            .filter(down)
+            .map(|entry| (entry.identity.node, now + remember(entry)))
+            .collect();
         let worth_telling = self.config.remember_departed.saturating_sub(FRESH);
         let (old, news): (Vec<&Entry>, Vec<&Entry>) =
-            entries.iter().partition(|entry| down(entry) && remember(entry) < worth_telling);
+            entries.into_iter().partition(|entry| down(entry) && remember(entry) < worth_telling);
         let news = news.into_iter().map(Entry::to_update);
-        let result = self.foca.apply_many(news, true, &mut self.effects);
+        let result = self.foca.apply_many(news, self.sparse.is_none(), &mut self.effects);
         log_refused("exchange", result);
         let old = old.into_iter().filter(|entry| entry.remember_ms > 0).map(Entry::to_update);
         let result = self.foca.apply_many(old, false, &mut self.effects);
@@ -118,7 +128,7 @@ impl Membership {
         Ok(true)
     }
 
-    /// If `from` says that it is alive, but is down here, or uses an incarnation that we know with other data: tell it.
+    /// If `from` says that it is alive, but is accused here, or uses an incarnation that we know with other data: tell it.
     /// Only that node can resolve this, by taking a higher incarnation.
     fn contradict(&mut self, from: NodeId, entries: &[Entry], now: Timestamp) {
         let own = |entry: &&Entry| entry.identity.node == from && entry.standing != Standing::Down;
@@ -128,8 +138,14 @@ impl Membership {
         let known = self.foca.iter_membership_state().find(|member| member.id().node == from);
         let is_contradiction = |member: &&foca::Member<Identity>| {
             let known = member.id();
+            let is_accused = match member.state() {
+                foca::State::Alive => false,
+                // In a small swarm, `notify_suspects` tells it.
+                foca::State::Suspect => self.sparse.is_some(),
+                foca::State::Down => true,
+            };
             (known == said && !known.has_same_data(said))
-                || (known.incarnation >= said.incarnation && member.state() == foca::State::Down)
+                || (known.incarnation >= said.incarnation && is_accused)
         };
         if let Some(known) = known.filter(is_contradiction) {
             let entry = self.entry_of(known, now);

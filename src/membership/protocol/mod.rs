@@ -1,9 +1,11 @@
 //! The membership state machine.
 
 mod exchange;
+mod sparse;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
+use std::mem::discriminant;
 use std::num::{NonZeroU8, NonZeroUsize};
 use std::time::Duration;
 
@@ -15,8 +17,11 @@ use super::identity::{self, Fingerprint, Gossip, Identity, PacketCodec};
 use super::{Change, Me, Member, MemberState, MembershipConfig, MembershipError, Output};
 use crate::codec;
 use crate::id::NodeId;
+use crate::mutation::{Mutation, planted};
 use crate::time::Timestamp;
 use exchange::{MAX_COMPARISONS, MAX_OFFERS};
+use sparse::Sparse;
+pub(crate) use sparse::{SMALL_SWARM, neighbours};
 
 /// Maximum length of a gossip message, in bytes.
 pub const MAX_GOSSIP_BYTES: usize = 1024 * 1024;
@@ -70,6 +75,13 @@ pub struct Membership {
     timers_set: u64,
     next_announce: Timestamp,
     next_exchange: Timestamp,
+    may_be_sparse: bool,
+    /// `None`: the swarm is small.
+    sparse: Option<Sparse>,
+    /// Before this time, the node neither suspects a member for its link nor declares it dead.
+    accuses_from: Timestamp,
+    /// Before this time, it starts no probe.
+    probes_from: Timestamp,
     outputs: VecDeque<Output>,
 }
 
@@ -121,6 +133,10 @@ impl Membership {
             timers_set: 0,
             next_announce: now + config.announce_period,
             next_exchange: now + config.exchange_period,
+            may_be_sparse: false,
+            sparse: None,
+            accuses_from: now,
+            probes_from: now,
             outputs: VecDeque::new(),
             config,
         };
@@ -155,13 +171,29 @@ impl Membership {
         }
         // A round of gossip without changes would only wake the node, so it waits for the next timer.
         let quiet = self.foca.updates_backlog() == 0;
-        let mut due =
+        let timers =
             self.timers.iter().filter(|(_, timer)| !(quiet && matches!(timer, Timer::PeriodicGossip(_))));
-        let swim = due.next().map_or(Timestamp::NEVER, |((at, _), _)| *at);
-        let lost = self.lost.values().copied();
+        let swim = timers.map(|((at, _), timer)| self.due(*at, timer)).min().unwrap_or(Timestamp::NEVER);
+        let links = self.next_accusation().max(self.accuses_from);
+        let news = self.sparse.as_ref().map_or(Timestamp::NEVER, Sparse::next_deadline);
+        swim.min(links).min(news).min(self.next_announce).min(self.next_exchange)
+    }
+
+    /// When the next member becomes suspect or dead because of its link.
+    fn next_accusation(&self) -> Timestamp {
         let suspected = self.suspected.values().map(|(at, _, _)| *at);
-        let links = lost.chain(suspected).min().unwrap_or(Timestamp::NEVER);
-        swim.min(links).min(self.next_announce).min(self.next_exchange)
+        self.lost.values().copied().chain(suspected).min().unwrap_or(Timestamp::NEVER)
+    }
+
+    /// When a timer of foca runs that is set for `at`. Those that choose members at random need links with all.
+    fn due(&self, at: Timestamp, timer: &Timer<Identity>) -> Timestamp {
+        match timer {
+            Timer::ProbeRandomMember(_) | Timer::PeriodicGossip(_) if self.sparse.is_some() => {
+                Timestamp::NEVER
+            }
+            Timer::ProbeRandomMember(_) => at.max(self.probes_from),
+            _ => at,
+        }
     }
 
     /// Handles a new link to `node`, a member of our swarm or one that is joining, but not a client. Introduces this
@@ -172,6 +204,9 @@ impl Membership {
         }
         self.links.insert(node);
         self.lost.remove(&node);
+        if self.sparse.is_some() {
+            self.suspected.remove(&node);
+        }
         self.differing.insert(node, MAX_COMPARISONS);
         self.compare(node, false);
     }
@@ -181,8 +216,12 @@ impl Membership {
     pub fn link_down(&mut self, node: NodeId, now: Timestamp) {
         self.links.remove(&node);
         self.differing.remove(&node);
-        if self.is_present(node) && node != self.me {
-            self.lost.entry(node).or_insert(now + self.config.probe_rtt);
+        let suspect_at = match &mut self.sparse {
+            Some(sparse) if !planted(Mutation::IdleCloseIsBreak) => sparse.lose(node, now),
+            _ => Some(now + self.config.probe_rtt),
+        };
+        if let Some(at) = suspect_at.filter(|_| self.is_present(node) && node != self.me) {
+            self.lost.entry(node).or_insert(at);
         }
     }
 
@@ -254,16 +293,16 @@ impl Membership {
         if self.has_left() {
             return;
         }
-        while let Some(entry) = self.timers.first_entry() {
-            if entry.key().0 > now {
-                break;
-            }
-            let result = self.foca.handle_timer(entry.remove(), &mut self.effects);
+        self.notice_lateness(now);
+        while let Some(timer) = self.take_due_timer(now) {
+            let result = self.foca.handle_timer(timer, &mut self.effects);
             log_refused("timer", result);
             // Timers set by this one must run after those that are already due.
             self.settle(&BTreeMap::new(), now);
         }
-        self.suspect_lost(now);
+        if self.accuses_from <= now {
+            self.suspect_lost(now);
+        }
         if self.next_announce <= now {
             self.next_announce = now + self.config.announce_period;
             self.forget_departed(now);
@@ -277,17 +316,28 @@ impl Membership {
             for node in neighbours {
                 self.compare(node, true);
             }
-            self.notify_suspects(now);
+            if self.sparse.is_none() {
+                self.notify_suspects(now);
+            }
         }
         if self.next_exchange <= now {
             self.next_exchange = now + self.config.exchange_period;
-            let present: Vec<NodeId> = self.others_present().collect();
+            let present: Vec<NodeId> =
+                if self.sparse.is_some() { self.listeners() } else { self.others_present().collect() };
             if !present.is_empty() {
                 let chosen = present[self.rng.random_range(0..present.len())];
                 self.compare(chosen, true);
             }
         }
-        self.settle(&BTreeMap::new(), now);
+        if self.sparse.is_none() {
+            self.settle(&BTreeMap::new(), now);
+        }
+        self.tell_news_if_due(now);
+    }
+
+    fn take_due_timer(&mut self, now: Timestamp) -> Option<Timer<Identity>> {
+        let (key, _) = self.timers.iter().find(|((at, _), timer)| self.due(*at, timer) <= now)?;
+        self.timers.remove(&{ *key })
     }
 
     /// Suspects members whose link was not restored, and declares those dead that did not refute it. foca does the same
@@ -296,14 +346,17 @@ impl Membership {
         let due: Vec<NodeId> =
             self.lost.iter().filter(|(_, at)| **at <= now).map(|(node, _)| *node).collect();
         for node in due {
-            self.lost.remove(&node);
+            match self.sparse.as_ref().and_then(|sparse| sparse.accuse_again_at(node, now)) {
+                Some(again) => self.lost.insert(node, again),
+                None => self.lost.remove(&node),
+            };
             let member = self.foca.iter_members().find(|member| member.id().node == node);
             if let Some((identity, refutation)) =
                 member.map(|member| (member.id().clone(), member.incarnation()))
             {
                 let notice = (now + self.config.suspect_after, identity.incarnation, refutation);
                 self.suspected.insert(node, notice);
-                self.apply_update(foca::Member::new(identity, refutation, foca::State::Suspect));
+                self.apply_update(foca::Member::new(identity, refutation, foca::State::Suspect), now);
             }
         }
         let due: Vec<NodeId> =
@@ -318,7 +371,7 @@ impl Membership {
                     && member.state() == foca::State::Suspect
             });
             if let Some(identity) = unrefuted.map(|member| member.id().clone()) {
-                self.apply_update(foca::Member::new(identity, refutation, foca::State::Down));
+                self.apply_update(foca::Member::new(identity, refutation, foca::State::Down), now);
             }
         }
     }
@@ -340,9 +393,10 @@ impl Membership {
         }
     }
 
-    fn apply_update(&mut self, update: foca::Member<Identity>) {
-        let result = self.foca.apply_many(std::iter::once(update), true, &mut self.effects);
+    fn apply_update(&mut self, update: foca::Member<Identity>, now: Timestamp) {
+        let result = self.foca.apply_many(std::iter::once(update), self.sparse.is_none(), &mut self.effects);
         log_refused("link", result);
+        self.settle(&BTreeMap::new(), now);
     }
 
     fn handle_packet(&mut self, from: NodeId, packet: &[u8], now: Timestamp) -> Result<(), MembershipError> {
@@ -419,10 +473,19 @@ impl Membership {
             self.send(to, &Gossip::Swim(packet));
         }
         for (after, timer) in std::mem::take(&mut self.effects.timers) {
+            if self.due(now, &timer) == Timestamp::NEVER {
+                // It replaces that of an earlier identity, which would wait for ever.
+                self.timers.retain(|_, earlier| discriminant(earlier) != discriminant(&timer));
+            }
             self.timers.insert((now + after, self.timers_set), timer);
             self.timers_set += 1;
         }
+        let before = self.fingerprint;
         self.update_records(forget_at, now);
+        if self.fingerprint != before {
+            self.choose_neighbours(now);
+        }
+        self.tell_news_if_due(now);
     }
 
     /// Other members may know an incarnation of this node that is higher than ours, or equal with other data: from an
@@ -514,6 +577,9 @@ impl Membership {
                 self.fingerprint.remove(Fingerprint::of(previous));
             }
             self.fingerprint.add(Fingerprint::of(&member));
+            if let Some(sparse) = &mut self.sparse {
+                sparse.note(identity.node);
+            }
             self.records.insert(identity.node, Record { member, forget_at });
         }
     }

@@ -41,6 +41,8 @@ use swarm::{Progress, Rest, Swarm};
 /// They also carry the highest number that any partition has issued.
 /// The node looks for old seals and for an abandoned swarm as often.
 const HELLO_INTERVAL: Duration = Duration::from_secs(5);
+/// In a large swarm, a member passes on at once a number that is so much higher than those it knew.
+const LEAP: u64 = 1 << 20;
 /// Least time to look for a new swarm after the first one is gone: other nodes know one or are looking as well.
 const SECOND_WINDOW: Duration = Duration::from_secs(5);
 
@@ -134,10 +136,18 @@ pub(super) enum Output {
     Discard(u64),
     /// Answer a request.
     Respond { tag: u64, response: Response },
-    /// Forward a request, and answer with its response.
+    /// Forward a request, and answer with its response. A spare member is dialled first.
     Forward { tag: u64, to: NodeId, request: Box<Request> },
     /// Keep a link to this member.
     Keep { node: NodeId, addresses: Vec<String> },
+    /// Keep no link to this member, but dial it for a request.
+    Spare { node: NodeId, addresses: Vec<String> },
+    /// Link with a spare member for a while. An existing link counts as used.
+    Dial { node: NodeId },
+    /// Send a message if no request has used the link lately.
+    SendIfUnused { to: NodeId, message: Message },
+    /// Close the link if no request has used it lately.
+    CloseIfUnused { node: NodeId },
     /// Keep no links to this node.
     Forget { node: NodeId },
     /// Report an event to the program that runs the node.
@@ -265,9 +275,11 @@ impl Core {
     }
 
     /// The connection to a node did not become a link.
-    pub(super) fn not_linked(&mut self, node: NodeId) {
-        if let Stage::Searching(search) = &mut self.stage {
-            search.not_linked(node);
+    pub(super) fn not_linked(&mut self, node: NodeId, now: Timestamp) {
+        match &mut self.stage {
+            Stage::Searching(search) => search.not_linked(node),
+            Stage::Serving(swarm) => swarm.not_linked(node, now),
+            Stage::Left => {}
         }
     }
 
@@ -333,6 +345,14 @@ impl Core {
             }
             Message::Facts { swarm: id, facts } if id == swarm.id() => swarm.hear_facts(from, facts, now),
             Message::Hosts { swarm: id, hosts } if id == swarm.id() => swarm.hear_hosts(hosts),
+            Message::Leaders { swarm: id, leaders } if id == swarm.id() => swarm.hear_leaders(leaders),
+            Message::Compare { swarm: id, checksums, reply } if id == swarm.id() => {
+                swarm.compare(from, checksums, reply);
+            }
+            Message::Spare { swarm: id } if id == swarm.id() => swarm.link_offered(from),
+            Message::CallBack { swarm: id, caller, called } if id == swarm.id() => {
+                swarm.call_back(from, caller, called, now);
+            }
             Message::Stopping { swarm: id } if id == swarm.id() => swarm.other_stopping(from),
             _ => {}
         }
@@ -508,6 +528,7 @@ impl Core {
                 swarm.repeat_leads();
                 swarm.repeat_facts();
                 swarm.repeat_hosts();
+                swarm.offer_links(now);
             }
             self.say_hello();
             self.look_for_seals(now);
@@ -676,7 +697,11 @@ impl Core {
         if let Stage::Serving(swarm) = &mut self.stage
             && after == Some(swarm.id())
         {
+            let has_leapt = swarm.is_sparse() && hello.issued.0.saturating_sub(swarm.issued().0) > LEAP;
             swarm.note_issued(hello.issued);
+            if has_leapt {
+                self.say_hello();
+            }
         }
         match &mut self.stage {
             Stage::Searching(search) => search.hello(from, hello, now),

@@ -35,9 +35,6 @@ impl Core {
             return;
         }
         if sealed {
-            for node in self.linked_members(from) {
-                self.outputs.push_back(Output::Send { to: node, message: Message::Dissolved { from, into } });
-            }
             self.dissolve(into, now);
         } else {
             self.next_attempt = now + ATTEMPT_RETRY;
@@ -117,9 +114,13 @@ impl Core {
         }
     }
 
+    /// Gives up the swarm, and tells the linked members: not all are linked with the one that sealed it.
     pub(super) fn dissolve(&mut self, into: SwarmId, now: Timestamp) {
+        let Some(from) = self.swarm_id() else { return };
+        for to in self.linked_members(from) {
+            self.outputs.push_back(Output::Send { to, message: Message::Dissolved { from, into } });
+        }
         let Stage::Serving(swarm) = &mut self.stage else { return };
-        let from = swarm.id();
         let leaving = swarm.is_leaving();
         let holds = swarm.holds();
         swarm.dissolve(&mut self.outputs, now);

@@ -157,9 +157,9 @@ async fn unconfirmed(
     others.into_iter().flatten().chain(saved.is_err().then_some(me)).collect()
 }
 
-/// Sends a member the list until it confirms. `false`: it has no link, or refuses.
+/// Sends a member the list until it confirms. `false`: it cannot be reached, or refuses.
 async fn tell(net: Net, node: NodeId) -> bool {
-    while Rpc::is_linked(&net, node)
+    while net.reaches(node)
         && let Some(list) = net.access_list()
     {
         let request = Request::Access(Box::new(AccessRequest::Merge(AccessList::clone(&list))));

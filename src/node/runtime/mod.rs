@@ -427,7 +427,8 @@ impl Runtime {
         self.core.note_blocks(self.rpc.blocks.store().count());
         while let Some(output) = self.core.poll_output(now) {
             match output {
-                Output::Send { to, message } => {
+                Output::SendIfUnused { to, .. } if !self.net.is_unused(to) => {}
+                Output::Send { to, message } | Output::SendIfUnused { to, message } => {
                     if let Err(error) = self.net.send_message(to, message, &mut self.encoded) {
                         tracing::debug!(peer = %to, %error, "message not sent");
                     }
@@ -442,6 +443,9 @@ impl Runtime {
                 }
                 Output::Forward { tag, to, request } => self.forward(tag, to, request),
                 Output::Keep { node, addresses } => self.net.keep(node, addresses),
+                Output::Spare { node, addresses } => self.net.spare(node, &addresses),
+                Output::Dial { node } => self.net.request_link(node, Vec::new()),
+                Output::CloseIfUnused { node } => self.net.close_if_unused(node),
                 Output::Forget { node } => self.net.forget(node),
                 Output::Event(event) => self.event(event),
                 Output::Seal { from, partitions, into, attempt, purpose } => {
@@ -560,7 +564,7 @@ impl Runtime {
             }
             NetEvent::Answered { node } => self.core.answered(node, self.clock.now()),
             NetEvent::Expelled => self.event(NodeEvent::Expelled),
-            NetEvent::NotLinked { node } => self.core.not_linked(node),
+            NetEvent::NotLinked { node } => self.core.not_linked(node, self.clock.now()),
             NetEvent::Busy { node, address, reason, is_proven } => {
                 self.core.found_busy(node, is_proven, self.clock.now(), NodeEvent::Busy { address, reason });
             }

@@ -1,7 +1,8 @@
 //! The invariants, one property per file.
 //!
 //! After every step, the node that took it is checked ([`Judge::look`]): [`one_leader`], [`committed_stays`],
-//! [`quorums_intersect`]; and the disks: [`disk_stops_nothing`], [`within_level`]. After the heal: [`available`], [`rings_agree`],
+//! [`quorums_intersect`]; and the disks: [`disk_stops_nothing`], [`within_level`]. Before the faults:
+//! [`nobody_suspected`]. After the heal: [`available`], [`rings_agree`],
 //! [`no_removed_voter`], [`replicas_agree`], [`leaders_known`], [`transactions_end`].
 
 pub(in crate::node) mod available;
@@ -9,6 +10,7 @@ mod committed_stays;
 pub(in crate::node) mod disk_stops_nothing;
 pub(in crate::node) mod leaders_known;
 pub(in crate::node) mod no_removed_voter;
+pub(in crate::node) mod nobody_suspected;
 mod one_leader;
 mod quorums_intersect;
 pub(in crate::node) mod replicas_agree;

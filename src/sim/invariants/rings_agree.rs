@@ -7,7 +7,7 @@ use super::Violation;
 use crate::id::NodeId;
 use crate::node::sim::world::World;
 
-pub(in crate::node::sim) fn check(world: &mut World) -> Result<(), Violation> {
+pub(in crate::node) fn check(world: &mut World) -> Result<(), Violation> {
     let members: BTreeSet<NodeId> = world.up().into_iter().collect();
     let swarms = world.swarms();
     if swarms.len() != 1 {

@@ -16,7 +16,7 @@ use crate::level::Level;
 use crate::membership::MemberState;
 use crate::node::core::Output;
 use crate::ring::{Domain, Host, Hosts};
-use crate::wire::{MAX_SHOWN_MEMBERS, Message};
+use crate::wire::{MAX_SHOWN_MEMBERS, Message, NodeName};
 
 impl Swarm {
     /// Continues with the hosts that this node knew before it restarted.
@@ -30,40 +30,75 @@ impl Swarm {
         self.stale_ring = true;
     }
 
-    /// A member has told its own host.
-    pub(super) fn note_host(&mut self, node: NodeId, host: Host) {
+    /// Notes where a member runs, and its name.
+    pub(super) fn note_host(&mut self, node: NodeId, host: Host, name: Option<NodeName>) {
         let has_room = self.hosts.len() < MAX_SHOWN_MEMBERS || self.hosts.contains_key(&node);
-        if node != self.me && has_room && self.hosts.get(&node) != Some(&host) {
-            self.hosts.insert(node, host);
-            self.stale_ring = true;
+        if node == self.me || !has_room || self.host_of(node) == Some((&host, name.as_ref())) {
+            return;
+        }
+        self.stale_ring |= self.hosts.get(&node) != Some(&host);
+        self.hosts.insert(node, host);
+        match name {
+            Some(name) => self.names.insert(node, name),
+            None => self.names.remove(&node),
+        };
+        self.pass_host_on(node);
+    }
+
+    pub(super) fn pass_host_on(&mut self, node: NodeId) {
+        if self.is_sparse() && self.hosts.contains_key(&node) {
+            self.news.hosts.insert(node);
         }
     }
 
+    /// The host and the name of a member, this node included.
+    pub(super) fn host_of(&self, node: NodeId) -> Option<(&Host, Option<&NodeName>)> {
+        if node == self.me {
+            return Some((&self.facts.host, self.facts.name.as_ref()));
+        }
+        Some((self.hosts.get(&node)?, self.names.get(&node)))
+    }
+
     /// A member has passed on what it knows.
-    pub(crate) fn hear_hosts(&mut self, hosts: Vec<(NodeId, Host)>) {
-        for (node, host) in hosts {
-            let is_newer = |known: &Host| known.start < host.start && !self.linked.contains(&node);
-            if self.hosts.get(&node).is_none_or(is_newer) {
-                self.note_host(node, host);
+    pub(crate) fn hear_hosts(&mut self, hosts: Vec<(NodeId, Host, Option<NodeName>)>) {
+        for (node, host, name) in hosts {
+            // Names are not kept on the disk.
+            let is_newer = |(known, known_name): (&Host, Option<&NodeName>)| {
+                (known.start, known_name.is_some()) < (host.start, name.is_some())
+                    && !self.linked.contains(&node)
+            };
+            if self.host_of(node).is_none_or(is_newer) {
+                self.note_host(node, host, name);
             }
         }
     }
 
-    pub(super) fn tell_hosts(&mut self, to: NodeId) {
-        let hosts = self.told_hosts().into_iter().collect();
-        self.outputs.push_back(Output::Send { to, message: Message::Hosts { swarm: self.id, hosts } });
+    pub(super) fn about_hosts(&self, nodes: impl Iterator<Item = NodeId>) -> Message {
+        let known = |node| self.host_of(node).map(|(host, name)| (node, host.clone(), name.cloned()));
+        Message::Hosts { swarm: self.id, hosts: nodes.filter_map(known).take(MAX_SHOWN_MEMBERS).collect() }
     }
 
-    /// Forgets the hosts of nodes that are no members, and tells the rest to the next linked member in turn.
+    pub(super) fn tell_hosts(&mut self, to: NodeId) {
+        let message = self.about_hosts(std::iter::once(self.me).chain(self.hosts.keys().copied()));
+        self.outputs.push_back(Output::Send { to, message });
+    }
+
+    /// Tells a member all hosts; in a large swarm, only if it knows others.
+    pub(super) fn compare_hosts(&mut self, to: NodeId) {
+        if self.is_sparse() { self.tell_checksums(to, true) } else { self.tell_hosts(to) }
+    }
+
+    /// Forgets the hosts of nodes that are no members, and compares the rest with the next linked member in turn.
     pub(crate) fn repeat_hosts(&mut self) {
         let members =
             self.members().filter(|member| member.state != MemberState::Left).map(|member| member.node);
         let members: BTreeSet<NodeId> = members.chain(self.remembered.keys().copied()).collect();
         self.hosts.retain(|node, _| members.contains(node) || self.linked.contains(node));
+        self.names.retain(|node, _| self.hosts.contains_key(node) || self.membership.member(*node).is_some());
         let mut later = self.linked.iter().skip_while(|node| **node <= self.hosts_told_to);
         if let Some(to) = later.next().or(self.linked.first()).copied() {
             self.hosts_told_to = to;
-            self.tell_hosts(to);
+            self.compare_hosts(to);
         }
     }
 
@@ -76,7 +111,10 @@ impl Swarm {
     /// The same, with the present names of machines: members that are not back since a reboot have the old one.
     pub(super) fn current_hosts(&self) -> Hosts {
         let mut hosts = self.told_hosts();
-        let is_here = |node: &NodeId| *node == self.me || self.linked.contains(node);
+        let is_here = |node: &NodeId| match self.membership.member(*node) {
+            Some(member) if self.is_sparse() => member.state.is_present(),
+            _ => *node == self.me || self.linked.contains(node),
+        };
         let here = hosts.iter().filter(|(node, _)| is_here(node)).map(|(_, host)| host.clone());
         let renamed: BTreeMap<_, _> =
             here.filter_map(|host| host.previous_machine.zip(host.machine)).collect();

@@ -3,12 +3,15 @@
 //! [`Membership`] tracks the members, and each change produces a new [`Ring`]. The leaders among this node's replicas
 //! move their groups towards the ring's replica sets (`placement`, [`reconcile`]). `requests` answers requests or
 //! forwards them to a node that can; `transactions` ends those over several partitions; `leaving` hands everything over.
+//! In a large swarm, `links` chooses the few links to keep, and `news` travel over those.
 
 mod absent;
 mod disk;
 mod export;
 mod hosts;
 mod leaving;
+mod links;
+mod news;
 mod placement;
 mod reconcile;
 mod requests;
@@ -31,10 +34,12 @@ use crate::membership::{Me, Member, MemberState, Membership, MembershipConfig};
 use crate::replication::{self, Driver, DriverConfig, GroupMessage, MemoryUse, Role, Stored};
 use crate::ring::{DomainName, Host, Hosts, PartitionCount, Ring};
 use crate::time::Timestamp;
-use crate::wire::{Facts, MemoryStatus, Message, Response};
+use crate::wire::{Facts, MemoryStatus, Message, NodeName, Response};
 use disk::Disk;
 use export::Exports;
 use leaving::Leaving;
+use links::Links;
+use news::News;
 use placement::{SETTLE, STEP_INTERVAL};
 use requests::Waits;
 use transactions::Transactions;
@@ -66,6 +71,8 @@ pub(crate) struct Swarm {
     /// Where the other members run, and which of them was last told so: see `hosts`.
     hosts: Hosts,
     hosts_told_to: NodeId,
+    /// The names of other members.
+    names: BTreeMap<NodeId, NodeName>,
     /// Members that this node knew before it restarted. Until it hears from them, they keep their positions on the
     /// ring, for as long as a dead member does.
     remembered: BTreeMap<NodeId, Remembered>,
@@ -80,6 +87,9 @@ pub(crate) struct Swarm {
     driver: Driver,
     /// Linked members of this swarm.
     linked: BTreeSet<NodeId>,
+    links: Links,
+    news: News,
+    rng: StdRng,
     /// The leader of each partition and its term, as far as known.
     leaders: Vec<Option<(u64, NodeId)>>,
     /// Partitions that this node has come to lead since its last announcement.
@@ -100,6 +110,10 @@ pub(crate) struct Swarm {
     others_stopping: BTreeSet<NodeId>,
     /// Whether the members on the ring may have changed since it was built.
     stale_ring: bool,
+    /// In a large swarm, it is not built again before this time.
+    next_ring: Timestamp,
+    /// When the next member that is away loses its position.
+    grace_ends: Timestamp,
     /// The number of dataset blocks on this node.
     blocks: usize,
     warnings: WarningLimiter,
@@ -120,8 +134,11 @@ impl Swarm {
         let mut rng = StdRng::seed_from_u64(seed);
         let identity = Me { node: me, addresses: config.addresses.clone(), weight: config.weight };
         let membership_rng = StdRng::seed_from_u64(rng.next_u64());
-        let membership =
+        let mut membership =
             Membership::new(identity, config.incarnation, MembershipConfig::default(), membership_rng, now);
+        if level >= Level::TWO {
+            membership.allow_sparse(now);
+        }
         let memory_limit = usize::try_from(config.memory_limit).unwrap_or(usize::MAX);
         let exports = Exports::new(rng.next_u64(), memory_limit / EXPORTS_SHARE);
         let driver_config = DriverConfig {
@@ -159,6 +176,7 @@ impl Swarm {
             placed_on: Hosts::new(),
             hosts: Hosts::new(),
             hosts_told_to: me,
+            names: BTreeMap::new(),
             remembered: BTreeMap::new(),
             remembered_until: Timestamp::ZERO,
             dead: BTreeMap::new(),
@@ -167,6 +185,9 @@ impl Swarm {
             disk: Disk::default(),
             driver,
             linked: BTreeSet::new(),
+            links: Links::default(),
+            news: News::default(),
+            rng: StdRng::seed_from_u64(!seed),
             leaders: vec![None; partitions.get() as usize],
             new_leads: BTreeSet::new(),
             reconcile_at: now,
@@ -178,6 +199,8 @@ impl Swarm {
             stopping: false,
             others_stopping: BTreeSet::new(),
             stale_ring: false,
+            next_ring: now,
+            grace_ends: Timestamp::NEVER,
             blocks: 0,
             warnings: WarningLimiter::default(),
             leaving: None,
@@ -258,7 +281,8 @@ impl Swarm {
         self.membership.link_up(node);
         self.driver.link_up(node, now);
         self.tell_facts(node);
-        self.tell_hosts(node);
+        self.compare_hosts(node);
+        self.send_unsent(node);
         let leads: Vec<_> = self.my_leads().collect();
         if !leads.is_empty() {
             let message = Message::Leading { swarm: self.id, leads };
@@ -316,14 +340,16 @@ impl Swarm {
         self.exports.expire(now);
         if self.reconcile_at <= now {
             self.forget_replaced();
-            self.place(now);
+            self.place_again(now);
             self.reconcile(now);
+            self.choose_links();
         }
     }
 
     /// Drops all replicas, because the swarm has dissolved.
     pub(crate) fn dissolve(&mut self, outputs: &mut VecDeque<Output>, now: Timestamp) {
         self.driver.dissolve();
+        self.forget_spare();
         self.drain_driver(now);
         outputs.append(&mut self.outputs);
     }
@@ -331,7 +357,8 @@ impl Swarm {
     pub(crate) fn next_deadline(&self) -> Timestamp {
         let driver = self.driver.next_deadline();
         let due = self.waits.next_due().min(self.exports.next_due());
-        let due = due.min(self.transactions.next_due());
+        let due = due.min(self.transactions.next_due()).min(self.news.next_due());
+        let due = if self.stale_ring && self.is_sparse() { due.min(self.next_ring) } else { due };
         self.membership.next_deadline().min(driver).min(self.reconcile_at).min(due)
     }
 
@@ -343,6 +370,7 @@ impl Swarm {
             self.drain_driver(now);
         }
         self.tell_leads();
+        self.tell_news(now);
         let progress = self.leaving.map_or(Progress::Member, |leaving| self.try_to_go(leaving, now));
         outputs.append(&mut self.outputs);
         progress
@@ -476,8 +504,10 @@ impl Swarm {
     fn heard_leader(&mut self, partition: PartitionId, term: u64, leader: NodeId) {
         if let Some(known) = self.leaders.get_mut(partition.0 as usize)
             && known.is_none_or(|(known_term, _)| known_term <= term)
+            && known.replace((term, leader)).is_none_or(|(known_term, _)| known_term < term)
+            && self.is_sparse()
         {
-            *known = Some((term, leader));
+            self.news.leaders.insert(partition);
         }
     }
 
@@ -487,7 +517,7 @@ impl Swarm {
         self.new_leads = self.my_leads().map(|(partition, _)| partition).collect();
     }
 
-    /// Announces to all members which partitions this node has come to lead.
+    /// Announces to all linked members which partitions this node has come to lead.
     fn tell_leads(&mut self) {
         if self.new_leads.is_empty() {
             return;

@@ -25,6 +25,8 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 const TRANSFER_INTERVAL: Duration = Duration::from_millis(500);
 /// The most groups led by one node that bring up learners at the same time.
 const MAX_MOVES: usize = 16;
+/// In a large swarm, the least time between two rings, for each member: building one takes a two-hundredth of that.
+const RING_PAUSE: Duration = Duration::from_millis(2);
 /// The most members remembered across a restart.
 const MAX_REMEMBERED: usize = 1024;
 
@@ -38,18 +40,31 @@ pub(crate) struct Remembered {
 
 impl Swarm {
     pub(super) fn drain_membership(&mut self, now: Timestamp) {
+        let mut changed = Vec::new();
         while let Some(output) = self.membership.poll_output() {
             match output {
                 membership::Output::Send { to, bytes } => {
                     let message = Message::Gossip { swarm: self.id, bytes };
                     self.outputs.push_back(Output::Send { to, message });
                 }
-                membership::Output::Changed(change) => self.member_changed(&change),
+                membership::Output::Changed(change) => {
+                    self.member_changed(&change);
+                    changed.push(change.member.node);
+                }
                 membership::Output::Forgotten { node } => self.note_forgotten(node),
             }
         }
-        if std::mem::take(&mut self.stale_ring) {
+        if !changed.is_empty() {
+            self.choose_links_again();
+        }
+        for node in changed {
+            self.tell_link(node);
+        }
+        if self.stale_ring && (!self.is_sparse() || self.next_ring <= now) {
+            self.stale_ring = false;
             self.place(now);
+            self.next_ring = now + RING_PAUSE * u32::try_from(self.placed.len()).unwrap_or(u32::MAX);
+            self.choose_links_again();
             if self.durable {
                 let members = self.to_remember();
                 self.outputs.push_back(Output::Remember { members, hosts: self.told_hosts() });
@@ -76,15 +91,14 @@ impl Swarm {
     fn member_changed(&mut self, change: &Change) {
         let member = &change.member;
         self.note_presence(member);
-        if member.node != self.me {
-            self.outputs.push_back(if member.state == MemberState::Left {
-                Output::Forget { node: member.node }
-            } else {
-                Output::Keep { node: member.node, addresses: member.addresses.clone() }
-            });
-            if let Some(event) = self.member_event(change) {
-                self.outputs.push_back(Output::Event(event));
-            }
+        if change.before.is_none() {
+            // Its host may have come first.
+            self.pass_host_on(member.node);
+        }
+        if member.node != self.me
+            && let Some(event) = self.member_event(change)
+        {
+            self.outputs.push_back(Output::Event(event));
         }
         self.stale_ring = true;
     }
@@ -107,6 +121,14 @@ impl Swarm {
             address: member.addresses.first().cloned(),
             alive: self.membership.members().filter(|member| member.state.is_present()).count(),
         })
+    }
+
+    /// Rebuilds the ring if time or links may have changed it. In a large swarm, links don't.
+    pub(super) fn place_again(&mut self, now: Timestamp) {
+        if !self.is_sparse() || self.grace_ends <= now {
+            self.place(now);
+        }
+        self.reconcile_soon(self.grace_ends);
     }
 
     /// Rebuilds the ring if its members have changed.
@@ -137,9 +159,10 @@ impl Swarm {
         // A member tells its host within moments. A guess would move replicas twice.
         members.retain(|(node, _)| hosts.as_ref().is_none_or(|hosts| hosts.contains_key(node)));
         let hosts = hosts.unwrap_or_default();
-        self.reconcile_at = self.reconcile_at.min(grace_ends);
+        self.grace_ends = grace_ends;
+        self.reconcile_soon(grace_ends);
         if self.placed != members || self.placed_on != hosts {
-            self.ring = Ring::spread(members.iter().copied(), &hosts, self.partitions, self.replicas);
+            self.ring = Ring::shared(members.clone(), hosts.clone(), self.partitions, self.replicas);
             (self.placed, self.placed_on) = (members, hosts);
             self.reconcile_at = now + SETTLE;
         }
@@ -199,7 +222,7 @@ impl Swarm {
             }
         }
         self.reconcile_at = now + if unsettled { STEP_INTERVAL } else { LOOK_INTERVAL };
-        self.place(now);
+        self.place_again(now);
     }
 
     fn change(&mut self, partition: PartitionId, change: &replication::Change, base: u64, now: Timestamp) {

@@ -96,7 +96,7 @@ impl Swarm {
         let may_forward = request.mark_forwarded();
         let (swarm, partition) = match recipient {
             Recipient::Leader(swarm, partition) | Recipient::Replica(swarm, partition) => (swarm, partition),
-            Recipient::Exporter(node) if node != self.me && may_forward && self.linked.contains(&node) => {
+            Recipient::Exporter(node) if node != self.me && may_forward && self.reaches(node) => {
                 self.outputs.push_back(Output::Forward { tag, to: node, request });
                 return Ok(());
             }
@@ -295,7 +295,7 @@ impl Swarm {
                 Refusal::NotLeader { leader }
             });
         }
-        if let Some(leader) = leader.filter(|leader| self.linked.contains(leader)) {
+        if let Some(leader) = leader.filter(|leader| self.reaches(*leader)) {
             return Route::There(leader);
         }
         if holds {
@@ -305,7 +305,8 @@ impl Swarm {
                 Refusal::NoQuorum
             });
         }
-        let replica = self.ring.replicas(partition).iter().copied().find(|node| self.linked.contains(node));
+        let replicas = self.ring.replicas(partition).iter().copied().filter(|node| self.reaches(*node));
+        let replica = replicas.min_by_key(|node| !self.linked.contains(node));
         replica.map_or(Route::Nowhere(Refusal::NoQuorum), Route::There)
     }
 

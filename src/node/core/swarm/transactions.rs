@@ -10,9 +10,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use rand::seq::IteratorRandom;
+
 use super::Swarm;
 use crate::id::{NodeId, PartitionId, Version};
-use crate::node::core::Output;
 use crate::replication::Outcome;
 use crate::state_machine::{Decision, Operation, Reply, Transacted, TransactionId, Verdict};
 use crate::time::Timestamp;
@@ -204,16 +205,23 @@ impl Swarm {
             let Some(leader) = self.driver.leader(notice.to()).or(known) else { continue };
             if leader == self.me {
                 self.note_transaction(notice, now);
-            } else if self.linked.contains(&leader) {
+                continue;
+            }
+            if self.reaches(leader) {
                 by_node.entry(leader).or_default().push(notice);
-            } else if !forwarded && let Some(between) = self.linked.iter().next() {
+            }
+            let is_stuck = !self.reaches(leader) || self.has_unsent(leader);
+            if is_stuck
+                && !forwarded
+                && let Some(between) = self.linked.iter().choose(&mut self.rng)
+            {
                 by_node.entry(*between).or_default().push(notice);
             }
         }
         for (to, notices) in by_node {
             for notices in notices.chunks(MAX_NOTICES) {
                 let message = Message::Transactions { swarm: self.id, notices: notices.to_vec(), forwarded };
-                self.outputs.push_back(Output::Send { to, message });
+                self.send_or_dial(to, message);
             }
         }
     }

@@ -35,6 +35,8 @@ impl Swarm {
     pub(crate) fn level_saved(&mut self, level: Level, now: Timestamp) {
         if self.level() < level {
             self.facts.level = level;
+            self.membership.allow_sparse(now);
+            self.stale_ring = true;
             self.repeat_facts();
             self.reconcile_soon(now);
         }
@@ -43,7 +45,7 @@ impl Swarm {
     /// A member has told its facts.
     pub(crate) fn hear_facts(&mut self, from: NodeId, facts: Facts, now: Timestamp) {
         self.finish(facts.level);
-        self.note_host(from, facts.host.clone());
+        self.note_host(from, facts.host.clone(), facts.name.clone());
         if self.told.get(&from) != Some(&facts) {
             self.told.insert(from, facts);
             self.reconcile_soon(now + super::STEP_INTERVAL);
@@ -89,8 +91,8 @@ impl Swarm {
 
     /// This node and the others that have told a name.
     pub(crate) fn names(&self) -> Vec<(NodeId, NodeName)> {
-        let all = std::iter::once((&self.me, &self.facts)).chain(&self.told);
-        all.filter_map(|(node, facts)| Some((*node, facts.name.clone()?))).collect()
+        let own = self.facts.name.iter().map(|name| (&self.me, name));
+        own.chain(&self.names).map(|(node, name)| (*node, name.clone())).collect()
     }
 
     pub(crate) fn describe(&self) -> Description {

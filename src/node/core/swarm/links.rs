@@ -1,0 +1,208 @@
+//! Which links a node keeps.
+//!
+//! In a small swarm, all. In a large one, it needs those with its neighbours in gossip, and with the nodes that hold its
+//! partitions or should. Every other present member is *spare*: it is dialled for a request, and the link closes when
+//! neither end has used it for a while. Raft's safety doesn't depend on links.
+//!
+//! A member behind a firewall can dial, but not be dialled. So a node whose dial fails asks for a call back, through a
+//! neighbour of that member.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use rand::seq::IteratorRandom;
+
+use super::Swarm;
+use crate::id::NodeId;
+use crate::membership::{MemberState, neighbours};
+use crate::node::core::Output;
+use crate::time::Timestamp;
+use crate::wire::Message;
+
+/// The most messages that wait for links, all together.
+const MAX_UNSENT: usize = 256;
+/// Least time between two requests for a call back.
+const CALL_BACK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Longer than a dial is repeated.
+const DIALLING: Duration = Duration::from_secs(15);
+
+/// The links of a node in a large swarm.
+#[derive(Debug, Default)]
+pub(super) struct Links {
+    /// The members that it keeps a link with; `None`: all.
+    needed: Option<BTreeSet<NodeId>>,
+    /// Its neighbours if no member were away. Dialling them heals a cut.
+    beside: BTreeSet<NodeId>,
+    /// Messages that wait for a link, until the next hello.
+    unsent: BTreeMap<NodeId, Vec<Message>>,
+    next_call_back: Timestamp,
+    /// Members that it dials only for a call back, and until when. If that fails, it asks for none: two that cannot dial
+    /// each other would do so for ever.
+    calling: BTreeMap<NodeId, Timestamp>,
+}
+
+impl Swarm {
+    /// Whether the swarm is so large that members link on need.
+    pub(crate) fn is_sparse(&self) -> bool {
+        self.links.needed.is_some()
+    }
+
+    fn is_needed(&self, node: NodeId) -> bool {
+        self.links.needed.as_ref().is_none_or(|needed| needed.contains(&node))
+    }
+
+    fn is_spare(&self, node: NodeId) -> bool {
+        !self.is_needed(node)
+            && node != self.me
+            && self.membership.member(node).is_some_and(|member| member.state == MemberState::Alive)
+    }
+
+    /// Whether a member is linked, or will be for a request.
+    pub(super) fn reaches(&self, node: NodeId) -> bool {
+        self.linked.contains(&node) || self.is_spare(node)
+    }
+
+    /// Says whether to keep a link with a member, and where it is.
+    pub(super) fn tell_link(&mut self, node: NodeId) {
+        let member = self.membership.member(node).or_else(|| self.dead.get(&node));
+        let known = member.map(|member| (member.state, &member.addresses));
+        let known = known.or_else(|| Some((MemberState::Dead, &self.remembered.get(&node)?.addresses)));
+        let output = match known {
+            _ if node == self.me => return,
+            Some((state, addresses)) if state != MemberState::Left && self.is_needed(node) => {
+                Output::Keep { node, addresses: addresses.clone() }
+            }
+            Some((state, addresses)) if state.is_present() => {
+                Output::Spare { node, addresses: addresses.clone() }
+            }
+            _ => Output::Forget { node },
+        };
+        self.outputs.push_back(output);
+    }
+
+    /// The members that have not left.
+    fn staying(&self) -> impl Iterator<Item = NodeId> {
+        let known = self.members().filter(|member| member.state != MemberState::Left);
+        known.map(|member| member.node).chain(self.unknown_members().map(|member| member.node))
+    }
+
+    /// Members have changed.
+    pub(super) fn choose_links_again(&mut self) {
+        if self.membership.neighbours().is_some() {
+            self.links.beside = neighbours(self.me, self.staying());
+        }
+        self.choose_links();
+    }
+
+    /// The ring or a group may have changed.
+    pub(super) fn choose_links(&mut self) {
+        let needed = self.membership.neighbours().map(|near| {
+            near.chain(self.links.beside.iter().copied()).chain(self.fellows()).collect::<BTreeSet<_>>()
+        });
+        let changed: Vec<NodeId> = match (&self.links.needed, &needed) {
+            (None, None) => return,
+            (Some(before), Some(after)) => before.symmetric_difference(after).copied().collect(),
+            _ => self.staying().collect(),
+        };
+        self.links.needed = needed;
+        for node in changed {
+            self.tell_link(node);
+        }
+    }
+
+    /// The nodes that hold the partitions of this one, or should.
+    fn fellows(&self) -> Vec<NodeId> {
+        let mut fellows = Vec::new();
+        for partition in self.partition_ids() {
+            let wanted = self.ring.replicas(partition);
+            if let Some(group) = self.driver.group(partition) {
+                fellows.extend(self.targets(partition, &group.voters));
+                fellows.extend(group.voters.iter().chain(&group.outgoing).chain(&group.learners));
+            } else if wanted.contains(&self.me) {
+                fellows.extend(wanted);
+            }
+        }
+        fellows
+    }
+
+    /// Whether gossip goes on without the spare links.
+    fn has_neighbours(&self) -> bool {
+        let near = self.membership.neighbours().into_iter().flatten();
+        let (linked, unlinked): (Vec<_>, Vec<_>) = near.partition(|node| self.linked.contains(node));
+        linked.len() > unlinked.len()
+    }
+
+    /// Offers to close the links with spare members.
+    pub(crate) fn offer_links(&mut self, now: Timestamp) {
+        self.links.calling.retain(|_, until| now < *until);
+        self.links.unsent.clear();
+        if self.has_neighbours() {
+            let spare: Vec<_> = self.linked.iter().copied().filter(|node| self.is_spare(*node)).collect();
+            let offer = |to| Output::SendIfUnused { to, message: Message::Spare { swarm: self.id } };
+            self.outputs.extend(spare.into_iter().map(offer));
+        }
+    }
+
+    /// A member doesn't need its link with this node.
+    pub(crate) fn link_offered(&mut self, node: NodeId) {
+        if self.is_spare(node) && self.has_neighbours() {
+            self.outputs.push_back(Output::CloseIfUnused { node });
+        }
+    }
+
+    /// Sends a message to a member that this node [`reaches`](Self::reaches), now or as soon as it is linked.
+    pub(super) fn send_or_dial(&mut self, to: NodeId, message: Message) {
+        if self.is_spare(to) {
+            self.outputs.push_back(Output::Dial { node: to });
+        }
+        if self.linked.contains(&to) {
+            self.outputs.push_back(Output::Send { to, message });
+        } else if self.links.unsent.values().map(Vec::len).sum::<usize>() < MAX_UNSENT {
+            self.links.unsent.entry(to).or_default().push(message);
+        }
+    }
+
+    /// Whether earlier messages still wait for the link with a member.
+    pub(super) fn has_unsent(&self, to: NodeId) -> bool {
+        self.links.unsent.contains_key(&to)
+    }
+
+    /// The swarm has dissolved: its members may turn up in another one.
+    pub(super) fn forget_spare(&mut self) {
+        let spare: Vec<_> = self.staying().filter(|node| !self.is_needed(*node)).collect();
+        self.outputs.extend(spare.into_iter().map(|node| Output::Forget { node }));
+    }
+
+    pub(super) fn send_unsent(&mut self, to: NodeId) {
+        let unsent = self.links.unsent.remove(&to).unwrap_or_default();
+        self.outputs.extend(unsent.into_iter().map(|message| Output::Send { to, message }));
+    }
+
+    /// A dial has failed.
+    pub(crate) fn not_linked(&mut self, node: NodeId, now: Timestamp) {
+        let is_for_request = self.is_spare(node) && !self.links.calling.contains_key(&node);
+        if !is_for_request || now < self.links.next_call_back || !self.has_neighbours() {
+            return;
+        }
+        self.links.next_call_back = now + CALL_BACK_INTERVAL;
+        let present = self.membership.members().filter(|member| member.state.is_present());
+        let mut between = neighbours(node, present.map(|member| member.node));
+        between.retain(|other| self.reaches(*other));
+        if let Some(between) = between.into_iter().choose(&mut self.rng) {
+            self.links.calling.insert(between, now + DIALLING);
+            self.send_or_dial(between, Message::CallBack { swarm: self.id, caller: self.me, called: node });
+        }
+    }
+
+    /// `caller` cannot dial `called`.
+    pub(crate) fn call_back(&mut self, from: NodeId, caller: NodeId, called: NodeId, now: Timestamp) {
+        if called == self.me && self.is_spare(caller) {
+            self.links.calling.insert(caller, now + DIALLING);
+            self.outputs.push_back(Output::Dial { node: caller });
+        } else if from == caller && self.linked.contains(&called) {
+            let message = Message::CallBack { swarm: self.id, caller, called };
+            self.outputs.push_back(Output::Send { to: called, message });
+        }
+    }
+}

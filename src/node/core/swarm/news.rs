@@ -1,0 +1,105 @@
+//! Spreads who leads, and where the members run, through a large swarm.
+//!
+//! A member tells these itself only to the nodes that it is linked with. So each passes on to its neighbours what is new
+//! to it, once. A message may be lost, so on each new link, and with every hello on one, two members compare checksums
+//! of what they know, and send all of it if those differ.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::Swarm;
+use crate::id::{NodeId, PartitionId};
+use crate::membership::MemberState;
+use crate::node::core::Output;
+use crate::time::Timestamp;
+use crate::wire::{Checksums, Message};
+
+/// Least time between two messages with news.
+const NEWS_INTERVAL: Duration = Duration::from_millis(50);
+
+/// What is still to be passed on.
+#[derive(Debug, Default)]
+pub(super) struct News {
+    pub(super) leaders: BTreeSet<PartitionId>,
+    pub(super) hosts: BTreeSet<NodeId>,
+    next: Timestamp,
+}
+
+impl News {
+    pub(super) fn next_due(&self) -> Timestamp {
+        if self.leaders.is_empty() && self.hosts.is_empty() { Timestamp::NEVER } else { self.next }
+    }
+}
+
+impl Swarm {
+    /// Passes the news on, unless it just did.
+    pub(super) fn tell_news(&mut self, now: Timestamp) {
+        if now < self.news.next_due() {
+            return;
+        }
+        let next = News { next: now + NEWS_INTERVAL, ..News::default() };
+        let News { leaders, mut hosts, .. } = std::mem::replace(&mut self.news, next);
+        // Members forget the others' hosts, and would remind each other for ever.
+        hosts.retain(|node| self.stays(*node));
+        let leaders = (!leaders.is_empty()).then(|| self.about_leaders(leaders.into_iter()));
+        let hosts = (!hosts.is_empty()).then(|| self.about_hosts(hosts.into_iter()));
+        for to in self.membership.listeners() {
+            let messages = leaders.iter().chain(&hosts).cloned();
+            self.outputs.extend(messages.map(|message| Output::Send { to, message }));
+        }
+    }
+
+    /// Whether gossip knows a member, and it has not left.
+    pub(super) fn stays(&self, node: NodeId) -> bool {
+        self.membership.member(node).is_some_and(|member| member.state != MemberState::Left)
+    }
+
+    fn about_leaders(&self, partitions: impl Iterator<Item = PartitionId>) -> Message {
+        let known = |partition: PartitionId| {
+            self.leaders[partition.0 as usize].map(|(term, leader)| (partition, term, leader))
+        };
+        Message::Leaders { swarm: self.id, leaders: partitions.filter_map(known).collect() }
+    }
+
+    /// A member has passed on who leads.
+    pub(crate) fn hear_leaders(&mut self, leaders: Vec<(PartitionId, u64, NodeId)>) {
+        for (partition, term, leader) in leaders {
+            let known = self.leaders.get(partition.0 as usize).copied().flatten();
+            if known.is_none_or(|(known, _)| known < term) {
+                self.heard_leader(partition, term, leader);
+            }
+        }
+    }
+
+    fn checksums(&self) -> Checksums {
+        let add = |sum, number: u64| crc32c::crc32c_append(sum, &number.to_be_bytes());
+        let leaders = self.leaders.iter().map(|known| known.map_or(0, |(term, _)| term)).fold(0, add);
+        let staying = self.membership.members().filter(|member| member.state != MemberState::Left);
+        let hosts = staying.filter_map(|member| Some((member.node, self.host_of(member.node)?)));
+        let hosts = hosts.fold(0, |sum, (node, (host, name))| {
+            add(add(crc32c::crc32c_append(sum, &node.public_key()[..8]), host.start), name.is_some().into())
+        });
+        Checksums { leaders, hosts }
+    }
+
+    /// Lets a member compare what both know.
+    pub(super) fn tell_checksums(&mut self, to: NodeId, reply: bool) {
+        let message = Message::Compare { swarm: self.id, checksums: self.checksums(), reply };
+        self.outputs.push_back(Output::Send { to, message });
+    }
+
+    /// Sends a member what it may lack.
+    pub(crate) fn compare(&mut self, to: NodeId, theirs: Checksums, reply: bool) {
+        let ours = self.checksums();
+        if ours.leaders != theirs.leaders {
+            let message = self.about_leaders(self.partition_ids());
+            self.outputs.push_back(Output::Send { to, message });
+        }
+        if ours.hosts != theirs.hosts {
+            self.tell_hosts(to);
+        }
+        if ours != theirs && reply {
+            self.tell_checksums(to, false);
+        }
+    }
+}

@@ -1,0 +1,32 @@
+//! **Property.** Before the first fault, no member suspects another one: neither a join nor the end of an unused link
+//! is a failure. After the heal, every suspicion of a living member ends.
+
+use super::Violation;
+use crate::membership::MemberState;
+use crate::node::core::{MemberChange, NodeEvent};
+use crate::node::sim::world::World;
+use crate::wire::Member as _;
+
+pub(in crate::node) fn check(world: &World) -> Result<(), Violation> {
+    let accuses = |event: &&NodeEvent| {
+        matches!(event, NodeEvent::Member { change: MemberChange::Suspected | MemberChange::Died, .. })
+    };
+    let found = world.events.iter().find_map(|(node, events)| Some((node, events.iter().find(accuses)?)));
+    found.map_or(Ok(()), |found| {
+        Err(Violation::new("nobody is suspected without a fault", format!("{found:?}")))
+    })
+}
+
+pub(in crate::node) fn any_more(world: &World) -> Result<(), Violation> {
+    for (node, machine) in &world.machines {
+        let view = machine.core.as_ref().and_then(|core| core.view(machine.clock.show(world.now)).ok());
+        let members = view.map(|view| view.members).unwrap_or_default();
+        if let Some(suspect) = members.iter().find(|member| member.state == MemberState::Suspect) {
+            return Err(Violation::new(
+                "suspicions end",
+                format!("{node:?} still suspects {:?}", suspect.node),
+            ));
+        }
+    }
+    Ok(())
+}
