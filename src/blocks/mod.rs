@@ -4,11 +4,13 @@
 //! replicas, [`DatasetReader`] reads them back. [`Placement`] tells which members store a block, and `transfer` moves
 //! one block. `backup` adds datasets to backups.
 //!
-//! On each member: `service` answers requests for its blocks, `repair` copies blocks to where they belong, and `scrub`
-//! reads idle blocks to find damage in time. All of it runs over any [`Rpc`](crate::wire::Rpc), so also without a node.
+//! On each member: `service` answers requests for its blocks, `repair` copies blocks to where they belong, `older`
+//! fetches them for older clients, and `scrub` reads idle blocks to find damage in time. All of it runs
+//! over any [`Rpc`](crate::wire::Rpc), so also without a node.
 
 mod backup;
 mod dataset;
+mod older;
 mod placement;
 mod reader;
 mod repair;
@@ -21,6 +23,7 @@ mod writer;
 
 pub(crate) use dataset::give_up;
 pub use dataset::{Dataset, DatasetError};
+pub(crate) use older::Fetcher;
 pub use placement::Placement;
 pub use reader::DatasetReader;
 pub(crate) use repair::Repair;

@@ -1,7 +1,8 @@
 //! Which nodes store a block: a pure function of the members, as for keys.
 //!
-//! From level 2 on, the replicas of a block are in different zones or on different machines. Older clients don't know
-//! that, so each block stays on as many of its earlier replicas as the rule allows: see `Ring::apart`.
+//! From level 2 on, blocks have a ring of their own. It has so many arcs that hundreds of members share the work, however
+//! few partitions there are, and keeps the replicas of a block in different zones or on different machines. Older clients
+//! don't know that ring, so nodes fetch blocks for them (`older`).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,18 +13,22 @@ use crate::report::layout::Layout;
 use crate::ring::{DEFAULT_REPLICAS, Hosts, PartitionCount, Ring};
 use crate::wire::SwarmView;
 
+/// The arcs of the ring of blocks. Part of level 2.
+const ARCS: u32 = 1024;
+
 /// Where blocks belong, according to one view of the swarm.
 #[derive(Clone)]
 pub struct Placement {
     swarm: SwarmId,
     ring: Ring,
+    /// The ring of level 1, if that is another one.
+    earlier: Option<Ring>,
     addresses: BTreeMap<NodeId, Vec<String>>,
     draining: Vec<NodeId>,
 }
 
 impl Placement {
-    /// The placement for this view, without regard to machines and zones; `None` if its number of partitions is invalid.
-    /// At least the first replica of each block is right in any swarm.
+    /// The placement for this view at level 1; `None` if its number of partitions is invalid.
     pub fn of(view: &SwarmView) -> Option<Self> {
         Self::on(view, &Layout::default())
     }
@@ -32,11 +37,18 @@ impl Placement {
     pub(crate) fn on(view: &SwarmView, layout: &Layout) -> Option<Self> {
         let partitions = PartitionCount::new(view.partitions).ok()?;
         let members = view.members.iter().filter(|member| member.on_ring);
-        let members = members.map(|member| (member.node, member.weight));
-        let hosts = if layout.spreads { &layout.hosts } else { &Hosts::new() };
+        let members: Vec<_> = members.map(|member| (member.node, member.weight)).collect();
+        let plain = Ring::shared(members.clone(), Hosts::new(), partitions, DEFAULT_REPLICAS);
+        let (ring, earlier) = if layout.spreads {
+            let arcs = PartitionCount::new(ARCS).ok()?;
+            (Ring::shared(members, layout.hosts.clone(), arcs, DEFAULT_REPLICAS), Some(plain))
+        } else {
+            (plain, None)
+        };
         Some(Self {
             swarm: view.swarm,
-            ring: Ring::apart(members, hosts, partitions, DEFAULT_REPLICAS),
+            ring,
+            earlier,
             addresses: view.members.iter().map(|member| (member.node, member.addresses.clone())).collect(),
             draining: view
                 .members
@@ -59,6 +71,19 @@ impl Placement {
 
     pub(super) fn ring(&self) -> &Ring {
         &self.ring
+    }
+
+    /// Whether blocks are elsewhere than clients of level 1 expect.
+    pub(super) fn has_own_ring(&self) -> bool {
+        self.earlier.is_some()
+    }
+
+    /// All members that may have a block, the likely ones first: where a client of level 1 would put it, and those that
+    /// hand theirs over. Some occur twice.
+    pub(super) fn keepers(&self, block: BlockId) -> impl Iterator<Item = NodeId> {
+        let earlier =
+            self.earlier.iter().flat_map(move |ring| ring.replicas(ring.partition_of(&block.key())));
+        earlier.chain(&self.draining).chain(self.members()).copied()
     }
 
     /// Whether a member is moving its data to others.
@@ -88,5 +113,26 @@ impl fmt::Debug for Placement {
             .field("swarm", &self.swarm)
             .field("ring", &self.ring)
             .finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::id::DatasetId;
+    use crate::report::testing::{member, view};
+
+    #[test]
+    fn blocks_are_on_every_member_however_few_partitions_there_are() {
+        let view = SwarmView { members: (1..=200).map(member).collect(), partitions: 32, ..view(1) };
+        let used = |spreads| {
+            let placement = Placement::on(&view, &Layout { spreads, ..Layout::default() }).unwrap();
+            let blocks = (0..4096).map(|number| BlockId { dataset: DatasetId(1), number });
+            blocks.flat_map(|block| placement.replicas(block).to_vec()).collect::<BTreeSet<_>>().len()
+        };
+        assert!(used(false) <= 96);
+        assert_eq!(used(true), 200);
     }
 }

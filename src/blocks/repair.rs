@@ -18,6 +18,7 @@ use super::{Blocks, Placement};
 use crate::client::Client;
 use crate::dataset::BlockId;
 use crate::id::{DatasetId, NodeId, SwarmId};
+use crate::membership::SMALL_SWARM;
 use crate::report::layout::Layout;
 use crate::ring::Ring;
 use crate::storage::BlockStore;
@@ -28,7 +29,8 @@ use crate::wire::{
 
 /// Time between two checks of the ring.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// Time between two checks of all blocks while the ring does not change and nothing is missing.
+/// Time between two checks of all blocks while the ring does not change and nothing is missing. A check dials the
+/// other replicas, so in a large swarm it grows with the members, unless blocks are new.
 const ROUND_INTERVAL: Duration = Duration::from_secs(30);
 /// Blocks of a dataset that is not sealed are deleted when none has been added for this long.
 const UNSEALED_TTL: Duration = Duration::from_secs(900);
@@ -109,9 +111,13 @@ impl<R: Rpc> Repair<R> {
         if self.blocks.store().count() == 0 {
             return;
         }
+        let counted = known.datasets.values().filter(|dataset| dataset.sealed).map(|dataset| dataset.count);
+        let is_old = counted.sum::<usize>() == self.blocks.store().count();
+        let rounds = if is_old { (placement.members().len() / SMALL_SWARM).max(1) } else { 1 };
+        let interval = ROUND_INTERVAL * u32::try_from(rounds).unwrap_or(1);
         let is_settled = known.settled.as_ref().is_some_and(|(settled, at)| {
             settled == placement.ring()
-                && now.since(*at) < ROUND_INTERVAL
+                && now.since(*at) < interval
                 && known.given_up.is_empty()
                 && !placement.is_draining(self.me)
         });
@@ -133,6 +139,11 @@ impl<R: Rpc> Repair<R> {
     async fn placement(&self, view: &SwarmView) -> Option<Placement> {
         let response = self.client.rpc().call(self.me, Describe.into(), ANSWER_LIMIT).await;
         Placement::on(view, &Layout::from(response.ok().and_then(Describe::answer_in)?))
+    }
+
+    async fn is_current(&self, placement: &Placement) -> bool {
+        let Some(view) = self.view().await else { return false };
+        self.placement(&view).await.is_some_and(|current| current.ring() == placement.ring())
     }
 
     /// Deletes blocks that no longer belong to a dataset.
@@ -195,6 +206,10 @@ impl<R: Rpc> Repair<R> {
                 let blocks: Vec<BlockId> =
                     numbers.iter().map(|number| BlockId { dataset, number: *number }).collect();
                 let held = self.held_by_replicas(placement, &blocks).await;
+                // Two nodes with different rings could each delete its copy because the other has one.
+                if !self.is_current(placement).await {
+                    return false;
+                }
                 for block in &blocks {
                     settled &= self.replicate_block(placement, *block, &name, is_sealed, &held).await;
                 }

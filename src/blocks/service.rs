@@ -5,14 +5,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::task::TaskTracker;
 
+use super::older::Wanted;
 use crate::dataset::BlockId;
 use crate::id::{DatasetId, SwarmId};
+use crate::level::Level;
 use crate::storage::{BlockError, BlockStore};
 use crate::sync::lock;
 use crate::wire::{BlockRefusal, BlockRequest, BlockResponse, MAX_ASKED_BLOCKS, Refusal, Response};
@@ -40,6 +42,8 @@ pub(crate) struct Blocks {
     /// Notified when the repair task should check the blocks.
     look: Notify,
     leaving: AtomicBool,
+    /// Takes the blocks that older clients ask for in the wrong place.
+    fetcher: OnceLock<mpsc::Sender<Wanted>>,
 }
 
 impl Blocks {
@@ -53,6 +57,7 @@ impl Blocks {
             given_up: Mutex::default(),
             look: Notify::new(),
             leaving: AtomicBool::new(false),
+            fetcher: OnceLock::new(),
         })
     }
 
@@ -89,12 +94,18 @@ impl Blocks {
         std::mem::take(&mut *lock(&self.given_up))
     }
 
-    /// Answers a peer's request, which has `request_bytes` encoded bytes, in the background.
+    /// From now on, this task fetches blocks for older clients.
+    pub(super) fn fetch_by(&self, fetcher: mpsc::Sender<Wanted>) {
+        self.fetcher.get_or_init(|| fetcher);
+    }
+
+    /// Answers the request of a peer of this level, which has `request_bytes` encoded bytes, in the background.
     pub(crate) fn serve(
         self: &Arc<Self>,
         swarm: SwarmId,
         request: BlockRequest,
         request_bytes: usize,
+        level: Level,
         respond: impl FnOnce(Response) + Send + 'static,
     ) {
         let request_bytes = u32::try_from(request_bytes).unwrap_or(u32::MAX);
@@ -105,9 +116,23 @@ impl Blocks {
         };
         let blocks = Arc::clone(self);
         self.tasks.spawn(async move {
+            let wanted = match request {
+                BlockRequest::Get { block } if level < Level::TWO => {
+                    blocks.fetcher.get().map(|to| (to, block))
+                }
+                _ => None,
+            };
             let response = blocks.answer(swarm, request, permit).await;
             drop(held);
-            respond(response);
+            match (wanted, response) {
+                (Some((fetcher, block)), Response::Blocks(BlockResponse::Refused(BlockRefusal::NoBlock))) => {
+                    match fetcher.try_reserve() {
+                        Ok(place) => place.send(Wanted { block, respond: Box::new(respond) }),
+                        Err(_) => respond(Response::Refused(Refusal::Overloaded)),
+                    }
+                }
+                (_, response) => respond(response),
+            }
         });
     }
 

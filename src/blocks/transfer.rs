@@ -1,5 +1,6 @@
 //! Sends one block to its replicas, or fetches it from one of them.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -129,18 +130,14 @@ impl<R: Rpc> BlockTransfer<R> {
     /// Fetches a block from any node that has it.
     pub(crate) async fn get(&self, block: BlockId, info: BlockInfo) -> Result<Bytes, DatasetError> {
         let deadline = self.client.now() + self.client.deadline();
-        let mut fresh = false;
+        let (mut fresh, mut search) = (false, Search::Nearby);
+        let is_right =
+            |bytes: &Bytes| bytes.len() == info.length as usize && crc32c::crc32c(bytes) == info.checksum;
         loop {
             let placement = self.placement(fresh).await?;
-            for node in self.holders(&placement, block) {
-                let limit = deadline.since(self.client.now()).min(ANSWER_LIMIT);
-                let answer = self.ask(&placement, node, BlockRequest::Get { block }, limit).await;
-                if let Answered::Yes(BlockResponse::Block { bytes, .. }) = answer
-                    && bytes.len() == info.length as usize
-                    && crc32c::crc32c(&bytes) == info.checksum
-                {
-                    return Ok(bytes);
-                }
+            if let Some((_, bytes)) = self.look_for(&placement, block, deadline, &mut search, is_right).await
+            {
+                return Ok(bytes);
             }
             if self.client.now() >= deadline {
                 return Err(DatasetError::BlockMissing { number: block.number });
@@ -148,6 +145,33 @@ impl<R: Rpc> BlockTransfer<R> {
             fresh = true;
             tokio::time::sleep(PAUSE).await;
         }
+    }
+
+    /// Asks each node once, until one has the block. Returns its checksum and bytes.
+    pub(super) async fn look_for(
+        &self,
+        placement: &Placement,
+        block: BlockId,
+        deadline: Timestamp,
+        search: &mut Search,
+        is_right: impl Fn(&Bytes) -> bool,
+    ) -> Option<(u32, Bytes)> {
+        let mut nodes = self.holders(placement, block);
+        if *search == Search::Everywhere {
+            let mut seen: BTreeSet<_> = nodes.iter().copied().collect();
+            nodes.extend(placement.keepers(block).filter(|node| seen.insert(*node)));
+        }
+        for node in nodes {
+            let limit = deadline.since(self.client.now()).min(ANSWER_LIMIT);
+            match self.ask(placement, node, BlockRequest::Get { block }, limit).await {
+                Answered::Yes(BlockResponse::Block { checksum, bytes }) if is_right(&bytes) => {
+                    return Some((checksum, bytes));
+                }
+                Answered::Yes(_) if placement.replicas(block).contains(&node) => *search = Search::Everywhere,
+                _ => {}
+            }
+        }
+        None
     }
 
     /// Nodes that may have a block: this node, its replicas (starting with a different one for each block), then all
@@ -191,6 +215,15 @@ impl<R: Rpc> BlockTransfer<R> {
             }
         }
     }
+}
+
+/// Where a reader looks for a block.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Search {
+    /// At its replicas, and at the linked nodes.
+    Nearby,
+    /// At all members, because a replica lacks it: it may still be where an earlier ring put it.
+    Everywhere,
 }
 
 enum Answered {

@@ -280,7 +280,10 @@ impl Inlet {
         }
         let request = match request {
             Request::Blocks { swarm, request } => {
-                return self.blocks.serve(swarm, request, body.len(), move |response| respond.send(response));
+                let level = if let Respond::There(peer) = &respond { peer.level() } else { Level::LATEST };
+                return self
+                    .blocks
+                    .serve(swarm, request, body.len(), level, move |response| respond.send(response));
             }
             Request::Work { swarm, request } => {
                 let respond = move |response| respond.send(response);

@@ -44,7 +44,7 @@ pub(crate) use machine::id as machine_id;
 pub(crate) use rendezvous::{running_beside, running_here};
 pub use rpc::NodeRpc;
 
-use crate::blocks::{Repair, Scrub};
+use crate::blocks::{Fetcher, Repair, Scrub};
 use crate::client::Client;
 use crate::id::{NodeId, SwarmId};
 use crate::jobs::{Assignments, Programs, Worker};
@@ -134,6 +134,12 @@ impl Node {
         tasks.spawn(repair.run());
         let scrub = Scrub { blocks: Arc::clone(&parts.rpc.blocks), stop: parts.shared.stop.clone() };
         tasks.spawn(scrub.run());
+        let fetcher = Fetcher {
+            client: new_client(parts.rpc.clone()),
+            blocks: Arc::clone(&parts.rpc.blocks),
+            stop: parts.shared.stop.clone(),
+        };
+        tasks.spawn(fetcher.run());
         let worker = Worker {
             me: parts.rpc.me,
             client: new_client(parts.rpc.clone()),

@@ -75,39 +75,6 @@ impl Ring {
         }))
     }
 
-    /// A ring that keeps the rule of [`spread`](Self::spread), and is as near to that of [`new`](Self::new) as it can be:
-    /// each partition keeps its owner and the other replicas that the rule allows, and takes the rest from `spread`.
-    /// Part of level 2.
-    pub(crate) fn apart(
-        members: impl IntoIterator<Item = (NodeId, u32)>,
-        hosts: &Hosts,
-        partitions: PartitionCount,
-        replicas: usize,
-    ) -> Self {
-        let weights = weights(members);
-        let plain = Self::new(weights.iter().copied(), partitions, replicas);
-        let (members, width) = (plain.members(), plain.0.width);
-        let Some(rule) = Spread::choose(&weights, hosts, width) else { return plain };
-        let spread = Self::spread(weights, hosts, partitions, replicas);
-        let mut replicas = Vec::new();
-        for partition in partitions.iter() {
-            let mut chosen: Vec<usize> = Vec::new();
-            let candidates = plain.replicas(partition).iter().chain(spread.replicas(partition));
-            for member in candidates.filter_map(|node| members.binary_search(node).ok()) {
-                if chosen.len() < width
-                    && !chosen.contains(&member)
-                    && rule.allows(chosen.iter().copied(), member)
-                {
-                    chosen.push(member);
-                }
-            }
-            // The replicas of `spread` keep the rule, so enough of them were allowed.
-            debug_assert_eq!(chosen.len(), width);
-            replicas.extend(chosen.into_iter().map(|member| members[member]));
-        }
-        Self(Arc::new(Inner { partitions, members: members.to_vec(), width, replicas }))
-    }
-
     /// The position of a key.
     pub fn position_of(&self, key: &[u8]) -> RingPosition {
         RingPosition::of_key(key)
