@@ -5,7 +5,7 @@
 # It needs neither Docker nor a registry: it creates the base images of FROM from Debian's archive and this machine's
 # Rust toolchain, builds with buildah, and runs the containers in network namespaces on one bridge. Chroot isolation
 # ignores a container's ENTRYPOINT and CMD, so the script reads them from the image first. Needs root on Debian 12, and
-# the Rust toolchain. Takes about ten minutes on two cores.
+# the Rust toolchain. Takes about half an hour on two cores.
 #
 #   tests/docker.sh            WORK=/var/tmp/roundtable-docker keeps the base images between runs
 set -euo pipefail
@@ -126,7 +126,10 @@ inside 1 roundtable put greeting hello
 [ "$(inside 3 roundtable get greeting)" = hello ]
 inside 2 roundtable members
 
-say "health check"
+say "health check, also after a new secret"
+for i in 1 2 3; do eventually inside "$i" roundtable status; done
+
+inside 1 roundtable secret rotate >/dev/null
 for i in 1 2 3; do eventually inside "$i" roundtable status; done
 
 say "SIGTERM moves the data"
