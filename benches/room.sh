@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Many nodes and many clients on this machine.
-#   benches/room.sh [PART...]     all by default: start idle restarts crowd flood large
+#   benches/room.sh [PART...]     all by default: start restarts crowd flood large
 #   VALUE_BYTES=100 WRITERS=8 benches/room.sh large
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -20,18 +20,6 @@ start() {
         echo "all alive after $(since "$began"); swarms created: $(cat "$work"/node*.log | grep -c 'created the swarm')"
         stop_nodes
     done
-}
-
-idle() {
-    echo "== 50 idle nodes"
-    start_nodes 50
-    until_spare
-    sleep 30
-    local before
-    before=$(cpu)
-    sleep 20
-    awk -v before="$before" -v after="$(cpu)" 'BEGIN { printf "%.2f cores together\n", (after - before) / 20 }'
-    stop_nodes
 }
 
 durable() {
@@ -183,5 +171,5 @@ large() {
     stop_nodes
 }
 
-[ $# -gt 0 ] || set -- start idle restarts crowd flood large
+[ $# -gt 0 ] || set -- start restarts crowd flood large
 for part; do "$part"; done
