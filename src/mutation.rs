@@ -110,12 +110,6 @@ mod planting {
             Self::CutIgnoresCauses,
             Self::IdleCloseIsBreak,
         ];
-
-        /// This many seeds whose runs can find it.
-        pub fn seeds(self, count: u64) -> impl Iterator<Item = u64> {
-            let large = if self == Self::IdleCloseIsBreak { crate::node::sim::LARGE_SWARM } else { 0 };
-            (0..count).map(move |seed| seed | large)
-        }
     }
 }
 

@@ -101,8 +101,7 @@ fn find_mutations(seeds: u64, operations: u64) -> ExitCode {
     std::panic::set_hook(Box::new(|_| {}));
     let mut all_found = true;
     for mutation in Mutation::ALL {
-        let found: Vec<(u64, String)> = mutation
-            .seeds(seeds)
+        let found: Vec<(u64, String)> = roundtable::sim::seeds_for(mutation, seeds)
             .filter_map(|seed| {
                 plant(Some(mutation));
                 let report = simulate(seed, &options);

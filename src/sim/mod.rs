@@ -45,6 +45,6 @@ mod upgrade;
 mod workers;
 pub(super) mod world;
 
-#[cfg(any(test, feature = "mutations"))]
-pub(crate) use run::LARGE_SWARM;
+#[cfg(feature = "mutations")]
+pub use run::seeds_for;
 pub use run::{Failure, Options, Report, simulate};

@@ -41,7 +41,7 @@ const BACKS_UP: f64 = 0.5;
 const LONGEST_STORM: Duration = Duration::from_secs(180);
 
 /// Seeds with these bits have so many nodes that they link on need, or soon will.
-pub(crate) const LARGE_SWARM: u64 = 0b100_0010;
+pub(super) const LARGE_SWARM: u64 = 0b100_0010;
 
 /// The options of a run.
 #[derive(Debug, Clone)]
@@ -129,6 +129,13 @@ pub fn simulate(seed: u64, options: &Options) -> Report {
             trace: Vec::new(),
         }
     })
+}
+
+/// The first seeds whose runs can find a planted fault.
+#[cfg(feature = "mutations")]
+pub fn seeds_for(mutation: crate::mutation::Mutation, count: u64) -> impl Iterator<Item = u64> {
+    let bits = if mutation == crate::mutation::Mutation::IdleCloseIsBreak { LARGE_SWARM } else { 0 };
+    (0..).filter(move |seed| seed & bits == bits).zip(0..count).map(|(seed, _)| seed)
 }
 
 /// Writes to and reads from every partition after the heal, until it serves.

@@ -50,7 +50,7 @@ fn a_queue_loses_no_job() {
 #[ignore = "slow"]
 fn nothing_is_violated_with_links_on_need() {
     let options = Options { operations: 400, ..Options::default() };
-    for seed in seeds(1).map(|seed| seed | super::LARGE_SWARM) {
+    for seed in seeds(1).map(|seed| seed | super::run::LARGE_SWARM) {
         let report = simulate(seed, &options);
         assert_eq!(report.failure, None, "seed {seed} (ROUNDTABLE_SEED={seed})");
     }
@@ -69,7 +69,7 @@ fn planted_faults_are_found() {
     let find_all = || {
         // A fault is planted on one thread.
         while let Some(mutation) = next() {
-            let finder = mutation.seeds(20).find_map(|seed| {
+            let finder = super::seeds_for(mutation, 20).find_map(|seed| {
                 plant(Some(mutation));
                 let report = simulate(seed, &Options::default());
                 plant(None);
