@@ -7,11 +7,8 @@ python_with redis-py redis==7.4.1 pytest==8.4.2 pytest-asyncio==1.3.0 numpy==2.3
 repository redis/redis-py v7.4.1
 cat >"$WORK/skipped.py" <<'END'
 NAMES = {
-    # Lists, sorted sets, hashes and bits.
-    "test_pipeline",
-    "test_exec_error_in_response",
+    # BITFIELD.
     "test_pipeline_with_bitfield",
-    "test_send_set_commands_over_pipeline",
     # MONITOR, CLIENT LIST and CLIENT KILL.
     "test_watch_exec_no_unwatch",
     "test_watch_reset_unwatch",
