@@ -12,11 +12,12 @@ use super::render::{Output, Table};
 use super::spare::statuses;
 use super::upgrade::{level_text, program_json, program_text};
 use super::view::{
-    alive, confirm_leaders, leads, memory_json, memory_text, name, needs_link, plain_address, standing,
+    alive, confirm_leaders, is_small, leads, memory_json, memory_text, name, needs_link, plain_address,
+    standing,
 };
 use crate::client::UpgradeStatus;
 use crate::id::NodeId;
-use crate::membership::{MemberState, SMALL_SWARM};
+use crate::membership::MemberState;
 use crate::report::health::Health;
 use crate::report::layout::Layout;
 use crate::report::names::{self, named_view};
@@ -121,7 +122,7 @@ fn unlinked_text(view: &SwarmView, statuses: &[NodeStatus]) -> String {
 /// A line if some members cannot lead a partition.
 fn crowded_text(view: &SwarmView) -> String {
     let (members, partitions) = (alive(view), view.partitions as usize);
-    if members <= partitions.max(SMALL_SWARM) {
+    if is_small(view) || members <= partitions {
         return String::new();
     }
     let enough = (2 * members).next_power_of_two().min(MAX_PARTITIONS as usize);

@@ -14,9 +14,8 @@ use super::response::{Answer, Body, Problem, whole};
 use super::{Site, health, keys, live, locks, metrics, watch};
 use crate::access::Need;
 use crate::client::{Bearer, Error};
-use crate::membership::SMALL_SWARM;
 use crate::report::health::Health;
-use crate::report::view::alive;
+use crate::report::view::is_small;
 use crate::wire::{Metrics, Rpc, SwarmState, SwarmView};
 
 /// The description of this interface.
@@ -212,7 +211,7 @@ async fn counted<R: Rpc>(site: &Site<R>) -> Result<Answer, Problem> {
 /// do: otherwise each scrape would link every member with every other.
 fn reports_health(view: &SwarmView) -> bool {
     let before = view.members.iter().filter(|member| member.state.is_present() && member.node < view.node);
-    alive(view) <= SMALL_SWARM || before.count() < 3
+    is_small(view) || before.count() < 3
 }
 
 #[cfg(test)]

@@ -21,9 +21,9 @@ use super::store::{Failure, Store, joined};
 use crate::client::{Error, PartitionRef, unexpected};
 use crate::id::{NodeId, PartitionId};
 use crate::level::Level;
-use crate::membership::SMALL_SWARM;
 use crate::report::layout::Layout;
 use crate::report::location::KeyLocation;
+use crate::report::view::is_small;
 use crate::state_machine::logged::Kind;
 use crate::state_machine::{Answer, Database, DatabaseSize, KeyBytes, MAX_SCAN_ENTRIES, Operation, Query};
 use crate::wire::{ChannelMessage, NodeStatus, Rpc};
@@ -145,7 +145,7 @@ impl<R: Rpc> Store<'_, R> {
         let view = client.view().await?;
         let present = view.members.iter().filter(|member| member.state.is_present());
         let mut present: Vec<_> = present.map(|member| member.node).collect();
-        if present.len() > SMALL_SWARM {
+        if !is_small(&view) {
             present.retain(|node| view.leaders.contains(&Some(*node)));
         }
         let ask = |node| {

@@ -11,10 +11,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::units;
-use super::view::{alive, missing_text, name};
+use super::view::{is_small, missing_text, name};
 use crate::client::Client;
 use crate::id::{NodeId, PartitionId};
-use crate::membership::SMALL_SWARM;
 use crate::wire::{NodeStatus, PartitionStatus, Rpc, SwarmState, SwarmView};
 
 /// How long a member has to answer.
@@ -69,7 +68,7 @@ impl Spare {
 
     /// The same for what every member does again and again. In a large swarm, it asks only the node whose view this is.
     pub(crate) async fn glance<R: Rpc>(client: &Client<R>, view: &SwarmView) -> Self {
-        if alive(view) <= SMALL_SWARM {
+        if is_small(view) {
             return Self::look(client, view).await;
         }
         let replicas = client.status(view.node).await.map(|status| status.replicas).unwrap_or_default();

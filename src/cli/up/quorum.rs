@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cli::spare::statuses;
 use crate::cli::units;
-use crate::cli::view::alive;
+use crate::cli::view::is_small;
 use crate::id::{NodeId, PartitionId};
-use crate::membership::SMALL_SWARM;
 use crate::node::Node;
 use crate::wire::{NodeStatus, PartitionStatus};
 
@@ -34,7 +33,7 @@ async fn ask(node: &Node) -> Vec<NodeStatus> {
     let client = node.client();
     // The node may have no swarm yet.
     let Ok(mut view) = client.view().await else { return Vec::new() };
-    if alive(&view) <= SMALL_SWARM {
+    if is_small(&view) {
         return statuses(&client, &view).await;
     }
     let own = client.status(node.id()).await.map(|status| status.replicas).unwrap_or_default();

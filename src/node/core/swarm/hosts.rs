@@ -13,7 +13,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Swarm;
 use crate::id::{NodeId, PartitionId};
 use crate::level::Level;
-use crate::membership::MemberState;
 use crate::node::core::Output;
 use crate::ring::{Domain, Host, Hosts};
 use crate::wire::{MAX_SHOWN_MEMBERS, Message, NodeName};
@@ -90,9 +89,7 @@ impl Swarm {
 
     /// Forgets the hosts of nodes that are no members, and compares the rest with the next linked member in turn.
     pub(crate) fn repeat_hosts(&mut self) {
-        let members =
-            self.members().filter(|member| member.state != MemberState::Left).map(|member| member.node);
-        let members: BTreeSet<NodeId> = members.chain(self.remembered.keys().copied()).collect();
+        let members: BTreeSet<NodeId> = self.staying().collect();
         self.hosts.retain(|node, _| members.contains(node) || self.linked.contains(node));
         self.names.retain(|node, _| self.hosts.contains_key(node) || self.membership.member(*node).is_some());
         let mut later = self.linked.iter().skip_while(|node| **node <= self.hosts_told_to);

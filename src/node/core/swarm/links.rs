@@ -23,7 +23,6 @@ use crate::wire::Message;
 const MAX_UNSENT: usize = 256;
 /// Least time between two requests for a call back.
 const CALL_BACK_INTERVAL: Duration = Duration::from_millis(250);
-
 /// Longer than a dial is repeated.
 const DIALLING: Duration = Duration::from_secs(15);
 
@@ -82,7 +81,7 @@ impl Swarm {
     }
 
     /// The members that have not left.
-    fn staying(&self) -> impl Iterator<Item = NodeId> {
+    pub(super) fn staying(&self) -> impl Iterator<Item = NodeId> {
         let known = self.members().filter(|member| member.state != MemberState::Left);
         known.map(|member| member.node).chain(self.unknown_members().map(|member| member.node))
     }

@@ -502,11 +502,12 @@ impl Swarm {
     }
 
     fn heard_leader(&mut self, partition: PartitionId, term: u64, leader: NodeId) {
-        if let Some(known) = self.leaders.get_mut(partition.0 as usize)
-            && known.is_none_or(|(known_term, _)| known_term <= term)
-            && known.replace((term, leader)).is_none_or(|(known_term, _)| known_term < term)
-            && self.is_sparse()
-        {
+        let Some(known) = self.leaders.get_mut(partition.0 as usize) else { return };
+        let known_term = known.map(|(term, _)| term);
+        if known_term <= Some(term) {
+            *known = Some((term, leader));
+        }
+        if known_term < Some(term) && self.is_sparse() {
             self.news.leaders.insert(partition);
         }
     }

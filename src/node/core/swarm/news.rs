@@ -50,7 +50,7 @@ impl Swarm {
     }
 
     /// Whether gossip knows a member, and it has not left.
-    pub(super) fn stays(&self, node: NodeId) -> bool {
+    fn stays(&self, node: NodeId) -> bool {
         self.membership.member(node).is_some_and(|member| member.state != MemberState::Left)
     }
 

@@ -25,7 +25,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 const TRANSFER_INTERVAL: Duration = Duration::from_millis(500);
 /// The most groups led by one node that bring up learners at the same time.
 const MAX_MOVES: usize = 16;
-/// In a large swarm, the least time between two rings, for each member: building one takes a two-hundredth of that.
+/// In a large swarm, each member adds this to the least time between two rings: the work of building one grows with them.
 const RING_PAUSE: Duration = Duration::from_millis(2);
 /// The most members remembered across a restart.
 const MAX_REMEMBERED: usize = 1024;
