@@ -94,7 +94,7 @@ pub struct SwarmId(pub u128);
 
 /// Which part of a key decides where on the ring it is. A swarm keeps its rule for life, so its id names it, as a UUID
 /// names its version.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyRule {
     /// The whole key: swarms that were created before there were tags.
     WholeKey,
@@ -119,14 +119,32 @@ impl SwarmId {
 
     /// The part of a key that decides its partition.
     pub fn placed_by(self, key: &[u8]) -> &[u8] {
+        self.key_rule().placed_by(key)
+    }
+
+    /// How requests name the swarm whose partitions have been split so often. So every request says which partitions it
+    /// means, even one of a released client: to that, a swarm that has grown is another one.
+    pub(crate) const fn at_depth(self, depth: u8) -> Self {
+        Self(self.0 ^ (depth as u128) << u32::BITS)
+    }
+
+    /// The depth at which a request names this swarm; `None`: it names another one.
+    pub(crate) fn depth_in(self, named: Self) -> Option<u8> {
+        u8::try_from((self.0 ^ named.0).rotate_right(u32::BITS)).ok()
+    }
+}
+
+impl KeyRule {
+    /// The part of a key that decides its partition.
+    pub(crate) fn placed_by(self, key: &[u8]) -> &[u8] {
         let tag = || {
             let (_, rest) = key.split_at_checked(key.iter().position(|byte| *byte == b'{')? + 1)?;
             let tag = rest.split_at_checked(rest.iter().position(|byte| *byte == b'}')?)?.0;
             (!tag.is_empty()).then_some(tag)
         };
-        match self.key_rule() {
-            KeyRule::WholeKey => key,
-            KeyRule::Tag => tag().unwrap_or(key),
+        match self {
+            Self::WholeKey => key,
+            Self::Tag => tag().unwrap_or(key),
         }
     }
 }
@@ -192,7 +210,8 @@ impl fmt::Debug for JobId {
     }
 }
 
-/// A partition: a share of the key space, and the Raft group that replicates it. Numbered `0..partitions`.
+/// A partition: a share of the key space, and the Raft group that replicates it. Numbered `0..partitions`, along the
+/// ring. When the swarm grows, partition *n* becomes 2*n* and 2*n* + 1.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PartitionId(pub u32);
 

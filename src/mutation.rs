@@ -56,6 +56,32 @@ pub enum Mutation {
     CutIgnoresCauses,
     /// In a large swarm, a member suspects another one whose link was closed because nobody used it.
     IdleCloseIsBreak,
+    /// A leader appends writes behind a split that it has not applied yet.
+    WriteBehindSplit,
+    /// A partition that was split refuses the retry of a write without looking whether it was applied.
+    RetryNotRecalled,
+    /// A child lacks the sessions of its parent, though writes of released clients follow their keys.
+    SessionsNotInherited,
+    /// A child counts its versions from the beginning.
+    ChildCountsAnew,
+    /// Locks stay behind in a split.
+    LocksStayBehind,
+    /// A partition is split while a transaction holds its keys.
+    SplitIgnoresTransactions,
+    /// A node that restarts drops the replicas of children.
+    RestartDropsChildren,
+    /// A survivor that missed a split is recovered as it was.
+    RecoveryMissesSplit,
+    /// Datasets stay behind in a split.
+    DatasetsStayBehind,
+    /// A client renews its locks in the batches from before a split.
+    RenewalsNotRegrouped,
+    /// A watch of a partition that was split expects all its keys in the lower half.
+    WatchNotDivided,
+    /// What reads a partition that was split goes on in the lower half alone.
+    UpperHalfSkipped,
+    /// A backup goes on with the lower halves of partitions that were split.
+    BackupIgnoresSplit,
 }
 
 /// Whether this fault is planted on this thread.
@@ -86,8 +112,8 @@ mod planting {
     }
 
     impl Mutation {
-        /// All faults.
-        pub const ALL: [Self; 21] = [
+        /// The faults that the simulator finds. Tests of growth find the others.
+        pub const ALL: [Self; 28] = [
             Self::AckBeforeMajority,
             Self::StaleLease,
             Self::ExpiryByOwnClock,
@@ -109,6 +135,13 @@ mod planting {
             Self::IdleTimeForgotten,
             Self::CutIgnoresCauses,
             Self::IdleCloseIsBreak,
+            Self::WriteBehindSplit,
+            Self::RetryNotRecalled,
+            Self::SessionsNotInherited,
+            Self::ChildCountsAnew,
+            Self::LocksStayBehind,
+            Self::SplitIgnoresTransactions,
+            Self::RestartDropsChildren,
         ];
     }
 }
@@ -117,3 +150,24 @@ mod planting {
 pub use planting::plant;
 #[cfg(feature = "mutations")]
 pub(crate) use planting::planted;
+
+/// Runs a test. Where faults can be planted, runs it again with this one, and then it must fail.
+#[cfg(test)]
+pub(crate) fn finds(mutation: Mutation, test: impl Fn()) {
+    test();
+    #[cfg(feature = "mutations")]
+    {
+        plant(Some(mutation));
+        let is_found = std::panic::catch_unwind(std::panic::AssertUnwindSafe(test)).is_err();
+        plant(None);
+        assert!(is_found, "{mutation:?} was not found");
+    }
+    assert!(!planted(mutation));
+}
+
+/// [`finds`], for a test that runs on a paused clock.
+#[cfg(test)]
+pub(crate) fn finds_in_time(mutation: Mutation, test: impl AsyncFn()) {
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+    finds(mutation, || runtime().expect("a runtime needs only memory").block_on(test()));
+}

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use clap::Parser;
-use roundtable::sim::{Options, Report, simulate};
+use roundtable::sim::{Options, Report, growing_seed, simulate};
 use tracing_subscriber::filter::LevelFilter;
 
 /// Simulates whole nodes under faults and checks them after every step. Exit code 1 if anything is violated.
@@ -31,6 +31,9 @@ struct Args {
     /// Run only this seed
     #[arg(long, conflicts_with_all = ["seeds", "first"])]
     seed: Option<u64>,
+    /// Count only the seeds whose swarm grows
+    #[arg(long, conflicts_with = "seed")]
+    growing: bool,
     /// Print every step (of a single seed)
     #[arg(long, requires = "seed")]
     trace: bool,
@@ -76,7 +79,7 @@ fn main() -> ExitCode {
                     if seed >= seeds.end {
                         return;
                     }
-                    let report = simulate(seed, &options);
+                    let report = simulate(if args.growing { growing_seed(seed) } else { seed }, &options);
                     progress.suspend(|| show(&report, &args));
                     progress.inc(1);
                     if let Ok(mut sum) = sum.lock() {

@@ -64,7 +64,7 @@ impl Blocks {
     /// Why this node refuses requests for a swarm; `None` if it serves that swarm.
     pub(crate) fn refusal_of(&self, swarm: SwarmId) -> Option<Refusal> {
         match self.store.swarm() {
-            Some(ours) if ours == swarm => None,
+            Some(ours) if ours.depth_in(swarm).is_some() => None,
             Some(_) => Some(Refusal::OtherSwarm),
             None => Some(Refusal::NotServing),
         }

@@ -17,6 +17,7 @@ use crate::client::tests::{Net, client_over, node};
 use crate::dataset::{BlockId, Format};
 use crate::id::{DatasetId, NodeId, SwarmId};
 use crate::level::Level;
+use crate::mutation::{Mutation, finds_in_time};
 use crate::storage::{BlockLocation, BlockStore};
 use crate::sync::lock;
 use crate::wire::{Description, Facts, NodeRequest, NodeResponse, Request, Response, Rpc, RpcError};
@@ -125,6 +126,7 @@ impl Rpc for Members {
                     partitions: Vec::new(),
                     hosts: Vec::new(),
                     disk_hangs: false,
+                    has_older_clients: false,
                 })))
             }
             request => self.net.call(to, request, timeout).await,
@@ -191,4 +193,25 @@ async fn the_blocks_of_a_removed_dataset_are_dropped() {
     let _repairing = members.repair();
     assert!(client.dataset("text").remove().await.unwrap());
     members.wait_until(|members| members.holders(block).is_empty()).await;
+}
+
+#[test]
+fn repair_keeps_the_blocks_of_datasets_that_a_split_has_moved() {
+    finds_in_time(Mutation::DatasetsStayBehind, async || {
+        let members = Members { net: Net::new().upgraded(), ..Members::new() };
+        let client = members.client();
+        let names = ["a", "b", "c", "d", "e", "f"];
+        let mut blocks = Vec::new();
+        for name in names {
+            blocks.push(BlockId { dataset: write(&client, name, name).await, number: 0 });
+        }
+        let _repairing = members.repair();
+        sleep(LIMIT / 4).await;
+        members.net.split();
+        sleep(LIMIT).await;
+        assert!(blocks.into_iter().all(|block| members.holders(block).len() == 3));
+        for name in names {
+            assert_eq!(read(&client, name).await.trim_end(), name);
+        }
+    });
 }

@@ -203,6 +203,7 @@ impl From<Error> for Failure {
             Error::Overloaded => {
                 (Code::Failed, "nothing was changed; try again later or with a longer --timeout")
             }
+            Error::Split => (Code::Failed, "begin again when `roundtable grow` has ended"),
             Error::StorageFull => (
                 Code::Failed,
                 "not written; free space there and retry (`roundtable where KEY` shows the node)",

@@ -12,8 +12,7 @@ use super::render::{Output, Table};
 use super::spare::statuses;
 use super::upgrade::{level_text, program_json, program_text};
 use super::view::{
-    alive, confirm_leaders, is_small, leads, memory_json, memory_text, name, needs_link, plain_address,
-    standing,
+    alive, confirm_leaders, leads, memory_json, memory_text, name, needs_link, plain_address, standing,
 };
 use crate::client::UpgradeStatus;
 use crate::id::NodeId;
@@ -22,7 +21,7 @@ use crate::report::health::Health;
 use crate::report::layout::Layout;
 use crate::report::names::{self, named_view};
 use crate::report::plural::some_of;
-use crate::ring::{Domain, MAX_PARTITIONS};
+use crate::ring::{DEFAULT_REPLICAS, Domain, MAX_PARTITIONS};
 use crate::wire::{MemoryStatus, NodeStatus, SwarmView};
 
 /// Show the swarm's members
@@ -119,17 +118,23 @@ fn unlinked_text(view: &SwarmView, statuses: &[NodeStatus]) -> String {
     )
 }
 
-/// A line if some members cannot lead a partition.
-fn crowded_text(view: &SwarmView) -> String {
-    let (members, partitions) = (alive(view), view.partitions as usize);
-    if is_small(view) || members <= partitions {
-        return String::new();
+/// The partitions that the swarm should grow to, if it has more members than half its partitions.
+fn due_partitions(view: &SwarmView) -> Option<u32> {
+    let mut enough = view.partitions;
+    while (enough as usize) < 2 * alive(view) && 2 * enough <= MAX_PARTITIONS {
+        enough *= 2;
     }
-    let enough = (2 * members).next_power_of_two().min(MAX_PARTITIONS as usize);
-    format!(
-        "\ntoo few partitions: only {partitions} of the {members} members can lead one; to use all, restore a backup \
-         into a new swarm with --partitions {enough}"
-    )
+    (enough > view.partitions && alive(view) > DEFAULT_REPLICAS).then_some(enough)
+}
+
+/// A line about that.
+fn crowded_text(view: &SwarmView) -> String {
+    due_partitions(view).map_or_else(String::new, |enough| {
+        format!(
+            "\ntoo few partitions to spread evenly over {} members: run `roundtable grow --to {enough}`",
+            alive(view)
+        )
+    })
 }
 
 /// A member's memory, if it answered.
@@ -167,6 +172,7 @@ fn members_json(
         "swarm": view.swarm.to_string(),
         "name": view.name,
         "partitions": view.partitions,
+        "grow_to": due_partitions(view),
         "level": upgrade.level,
         "answered_by": view.node.to_string(),
         "alive": alive(view),
@@ -193,8 +199,9 @@ mod tests {
     }
 
     #[test]
-    fn more_members_than_partitions_are_pointed_out() {
-        assert_eq!(crowded_text(&swarm(32)), "");
-        assert!(crowded_text(&swarm(100)).ends_with("--partitions 256"));
+    fn more_members_than_half_the_partitions_are_pointed_out() {
+        assert_eq!(crowded_text(&swarm(16)), "");
+        assert!(crowded_text(&swarm(17)).ends_with("`roundtable grow --to 64`"));
+        assert!(crowded_text(&swarm(100)).ends_with("`roundtable grow --to 256`"));
     }
 }

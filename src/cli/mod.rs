@@ -26,6 +26,7 @@ mod exit;
 mod expire;
 mod get;
 mod given;
+mod grow;
 mod hold;
 mod http;
 mod incr;

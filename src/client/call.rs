@@ -7,6 +7,9 @@
 //!
 //! Every attempt names its swarm, and nodes of other swarms refuse it. If the swarm has dissolved, a write that may
 //! have been applied there ends as unknown; any other goes to the next swarm.
+//!
+//! A retry goes where the first attempt went, even after a split: only that partition knows its number. If it refuses
+//! with [`Refusal::Split`], the write was not applied, and gets a new number in the half that has its key.
 
 use std::time::Duration;
 
@@ -15,14 +18,14 @@ use rand::RngExt;
 
 use super::error::Error;
 use super::outbox::Outbox;
-use super::router::{Asked, Target, partition_of};
+use super::router::{Asked, Target};
 use super::session::InFlight;
-use super::{Client, Entry};
+use super::{Client, Entry, PartitionRef};
 use crate::id::{NodeId, PartitionId, SessionId, SwarmId};
 use crate::state_machine::{Answer, Operation, Origin, Query, Reply, Transacted, Watch};
 use crate::sync::lock;
 use crate::time::Timestamp;
-use crate::wire::{Listed, MAX_WAIT_MS, Refusal, Request, Response, Rpc, RpcError, SwarmView};
+use crate::wire::{Listed, MAX_WAIT_MS, Refusal, Request, Response, Rpc, RpcError};
 
 /// Timeout of the first attempt: a silent node must not use up the whole deadline. Doubles with each lost attempt.
 /// Large values get more: see [`Rpc::call_patiently`].
@@ -84,13 +87,6 @@ impl Action {
     }
 }
 
-/// A partition of a given swarm.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct PartitionRef {
-    pub(crate) swarm: SwarmId,
-    pub(crate) partition: PartitionId,
-}
-
 /// The result of an operation.
 pub(super) enum Outcome {
     Reply(Reply),
@@ -104,6 +100,13 @@ impl Outcome {
         match self {
             Self::Answer(answer) => Ok(answer),
             Self::Reply(_) | Self::Exported { .. } | Self::Unchanged => Err(unexpected()),
+        }
+    }
+
+    pub(super) fn reply(self) -> Result<Reply, Error> {
+        match self {
+            Self::Reply(reply) => Ok(reply),
+            Self::Answer(_) | Self::Exported { .. } | Self::Unchanged => Err(unexpected()),
         }
     }
 
@@ -127,6 +130,8 @@ enum Next {
     Fail(Error),
     /// Ask another node at once.
     Hop,
+    /// Ask another partition at once.
+    Move,
     /// Retry after a pause.
     Pause,
 }
@@ -136,6 +141,8 @@ pub(super) struct Call<'a, R> {
     client: &'a Client<R>,
     action: Action,
     deadline: Timestamp,
+    /// The partition of a write whose keys or claims belong together only until that is split.
+    whole: Option<PartitionRef>,
     /// The swarm of the last attempt.
     swarm: Option<SwarmId>,
     asked: Asked,
@@ -164,6 +171,7 @@ impl<'a, R: Rpc> Call<'a, R> {
             client,
             action,
             deadline: client.now() + client.deadline,
+            whole: None,
             swarm: None,
             asked: Asked::default(),
             attempt_timeout: ATTEMPT_TIMEOUT,
@@ -184,6 +192,11 @@ impl<'a, R: Rpc> Call<'a, R> {
         Self { outbox: Some(outbox), attempt_timeout, ..self }
     }
 
+    /// For a write that is about more than one name of this partition: fails with [`Error::Split`] if that is split.
+    pub(super) fn within(self, place: PartitionRef) -> Self {
+        Self { whole: Some(place), ..self }
+    }
+
     /// By reference, because the future would otherwise hold the call twice.
     pub(super) async fn run(&mut self) -> Result<Outcome, Error> {
         loop {
@@ -195,7 +208,7 @@ impl<'a, R: Rpc> Call<'a, R> {
                     Next::Fail(_) if self.maybe_applied => return Err(Error::Unknown),
                     Next::Fail(error) => return Err(error),
                     Next::Pause => break,
-                    Next::Hop => hops += 1,
+                    Next::Hop | Next::Move => hops += 1,
                 }
                 if hops >= MAX_HOPS || self.remaining().is_zero() {
                     break;
@@ -264,13 +277,16 @@ impl<'a, R: Rpc> Call<'a, R> {
             self.last = Error::Unreachable;
             return Next::Pause;
         };
-        let partition = match &self.action {
-            Action::Write(operation) => match operation.key() {
-                Some(key) => partition_of(key, &view),
-                None => return Next::Fail(Error::Refused("not a client's operation".to_owned())),
-            },
-            Action::Ask { query } => partition_of(query.key().unwrap_or_default(), &view),
-            Action::Wait(watch) => partition_of(watch.key().unwrap_or_default(), &view),
+        let place = match &self.action {
+            Action::Write(operation) => {
+                let Some(key) = operation.key() else {
+                    return Next::Fail(Error::Refused("not a client's operation".to_owned()));
+                };
+                let before = self.in_flight.as_ref().map(InFlight::place).or(self.whole);
+                before.filter(|place| place.swarm == view.swarm).unwrap_or_else(|| view.place_of(key))
+            }
+            Action::Ask { query } => view.place_of(query.key().unwrap_or_default()),
+            Action::Wait(watch) => view.place_of(watch.key().unwrap_or_default()),
             Action::Scan { place, .. }
             | Action::WritePartition { place, .. }
             | Action::Commit { place, .. }
@@ -279,7 +295,10 @@ impl<'a, R: Rpc> Call<'a, R> {
                 if place.swarm != view.swarm {
                     return Next::Fail(Error::Dissolved);
                 }
-                place.partition
+                if !self.action.is_write() && view.is_split(place.span) {
+                    return Next::Fail(Error::Split);
+                }
+                *place
             }
         };
         if self.swarm.replace(view.swarm).is_some_and(|before| before != view.swarm) {
@@ -287,10 +306,10 @@ impl<'a, R: Rpc> Call<'a, R> {
             self.asked = Asked::default();
             self.reset_no_quorum();
         }
-        if let Err(next) = self.number(&view, partition).await {
+        if let Err(next) = self.number(place).await {
             return next;
         }
-        let node = match router.target(&view, partition, &self.asked) {
+        let node = match router.target(&view, place.span.id(), &self.asked) {
             Target::Node(node) => node,
             Target::AllTried => return Next::Pause,
             Target::NoLink => {
@@ -302,12 +321,12 @@ impl<'a, R: Rpc> Call<'a, R> {
         if remaining.is_zero() {
             return Next::Pause;
         }
-        let answer = match self.send(node, view.swarm, partition, remaining) {
+        let answer = match self.send(node, place, remaining) {
             Ok(answer) => answer,
             Err(error) => return Next::Fail(error),
         };
         let answer = answer.await;
-        let next = self.judge(node, view.swarm, partition, answer);
+        let next = self.judge(node, place, answer);
         if matches!(next, Next::Hop) {
             self.asked.tried.insert(node);
         }
@@ -318,11 +337,10 @@ impl<'a, R: Rpc> Call<'a, R> {
     fn send(
         &mut self,
         node: NodeId,
-        swarm: SwarmId,
-        partition: PartitionId,
+        place: PartitionRef,
         remaining: Duration,
     ) -> Result<impl Future<Output = Result<Response, RpcError>> + use<'a, R>, Error> {
-        let (request, timeout) = self.request(swarm, partition, remaining);
+        let (request, timeout) = self.request(place, remaining);
         self.client.check_rights(&request)?;
         // Only the first attempt is shared: a stuck one holds up the others' answers.
         Ok(match self.outbox.take() {
@@ -336,13 +354,13 @@ impl<'a, R: Rpc> Call<'a, R> {
         })
     }
 
-    /// Gives a write its sequence number for the swarm of `view`.
-    async fn number(&mut self, view: &SwarmView, partition: PartitionId) -> Result<(), Next> {
+    /// Gives a write its sequence number for a partition.
+    async fn number(&mut self, place: PartitionRef) -> Result<(), Next> {
         if !matches!(self.action, Action::Write(_)) {
             return Ok(());
         }
         match &self.in_flight {
-            Some(in_flight) if in_flight.swarm() == view.swarm => return Ok(()),
+            Some(in_flight) if in_flight.place() == place => return Ok(()),
             // The swarm that would recognise the retry is gone.
             Some(_) if self.maybe_applied => return Err(Next::Fail(Error::Unknown)),
             _ => {}
@@ -350,8 +368,8 @@ impl<'a, R: Rpc> Call<'a, R> {
         // Settle the old number first, or `begin` could wait for it.
         self.in_flight = None;
         let session = &self.client.shared.session;
-        self.in_flight = match session.try_begin(view.swarm, partition) {
-            None => Box::pin(session.begin(view.swarm, partition, self.remaining())).await,
+        self.in_flight = match session.try_begin(place) {
+            None => Box::pin(session.begin(place, self.remaining())).await,
             begun => begun,
         };
         if self.in_flight.is_none() {
@@ -361,7 +379,8 @@ impl<'a, R: Rpc> Call<'a, R> {
         Ok(())
     }
 
-    fn request(&self, swarm: SwarmId, partition: PartitionId, remaining: Duration) -> (Request, Duration) {
+    fn request(&self, place: PartitionRef, remaining: Duration) -> (Request, Duration) {
+        let (swarm, partition) = place.named();
         let timeout = remaining.min(self.attempt_timeout);
         let forwarded = false;
         let consistency = self.client.consistency;
@@ -404,13 +423,8 @@ impl<'a, R: Rpc> Call<'a, R> {
         }
     }
 
-    fn judge(
-        &mut self,
-        node: NodeId,
-        swarm: SwarmId,
-        partition: PartitionId,
-        answer: Result<Response, RpcError>,
-    ) -> Next {
+    fn judge(&mut self, node: NodeId, place: PartitionRef, answer: Result<Response, RpcError>) -> Next {
+        let partition = place.span.id();
         let write = self.action.is_write();
         let export = matches!(self.action, Action::Export { .. });
         match answer {
@@ -436,7 +450,7 @@ impl<'a, R: Rpc> Call<'a, R> {
                 self.lost(node, partition);
                 Next::Pause
             }
-            Ok(Response::Refused(refusal)) => self.judge_refusal(node, swarm, partition, refusal),
+            Ok(Response::Refused(refusal)) => self.judge_refusal(node, place, refusal),
             Ok(_) => Next::Fail(unexpected()),
             Err(RpcError::NotSent(_)) => {
                 self.last = Error::Unreachable;
@@ -481,15 +495,18 @@ impl<'a, R: Rpc> Call<'a, R> {
         }
     }
 
-    fn judge_refusal(
-        &mut self,
-        node: NodeId,
-        swarm: SwarmId,
-        partition: PartitionId,
-        refusal: Refusal,
-    ) -> Next {
-        let router = &self.client.shared.router;
+    fn judge_refusal(&mut self, node: NodeId, place: PartitionRef, refusal: Refusal) -> Next {
+        let (router, swarm, partition) = (&self.client.shared.router, place.swarm, place.span.id());
         match refusal {
+            Refusal::Split => {
+                router.note_split(place);
+                (self.in_flight, self.maybe_applied, self.asked) = (None, false, Asked::default());
+                self.last = Error::NotServing;
+                self.reset_no_quorum();
+                let follows_key =
+                    matches!(self.action, Action::Write(_) | Action::Ask { .. } | Action::Wait(_));
+                if follows_key && self.whole.is_none() { Next::Move } else { Next::Fail(Error::Split) }
+            }
             Refusal::NotLeader { leader: Some(leader) } if leader != node => {
                 self.last = Error::NoQuorum;
                 router.set_leader(partition, leader);

@@ -80,6 +80,9 @@ pub enum Error {
     /// The client's ticket was revoked, and no node lets it in any more. Not applied.
     #[error("not allowed: the ticket was revoked")]
     Revoked,
+    /// A backup or restore has met [`Client::grow`](super::Client::grow); other operations go on by themselves. Not applied.
+    #[error("the swarm is splitting its partitions")]
+    Split,
 }
 
 /// Whether a failed operation was applied.
@@ -119,6 +122,7 @@ impl Error {
             | Self::Dissolved
             | Self::Denied(_)
             | Self::Revoked
+            | Self::Split
             | Self::Refused(_) => Outcome::NotApplied,
         }
     }

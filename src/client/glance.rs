@@ -8,7 +8,6 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use super::Client;
-use super::router::partition_of;
 use crate::id::NodeId;
 use crate::state_machine::{Answer, Key};
 use crate::wire::{MAX_GLANCED, Request, Response, Rpc};
@@ -30,7 +29,7 @@ impl<R: Rpc> Client<R> {
             }
             let mut by_leader = BTreeMap::<NodeId, Vec<usize>>::new();
             for (number, key) in keys.iter().enumerate().filter(|(_, key)| key.check().is_ok()) {
-                if let Some(leader) = router.leader(partition_of(&key.name, &view)) {
+                if let Some(leader) = router.leader(view.place_of(&key.name).span.id()) {
                     by_leader.entry(leader).or_default().push(number);
                 }
             }

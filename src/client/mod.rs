@@ -13,8 +13,10 @@ mod call;
 mod elements;
 mod error;
 mod glance;
+mod grow;
 mod list;
 mod lock;
+mod map;
 mod outbox;
 mod router;
 mod scan;
@@ -47,10 +49,12 @@ pub use backup::{
     BackupError, BackupProgress, BackupSummary, FileError, RESTORE_LEAP, RestoreError, RestoreProgress,
     RestoreSummary,
 };
-pub(crate) use call::{PartitionRef, unexpected};
+pub(crate) use call::unexpected;
 pub use error::{Error, Outcome};
+pub use grow::GrowError;
 pub(crate) use lock::{ClaimTerms, claim_of};
 pub use lock::{DEFAULT_LEASE, Election, Leader, Leadership, Lock, LockError, LockGuard, RwLock, Semaphore};
+pub(crate) use map::{Map, PartitionRef};
 pub use transaction::{Attempt, Committed, Transaction, TransactionError};
 #[cfg(any(test, feature = "sim"))]
 pub(crate) use transaction::{Coordinator, Next, Parts};
@@ -59,12 +63,13 @@ pub use upgrade::{NodeProgram, UpgradeError, UpgradeStatus};
 pub use watch::{Changes, KeyChange};
 
 use crate::id::{NodeId, PartitionId, SessionId, SwarmId, Version};
+use crate::ring::Growth;
 use crate::state_machine::{Answer, Operation, Query, Reply, Watch};
 
 use crate::time::Timestamp;
 use crate::wire::{
-    Consistency, Discard, JoinTicket, Leave, Listed, Names, NodeStatus, Recover, Request, Rpc, Status, Stop,
-    SwarmView, View,
+    Consistency, Discard, JoinTicket, Leave, Listed, Names, NodeStatus, Recover, Request, Routes, Rpc,
+    Status, Stop, SwarmView, View,
 };
 use call::{Action, Call, ask};
 use router::Router;
@@ -339,9 +344,17 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// If no node answered before the deadline.
     pub async fn view(&self) -> Result<SwarmView, Error> {
-        let view = ask(self, None, View).await?;
-        self.shared.router.note(&view);
-        Ok(view)
+        Ok(self.map().await?.view.clone())
+    }
+
+    /// [`Client::view`], with what else the client needs to route by it.
+    pub(crate) async fn map(&self) -> Result<Arc<Map>, Error> {
+        let (view, growth) = match ask(self, None, Routes).await {
+            // The node runs a program of level 1.
+            Err(Error::Refused(_)) => (ask(self, None, View).await?, Growth::default()),
+            answer => answer?,
+        };
+        Ok(self.shared.router.note(Map::new(view, growth).ok_or_else(unexpected)?))
     }
 
     /// The swarm as `node` sees it.
@@ -421,17 +434,35 @@ impl<R: Rpc> Client<R> {
     /// If the node refused: the partition has a quorum after all, or the node has no replica. [`Error::Unknown`]: the
     /// recovery may have taken place.
     pub async fn recover(&self, node: NodeId, partition: PartitionId, empty: bool) -> Result<(), Error> {
-        let swarm = self.view().await?.swarm;
-        self.ask(node, Recover { swarm, partition, empty }).await
+        self.recover_by(&*self.map().await?, node, partition, empty).await
+    }
+
+    /// [`Client::recover`] by the number that the partition has in this view.
+    pub(crate) async fn recover_by(
+        &self,
+        view: &Map,
+        node: NodeId,
+        partition: PartitionId,
+        empty: bool,
+    ) -> Result<(), Error> {
+        self.ask(node, Recover { swarm: view.swarm.at_depth(view.division().depth()), partition, empty })
+            .await
     }
 
     /// Writes to the partition of the operation's key.
     pub(crate) async fn write(&self, operation: Operation) -> Result<Reply, Error> {
         operation.check()?;
-        match Call::new(self, Action::Write(operation)).run().await? {
-            call::Outcome::Reply(reply) => Ok(reply),
-            _ => Err(unexpected()),
-        }
+        Call::new(self, Action::Write(operation)).run().await?.reply()
+    }
+
+    /// Writes what is about several names of a partition. [`Error::Split`]: they may not belong together any more.
+    pub(crate) async fn write_within(
+        &self,
+        place: PartitionRef,
+        operation: Operation,
+    ) -> Result<Reply, Error> {
+        operation.check()?;
+        Call::new(self, Action::Write(operation)).within(place).run().await?.reply()
     }
 
     /// Queries the partition of the query's key.
@@ -461,12 +492,11 @@ impl<R: Rpc> Client<R> {
     }
 
     /// The view by which the client routes operations.
-    pub(crate) async fn known_view(&self) -> Result<Arc<SwarmView>, Error> {
-        if let Some(view) = self.shared.router.cached() {
-            return Ok(view);
+    pub(crate) async fn known_view(&self) -> Result<Arc<Map>, Error> {
+        match self.shared.router.cached() {
+            Some(view) => Ok(view),
+            None => self.map().await,
         }
-        self.view().await?;
-        self.shared.router.fetch().await.ok_or(Error::Unreachable)
     }
 
     /// The client's clock.

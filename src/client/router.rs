@@ -13,12 +13,13 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::Clock;
+use super::map::{Map, PartitionRef};
 use crate::id::{NodeId, PartitionId, SwarmId};
 use crate::net::CLIENT_LINKS;
-use crate::ring::{PartitionCount, RingPosition};
+use crate::ring::Growth;
 use crate::sync::lock;
 use crate::time::Timestamp;
-use crate::wire::{Listed, MemberView, Request, Rpc, SwarmView, View};
+use crate::wire::{self, Listed, MemberView, Refusal, Request, Response, Rpc, SwarmView, View};
 
 /// Nodes asked in parallel for their view.
 const VIEW_FANOUT: usize = 3;
@@ -28,13 +29,12 @@ const VIEW_TIMEOUT: Duration = Duration::from_secs(1);
 const MEMBERS_TO_DIAL: usize = 3;
 /// Shortest time between two requests for a view, per client.
 const VIEW_INTERVAL: Duration = Duration::from_millis(100);
-
-/// The partition of a key in the swarm of `view`.
-pub(super) fn partition_of(key: &[u8], view: &SwarmView) -> PartitionId {
-    // `learn` is never given a view with an invalid number of partitions.
-    PartitionCount::new(view.partitions)
-        .map_or(PartitionId(0), |count| count.partition_of(RingPosition::of_key(view.swarm.placed_by(key))))
-}
+/// A client is *busy* if nodes forward this many of its requests within a second.
+const BUSY_DETOURS: u32 = 16;
+/// Links that a busy client has at most for keys and locks.
+const BUSY_LINKS: usize = 16;
+/// While the swarm grows, a view is used for this long: it tells when all partitions are split.
+const GROWING_VIEW: Duration = Duration::from_secs(1);
 
 pub(super) struct Router<R> {
     pub(super) rpc: R,
@@ -47,13 +47,33 @@ pub(super) struct Router<R> {
 
 #[derive(Default)]
 struct Routes {
-    view: Option<Arc<SwarmView>>,
-    // Invariant: its length is the view's number of partitions.
+    view: Option<Arc<Map>>,
+    /// By the id of each partition.
     leaders: Vec<Option<NodeId>>,
     /// A node contradicted the view: request a new one before using it.
     distrusted: bool,
     /// When the last view was requested.
     asked: Option<Timestamp>,
+    /// Requests that nodes have had to forward, and since when they are counted.
+    detours: (u32, Option<Timestamp>),
+}
+
+impl Routes {
+    /// Counts a request that a node must forward. Returns how many links the client may have.
+    fn note_detour(&mut self, now: Timestamp) -> usize {
+        let (count, since) = &mut self.detours;
+        if since.is_none_or(|since| now.since(since) >= Duration::from_secs(1)) {
+            (*count, *since) = (0, Some(now));
+        }
+        *count += 1;
+        if *count > BUSY_DETOURS { BUSY_LINKS } else { CLIENT_LINKS }
+    }
+
+    fn leader_mut(&mut self, partition: PartitionId) -> &mut Option<NodeId> {
+        let at = partition.0 as usize;
+        self.leaders.resize(self.leaders.len().max(at + 1), None);
+        &mut self.leaders[at]
+    }
 }
 
 /// Nodes that one call has asked without success.
@@ -85,14 +105,15 @@ impl<R: Rpc> Router<R> {
         }
     }
 
-    pub(super) fn cached(&self) -> Option<Arc<SwarmView>> {
+    pub(super) fn cached(&self) -> Option<Arc<Map>> {
         lock(&self.routes).view.clone()
     }
 
     /// The view, unless a node contradicted it.
-    pub(super) fn trusted(&self) -> Option<Arc<SwarmView>> {
+    pub(super) fn trusted(&self) -> Option<Arc<Map>> {
         let routes = lock(&self.routes);
-        routes.view.clone().filter(|_| !routes.distrusted)
+        let is_old = || routes.asked.is_none_or(|asked| (self.clock)().since(asked) >= GROWING_VIEW);
+        routes.view.clone().filter(|view| !routes.distrusted && (view.split.is_empty() || !is_old()))
     }
 
     /// Marks the view of `swarm` as contradicted: every call requests a new one before it goes on. The old view is kept
@@ -103,7 +124,7 @@ impl<R: Rpc> Router<R> {
     }
 
     /// Requests a view, unless another call just did, and returns the best one known.
-    pub(super) async fn refresh(&self) -> Option<Arc<SwarmView>> {
+    pub(super) async fn refresh(&self) -> Option<Arc<Map>> {
         let arrived = (self.clock)();
         let _refreshing = self.refreshing.lock().await;
         {
@@ -122,7 +143,7 @@ impl<R: Rpc> Router<R> {
     /// Two swarms with the same name may both be linked. A client within a node only believes its own node. Any other
     /// client stays with the swarm it knows while a member of it is linked, unless that member has moved to another
     /// swarm.
-    pub(super) async fn fetch(&self) -> Option<Arc<SwarmView>> {
+    pub(super) async fn fetch(&self) -> Option<Arc<Map>> {
         let known = self.cached();
         let is_known = |node| known.as_ref().is_some_and(|known| is_member(known, node));
         let mut nodes = match self.rpc.home() {
@@ -136,16 +157,11 @@ impl<R: Rpc> Router<R> {
         if !reaches_known {
             self.dial_members();
         }
-        let ask = |node| async move { (node, self.rpc.call(node, View.into(), VIEW_TIMEOUT).await) };
+        let ask = |node| async move { (node, self.map_of(node).await) };
         let mut answers: FuturesUnordered<_> = nodes.into_iter().map(ask).collect();
         let mut other = None;
         while let Some((node, answer)) = answers.next().await {
-            let Some(view) = answer.ok().and_then(View::answer_in) else {
-                continue;
-            };
-            if !is_sound(&view) {
-                continue;
-            }
+            let Some(view) = answer else { continue };
             if known.as_ref().is_none_or(|known| known.swarm == view.swarm) {
                 return Some(self.learn(view));
             }
@@ -154,6 +170,18 @@ impl<R: Rpc> Router<R> {
             }
         }
         other.map(|view| self.learn(view))
+    }
+
+    async fn map_of(&self, node: NodeId) -> Option<Map> {
+        let (view, growth) = match self.rpc.call(node, wire::Routes.into(), VIEW_TIMEOUT).await.ok()? {
+            // It runs a program of level 1.
+            Response::Refused(Refusal::BadRequest(_)) => (
+                View::answer_in(self.rpc.call(node, View.into(), VIEW_TIMEOUT).await.ok()?)?,
+                Growth::default(),
+            ),
+            response => wire::Routes::answer_in(response)?,
+        };
+        Map::new(view, growth)
     }
 
     /// Requests links to some members of the last view: the linked ones may all be gone.
@@ -178,26 +206,43 @@ impl<R: Rpc> Router<R> {
     }
 
     /// Learns from a view that was requested for another purpose, if it is of the known swarm.
-    pub(super) fn note(&self, view: &SwarmView) {
-        if is_sound(view) && self.cached().is_none_or(|known| known.swarm == view.swarm) {
-            self.learn(view.clone());
+    pub(super) fn note(&self, view: Map) -> Arc<Map> {
+        if self.cached().is_none_or(|known| known.swarm == view.swarm) {
+            self.learn(view)
+        } else {
+            Arc::new(view)
         }
     }
 
-    fn learn(&self, view: SwarmView) -> Arc<SwarmView> {
+    fn learn(&self, mut view: Map) -> Arc<Map> {
         let mut routes = lock(&self.routes);
-        let same = routes.view.as_ref().is_some_and(|old| old.swarm == view.swarm);
-        if !same || routes.leaders.len() != view.leaders.len() {
-            routes.leaders.clone_from(&view.leaders);
-        } else {
-            for (known, told) in routes.leaders.iter_mut().zip(&view.leaders) {
-                *known = told.or(*known);
+        match routes.view.as_ref().filter(|old| old.swarm == view.swarm) {
+            Some(old) => {
+                view.split = old.split.iter().copied().filter(|span| !view.is_split(*span)).collect();
             }
+            None => routes.leaders.clear(),
+        }
+        for (span, told) in view.division().spans().zip(&view.leaders) {
+            let known = routes.leader_mut(span.id());
+            *known = told.or(*known);
         }
         let view = Arc::new(view);
         routes.view = Some(Arc::clone(&view));
         routes.distrusted = false;
         view
+    }
+
+    /// A partition has said that it is split.
+    pub(super) fn note_split(&self, place: PartitionRef) {
+        let mut routes = lock(&self.routes);
+        let is_news = |view: &&mut Arc<Map>| view.swarm == place.swarm && !view.is_split(place.span);
+        let (Some(view), Some([_, child])) = (routes.view.as_mut().filter(is_news), place.span.halves())
+        else {
+            return;
+        };
+        Arc::make_mut(view).split.insert(place.span);
+        // That node has a replica of the child, too.
+        *routes.leader_mut(child.id()) = *routes.leader_mut(place.span.id());
     }
 
     /// The leader of a partition, if known.
@@ -230,10 +275,10 @@ impl<R: Rpc> Router<R> {
         }
         let linked = self.rpc.linked();
         if let Some(leader) = leader.filter(|leader| !linked.contains(leader)) {
-            // A client of a large swarm doesn't need a link to every leader: others forward its requests. If that fails,
-            // a link may still help.
-            let has_enough =
-                self.rpc.home().is_none() && linked.len() >= CLIENT_LINKS && asked.tried.is_empty();
+            // A link saves a round trip, but nodes have only so many for all clients. Others forward the request; if
+            // that fails, a link may still help.
+            let allowed = lock(&self.routes).note_detour((self.clock)());
+            let has_enough = self.rpc.home().is_none() && linked.len() >= allowed && asked.tried.is_empty();
             if !has_enough {
                 let member = view.members.iter().find(|member| member.node == leader);
                 let addresses = member.map_or(&[][..], |member| &member.addresses);
@@ -279,11 +324,6 @@ impl<R: Rpc> Router<R> {
         }
         linked.choose(&mut lock(&self.rng)).copied()
     }
-}
-
-/// Whether requests can be routed by this view.
-fn is_sound(view: &SwarmView) -> bool {
-    PartitionCount::new(view.partitions).is_ok() && view.leaders.len() == view.partitions as usize
 }
 
 fn is_member(view: &SwarmView, node: NodeId) -> bool {

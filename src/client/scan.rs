@@ -9,9 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 
-use super::call::{PartitionRef, unexpected};
-use super::{Client, Entry, Error};
-use crate::id::PartitionId;
+use super::{Client, Entry, Error, PartitionRef};
 use crate::state_machine::{Answer, MAX_SCAN_ENTRIES, Query};
 use crate::wire::Rpc;
 
@@ -49,13 +47,15 @@ impl<R: Rpc> Client<R> {
     /// The next keys of one partition that begin with `prefix`, in order, and whether more follow.
     pub(crate) async fn page_of(
         &self,
-        partition: PartitionId,
-        prefix: Vec<u8>,
-        after: Vec<u8>,
-    ) -> Result<(Vec<(Vec<u8>, Entry)>, bool), Error> {
-        let swarm = self.known_view().await?.swarm;
-        let page = fetch(self, PartitionRef { swarm, partition }, prefix, after, MAX_SCAN_ENTRIES).await?;
-        Ok((page.entries.into(), page.more))
+        place: PartitionRef,
+        prefix: &[u8],
+        after: &[u8],
+        limit: u32,
+    ) -> Result<super::map::Page<Entry>, Error> {
+        let query = Query::Scan { prefix: prefix.to_vec(), after: after.to_vec(), limit };
+        let read =
+            |answer| if let Answer::Page { entries, more } = answer { Some((entries, more)) } else { None };
+        self.read_page(place, after, &query, read).await
     }
 }
 
@@ -65,16 +65,8 @@ impl<R: Rpc> Scan<R> {
         query.check()?;
         let view = client.known_view().await?;
         let limit = (HELD_ENTRIES / view.partitions.max(1)).clamp(1, MAX_SCAN_ENTRIES);
-        let swarm = view.swarm;
-        let pages: Vec<Page> = stream::iter(0..view.partitions)
-            .map(|partition| {
-                let partition = PartitionId(partition);
-                let (client, prefix, after) = (client.clone(), prefix.clone(), after.clone());
-                async move {
-                    let place = PartitionRef { swarm, partition };
-                    fetch(&client, place, prefix, after, limit).await
-                }
-            })
+        let pages: Vec<Page> = stream::iter(view.places())
+            .map(|place| fetch(&client, place, &prefix, &after, limit))
             .buffer_unordered(CONCURRENT_PAGES)
             .try_collect()
             .await?;
@@ -99,8 +91,7 @@ impl<R: Rpc> Scan<R> {
             return Ok(None);
         };
         if page.entries.is_empty() && page.more {
-            let prefix = self.prefix.clone();
-            page = fetch(&self.client, page.place, prefix, key.clone(), self.limit).await?;
+            page = fetch(&self.client, page.place, &self.prefix, &key, self.limit).await?;
         }
         self.hold(page);
         Ok(Some(((key, entry), self)))
@@ -110,23 +101,10 @@ impl<R: Rpc> Scan<R> {
 async fn fetch<R: Rpc>(
     client: &Client<R>,
     place: PartitionRef,
-    prefix: Vec<u8>,
-    after: Vec<u8>,
+    prefix: &[u8],
+    after: &[u8],
     limit: u32,
 ) -> Result<Page, Error> {
-    let last = after.clone();
-    let query = Query::Scan { prefix, after, limit };
-    match client.read_at(place, query).await? {
-        Answer::Page { entries, more } => {
-            let entries: VecDeque<_> =
-                entries.into_iter().map(|(key, entry)| (key.into_vec(), entry)).collect();
-            // A page that makes no progress would be requested forever.
-            let goes_on = entries.front().is_none_or(|(first, _)| *first > last);
-            if !goes_on || (more && entries.is_empty()) {
-                return Err(unexpected());
-            }
-            Ok(Page { place, entries, more })
-        }
-        _ => Err(unexpected()),
-    }
+    let (entries, more) = client.page_of(place, prefix, after, limit).await?;
+    Ok(Page { place, entries: entries.into(), more })
 }

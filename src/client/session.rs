@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use crate::id::{PartitionId, SessionId, SwarmId};
+use super::PartitionRef;
+use crate::id::{PartitionId, SessionId};
 use crate::state_machine::{MAX_REMEMBERED, Origin};
 use crate::sync::lock;
 
@@ -61,18 +62,13 @@ impl Session {
     }
 
     /// Assigns a number to a new write. While too many are unsettled, waits for at most `timeout`.
-    pub(super) async fn begin(
-        self: &Arc<Self>,
-        swarm: SwarmId,
-        partition: PartitionId,
-        timeout: Duration,
-    ) -> Option<InFlight> {
+    pub(super) async fn begin(self: &Arc<Self>, place: PartitionRef, timeout: Duration) -> Option<InFlight> {
         let wait = async {
             loop {
                 // Register before checking, or a write settled in between would wake no task.
                 let mut settled = std::pin::pin!(self.settled.notified());
                 settled.as_mut().enable();
-                if let Some(in_flight) = self.try_begin(swarm, partition) {
+                if let Some(in_flight) = self.try_begin(place) {
                     return in_flight;
                 }
                 settled.await;
@@ -81,9 +77,12 @@ impl Session {
         tokio::time::timeout(timeout, wait).await.ok()
     }
 
-    pub(super) fn try_begin(self: &Arc<Self>, swarm: SwarmId, partition: PartitionId) -> Option<InFlight> {
-        let sequence = lock(&self.windows).entry(partition).or_default().begin()?;
-        Some(InFlight { session: Arc::clone(self), swarm, partition, sequence })
+    pub(super) fn try_begin(self: &Arc<Self>, place: PartitionRef) -> Option<InFlight> {
+        let mut windows = lock(&self.windows);
+        let window = windows.entry(place.span.id()).or_default();
+        window.next = window.next.max(place.span.first_sequence());
+        let sequence = window.begin()?;
+        Some(InFlight { session: Arc::clone(self), place, sequence })
     }
 }
 
@@ -91,27 +90,27 @@ impl Session {
 #[derive(Debug)]
 pub(super) struct InFlight {
     session: Arc<Session>,
-    swarm: SwarmId,
-    partition: PartitionId,
+    place: PartitionRef,
     sequence: u64,
 }
 
 impl InFlight {
-    /// The swarm for which the number was assigned.
-    pub(super) fn swarm(&self) -> SwarmId {
-        self.swarm
+    /// The partition for which the number was assigned.
+    pub(super) fn place(&self) -> PartitionRef {
+        self.place
     }
 
     /// The origin to send with the next attempt.
     pub(super) fn origin(&self) -> Origin {
-        let settled_below = lock(&self.session.windows).get(&self.partition).map_or(0, Window::settled_below);
+        let settled_below =
+            lock(&self.session.windows).get(&self.place.span.id()).map_or(0, Window::settled_below);
         Origin { session: self.session.id, sequence: self.sequence, settled_below }
     }
 }
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        let frees = lock(&self.session.windows).get_mut(&self.partition).is_some_and(|window| {
+        let frees = lock(&self.session.windows).get_mut(&self.place.span.id()).is_some_and(|window| {
             let was_full = window.is_full();
             if let Ok(at) = window.unsettled.binary_search(&self.sequence) {
                 window.unsettled.remove(at);
@@ -127,14 +126,20 @@ impl Drop for InFlight {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::id::SwarmId;
+    use crate::ring::Division;
 
-    const SWARM: SwarmId = SwarmId(1);
     const TIMEOUT: Duration = Duration::from_millis(1);
+
+    fn place(swarm: u128, number: u32) -> PartitionRef {
+        let span = Division::of(8, 0).and_then(|all| all.numbered(PartitionId(number))).unwrap();
+        PartitionRef { swarm: SwarmId(swarm), span }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn settled_below_follows_the_oldest_unsettled_write() {
         let session = Arc::new(Session::new(SessionId(1)));
-        let begin = || async { session.begin(SWARM, PartitionId(0), TIMEOUT).await.unwrap() };
+        let begin = || async { session.begin(place(1, 0), TIMEOUT).await.unwrap() };
         let (a, b) = (begin().await, begin().await);
         drop(b);
         assert_eq!(begin().await.origin().settled_below, 0);
@@ -146,16 +151,16 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn numbers_go_on_in_the_next_swarm() {
         let session = Arc::new(Session::new(SessionId(1)));
-        let first = session.begin(SWARM, PartitionId(0), TIMEOUT).await.unwrap();
-        let next = session.begin(SwarmId(2), PartitionId(0), TIMEOUT).await.unwrap();
-        assert_eq!((first.swarm(), first.origin().sequence), (SWARM, 0));
-        assert_eq!((next.swarm(), next.origin().sequence), (SwarmId(2), 1));
+        let first = session.begin(place(1, 0), TIMEOUT).await.unwrap();
+        let next = session.begin(place(2, 0), TIMEOUT).await.unwrap();
+        assert_eq!((first.place(), first.origin().sequence), (place(1, 0), 0));
+        assert_eq!((next.place(), next.origin().sequence), (place(2, 0), 1));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_stuck_write_blocks_only_its_own_partition() {
         let session = Arc::new(Session::new(SessionId(1)));
-        let begin = |partition| session.begin(SWARM, PartitionId(partition), TIMEOUT);
+        let begin = |partition| session.begin(place(1, partition), TIMEOUT);
         let stuck = begin(0).await.unwrap();
         for _ in 1..MAX_REMEMBERED {
             begin(0).await.unwrap();

@@ -113,12 +113,13 @@ impl UpgradeStatus {
             }
         }
         let all = || (0..view.partitions).map(PartitionId);
+        let held = NodeStatus::partitions(view.partitions, answers.iter().map(|(status, _)| *status));
         let level_of = |partition| levels.get(&partition).copied().unwrap_or_default();
         Self {
             level: all().map(level_of).min().unwrap_or_default(),
             nodes,
             behind: all().filter(|partition| level_of(*partition) < Level::LATEST).collect(),
-            without_quorum: all().filter(|partition| !serving.contains(partition)).collect(),
+            without_quorum: held.difference(&serving).copied().collect(),
         }
     }
 }

@@ -6,16 +6,17 @@
 //! **Method.** *List, then watch.* In each partition, the watcher first asks the leader to record changes, then lists
 //! the keys, and from then on gets what changed. When the record breaks off, it lists the keys again, and compares them
 //! with those that it knows. So the servers keep no history; the watcher knows the version of every key instead.
+//! When a partition is split, so are its watcher and the keys that it knows.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt, TryStreamExt};
 
-use super::call::{Action, Call, Outcome, PartitionRef, unexpected};
-use super::router::partition_of;
-use super::{Client, Entry, Error};
-use crate::id::{PartitionId, Version};
+use super::call::{Action, Call, Outcome, unexpected};
+use super::{Client, Entry, Error, PartitionRef};
+use crate::id::Version;
+use crate::mutation::{Mutation, planted};
 use crate::state_machine::{Answer, Key, KeyEvent, MAX_SCAN_ENTRIES, Position, Query, Watch};
 use crate::wire::Rpc;
 
@@ -95,41 +96,30 @@ async fn begin<R: Rpc>(
     // A watch outlives every failover.
     let client = client.with_attempt_timeout(client.deadline());
     let view = client.known_view().await?;
-    let watched = if is_key {
-        let partition = partition_of(&prefix, &view).0;
-        partition..partition + 1
-    } else {
-        0..view.partitions
-    };
-    // Each partition tells when it is listed; the last one tells the caller.
-    let mut unlisted = watched.len();
-    let partitions = watched.map(|partition| {
-        let place = PartitionRef { swarm: view.swarm, partition: PartitionId(partition) };
-        let watcher = Watcher {
-            client: client.clone(),
-            prefix: prefix.clone(),
-            is_key,
-            place,
-            known: BTreeMap::new(),
-            position: None,
-            listing: None,
-            news: VecDeque::new(),
-            is_listed: false,
-        };
-        stream::try_unfold(watcher, Watcher::next).boxed()
-    });
+    let watched = if is_key { vec![view.place_of(&prefix)] } else { view.places().collect() };
+    let all =
+        together(watched.into_iter().map(|place| Watcher::new(&client, &prefix, is_key, place)).collect());
     let mut failed = false;
-    let all = stream::select_all(partitions).filter(move |change| {
-        let is_listed = matches!(change, Ok(KeyChange::Listed));
-        unlisted -= usize::from(is_listed);
-        std::future::ready(!is_listed || unlisted == 0)
-    });
     // One partition without its changes would make the whole watch a lie.
     Ok(all.take_while(move |change| {
         let goes_on = !failed;
         failed |= change.is_err();
         std::future::ready(goes_on)
     }))
+}
+
+/// The changes of several partitions. Each tells when it is listed; the last one tells the caller.
+fn together<R: Rpc>(watchers: Vec<Watcher<R>>) -> Changes {
+    let mut unlisted = watchers.len();
+    let each = |watcher| {
+        stream::unfold(Some(watcher), async |watcher| Some(Watcher::next(watcher?).await)).flatten().boxed()
+    };
+    let all = stream::select_all(watchers.into_iter().map(each)).filter(move |change| {
+        let is_listed = matches!(change, Ok(KeyChange::Listed));
+        unlisted -= usize::from(is_listed);
+        std::future::ready(!is_listed || unlisted == 0)
+    });
+    all.boxed()
 }
 
 /// The watch of one partition.
@@ -157,16 +147,48 @@ struct Listing {
 }
 
 impl<R: Rpc> Watcher<R> {
-    async fn next(mut self) -> Result<Option<(KeyChange, Self)>, Error> {
-        loop {
-            if let Some(change) = self.news.pop_front() {
-                return Ok(Some((change, self)));
-            }
-            match self.listing.take() {
-                Some(listing) => self.list(listing).await?,
-                None => self.wait().await?,
-            }
+    fn new(client: &Client<R>, prefix: &[u8], is_key: bool, place: PartitionRef) -> Self {
+        Self {
+            client: client.clone(),
+            prefix: prefix.to_vec(),
+            is_key,
+            place,
+            known: BTreeMap::new(),
+            position: None,
+            listing: None,
+            news: VecDeque::new(),
+            is_listed: false,
         }
+    }
+
+    /// The next changes, and the watcher if more follow.
+    async fn next(mut self) -> (Changes, Option<Self>) {
+        let done = match self.listing.take() {
+            Some(listing) => self.list(listing).await,
+            None => self.wait().await,
+        };
+        let failed = |error| stream::iter([Err(error)]).boxed();
+        match done {
+            Ok(()) => (stream::iter(std::mem::take(&mut self.news)).map(Ok).boxed(), Some(self)),
+            Err(Error::Split) => (self.halves().map_or_else(failed, together), None),
+            Err(error) => (failed(error), None),
+        }
+    }
+
+    /// The watchers that take its place after a split. They begin with a list.
+    fn halves(mut self) -> Result<Vec<Self>, Error> {
+        let places =
+            self.place.halves()?.into_iter().filter(|place| !self.is_key || place.holds(&self.prefix));
+        let half = |place: PartitionRef| {
+            let is_here = |key: &Vec<u8>, _: &mut _| place.holds(key) || planted(Mutation::WatchNotDivided);
+            let known = self.known.extract_if(.., is_here).collect();
+            Self {
+                known,
+                is_listed: self.is_listed,
+                ..Self::new(&self.client, &self.prefix, self.is_key, place)
+            }
+        };
+        Ok(places.map(half).collect())
     }
 
     /// Waits for the next changes.
@@ -199,19 +221,13 @@ impl<R: Rpc> Watcher<R> {
             return Ok(());
         }
         let Listing { mut gone, after } = listing;
-        let query =
-            Query::Scan { prefix: self.prefix.clone(), after: after.clone(), limit: MAX_SCAN_ENTRIES };
-        let Answer::Page { entries, more } = self.client.read_at(self.place, query).await? else {
-            return Err(unexpected());
-        };
-        let last = entries.last().map(|(key, _)| key.to_vec());
+        let (entries, more) = self.client.page_of(self.place, &self.prefix, &after, MAX_SCAN_ENTRIES).await?;
+        let last = entries.last().filter(|_| more).map(|(key, _)| key.clone());
         for (key, entry) in entries {
-            gone.remove(key.as_slice());
-            self.learn(key.into_vec(), Some(entry))?;
+            gone.remove(&key);
+            self.learn(key, Some(entry))?;
         }
-        if more {
-            // A page that makes no progress would be requested forever.
-            let after = last.filter(|last| *last > after).ok_or_else(unexpected)?;
+        if let Some(after) = last {
             self.listing = Some(Listing { gone, after });
             return Ok(());
         }

@@ -417,10 +417,7 @@ impl<R: Rpc> Job<R> {
                 let manifest = self.client.dataset(name).manifest().await?;
                 Ok(Source::Dataset(manifest.ok_or(DatasetError::NotFound)?))
             }
-            Input::Keys(prefix) => {
-                let partitions = self.client.view().await?.partitions;
-                Ok(Source::Keys { prefix, partitions })
-            }
+            Input::Keys(prefix) => Ok(Source::Keys { prefix, division: self.client.map().await?.division() }),
         }
     }
 

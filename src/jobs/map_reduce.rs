@@ -11,6 +11,7 @@ use crate::client::Client;
 use crate::compute::Shape;
 use crate::dataset::{BlockInfo, Format, Manifest};
 use crate::id::{DatasetId, JobId, PartitionId};
+use crate::ring::Division;
 use crate::sort::{Fingerprint, RunPart};
 use crate::wire::{
     Cut, Destination, MAX_RANGES, MapInput, ProgramCall, RANGE_BLOCKS, Rpc, WorkRequest, WorkResponse,
@@ -32,7 +33,7 @@ const _: () = assert!(RANGES_PER_ATTEMPT as usize == MAX_RANGES);
 /// The input of the job.
 pub(super) enum Source {
     Dataset(Manifest),
-    Keys { prefix: Vec<u8>, partitions: u32 },
+    Keys { prefix: Vec<u8>, division: Division },
 }
 
 impl Source {
@@ -55,7 +56,7 @@ impl Source {
     pub(super) fn positions(&self) -> u32 {
         match self {
             Self::Dataset(manifest) => u32::try_from(manifest.blocks.len()).unwrap_or(u32::MAX),
-            Self::Keys { partitions, .. } => *partitions,
+            Self::Keys { division, .. } => division.count().get(),
         }
     }
 
@@ -90,14 +91,18 @@ impl Source {
                     })
                     .collect())
             }
-            Self::Keys { prefix, partitions } => {
+            Self::Keys { prefix, division } => {
                 let leaders = client.view().await?.leaders;
                 let part = |partition: u32| {
                     let leader = leaders.get(partition as usize).copied().flatten();
-                    let input = MapInput::Keys { partition: PartitionId(partition), prefix: prefix.clone() };
+                    let (partition, prefix) = (PartitionId(partition), prefix.clone());
+                    let input = match division.depth() {
+                        0 => MapInput::Keys { partition, prefix },
+                        depth => MapInput::KeysAt { depth, partition, prefix },
+                    };
                     Part { input, bytes: 0, holders: leader.into_iter().collect() }
                 };
-                Ok((0..partitions).map(part).collect())
+                Ok((0..division.count().get()).map(part).collect())
             }
         }
     }

@@ -88,7 +88,7 @@ const MAX_REMEMBERED_REPORTS: usize = 1024;
 const DEFAULT_OPEN_FILES: u64 = 1024;
 /// The default of [`NetConfig::client_queues`].
 const DEFAULT_CLIENT_QUEUES: usize = 64 << 20;
-/// Links that a client has at most for requests about keys and locks. Nodes forward requests to other nodes.
+/// Links that a client has at most for keys and locks, unless it is busy. Nodes forward requests to other nodes.
 pub(crate) const CLIENT_LINKS: usize = 4;
 /// Time limit for the connection of a dial, before its handshake.
 const DIAL_LIMIT: Duration = Duration::from_secs(2);

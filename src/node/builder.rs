@@ -214,9 +214,9 @@ impl NodeBuilder {
         self
     }
 
-    /// The number of partitions if this node creates the swarm; fixed from then on. More partitions balance better,
-    /// but make smaller batches. 1 to 4096, default [`DEFAULT_PARTITIONS`]; for more than ten members, use five per
-    /// member.
+    /// The number of partitions if this node creates the swarm; [`Client::grow`](crate::Client::grow) doubles it. More
+    /// partitions balance better, but make smaller batches. 1 to 4096, default [`DEFAULT_PARTITIONS`]; a swarm should
+    /// have two for each member.
     pub fn partitions(mut self, partitions: u32) -> Self {
         self.partitions = partitions;
         self

@@ -13,6 +13,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use super::core::WarningLimiter;
 use super::dissolve::AttemptResult;
+use super::older_work::OlderWork;
 use super::rpc::NodeRpc;
 use crate::access::Rights;
 use crate::blocks::Blocks;
@@ -175,6 +176,7 @@ pub(super) struct Inlet {
     message_bytes: Arc<Semaphore>,
     local_bytes: Arc<Semaphore>,
     last_turn: Arc<LastTurn>,
+    older_work: Arc<OlderWork>,
     blocks: Arc<Blocks>,
     work: WorkQueue,
     mailboxes: Arc<Mailboxes>,
@@ -189,6 +191,7 @@ pub(super) struct Inbox {
     pub(super) links: Arc<LinkChanges>,
     pub(super) wake: Arc<Notify>,
     pub(super) last_turn: Arc<LastTurn>,
+    pub(super) older_work: Arc<OlderWork>,
 }
 
 /// When the node's task last ran, in microseconds of a clock that counts suspended time.
@@ -213,6 +216,7 @@ pub(super) fn inlet(blocks: Arc<Blocks>, work: WorkQueue, memory_limit: u64) -> 
     let links = Arc::new(LinkChanges::default());
     let wake = Arc::new(Notify::new());
     let last_turn = Arc::new(LastTurn(AtomicU64::new(Clock.now().as_micros())));
+    let older_work = Arc::default();
     let inlet = Inlet {
         inputs: sender,
         links: Arc::clone(&links),
@@ -221,13 +225,14 @@ pub(super) fn inlet(blocks: Arc<Blocks>, work: WorkQueue, memory_limit: u64) -> 
         message_bytes: Arc::new(Semaphore::new(share.min(MAX_QUEUED_MESSAGE_BYTES))),
         local_bytes: Arc::new(Semaphore::new(MAX_QUEUED_LOCAL_BYTES as usize)),
         last_turn: Arc::clone(&last_turn),
+        older_work: Arc::clone(&older_work),
         blocks,
         work,
         mailboxes: Arc::default(),
         invitations: Arc::default(),
         warnings: Arc::default(),
     };
-    (inlet, Inbox { inputs: receiver, links, wake, last_turn })
+    (inlet, Inbox { inputs: receiver, links, wake, last_turn, older_work })
 }
 
 impl Inlet {
@@ -278,9 +283,14 @@ impl Inlet {
         if !rights.allow(&request) {
             return respond.send(Response::Refused(Refusal::Denied(rights.clone())));
         }
+        let level = if let Respond::There(peer) = &respond { peer.level() } else { Level::LATEST };
+        if level < Level::TWO
+            && let Some(response) = self.older_work.admit(&request, arrived)
+        {
+            return respond.send(response);
+        }
         let request = match request {
             Request::Blocks { swarm, request } => {
-                let level = if let Respond::There(peer) = &respond { peer.level() } else { Level::LATEST };
                 return self
                     .blocks
                     .serve(swarm, request, body.len(), level, move |response| respond.send(response));

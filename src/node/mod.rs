@@ -14,6 +14,7 @@ mod dissolve;
 mod inbox;
 mod machine;
 mod neighbours;
+mod older_work;
 mod pace;
 mod rendezvous;
 mod rpc;

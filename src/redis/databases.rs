@@ -69,12 +69,13 @@ impl<R: Rpc> Store<'_, R> {
 
     /// The level of the partition that answers first: others may have no quorum.
     async fn level(&self) -> Result<Level, Error> {
-        let asked = self.partitions(0).await?.into_iter().map(|place| self.sizes_of(place));
+        let asked = self.partitions().await?.into_iter().map(|place| self.sizes_of(place));
         let mut answers = stream::iter(asked).buffer_unordered(PARALLEL_PARTITIONS);
         let mut last = unexpected();
         while let Some(answer) = answers.next().await {
             match answer {
                 Ok((level, _)) => return Ok(level),
+                Err(Error::Split) => return Ok(Level::TWO),
                 Err(error) => last = error,
             }
         }

@@ -1,7 +1,7 @@
 //! Commands about all keys of the swarm: they ask every partition.
 //!
-//! **`SCAN`.** Any member can continue a scan that another one began, so the cursor itself says where: the partition,
-//! and the checksum of the next key within it. Each partition returns its keys in the order of their checksums. So a key
+//! **`SCAN`.** Any member can continue a scan that another one began, so the cursor itself says where: the partition
+//! and its depth, and the checksum of the next key within it. Each partition returns its keys in the order of their checksums. So a key
 //! that is there throughout is returned, whatever else is written or deleted meanwhile, and it may be returned twice.
 //!
 //! **`KEYS`** sees each partition at one moment: its leader keeps a listing until the last page is read.
@@ -37,20 +37,23 @@ const MIN_PAGE_KEYS: u32 = 500;
 /// Where a scan continues. The number that clients see is below 2^53: some keep it as a floating-point number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 struct Cursor {
-    // Invariant: below 2^12, as a ring has at most 4096 partitions.
+    /// That of all partitions when the scan began.
+    depth: u8,
+    // Invariant: at most 4096, as a ring has no more partitions.
     partition: u32,
     checksum: u32,
 }
 
 impl Cursor {
     fn of(number: u64) -> Option<Self> {
-        let partition = u32::try_from(number >> 32).ok()?;
+        let depth = u8::try_from(number >> 48).ok()?;
+        let partition = u32::try_from(number >> 32 & u64::from(u16::MAX)).ok()?;
         let checksum = u32::try_from(number & u64::from(u32::MAX)).ok()?;
-        Some(Self { partition, checksum })
+        Some(Self { depth, partition, checksum })
     }
 
     fn number(self) -> u64 {
-        u64::from(self.partition) << 32 | u64::from(self.checksum)
+        u64::from(self.depth) << 48 | u64::from(self.partition) << 32 | u64::from(self.checksum)
     }
 }
 
@@ -175,11 +178,8 @@ impl<R: Rpc> Store<'_, R> {
         Ok(Reply::Map(entries.map(|(key, value)| (Reply::bulk(key), value)).into()))
     }
 
-    /// The partitions from one on.
-    pub(super) async fn partitions(&self, first: u32) -> Result<Vec<PartitionRef>, Error> {
-        let view = self.client()?.known_view().await?;
-        let place = |number| PartitionRef { swarm: view.swarm, partition: PartitionId(number) };
-        Ok((first..view.partitions).map(place).collect())
+    pub(super) async fn partitions(&self) -> Result<Vec<PartitionRef>, Error> {
+        Ok(self.client()?.known_view().await?.places().collect())
     }
 
     async fn page(
@@ -194,14 +194,21 @@ impl<R: Rpc> Store<'_, R> {
             Database::FIRST => Query::Keys { from, limit, kind },
             database => Query::KeysIn { database, from, limit, kind },
         };
-        match self.client()?.read_at(place, query).await? {
-            Answer::Keys { keys, next } if next.is_none_or(|next| next > from) => {
-                let keys: Vec<_> = keys.into_iter().map(KeyBytes::into_vec).collect();
-                self.count(keys.iter().map(Vec::len).sum())?;
-                Ok((keys, next))
+        let client = self.client()?;
+        let (mut all, mut end) = (Vec::new(), None);
+        for answer in place.in_parts(|part| client.read_at(part, query.clone())).await? {
+            match answer {
+                Answer::Keys { keys, next } if next.is_none_or(|next| next > from) => {
+                    all.extend(keys.into_iter().map(KeyBytes::into_vec));
+                    end = end.into_iter().chain(next).min();
+                }
+                _ => return Err(unexpected()),
             }
-            _ => Err(unexpected()),
         }
+        // After a split, the page ends where that of the first part with more does.
+        all.retain(|key| end.is_none_or(|end| crc32c::crc32c(key) < end));
+        self.count(all.iter().map(Vec::len).sum())?;
+        Ok((all, end))
     }
 
     /// At least `count` keys, unless these are the last, and where to continue.
@@ -212,17 +219,25 @@ impl<R: Rpc> Store<'_, R> {
         count: usize,
         kind: Option<Kind>,
     ) -> Result<(Vec<Vec<u8>>, Option<Cursor>), Error> {
-        let Some(Cursor { partition, checksum }) = Cursor::of(cursor) else { return Ok((Vec::new(), None)) };
+        let view = self.client()?.known_view().await?;
+        let begin = Cursor { depth: view.division().depth(), ..Cursor::default() };
+        let Some(Cursor { depth, partition, checksum }) =
+            (if cursor == 0 { Some(begin) } else { Cursor::of(cursor) })
+        else {
+            return Ok((Vec::new(), None));
+        };
         let limit = u32::try_from(count).unwrap_or(MAX_SCAN_ENTRIES).clamp(MIN_PAGE_KEYS, MAX_SCAN_ENTRIES);
-        let mut places = self.partitions(partition).await?.into_iter();
+        let places: Vec<_> =
+            (partition..).map_while(|number| view.numbered(depth, PartitionId(number))).collect();
+        let mut places = places.into_iter();
         let Some(first) = places.next() else { return Ok((Vec::new(), None)) };
         let (mut keys, next) = self.page(first, database, checksum, limit, kind).await?;
         if let Some(checksum) = next {
-            return Ok((keys, Some(Cursor { partition, checksum })));
+            return Ok((keys, Some(Cursor { depth, partition, checksum })));
         }
         // Partitions with few keys: several in one answer.
         let pages = places.map(|place| async move {
-            (place.partition.0, self.page(place, database, 0, limit, kind).await)
+            (place.span.number().0, self.page(place, database, 0, limit, kind).await)
         });
         let mut pages = std::pin::pin!(stream::iter(pages).buffered(PARALLEL_PARTITIONS));
         let mut after = partition;
@@ -232,16 +247,18 @@ impl<R: Rpc> Store<'_, R> {
             keys.extend(more);
             after = partition;
             if let Some(checksum) = next {
-                return Ok((keys, Some(Cursor { partition, checksum })));
+                return Ok((keys, Some(Cursor { depth, partition, checksum })));
             }
         }
-        Ok((keys, Some(Cursor { partition: after + 1, checksum: 0 })))
+        Ok((keys, Some(Cursor { depth, partition: after + 1, checksum: 0 })))
     }
 
     /// The names that fit a pattern, in order.
     async fn keys(&self, database: Database, pattern: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
-        let asked = self.partitions(0).await?.into_iter().map(|place| self.keys_of(place, database, pattern));
-        let mut keys: Vec<_> = stream::iter(asked).buffer_unordered(PARALLEL_PARTITIONS).try_concat().await?;
+        let ask = |place: PartitionRef| place.in_parts(move |part| self.keys_of(part, database, pattern));
+        let asked =
+            stream::iter(self.partitions().await?.into_iter().map(ask)).buffer_unordered(PARALLEL_PARTITIONS);
+        let mut keys: Vec<_> = asked.try_concat().await?.into_iter().flatten().collect();
         keys.sort();
         Ok(keys)
     }
@@ -272,11 +289,14 @@ impl<R: Rpc> Store<'_, R> {
                 // A program of level 1 reads each page at its own moment. A newer leader doesn't have this listing.
                 Err(error) if error.is_unfinished() && database == Database::FIRST => {
                     let (entries, more) =
-                        self.client()?.page_of(place.partition, prefix.to_vec(), after).await?;
+                        self.client()?.page_of(place, prefix, &after, MAX_SCAN_ENTRIES).await?;
                     listing = more.then_some(0);
                     entries.into_iter().map(|(name, _)| name).collect()
                 }
-                Err(error) => return Err(error),
+                Err(error) => {
+                    self.give_back(found.iter().map(bytes).sum());
+                    return Err(error);
+                }
             };
             after = names.last().cloned().unwrap_or_default();
             for name in names.into_iter().filter(|name| glob::matches(pattern, name)) {
@@ -303,9 +323,9 @@ impl<R: Rpc> Store<'_, R> {
     }
 
     async fn sizes(&self) -> Result<Sizes, Error> {
-        let ask = |place| async move { self.sizes_of(place).await.map(|(_, sizes)| (place, sizes)) };
-        let places = self.partitions(0).await?;
-        stream::iter(places.into_iter().map(ask)).buffered(PARALLEL_PARTITIONS).try_collect().await.map(Sizes)
+        let ask = move |part| async move { self.sizes_of(part).await.map(|(_, sizes)| (part, sizes)) };
+        let asked = self.partitions().await?.into_iter().map(|place| place.in_parts(ask));
+        stream::iter(asked).buffered(PARALLEL_PARTITIONS).try_concat().await.map(Sizes)
     }
 
     async fn random_key(&self, database: Database) -> Result<Option<Vec<u8>>, Error> {
@@ -320,7 +340,7 @@ impl<R: Rpc> Store<'_, R> {
                     return Ok(Some(key));
                 }
             }
-            places.retain(|(other, _)| other.partition != place.partition);
+            places.retain(|(other, _)| *other != place);
         }
     }
 
@@ -345,17 +365,25 @@ impl<R: Rpc> Store<'_, R> {
         let clear = |place| async move {
             let Some(key) = self.any_name(place, database).await? else { return Ok(Reply::Integer(0)) };
             if database != Some(Database::FIRST) {
-                match self.client()?.write(Operation::Flush { key: key.clone(), database }).await {
+                match self
+                    .client()?
+                    .write_within(place, Operation::Flush { key: key.clone(), database })
+                    .await
+                {
                     // The partition has only the first database.
                     Err(error) if error.is_unfinished() && database.is_none() => {}
                     result => return result.map(|_| Reply::OK),
                 }
             }
-            self.client()?.write(Operation::Clear { key }).await.map(|_| Reply::OK)
+            self.client()?.write_within(place, Operation::Clear { key }).await.map(|_| Reply::OK)
         };
-        let places = self.partitions(0).await?;
+        let in_parts = |place: PartitionRef| async move {
+            let replies = place.in_parts(clear).await?;
+            Ok(replies.into_iter().find(|reply| *reply == Reply::OK).unwrap_or(Reply::Integer(0)))
+        };
+        let places = self.partitions().await?;
         let results =
-            stream::iter(places.into_iter().map(clear)).buffered(PARALLEL_PARTITIONS).collect().await;
+            stream::iter(places.into_iter().map(in_parts)).buffered(PARALLEL_PARTITIONS).collect().await;
         match joined(results, |_| Reply::OK) {
             refusal @ Reply::Error(_) => Err(Failure::Refused(refusal)),
             reply => Ok(reply),
@@ -364,12 +392,13 @@ impl<R: Rpc> Store<'_, R> {
 }
 
 /// Whether each partition has more than one voter.
-fn has_copies<'a>(partitions: u32, statuses: impl Iterator<Item = &'a NodeStatus>) -> bool {
+fn has_copies<'a>(partitions: u32, statuses: impl Iterator<Item = &'a NodeStatus> + Clone) -> bool {
     let copied = statuses
+        .clone()
         .flat_map(|status| &status.replicas)
         .filter(|replica| replica.has_quorum && replica.voters.len() > 1)
         .map(|replica| replica.partition);
-    copied.collect::<BTreeSet<_>>().len() == partitions as usize
+    copied.collect::<BTreeSet<_>>() == NodeStatus::partitions(partitions, statuses)
 }
 
 fn names(keys: impl IntoIterator<Item = Vec<u8>>) -> Reply {
@@ -396,9 +425,9 @@ mod tests {
 
     #[test]
     fn cursors_are_small_numbers_and_only_the_end_is_zero() {
-        let last = Cursor { partition: 4095, checksum: u32::MAX };
+        let last = Cursor { depth: 12, partition: 4095, checksum: u32::MAX };
         assert!(last.number() < 1 << 53);
         assert_eq!(Cursor::of(last.number()), Some(last));
-        assert_ne!(Cursor { partition: 1, checksum: 0 }.number(), 0);
+        assert_ne!(Cursor { depth: 0, partition: 1, checksum: 0 }.number(), 0);
     }
 }

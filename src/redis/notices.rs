@@ -5,7 +5,7 @@
 //! has expired. A swarm in which nobody listens does nothing for it.
 //!
 //! **Guarantee.** At most once, as in Redis. Events of one key are in order. Some are lost when a partition gets another
-//! leader, or when more happens at once than a leader remembers.
+//! leader or is split, or when more happens at once than a leader remembers.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,12 +13,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::select_all;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use tokio::time::sleep;
 
 use super::channels::{Channels, nobody};
-use crate::client::{Client, PartitionRef};
-use crate::id::PartitionId;
+use crate::client::{Client, Error, PartitionRef};
 use crate::state_machine::logged::Kind;
 use crate::state_machine::{Key, KeyEvent, Verb, Watch};
 use crate::wire::{ChannelMessage, Rpc};
@@ -129,15 +129,21 @@ pub(super) async fn run<R: Rpc>(client: Client<R>, channels: Arc<Channels>) {
 async fn listen<R: Rpc>(client: &Client<R>, channels: &Channels) {
     let Ok(view) = client.known_view().await else { return sleep(PAUSE).await };
     let missing = AtomicUsize::new(view.partitions as usize);
-    let partitions = (0..view.partitions).map(|partition| {
-        let place = PartitionRef { swarm: view.swarm, partition: PartitionId(partition) };
-        Box::pin(follow(client, place, channels, &missing))
-    });
-    select_all(partitions).await;
+    let follow = |place| follow(client, place, channels, &missing);
+    let mut partitions: FuturesUnordered<_> = view.places().map(follow).collect();
+    while let Some(Some(halves)) = partitions.next().await {
+        partitions.extend(halves.map(follow));
+    }
 }
 
-/// Tells what happens in one partition. `missing`: how many partitions have not begun.
-async fn follow<R: Rpc>(client: &Client<R>, place: PartitionRef, channels: &Channels, missing: &AtomicUsize) {
+/// Tells what happens in one partition. `missing`: how many partitions have not begun. Returns its halves when it is
+/// split.
+async fn follow<R: Rpc>(
+    client: &Client<R>,
+    place: PartitionRef,
+    channels: &Channels,
+    missing: &AtomicUsize,
+) -> Option<[PartitionRef; 2]> {
     let (mut position, mut older_until) = (None, client.now());
     loop {
         let is_older = client.now() < older_until;
@@ -153,8 +159,12 @@ async fn follow<R: Rpc>(client: &Client<R>, place: PartitionRef, channels: &Chan
                     channels.tell(&key, event);
                 }
             }
+            Err(Error::Split) => {
+                missing.fetch_add(1 + usize::from(position.is_some()), Ordering::Relaxed);
+                return place.halves().ok();
+            }
             Err(error) if error.is_unfinished() => older_until = client.now() + OLDER_PAUSE,
-            Err(_) if client.known_view().await.is_ok_and(|view| view.swarm != place.swarm) => return,
+            Err(_) if client.known_view().await.is_ok_and(|view| view.swarm != place.swarm) => return None,
             Err(_) => sleep(PAUSE).await,
         }
     }

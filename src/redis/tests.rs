@@ -78,6 +78,34 @@ async fn a_pipeline_is_answered_in_order_and_its_commands_travel_together() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn commands_about_all_keys_miss_none_while_the_swarm_grows() {
+    let net = Net::of(crate::id::SwarmId(7), 2).upgraded();
+    let client = net.client();
+    let sets = (0..1500).map(|key| format!("set k{key} v\n")).collect::<Vec<_>>().concat();
+    answers(&client, None, sets.as_bytes()).await;
+    let (mut cursor, mut found) = ("0".to_owned(), std::collections::BTreeSet::new());
+    for page in 1.. {
+        let said = answers(&client, None, format!("scan {cursor} count 50\n").as_bytes()).await;
+        found.extend(said.lines().filter(|line| line.starts_with('k')).map(str::to_owned));
+        said.lines().nth(2).unwrap().clone_into(&mut cursor);
+        match page {
+            1 => net.split(),
+            2 => net.grow(),
+            _ if cursor == "0" => break,
+            _ => {}
+        }
+    }
+    assert_eq!(found.len(), 1500);
+    for (typed, expected) in
+        [("dbsize", ":1500"), ("keys k149?", "*10"), ("flushall", "+OK"), ("dbsize", ":0")]
+    {
+        net.split();
+        let said = answers(&client, None, format!("{typed}\n").as_bytes()).await;
+        assert_eq!(said.lines().next(), Some(expected), "{typed}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn clients_that_change_a_key_at_once_lose_no_change() {
     let net = Net::new();
     net.trouble(10);

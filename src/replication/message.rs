@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::config::ConfigStep;
 use crate::codec::{self, at_most};
 use crate::id::{PartitionId, ReplicaId};
+use crate::ring::Growth;
 use crate::state_machine::Command;
 
 /// A message from one partition's group to a replica of it on another node.
@@ -54,7 +55,7 @@ impl GroupMessage {
                         + message.entries.iter().map(|entry| PER_ENTRY + entry.data_bytes()).sum::<usize>()
                 }
                 Body::SnapshotChunk(chunk) => chunk.data.len() + chunk.header.len(),
-                Body::SnapshotAck(_) | Body::Inquiry | Body::Retired | Body::Lost => 0,
+                Body::SnapshotAck(_) | Body::Inquiry | Body::Retired | Body::Lost | Body::Grown(_) => 0,
             }
     }
 
@@ -85,6 +86,9 @@ pub enum Body {
     /// The sending replica has lost persisted data and takes no part in the group any more: the leader should replace
     /// it.
     Lost,
+    /// To the leader, during a split. On the way to a depth: the sender has prepared its halves. At a depth: it needs the
+    /// half of that split no more.
+    Grown(Growth),
 }
 
 impl Body {
@@ -96,7 +100,7 @@ impl Body {
             Self::Raft(message) => message.strip_data(),
             // Without data, it only asks whether the snapshot is installed.
             Self::SnapshotChunk(chunk) => return chunk.data.is_empty(),
-            Self::SnapshotAck(_) | Self::Inquiry | Self::Retired | Self::Lost => {}
+            Self::SnapshotAck(_) | Self::Inquiry | Self::Retired | Self::Lost | Self::Grown(_) => {}
         }
         true
     }

@@ -21,6 +21,7 @@
 //!   leader refuses to vote, so a broken link alone disturbs no group.
 //! - **Membership** uses replica ids that are never reused. A change is based on one configuration and refused if
 //!   another is in force. A replica that the group removed is told so, or asks, and then deletes itself.
+//! - **Growth.** A split makes a new group of the same voters: see `driver::growth`.
 //! - **Memory.** Applied entries are removed from the log; a replica that lags too far receives a snapshot in pieces.
 //! - **Durability**, if [`DriverConfig::durable`]: the driver emits what to store as [`Output::Persist`], one batch for
 //!   all groups of a turn, and sends nothing that depends on it before [`Driver::persisted`]. Otherwise a node that
@@ -120,6 +121,11 @@ pub enum Output {
         /// The partition.
         partition: PartitionId,
     },
+    /// A replica on this node shows that the swarm grows to this depth, or has.
+    Grows {
+        /// The depth.
+        depth: u8,
+    },
     /// The replica's log has an entry that only a newer version can read. The replica stops before it, and neither
     /// leads nor serves the partition.
     Unreadable {
@@ -142,6 +148,29 @@ pub(crate) struct Observed {
     pub(crate) configs: Vec<AppliedConfig>,
     /// Recovered partitions, each with the first term of its new generation.
     pub(crate) recovered: Vec<(PartitionId, u64)>,
+    /// Children that were founded, each with its first configuration.
+    pub(crate) founded: Vec<AppliedConfig>,
+    /// The keys of writes to partitions that were split, each with the partition and its depth.
+    pub(crate) written: Vec<(PartitionId, u8, Vec<u8>)>,
+}
+
+#[cfg(any(test, feature = "sim"))]
+impl Observed {
+    fn found(&mut self, partition: PartitionId, (index, term): (u64, u64), voters: &[u64]) {
+        self.founded.push(AppliedConfig {
+            partition,
+            term,
+            index,
+            voters: voters.to_vec(),
+            outgoing: Vec::new(),
+        });
+    }
+
+    fn write(&mut self, partition: PartitionId, depth: u8, operation: &crate::state_machine::Operation) {
+        if self.on && depth > 0 {
+            self.written.extend(operation.keys().map(|key| (partition, depth, key.to_vec())));
+        }
+    }
 }
 
 /// A configuration of a group, from the point at which it is in force on a replica.

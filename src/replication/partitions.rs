@@ -79,6 +79,11 @@ impl PartitionSet {
         }
     }
 
+    pub(super) fn contains(&self, partition: PartitionId) -> bool {
+        let (word, bit) = position(partition);
+        self.0.get(word).is_some_and(|word| word & bit != 0)
+    }
+
     pub(super) fn pop_first(&mut self) -> Option<PartitionId> {
         let (number, word) = (0..).zip(&self.0).find(|(_, word)| **word != 0)?;
         let first = PartitionId(number * u64::BITS + word.trailing_zeros());

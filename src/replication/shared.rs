@@ -7,13 +7,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use rand::rngs::StdRng;
 
 use super::durable::{LargeSnapshot, Write};
-use super::group::{Full, Reading};
+use super::group::{Full, Group, Reading};
 use super::listings::Listings;
 use super::memory::Memory;
 use super::message::GroupMessage;
 use super::snapshot::Transfers;
 use super::{DriverConfig, Outcome, Output, Refusal};
-use crate::id::{NodeId, PartitionId, Version};
+use crate::id::{KeyRule, NodeId, PartitionId, Version};
+use crate::ring::{Division, Span};
 use crate::time::Timestamp;
 
 /// The context of all groups of a node.
@@ -23,6 +24,11 @@ pub(super) struct Shared {
     pub(super) config: DriverConfig,
     pub(super) now: Timestamp,
     pub(super) rng: StdRng,
+    /// The partitions at the depth that all shall have; `None` without a swarm.
+    pub(super) division: Option<Division>,
+    pub(super) rule: KeyRule,
+    /// Replicas of children that splits have made, for the driver to found.
+    pub(super) children: Vec<Group>,
     pub(super) linked: BTreeSet<NodeId>,
     pub(super) outbox: BTreeMap<NodeId, Vec<GroupMessage>>,
     pub(super) outputs: VecDeque<Output>,
@@ -65,6 +71,9 @@ impl Shared {
             config,
             now,
             rng,
+            division: None,
+            rule: KeyRule::Tag,
+            children: Vec::new(),
             linked: BTreeSet::new(),
             outbox: BTreeMap::new(),
             outputs: VecDeque::new(),
@@ -89,6 +98,11 @@ impl Shared {
             #[cfg(any(test, feature = "sim"))]
             observed: super::Observed::default(),
         }
+    }
+
+    /// The child that a partition gets with its split to this depth.
+    pub(super) fn child_of(&self, partition: PartitionId, depth: u8) -> Option<Span> {
+        Some(self.division?.at(depth.checked_sub(1)?)?.with_id(partition)?.halves()?[1])
     }
 
     /// Whether the disk is full.

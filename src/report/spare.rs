@@ -113,7 +113,7 @@ impl Spare {
         let none = BTreeMap::new();
         let (mut without_quorum, mut short, mut copying, mut too_large, mut few) = (0, 0, 0, 0, 0);
         let (mut missing, mut too_small, mut unlinked) = (BTreeSet::new(), BTreeSet::new(), None);
-        for partition in (0..view.partitions).map(PartitionId) {
+        for partition in NodeStatus::partitions(view.partitions, statuses.values().copied()) {
             let replicas = held.get(&partition).unwrap_or(&none);
             let leads = |(node, replica): &(&NodeId, &&PartitionStatus)| {
                 replica.has_quorum && replica.leader == Some(**node)

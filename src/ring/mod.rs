@@ -6,10 +6,12 @@
 //!
 //! - [`RingPosition`]: the position of a key or a member on the circle, by SHA-1;
 //! - [`Ring`]: the map position -> partition -> replica set;
+//! - [`Growth`]: how partitions double;
 //! - `placement` (private): assigns partitions with bounded loads;
 //! - [`Host`]: the machine and zone of a member; `spread` (private): the rule that keeps replicas apart;
 //! - [`plan()`]: the difference between two rings.
 
+mod growth;
 mod host;
 mod placement;
 mod plan;
@@ -19,6 +21,8 @@ mod recent;
 mod ring;
 mod spread;
 
+pub use growth::Growth;
+pub(crate) use growth::{Division, Span};
 pub(crate) use host::{Domain, Hosts};
 pub use host::{DomainName, Host, MAX_ZONE_BYTES, ZoneError};
 pub use plan::{Move, plan};

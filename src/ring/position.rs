@@ -37,7 +37,7 @@ impl RingPosition {
 
     /// The 64 most significant bits. Distances compare only these: of at most about 100,000 positions of a ring, two
     /// share them with a probability below 10^-9, and then the node id breaks the tie.
-    pub(super) fn position(self) -> u64 {
+    pub(crate) fn position(self) -> u64 {
         let (most_significant, _) = self.0.split_first_chunk().unwrap_or((&[0; 8], &[]));
         u64::from_be_bytes(*most_significant)
     }
@@ -55,9 +55,9 @@ impl fmt::Debug for RingPosition {
     }
 }
 
-/// The number of partitions of a ring: 1 to [`MAX_PARTITIONS`], fixed when the swarm is created.
+/// The number of partitions of a ring: 1 to [`MAX_PARTITIONS`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct PartitionCount(u32);
+pub struct PartitionCount(pub(super) u32);
 
 impl PartitionCount {
     /// A ring of `count` partitions.

@@ -10,6 +10,7 @@ use rand::seq::IndexedRandom;
 use super::invariants::Violation;
 use super::world::{Alarm, CallId, World};
 use crate::id::{NodeId, PartitionId};
+use crate::ring::Span;
 use crate::state_machine::{Answer, Operation, Origin, Query, Reply, Transacted, Watch};
 use crate::time::Timestamp;
 use crate::wire::{Consistency, Refusal, Request, Response};
@@ -46,7 +47,7 @@ pub(super) enum Done {
 #[derive(Debug)]
 struct Call {
     ask: Ask,
-    partition: PartitionId,
+    span: Span,
     anchor: Option<NodeId>,
     /// The node to try first, whichever node leads.
     first: Option<NodeId>,
@@ -82,7 +83,34 @@ impl Calls {
         ask: Ask,
         anchor: Option<NodeId>,
     ) -> u64 {
-        self.begin_at(world, partition, ask, anchor, None)
+        self.begin_in(world, world.span_with(partition), ask, anchor)
+    }
+
+    /// The same for a partition at a given depth.
+    pub(super) fn begin_in(
+        &mut self,
+        world: &mut World,
+        span: Span,
+        mut ask: Ask,
+        anchor: Option<NodeId>,
+    ) -> u64 {
+        if let Ask::Write(_, origin) = &mut ask {
+            origin.sequence += span.first_sequence();
+            origin.settled_below += span.first_sequence();
+        }
+        self.begin_at(world, span, ask, anchor, None)
+    }
+
+    /// The same for a client of level 1.
+    pub(super) fn begin_older(
+        &mut self,
+        world: &mut World,
+        span: Span,
+        ask: Ask,
+        anchor: Option<NodeId>,
+    ) -> u64 {
+        world.older_calls.insert(self.next);
+        self.begin_at(world, span, ask, anchor, None)
     }
 
     /// The same for a client that tries the node beside it first.
@@ -93,13 +121,13 @@ impl Calls {
         ask: Ask,
         node: Option<NodeId>,
     ) -> u64 {
-        self.begin_at(world, partition, ask, node, node)
+        self.begin_at(world, world.span_with(partition), ask, node, node)
     }
 
     fn begin_at(
         &mut self,
         world: &mut World,
-        partition: PartitionId,
+        span: Span,
         ask: Ask,
         anchor: Option<NodeId>,
         first: Option<NodeId>,
@@ -110,7 +138,7 @@ impl Calls {
         let turn = if matches!(ask, Ask::Write(..)) { turn_of(call) } else { 0 };
         let open = Call {
             ask,
-            partition,
+            span,
             anchor,
             first,
             deadline: world.now + DEADLINE + extra,
@@ -132,7 +160,7 @@ impl Calls {
         let id = CallId { call, attempt: open.attempt };
         let reached: Vec<NodeId> =
             world.up().into_iter().filter(|node| world.reaches(open.anchor, *node)).collect();
-        let leader = self.leaders.get(&open.partition).copied();
+        let leader = self.leaders.get(&open.span.id()).copied();
         // Sometimes ignore the known leader, so that nodes have requests to forward.
         let known = leader.filter(|leader| reached.contains(leader) && world.rng.random_bool(0.9));
         let first = open.first.take().filter(|first| reached.contains(first));
@@ -140,8 +168,8 @@ impl Calls {
             return rest(world, call);
         };
         open.asked = Some(node);
-        let swarm = world.swarm_of(node);
-        let partition = open.partition;
+        let swarm = world.swarm_of(node).at_depth(open.span.depth());
+        let partition = if world.older_calls.contains(&call) { open.span.number() } else { open.span.id() };
         let mut timeout = ATTEMPT_TIMEOUT;
         let request = match open.ask.clone() {
             Ask::Write(operation, origin) => {
@@ -196,9 +224,9 @@ impl Calls {
 
     fn forget_leader(&mut self, call: u64) {
         if let Some(open) = self.open.get(&call)
-            && self.leaders.get(&open.partition) == open.asked.as_ref()
+            && self.leaders.get(&open.span.id()) == open.asked.as_ref()
         {
-            self.leaders.remove(&open.partition);
+            self.leaders.remove(&open.span.id());
         }
     }
 
@@ -241,7 +269,7 @@ impl Calls {
         if let Some(node) = open.asked
             && world.core(node).is_some()
         {
-            self.leaders.entry(open.partition).or_insert(node);
+            self.leaders.entry(open.span.id()).or_insert(node);
         }
         self.open.remove(&id.call);
         Some(done)
@@ -252,7 +280,7 @@ impl Calls {
         match refusal {
             Refusal::NotLeader { leader: Some(leader) } if open.hops < 4 => {
                 open.hops += 1;
-                self.leaders.insert(open.partition, leader);
+                self.leaders.insert(open.span.id(), leader);
                 self.attempt(world, call);
             }
             Refusal::MemoryFull => {
@@ -263,6 +291,13 @@ impl Calls {
                 return self.end(call);
             }
             Refusal::StorageFull | Refusal::BadRequest(_) => return self.end(call),
+            // No attempt was applied. A client of level 1 is not told that, and asks again.
+            Refusal::Split if !world.older_calls.contains(&call) => {
+                open.maybe = false;
+                world.refused_as_split(open.span);
+                return self.end(call);
+            }
+            Refusal::OtherSwarm if open.span.depth() < world.growth().depth() => return self.end(call),
             Refusal::OthersTurn if !open.maybe => return self.end(call),
             refusal => {
                 if matches!(refusal, Refusal::NoQuorum | Refusal::NotLeader { .. }) {

@@ -16,10 +16,13 @@ use super::checker::{Op, Pending, Recorder, Ret};
 use super::world::{Alarm, MAX_GAIN_PPM, World};
 use crate::client::Error;
 use crate::id::{NodeId, PartitionId, SessionId, Version};
+use crate::ring::RingPosition;
 use crate::state_machine::{Answer, Operation, Origin, Query, Reply};
 
 /// Number of clients that read and write.
 const CLIENTS: usize = 8;
+/// So many of them run a program of level 1.
+const OLDER: usize = 3;
 /// Number of clients that only read, each time beside another node. If a leader was cut off lately, that is most
 /// often the one: it must not answer with old data.
 const READERS: usize = 4;
@@ -125,7 +128,9 @@ impl Clients {
             let somewhere = world.up().choose(&mut world.rng).copied();
             client.anchor = drawn.map(|(leader, _)| leader).or(somewhere);
         }
-        let partition = world.partition_of(key.as_bytes());
+        let is_older = index < OLDER;
+        let in_view = world.division().holding(RingPosition::of_key(key.as_bytes()));
+        let partition = if is_older { in_view.number() } else { world.partition_of(key.as_bytes()) };
         let ask = match operation {
             Some(operation) => {
                 let next = client.sequences.entry(partition).or_default();
@@ -145,6 +150,8 @@ impl Clients {
         });
         let call = if index >= CLIENTS {
             calls.begin_beside(world, partition, ask, client.anchor)
+        } else if is_older {
+            calls.begin_older(world, in_view, ask, client.anchor)
         } else {
             calls.begin(world, partition, ask, client.anchor)
         };

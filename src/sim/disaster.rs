@@ -17,16 +17,18 @@ use super::invariants::Violation;
 use super::run::{CONVERGED, Failure, Simulation};
 use super::world::{CallId, World};
 use crate::id::{NodeId, PartitionId, SessionId};
-use crate::node::core::NodeEvent;
-use crate::replication::{GroupStatus, Role};
+use crate::node::core::{Core, NodeEvent};
+use crate::replication::Role;
 use crate::state_machine::{Answer, Claim, Entry, LockMode, Operation, Origin, Query, Reply, StateMachine};
-use crate::wire::Recover;
+use crate::wire::{PartitionStatus, Recover};
 
 /// Longer than a dead member keeps its position on the ring, and than a replica refuses recovery after it heard a
 /// leader.
 const UNATTENDED: Duration = Duration::from_secs(20);
 /// Longer than any call.
 const ANSWERED: Duration = Duration::from_secs(8);
+/// By then, all know that a child is recovered, and its parent can follow.
+const ANNOUNCED: Duration = Duration::from_secs(1);
 /// The most keys of each partition that are read.
 const KEYS: usize = 4;
 
@@ -79,9 +81,12 @@ impl Simulation {
             damage(&mut self.world, &mut partitions);
             self.run_for(UNATTENDED)?;
             self.check_silence(&partitions)?;
-            for (partition, known) in &partitions {
+            for (partition, known) in partitions.iter().rev() {
                 if !known.has_majority() {
                     recover(&mut self.world, *partition);
+                    if self.world.growth().depth() > 0 {
+                        self.run_for(ANNOUNCED)?;
+                    }
                 }
             }
             self.settle(CONVERGED)?;
@@ -135,7 +140,9 @@ impl Simulation {
     /// Before the recovery, a partition answers with acknowledged data, or not at all.
     fn check_silence(&mut self, partitions: &Partitions) -> Result<(), Failure> {
         for (partition, known) in partitions {
-            let said = |event: &NodeEvent| matches!(event, NodeEvent::Damaged { partitions } if partitions.contains(partition));
+            // A node may not know the depth yet when it starts.
+            let has_grown = self.world.growth().depth() > 0;
+            let said = |event: &NodeEvent| matches!(event, NodeEvent::Damaged { partitions } if has_grown || partitions.contains(partition));
             let silent = known.damaged.iter().find(|node| !self.world.events[node].iter().any(said));
             if let Some(node) = silent {
                 let what = format!("{node:?} does not report the damage of {partition:?}");
@@ -272,11 +279,15 @@ fn damage(world: &mut World, partitions: &mut Partitions) {
 
 /// Recovers a partition from its best remaining copy, or empty, as `roundtable recover --force --abandon-lost` does.
 fn recover(world: &mut World, partition: PartitionId) {
-    let mut copies: Vec<(NodeId, GroupStatus)> = Vec::new();
+    let span = world.span_with(partition);
+    let mut copies: Vec<(NodeId, PartitionStatus)> = Vec::new();
     for (node, machine) in &mut world.machines {
-        let swarm = machine.core.as_mut().and_then(|core| core.serving());
-        let group = swarm.and_then(|swarm| swarm.driver().group(partition));
-        copies.extend(group.filter(|group| group.last.1 > 0).map(|group| (*node, group)));
+        let Some(swarm) = machine.core.as_mut().and_then(Core::serving) else { continue };
+        // After a restart, a node may believe that the swarm still grows.
+        let number = swarm.number_of(partition);
+        let held =
+            swarm.status().into_iter().find(|replica| replica.partition == number && replica.last.1 > 0);
+        copies.extend(held.map(|replica| (*node, replica)));
     }
     let best = copies.iter().max_by_key(|(_, group)| (group.last.1, group.last.0, !group.damaged));
     let Some(node) = best.map(|(node, _)| *node).or_else(|| world.up().choose(&mut world.rng).copied())
@@ -284,7 +295,8 @@ fn recover(world: &mut World, partition: PartitionId) {
         return;
     };
     world.count(if copies.is_empty() { "partitions recovered empty" } else { "partitions recovered" });
-    let request = Recover { swarm: world.swarm_of(node), partition, empty: copies.is_empty() };
+    let (swarm, partition) = (world.swarm_of(node).at_depth(span.depth()), span.number());
+    let request = Recover { swarm, partition, empty: copies.is_empty() };
     // The answer is not needed: the result is checked later.
     world.ask(node, CallId { call: u64::MAX, attempt: 0 }, request.into());
 }

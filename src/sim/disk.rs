@@ -17,7 +17,7 @@ use crate::id::{NodeId, PartitionId, SwarmId};
 use crate::level::Level;
 use crate::node::core::{Output, Remembered, Resume};
 use crate::replication::{HardState, LargeSnapshot, Stored, StoredSnapshot, Write};
-use crate::ring::{Hosts, PartitionCount};
+use crate::ring::{Growth, Hosts, PartitionCount};
 use crate::time::Timestamp;
 
 /// Incarnations reserved for each start of a node, as in `node::data`.
@@ -50,6 +50,7 @@ pub(super) struct Disk {
     swarm: Option<SwarmFile>,
     pub(super) level: Level,
     hosts: Hosts,
+    growth: Growth,
     stored: Stored,
     /// Batches that are not written yet.
     under_way: VecDeque<(u64, Vec<Write>)>,
@@ -85,7 +86,7 @@ impl Disk {
     pub(super) fn begin(&mut self, id: SwarmId, partitions: PartitionCount) {
         let members = Vec::new();
         self.swarm = Some(SwarmFile { id, partitions, members_before: members.clone(), members });
-        self.stored = Stored::default();
+        (self.stored, self.growth) = Default::default();
     }
 
     /// Drops all data of the swarm.
@@ -204,6 +205,7 @@ impl Disk {
         Some(Resume {
             swarm: swarm.id,
             partitions: swarm.partitions,
+            growth: self.growth,
             level: self.level,
             incarnation: (self.starts + 1) * INCARNATIONS_PER_START,
             members: swarm.members.clone(),
@@ -241,6 +243,8 @@ impl World {
                 disk.hosts = hosts;
                 disk.remember(members);
             }
+            // A crash may come before it is written, and nothing must depend on it.
+            Output::Grown(growth) if self.rng.random_bool(0.7) => disk.growth = growth,
             Output::Persist { batch, writes } => {
                 machine.pace.note_given(batch);
                 let done = disk.persist(batch, writes, &mut self.rng, now);

@@ -112,12 +112,14 @@ impl Simulation {
 
     /// Sends all these at once, and runs until each has its result.
     pub(super) fn ask_and_wait(&mut self, asks: Vec<(PartitionId, Ask)>) -> Result<Vec<Done>, Failure> {
-        let mut calls = Vec::new();
-        for (partition, ask) in asks {
-            let call = self.calls.begin(&mut self.world, partition, ask, None);
-            self.asked.insert(call, None);
-            calls.push(call);
-        }
+        let begin = |(partition, ask)| self.calls.begin(&mut self.world, partition, ask, None);
+        let calls: Vec<_> = asks.into_iter().map(begin).collect();
+        self.wait_for(&calls)
+    }
+
+    /// Runs until each of these calls, which have just begun, has its result.
+    pub(super) fn wait_for(&mut self, calls: &[u64]) -> Result<Vec<Done>, Failure> {
+        self.asked.extend(calls.iter().map(|call| (*call, None)));
         while calls.iter().any(|call| matches!(self.asked.get(call), Some(None))) {
             self.run_for(Duration::from_millis(2))?;
         }

@@ -30,6 +30,7 @@ pub(super) mod clock;
 mod contenders;
 mod disaster;
 pub(super) mod disk;
+mod growth;
 mod idle;
 pub(super) mod invariants;
 mod links;
@@ -47,4 +48,4 @@ pub(super) mod world;
 
 #[cfg(feature = "mutations")]
 pub use run::seeds_for;
-pub use run::{Failure, Options, Report, simulate};
+pub use run::{Failure, Options, Report, growing_seed, simulate};

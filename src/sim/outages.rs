@@ -70,7 +70,11 @@ impl Simulation {
     fn health(&mut self) -> Option<Health> {
         let node = self.any_node();
         let (view, statuses) = self.world.reports(node)?;
-        Some(Health::judge(&view, &statuses, &Layout::from(self.world.core(node)?.describe().ok()?)))
+        Some(Health::judge(
+            &view,
+            &statuses,
+            &Layout::from(self.world.core(node)?.describe(self.world.now).ok()?),
+        ))
     }
 
     fn check_promise(&mut self, machines: usize) -> Result<(), Failure> {

@@ -12,6 +12,7 @@ use super::checker::locks::{fairness, violations};
 use super::checker::{Verdict, set, transactions};
 use super::clients::{Clients, ELEMENT};
 use super::contenders::{Contenders, LOCKS};
+use super::growth::{DEPTH, GROWS};
 use super::idle;
 use super::invariants::available::{self, Available};
 use super::invariants::{
@@ -131,10 +132,26 @@ pub fn simulate(seed: u64, options: &Options) -> Report {
     })
 }
 
+/// The seed with this number among those whose swarm grows.
+pub fn growing_seed(number: u64) -> u64 {
+    (number / GROWS * 2 + 1) * GROWS + number % GROWS
+}
+
 /// The first seeds whose runs can find a planted fault.
 #[cfg(feature = "mutations")]
 pub fn seeds_for(mutation: crate::mutation::Mutation, count: u64) -> impl Iterator<Item = u64> {
-    let bits = if mutation == crate::mutation::Mutation::IdleCloseIsBreak { LARGE_SWARM } else { 0 };
+    use crate::mutation::Mutation;
+    let bits = match mutation {
+        Mutation::IdleCloseIsBreak => LARGE_SWARM,
+        Mutation::WriteBehindSplit
+        | Mutation::RetryNotRecalled
+        | Mutation::SessionsNotInherited
+        | Mutation::ChildCountsAnew
+        | Mutation::LocksStayBehind
+        | Mutation::SplitIgnoresTransactions
+        | Mutation::RestartDropsChildren => GROWS,
+        _ => 0,
+    };
     (0..).filter(move |seed| seed & bits == bits).zip(0..count).map(|(seed, _)| seed)
 }
 
@@ -251,6 +268,8 @@ impl Simulation {
 
     /// Creates the swarm: its first nodes start together.
     fn create(&mut self) -> Result<(), Failure> {
+        let grows = self.seed & GROWS != 0;
+        self.world.setting.partitions >>= if grows { DEPTH } else { 0 };
         let durable =
             [Durability::None, Durability::All, Durability::Some][self.world.rng.random_range(0..3)];
         let durable = if self.upgrades() { Durability::All } else { durable };
@@ -281,6 +300,10 @@ impl Simulation {
         self.storm = Some(Storm::new(&mut self.world, durable, (count + 2).max(8)));
         if self.upgrades() {
             self.world.alarm(Duration::from_secs(2), Alarm::Upgrade);
+        }
+        if grows {
+            let first = self.world.ms(500, 8_000);
+            self.world.alarm(first, Alarm::Grow);
         }
         Ok(())
     }
@@ -323,14 +346,15 @@ impl Simulation {
             self.world.replace(node, Level::LATEST);
         }
         let healed = storm.end(&mut self.world);
+        let known = self.world.known_ids();
         self.prober = Some(Prober {
-            available: Available::new(self.world.setting.partitions, healed),
+            available: Available::new(&known, healed),
             by_call: BTreeMap::new(),
             sequences: BTreeMap::new(),
             found: Vec::new(),
             scanned: 0,
         });
-        for partition in (0..self.world.setting.partitions).map(PartitionId) {
+        for partition in known {
             self.probe(partition, true);
         }
         let limit = healed + available::LIMIT;
@@ -346,6 +370,7 @@ impl Simulation {
             }
             self.recovery = prober.available.took();
         }
+        self.end_growth()?;
         self.settle(CONVERGED)?;
         self.convergence = Some(self.world.now.since(healed));
         if self.upgrades()
@@ -406,12 +431,12 @@ impl Simulation {
 
     /// Reads the elements of the set, by linearizable scans.
     fn read_set(&mut self) -> Result<(), Failure> {
-        for partition in (0..self.world.setting.partitions).map(PartitionId) {
+        for partition in self.world.ids() {
             self.scan(partition, Vec::new());
         }
         self.run_for(Duration::from_secs(8))?;
         let scanned = self.prober.as_ref().map_or(0, |prober| prober.scanned);
-        if scanned != self.world.setting.partitions as usize {
+        if scanned != self.world.ids().len() {
             let what = format!("only {scanned} partitions could be scanned");
             return Err(Violation::new("available after the heal", what).into());
         }
@@ -523,6 +548,11 @@ impl Simulation {
                     world.upgrade();
                 }
             }
+            StepOutcome::Alarm(Alarm::Grow) => {
+                if self.storm.as_ref().is_some_and(|storm| !storm.is_over) {
+                    world.grow();
+                }
+            }
             StepOutcome::Alarm(Alarm::Fault) => {
                 if let Some(storm) = &mut self.storm {
                     storm.strike(world);
@@ -580,6 +610,8 @@ impl Simulation {
                 let now = self.world.now;
                 prober.available.serves(partition, now);
             }
+            // Its key has moved since it was written.
+            Done::Answer(Answer::Entry(None)) if !self.world.split.is_empty() => self.probe(partition, true),
             Done::Answer(Answer::Page { entries, more }) => {
                 let last = entries.last().map(|(key, _)| key.to_vec()).unwrap_or_default();
                 prober.found.extend(entries.into_iter().map(|(key, _)| key.to_vec()));

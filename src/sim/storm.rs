@@ -12,6 +12,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::clients::REGISTERS;
 use super::disk::{Disk, GOOD_LATENCY_US, Remains};
+use super::growth::DEPTH;
 use super::machine::Machine;
 use super::network::LinkConditions;
 use super::world::{Alarm, World};
@@ -522,9 +523,9 @@ fn leave(world: &mut World, node: NodeId) {
 fn take_snapshots(world: &mut World, node: NodeId) {
     if world.machines[&node].is_durable() && !world.machines[&node].is_paused {
         world.count("snapshots taken");
-        let partitions = world.setting.partitions;
+        let partitions = world.ids();
         world.with(node, |core, _| {
-            for partition in (0..partitions).map(PartitionId) {
+            for partition in partitions {
                 core.persist_snapshot(partition);
             }
         });
@@ -543,8 +544,13 @@ fn leader_of(world: &mut World, partition: PartitionId) -> Option<NodeId> {
 /// Whether every group continues without the node: its leader with the highest term says so, and the others have had
 /// time to learn and to persist who votes.
 fn can_be_spared(world: &mut World, node: NodeId) -> bool {
-    let (partitions, now) = (world.setting.partitions, world.now);
-    (0..partitions).map(PartitionId).all(|partition| {
+    let now = world.now;
+    // A child that no node has founded yet is a part of its parent.
+    let exists = |partition: &PartitionId| {
+        partition.0 < world.setting.partitions || world.judge.changed(*partition).is_some()
+    };
+    let partitions: Vec<_> = world.division_at(DEPTH).count().iter().filter(exists).collect();
+    partitions.into_iter().all(|partition| {
         let has_lost = |machine: &Machine| {
             machine.is_gone || machine.disk.as_ref().is_some_and(|disk| disk.is_damaged(partition))
         };
@@ -566,6 +572,8 @@ fn can_be_spared(world: &mut World, node: NodeId) -> bool {
         };
         let left = leader.voters.iter().filter(|voter| !gone.contains(voter)).count();
         let is_in = leader.voters.contains(&node);
-        (settled || !is_in) && !leader.changing && left > leader.voters.len() / 2
+        // A learner may be promoted before its loss is noticed, beside a voter that is lost already.
+        let is_second = leader.learners.contains(&node) && left < leader.voters.len();
+        (settled || !is_in) && !is_second && !leader.changing && left > leader.voters.len() / 2
     })
 }

@@ -19,6 +19,7 @@ use super::world::{Alarm, World};
 use crate::client::{Coordinator, Next, Parts};
 use crate::id::{NodeId, PartitionId, SessionId, Version};
 use crate::mutation::{Mutation, planted};
+use crate::ring::Span;
 use crate::state_machine::logged::{Change, Condition};
 use crate::state_machine::{
     Abort, Answer, HomeClock, Operation, Origin, PartitionTime, Query, Reply, Transacted, TransactionId,
@@ -110,7 +111,7 @@ pub(super) struct Transactors {
 #[derive(Debug)]
 struct Asked {
     index: usize,
-    partition: PartitionId,
+    partition: Span,
     what: What,
 }
 
@@ -217,7 +218,7 @@ impl Transactors {
         transactor.step = Step::Read;
         if let Some(key) = keys.first().filter(|_| self.names.is_multiple_of(3)) {
             let (key, turn) = (key.clone().into_bytes(), turn_of(self.names / 3));
-            let partition = world.partition_of(&key);
+            let partition = world.span_of(&key);
             let watch = Watch::Turn { key, turn, is_over: self.names.is_multiple_of(2) };
             let asked = Asked { index, partition, what: What::Turn };
             self.ask(world, calls, partition, Ask::Wait(watch, MAX_WAIT), asked);
@@ -228,16 +229,16 @@ impl Transactors {
     }
 
     fn read(&mut self, world: &mut World, calls: &mut Calls, index: usize, key: String) {
-        let partition = world.partition_of(key.as_bytes());
+        let partition = world.span_of(key.as_bytes());
         let ask = Ask::Read(Query::Get { key: key.clone().into_bytes() });
         let began = Duration::from_micros(world.now.as_micros());
         self.ask(world, calls, partition, ask, Asked { index, partition, what: What::Read(key, began) });
     }
 
-    fn ask(&mut self, world: &mut World, calls: &mut Calls, partition: PartitionId, ask: Ask, asked: Asked) {
+    fn ask(&mut self, world: &mut World, calls: &mut Calls, partition: Span, ask: Ask, asked: Asked) {
         let transactor = &mut self.all[asked.index];
         transactor.waiting += 1;
-        let call = calls.begin(world, partition, ask, transactor.anchor);
+        let call = calls.begin_in(world, partition, ask, transactor.anchor);
         self.by_call.insert(call, asked);
     }
 
@@ -246,11 +247,11 @@ impl Transactors {
         world: &mut World,
         calls: &mut Calls,
         index: usize,
-        requests: impl IntoIterator<Item = (PartitionId, Operation)>,
+        requests: impl IntoIterator<Item = (Span, Operation)>,
     ) {
         for (partition, operation) in requests {
             let transactor = &mut self.all[index];
-            let next = transactor.sequences.entry(partition).or_default();
+            let next = transactor.sequences.entry(partition.id()).or_default();
             let origin = Origin { session: transactor.session, sequence: *next, settled_below: *next };
             *next += 1;
             let ask = Ask::Write(operation, origin);
@@ -347,11 +348,11 @@ impl Transactors {
         self.all[index].pauses = pauses;
         let id = TransactionId {
             expiry: PartitionTime(clock.time.0 + if pauses { FAR_EXPIRY_MS } else { EXPIRY_MS }),
-            home,
+            home: home.id(),
             generation: clock.generation,
             random: world.rng.random(),
         };
-        let coordinator = Coordinator::new(id, parts);
+        let coordinator = Coordinator::new(id, home, parts);
         let requests: Vec<_> = coordinator.prepares().collect();
         self.all[index].step = Step::Prepare(coordinator);
         self.send(world, calls, index, requests);
@@ -431,7 +432,7 @@ impl Transactors {
         let transactor = &mut self.all[index];
         let mut parts = Parts::new();
         for (key, entry) in &transactor.read {
-            let part = parts.entry(world.partition_of(key.as_bytes())).or_default();
+            let part = parts.entry(world.span_of(key.as_bytes())).or_default();
             let bytes = key.as_bytes().to_vec();
             let unchanged = entry.map_or(Condition::Absent, |(_, version)| Condition::Version(version));
             part.conditions.push((bytes.clone().into(), unchanged));

@@ -8,7 +8,7 @@ use rand::seq::IndexedRandom;
 
 use super::invariants::Violation;
 use super::world::{Alarm, World};
-use crate::id::{NodeId, PartitionId};
+use crate::id::NodeId;
 use crate::level::Level;
 use crate::node::core::Core;
 use crate::wire::Member;
@@ -66,11 +66,12 @@ impl World {
 
     /// Checks that every node and every replica has the latest level.
     pub(in crate::node) fn check_finished(&mut self) -> Result<(), Violation> {
+        let partitions = self.ids();
         for (node, machine) in &mut self.machines {
             let Some(swarm) = machine.core.as_mut().and_then(Core::serving) else { continue };
             let own = swarm.level();
-            let partitions = (0..self.setting.partitions).map(PartitionId);
-            let states = partitions.filter_map(|partition| Some(swarm.driver().state(partition)?.level()));
+            let states =
+                partitions.iter().filter_map(|partition| Some(swarm.driver().state(*partition)?.level()));
             if states.chain([own]).any(|level| level < Level::LATEST) {
                 return Err(Violation::new("an upgrade finishes", format!("not on {node:?}")));
             }

@@ -21,7 +21,7 @@ use crate::id::{NodeId, PartitionId, SwarmId};
 use crate::level::Level;
 use crate::node::core::{Core, CoreConfig, Creation, NodeEvent, Output};
 use crate::node::pace::DiskPace;
-use crate::ring::{Host, PartitionCount, Ring, RingPosition};
+use crate::ring::{Host, PartitionCount, Ring, Span};
 use crate::time::Timestamp;
 use crate::wire::{Member, Message, NodeStatus, Refusal, Request, Response, StorageStatus, SwarmView};
 
@@ -97,6 +97,8 @@ pub(in crate::node) enum Alarm {
     Renew(usize),
     /// The next step of an upgrade.
     Upgrade,
+    /// The operator lets the swarm grow.
+    Grow,
     /// The next fault.
     Fault,
     /// A lasting fault ends.
@@ -165,6 +167,10 @@ pub(in crate::node) struct World {
     pub(in crate::node) rng: StdRng,
     pub(in crate::node) now: Timestamp,
     pub(in crate::node) setting: Setting,
+    /// The partitions that clients know to be split.
+    pub(in crate::node) split: BTreeSet<Span>,
+    /// The calls of clients of level 1.
+    pub(in crate::node) older_calls: BTreeSet<u64>,
     /// The level of the program on new machines.
     pub(in crate::node) program: Level,
     /// New nodes are told the address of this one; `None`: they discover all others.
@@ -200,6 +206,8 @@ impl World {
             rng: StdRng::seed_from_u64(seed),
             now: Timestamp::from_micros(1_000_000),
             setting,
+            split: BTreeSet::new(),
+            older_calls: BTreeSet::new(),
             program: Level::LATEST,
             joins: None,
             gossip_bytes: 0,
@@ -235,7 +243,7 @@ impl World {
     }
 
     pub(in crate::node) fn partition_of(&self, key: &[u8]) -> PartitionId {
-        self.partition_count().partition_of(RingPosition::of_key(key))
+        self.span_of(key).id()
     }
 
     /// A key with this prefix that belongs to the partition.
@@ -449,7 +457,7 @@ impl World {
         let spreading =
             up.iter().filter(|node| self.core(**node).is_some_and(|core| core.level() >= Level::TWO));
         let hosts = spreading.map(|node| (*node, host(self.machines[node].spot))).collect();
-        Ring::spread(up.iter().map(|node| (*node, 1)), &hosts, self.partition_count(), 3)
+        Ring::spread(up.iter().map(|node| (*node, 1)), &hosts, self.division().count(), 3)
     }
 
     /// What a client beside this node learns of the swarm: the node's view, and the statuses of all nodes that answer.
@@ -465,11 +473,11 @@ impl World {
 
     /// Describes every replica of every group, one per line.
     pub(in crate::node) fn groups(&mut self) -> String {
-        let mut lines = Vec::new();
+        let (mut lines, partitions) = (Vec::new(), self.ids());
         for (node, machine) in &mut self.machines {
             let leaving = if machine.is_leaving { ", leaving" } else { "" };
             let Some(swarm) = machine.core.as_mut().and_then(Core::serving) else { continue };
-            for partition in (0..self.setting.partitions).map(PartitionId) {
+            for partition in partitions.iter().copied() {
                 let Some(group) = swarm.driver().group(partition) else { continue };
                 lines.push(format!(
                     "{partition:?} {node:?}{leaving}: {:?} {:?} in term {}, follows {:?}, applied {} of {:?}, voters {:?}, \
@@ -663,7 +671,9 @@ impl World {
         let tag = self.next_tag;
         self.next_tag += 1;
         self.asked.insert((node, tag), asker);
-        self.with(node, |core, now| core.request(tag, Box::new(request), now));
+        let is_older = matches!(asker, Asker::Client(id) if self.older_calls.contains(&id.call));
+        let ask = if is_older { Core::request_of_older } else { Core::request };
+        self.with(node, |core, now| ask(core, tag, Box::new(request), now));
     }
 
     /// A forwarded request will get no response.
@@ -732,6 +742,7 @@ impl World {
                 Output::Send { to, message } => self.send_message(node, to, message),
                 Output::Respond { tag, response } => self.respond(node, tag, response),
                 Output::Forward { tag, to, request } => self.forward(node, tag, to, *request),
+                Output::Renew { .. } => unreachable!("no simulated client of level 1 has a lock"),
                 Output::Event(event) => {
                     machine.is_leaving &= !matches!(event, NodeEvent::NotLeft { .. });
                     self.events.entry(node).or_default().push(event);
@@ -760,6 +771,7 @@ impl World {
                 Output::Begin { .. }
                 | Output::Abandon { .. }
                 | Output::Remember { .. }
+                | Output::Grown(_)
                 | Output::Save(_)
                 | Output::Discard(_)
                 | Output::Persist { .. } => self.keep(node, output),

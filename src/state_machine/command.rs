@@ -9,7 +9,7 @@ use super::lock::{
     Claim, LockMode, MAX_HOLDERS, MAX_LEASE_MS, MAX_RENEWED, MIN_LEASE_MS, check_lease, check_note,
 };
 use super::transaction::{Decision, MAX_PARTICIPANTS, MAX_TRANSACTION_KEYS, Part, Transacted, TransactionId};
-use super::{Database, Edited, Edits, Key, MAX_VERSION_FLOOR};
+use super::{Cut, Database, Edited, Edits, Key, MAX_VERSION_FLOOR};
 use crate::codec::at_most as at_most_elements;
 use crate::dataset::{MAX_BLOCK_BYTES, MAX_BLOCKS, Manifest};
 use crate::id::{DatasetId, FencingToken, PartitionId, SessionId, SwarmId, Version};
@@ -350,6 +350,25 @@ pub enum Operation {
         /// What to do.
         edits: Edits,
     },
+    /// Move the upper half of the partition aside, for a new one. No effect while a transaction holds a key, or an
+    /// earlier half is kept. Proposed by the leader. Answered by [`Reply::Advanced`].
+    Split {
+        /// Where.
+        cut: Cut,
+        /// The leader's term.
+        term: u64,
+    },
+    /// Drop that half: the new partition has it. Proposed by the leader. Answered by [`Reply::Advanced`].
+    ForgetHalf {
+        /// No effect at another depth.
+        depth: u8,
+    },
+    /// Change nothing. Proposed by the leader in place of a write that was meant for the partition before a split.
+    /// Answered like that write if it was applied, otherwise by [`Reply::Split`].
+    Recall {
+        /// The transaction, if the write was its [`Commit`](Self::Commit).
+        transaction: Option<TransactionId>,
+    },
 }
 
 impl Operation {
@@ -434,6 +453,9 @@ impl Operation {
             | Self::Edit { .. }
             | Self::Refuse { .. }
             | Self::SetDate { .. }
+            | Self::Split { .. }
+            | Self::ForgetHalf { .. }
+            | Self::Recall { .. }
             | Self::RaiseLevel { .. } => (0, Ok(())),
         }
     }
@@ -646,4 +668,6 @@ pub enum Reply {
     Locked,
     /// What has come of [`Operation::Edit`].
     Edited(Edited),
+    /// Nothing changed, and no copy of the write will change anything: the partition has been split.
+    Split,
 }

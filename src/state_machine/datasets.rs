@@ -8,6 +8,7 @@ use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
+use super::Cut;
 use super::command::Reply;
 use super::query::{Answer, KeyBytes};
 use crate::dataset::{BlockInfo, DatasetSummary, Manifest};
@@ -76,6 +77,16 @@ impl Datasets {
     pub(super) fn restore(&mut self, name: Vec<u8>, version: Version, manifest: Manifest) {
         self.bytes += cost(&name, &manifest);
         self.sealed.insert(name, (version, manifest));
+    }
+
+    /// Returns those of the upper half.
+    pub(super) fn split_off(&mut self, cut: Cut) -> Self {
+        let mut upper = Self::default();
+        for (name, (version, manifest)) in self.sealed.extract_if(.., |name, _| cut.moves(name)) {
+            upper.restore(name, version, manifest);
+        }
+        self.bytes -= upper.bytes;
+        upper
     }
 
     pub(super) fn get(&self, name: &[u8], with_blocks: bool) -> Option<SealedDataset> {

@@ -127,7 +127,11 @@ impl Operation {
             | Self::Settle { .. }
             | Self::Refuse { .. } => first(Member, Target::Records),
             Self::Advance => first(Leader, Target::Records),
-            Self::RaiseLevel { .. } | Self::SetDate { .. } => second(Leader, Target::Records),
+            Self::RaiseLevel { .. }
+            | Self::SetDate { .. }
+            | Self::Split { .. }
+            | Self::ForgetHalf { .. }
+            | Self::Recall { .. } => second(Leader, Target::Records),
         }
     }
 

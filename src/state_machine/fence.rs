@@ -23,9 +23,9 @@
 
 use std::collections::BTreeMap;
 
-use super::Key;
 use super::command::Reply;
 use super::memory::KEY_BYTES;
+use super::{Cut, Key};
 use crate::id::FencingToken;
 
 /// Most memory for the tokens of deleted keys in one partition, in bytes: about 75,000 short keys.
@@ -107,6 +107,14 @@ impl Fences {
             self.bytes -= if remains { 0 } else { cost(key) };
             remains
         });
+    }
+
+    /// Returns those of the upper half. Both halves keep the floor.
+    pub(super) fn split_off(&mut self, cut: Cut) -> Self {
+        let deleted: BTreeMap<_, _> = self.deleted.extract_if(.., |key, _| cut.moves(&key.name)).collect();
+        let bytes = deleted.keys().map(cost).sum();
+        self.bytes -= bytes;
+        Self { deleted, bytes, floor: self.floor, highest: self.highest }
     }
 
     /// The highest forgotten token; 0: none was forgotten.

@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::Cut;
 use super::command::{LimitError, PartitionTime, Reply, at_most};
 use super::query::{Answer, KeyBytes};
 use crate::id::{FencingToken, SessionId, Version};
@@ -454,6 +455,18 @@ impl Locks {
             locks.push((KeyBytes::from(name.clone()), self.view_of(lock, now)));
         }
         Answer::Locks { locks, more: rest.peek().is_some() }
+    }
+
+    /// Returns the locks of the upper half, with their queues and leases.
+    pub(super) fn split_off(&mut self, cut: Cut) -> Self {
+        let by_name = self.by_name.extract_if(.., |name, _| cut.moves(name)).collect();
+        let mut upper = Self { by_name, last_token: self.last_token, ..Self::default() };
+        for (claim, entry) in self.claims.extract_if(.., |_, entry| cut.moves(&entry.name)) {
+            self.due.remove(&(entry.expiry, claim));
+            upper.insert(claim, entry);
+        }
+        self.bytes -= upper.bytes;
+        upper
     }
 
     // -- snapshots --

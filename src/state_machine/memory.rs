@@ -20,7 +20,8 @@ const ANSWER_BYTES: usize = size_of::<u64>() + size_of::<Reply>();
 impl StateMachine {
     /// The approximate memory of the state, in bytes. More than [`StateMachine::bytes`], which counts only the data.
     pub fn memory(&self) -> usize {
-        self.bytes()
+        self.own_bytes()
+            + self.half().map_or(0, |half| half.state.memory())
             + self.keys.sum(|keys| keys.len() + keys.expiring()) * KEY_BYTES
             + self.keys.sum(Keys::fenced) * size_of::<FencingToken>()
             + self.locks.len() * CLAIM_BYTES

@@ -49,6 +49,9 @@ mod query;
 mod released;
 mod session;
 mod snapshot;
+mod split;
+#[cfg(test)]
+mod split_tests;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]
@@ -85,6 +88,8 @@ pub use session::{
 
 pub use snapshot::{Frozen, Restoring};
 pub(crate) use snapshot::{Verified, Verifying};
+pub use split::Cut;
+pub(crate) use split::Half;
 pub use transaction::{
     Abort, Decision, HomeClock, MAX_PART_BYTES, MAX_PARTICIPANTS, MAX_TRANSACTION_KEYS, Part, Transacted,
     TransactionId, Verdict,
@@ -118,6 +123,9 @@ pub const MAX_VERSION_FLOOR: u64 = 1 << 60;
 pub struct StateMachine {
     /// The highest level of the operations that its leader accepts. Never decreases.
     level: Level,
+    /// How often it was split, and the upper half of the last split: see `split`.
+    depth: u8,
+    half: Option<Box<Half>>,
     time: PartitionTime,
     /// The expiries in `keys` are by the time that it gives.
     calendar: Calendar,
@@ -212,7 +220,10 @@ impl StateMachine {
             return Reply::Locked;
         }
         let reply = self.execute(version, replace(self, command.operation));
-        self.sessions.remember(origin, reply.clone());
+        // A released client repeats such a write under the same number.
+        if !matches!(reply, Reply::Split) {
+            self.sessions.remember(origin, reply.clone());
+        }
         reply
     }
 
@@ -363,6 +374,9 @@ impl StateMachine {
                 self.settle(&confirmed);
                 Reply::Transaction(Transacted::Done)
             }
+            Operation::Split { cut, term } => self.split(cut, term),
+            Operation::ForgetHalf { depth } => self.forget_half(depth),
+            Operation::Recall { transaction } => self.recall(transaction),
         }
     }
 
@@ -370,6 +384,8 @@ impl StateMachine {
         match self.sealed {
             Some(seal) if seal.dissolved => Reply::Dissolved { into: seal.into },
             Some(seal) if seal.epoch > epoch => Reply::Unsealed,
+            // An attempt seals only the partitions that the swarm began with.
+            _ if self.depth > 0 => Reply::NotEmpty,
             // A client that wrote recently may retry; its answers must not be lost with the swarm.
             _ if !self.is_empty() || self.sessions.len() + self.decisions.len() > 0 => Reply::NotEmpty,
             _ => {
@@ -607,7 +623,9 @@ impl StateMachine {
     /// Whether the partition holds nothing that a client may rely on: no key, no lock, no dataset, no fencing token,
     /// and no transaction that another partition may still need.
     pub fn is_empty(&self) -> bool {
-        self.datasets.is_empty() && self.is_empty_but_for_datasets()
+        self.datasets.is_empty()
+            && self.is_empty_but_for_datasets()
+            && self.half().is_none_or(|half| half.state.is_empty())
     }
 
     fn is_empty_but_for_datasets(&self) -> bool {
@@ -620,6 +638,10 @@ impl StateMachine {
 
     /// Bytes of keys and values, and of the records of locks, datasets, fencing tokens of deleted keys, and transactions.
     pub fn bytes(&self) -> usize {
+        self.own_bytes() + self.half().map_or(0, |half| half.state.bytes())
+    }
+
+    fn own_bytes(&self) -> usize {
         self.keys.sum(Keys::bytes)
             + self.staged.bytes()
             + self.locks.bytes()
@@ -631,7 +653,7 @@ impl StateMachine {
 
     /// The state as it is now, to be encoded piece by piece while this one changes.
     pub fn freeze(&self) -> Frozen {
-        Frozen::new(self, self.level)
+        Frozen::whole(self)
     }
 
     /// [`StateMachine::freeze`] for a backup: of the lowest level that holds the state, so that older programs can read it.

@@ -469,7 +469,7 @@ impl Model {
     }
 }
 
-fn operations() -> impl Strategy<Value = Operation> {
+pub(super) fn operations() -> impl Strategy<Value = Operation> {
     let key = || "[ab]{1,2}".prop_map(String::into_bytes);
     let value = || "[0-9]{1,3}|x".prop_map(String::into_bytes);
     let ttl = || option::of(0u64..60);
@@ -509,7 +509,7 @@ fn origins() -> impl Strategy<Value = Option<Origin>> {
 }
 
 /// Operations on locks, and writes with tokens.
-fn lock_operations() -> impl Strategy<Value = Operation> {
+pub(super) fn lock_operations() -> impl Strategy<Value = Operation> {
     let name = || "[ab]".prop_map(String::into_bytes);
     let claim =
         || (0u128..3, 0u64..5).prop_map(|(session, number)| Claim { session: SessionId(session), number });

@@ -72,6 +72,7 @@ impl Rights {
             Request::Wait { watch, .. } => need_of_watch(watch),
             Request::Node(
                 NodeRequest::View(_)
+                | NodeRequest::Routes(_)
                 | NodeRequest::Status(_)
                 | NodeRequest::Metrics(_)
                 | NodeRequest::Names(_)

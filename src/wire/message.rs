@@ -48,6 +48,9 @@ pub enum Consistency {
 }
 
 /// A request to a node.
+///
+/// In a swarm that has grown, a request about a partition names the swarm at that partition's depth, and the partition
+/// by its id: see [`Growth`](crate::ring::Growth).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
     /// Change a partition. Answered by [`Response::Reply`].
@@ -366,6 +369,11 @@ impl Response {
             Self::Answer { answer, .. } if level < Level::TWO => {
                 answer.unreadable().map_or(self, |why| Self::Refused(Refusal::BadRequest(why)))
             }
+            // It looks for the swarm again, and so for its partitions.
+            Self::Refused(Refusal::Split) if level < Level::TWO => Self::Refused(Refusal::OtherSwarm),
+            Self::Renewals(each) if level < Level::TWO => {
+                Self::Renewals(each.iter().map(|one| Self::from(one.clone()).at(level).into()).collect())
+            }
             _ => self,
         }
     }
@@ -449,6 +457,9 @@ pub enum Refusal {
     /// The sender has only these rights.
     #[error("not allowed: the ticket has {0}")]
     Denied(Rights),
+    /// The partition has been split since the depth that the request names. No attempt of a write was applied, or will be.
+    #[error("the partition has been split")]
+    Split,
 }
 
 /// A one-way message between members. It may be lost.

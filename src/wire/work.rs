@@ -82,6 +82,16 @@ pub enum MapInput {
         #[serde(with = "crate::codec::bytes")]
         prefix: Vec<u8>,
     },
+    /// [`Keys`](Self::Keys) in a swarm that has grown.
+    KeysAt {
+        /// The partition's depth.
+        depth: u8,
+        /// Its number at that depth.
+        partition: PartitionId,
+        /// The prefix.
+        #[serde(with = "crate::codec::bytes")]
+        prefix: Vec<u8>,
+    },
 }
 
 /// How a sorted run is divided into ranges.
@@ -288,6 +298,10 @@ pub enum WorkRequest {
 impl WorkRequest {
     pub(super) fn level(&self) -> Level {
         match self {
+            Self::Map { input: MapInput::KeysAt { .. }, .. }
+            | Self::SampleRows { .. }
+            | Self::SortRows { .. }
+            | Self::MergeRows { .. } => Level::TWO,
             Self::Sample { .. }
             | Self::Sort { .. }
             | Self::Part { .. }
@@ -296,7 +310,6 @@ impl WorkRequest {
             | Self::Describe { .. }
             | Self::Map { .. }
             | Self::Reduce { .. } => Level::ONE,
-            Self::SampleRows { .. } | Self::SortRows { .. } | Self::MergeRows { .. } => Level::TWO,
         }
     }
 }

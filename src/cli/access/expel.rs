@@ -79,7 +79,7 @@ impl Expel {
         if statuses.is_empty() {
             return Err(Failure::other("not expelled: no other member answers; start one first"));
         }
-        match (view.partitions as usize).saturating_sub(with_quorum(&statuses)) {
+        match NodeStatus::partitions(view.partitions, &statuses).len() - with_quorum(&statuses) {
             stuck if stuck > 0 && !self.force => Err(Failure::new(
                 Code::NoQuorum,
                 format!(

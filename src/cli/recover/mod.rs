@@ -24,10 +24,10 @@ use super::exit::{Code, Failure};
 use super::render::{Output, note};
 use super::units;
 use super::view::name;
-use crate::client::Error;
+use crate::client::{Error, Map};
 use crate::id::{NodeId, PartitionId};
-use crate::report::names::named_view;
 use crate::report::plural::some_of;
+use crate::ring::Span;
 use crate::wire::SwarmView;
 use survey::{ANSWER_LIMIT, Condition, Findings, Survey};
 
@@ -65,16 +65,19 @@ impl Command for Recover {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
         let client = session.client.with_deadline(ANSWER_LIMIT);
-        let first = named_view(&session.client).await?;
-        if let Some(wrong) = self.partitions.iter().find(|number| **number >= first.partitions) {
-            let message = format!("no partition {wrong}: they are numbered 0 to {}", first.partitions - 1);
+        crate::report::names::learn(&session.client).await;
+        let first = session.client.map().await?;
+        // While the swarm grows, children have the numbers after those of their parents.
+        let numbers = if first.is_growing() { 2 * first.partitions } else { first.partitions };
+        if let Some(wrong) = self.partitions.iter().find(|number| **number >= numbers) {
+            let message = format!("no partition {wrong}: they are numbered 0 to {}", numbers - 1);
             return Err(Failure::new(Code::Usage, message));
         }
-        let selected: BTreeSet<PartitionId> = match self.partitions.as_slice() {
-            [] => (0..first.partitions).map(PartitionId).collect(),
-            some => some.iter().copied().map(PartitionId).collect(),
-        };
+        let selected: BTreeSet<PartitionId> = self.partitions.iter().copied().map(PartitionId).collect();
         let (survey, findings) = watch(&client, &first, &selected).await?;
+        if survey.view.partitions != first.partitions {
+            return Err(Failure::other(survey::HAS_GROWN));
+        }
         output.answer(|| survey.text(&findings), || survey.json(&findings))?;
         if findings.is_empty() {
             return Ok(());
@@ -84,8 +87,19 @@ impl Command for Recover {
             return Err(Failure::new(Code::NoQuorum, self.what_next(&findings)));
         }
         let asked: BTreeSet<PartitionId> = actions.iter().map(|action| action.partition).collect();
-        let refused = carry_out(&session, actions, output).await?;
-        let (_, after) = watch(&client, &first, &selected).await?;
+        let (mut refused, mut done, mut served) = (BTreeMap::new(), 0, BTreeSet::new());
+        for actions in children_first(&first, actions) {
+            if done > 0 {
+                // The survivors must have heard that those serve.
+                watch(&client, &first, &served).await?;
+            }
+            refused.extend(carry_out(&session, &first, &actions, (done, asked.len()), output).await?);
+            done += actions.len();
+            served = actions.iter().map(|action| action.partition).collect();
+        }
+        // A growth may have waited for this. Then the partitions have other numbers now.
+        let (_, after) =
+            watch(&client, &first, &if first.is_growing() { BTreeSet::new() } else { selected }).await?;
         conclude(&asked, &refused, &after, output)
     }
 }
@@ -129,17 +143,20 @@ struct Action {
 }
 
 /// Repeats the survey until every partition serves, or for [`WATCHED`]; partitions that served meanwhile are electing.
+/// If none is `selected`, all are.
 async fn watch(
     client: &Client,
     first: &SwarmView,
     selected: &BTreeSet<PartitionId>,
 ) -> Result<(Survey, Findings), Failure> {
     let begun = Instant::now();
-    let mut throughout = selected.clone();
+    let mut throughout: Option<BTreeSet<PartitionId>> = None;
     let mut waiting = false;
     loop {
         let survey = Survey::take(client, first).await?;
-        let mut findings = survey.findings(selected);
+        let mut findings =
+            survey.findings(&if selected.is_empty() { survey.partitions() } else { selected.clone() });
+        let throughout = throughout.get_or_insert_with(|| findings.keys().copied().collect());
         throughout.retain(|partition| findings.contains_key(partition));
         if findings.is_empty() {
             return Ok((survey, findings));
@@ -163,21 +180,32 @@ async fn watch(
     }
 }
 
+/// The actions in rounds. A survivor that has missed a split gives up the keys of the child when it is recovered.
+fn children_first(view: &Map, actions: Vec<Action>) -> impl Iterator<Item = Vec<Action>> + use<> {
+    let mut by_birth: BTreeMap<u8, Vec<Action>> = BTreeMap::new();
+    for action in actions {
+        let span = view.division().numbered(action.partition);
+        let born = span.and_then(|span| view.division().newborn(span.id()));
+        by_birth.entry(born.map_or(u8::MAX, Span::depth)).or_default().push(action);
+    }
+    by_birth.into_values().rev()
+}
+
 /// Asks the nodes to recover their partitions; returns the refusals.
 async fn carry_out(
     session: &Session,
-    actions: Vec<Action>,
+    view: &Map,
+    actions: &[Action],
+    (mut done, of): (usize, usize),
     output: Output,
 ) -> Result<BTreeMap<PartitionId, Error>, Failure> {
-    let of = actions.len();
     let mut refused = BTreeMap::new();
-    let mut answers = futures::stream::iter(actions)
-        .map(|action| {
-            let client = session.client.clone();
-            async move { (action, client.recover(action.node, action.partition, action.empty).await) }
-        })
-        .buffer_unordered(RECOVERED_AT_ONCE);
-    let mut done = 0;
+    let client = &session.client;
+    let ask = |action: Action| async move {
+        (action, client.recover_by(view, action.node, action.partition, action.empty).await)
+    };
+    let mut answers =
+        futures::stream::iter(actions.iter().copied()).map(ask).buffer_unordered(RECOVERED_AT_ONCE);
     while let Some((action, result)) = answers.next().await {
         done += 1;
         let Action { partition, node, empty } = action;

@@ -18,6 +18,9 @@ pub(super) const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 /// Members asked concurrently.
 const ASKED_AT_ONCE: usize = 64;
 
+/// Why the answers of a survey don't fit together.
+pub(super) const HAS_GROWN: &str = "the swarm has grown meanwhile; run `roundtable recover` again";
+
 /// Partitions that do not serve, and why.
 pub(super) type Findings = BTreeMap<PartitionId, Condition>;
 
@@ -89,8 +92,13 @@ impl Survey {
                 .buffer_unordered(ASKED_AT_ONCE);
             while let Some((status, their_view)) = answers.next().await {
                 let Ok(status) = status else { continue };
-                if !matches!(status.state, SwarmState::Created { swarm, .. } if swarm == view.swarm) {
-                    continue;
+                match status.state {
+                    SwarmState::Created { swarm, partitions }
+                        if swarm == view.swarm && partitions == view.partitions => {}
+                    SwarmState::Created { swarm, .. } if swarm == view.swarm => {
+                        return Err(Failure::other(HAS_GROWN));
+                    }
+                    _ => continue,
                 }
                 statuses.insert(status.node, status);
                 if let Ok(their_view) = their_view
@@ -101,6 +109,11 @@ impl Survey {
             }
         }
         Ok(Self { view, members: members.into_values().collect(), statuses })
+    }
+
+    /// All partitions. While the swarm grows, also the children that a member knows.
+    pub(super) fn partitions(&self) -> BTreeSet<PartitionId> {
+        NodeStatus::partitions(self.view.partitions, self.statuses.values())
     }
 
     /// Which of these partitions do not serve, and why.

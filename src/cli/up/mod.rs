@@ -120,7 +120,7 @@ pub(super) struct Up {
     /// Begin with nothing: sets the data of earlier nodes aside, and deletes none of it
     #[arg(long)]
     new: bool,
-    /// Number of partitions if this node creates the swarm: fixed from then on; 32 suit up to ten nodes
+    /// Number of partitions if this node creates the swarm; 32 suit up to 16 nodes, and `grow` doubles them
     #[arg(long, value_name = "N", env = "ROUNDTABLE_PARTITIONS", hide_env_values = true)]
     partitions: Option<NonZeroU32>,
     /// Rebuild a crashed node's replicas on other nodes after this time; by default 30s

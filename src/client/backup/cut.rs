@@ -103,7 +103,7 @@ impl Cutter {
 pub(crate) struct Completion(BTreeMap<PartitionId, Vec<Decision>>);
 
 impl Completion {
-    /// Takes the partitions at the cut in ascending order: so a home comes before its participants.
+    /// Takes the partitions at the cut along the ring: so a home comes before its participants.
     pub(crate) fn complete(&mut self, partition: PartitionId, state: &mut StateMachine, cut: u64) {
         if let Some(decisions) = self.0.remove(&partition) {
             let operation = Operation::Decide { decisions };

@@ -6,6 +6,8 @@
 //!
 //! Meanwhile the client follows the log of each partition that it has begun, and writes that too. In the end, it chooses
 //! where the logs end: see `cut`.
+//!
+//! The header fixes the partitions, so a split ends the backup. The file names them by their ids, as their logs do.
 
 use std::io;
 use std::time::Duration;
@@ -14,11 +16,13 @@ use futures::{StreamExt as _, stream};
 use rand::RngExt as _;
 use tokio::io::AsyncWrite;
 
-use super::super::call::{Action, Call, Outcome, PartitionRef, unexpected};
-use super::super::{Client, Error};
+use super::super::call::{Action, Call, Outcome, unexpected};
+use super::super::{Client, Error, PartitionRef};
 use super::cut::Cutter;
 use super::file::{Header, Section, Writer};
 use crate::id::{NodeId, PartitionId, SwarmId, Version};
+use crate::mutation::{Mutation, planted};
+use crate::ring::Division;
 use crate::state_machine::{Answer, LogPage, Operation, Query, Verified, Verifying};
 use crate::sync::lock;
 use crate::time::Timestamp;
@@ -112,10 +116,13 @@ pub(crate) async fn fetch_keys<'a, R: Rpc, W: AsyncWrite + Unpin + Send>(
     file: &'a mut W,
     progress: impl FnMut(BackupProgress) + Send,
 ) -> Result<(Writer<'a, W>, BackupSummary), BackupError> {
-    let view = client.known_view().await?;
+    let view = client.map().await?;
+    if view.is_growing() {
+        return Err(Error::Split.into());
+    }
     let header = Header { swarm: view.swarm, name: view.name.clone(), partitions: view.partitions };
     let reader = lock(&client.shared.router.rng).random();
-    let logs = Logs { client: client.clone(), swarm: view.swarm, reader };
+    let logs = Logs { client: client.clone(), swarm: view.swarm, division: view.division(), reader };
     let has_logs = logs.can_be_read(view.partitions).await?;
     let mut fetch = Fetch {
         writer: Writer::begin(file, &header, has_logs).await?,
@@ -126,6 +133,9 @@ pub(crate) async fn fetch_keys<'a, R: Rpc, W: AsyncWrite + Unpin + Send>(
         done: BackupProgress { of: view.partitions, ..BackupProgress::default() },
         progress,
     };
+    if let depth @ 1.. = view.division().depth() {
+        fetch.writer.section(&Section::Depth(depth)).await?;
+    }
     let fetched = fetch.all().await;
     if has_logs {
         fetch.logs.release(view.partitions).await;
@@ -193,7 +203,8 @@ impl<R: Rpc, W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> Fetc
 
     /// One try to add the snapshot of a partition to the file.
     async fn copy(&mut self, partition: PartitionId) -> Result<(), BackupError> {
-        let failed = |error| BackupError::Partition { partition, error };
+        let number = self.logs.place(partition)?.span.number();
+        let failed = |error| BackupError::Partition { partition: number, error };
         let at = partition.0 as usize;
         let tries = self.partitions[at].tries;
         if tries == MAX_TRIES {
@@ -210,7 +221,7 @@ impl<R: Rpc, W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> Fetc
             self.done.partitions -= 1;
             self.done.keys -= snapshot.keys;
         }
-        let (client, place) = (self.logs.client.clone(), PartitionRef { swarm: self.logs.swarm, partition });
+        let (client, place) = (self.logs.client.clone(), self.logs.place(partition)?);
         let Some((node, export)) = export(&client, place, self.has_logs).await.map_err(failed)? else {
             return Ok(());
         };
@@ -320,6 +331,7 @@ impl<R: Rpc, W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> Fetc
 struct Logs<R> {
     client: Client<R>,
     swarm: SwarmId,
+    division: Division,
     reader: u64,
 }
 
@@ -330,17 +342,24 @@ impl<R> Clone for Logs<R> {
 }
 
 impl<R: Rpc> Logs<R> {
+    fn place(&self, partition: PartitionId) -> Result<PartitionRef, Error> {
+        let span = self.division.with_id(partition).ok_or_else(unexpected)?;
+        let place = PartitionRef { swarm: self.swarm, span };
+        let is_split = || self.client.shared.router.cached().is_some_and(|view| view.is_split(span));
+        Ok(if planted(Mutation::BackupIgnoresSplit) && is_split() { place.halves()?[0] } else { place })
+    }
+
     async fn read(
         self,
         partition: PartitionId,
         after: Option<u64>,
         keep: bool,
     ) -> Result<Option<LogPage>, BackupError> {
-        let place = PartitionRef { swarm: self.swarm, partition };
+        let place = self.place(partition)?;
         match self.client.read_at(place, Query::Log { reader: self.reader, after, keep }).await {
             Ok(Answer::Log(page)) => Ok(page),
             Ok(_) => Err(unexpected().into()),
-            Err(error) => Err(BackupError::Partition { partition, error }),
+            Err(error) => Err(BackupError::Partition { partition: place.span.number(), error }),
         }
     }
 

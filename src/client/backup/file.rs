@@ -26,7 +26,7 @@ use super::cut::Completion;
 use crate::codec;
 use crate::dataset::Format;
 use crate::id::{PartitionId, SwarmId};
-use crate::ring::PartitionCount;
+use crate::ring::{Division, PartitionCount};
 use crate::state_machine::{Restoring, StateMachine};
 use crate::wire::MAX_PIECE_BYTES;
 
@@ -65,12 +65,15 @@ pub(crate) enum Section {
     Dataset(#[serde(with = "codec::bytes")] Vec<u8>, Format),
     Block(#[serde(with = "codec::bytes")] Vec<u8>),
     EndOfDataset,
+    /// How often the partitions had been split; none: never.
+    Depth(u8),
 }
 
 /// Where the sections of a file begin, counted from its first byte.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Index {
     partitions: Vec<PartitionIndex>,
+    depth: u8,
     /// The first section of each complete dataset.
     pub(crate) datasets: Vec<u64>,
 }
@@ -285,6 +288,7 @@ impl<'a, R: AsyncRead + AsyncSeek + Unpin> Reader<'a, R> {
                 Section::Cut(partition, cut) => self.index.of(partition)?.cut = Some(cut),
                 Section::Dataset(..) => dataset = Some(at),
                 Section::Block(_) => {}
+                Section::Depth(depth) => self.index.depth = depth,
                 Section::EndOfDataset => self.index.datasets.extend(dataset.take()),
             }
             progress(self.position);
@@ -297,7 +301,10 @@ impl<'a, R: AsyncRead + AsyncSeek + Unpin> Reader<'a, R> {
         if self.next == self.header.partitions {
             return Ok(None);
         }
-        let partition = PartitionId(self.next);
+        // Along the ring, so that a home comes before its participants.
+        let division = Division::of(self.header.partitions, self.index.depth);
+        let partition =
+            division.and_then(|all| all.numbered(PartitionId(self.next))).ok_or(NOT_AS_WRITTEN)?.id();
         self.next += 1;
         if self.format > FORMAT_WITHOUT_SECTIONS {
             self.at_cut(partition).await

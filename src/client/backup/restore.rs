@@ -10,21 +10,23 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use tokio::io::{AsyncRead, AsyncSeek};
 
-use super::super::call::{Action, Call, Outcome, PartitionRef, unexpected};
-use super::super::router::partition_of;
-use super::super::{Client, Error};
+use super::super::call::{Action, Call, unexpected};
+use super::super::{Client, Error, Map, PartitionRef};
 use super::file::{FileError, Reader};
 use crate::id::{FencingToken, PartitionId, SwarmId, Version};
 use crate::state_machine::{
     Answer, ImportState, Imported, MAX_IMPORTED, MAX_IMPORTED_BYTES, MAX_VERSION_FLOOR, Operation, Query,
     Reply, StateMachine,
 };
-use crate::wire::{Rpc, SwarmView};
+use crate::wire::Rpc;
 
+/// A partition is not split for some seconds after a part of a restore, so each gets one this often.
+const REMIND_AFTER: Duration = Duration::from_secs(3);
 /// How far the versions and tokens of the new swarm begin above those in the backup: room for those that the other
 /// swarm may have issued since. A partition with 100,000 writes per second needs four months to use it up.
 pub const RESTORE_LEAP: u64 = 1 << 40;
@@ -137,16 +139,20 @@ pub(crate) async fn restore_keys<R: Rpc, F: AsyncRead + AsyncSeek + Unpin + Send
 ) -> Result<RestoreSummary, RestoreError> {
     let mut done = RestoreProgress::default();
     // Fail early if there is no swarm.
-    let view = client.known_view().await?;
+    client.known_view().await?;
     let verified = verify(reader, |bytes| {
         done.verified = bytes;
         progress(done);
     })
     .await?;
     done.of = verified.keys;
-    let target = Target { client: client.clone(), swarm: view.swarm, backup: verified.backup };
+    let view = client.map().await?;
+    if view.is_growing() {
+        return Err(Error::Split.into());
+    }
+    let target = Target { client: client.clone(), backup: verified.backup };
 
-    let (partitions, above) = (view.partitions, verified.above);
+    let (partitions, above) = (&*view, verified.above);
     let contents = target.all(partitions, Target::contents).await?;
     if contents
         .iter()
@@ -178,7 +184,19 @@ pub(crate) async fn restore_keys<R: Rpc, F: AsyncRead + AsyncSeek + Unpin + Send
         }
         target.send(&mut parts).await
     };
-    let restored = restored.await;
+    let holds_off_splits = async {
+        loop {
+            tokio::time::sleep(REMIND_AFTER).await;
+            // A repeated part has no effect. If a partition fails, the restore finds that out.
+            drop(
+                target.all(partitions, |target, place| target.import(place, 0, verified.first_part())).await,
+            );
+        }
+    };
+    let restored = tokio::select! {
+        restored = restored => restored,
+        never = holds_off_splits => never,
+    };
     report(&parts);
     restored.map_err(|error| interrupted(error, done))?;
     Ok(RestoreSummary {
@@ -222,14 +240,14 @@ async fn verify<F: AsyncRead + AsyncSeek + Unpin + Send>(
 
 /// Parts of a backup, by their target partition.
 struct Parts {
-    view: Arc<SwarmView>,
+    view: Arc<Map>,
     /// The next part that each partition expects.
     begun: Vec<u64>,
     /// The number of each partition's open part, or of its next one.
     numbers: Vec<u64>,
     /// The open parts, with their size in bytes.
-    open: BTreeMap<PartitionId, (usize, Vec<Imported>)>,
-    closed: BTreeMap<PartitionId, Vec<(u64, Vec<Imported>)>>,
+    open: BTreeMap<PartitionRef, (usize, Vec<Imported>)>,
+    closed: BTreeMap<PartitionRef, Vec<(u64, Vec<Imported>)>>,
     /// Total bytes of `closed`.
     bytes: usize,
     /// Keys of the parts that were sent.
@@ -241,7 +259,7 @@ struct Parts {
 }
 
 impl Parts {
-    fn new(view: Arc<SwarmView>, begun: &[ImportState]) -> Self {
+    fn new(view: Arc<Map>, begun: &[ImportState]) -> Self {
         let kept = (0..).map(PartitionId).zip(begun.iter().map(|state| state.kept)).collect();
         Self {
             begun: begun.iter().map(|state| state.next).collect(),
@@ -258,7 +276,7 @@ impl Parts {
     }
 
     fn push(&mut self, item: Imported) {
-        let Some(partition) = item.key().map(|key| partition_of(key, &self.view)) else { return };
+        let Some(partition) = item.key().map(|key| self.view.place_of(key)) else { return };
         let bytes = item.bytes();
         let (open_bytes, open) = self.open.entry(partition).or_default();
         let is_full = open.len() >= MAX_IMPORTED || *open_bytes + bytes > MAX_IMPORTED_BYTES;
@@ -278,8 +296,8 @@ impl Parts {
         }
     }
 
-    fn close(&mut self, partition: PartitionId, items: Vec<Imported>) {
-        let at = partition.0 as usize;
+    fn close(&mut self, partition: PartitionRef, items: Vec<Imported>) {
+        let at = partition.span.number().0 as usize;
         let number = self.numbers[at];
         self.numbers[at] += 1;
         if number < self.begun[at] {
@@ -298,7 +316,6 @@ fn keys(items: &[Imported]) -> u64 {
 /// The swarm to restore into, and the backup.
 struct Target<R> {
     client: Client<R>,
-    swarm: SwarmId,
     backup: u128,
 }
 
@@ -312,14 +329,14 @@ impl<R: Rpc> Target<R> {
     /// Sends a request to all partitions, several at a time; the results are in order.
     async fn all<T, Asking>(
         &self,
-        partitions: u32,
+        partitions: &Map,
         ask: impl Fn(Self, PartitionRef) -> Asking,
     ) -> Result<Vec<T>, RestoreError>
     where
         Asking: Future<Output = Result<T, RestoreError>>,
     {
-        stream::iter((0..partitions).map(PartitionId))
-            .map(|partition| ask(self.clone(), PartitionRef { swarm: self.swarm, partition }))
+        stream::iter(partitions.places())
+            .map(|place| ask(self.clone(), place))
             .buffered(CONCURRENT_PARTITIONS)
             .try_collect()
             .await
@@ -355,17 +372,14 @@ impl<R: Rpc> Target<R> {
     }
 
     async fn write(&self, place: PartitionRef, operation: Operation) -> Result<Reply, Error> {
-        match Call::new(&self.client, Action::WritePartition { place, operation }).run().await? {
-            Outcome::Reply(reply) => Ok(reply),
-            _ => Err(unexpected()),
-        }
+        Call::new(&self.client, Action::WritePartition { place, operation }).run().await?.reply()
     }
 
     /// Sends all closed parts; those of one partition one after the other.
     async fn send(&self, parts: &mut Parts) -> Result<(), RestoreError> {
         parts.bytes = 0;
-        let queues = std::mem::take(&mut parts.closed).into_iter().map(|(partition, queue)| {
-            let (target, place) = (self.clone(), PartitionRef { swarm: self.swarm, partition });
+        let queues = std::mem::take(&mut parts.closed).into_iter().map(|(place, queue)| {
+            let (target, partition) = (self.clone(), place.span.number());
             let send = move |(number, items): (u64, Vec<Imported>)| {
                 let target = target.clone();
                 async move {

@@ -10,6 +10,7 @@ use super::super::tests::{MS, Net, NodeBehaviour};
 use super::super::{Client, Entry, Error};
 use super::*;
 use crate::id::{FencingToken, SwarmId, Version};
+use crate::mutation::{Mutation, finds_in_time};
 use crate::state_machine::{MAX_IMPORTED_BYTES, StateMachine};
 use crate::wire::Refusal;
 
@@ -130,6 +131,37 @@ async fn a_partition_is_written_as_it_arrives_and_begins_again_if_its_export_goe
     let new = Net::of(NEW, 3).client_drawing(2);
     assert_eq!(put_back(&new, &file).await.unwrap().keys, 300);
     assert_all_there(&new, 300).await;
+}
+
+#[test]
+fn a_split_ends_a_backup_and_the_next_one_is_whole() {
+    finds_in_time(Mutation::BackupIgnoresSplit, async || {
+        let net = Net::of(OLD, 3).upgraded();
+        let old = net.client();
+        for key in 0..100 {
+            old.put(format!("key{key}"), format!("value{key}")).await.unwrap();
+        }
+        let mut places = Some(old.known_view().await.unwrap().places());
+        let split_once = |_| {
+            if let Some(places) = places.take() {
+                net.grow();
+                // As other calls of the client would.
+                places.for_each(|place| old.shared.router.note_split(place));
+            }
+        };
+        let ended = old.backup(&mut Vec::new(), split_once).await;
+        assert!(matches!(ended, Err(BackupError::Partition { error: Error::Split, .. })), "{ended:?}");
+
+        net.grow();
+        let (file, summary) = backup_of(&old).await.unwrap();
+        assert_eq!((summary.partitions, summary.keys), (12, 100));
+        let grown = Net::of(NEW, 2).upgraded();
+        grown.grow();
+        for new in [Net::of(NEW, 5), grown].map(|net| net.client_drawing(2)) {
+            put_back(&new, &file).await.unwrap();
+            assert_all_there(&new, 100).await;
+        }
+    });
 }
 
 #[tokio::test(start_paused = true)]

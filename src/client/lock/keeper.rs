@@ -23,11 +23,11 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use super::{CLOCK_SLICE, LockSession};
-use crate::client::call::{Action, Call, Outcome, unexpected};
+use crate::client::call::{Action, Call, Outcome};
 use crate::client::outbox::Outbox;
-use crate::client::router::partition_of;
-use crate::client::{Client, DEFAULT_TIMEOUT, Error, Shared};
-use crate::id::{FencingToken, NodeId, PartitionId};
+use crate::client::{Client, DEFAULT_TIMEOUT, Error, PartitionRef, Shared};
+use crate::id::{FencingToken, NodeId};
+use crate::mutation::{Mutation, planted};
 use crate::state_machine::{MAX_RENEWED, Operation, Reply};
 use crate::sync::lock;
 use crate::time::Timestamp;
@@ -189,8 +189,8 @@ impl Keeper {
     fn plan(
         &self,
         now: Timestamp,
-        under_way: &BTreeSet<PartitionId>,
-        place: impl Fn(&[u8]) -> (PartitionId, Option<NodeId>),
+        under_way: &BTreeSet<Place>,
+        place: impl Fn(&[u8]) -> (Place, Option<NodeId>),
     ) -> (Vec<Batch>, Option<Duration>) {
         let mut claims = lock(&self.claims);
         let Claims { kept, trust, .. } = &mut *claims;
@@ -226,7 +226,7 @@ impl Keeper {
             }
         }
         soon.retain(|_, leader| due.contains(leader));
-        let mut batches: BTreeMap<PartitionId, Vec<Batch>> = BTreeMap::new();
+        let mut batches: BTreeMap<Place, Vec<Batch>> = BTreeMap::new();
         for (number, one) in kept {
             let (partition, _) = place(&one.name);
             if !soon.contains_key(&partition) {
@@ -256,6 +256,8 @@ impl Keeper {
         let mut claims = lock(&self.claims);
         let Claims { kept, trust, .. } = &mut *claims;
         let alive: Option<BTreeMap<u64, Option<FencingToken>>> = match answer {
+            // They are still due, and the next plan groups them by the halves.
+            Err(Error::Split) => return,
             Ok(Reply::Renewed { alive }) => Some(alive.into_iter().collect()),
             _ => None,
         };
@@ -286,10 +288,13 @@ impl Keeper {
     }
 }
 
+/// The partition of a claim; `None` while the client has no view.
+type Place = Option<PartitionRef>;
+
 /// One renewal: claims of one partition.
 #[derive(Debug)]
 struct Batch {
-    partition: PartitionId,
+    partition: Place,
     /// The name of any of the locks, for routing.
     name: Vec<u8>,
     numbers: Vec<u64>,
@@ -303,18 +308,18 @@ fn trusted_until(sent: Timestamp, lease: Duration) -> Timestamp {
 
 async fn renew<R: Rpc>(shared: Weak<Shared<R>>, news: Arc<Notify>) {
     let outbox = Arc::new(Outbox::default());
-    let mut under_way: BTreeMap<PartitionId, usize> = BTreeMap::new();
-    let mut renewals: FuturesUnordered<BoxFuture<'static, PartitionId>> = FuturesUnordered::new();
+    let mut under_way: BTreeMap<Place, usize> = BTreeMap::new();
+    let mut renewals: FuturesUnordered<BoxFuture<'static, Place>> = FuturesUnordered::new();
     let mut deliveries: FuturesUnordered<BoxFuture<'static, ()>> = FuturesUnordered::new();
     loop {
         let pause = {
             let Some(shared) = shared.upgrade() else { return };
             let view = shared.router.cached();
             let place = |name: &[u8]| {
-                let partition = view.as_ref().map_or(PartitionId(0), |view| partition_of(name, view));
-                (partition, shared.router.leader(partition))
+                let partition = view.as_ref().map(|view| view.place_of(name));
+                (partition, partition.and_then(|partition| shared.router.leader(partition.span.id())))
             };
-            let busy: BTreeSet<PartitionId> = under_way.keys().copied().collect();
+            let busy: BTreeSet<Place> = under_way.keys().copied().collect();
             let (batches, pause) = shared.keeper.plan((shared.clock)(), &busy, place);
             for batch in batches {
                 *under_way.entry(batch.partition).or_default() += 1;
@@ -346,7 +351,7 @@ async fn renew<R: Rpc>(shared: Weak<Shared<R>>, news: Arc<Notify>) {
     }
 }
 
-async fn renew_batch<R: Rpc>(shared: Arc<Shared<R>>, outbox: Arc<Outbox>, batch: Batch) -> PartitionId {
+async fn renew_batch<R: Rpc>(shared: Arc<Shared<R>>, outbox: Arc<Outbox>, batch: Batch) -> Place {
     let client = Client {
         deadline: (batch.lease / RENEW_SHARE).max(MIN_DEADLINE),
         timeout: DEFAULT_TIMEOUT,
@@ -364,11 +369,10 @@ async fn renew_batch<R: Rpc>(shared: Arc<Shared<R>>, outbox: Arc<Outbox>, batch:
     let attempt_timeout = (client.deadline / ATTEMPT_SHARE).clamp(MIN_DEADLINE, MAX_ATTEMPT);
     let sent = client.now();
     let mut call = Call::new(&client, Action::Write(operation)).through(&outbox, attempt_timeout);
-    let answer = match call.run().await {
-        Ok(Outcome::Reply(reply)) => Ok(reply),
-        Ok(_) => Err(unexpected()),
-        Err(error) => Err(error),
-    };
+    if let Some(place) = batch.partition.filter(|_| !planted(Mutation::RenewalsNotRegrouped)) {
+        call = call.within(place);
+    }
+    let answer = call.run().await.and_then(Outcome::reply);
     client.shared.keeper.renewed(&batch, sent, answer, client.now());
     batch.partition
 }

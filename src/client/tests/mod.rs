@@ -1,5 +1,6 @@
 //! The client over a network in memory.
 
+mod growth;
 mod net;
 mod transactions;
 
@@ -157,6 +158,24 @@ async fn a_leader_without_a_link_is_dialled_and_reached_through_others() {
     net.world().linked.push(node(1));
     client.put("k", "w").await.unwrap();
     assert_eq!(net.world().asked, [2, 1].map(node));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_with_enough_links_dials_the_leader_when_it_is_busy() {
+    let net = Net::new();
+    net.world().linked = (2..=5).map(node).collect();
+    for number in 2..=5 {
+        net.behaviour(number, NodeBehaviour::Forwarding);
+    }
+    let client = net.client();
+    for pause in [100 * MS, MS] {
+        assert_eq!(net.world().wanted, []);
+        for _ in 0..40 {
+            client.get("k").await.unwrap();
+            sleep(pause).await;
+        }
+    }
+    assert!(net.world().wanted.contains(&node(1)));
 }
 
 #[tokio::test(start_paused = true)]

@@ -12,9 +12,10 @@ use crate::channels::Mailboxes;
 use crate::level::{Level, UNFINISHED};
 use crate::membership::MemberState;
 use crate::replication::{Takers, Turns};
+use crate::ring::{Division, Growth, RingPosition};
 use crate::state_machine::{
-    Abort, Command, Decision, Imported, Key, MAX_LISTED, Origin, PartitionTime, StateMachine, Transacted,
-    Verdict, Want,
+    Abort, Command, Cut, Decision, Imported, Key, MAX_LISTED, Origin, PartitionTime, Position, StateMachine,
+    Transacted, Verdict, Want,
 };
 use crate::sync::lock;
 use crate::wire::{MemberView, NodeRequest, NodeResponse, Recipient, Refusal, Response, RpcError};
@@ -71,7 +72,10 @@ pub(super) struct World {
     /// Linked nodes of another swarm with the same name.
     pub(super) others: BTreeMap<NodeId, SwarmId>,
     pub(super) behaviours: BTreeMap<NodeId, NodeBehaviour>,
+    /// By their ids.
     pub(super) partitions: Vec<StateMachine>,
+    /// All partitions have its target.
+    growth: Growth,
     /// The encoded commands of each partition, with their indexes.
     logs: BTreeMap<PartitionId, Vec<(u64, Vec<u8>)>>,
     pub(super) start: Instant,
@@ -120,6 +124,7 @@ impl Net {
             others: BTreeMap::new(),
             behaviours: BTreeMap::new(),
             partitions: vec![StateMachine::default(); partitions as usize],
+            growth: Growth::default(),
             logs: BTreeMap::new(),
             start: Instant::now(),
             stopped: None,
@@ -158,6 +163,29 @@ impl Net {
             *state = StateMachine::at(Level::LATEST);
         }
         self
+    }
+
+    /// Splits all partitions. The views don't show that yet.
+    pub(crate) fn split(&self) {
+        let mut world = self.world();
+        world.growth = Growth::towards(world.growth.target() + 1);
+        let before =
+            Division::of(u32::try_from(world.partitions.len()).unwrap(), world.growth.depth()).unwrap();
+        for parent in before.count().iter() {
+            let [_, child] = before.with_id(parent).unwrap().halves().unwrap();
+            let cut = Cut::before(child, world.swarm.key_rule());
+            world.run(parent, None, Operation::Split { cut, term: 1 });
+            let half = world.partitions[parent.0 as usize].half().unwrap().state.clone();
+            world.partitions.push(half);
+            world.run(parent, None, Operation::ForgetHalf { depth: child.depth() });
+        }
+    }
+
+    /// Doubles the partitions.
+    pub(crate) fn grow(&self) {
+        self.split();
+        let mut world = self.world();
+        world.growth = Growth::at(world.growth.target());
     }
 
     /// Drops the logs of all partitions, as new leaders may have.
@@ -268,7 +296,38 @@ impl World {
         }
     }
 
+    /// The partitions as they are.
+    fn division(&self) -> Division {
+        Division::of(u32::try_from(self.partitions.len()).unwrap(), self.growth.target()).unwrap()
+    }
+
+    fn partition_of(&self, key: &[u8]) -> PartitionId {
+        self.division().holding(RingPosition::of_key(self.swarm.placed_by(key))).id()
+    }
+
+    /// The answer to a request from before a split.
+    fn too_late(&mut self, request: &Request) -> Option<Response> {
+        let (Recipient::Leader(swarm, partition) | Recipient::Replica(swarm, partition)) =
+            request.recipient()
+        else {
+            return None;
+        };
+        self.swarm.depth_in(swarm).filter(|depth| *depth < self.growth.target())?;
+        let (origin, transaction) = match request {
+            Request::Write { operation: Operation::Commit { id, .. }, .. } => (None, Some(*id)),
+            Request::Write { origin, operation, .. } => {
+                ((!operation.is_idempotent()).then_some(*origin), None)
+            }
+            _ => (None, None),
+        };
+        Some(match self.run(partition, origin, Operation::Recall { transaction }) {
+            Reply::Split => Response::Refused(Refusal::Split),
+            reply => Response::Reply(reply),
+        })
+    }
+
     fn view(&self, from: NodeId) -> SwarmView {
+        let division = self.division().at(self.growth.depth()).unwrap();
         let member = |number| MemberView {
             node: node(number),
             addresses: vec![format!("/memory/{number}")],
@@ -282,12 +341,10 @@ impl World {
         SwarmView {
             swarm: other.copied().unwrap_or(self.swarm),
             name: "test".to_owned(),
-            partitions: u32::try_from(self.partitions.len()).unwrap(),
+            partitions: division.count().get(),
             node: from,
             members: other.map_or(1..=3, |_| 9..=9).map(member).collect(),
-            leaders: (0..u32::try_from(self.partitions.len()).unwrap())
-                .map(|number| Some(self.leader_of(PartitionId(number))))
-                .collect(),
+            leaders: division.spans().map(|span| Some(self.leader_of(span.id()))).collect(),
         }
     }
 
@@ -333,13 +390,15 @@ impl World {
     }
 
     pub(super) fn apply(&mut self, request: &Request) -> Response {
+        if let Some(response) = self.too_late(request) {
+            return response;
+        }
         match request {
             Request::Write { partition, origin, turn, operation, .. } => {
                 self.renewals += usize::from(matches!(operation, Operation::Renew { .. }));
-                let view = self.view(self.leader);
                 if let Operation::Import { items, .. } = operation {
                     for key in items.iter().filter_map(Imported::key) {
-                        assert_eq!(router::partition_of(key, &view), *partition);
+                        assert_eq!(self.partition_of(key), *partition);
                     }
                 }
                 assert_eq!(operation.check(), Ok(()));
@@ -401,9 +460,8 @@ impl World {
                 Response::Piece(rest[..rest.len().min(PIECE_BYTES)].to_vec())
             }
             Request::Glance { keys, with_values, .. } => {
-                let view = self.view(self.leader);
                 let read = |key: &Key| {
-                    let (partition, key) = (router::partition_of(&key.name, &view), key.clone());
+                    let (partition, key) = (self.partition_of(&key.name), key.clone());
                     self.advance(partition);
                     let query =
                         if *with_values { Query::GetIn { key } } else { Query::Stamps { keys: vec![key] } };
@@ -468,7 +526,9 @@ impl World {
 
     fn is_for_another_swarm(&self, request: &Request) -> bool {
         match request.recipient() {
-            Recipient::Leader(swarm, _) | Recipient::Replica(swarm, _) => swarm != self.swarm,
+            Recipient::Leader(swarm, _) | Recipient::Replica(swarm, _) => {
+                self.swarm.depth_in(swarm).is_none()
+            }
             Recipient::ThisNode | Recipient::Exporter(_) => false,
         }
     }
@@ -548,7 +608,10 @@ impl Net {
             }
             let behaviour = world.behaviours.get(&to).cloned().unwrap_or(NodeBehaviour::Sound);
             (matches!(request, Request::Wait { .. }), {
-                if !matches!(request, Request::Node(NodeRequest::View(_) | NodeRequest::JoinTicket(_))) {
+                if !matches!(
+                    request,
+                    Request::Node(NodeRequest::Routes(_) | NodeRequest::View(_) | NodeRequest::JoinTicket(_))
+                ) {
                     world.asked.push(to);
                 }
                 behaviour
@@ -563,9 +626,12 @@ impl Net {
                 return silence.await;
             }
             (Request::Node(NodeRequest::View(_)), _) => {
+                return Ok(Response::Node(NodeResponse::View(self.world().view(to))));
+            }
+            (Request::Node(NodeRequest::Routes(_)), _) => {
                 let mut world = self.world();
                 world.views += 1;
-                return Ok(Response::Node(NodeResponse::View(world.view(to))));
+                return Ok(Response::Node(NodeResponse::Routes((world.view(to), world.growth))));
             }
             (Request::Node(NodeRequest::JoinTicket(_)), _) => {
                 return Ok(Response::Node(NodeResponse::JoinTicket("rt1".to_owned().into())));
@@ -621,7 +687,7 @@ impl Net {
     }
 
     async fn wait(&self, request: Request) -> Result<Response, RpcError> {
-        let Request::Wait { partition, watch, timeout_ms, .. } = request else {
+        let Request::Wait { partition, watch, timeout_ms, .. } = request.clone() else {
             panic!("no wait");
         };
         if let Watch::Turn { key, turn, is_over } = &watch {
@@ -649,8 +715,17 @@ impl Net {
             self.world().takers.cancel(tag);
             return Ok(Response::Unchanged);
         }
+        if let Watch::Prefix { .. } = &watch {
+            // No changes are recorded, so the watcher lists the keys again and again.
+            sleep(100 * MS).await;
+            let answer = Answer::Changes { position: Position { term: 1, index: 0 }, changes: None };
+            return Ok(self.world().too_late(&request).unwrap_or(Response::Answer { answer, stale: false }));
+        }
         for _ in 0..timeout_ms {
             sleep(MS).await;
+            if let Some(response) = self.world().too_late(&request) {
+                return Ok(response);
+            }
             self.world().advance(partition);
             if let Some(answer) = self.world().partitions[partition.0 as usize].look(&watch) {
                 return Ok(Response::Answer { answer, stale: false });

@@ -9,20 +9,21 @@
 
 use std::collections::BTreeMap;
 
-use crate::id::{PartitionId, Version};
+use crate::id::Version;
+use crate::ring::Span;
 use crate::state_machine::{Abort, Key, Operation, Part, Transacted, TransactionId};
 
 /// The parts of a transaction, by partition.
-pub(crate) type Parts = BTreeMap<PartitionId, Part>;
+pub(crate) type Parts = BTreeMap<Span, Part>;
 
 /// The state of one attempt.
 #[derive(Debug)]
 pub(crate) struct Coordinator {
     id: TransactionId,
-    home: Part,
+    home: (Span, Part),
     others: Parts,
     /// The lock and the results of each partition that has prepared its part.
-    prepared: BTreeMap<PartitionId, (Version, Vec<i64>)>,
+    prepared: BTreeMap<Span, (Version, Vec<i64>)>,
 }
 
 /// What to do after a reply.
@@ -37,26 +38,26 @@ pub(crate) enum Next {
 }
 
 impl Coordinator {
-    /// The partition that decides: the lowest, in every transaction. Otherwise two transactions could each hold the
+    /// The partition that decides: the first on the ring, in every transaction. Otherwise two transactions could each hold the
     /// other's home, and both would fail.
-    pub(crate) fn home_of(parts: &Parts) -> Option<PartitionId> {
+    pub(crate) fn home_of(parts: &Parts) -> Option<Span> {
         parts.keys().next().copied()
     }
 
     /// A coordinator whose home is [`Coordinator::home_of`] its parts.
-    pub(crate) fn new(id: TransactionId, mut parts: Parts) -> Self {
-        let home = parts.remove(&id.home).unwrap_or_default();
+    pub(crate) fn new(id: TransactionId, home: Span, mut parts: Parts) -> Self {
+        let home = (home, parts.remove(&home).unwrap_or_default());
         Self { id, home, others: parts, prepared: BTreeMap::new() }
     }
 
     /// The first requests, each with its partition.
-    pub(crate) fn prepares(&self) -> impl Iterator<Item = (PartitionId, Operation)> {
+    pub(crate) fn prepares(&self) -> impl Iterator<Item = (Span, Operation)> {
         let prepare = |part: &Part| Operation::Prepare { id: self.id, part: part.clone() };
         self.others.iter().map(move |(partition, part)| (*partition, prepare(part)))
     }
 
     /// A partition's reply to its request.
-    pub(crate) fn prepared(&mut self, partition: PartitionId, reply: Transacted) -> Next {
+    pub(crate) fn prepared(&mut self, partition: Span, reply: Transacted) -> Next {
         match reply {
             Transacted::Prepared { lock, results } => {
                 self.prepared.insert(partition, (lock, results));
@@ -69,24 +70,25 @@ impl Coordinator {
 
     /// The request that decides.
     pub(crate) fn commit(&self) -> Operation {
-        let participants = self.prepared.iter().map(|(partition, (lock, _))| (*partition, *lock)).collect();
-        Operation::Commit { id: self.id, part: self.home.clone(), participants }
+        let participants =
+            self.prepared.iter().map(|(partition, (lock, _))| (partition.id(), *lock)).collect();
+        Operation::Commit { id: self.id, part: self.home.1.clone(), participants }
     }
 
     /// The request that gives up a transaction whose commit was never sent, for each partition but the home.
-    pub(crate) fn release(&self) -> impl Iterator<Item = (PartitionId, Operation)> {
+    pub(crate) fn release(&self) -> impl Iterator<Item = (Span, Operation)> {
         self.others.keys().map(|partition| (*partition, Operation::Abandon { id: self.id }))
     }
 
     /// The partition that decides.
-    pub(crate) fn home(&self) -> PartitionId {
-        self.id.home
+    pub(crate) fn home(&self) -> Span {
+        self.home.0
     }
 
     /// The results of all changes by key, once the home has replied with its own.
     pub(crate) fn results(self, at_home: Vec<i64>) -> BTreeMap<Key, i64> {
         let Self { home, mut others, prepared, .. } = self;
-        let mut by_key = results_by_key(home, at_home);
+        let mut by_key = results_by_key(home.1, at_home);
         for (partition, (_, results)) in prepared {
             by_key.extend(results_by_key(others.remove(&partition).unwrap_or_default(), results));
         }

@@ -18,11 +18,11 @@ pub use optimistic::Attempt;
 pub(super) use retry::Contended;
 pub(crate) use retry::{MAX_TURNS, Retry};
 
-use super::call::{self, Action, Call, PartitionRef, unexpected};
-use super::router::partition_of;
-use super::{Client, Entry, Error, ttl_ms};
+use super::call::{self, Action, Call, unexpected};
+use super::{Client, Entry, Error, PartitionRef, ttl_ms};
 use crate::id::{FencingToken, PartitionId, SwarmId, Version};
 use crate::mutation::{Mutation, planted};
+use crate::ring::Span;
 use crate::state_machine::{
     Abort, Answer, Change, Condition, HomeClock, Key, MAX_TRANSACTION_KEYS, Operation, PartitionTime, Query,
     Reply, Transacted, TransactionId, logged,
@@ -245,12 +245,12 @@ fn check_size(keys: usize) -> Result<(), Error> {
 }
 
 /// Which conditions of a transaction went into each part, to say which one failed.
-type Numbers = BTreeMap<PartitionId, Vec<usize>>;
+type Numbers = BTreeMap<Span, Vec<usize>>;
 
 fn divide(
     conditions: &[(Key, Condition)],
     changes: &[(Key, logged::Change)],
-    partition_of: impl Fn(&[u8]) -> PartitionId,
+    partition_of: impl Fn(&[u8]) -> Span,
 ) -> (Parts, Numbers) {
     let (mut parts, mut numbers) = (Parts::new(), Numbers::new());
     for (number, (key, condition)) in conditions.iter().enumerate() {
@@ -292,15 +292,35 @@ impl<R: Rpc> Client<R> {
         changes: &[(Key, logged::Change)],
         until: Timestamp,
     ) -> Result<BTreeMap<Key, i64>, TransactionError> {
+        loop {
+            match self.run_divided(conditions, changes, until).await {
+                Err(TransactionError::Store(Error::Split)) => {}
+                result => return result,
+            }
+        }
+    }
+
+    /// The same, by the partitions that the client knows.
+    async fn run_divided(
+        &self,
+        conditions: &[(Key, Condition)],
+        changes: &[(Key, logged::Change)],
+        until: Timestamp,
+    ) -> Result<BTreeMap<Key, i64>, TransactionError> {
         let view = self.known_view().await?;
-        let (mut parts, numbers) = divide(conditions, changes, |key| partition_of(key, &view));
+        let (mut parts, numbers) = divide(conditions, changes, |key| view.place_of(key).span);
         for part in parts.values() {
             part.check().map_err(Error::from)?;
         }
         if parts.len() == 1
             && let Some((partition, part)) = parts.pop_first()
         {
-            return match self.until(until).write(Operation::Transact { part: part.clone() }).await {
+            let place = PartitionRef { swarm: view.swarm, span: partition };
+            return match self
+                .until(until)
+                .write_within(place, Operation::Transact { part: part.clone() })
+                .await
+            {
                 Ok(Reply::Transaction(Transacted::Committed { results })) => {
                     Ok(results_by_key(part, results))
                 }
@@ -314,7 +334,7 @@ impl<R: Rpc> Client<R> {
         }
         let Some(home) = Coordinator::home_of(&parts) else { return Ok(BTreeMap::new()) };
         let id = self.until(until).transaction_id(view.swarm, home).await?;
-        self.coordinate(view.swarm, Coordinator::new(id, parts), &numbers, until).await
+        self.coordinate(view.swarm, Coordinator::new(id, home, parts), &numbers, until).await
     }
 
     /// Lets all other partitions prepare, then the home decide.
@@ -330,7 +350,7 @@ impl<R: Rpc> Client<R> {
             return Err(refusal);
         }
         let home = coordinator.home();
-        let place = PartitionRef { swarm, partition: home };
+        let place = PartitionRef { swarm, span: home };
         let commit = Action::Commit { place, operation: coordinator.commit() };
         let refusal = match Call::new(&self.until(until), commit).run().await {
             Ok(call::Outcome::Reply(Reply::Transaction(reply))) => match reply {
@@ -338,7 +358,7 @@ impl<R: Rpc> Client<R> {
                 Transacted::Aborted(abort) if abort != Abort::TooLate => failure(abort, home, numbers),
                 // The id was of no use: the home's clock or generation is not what we believed.
                 _ => {
-                    lock(&self.shared.home_clocks).remove(&(swarm, home));
+                    lock(&self.shared.home_clocks).remove(&(swarm, home.id()));
                     TransactionError::Contended
                 }
             },
@@ -360,7 +380,7 @@ impl<R: Rpc> Client<R> {
         numbers: &Numbers,
     ) -> Result<(), TransactionError> {
         let send = |(partition, operation)| async move {
-            let place = PartitionRef { swarm, partition };
+            let place = PartitionRef { swarm, span: partition };
             (partition, self.write_partition(place, operation).await)
         };
         let mut replies: FuturesUnordered<_> =
@@ -387,22 +407,19 @@ impl<R: Rpc> Client<R> {
     async fn release(&self, swarm: SwarmId, coordinator: &Coordinator) {
         let client = &self.with_deadline(RELEASE_TIMEOUT);
         let releases = coordinator.release().map(|(partition, operation)| async move {
-            drop(client.write_partition(PartitionRef { swarm, partition }, operation).await);
+            drop(client.write_partition(PartitionRef { swarm, span: partition }, operation).await);
         });
         futures::future::join_all(releases).await;
     }
 
     async fn write_partition(&self, place: PartitionRef, operation: Operation) -> Result<Reply, Error> {
-        match Call::new(self, Action::WritePartition { place, operation }).run().await? {
-            call::Outcome::Reply(reply) => Ok(reply),
-            _ => Err(unexpected()),
-        }
+        Call::new(self, Action::WritePartition { place, operation }).run().await?.reply()
     }
 
     /// A new id, which expires soon after the client's deadline.
-    async fn transaction_id(&self, swarm: SwarmId, home: PartitionId) -> Result<TransactionId, Error> {
-        let place = PartitionRef { swarm, partition: home };
-        let known = lock(&self.shared.home_clocks).get(&(swarm, home)).copied();
+    async fn transaction_id(&self, swarm: SwarmId, home: Span) -> Result<TransactionId, Error> {
+        let place = PartitionRef { swarm, span: home };
+        let known = lock(&self.shared.home_clocks).get(&(swarm, home.id())).copied();
         let fresh = known.filter(|(read_at, _)| self.now().since(*read_at) < CLOCK_FRESH);
         let (read_at, clock) = if let Some(fresh) = fresh {
             fresh
@@ -411,7 +428,7 @@ impl<R: Rpc> Client<R> {
             let Answer::HomeClock(clock) = self.read_at(place, Query::HomeClock).await? else {
                 return Err(unexpected());
             };
-            lock(&self.shared.home_clocks).insert((swarm, home), (read_at, clock));
+            lock(&self.shared.home_clocks).insert((swarm, home.id()), (read_at, clock));
             (read_at, clock)
         };
         let HomeClock { time, generation } = clock;
@@ -419,7 +436,7 @@ impl<R: Rpc> Client<R> {
         let expiry =
             PartitionTime(time.0.saturating_add(u64::try_from(ahead.as_millis()).unwrap_or(u64::MAX)));
         let random = lock(&self.shared.router.rng).random();
-        Ok(TransactionId { expiry, home, generation, random })
+        Ok(TransactionId { expiry, home: home.id(), generation, random })
     }
 }
 
@@ -427,7 +444,7 @@ impl<R: Rpc> Client<R> {
 pub(super) type HomeClocks = BTreeMap<(SwarmId, PartitionId), (Timestamp, HomeClock)>;
 
 /// The error of an aborted part.
-fn failure(abort: Abort, partition: PartitionId, numbers: &Numbers) -> TransactionError {
+fn failure(abort: Abort, partition: Span, numbers: &Numbers) -> TransactionError {
     match abort {
         Abort::Locked | Abort::TooLate => TransactionError::Contended,
         Abort::Condition { number, found } => {

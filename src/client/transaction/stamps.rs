@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::TransactionError;
-use crate::client::router::partition_of;
 use crate::client::{Client, Error, PartitionRef, unexpected};
 use crate::state_machine::{Answer, Condition, Key, Query, Stamp};
 use crate::wire::Rpc;
@@ -47,6 +46,18 @@ impl<R: Rpc> Client<R> {
     }
 
     async fn stamps(&self, conditions: &[(Key, Condition)]) -> Result<BTreeMap<usize, Seen>, Error> {
+        loop {
+            match self.stamps_by_partition(conditions).await {
+                Err(Error::Split) => {}
+                result => return result,
+            }
+        }
+    }
+
+    async fn stamps_by_partition(
+        &self,
+        conditions: &[(Key, Condition)],
+    ) -> Result<BTreeMap<usize, Seen>, Error> {
         let view = self.known_view().await?;
         let mut numbers = BTreeMap::<_, Vec<usize>>::new();
         let mut seen = BTreeMap::new();
@@ -57,12 +68,11 @@ impl<R: Rpc> Client<R> {
             {
                 seen.insert(number, (term, stamp));
             } else {
-                numbers.entry(partition_of(&keys[number].name, &view)).or_default().push(number);
+                numbers.entry(view.place_of(&keys[number].name)).or_default().push(number);
             }
         }
         let mut pages = Vec::new();
-        for (partition, numbers) in numbers {
-            let place = PartitionRef { swarm: view.swarm, partition };
+        for (place, numbers) in numbers {
             pages.extend(numbers.chunks(PAGE_KEYS).map(|page| (place, page.to_vec())));
         }
         let ask = |(place, page): (PartitionRef, Vec<usize>)| async move {

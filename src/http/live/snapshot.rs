@@ -91,7 +91,10 @@ fn groups(view: &SwarmView, statuses: &[NodeStatus]) -> BTreeMap<PartitionId, Gr
             None => Group { leader: None, voters: Vec::new(), learners: Vec::new(), damaged, keys: 0 },
         }
     };
-    (0..view.partitions).map(PartitionId).map(|partition| (partition, group(partition))).collect()
+    NodeStatus::partitions(view.partitions, statuses)
+        .into_iter()
+        .map(|partition| (partition, group(partition)))
+        .collect()
 }
 
 /// The one question, answered: `good`, `care` or `bad`, and what to do.
@@ -210,16 +213,18 @@ fn ring(view: &SwarmView, layout: &Layout, groups: &BTreeMap<PartitionId, Group>
     let ring = layout.ring(view);
     let ids = |nodes: &[NodeId]| nodes.iter().map(ToString::to_string).collect::<Vec<_>>();
     let partition = |(partition, group): (&PartitionId, &Group)| {
+        // While the swarm grows, a child is a part of its parent's arc.
+        let child = groups.get(&PartitionId(partition.0 + view.partitions));
         json!({
             "leader": group.leader.map(|leader| leader.to_string()),
             "voters": ids(&group.voters),
             "learners": ids(&group.learners),
             "damaged": ids(&group.damaged),
             "wanted": ring.as_ref().map(|ring| ids(ring.replicas(*partition))),
-            "keys": group.keys,
+            "keys": group.keys + child.map_or(0, |child| child.keys),
         })
     };
-    groups.iter().map(partition).collect()
+    groups.range(..PartitionId(view.partitions)).map(partition).collect()
 }
 
 /// Jobs that run on any member.

@@ -13,11 +13,12 @@ use tokio::sync::mpsc::{self, error::SendError};
 use super::programs::{Execution, failed};
 use super::runs::{Reserved, RunFile, Runs, WRITE_BYTES};
 use super::{Service, memory};
+use crate::client::Error;
 use crate::compute::{MapTask, Mapped, Partitioning, Ranges, Spills, TABLE_BYTES, TaskError};
 use crate::dataset::{Format, MAX_BLOCK_BYTES};
 use crate::id::{JobId, PartitionId};
 use crate::report::json::{MAX_READABLE_TIMES, readable};
-use crate::state_machine::{Entry, MAX_SCAN_BYTES, MAX_VALUE_BYTES};
+use crate::state_machine::{Entry, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, MAX_VALUE_BYTES};
 use crate::wire::{
     Cut, InputRef, MAX_RANGES, MAX_TASK_BLOCKS, MapInput, ProgramCall, Rpc, Site, WorkError, WorkResponse,
 };
@@ -58,7 +59,7 @@ impl MapPart {
         let mapping = async {
             let input_bytes = match &self.input {
                 MapInput::Blocks { blocks, .. } => memory::of_blocks(blocks),
-                MapInput::Keys { .. } => PAGES_BYTES,
+                MapInput::Keys { .. } | MapInput::KeysAt { .. } => PAGES_BYTES,
             };
             let needed = memory::of_mapping(input_bytes, program.own_memory());
             let _memory = service.memory(needed).await?;
@@ -67,7 +68,10 @@ impl MapPart {
                     map_blocks(service, program, ranges, blocks, format).await
                 }
                 MapInput::Keys { partition, prefix } => {
-                    map_keys(service, program, ranges, partition, prefix).await
+                    map_keys(service, program, ranges, (0, partition), prefix).await
+                }
+                MapInput::KeysAt { depth, partition, prefix } => {
+                    map_keys(service, program, ranges, (depth, partition), prefix).await
                 }
             }
         };
@@ -132,9 +136,12 @@ async fn map_keys<R: Rpc>(
     service: &Service<R>,
     program: Execution,
     ranges: Ranges,
-    partition: PartitionId,
+    (depth, partition): (u8, PartitionId),
     prefix: Vec<u8>,
 ) -> Result<(RunFile, Mapped, u32), WorkError> {
+    let not_read = |error: Error| WorkError::NotRead { partition, reason: error.to_string() };
+    let place = service.client.known_view().await.map_err(not_read)?.numbered(depth, partition);
+    let place = place.ok_or(WorkError::Limit)?;
     let (sender, mut pages) = mpsc::channel(WAITING_PAGES);
     let runs = Arc::clone(&service.runs);
     let map = move || {
@@ -152,9 +159,8 @@ async fn map_keys<R: Rpc>(
     let reading = async {
         let mut after = Vec::new();
         loop {
-            let page = service.client.page_of(partition, prefix.clone(), after).await;
-            let (entries, more) =
-                page.map_err(|error| WorkError::NotRead { partition, reason: error.to_string() })?;
+            let page = service.client.page_of(place, &prefix, &after, MAX_SCAN_ENTRIES).await;
+            let (entries, more) = page.map_err(not_read)?;
             after = entries.last().map(|(key, _)| key.clone()).unwrap_or_default();
             // The receiver is gone if the program has failed.
             if send_records(&entries, &sender).await.is_err() || !more {

@@ -6,9 +6,11 @@ use super::{Core, NodeEvent, Output, Rest, Stage};
 use crate::hidden::Hidden;
 use crate::id::{NodeId, PartitionId, SwarmId};
 use crate::level::Level;
+use crate::ring::Growth;
 use crate::time::Timestamp;
 use crate::wire::{
-    Description, Member, MemoryStatus, NodeMetrics, NodeName, NodeStatus, Refusal, StorageStatus, SwarmView,
+    Description, Member, MemoryStatus, NodeMetrics, NodeName, NodeStatus, Refusal, StorageStatus, SwarmState,
+    SwarmView,
 };
 
 impl Member for Core {
@@ -24,7 +26,12 @@ impl Member for Core {
             node: self.me,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             name: self.config.name.clone(),
-            state: self.hello().state,
+            state: match &self.stage {
+                Stage::Serving(swarm) => {
+                    SwarmState::Created { swarm: swarm.id(), partitions: swarm.partitions() }
+                }
+                Stage::Searching(_) | Stage::Left => self.hello().state,
+            },
             addresses: self.config.addresses.clone(),
             uptime_ms: u64::try_from(now.since(self.started).as_millis()).unwrap_or(u64::MAX),
             links: self.peers.keys().copied().collect(),
@@ -103,8 +110,10 @@ impl Member for Core {
         now: Timestamp,
     ) -> Result<(), Refusal> {
         match &mut self.stage {
-            Stage::Serving(ours) if ours.id() == swarm => ours.recover(partition, empty, now)?,
-            Stage::Serving(_) => return Err(Refusal::OtherSwarm),
+            Stage::Serving(ours) => {
+                let depth = ours.id().depth_in(swarm).ok_or(Refusal::OtherSwarm)?;
+                ours.recover((depth, partition), empty, now)?;
+            }
             Stage::Searching(_) | Stage::Left => return Err(Refusal::NotServing),
         }
         // The partition's versions and tokens have leapt ahead; the others should know before they get such a token.
@@ -112,9 +121,9 @@ impl Member for Core {
         Ok(())
     }
 
-    fn describe(&self) -> Result<Description, Refusal> {
+    fn describe(&self, now: Timestamp) -> Result<Description, Refusal> {
         match &self.stage {
-            Stage::Serving(swarm) => Ok(swarm.describe()),
+            Stage::Serving(swarm) => Ok(swarm.describe(now)),
             Stage::Searching(_) | Stage::Left => Err(Refusal::NotServing),
         }
     }
@@ -129,6 +138,21 @@ impl Member for Core {
     fn redis_ports(&mut self, own: SocketAddr) -> Result<Vec<(NodeId, SocketAddr)>, Refusal> {
         match &mut self.stage {
             Stage::Serving(swarm) => Ok(swarm.redis_ports(own)),
+            Stage::Searching(_) | Stage::Left => Err(Refusal::NotServing),
+        }
+    }
+
+    fn growth(&self) -> Growth {
+        match &self.stage {
+            Stage::Serving(swarm) => swarm.growth(),
+            Stage::Searching(_) | Stage::Left => Growth::default(),
+        }
+    }
+
+    fn grow(&mut self, swarm: SwarmId, depth: u8, now: Timestamp) -> Result<(), Refusal> {
+        match &mut self.stage {
+            Stage::Serving(ours) if ours.id() == swarm => ours.grow(depth, now),
+            Stage::Serving(_) => Err(Refusal::OtherSwarm),
             Stage::Searching(_) | Stage::Left => Err(Refusal::NotServing),
         }
     }

@@ -28,7 +28,7 @@ use crate::hidden::Hidden;
 use crate::id::{NodeId, PartitionId, SwarmId, Version};
 use crate::level::Level;
 use crate::replication::{self, Stored};
-use crate::ring::{DomainName, Hosts, PartitionCount};
+use crate::ring::{DomainName, Growth, Hosts, PartitionCount, Span};
 use crate::time::Timestamp;
 use crate::wire::{
     Hello, JobMetrics, Message, PartitionStatus, Refusal, Request, RequestMetrics, Response, StorageStatus,
@@ -91,7 +91,9 @@ pub(super) struct CoreConfig {
 #[derive(Debug)]
 pub(super) struct Resume {
     pub(super) swarm: SwarmId,
+    /// The number of partitions that it began with.
     pub(super) partitions: PartitionCount,
+    pub(super) growth: Growth,
     pub(super) level: Level,
     /// Higher than any before the restart.
     pub(super) incarnation: u64,
@@ -128,6 +130,8 @@ pub(super) enum Output {
     Abandon { left: bool, holds: HeldData },
     /// Persist these members, to look for them after a restart.
     Remember { members: Vec<Remembered>, hosts: Hosts },
+    /// Persist how far the swarm has grown. Nothing waits for that: the replicas and the other members know it, too.
+    Grown(Growth),
     /// Persist these writes; report with [`Core::persisted`].
     Persist { batch: u64, writes: Vec<replication::Write> },
     /// Write this snapshot without delaying the writes above; report with [`Core::saved`].
@@ -138,6 +142,8 @@ pub(super) enum Output {
     Respond { tag: u64, response: Response },
     /// Forward a request, and answer with its response. A spare member is dialled first.
     Forward { tag: u64, to: NodeId, request: Box<Request> },
+    /// Renew the claims of a client of level 1 in all parts of this partition, and answer with what they say together.
+    Renew { tag: u64, span: Span, request: Box<Request> },
     /// Keep a link to this member.
     Keep { node: NodeId, addresses: Vec<String> },
     /// Keep no link to this member, but dial it for a request.
@@ -244,14 +250,15 @@ impl Core {
     }
 
     fn resume(&mut self, resume: Resume, now: Timestamp) {
-        let Resume { swarm: id, partitions, level, incarnation, members, hosts, stored, findings } = resume;
+        let Resume { swarm: id, partitions, growth, level, incarnation, members, hosts, stored, findings } =
+            resume;
         self.config.incarnation = incarnation;
         let mut swarm = self.new_swarm(id, partitions, level, now);
         for finding in findings {
             self.outputs.push_back(Output::Event(NodeEvent::StorageFinding { finding }));
         }
         swarm.resume_hosts(hosts);
-        swarm.resume(members, stored, now);
+        swarm.resume(members, growth, stored, now);
         self.outputs.push_back(Output::Event(NodeEvent::Resumed(id)));
         self.serve(swarm, now);
     }
@@ -586,8 +593,7 @@ impl Core {
         }
     }
 
-    /// The swarm that this node serves in, for the simulator's checks.
-    #[cfg(any(test, feature = "sim"))]
+    /// The swarm that this node serves in.
     pub(super) fn serving(&mut self) -> Option<&mut Swarm> {
         match &mut self.stage {
             Stage::Serving(swarm) => Some(swarm),
@@ -759,9 +765,7 @@ impl Core {
             Stage::Searching(search) => SwarmState::Searching { joining: !search.may_create() },
             // Other nodes must not wait for this node to create a swarm.
             Stage::Left => SwarmState::Searching { joining: true },
-            Stage::Serving(swarm) => {
-                SwarmState::Created { swarm: swarm.id(), partitions: swarm.partitions() }
-            }
+            Stage::Serving(swarm) => SwarmState::Created { swarm: swarm.id(), partitions: swarm.base() },
         };
         let issued = match &self.stage {
             Stage::Serving(swarm) => swarm.issued(),

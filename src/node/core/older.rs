@@ -4,10 +4,12 @@
 //! must still dissolve into theirs while it is empty. So such a peer gets a link at first, and hears of no swarm to join.
 //! If its hello shows no swarm to give way to, older members are refused from then on, and told that the versions differ.
 
+use super::swarm::Translated;
 use super::{Core, Output, Stage};
 use crate::id::NodeId;
 use crate::level::Level;
-use crate::wire::{Hello, Message, SwarmState};
+use crate::time::Timestamp;
+use crate::wire::{Hello, Message, NodeResponse, Request, Response, SwarmState};
 
 impl Core {
     /// The level of the node's swarm; the lowest without one.
@@ -40,6 +42,33 @@ impl Core {
         }
         let level = message.level();
         level == Level::ONE || level <= self.link_level(to)
+    }
+
+    /// [`Core::request`] over a link of level 1: see `swarm::older`.
+    pub(crate) fn request_of_older(&mut self, tag: u64, mut request: Box<Request>, now: Timestamp) {
+        let Stage::Serving(swarm) = &mut self.stage else { return self.request(tag, request, now) };
+        let (id, translated) = (swarm.older_id(), swarm.translate(&mut request, now));
+        let mut response = match translated {
+            Translated::Renew(span) => return self.outputs.push_back(Output::Renew { tag, span, request }),
+            Translated::Answer(response) => response,
+            Translated::Ask => match *request {
+                Request::Node(request) => request.answer(self, now),
+                _ => return self.request(tag, request, now),
+            },
+        };
+        let state = match &mut response {
+            Response::Node(NodeResponse::View(view)) => {
+                view.swarm = id;
+                None
+            }
+            Response::Node(NodeResponse::Status(status)) => Some(&mut status.state),
+            Response::Node(NodeResponse::Metrics(metrics)) => Some(&mut metrics.status.state),
+            _ => None,
+        };
+        if let Some(SwarmState::Created { swarm, .. }) = state {
+            *swarm = id;
+        }
+        self.outputs.push_back(Output::Respond { tag, response });
     }
 
     /// Refuses older members from now on, if one has said hello and has no swarm to give way to.

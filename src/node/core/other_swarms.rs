@@ -7,8 +7,9 @@ use rand::RngExt;
 
 use super::{Core, NodeEvent, Output, Stage};
 use crate::id::SwarmId;
+use crate::ring::Growth;
 use crate::time::Timestamp;
-use crate::wire::Message;
+use crate::wire::{Member as _, Message};
 
 /// Time between the end of an attempt to dissolve this swarm and the next attempt.
 const ATTEMPT_RETRY: Duration = Duration::from_secs(2);
@@ -75,12 +76,13 @@ impl Core {
             self.only_swarm = self.swarm_id();
             return;
         };
-        if self.empty && self.replicas().iter().any(|replica| replica.keys > 0) {
+        let has_grown = self.growth() > Growth::default();
+        if self.empty && (has_grown || self.replicas().iter().any(|replica| replica.keys > 0)) {
             // Don't try: sealing would only delay clients that write.
             self.holds_data();
         }
         let Stage::Serving(swarm) = &self.stage else { return };
-        let (ours, partitions) = (swarm.id(), swarm.partitions());
+        let (ours, partitions) = (swarm.id(), swarm.base());
         if !self.empty && !their_empty && !self.reported_apart.contains(&theirs) {
             if self.reported_apart.len() >= MAX_OTHER_SWARMS {
                 self.reported_apart.pop_first();
@@ -106,7 +108,7 @@ impl Core {
             return;
         };
         if now.since(*self.sealed_since.get_or_insert(now)) >= SEAL_TIMEOUT && self.next_attempt <= now {
-            let (from, partitions) = (swarm.id(), swarm.partitions());
+            let (from, partitions) = (swarm.id(), swarm.base());
             self.next_attempt = now + ATTEMPT_TIMEOUT;
             let attempt = self.rng.random();
             let purpose = Purpose::Break;

@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep_until};
@@ -36,7 +37,7 @@ use crate::id::{PartitionId, SwarmId};
 use crate::level::Level;
 use crate::net::{Identity, Secret};
 use crate::replication::{LargeSnapshot, Write};
-use crate::ring::{Hosts, PartitionCount};
+use crate::ring::{Growth, Hosts, PartitionCount};
 use crate::storage::{
     DataDir, Event, FileError, Finding, OpenError, Progress, Store, StoreConfig, StoreError, SubmitError,
 };
@@ -51,6 +52,8 @@ pub(super) const BLOCKS: &str = "blocks";
 const SWARM_FILE: &str = "swarm";
 /// The hosts of the members, with their swarm. A node also works without this file.
 const HOSTS_FILE: &str = "hosts";
+/// How far the swarm has grown, with its id; none if it hasn't. A node also works without this file.
+const GROWTH_FILE: &str = "growth";
 /// Incarnations reserved for each start of a node: those of one start are above all of the previous start.
 const INCARNATIONS_PER_START: u64 = 1 << 32;
 /// Starts are counted no further; that would take a restart every second for 68 years.
@@ -87,6 +90,7 @@ pub(super) struct Data {
     unsaved: bool,
     /// Written with the swarm file.
     hosts: Hosts,
+    growth: Growth,
     /// While the access list is not on the disk: cancelled when it is.
     access_saved: Option<CancellationToken>,
     /// When to retry writing the swarm file after the disk was full.
@@ -233,6 +237,7 @@ impl Data {
             owner: Owner::default(),
             unsaved: false,
             hosts: Hosts::new(),
+            growth: Growth::default(),
             access_saved: None,
             save_at: None,
             probe: JoinSet::new(),
@@ -263,7 +268,8 @@ impl Data {
             return Ok(OpenedData { data, identity, swarm: None });
         }
         let partitions = PartitionCount::new(file.partitions).map_err(|_| data.odd(SWARM_FILE))?;
-        data.hosts = data.load_hosts(file.swarm).unwrap_or_default();
+        data.hosts = data.load_of(file.swarm, HOSTS_FILE).unwrap_or_default();
+        data.growth = data.load_of(file.swarm, GROWTH_FILE).unwrap_or_default();
         let swarm = PreviousSwarm {
             name: file.name.clone(),
             secret: file.secret.map(|Hidden(secret)| Secret::from_bytes(secret)),
@@ -271,6 +277,7 @@ impl Data {
             resume: Resume {
                 swarm: file.swarm,
                 partitions,
+                growth: data.growth,
                 level: data.level,
                 incarnation: file.starts * INCARNATIONS_PER_START,
                 members: file.members.clone(),
@@ -368,9 +375,10 @@ impl Data {
         }
     }
 
-    fn load_hosts(&self, swarm: SwarmId) -> Option<Hosts> {
-        let (of, hosts): (SwarmId, Hosts) = decode(&self.dir.load(HOSTS_FILE).ok()??).ok()?;
-        (of == swarm).then_some(hosts)
+    /// The contents of a file that names its swarm.
+    fn load_of<T: DeserializeOwned>(&self, swarm: SwarmId, name: &str) -> Option<T> {
+        let (of, contents): (SwarmId, T) = decode(&self.dir.load(name).ok()??).ok()?;
+        (of == swarm).then_some(contents)
     }
 
     fn save(&self, file: &SwarmFile) -> Result<(), FileError> {
@@ -425,6 +433,7 @@ impl Data {
             self.dir.remove_swarm(previous.swarm)?;
         }
         self.swarm = Some(file);
+        self.growth = Growth::default();
         self.store = Some(store);
         Ok(())
     }
@@ -487,6 +496,7 @@ impl Data {
         if left {
             self.dir.forget(IDENTITY_FILE)?;
             self.dir.forget(HOSTS_FILE)?;
+            self.dir.forget(GROWTH_FILE)?;
         }
         Ok(())
     }
@@ -497,6 +507,14 @@ impl Data {
             && (file.members != members || self.hosts != hosts)
         {
             (file.members, self.hosts) = (members, hosts);
+            self.unsaved = true;
+            self.save_soon();
+        }
+    }
+
+    /// Persists how far the swarm has grown, in the background.
+    pub(super) fn keep_growth(&mut self, growth: Growth) {
+        if std::mem::replace(&mut self.growth, growth) != growth {
             self.unsaved = true;
             self.save_soon();
         }
@@ -523,16 +541,18 @@ impl Data {
             && let Some(file) = &self.swarm
         {
             self.unsaved = false;
-            let (owner, swarm) = (Arc::clone(&self.owner), Some(file.swarm));
+            let (owner, id) = (Arc::clone(&self.owner), file.swarm);
             let (dir, hosts, file) = (self.dir.clone(), encode(&(file.swarm, &self.hosts)), file.encode());
+            let growth = (self.growth > Growth::default()).then(|| encode(&(id, self.growth)));
             self.saving.spawn_blocking(move || {
                 let owner = lock(&owner);
                 // The node may have entered another swarm meanwhile.
-                if *owner == swarm {
-                    dir.save(SWARM_FILE, &file).and_then(|()| dir.save(HOSTS_FILE, &hosts))
-                } else {
-                    Ok(())
+                if *owner != Some(id) {
+                    return Ok(());
                 }
+                dir.save(SWARM_FILE, &file)?;
+                dir.save(HOSTS_FILE, &hosts)?;
+                growth.map_or(Ok(()), |growth| dir.save(GROWTH_FILE, &growth))
             });
         }
     }

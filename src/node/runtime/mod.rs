@@ -13,6 +13,7 @@
 //! stamp.
 
 mod access;
+mod renewals;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -33,7 +34,9 @@ use super::pace::DiskPace;
 use super::rpc::NodeRpc;
 use crate::hidden::Hidden;
 use crate::id::{NodeId, SwarmId};
+use crate::level::Level;
 use crate::net::{Net, NetEvent, Ticket, stand_back};
+use crate::ring::Span;
 use crate::state_machine::Operation;
 use crate::storage;
 use crate::tags::TagMap;
@@ -377,6 +380,8 @@ impl Runtime {
     }
 
     fn request(&mut self, request: Box<Request>, respond: Respond, arrived: Timestamp, now: Timestamp) {
+        let level = if let Respond::There(peer) = &respond { peer.level() } else { Level::LATEST };
+        let arrived = (arrived, level);
         match *request {
             Request::Renew { renewals, .. } if renewals.is_empty() || renewals.len() > MAX_RENEWALS => {
                 let why = format!("{} renewals: must be 1 to {MAX_RENEWALS}", renewals.len());
@@ -399,7 +404,14 @@ impl Runtime {
         }
     }
 
-    fn ask_core(&mut self, request: Box<Request>, respond: Respond, arrived: Timestamp, now: Timestamp) {
+    /// The request has arrived at this time, over a link of this level.
+    fn ask_core(
+        &mut self,
+        request: Box<Request>,
+        respond: Respond,
+        (arrived, level): (Timestamp, Level),
+        now: Timestamp,
+    ) {
         let tag = self.next_tag;
         self.next_tag += 1;
         self.pending.insert(tag, Pending { respond, counted: Counted::new(&request, arrived) });
@@ -418,7 +430,16 @@ impl Runtime {
         ) {
             self.core.note_date(Clock::unix_ms(), self.clock.now());
         }
-        self.core.request(tag, request, now);
+        if matches!(*request, Request::Node(NodeRequest::Describe(_)))
+            && let Some((swarm, seen_at)) = self.core.serving().zip(self.inbox.older_work.seen_at())
+        {
+            swarm.note_older_client(seen_at);
+        }
+        if level < Level::TWO {
+            self.core.request_of_older(tag, request, now);
+        } else {
+            self.core.request(tag, request, now);
+        }
     }
 
     /// Carries out the core's outputs. An error says why the disk failed.
@@ -442,6 +463,7 @@ impl Runtime {
                     }
                 }
                 Output::Forward { tag, to, request } => self.forward(tag, to, request),
+                Output::Renew { tag, span, request } => self.renew(tag, span, *request),
                 Output::Keep { node, addresses } => self.net.keep(node, addresses),
                 Output::Spare { node, addresses } => self.net.spare(node, &addresses),
                 Output::Dial { node } => self.net.request_link(node, Vec::new()),
@@ -465,12 +487,14 @@ impl Runtime {
                 Output::Begin { .. }
                 | Output::Abandon { .. }
                 | Output::Remember { .. }
+                | Output::Grown(_)
                 | Output::Save(_)
                 | Output::Discard(_)
                 | Output::Persist { .. } => {
                     match &output {
                         Output::Persist { batch, .. } => self.disk.note_given(*batch),
                         Output::Begin { .. } | Output::Abandon { .. } => self.disk.begin(),
+                        Output::Grown(_) => self.inbox.older_work.note_growth(self.clock.now()),
                         _ => {}
                     }
                     if let Some(data) = &mut self.data {
@@ -529,6 +553,15 @@ impl Runtime {
             };
             respond.send(response);
         });
+    }
+
+    fn renew(&mut self, tag: u64, span: Span, request: Request) {
+        let Some(Pending { respond, .. }) = self.pending.remove(&tag) else { return };
+        let Some(swarm) = self.core.swarm_id().filter(|_| self.forwards.len() < MAX_FORWARDS) else {
+            return respond.send(Response::Refused(Refusal::Overloaded));
+        };
+        let renewed = renewals::renew(self.rpc.clone(), swarm, span, request);
+        self.forwards.spawn(async move { respond.send(renewed.await) });
     }
 
     fn seal(&mut self, from: SwarmId, partitions: u32, into: SwarmId, attempt: u128, purpose: Purpose) {
@@ -601,6 +634,10 @@ fn keep(data: &mut Data, name: &str, net: &Net, output: Output) -> Result<(), St
         Output::Abandon { left, holds } => data.abandon(left, holds),
         Output::Remember { members, hosts } => {
             data.remember(members, hosts);
+            Ok(())
+        }
+        Output::Grown(growth) => {
+            data.keep_growth(growth);
             Ok(())
         }
         Output::Persist { batch, writes } => {

@@ -47,7 +47,7 @@ fn config_of_a_node() -> CoreConfig {
         incarnation: 1,
         boot: None,
         zone: None,
-        program: crate::Level::LATEST,
+        program: Level::LATEST,
     }
 }
 
@@ -238,7 +238,7 @@ async fn the_last_message_of_a_link_is_handled() {
     let mut runtime = runtime(inbox, rpc, net_events);
     let peer = NodeId::from_public_key([1; 32]);
     let state = SwarmState::Created { swarm: SwarmId(1), partitions: 8 };
-    inlet.links.up(peer, crate::Level::LATEST);
+    inlet.links.up(peer, Level::LATEST);
     inlet.accept_message(
         peer,
         &encode(&Message::Hello(Hello { state, empty: false, issued: crate::id::Version(0) })).into(),

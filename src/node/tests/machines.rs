@@ -23,7 +23,7 @@ impl Scenario {
 
     fn health(&self, node: NodeId) -> Health {
         let (view, statuses) = self.world.reports(node).unwrap();
-        Health::judge(&view, &statuses, &Layout::from(self.core(node).describe().unwrap()))
+        Health::judge(&view, &statuses, &Layout::from(self.core(node).describe(self.now()).unwrap()))
     }
 
     /// The voters of each partition, as these nodes know them.

@@ -5,6 +5,7 @@
 //! panic names the one that failed.
 
 mod disks;
+mod growth;
 mod large;
 mod machines;
 mod networks;

@@ -92,7 +92,7 @@ fn a_partition_waits_for_a_node_that_went_back_during_the_finish() {
         scenario
             .run_until(SOON, "it is shut out", |it| it.world.counts.contains_key("older members shut out"));
         assert!(matches!(scenario.put(&nodes[..2], "key", "value"), Reply::Written { .. }));
-        let levels = scenario.world.core(nodes[0]).unwrap().describe().unwrap().partitions;
+        let levels = scenario.world.core(nodes[0]).unwrap().describe(scenario.now()).unwrap().partitions;
         assert!(levels.iter().all(|(_, level)| *level == Level::ONE), "{levels:?}");
         scenario.replace(nodes[2], Level::TWO);
         scenario.finished();

@@ -50,6 +50,7 @@ impl Group {
         }
         // Before it applies the first entry of its term, a leader may not know its predecessor's changes.
         if self.is_changing()
+            || self.is_founding()
             || self.raw.raft.lead_transferee.is_some()
             || self.raw.store().applied().1 != self.raw.raft.term
         {

@@ -11,6 +11,7 @@ use super::disk_full::FollowerDisk;
 use super::readers::Readers;
 use super::reads::{Read, Round};
 use super::recent::{ChangeWait, Recent};
+use super::split::Splitting;
 use super::takers::Takers;
 use super::transfers::CatchingUp;
 use super::{Group, Shared};
@@ -56,6 +57,7 @@ pub(super) struct Lead {
     /// `None`: nobody watches a prefix, or listens to events.
     pub(super) recent: Option<Recent>,
     pub(super) readers: Readers,
+    pub(super) splitting: Splitting,
     pub(super) advancing: bool,
     /// The commit index when followers were last told.
     pub(super) told: u64,
@@ -107,6 +109,7 @@ impl Lead {
             takers: Takers::default(),
             recent: None,
             readers: Readers::new(),
+            splitting: Splitting::default(),
             advancing: false,
             told: 0,
             told_to_all: 0,

@@ -84,6 +84,11 @@ impl Group {
                     lead.memory_full.remove(&from);
                 }
             }
+            Body::Grown(growth) => {
+                if let Some(lead) = self.lead.as_mut().filter(|_| self.voting.votes(from.0)) {
+                    lead.splitting.grown.insert(from, growth);
+                }
+            }
             Body::Inquiry => {}
         }
     }

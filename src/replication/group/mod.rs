@@ -15,6 +15,7 @@
 //! - `transfers`: sends and receives snapshots for replicas that lag too far;
 //! - `backlog`: sends replicas the entries that they lack, once and a part at a time;
 //! - `saving`: snapshots on the disk;
+//! - `split`: splits the partition, and founds its child;
 //! - `messages`: checks the messages of other replicas;
 //! - `disk_full`: leadership and proposals while disks are full;
 //! - `recovery`: restores a replica after a restart, and recovers a group that lost its majority;
@@ -36,6 +37,7 @@ mod reads;
 mod recent;
 mod recovery;
 mod saving;
+mod split;
 mod status;
 mod takers;
 mod transfers;
@@ -62,7 +64,7 @@ pub(super) use dates::Reading;
 pub(super) use disk_full::Full;
 use lead::Lead;
 use proposals::{MAX_UNCOMMITTED_BYTES, Pending};
-pub(super) use recovery::{Damaged, date};
+pub(super) use recovery::{Damaged, Survivor, date};
 #[cfg(test)]
 pub(crate) use takers::Takers;
 use turn::Unpersisted;

@@ -73,7 +73,9 @@ impl Group {
         if let Some(refusal) = self.refusal(shared) {
             return shared.refuse(tag, refusal);
         }
-        if self.raw.raft.lead_transferee.is_some() {
+        // This node may have become the leader after its last turn.
+        self.observe(shared);
+        if self.raw.raft.lead_transferee.is_some() || self.waits_for_split(&operation, shared) {
             return shared.refuse(tag, Refusal::NotLeader { leader: None });
         }
         match self.proposals_blocked(shared) {
@@ -83,7 +85,8 @@ impl Group {
             }
             Some(ProposalsBlocked::Full) => return shared.refuse(tag, Refusal::StorageFull),
         }
-        if self.must_give_way(&operation, turn, shared) {
+        let is_drained = matches!(operation, Operation::Prepare { .. }) && self.is_draining(shared);
+        if is_drained || self.must_give_way(&operation, turn, shared) {
             match operation {
                 Operation::Prepare { .. } => {
                     let reply = Reply::Transaction(Transacted::Aborted(Abort::Locked));
@@ -402,11 +405,17 @@ impl Group {
         let releases = matches!(target, Target::Held(_));
         let locks = matches!(target, Target::Part(_, Step::Prepare | Step::Commit(_)));
         let clears = matches!(target, Target::AllKeys(_));
+        let depth = self.machine.depth();
+        #[cfg(any(test, feature = "sim"))]
+        shared.observed.write(self.partition, depth, &command.operation);
         let reply = if self.lead.as_ref().is_some_and(|lead| lead.recent.is_some()) {
             self.apply_recorded(index, command, shared)
         } else {
             self.machine.apply(index, command)
         };
+        if self.machine.depth() > depth {
+            self.has_split(shared);
+        }
         if let (Reply::Locked, Some(lead)) = (&reply, &mut self.lead)
             && lead.wanted.len() < MAX_WANTED
             // Rare: cheaper than a copy of every key.

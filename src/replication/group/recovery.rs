@@ -32,6 +32,7 @@ use crate::replication::config::{Roster, Voting};
 use crate::replication::durable::{StoredReplica, StoredSnapshot, Write};
 use crate::replication::log::{self, Log};
 use crate::replication::{GroupStatus, HardState, LogEntry, RecoverError, Role, convert};
+use crate::ring::Span;
 use crate::state_machine::{Command, Operation, StateMachine};
 
 /// How far term and replica ids leap in a recovery: beyond what the lost majority can have used since.
@@ -79,6 +80,8 @@ pub(super) struct StateHeader {
 pub(in crate::replication) struct Damaged {
     pub(in crate::replication) stored: StoredReplica,
     pub(in crate::replication) status: GroupStatus,
+    /// As [`Group::whole_at`].
+    pub(in crate::replication) whole_at: Option<u8>,
     /// For stale reads; restored at the first one.
     committed: OnceLock<Option<StateMachine>>,
 }
@@ -88,7 +91,22 @@ impl Damaged {
         for entry in &mut stored.entries {
             *entry = entry.unshared();
         }
-        Self { status: Group::damaged_status(&stored), stored, committed: OnceLock::new() }
+        let (status, whole_at) = Group::damaged_status(&stored);
+        Self { status, whole_at, stored, committed: OnceLock::new() }
+    }
+
+    /// What is left of it.
+    pub(in crate::replication) fn survivor(&self) -> Result<Survivor, RecoverError> {
+        let Self { stored, .. } = self;
+        let state = stored.state.as_ref().ok_or(RecoverError::NoState)?;
+        let header: StateHeader = codec::decode(&state.header).map_err(|_| RecoverError::NoState)?;
+        Ok(Survivor {
+            machine: StateMachine::restore(&state.data).map_err(|_| RecoverError::NoState)?,
+            index: state.index,
+            entries: usable_entries(stored, state).cloned().collect(),
+            term: stored.hard_state.term.max(state.term),
+            last_replica: header.roster.last_replica.max(stored.replica.0),
+        })
     }
 
     /// The state for stale reads: the stored state, and the entries after it that are known to be committed, up to the
@@ -172,6 +190,7 @@ impl Group {
         group.plan_campaign(shared);
         // Drop it before the next replica is restored: only the end of its log still needs the bytes that were read.
         drop(stored);
+        group.offer_child(shared);
         group.drain(shared);
         group.raw.mut_store().unshare();
         Ok(group)
@@ -196,10 +215,22 @@ impl Group {
         machine.is_empty()
     }
 
-    /// Makes this replica the first and only one of a new generation of the group.
-    pub(in crate::replication) fn recover(&mut self, shared: &mut Shared) -> Result<(), RecoverError> {
-        let led = if self.is_leader() { self.quorum_linked } else { self.leader(shared).is_some() };
-        if led || (!self.is_leader() && shared.now.since(self.heard_at) < LEADERLESS_FOR) {
+    /// Whether the group has lost its majority, as far as this replica can tell.
+    pub(in crate::replication) fn is_stranded(&self, shared: &Shared) -> bool {
+        if self.is_leader() {
+            return !self.quorum_linked;
+        }
+        self.leader(shared).is_none() && shared.now.since(self.heard_at) >= LEADERLESS_FOR
+    }
+
+    /// The lowest depth at which it has all keys of its partition; `None` without a state.
+    pub(in crate::replication) fn whole_at(&self) -> Option<u8> {
+        self.machine().map(whole_at)
+    }
+
+    /// What this replica can contribute to a new generation.
+    pub(in crate::replication) fn survivor(&mut self, shared: &mut Shared) -> Result<Survivor, RecoverError> {
+        if !self.is_stranded(shared) {
             return Err(RecoverError::HasQuorum);
         }
         if !self.initialised {
@@ -209,38 +240,13 @@ impl Group {
         if !self.can_read_log(shared) {
             return Err(RecoverError::Unreadable);
         }
-        self.close(shared);
-        let survivor = Survivor {
-            replica: self.id,
+        Ok(Survivor {
             index: self.applied(),
             machine: self.machine.clone(),
             entries: self.raw.store().unapplied().map(convert::from_core_entry).collect(),
             term: self.raw.raft.term,
             last_replica: self.roster.last_replica,
-        };
-        *self = Self::next_generation(self.partition, survivor, shared)?;
-        Ok(())
-    }
-
-    /// Recovers the group from the remaining data of a damaged replica.
-    pub(in crate::replication) fn recovered(
-        partition: PartitionId,
-        damaged: &Damaged,
-        shared: &mut Shared,
-    ) -> Result<Self, RecoverError> {
-        let Damaged { stored, .. } = damaged;
-        let state = stored.state.as_ref().ok_or(RecoverError::NoState)?;
-        let header: StateHeader = codec::decode(&state.header).map_err(|_| RecoverError::NoState)?;
-        let machine = StateMachine::restore(&state.data).map_err(|_| RecoverError::NoState)?;
-        let survivor = Survivor {
-            replica: stored.replica,
-            machine,
-            index: state.index,
-            entries: usable_entries(stored, state).cloned().collect(),
-            term: stored.hard_state.term.max(state.term),
-            last_replica: header.roster.last_replica.max(stored.replica.0),
-        };
-        Self::next_generation(partition, survivor, shared)
+        })
     }
 
     /// Whether this replica has no state and no leader, so that an empty generation may replace it.
@@ -250,44 +256,15 @@ impl Group {
             && shared.now.since(self.heard_at) >= LEADERLESS_FOR
     }
 
-    /// A new, empty generation of a group of which nothing is left. `term` is its highest known term, `replica` the
-    /// last one on this node; either may be 0.
-    pub(in crate::replication) fn rebuilt(
-        partition: PartitionId,
-        term: u64,
-        replica: ReplicaId,
-        shared: &mut Shared,
-    ) -> Result<Self, RecoverError> {
-        // Each recovery raises terms and replica ids together, by one generation or to the date, and versions by one
-        // leap per generation.
-        let mut known = term.max(replica.0);
-        let mut leaps = if known < DATED { known / GENERATION } else { 0 };
-        let mut machine = StateMachine::default();
-        if shared.date <= known || shared.date < DATED {
-            // The clock is of no use.
-            leaps += FORGOTTEN_GENERATIONS;
-            known = known.saturating_add(FORGOTTEN_GENERATIONS * GENERATION);
-            machine.raise_by(known).map_err(|_| RecoverError::TooOften)?;
-        }
-        machine.raise_by(leaps.saturating_mul(VERSION_LEAP)).map_err(|_| RecoverError::TooOften)?;
-        let survivor = Survivor {
-            replica: ReplicaId(0),
-            machine,
-            index: log::FIRST.0,
-            entries: Vec::new(),
-            term: known,
-            last_replica: known,
-        };
-        Self::next_generation(partition, survivor, shared)
-    }
-
-    /// The status of a damaged replica, as far as it is known.
-    fn damaged_status(stored: &StoredReplica) -> GroupStatus {
+    /// The status of a damaged replica, as far as it is known, and its [`Group::whole_at`].
+    fn damaged_status(stored: &StoredReplica) -> (GroupStatus, Option<u8>) {
         let state = stored.state.as_ref();
         let header = state.and_then(|state| codec::decode::<StateHeader>(&state.header).ok());
         // The state as a recovery would restore it.
+        let mut depth = None;
         let machine = state.and_then(|state| {
             let mut machine = StateMachine::restore(&state.data).ok()?;
+            depth = header.is_some().then(|| whole_at(&machine));
             apply_all(&mut machine, state.index, usable_entries(stored, state));
             Some(machine)
         });
@@ -303,7 +280,7 @@ impl Group {
             let entries = usable_entries(stored, state);
             entries.fold((state.index, state.term), |(index, _), entry| (index + 1, entry.term))
         });
-        GroupStatus {
+        let status = GroupStatus {
             replica: stored.replica,
             role: Role::Learner,
             term: stored.hard_state.term,
@@ -323,19 +300,31 @@ impl Group {
             log_entries: stored.entries.len(),
             sealed: None,
             damaged: true,
-        }
+        };
+        (status, depth)
     }
 
-    fn next_generation(
-        partition: PartitionId,
+    /// The first and only replica of a new generation of a group, in the place of the `old` one on this node.
+    pub(in crate::replication) fn next_generation(
+        span: Span,
         survivor: Survivor,
+        old: Option<ReplicaId>,
         shared: &mut Shared,
     ) -> Result<Self, RecoverError> {
-        let Survivor { replica, mut machine, index, entries, term, last_replica } = survivor;
+        let partition = span.id();
+        let Survivor { mut machine, mut index, entries, term, last_replica } = survivor;
         if !entries.iter().all(LogEntry::is_readable) {
             return Err(RecoverError::Unreadable);
         }
-        let index = apply_all(&mut machine, index, &entries);
+        for entry in &entries {
+            if !machine.half_holds(span) {
+                index = apply_all(&mut machine, index, [entry]);
+            }
+        }
+        // It takes the depth that the partition is known to have, so that it founds no child a second time.
+        if machine.depth() <= span.depth() && !planted(Mutation::RecoveryMissesSplit) {
+            machine = machine.narrowed(span, shared.rule);
+        }
         let highest = machine.highest().0;
         let raised = beyond(highest, VERSION_LEAP, shared.date) - highest;
         if !planted(Mutation::VersionsRepeat) {
@@ -354,8 +343,10 @@ impl Group {
         let log = Log::restored(convert::to_core_hard_state(hard_state), (index, term), &voting, []);
         let mut group =
             Self::make(partition, id, log, roster, voting, shared).map_err(|_| RecoverError::NoState)?;
+        machine.renew_half(term);
         group.machine = machine;
-        if replica.0 > 0 {
+        group.offer_child(shared);
+        if let Some(replica) = old {
             shared.keep(Write::Destroy { partition, replica });
         }
         group.begin_alone(shared).map_err(|_| RecoverError::NoState)?;
@@ -364,13 +355,45 @@ impl Group {
 }
 
 /// What a survivor contributes to the next generation.
-struct Survivor {
-    replica: ReplicaId,
+pub(in crate::replication) struct Survivor {
     machine: StateMachine,
     index: u64,
     entries: Vec<LogEntry>,
     term: u64,
     last_replica: u64,
+}
+
+impl Survivor {
+    /// For a group of which nothing is left. `term` is its highest known term, `replica` the last one on this node;
+    /// either may be 0.
+    pub(in crate::replication) fn of_nothing(
+        term: u64,
+        replica: ReplicaId,
+        shared: &Shared,
+    ) -> Result<Self, RecoverError> {
+        // Each recovery raises terms and replica ids together, by one generation or to the date, and versions by one
+        // leap per generation.
+        let mut known = term.max(replica.0);
+        let mut leaps = if known < DATED { known / GENERATION } else { 0 };
+        let mut machine = StateMachine::default();
+        if shared.date <= known || shared.date < DATED {
+            // The clock is of no use.
+            leaps += FORGOTTEN_GENERATIONS;
+            known = known.saturating_add(FORGOTTEN_GENERATIONS * GENERATION);
+            machine.raise_by(known).map_err(|_| RecoverError::TooOften)?;
+        }
+        machine.raise_by(leaps.saturating_mul(VERSION_LEAP)).map_err(|_| RecoverError::TooOften)?;
+        Ok(Self { machine, index: log::FIRST.0, entries: Vec::new(), term: known, last_replica: known })
+    }
+
+    /// The same, for a group that had this replica.
+    pub(in crate::replication) fn after(self, replica: Option<ReplicaId>) -> Self {
+        Self { last_replica: self.last_replica.max(replica.map_or(0, |replica| replica.0)), ..self }
+    }
+}
+
+fn whole_at(machine: &StateMachine) -> u8 {
+    machine.depth() - u8::from(machine.half().is_some())
 }
 
 /// A stored replica, decoded.

@@ -377,6 +377,7 @@ impl Group {
             None => self.persist_snapshot(true, shared),
         }
         self.relink(shared);
+        self.offer_child(shared);
         while self.pending.front().is_some_and(|pending| pending.index <= header.index) {
             if let Some(tag) = self.pending.pop_front().and_then(|pending| pending.tag) {
                 shared.outcome(tag, Outcome::Unknown);

@@ -246,6 +246,7 @@ impl Group {
             self.campaign_at = None;
             self.campaigns = 0;
             self.lead = Some(Lead::new(term, shared.now, self.inherited_time()));
+            self.look_for_split();
             self.count_time_off(shared);
         }
     }

@@ -395,6 +395,7 @@ impl Sim {
                 Output::Transactions { .. } => self.count("transactions"),
                 Output::MemoryFull(_) => self.count("memory full or not"),
                 Output::TooLarge { .. } => self.count("too large"),
+                Output::Grows { .. } => self.count("growths"),
                 Output::Persist { batch, writes } => self.persist(id, batch, writes),
                 Output::Save(snapshot) => self.save(id, snapshot),
                 Output::Discard(number) => {

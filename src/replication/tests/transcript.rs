@@ -104,6 +104,7 @@ fn describe(output: &Output, says: &mut Vec<String>) {
         Output::MemoryFull(true) => says.push("reaches its memory limit".to_owned()),
         Output::MemoryFull(false) => says.push("is below its memory limit again".to_owned()),
         Output::TooLarge { node, .. } => says.push(format!("reports that {} lacks the memory", name(*node))),
+        Output::Grows { depth } => says.push(format!("learns of the growth to depth {depth}")),
         Output::Transactions { .. } => says.push("has locked keys or decided".to_owned()),
         Output::Unreadable { index, .. } => says.push(format!("cannot read entry {index}")),
     }
@@ -126,6 +127,7 @@ fn message(message: &GroupMessage) -> Option<String> {
             SnapshotState::Refused => "snapshot refused".to_owned(),
             SnapshotState::TooLarge => "snapshot too large for this node".to_owned(),
         },
+        Body::Grown(_) => "I am ready for the next step of the split".to_owned(),
         Body::Inquiry => "is my replica still in the group?".to_owned(),
         Body::Retired => "the group has removed your replica".to_owned(),
         Body::Lost => "my replica has lost data: replace it".to_owned(),

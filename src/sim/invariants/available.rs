@@ -20,8 +20,8 @@ pub(in crate::node::sim) struct Available {
 }
 
 impl Available {
-    pub(in crate::node::sim) fn new(partitions: u32, healed: Timestamp) -> Self {
-        let served = (0..partitions).map(|partition| (PartitionId(partition), None)).collect();
+    pub(in crate::node::sim) fn new(partitions: &[PartitionId], healed: Timestamp) -> Self {
+        let served = partitions.iter().map(|partition| (*partition, None)).collect();
         Self { healed, served }
     }
 

@@ -18,7 +18,7 @@ pub(in crate::node) fn check(world: &mut World) -> Result<(), Violation> {
         for partition in (0..swarm.partitions()).map(PartitionId) {
             let group = swarm.driver().group(partition);
             if group.is_some_and(|group| group.role == Role::Leader) {
-                leaders.insert(partition, *node);
+                leaders.insert(swarm.number_of(partition), *node);
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The invariants, one property per file.
 //!
 //! After every step, the node that took it is checked ([`Judge::look`]): [`one_leader`], [`committed_stays`],
-//! [`quorums_intersect`]; and the disks: [`disk_stops_nothing`], [`within_level`]. Before the faults:
+//! [`quorums_intersect`], [`one_holder`]; and the disks: [`disk_stops_nothing`], [`within_level`]. Before the faults:
 //! [`nobody_suspected`]. After the heal: [`available`], [`rings_agree`],
 //! [`no_removed_voter`], [`replicas_agree`], [`leaders_known`], [`transactions_end`].
 
@@ -11,6 +11,7 @@ pub(in crate::node) mod disk_stops_nothing;
 pub(in crate::node) mod leaders_known;
 pub(in crate::node) mod no_removed_voter;
 pub(in crate::node) mod nobody_suspected;
+pub(in crate::node) mod one_holder;
 mod one_leader;
 mod quorums_intersect;
 pub(in crate::node) mod replicas_agree;
@@ -54,6 +55,7 @@ pub(in crate::node) struct Judge(BTreeMap<SwarmId, Seen>);
 #[derive(Debug, Default)]
 struct Seen {
     leaders: one_leader::Leaders,
+    children: one_holder::Children,
     committed: committed_stays::Committed,
     configurations: quorums_intersect::Configurations,
     changed: BTreeMap<PartitionId, Timestamp>,
@@ -82,6 +84,7 @@ impl Judge {
     ) -> Result<(), Violation> {
         let Some(swarm) = core.serving() else { return Ok(()) };
         let seen = self.0.entry(swarm.id()).or_default();
+        let base = swarm.base();
         let driver = swarm.driver();
         driver.observe();
         for (partition, term) in driver.leading() {
@@ -91,7 +94,18 @@ impl Judge {
         for (partition, term) in observed.recovered {
             seen.recovered.entry(partition).or_default().insert(term);
         }
+        for config in observed.founded {
+            let partition = config.partition;
+            seen.children.founded(&config)?;
+            // A child begins like a later generation.
+            seen.recovered.entry(partition).or_default().insert(config.term);
+            if seen.configurations.note(seen.generation(partition, config.term), config)? {
+                seen.changed.insert(partition, now);
+            }
+        }
+        observed.written.into_iter().try_for_each(|write| one_holder::written(base, write))?;
         for (partition, index, what) in observed.applied {
+            seen.children.applied(partition);
             let term = what.last_chunk().map_or(0, |term| u64::from_be_bytes(*term));
             let generation = seen.generation(partition, term);
             seen.committed.note((partition, generation, index), &what, node)?;

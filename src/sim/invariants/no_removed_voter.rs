@@ -5,18 +5,19 @@
 use std::collections::BTreeSet;
 
 use super::Violation;
-use crate::id::{NodeId, PartitionId};
+use crate::id::NodeId;
 use crate::node::sim::world::World;
 use crate::replication::Role;
 
 pub(in crate::node) fn check(world: &mut World) -> Result<(), Violation> {
     let wrong = |what| Err(Violation::new("no removed node votes", what));
-    let ring = world.ring();
+    let (ring, division) = (world.ring(), world.division());
     let mut led = BTreeSet::new();
     for (node, machine) in &mut world.machines {
         let Some(swarm) = machine.core.as_mut().and_then(|core| core.serving()) else { continue };
-        for partition in (0..world.setting.partitions).map(PartitionId) {
-            let Some(group) = swarm.driver().group(partition) else { continue };
+        for span in division.spans() {
+            let Some(group) = swarm.driver().group(span.id()) else { continue };
+            let partition = span.number();
             let targets: BTreeSet<NodeId> = ring.replicas(partition).iter().copied().collect();
             let voters: BTreeSet<NodeId> = group.voters.iter().copied().collect();
             let waits = targets.len() == 2 && voters.len() == 3 && voters.is_superset(&targets);
@@ -30,7 +31,7 @@ pub(in crate::node) fn check(world: &mut World) -> Result<(), Violation> {
             }
         }
     }
-    if led.len() != world.setting.partitions as usize {
+    if led.len() != division.spans().count() {
         return wrong(format!("only {} partitions have a leader", led.len()));
     }
     Ok(())
@@ -39,11 +40,11 @@ pub(in crate::node) fn check(world: &mut World) -> Result<(), Violation> {
 /// Whether every group is led by its owner, the ring's first replica.
 #[cfg(test)]
 pub(in crate::node) fn owners_lead(world: &mut World) -> bool {
-    let ring = world.ring();
+    let (ring, division) = (world.ring(), world.division());
     world.machines.values_mut().all(|machine| {
         let Some(swarm) = machine.core.as_mut().and_then(|core| core.serving()) else { return true };
-        (0..world.setting.partitions).map(PartitionId).all(|partition| {
-            swarm.driver().group(partition).is_none_or(|group| group.leader == ring.owner(partition))
+        division.spans().all(|span| {
+            swarm.driver().group(span.id()).is_none_or(|group| group.leader == ring.owner(span.number()))
         })
     })
 }

@@ -9,11 +9,11 @@ use crate::node::sim::world::World;
 use crate::state_machine::StateMachine;
 
 pub(in crate::node::sim) fn check(world: &mut World) -> Result<(), Violation> {
-    let partitions = world.setting.partitions;
+    let partitions = world.ids();
     let mut first: BTreeMap<(PartitionId, u64), (crate::id::NodeId, StateMachine)> = BTreeMap::new();
     for (node, machine) in &mut world.machines {
         let Some(swarm) = machine.core.as_mut().and_then(|core| core.serving()) else { continue };
-        for partition in (0..partitions).map(PartitionId) {
+        for partition in partitions.iter().copied() {
             let driver = swarm.driver();
             let Some(applied) = driver.group(partition).map(|group| group.applied) else { continue };
             let Some(state) = driver.state(partition) else { continue };

@@ -2,15 +2,15 @@
 //! confirmation.
 
 use super::Violation;
-use crate::id::{PartitionId, Version};
+use crate::id::Version;
 use crate::node::core::Core;
 use crate::node::sim::world::World;
 
 pub(in crate::node) fn check(world: &mut World) -> Result<(), Violation> {
-    let partitions = world.setting.partitions;
+    let partitions = world.ids();
     for (node, machine) in &mut world.machines {
         let Some(swarm) = machine.core.as_mut().and_then(Core::serving) else { continue };
-        for partition in (0..partitions).map(PartitionId) {
+        for partition in partitions.iter().copied() {
             let Some(state) = swarm.driver().state(partition) else { continue };
             let undecided = state.undecided().next();
             let unconfirmed = state.unconfirmed(Version(0)).next();

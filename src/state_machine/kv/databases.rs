@@ -43,6 +43,10 @@ impl Databases {
         Database::all().zip(&self.0)
     }
 
+    pub(in crate::state_machine) fn each_mut(&mut self) -> impl Iterator<Item = &mut Keys> {
+        self.0.iter_mut()
+    }
+
     pub(in crate::state_machine) fn sum(&self, of: impl Fn(&Keys) -> usize) -> usize {
         self.0.iter().map(of).sum()
     }

@@ -2,10 +2,12 @@
 //!
 //! - [`Databases`]: one such map for each database;
 //! - [`Chunks`]: the keys in order; clones share them;
-//! - [`Item`](item::Item): a key with its value and metadata.
+//! - [`Item`](item::Item): a key with its value and metadata;
+//! - [`Halves`]: copies of the keys, for a split.
 
 mod chunks;
 mod databases;
+mod halves;
 mod item;
 
 use std::borrow::Cow;
@@ -23,6 +25,7 @@ use crate::level::Level;
 pub(super) use chunks::Chunk;
 use chunks::{Chunks, MAX_ITEMS};
 pub(super) use databases::Databases;
+use halves::Halves;
 use item::Item;
 
 /// Counters of created keys, per partition. With fewer, absent keys would more often seem to have changed.
@@ -122,6 +125,8 @@ pub(super) struct Keys {
     newer: usize,
     /// How many keys were created, by their checksums; empty: none. Not replicated: it counts from the last snapshot on.
     created: Vec<u32>,
+    /// While a split is prepared. Not replicated either.
+    halves: Option<Box<Halves>>,
 }
 
 impl PartialEq for Keys {
@@ -184,6 +189,9 @@ impl Keys {
     }
 
     pub(super) fn insert(&mut self, key: &[u8], slot: Slot<'_>) {
+        if let Some(halves) = &mut self.halves {
+            halves.note(key, Some(slot));
+        }
         self.bytes += key.len() + slot.bytes();
         self.newer += usize::from(slot.level() > Level::ONE);
         self.mortal += usize::from(slot.expiry.is_some());
@@ -220,6 +228,9 @@ impl Keys {
         let Some(old) = self.items.remove(key) else {
             return false;
         };
+        if let Some(halves) = &mut self.halves {
+            halves.note(key, None);
+        }
         self.forget(key, old);
         true
     }
@@ -244,9 +255,8 @@ impl Keys {
     pub(super) fn pop_due(&mut self, now: PartitionTime) -> Option<(Box<[u8]>, Option<FencingToken>)> {
         self.due.first().filter(|(expiry, _)| *expiry <= now)?;
         let (_, key) = self.due.pop_first()?;
-        let old = self.items.remove(&key)?;
-        let token = old.slot().token;
-        self.forget(&key, old);
+        let token = self.get(&key)?.token;
+        self.remove(&key);
         Some((key, token))
     }
 

@@ -188,6 +188,15 @@ enum Record<'a> {
         expiry: Option<PartitionTime>,
         token: Option<FencingToken>,
     },
+    /// Of a partition that was split, before all keys. The key with the highest token may be in the other half.
+    Depth { depth: u8, highest_fence: FencingToken },
+    /// The bytes of the snapshot of the half that is kept, from an offset on. After all other records.
+    Half {
+        term: u64,
+        offset: u64,
+        #[serde(borrow, with = "serde_bytes")]
+        bytes: &'a [u8],
+    },
 }
 
 fn malformed(what: &'static str) -> DecodeError {

@@ -18,7 +18,7 @@ use crate::state_machine::collection::Collection;
 use crate::state_machine::kv::Slot;
 use crate::state_machine::lock::{Claim, ClaimEntry};
 use crate::state_machine::transaction::{Part, Prepared, TransactionId};
-use crate::state_machine::{Database, MAX_SESSIONS, MAX_VERSION_FLOOR, Reply, StateMachine};
+use crate::state_machine::{Database, Half, MAX_SESSIONS, MAX_VERSION_FLOOR, Reply, StateMachine};
 
 /// Longest record. Each has at most the data of one command, which is part of a message.
 const MAX_RECORD_BYTES: usize = 2 * crate::codec::MAX_MESSAGE_BYTES;
@@ -44,6 +44,10 @@ pub struct Restoring {
     rest: Vec<u8>,
     /// The checksum of what was read.
     hash: Sha1,
+    /// The half of a split, with its term.
+    half: Option<Box<(u64, Self)>>,
+    /// Whether this is such a half, which has none of its own.
+    is_half: bool,
 }
 
 /// How much of everything there is, by the records that are read first.
@@ -96,7 +100,7 @@ impl Restoring {
     ///
     /// # Errors
     /// If the pieces are not a complete, undamaged snapshot.
-    pub fn finish(self) -> Result<StateMachine, DecodeError> {
+    pub fn finish(mut self) -> Result<StateMachine, DecodeError> {
         if self.rest.len() != CHECKSUM_BYTES {
             return Err(malformed("snapshot is truncated"));
         }
@@ -110,12 +114,19 @@ impl Restoring {
             return Err(malformed("snapshot lacks fencing tokens"));
         }
         check(&self.state, self.keys_dropped, &claimed)?;
+        if let Some(half) = self.half {
+            let (term, state) = (half.0, half.1.finish()?);
+            if state.depth != self.state.depth || state.depth == 0 {
+                return Err(malformed("snapshot has a half of another split"));
+            }
+            self.state.half = Some(Box::new(Half { term, state }));
+        }
         Ok(self.state)
     }
 
     /// [`StateMachine::bytes`] of what was read so far.
     pub fn bytes(&self) -> usize {
-        self.state.bytes()
+        self.state.bytes() + self.half.as_ref().map_or(0, |half| half.1.bytes())
     }
 
     /// Reads all complete records, and returns their length.
@@ -223,6 +234,12 @@ impl Restoring {
                 state.calendar = calendar;
                 self.format >= FORMAT_OF_LEVEL_TWO
             }
+            Record::Depth { depth, highest_fence } => {
+                state.depth = depth;
+                state.fences.accepted(highest_fence);
+                self.format >= FORMAT_OF_LEVEL_TWO && depth > 0
+            }
+            Record::Half { term, bytes, .. } => !self.is_half && self.add_to_half(term, bytes)?,
             Record::Forgotten { token } => {
                 state.fences.forget(token);
                 true
@@ -270,6 +287,11 @@ impl Restoring {
                 true
             }
         })
+    }
+
+    fn add_to_half(&mut self, term: u64, bytes: &[u8]) -> Result<bool, DecodeError> {
+        let begin = || Box::new((term, Self { is_half: true, ..Self::default() }));
+        self.half.get_or_insert_with(begin).1.push(bytes).map(|()| true)
     }
 }
 
@@ -322,6 +344,7 @@ fn check(state: &StateMachine, keys_dropped: usize, claimed: &Claimed) -> Result
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank<B> {
     Calendar,
+    Depth,
     /// The pieces of its value, then the key itself.
     Key(Database, B, u64),
     Staged(u64),
@@ -335,6 +358,7 @@ enum Rank<B> {
     Transactions,
     Prepared(TransactionId),
     Decision(TransactionId),
+    Half(u64),
 }
 
 impl<B> Rank<B> {
@@ -343,6 +367,8 @@ impl<B> Rank<B> {
             Self::Key(database, key, from) => Rank::Key(*database, convert(key), *from),
             Self::Staged(from) => Rank::Staged(*from),
             Self::Calendar => Rank::Calendar,
+            Self::Depth => Rank::Depth,
+            Self::Half(offset) => Rank::Half(*offset),
             Self::Forgotten => Rank::Forgotten,
             Self::Fence(database, key) => Rank::Fence(*database, convert(key)),
             Self::Lock(name) => Rank::Lock(convert(name)),
@@ -368,6 +394,8 @@ fn rank<'a>(record: &Record<'a>, last: Option<Rank<&[u8]>>) -> Option<Rank<&'a [
         (Record::Piece { key: [], from, .. }, _) => Some(Rank::Staged(*from)),
         (Record::Piece { database, key, from, .. }, _) => Some(Rank::Key(*database, key, *from)),
         (Record::Calendar(_), _) => Some(Rank::Calendar),
+        (Record::Depth { .. }, _) => Some(Rank::Depth),
+        (Record::Half { offset, .. }, _) => Some(Rank::Half(*offset)),
         (Record::Forgotten { .. }, _) => Some(Rank::Forgotten),
         (Record::Fence { key, .. }, _) => Some(Rank::Fence(Database::FIRST, key)),
         (Record::FenceIn { database, key, .. }, _) => Some(Rank::Fence(*database, key)),

@@ -48,6 +48,8 @@ pub struct Frozen {
     others: Vec<u8>,
     /// How much of them was encoded.
     others_read: usize,
+    /// The half of a split, until it is encoded: its term, and how many bytes of it are.
+    half: Option<Box<(u64, u64, Self)>>,
     /// Encoded, and not taken yet.
     buffer: Vec<u8>,
     /// The checksum of everything encoded; `None`: it was added, so everything is encoded. Boxed, because the driver's
@@ -56,6 +58,23 @@ pub struct Frozen {
 }
 
 impl Frozen {
+    /// All of a state, for a replica.
+    pub(in crate::state_machine) fn whole(state: &StateMachine) -> Self {
+        let mut frozen = Self::new(state, state.level);
+        if state.depth > 0 {
+            frozen.add(&Record::Depth { depth: state.depth, highest_fence: state.fences.highest() });
+        }
+        frozen.half = state.half().map(|half| Box::new((half.term, 0, Self::whole(&half.state))));
+        frozen
+    }
+
+    /// Adds a record before the keys.
+    fn add(&mut self, record: &Record<'_>) {
+        push(&mut self.buffer, record);
+        self.hash = Some(Box::new(Sha1::new_with_prefix(&self.buffer)));
+    }
+
+    /// The contents of a state, without a word of splits.
     pub(in crate::state_machine) fn new(state: &StateMachine, level: Level) -> Self {
         let mut buffer = Vec::new();
         buffer.push(match state.datasets.is_empty() {
@@ -95,6 +114,7 @@ impl Frozen {
             left_out,
             others: others(state, level),
             others_read: 0,
+            half: None,
             buffer,
             hash,
         }
@@ -134,6 +154,11 @@ impl Frozen {
             let next = &rest[..rest.len().min(STEP_BYTES)];
             self.buffer.extend_from_slice(next);
             self.others_read += next.len();
+        } else if let Some((term, offset, half)) = self.half.as_deref_mut() {
+            let bytes = half.next_piece(STEP_BYTES);
+            push(&mut self.buffer, &Record::Half { term: *term, offset: *offset, bytes: &bytes });
+            *offset += bytes.len() as u64;
+            self.half.take_if(|half| half.2.is_finished());
         } else if let Some(hash) = self.hash.take() {
             self.buffer.extend_from_slice(&hash.finalize());
             return true;

@@ -122,7 +122,7 @@ impl StateMachine {
     }
 
     /// The answer to a commit, if it is already known. `None`: the transaction can be decided now.
-    fn decided(&self, id: &TransactionId) -> Option<Reply> {
+    pub(in crate::state_machine) fn decided(&self, id: &TransactionId) -> Option<Reply> {
         if let Some(record) = self.decisions.get(id) {
             return Some(Reply::Transaction(record.reply()));
         }

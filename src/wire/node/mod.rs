@@ -3,6 +3,7 @@
 //! Each request is a struct in its own file, with its answer type and the function by which a [`Member`] answers it. To
 //! add one, write its file and add it to the list below; [`Client::ask`](crate::client::Client::ask) sends it.
 
+mod grow;
 mod leave;
 mod metrics;
 mod names;
@@ -31,6 +32,7 @@ use super::{Refusal, Request, Response};
 use crate::hidden::Hidden;
 use crate::id::{NodeId, PartitionId, SwarmId};
 use crate::level::Level;
+use crate::ring::Growth;
 use crate::time::Timestamp;
 
 /// A request that one node answers itself.
@@ -97,7 +99,7 @@ pub trait Member {
     ///
     /// # Errors
     /// If the node has no swarm.
-    fn describe(&self) -> Result<Description, Refusal> {
+    fn describe(&self, _now: Timestamp) -> Result<Description, Refusal> {
         Err(Refusal::NotServing)
     }
 
@@ -119,6 +121,19 @@ pub trait Member {
     /// # Errors
     /// If the node, or a member that it is linked with, runs a program below that level.
     fn finish(&mut self, _swarm: SwarmId, _level: Level) -> Result<(), Refusal> {
+        Err(Refusal::NotServing)
+    }
+
+    /// How far the swarm has grown, as far as the node knows.
+    fn growth(&self) -> Growth {
+        Growth::default()
+    }
+
+    /// Starts to split all partitions.
+    ///
+    /// # Errors
+    /// If the swarm lacks the level for it, is not at the depth before, or would have too many partitions.
+    fn grow(&mut self, _swarm: SwarmId, _depth: u8, _now: Timestamp) -> Result<(), Refusal> {
         Err(Refusal::NotServing)
     }
 }
@@ -210,4 +225,8 @@ requests! {
     names::Names,
     /// The Redis ports of members.
     redis::RedisPort,
+    /// The view, and how far the swarm has grown.
+    grow::Routes,
+    /// Split all partitions.
+    grow::Grow,
 }

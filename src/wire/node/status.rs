@@ -1,5 +1,7 @@
 //! The status of a node.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::{Ask, Member};
@@ -51,6 +53,18 @@ pub struct NodeStatus {
     pub storage: Option<StorageStatus>,
     /// The memory that its data needs.
     pub memory: MemoryStatus,
+}
+
+impl NodeStatus {
+    /// All partitions of a swarm whose view has so many. While it grows, also the children that these nodes hold: the
+    /// number of a child is that of its parent, plus `partitions`.
+    pub(crate) fn partitions<'a>(
+        partitions: u32,
+        of: impl IntoIterator<Item = &'a Self>,
+    ) -> BTreeSet<PartitionId> {
+        let held = of.into_iter().flat_map(|status| &status.replicas).map(|replica| replica.partition);
+        (0..partitions).map(PartitionId).chain(held).collect()
+    }
 }
 
 /// Memory of a node.

@@ -6,7 +6,7 @@ use super::{Ask, MAX_SHOWN_MEMBERS, Member, NodeName};
 use crate::codec::at_most;
 use crate::id::{NodeId, PartitionId, SwarmId};
 use crate::level::Level;
-use crate::ring::{Host, MAX_PARTITIONS};
+use crate::ring::{Growth, Host, MAX_PARTITIONS};
 use crate::time::Timestamp;
 use crate::wire::Refusal;
 
@@ -22,6 +22,8 @@ pub struct Facts {
     pub redis: Option<std::net::SocketAddr>,
     /// Where it runs.
     pub host: Host,
+    /// How far it knows the swarm to have grown.
+    pub growth: Growth,
 }
 
 /// Ask for a member's levels and facts.
@@ -32,8 +34,8 @@ impl Ask for Describe {
     type Answer = Description;
     const LEVEL: Level = Level::TWO;
 
-    fn answer(self, member: &mut impl Member, _now: Timestamp) -> Result<Description, Refusal> {
-        member.describe()
+    fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<Description, Refusal> {
+        member.describe(now)
     }
 }
 
@@ -53,6 +55,8 @@ pub struct Description {
     pub hosts: Vec<(NodeId, Host)>,
     /// Whether its disk finishes no writes. Its status then calls the disk full.
     pub disk_hangs: bool,
+    /// Whether a client of level 1 has lately asked it for something that cannot follow a split.
+    pub has_older_clients: bool,
 }
 
 /// Raise the level of the swarm, for good. The node answers at once; it and the other members do the rest by themselves.

@@ -130,7 +130,7 @@ impl Swarm {
 
     /// The nodes that should hold a partition with these voters, the owner first.
     pub(super) fn targets(&self, partition: PartitionId, voters: &[NodeId]) -> Vec<NodeId> {
-        let wanted = self.ring.replicas(partition);
+        let wanted = self.placed_for(partition);
         let waiting =
             Domain::ALL.into_iter().find_map(|kind| self.beside_absent_domain(kind, wanted, voters));
         waiting.unwrap_or_else(|| wanted.to_vec())

@@ -114,7 +114,7 @@ impl Swarm {
     fn fellows(&self) -> Vec<NodeId> {
         let mut fellows = Vec::new();
         for partition in self.partition_ids() {
-            let wanted = self.ring.replicas(partition);
+            let wanted = self.placed_for(partition);
             if let Some(group) = self.driver.group(partition) {
                 fellows.extend(self.targets(partition, &group.voters));
                 fellows.extend(group.voters.iter().chain(&group.outgoing).chain(&group.learners));

@@ -3,15 +3,17 @@
 //! [`Membership`] tracks the members, and each change produces a new [`Ring`]. The leaders among this node's replicas
 //! move their groups towards the ring's replica sets (`placement`, [`reconcile`]). `requests` answers requests or
 //! forwards them to a node that can; `transactions` ends those over several partitions; `leaving` hands everything over.
-//! In a large swarm, `links` chooses the few links to keep, and `news` travel over those.
+//! In a large swarm, `links` chooses the few links to keep, and `news` travel over those. `growth` doubles the partitions.
 
 mod absent;
 mod disk;
 mod export;
+mod growth;
 mod hosts;
 mod leaving;
 mod links;
 mod news;
+mod older;
 mod placement;
 mod reconcile;
 mod requests;
@@ -25,6 +27,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 pub(super) use leaving::{Progress, Rest};
+pub(super) use older::Translated;
 pub(crate) use placement::Remembered;
 
 use super::{CoreConfig, HeldData, NodeEvent, Output, WarningLimiter};
@@ -32,7 +35,7 @@ use crate::id::{NodeId, PartitionId, SwarmId, Version};
 use crate::level::Level;
 use crate::membership::{Me, Member, MemberState, Membership, MembershipConfig};
 use crate::replication::{self, Driver, DriverConfig, GroupMessage, MemoryUse, Role, Stored};
-use crate::ring::{DomainName, Host, Hosts, PartitionCount, Ring};
+use crate::ring::{Division, DomainName, Growth, Host, Hosts, PartitionCount, Ring};
 use crate::time::Timestamp;
 use crate::wire::{Facts, MemoryStatus, Message, NodeName, Response};
 use disk::Disk;
@@ -54,7 +57,8 @@ pub(crate) struct Swarm {
     id: SwarmId,
     name: String,
     addresses: Vec<String>,
-    partitions: PartitionCount,
+    /// The partitions at the depth that all have reached.
+    division: Division,
     replicas: usize,
     replace_after: Duration,
     /// The level of this program.
@@ -90,7 +94,7 @@ pub(crate) struct Swarm {
     links: Links,
     news: News,
     rng: StdRng,
-    /// The leader of each partition and its term, as far as known.
+    /// By the id of each partition: its leader and its term, as far as known.
     leaders: Vec<Option<(u64, NodeId)>>,
     /// Partitions that this node has come to lead since its last announcement.
     new_leads: BTreeSet<PartitionId>,
@@ -116,6 +120,8 @@ pub(crate) struct Swarm {
     grace_ends: Timestamp,
     /// The number of dataset blocks on this node.
     blocks: usize,
+    /// See `older`.
+    older_clients_until: Timestamp,
     warnings: WarningLimiter,
     leaving: Option<Leaving>,
     outputs: VecDeque<Output>,
@@ -148,6 +154,7 @@ impl Swarm {
         };
         let mut driver = Driver::new(me, driver_config, rng, now);
         driver.join(partitions.get());
+        driver.set_key_rule(id.key_rule());
         driver.set_memory_limit(memory_limit);
         if config.ignores_time_off {
             driver.ignore_time_off();
@@ -164,11 +171,17 @@ impl Swarm {
             id,
             name: config.name.clone(),
             addresses: config.addresses.clone(),
-            partitions,
+            division: partitions.into(),
             replicas: config.replicas,
             replace_after: config.replace_after,
             program: config.program,
-            facts: Facts { level, name: config.node_name.clone(), redis: None, host },
+            facts: Facts {
+                level,
+                name: config.node_name.clone(),
+                redis: None,
+                host,
+                growth: Growth::default(),
+            },
             told: BTreeMap::new(),
             membership,
             ring: Ring::new([(me, config.weight)], partitions, config.replicas),
@@ -202,6 +215,7 @@ impl Swarm {
             next_ring: now,
             grace_ends: Timestamp::NEVER,
             blocks: 0,
+            older_clients_until: Timestamp::ZERO,
             warnings: WarningLimiter::default(),
             leaving: None,
             outputs: VecDeque::new(),
@@ -210,19 +224,26 @@ impl Swarm {
 
     /// Creates the swarm, with this node as its first member.
     pub(crate) fn create(&mut self, now: Timestamp) {
-        self.driver.create_at(self.level(), self.partitions.get(), now);
+        self.driver.create_at(self.level(), self.base(), now);
     }
 
     /// Resumes the swarm after a restart.
-    pub(crate) fn resume(&mut self, members: Vec<Remembered>, stored: Stored, now: Timestamp) {
+    pub(crate) fn resume(
+        &mut self,
+        members: Vec<Remembered>,
+        growth: Growth,
+        stored: Stored,
+        now: Timestamp,
+    ) {
         for member in &members {
             let (node, addresses) = (member.node, member.addresses.clone());
             self.outputs.push_back(Output::Keep { node, addresses });
         }
         self.remembered = members.into_iter().map(|member| (member.node, member)).collect();
         self.remembered_until = now + self.replace_after;
-        self.driver.restore(self.partitions.get(), stored, now);
-        let damaged: Vec<_> = self.driver.damaged().collect();
+        self.driver.restore(self.base(), stored, now);
+        self.hear_growth(growth, now);
+        let damaged: Vec<_> = self.driver.damaged().map(|id| self.number_of(id)).collect();
         if !damaged.is_empty() {
             self.outputs.push_back(Output::Event(NodeEvent::Damaged { partitions: damaged }));
         }
@@ -369,6 +390,7 @@ impl Swarm {
         while self.advance_transactions(now) {
             self.drain_driver(now);
         }
+        self.finish_growth(now);
         self.tell_leads();
         self.tell_news(now);
         let progress = self.leaving.map_or(Progress::Member, |leaving| self.try_to_go(leaving, now));
@@ -393,7 +415,12 @@ impl Swarm {
     }
 
     pub(crate) fn partitions(&self) -> u32 {
-        self.partitions.get()
+        self.division.count().get()
+    }
+
+    /// The number of partitions that the swarm began with.
+    pub(crate) fn base(&self) -> u32 {
+        self.division.base()
     }
 
     /// The swarm that this one was to dissolve into, if a partition on this node is sealed.
@@ -470,9 +497,14 @@ impl Swarm {
                     self.outputs.push_back(Output::Event(event));
                 }
                 replication::Output::TooLarge { partition, node, bytes } => {
-                    let event = NodeEvent::TooLarge { partition, node, bytes: bytes as u64 };
+                    let event = NodeEvent::TooLarge {
+                        partition: self.number_of(partition),
+                        node,
+                        bytes: bytes as u64,
+                    };
                     self.outputs.push_back(Output::Event(event));
                 }
+                replication::Output::Grows { depth } => self.hear_growth(Growth::towards(depth), now),
                 replication::Output::Unreadable { partition, index } => {
                     tracing::error!(
                         %partition,
@@ -503,6 +535,7 @@ impl Swarm {
 
     fn heard_leader(&mut self, partition: PartitionId, term: u64, leader: NodeId) {
         let Some(known) = self.leaders.get_mut(partition.0 as usize) else { return };
+        self.driver.note_led(partition);
         let known_term = known.map(|(term, _)| term);
         if known_term <= Some(term) {
             *known = Some((term, leader));
@@ -538,7 +571,8 @@ impl Swarm {
         })
     }
 
+    /// While the swarm grows, with the children that don't exist yet.
     fn partition_ids(&self) -> impl Iterator<Item = PartitionId> + use<> {
-        (0..self.partitions()).map(PartitionId)
+        (0..).map(PartitionId).take(self.leaders.len())
     }
 }

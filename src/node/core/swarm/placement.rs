@@ -161,8 +161,9 @@ impl Swarm {
         let hosts = hosts.unwrap_or_default();
         self.grace_ends = grace_ends;
         self.reconcile_soon(grace_ends);
-        if self.placed != members || self.placed_on != hosts {
-            self.ring = Ring::shared(members.clone(), hosts.clone(), self.partitions, self.replicas);
+        let partitions = self.division.count();
+        if self.placed != members || self.placed_on != hosts || self.ring.partitions() != partitions {
+            self.ring = Ring::shared(members.clone(), hosts.clone(), partitions, self.replicas);
             (self.placed, self.placed_on) = (members, hosts);
             self.reconcile_at = now + SETTLE;
         }

@@ -9,9 +9,11 @@ use super::transactions::Transactions;
 use crate::id::{NodeId, PartitionId};
 use crate::level::Level;
 use crate::membership::MemberState;
+use crate::mutation::{Mutation, planted};
 use crate::node::core::Output;
-use crate::replication::{self, Outcome};
-use crate::state_machine::{Answer, Key, Operation, Query, StateMachine};
+use crate::replication::{self, GroupStatus, Outcome};
+use crate::ring::{RingPosition, Span};
+use crate::state_machine::{Answer, Key, Operation, Query, Reply, Sender, StateMachine};
 use crate::time::Timestamp;
 use crate::wire::{
     Consistency, MAX_WAIT_MS, MemberView, PartitionStatus, Recipient, Refusal, Request, Response, SwarmView,
@@ -63,7 +65,7 @@ enum Route {
 impl Swarm {
     pub(crate) fn request(&mut self, tag: u64, request: Box<Request>, now: Timestamp) {
         if let Request::Glance { swarm, keys, with_values } = *request {
-            let response = if swarm == self.id {
+            let response = if self.id.depth_in(swarm).is_some() {
                 Response::Glances(self.glance(keys, with_values, now))
             } else {
                 Response::Refused(Refusal::OtherSwarm)
@@ -78,7 +80,7 @@ impl Swarm {
         let mut left = Some(MAX_GLANCED_BYTES);
         let read = |key: Key| {
             let room = left?;
-            let partition = self.partition_of(&key.name);
+            let partition = self.holder_of(&key.name)?;
             let query = if with_values { Query::GetIn { key } } else { Query::Stamps { keys: vec![key] } };
             let answer = self.driver.glance(partition, &query, now)?;
             if let Answer::Entry(Some(entry)) = &answer {
@@ -87,6 +89,15 @@ impl Swarm {
             left.map(|_| answer)
         };
         keys.into_iter().map(read).collect()
+    }
+
+    /// The partition that has a key, by the replicas of this node.
+    fn holder_of(&self, key: &[u8]) -> Option<PartitionId> {
+        let position = self.position_of(key);
+        (self.division.depth()..=self.growth().target()).find_map(|depth| {
+            let id = self.division.at(depth)?.holding(position).id();
+            self.driver.state(id).filter(|state| state.depth() == depth).map(|_| id)
+        })
     }
 
     /// Hands the request to the driver or forwards it. `Err`: an immediate response.
@@ -104,18 +115,26 @@ impl Swarm {
             // Batches of renewals are split before they get here; the other requests are answered elsewhere.
             Recipient::ThisNode => return refused(Refusal::BadRequest("not about one partition".to_owned())),
         };
-        if swarm != self.id {
+        let Some(division) = self.id.depth_in(swarm).and_then(|depth| self.division.at(depth)) else {
             return refused(Refusal::OtherSwarm);
+        };
+        if division.depth() > self.growth().target() {
+            // The client has heard of the growth first.
+            return refused(Refusal::NotLeader { leader: None });
         }
-        if let Err(why) = self.check(partition, &request) {
+        let Some(span) = division.with_id(partition) else {
+            let why = format!("there is no partition {partition}, only {}", division.count());
+            return refused(Refusal::BadRequest(why));
+        };
+        if let Err(why) = self.check(span, &request) {
             return refused(Refusal::BadRequest(why));
         }
         let stale = matches!(recipient, Recipient::Replica(..));
         match self.route(partition, stale, may_forward) {
-            Route::Here => self.serve(tag, request, now),
+            Route::Here => self.serve_at(span, tag, request, now),
             // A damaged replica's answer is better than none.
             Route::Nowhere(_) if stale && self.driver.reads_damaged(partition) => {
-                self.serve(tag, request, now)
+                self.serve_at(span, tag, request, now)
             }
             Route::There(to) => {
                 self.outputs.push_back(Output::Forward { tag, to, request });
@@ -136,15 +155,23 @@ impl Swarm {
         piece.map_or(Response::Refused(Refusal::NoExport), Response::Piece)
     }
 
-    /// Restarts a partition from this node's replica alone, or empty, because the majority is gone for good.
+    /// Restarts a partition from this node's replica alone, or empty, because the majority is gone for good. `number` is
+    /// the partition's at this depth.
     pub(crate) fn recover(
         &mut self,
-        partition: PartitionId,
+        (depth, number): (u8, PartitionId),
         empty: bool,
         now: Timestamp,
     ) -> Result<(), Refusal> {
-        if partition.0 >= self.partitions() {
-            return Err(Refusal::BadRequest(format!("there is no partition {partition}")));
+        let Some(partition) = self.id_of(number, depth) else {
+            return Err(Refusal::BadRequest(format!("there is no partition {number}")));
+        };
+        if let Some((kept, ..)) = self.kept_by_others().find(|(_, keeper, _)| *keeper == partition) {
+            let kept = self.number_of(kept);
+            let why = format!(
+                "its replica has missed a split, and has keys of partition {kept}: recover that one first"
+            );
+            return Err(Refusal::BadRequest(why));
         }
         let result = if empty {
             let term = self.leaders[partition.0 as usize].map_or(0, |(term, _)| term);
@@ -153,9 +180,47 @@ impl Swarm {
             self.driver.recover(partition, now)
         };
         result.map_err(|error| Refusal::BadRequest(error.to_string()))?;
-        tracing::warn!(%partition, empty, "a new generation of the partition begins here");
+        tracing::warn!(partition = %number, empty, "a new generation of the partition begins here");
         self.reconcile_soon(now + STEP_INTERVAL);
         Ok(())
+    }
+
+    /// [`Driver::kept_by_others`](replication::Driver::kept_by_others), unless they have a leader.
+    fn kept_by_others(&self) -> impl Iterator<Item = (PartitionId, PartitionId, GroupStatus)> {
+        let leader = |id: &PartitionId| Some(self.leaders.get(id.0 as usize).copied()??.1);
+        self.driver
+            .kept_by_others()
+            .filter(move |(id, ..)| !leader(id).is_some_and(|node| self.reaches(node)))
+    }
+
+    /// Serves a request if the partition has the depth that it names. The driver keeps that so until it is answered.
+    fn serve_at(
+        &mut self,
+        span: Span,
+        tag: u64,
+        request: Box<Request>,
+        now: Timestamp,
+    ) -> Result<(), Box<Response>> {
+        let refused = |refusal| Err(Box::new(Response::Refused(refusal)));
+        let depth = self.driver.stale_state(span.id()).map_or(span.depth(), StateMachine::depth);
+        if depth < span.depth() {
+            return refused(Refusal::NotLeader { leader: None });
+        }
+        if depth > span.depth() {
+            let Request::Write { origin, operation, .. } = &*request else { return refused(Refusal::Split) };
+            // An earlier attempt may have been applied before the split.
+            let (origin, transaction) = match (operation.effect().sender, operation) {
+                (Sender::Member, _) | (_, Operation::Abandon { .. }) => return self.serve(tag, request, now),
+                // The answer that is remembered may be that of the lower half alone, and another renewal does no harm.
+                (_, Operation::Renew { .. }) => return refused(Refusal::Split),
+                (Sender::Client, _) if !planted(Mutation::RetryNotRecalled) => (Some(*origin), None),
+                (_, Operation::Commit { id, .. }) => (None, Some(*id)),
+                _ => return refused(Refusal::Split),
+            };
+            self.driver.propose(span.id(), tag, origin, Operation::Recall { transaction }, now);
+            return Ok(());
+        }
+        self.serve(tag, request, now)
     }
 
     fn serve(&mut self, tag: u64, request: Box<Request>, now: Timestamp) -> Result<(), Box<Response>> {
@@ -211,10 +276,8 @@ impl Swarm {
     }
 
     /// Checks the request's limits, and that its key belongs to the partition.
-    fn check(&self, partition: PartitionId, request: &Request) -> Result<(), String> {
-        if partition.0 >= self.partitions() {
-            return Err(format!("there is no partition {partition}, only {}", self.partitions()));
-        }
+    fn check(&self, span: Span, request: &Request) -> Result<(), String> {
+        let partition = span.number();
         let key = match request {
             Request::Write { operation, .. } => {
                 operation.check().map_err(|error| error.to_string())?;
@@ -224,8 +287,10 @@ impl Swarm {
                 if operation.key().is_none() && !operation.is_idempotent() {
                     return Err("only the partition's leader may propose this".to_owned());
                 }
-                self.check_transaction(partition, operation)?;
-                if operation.keys().any(|key| self.partition_of(key) != partition) {
+                self.check_transaction(span, operation)?;
+                // Released clients renew the claims of all parts of a partition by one name.
+                let span = if matches!(operation, Operation::Renew { .. }) { span.before(0) } else { span };
+                if operation.keys().any(|key| !span.holds(self.position_of(key))) {
                     return Err(format!("a key does not belong to partition {partition}"));
                 }
                 None
@@ -251,7 +316,7 @@ impl Swarm {
             | Request::Access(_) => None,
         };
         match key {
-            Some(key) if self.partition_of(key) != partition => {
+            Some(key) if !span.holds(self.position_of(key)) => {
                 Err(format!("the key does not belong to partition {partition}"))
             }
             _ => Ok(()),
@@ -260,22 +325,26 @@ impl Swarm {
 
     /// Checks that the partitions of a transaction can reach each other: a home that does not exist would never release
     /// the keys.
-    fn check_transaction(&self, partition: PartitionId, operation: &Operation) -> Result<(), String> {
+    fn check_transaction(&self, span: Span, operation: &Operation) -> Result<(), String> {
+        let start = |id: PartitionId| {
+            let born = self.division.newborn(id).filter(|born| born.depth() <= self.growth().target());
+            born.map(Span::first_position)
+        };
+        let own = span.first_position();
         let fits = match operation {
-            Operation::Prepare { id, .. } => id.home < partition,
+            Operation::Prepare { id, .. } => start(id.home).is_some_and(|home| home < own),
             Operation::Commit { id, participants, .. } => {
-                let others = participants.iter().map(|(participant, _)| *participant);
-                let ascend = std::iter::once(partition).chain(others).is_sorted_by(|one, next| one < next);
-                let exist = participants.last().is_some_and(|(last, _)| last.0 < self.partitions());
-                id.home == partition && ascend && exist
+                let others = participants.iter().map(|(participant, _)| start(*participant));
+                let ascend = std::iter::once(Some(own)).chain(others).is_sorted_by(|one, next| one < next);
+                id.home == span.id() && ascend && !participants.is_empty()
             }
             _ => true,
         };
         if fits { Ok(()) } else { Err("these are not the partitions of a transaction".to_owned()) }
     }
 
-    fn partition_of(&self, key: &[u8]) -> PartitionId {
-        self.ring.partition_of(self.id.placed_by(key))
+    pub(super) fn position_of(&self, key: &[u8]) -> RingPosition {
+        RingPosition::of_key(self.id.placed_by(key))
     }
 
     fn route(&self, partition: PartitionId, stale: bool, may_forward: bool) -> Route {
@@ -305,7 +374,7 @@ impl Swarm {
                 Refusal::NoQuorum
             });
         }
-        let replicas = self.ring.replicas(partition).iter().copied().filter(|node| self.reaches(*node));
+        let replicas = self.placed_for(partition).iter().copied().filter(|node| self.reaches(*node));
         let replica = replicas.min_by_key(|node| !self.linked.contains(node));
         replica.map_or(Route::Nowhere(Refusal::NoQuorum), Route::There)
     }
@@ -317,6 +386,7 @@ impl Swarm {
         self.waits.remove(tag);
         let exported = self.exports.forget(tag);
         let response = match outcome {
+            Outcome::Reply(Reply::Split) => Response::Refused(Refusal::Split),
             Outcome::Reply(reply) => Response::Reply(reply),
             Outcome::Answer { answer, stale } => Response::Answer { answer, stale },
             Outcome::Refused(refusal) => Response::Refused(match refusal {
@@ -373,7 +443,9 @@ impl Swarm {
             *node != self.me && (self.linked.contains(node) || is_present())
         };
         let leaders = self
-            .partition_ids()
+            .division
+            .spans()
+            .map(Span::id)
             .map(|partition| {
                 let known = || self.leaders[partition.0 as usize].map(|(_, leader)| leader).filter(may_lead);
                 self.driver.leader(partition).or_else(known)
@@ -406,11 +478,16 @@ impl Swarm {
     }
 
     pub(crate) fn status(&self) -> Vec<PartitionStatus> {
-        self.partition_ids()
-            .filter_map(|partition| {
-                let group = self.driver.group(partition)?;
+        let mut groups: BTreeMap<_, _> = self
+            .partition_ids()
+            .filter_map(|id| Some((self.number_of(id), self.driver.group(id)?)))
+            .collect();
+        groups.extend(self.kept_by_others().map(|(id, _, group)| (self.number_of(id), group)));
+        groups
+            .into_iter()
+            .map(|(partition, group)| {
                 let refused = group.progress.iter().filter(|replica| replica.too_large);
-                Some(PartitionStatus {
+                PartitionStatus {
                     partition,
                     leader: group.leader,
                     has_quorum: group.has_quorum,
@@ -425,7 +502,7 @@ impl Swarm {
                     last: group.last,
                     damaged: group.damaged,
                     too_large_for: refused.map(|replica| replica.node).collect(),
-                })
+                }
             })
             .collect()
     }

@@ -45,6 +45,7 @@ impl Swarm {
     /// A member has told its facts.
     pub(crate) fn hear_facts(&mut self, from: NodeId, facts: Facts, now: Timestamp) {
         self.finish(facts.level);
+        self.hear_growth(facts.growth, now);
         self.note_host(from, facts.host.clone(), facts.name.clone());
         if self.told.get(&from) != Some(&facts) {
             self.told.insert(from, facts);
@@ -95,8 +96,8 @@ impl Swarm {
         own.chain(&self.names).map(|(node, name)| (*node, name.clone())).collect()
     }
 
-    pub(crate) fn describe(&self) -> Description {
-        let level_of = |partition| Some((partition, self.driver.state(partition)?.level()));
+    pub(crate) fn describe(&self, now: Timestamp) -> Description {
+        let level_of = |partition| Some((self.number_of(partition), self.driver.state(partition)?.level()));
         let partitions = self.driver.replicas().filter_map(level_of).collect();
         Description {
             program: self.program,
@@ -104,6 +105,7 @@ impl Swarm {
             partitions,
             hosts: self.current_hosts().into_iter().collect(),
             disk_hangs: self.disk_hangs(),
+            has_older_clients: self.has_older_clients(now),
         }
     }
 }

@@ -4,6 +4,7 @@ mod crash;
 mod disk;
 mod fault;
 mod full;
+mod growth;
 mod home;
 mod loss;
 mod many;

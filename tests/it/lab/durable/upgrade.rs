@@ -19,7 +19,7 @@ const SOME: usize = 200;
 const PAUSE_LIMIT: Duration = Duration::from_millis(500);
 
 /// The program of a released commit.
-fn released(commit: &str) -> Option<PathBuf> {
+pub(super) fn released(commit: &str) -> Option<PathBuf> {
     let directory = setting("ROUNDTABLE_RELEASED");
     if directory.is_none() {
         say("skipped: ROUNDTABLE_RELEASED is not set; `.ci/released` builds the released programs");

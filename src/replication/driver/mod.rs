@@ -1,12 +1,14 @@
 //! The driver: all groups of a node. Inputs mark groups, and each turn drains the marked ones.
 
+mod growth;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use rand::rngs::StdRng;
 
 use super::durable::{Stored, Write};
-use super::group::{Damaged, Full, Group, Reading, date};
+use super::group::{Damaged, Full, Group, Reading, Survivor, date};
 use super::message::{Body, FRAME_BYTES, GroupMessage, RaftKind};
 use super::partitions::{PartitionMap, PartitionSet};
 use super::shared::Shared;
@@ -16,6 +18,7 @@ use super::{
 use crate::id::{NodeId, PartitionId, ReplicaId, Version};
 use crate::level::Level;
 use crate::mutation::{Mutation, planted};
+use crate::ring::Division;
 use crate::state_machine::{Answer, Operation, Origin, Query, StateMachine, Watch};
 use crate::time::Timestamp;
 
@@ -29,7 +32,6 @@ const INQUIRE_DAMAGED: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct Driver {
     shared: Shared,
-    partitions: u32,
     groups: PartitionMap<Group>,
     /// Per partition, the highest id of a replica that was on this node and was deleted: late messages must not create
     /// it again.
@@ -37,6 +39,13 @@ pub struct Driver {
     /// Replicas that lost data on the disk. They take no part in their groups; their leaders are told, and replace
     /// them. What is left of them is kept for [`Driver::recover`].
     damaged: BTreeMap<PartitionId, Damaged>,
+    /// Children that wait until their first state is on the disk.
+    founding: BTreeMap<PartitionId, Group>,
+    /// The depth that all partitions have reached, and partitions that have had a leader.
+    reached: u8,
+    heard: PartitionSet,
+    /// When to go on with splits.
+    split_at: Timestamp,
     /// Groups that this turn must handle.
     touched: PartitionSet,
     /// Groups with work at the next tick; the others are handled with each heartbeat.
@@ -51,7 +60,10 @@ impl Driver {
         let next_tick = now + config.tick;
         Self {
             shared: Shared::new(me, config, rng, now),
-            partitions: 0,
+            founding: BTreeMap::new(),
+            reached: 0,
+            heard: PartitionSet::default(),
+            split_at: Timestamp::NEVER,
             groups: PartitionMap::default(),
             destroyed: BTreeMap::new(),
             damaged: BTreeMap::new(),
@@ -76,7 +88,7 @@ impl Driver {
     /// Never, for the same reason.
     pub fn create_at(&mut self, level: Level, partitions: u32, now: Timestamp) {
         self.advance_to(now);
-        self.partitions = partitions;
+        self.join(partitions);
         for partition in (0..partitions).map(PartitionId) {
             let group = Group::first(partition, level, &mut self.shared)
                 .expect("the configuration of a first replica is valid");
@@ -85,24 +97,30 @@ impl Driver {
         }
     }
 
-    /// Joins a swarm with this number of partitions: replicas are created when their leaders send messages to them.
+    /// Joins a swarm that began with this number of partitions: replicas are created when their leaders send messages to
+    /// them.
     pub fn join(&mut self, partitions: u32) {
-        self.partitions = partitions;
+        self.shared.division = Division::of(partitions, 0);
     }
 
     /// Restores the replicas that this node had before it restarted. Damaged replicas take no part; [`Driver::damaged`]
     /// lists them.
     pub fn restore(&mut self, partitions: u32, stored: Stored, now: Timestamp) {
         self.advance_to(now);
-        self.partitions = partitions;
+        self.join(partitions);
         self.destroyed = stored.destroyed;
         for (partition, replica) in stored.replicas {
-            if partition.0 >= partitions {
+            let born = self.shared.division.and_then(|division| division.newborn(partition));
+            let Some(born) =
+                born.filter(|born| born.depth() == 0 || !planted(Mutation::RestartDropsChildren))
+            else {
                 self.shared.dropped += 1;
                 continue;
-            }
+            };
+            self.note_depth(born.depth());
             match Group::restored(partition, replica, &mut self.shared) {
                 Ok(group) => {
+                    self.note_depth(group.machine().map_or(0, StateMachine::depth));
                     self.groups.insert(partition, group);
                     self.touched.insert(partition);
                 }
@@ -111,6 +129,7 @@ impl Driver {
                 }
             }
         }
+        self.found_children();
     }
 
     /// All batches of [`Output::Persist`] up to this one are on the disk.
@@ -125,6 +144,9 @@ impl Driver {
     pub fn saved(&mut self, id: u64, now: Timestamp) {
         self.advance_to(now);
         if let Some(partition) = self.shared.saving.remove(&id) {
+            if let Some(child) = self.founding.remove(&partition) {
+                self.begin_child(child);
+            }
             self.with(partition, |group, shared| group.saved(id, shared));
         }
     }
@@ -216,20 +238,38 @@ impl Driver {
     /// Nothing was done; the error says why.
     pub fn recover(&mut self, partition: PartitionId, now: Timestamp) -> Result<(), RecoverError> {
         self.advance_to(now);
-        let old;
-        if let Some(group) = self.groups.get_mut(partition) {
-            old = group.id();
-            group.recover(&mut self.shared)?;
-        } else {
-            let damaged = self.damaged.get(&partition).ok_or(RecoverError::NoReplica)?;
-            old = damaged.stored.replica;
-            let group = Group::recovered(partition, damaged, &mut self.shared)?;
-            self.groups.insert(partition, group);
-            self.damaged.remove(&partition);
-        }
-        self.note_destroyed(partition, old);
-        self.touched.insert(partition);
+        let span = self.span_of(partition).ok_or(RecoverError::NoReplica)?;
+        let source = self.keeper_of(partition).unwrap_or(partition);
+        let survivor = match self.groups.get_mut(source) {
+            Some(group) => group.survivor(&mut self.shared)?,
+            None => self.damaged.get(&source).ok_or(RecoverError::NoReplica)?.survivor()?,
+        };
+        let old = self.replica_of(partition);
+        let last_here = old.max(self.destroyed.get(&partition).copied());
+        let group = Group::next_generation(span, survivor.after(last_here), old, &mut self.shared)?;
+        self.replace(group, old);
         Ok(())
+    }
+
+    /// This node's replica of a partition, sound or not.
+    fn replica_of(&self, partition: PartitionId) -> Option<ReplicaId> {
+        let sound = self.groups.get(partition).or(self.founding.get(&partition)).map(Group::id);
+        sound.or(self.damaged.get(&partition).map(|damaged| damaged.stored.replica))
+    }
+
+    /// A new generation takes the place of this node's replica.
+    fn replace(&mut self, group: Group, old: Option<ReplicaId>) {
+        let partition = group.partition();
+        self.damaged.remove(&partition);
+        for mut old in
+            self.founding.remove(&partition).into_iter().chain(self.groups.insert(partition, group))
+        {
+            old.close(&mut self.shared);
+        }
+        if let Some(old) = old {
+            self.note_destroyed(partition, old);
+        }
+        self.touched.insert(partition);
     }
 
     fn note_destroyed(&mut self, partition: PartitionId, replica: ReplicaId) {
@@ -250,35 +290,27 @@ impl Driver {
         now: Timestamp,
     ) -> Result<(), RecoverError> {
         self.advance_to(now);
-        let mut old = None;
-        if let Some(group) = self.groups.get(partition) {
-            if !group.is_empty_and_alone(&self.shared) {
-                return Err(RecoverError::NotEmpty);
-            }
-            old = Some(group.id());
-        } else if let Some(damaged) = self.damaged.get(&partition) {
-            if damaged.holds_state() {
-                return Err(RecoverError::NotEmpty);
-            }
-            old = Some(damaged.stored.replica);
+        let has_copy =
+            self.groups.get(partition).is_some_and(|group| !group.is_empty_and_alone(&self.shared))
+                || self.reads_damaged(partition)
+                || self.founding.contains_key(&partition)
+                || self.keeper_of(partition).is_some();
+        if has_copy {
+            return Err(RecoverError::NotEmpty);
         }
-        let last_here = old.into_iter().chain(self.destroyed.get(&partition).copied()).max();
-        let group = Group::rebuilt(partition, term, last_here.unwrap_or(ReplicaId(0)), &mut self.shared)?;
-        self.damaged.remove(&partition);
-        if let Some(mut old) = self.groups.insert(partition, group) {
-            old.close(&mut self.shared);
-        }
-        if let Some(replica) = old {
-            self.note_destroyed(partition, replica);
-            self.shared.keep(Write::Destroy { partition, replica });
-        }
-        self.touched.insert(partition);
+        let old = self.replica_of(partition);
+        let last_here = old.max(self.destroyed.get(&partition).copied());
+        let survivor = Survivor::of_nothing(term, last_here.unwrap_or(ReplicaId(0)), &self.shared)?;
+        let span = self.span_of(partition).ok_or(RecoverError::NoReplica)?;
+        let group = Group::next_generation(span, survivor, old, &mut self.shared)?;
+        self.replace(group, old);
         Ok(())
     }
 
     /// Drops every group because this node's swarm no longer exists. Answers all open requests.
     pub fn dissolve(&mut self) {
-        self.partitions = 0;
+        self.shared.division = None;
+        self.founding.clear();
         for (partition, group) in std::mem::take(&mut self.groups).iter_mut() {
             group.close(&mut self.shared);
             self.shared.weigh(|memory| memory.forget(partition));
@@ -436,7 +468,7 @@ impl Driver {
 
     fn receive_one(&mut self, from: NodeId, mut message: GroupMessage) {
         let partition = message.partition;
-        if partition.0 >= self.partitions {
+        if partition.0 >= self.shared.division.map_or(0, |division| division.count().get()) {
             self.shared.dropped += 1;
             return;
         }
@@ -487,7 +519,7 @@ impl Driver {
         if self.is_for_damaged(from, &message, from_leader) {
             return;
         }
-        if !from_leader || to.0 == 0 {
+        if !from_leader || to.0 == 0 || self.will_found(partition, to) {
             return;
         }
         if self.destroyed.get(&partition).is_some_and(|destroyed| to <= *destroyed) {
@@ -591,8 +623,8 @@ impl Driver {
     pub fn next_deadline(&self) -> Timestamp {
         match self.shared.timers.first() {
             _ if self.groups.is_empty() && self.damaged.is_empty() => Timestamp::NEVER,
-            Some((at, _)) => self.next_active_tick().min(*at),
-            None => self.next_active_tick(),
+            Some((at, _)) => self.next_active_tick().min(self.split_at).min(*at),
+            None => self.next_active_tick().min(self.split_at),
         }
     }
 
@@ -618,6 +650,9 @@ impl Driver {
             self.shared.timers.pop_first();
             self.with(partition, Group::on_timer);
         }
+        if self.split_at <= now {
+            self.pursue_splits();
+        }
         if now < self.next_active_tick() {
             return;
         }
@@ -635,6 +670,9 @@ impl Driver {
         }
         let before = self.ticks;
         self.ticks += passed as usize;
+        if beat && self.depth() > 0 {
+            self.split_at = self.split_at.min(now + tick);
+        }
         let handled: Vec<_> = if beat { self.groups.keys().collect() } else { self.ticking.to_vec() };
         let ticks = self.ticks;
         for partition in handled {
@@ -657,7 +695,7 @@ impl Driver {
         if let Some(output) = self.shared.outputs.pop_front() {
             return Some(output);
         }
-        while let Some(partition) = self.touched.pop_first() {
+        while let Some(partition) = self.next_touched() {
             let Some(group) = self.groups.get_mut(partition) else {
                 continue;
             };
@@ -692,6 +730,13 @@ impl Driver {
         self.shared.outputs.pop_front()
     }
 
+    fn next_touched(&mut self) -> Option<PartitionId> {
+        if !self.shared.children.is_empty() {
+            self.found_children();
+        }
+        self.touched.pop_first()
+    }
+
     /// The status of this node's replica of a partition; `None` if there is none.
     pub fn group(&self, partition: PartitionId) -> Option<GroupStatus> {
         match self.groups.get(partition) {
@@ -713,6 +758,11 @@ impl Driver {
     /// The state of a partition as applied on this node; `None` without a replica with data.
     pub fn state(&self, partition: PartitionId) -> Option<&StateMachine> {
         self.groups.get(partition)?.machine()
+    }
+
+    /// The state that [`Driver::read_stale`] reads.
+    pub(crate) fn stale_state(&self, partition: PartitionId) -> Option<&StateMachine> {
+        self.state(partition).or_else(|| self.damaged.get(&partition)?.machine())
     }
 
     /// Number of messages that were dropped because no correct replica sends them.

@@ -1,0 +1,123 @@
+//! `grow`: doubles the partitions.
+
+use clap::Args;
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::command::Command;
+use super::connect::{Client, Target, connect};
+use super::exit::{Code, Failure};
+use super::render::{Output, note};
+use super::units;
+use super::view::name;
+use crate::client::GrowError;
+use crate::id::NodeId;
+use crate::ring::MAX_PARTITIONS;
+
+/// Members named in one line.
+const MAX_NAMED: usize = 3;
+
+/// Double the partitions while the swarm serves
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  roundtable grow            32 partitions become 64
+  roundtable grow --to 256   double them until there are 256
+
+Partitions never merge again, and more of them cost a small swarm some speed: `roundtable members` says when this is \
+due. If the command is interrupted, the members complete the doubling that has begun.")]
+pub(super) struct Grow {
+    /// Double until there are at least this many; nothing happens if there are
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_PARTITIONS)))]
+    to: Option<u32>,
+    /// Grow even if older clients use more than single keys and locks; what they are doing may fail once
+    #[arg(long)]
+    force: bool,
+}
+
+impl Command for Grow {
+    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        let client = connect(target).await?.client;
+        crate::report::names::learn(&client).await;
+        let (before, start) = (client.view().await?.partitions, Instant::now());
+        let wanted = self.to.unwrap_or(before + 1);
+        if wanted.div_ceil(before).next_power_of_two() * before > MAX_PARTITIONS {
+            let message = format!(
+                "{before} partitions cannot double so often: {}; nothing was changed",
+                GrowError::TooMany
+            );
+            return Err(Failure::new(Code::Usage, message));
+        }
+        let mut partitions = before;
+        while partitions < wanted {
+            partitions = self.double(&client, partitions).await.map_err(|failure| {
+                if partitions > before {
+                    failure.after(1, &units::partitions(partitions as usize))
+                } else {
+                    failure
+                }
+            })?;
+        }
+        let took = start.elapsed();
+        let text = || match partitions - before {
+            0 => format!("the swarm already has {}", units::partitions(before as usize)),
+            _ => format!(
+                "the swarm has grown from {before} to {partitions} partitions in {}",
+                units::duration(took)
+            ),
+        };
+        output.answer(
+            text,
+            || json!({"before": before, "partitions": partitions, "seconds": took.as_secs_f64()}),
+        )?;
+        Ok(())
+    }
+}
+
+impl Grow {
+    async fn double(&self, client: &Client, partitions: u32) -> Result<u32, Failure> {
+        let grown = async {
+            if self.force { client.grow_despite_older_clients().await } else { client.grow().await }
+        };
+        let reminder = async {
+            tokio::time::sleep(2 * client.deadline()).await;
+            note(&format!(
+                "still splitting {}; `roundtable members` shows whether a node is missing",
+                units::partitions(partitions as usize)
+            ));
+            std::future::pending().await
+        };
+        tokio::select! {
+            grown = grown => grown.map_err(|error| failure(&error)),
+            never = reminder => never,
+            _ = tokio::signal::ctrl_c() => {
+                Err(Failure::new(Code::Interrupted, "interrupted: if the growth has begun, the members complete it").partly())
+            }
+        }
+    }
+}
+
+fn failure(error: &GrowError) -> Failure {
+    let named = |nodes: &[NodeId]| {
+        let more = (nodes.len() > MAX_NAMED).then(|| format!("{} more", nodes.len() - MAX_NAMED));
+        nodes.iter().take(MAX_NAMED).copied().map(name).chain(more).collect::<Vec<_>>().join(", ")
+    };
+    let advice = match error {
+        GrowError::Client(error) => return error.clone().into(),
+        GrowError::Interrupted(_) => return Failure::new(Code::Unknown, error.to_string()),
+        GrowError::NotReady(away) if away.is_empty() => {
+            "; `roundtable status` shows which has none".to_owned()
+        }
+        GrowError::NotReady(away) => {
+            format!("; bring back {}, or wait until others have taken over", named(away))
+        }
+        GrowError::OlderClients(nodes) => {
+            format!(
+                "; they have asked {} within a minute: upgrade or pause them, or use --force",
+                named(nodes)
+            )
+        }
+        GrowError::TooMany | GrowError::Unfinished => String::new(),
+    };
+    Failure::other(format!("nothing was changed: {error}{advice}"))
+}

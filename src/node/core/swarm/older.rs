@@ -1,0 +1,128 @@
+//! Clients of level 1 in a swarm that grows. They know no splits, and take a partition's number for its id.
+//!
+//! Their view names the swarm at the depth that all partitions have reached. So their requests say which partitions they
+//! mean, and when the swarm has grown, they take it for another one: they look at it again, and end their scans and
+//! watches with an error. Until then, this node sends what is about single keys on to the half that has them. The rest
+//! waits, and `grow` asks first whether there is any.
+
+use std::time::Duration;
+
+use super::Swarm;
+use crate::id::{PartitionId, SessionId, SwarmId};
+use crate::ring::{Growth, RingPosition, Span};
+use crate::state_machine::{Abort, Operation, Origin, Reply, Transacted};
+use crate::time::Timestamp;
+use crate::wire::{Refusal, Request, Response};
+
+/// For this long, a client that cannot follow a split counts as present. It may be idle between two requests.
+const SEEN_FOR: Duration = Duration::from_secs(60);
+
+/// What to do with the request of such a client.
+#[derive(Debug)]
+pub(crate) enum Translated {
+    /// Go on as with any other client.
+    Ask,
+    Answer(Response),
+    /// The claims of this renewal may be in several parts of this partition.
+    Renew(Span),
+}
+
+impl Swarm {
+    pub(super) fn has_older_clients(&self, now: Timestamp) -> bool {
+        now < self.older_clients_until
+    }
+
+    /// Such a client has asked for something that cannot follow a split.
+    pub(crate) fn note_older_client(&mut self, at: Timestamp) {
+        self.older_clients_until = self.older_clients_until.max(at + SEEN_FOR);
+    }
+
+    /// The id by which such clients know the swarm.
+    pub(crate) fn older_id(&self) -> SwarmId {
+        self.id.at_depth(self.division.depth())
+    }
+
+    /// Turns a request into the one that a newer client would send.
+    pub(crate) fn translate(&mut self, request: &mut Request, now: Timestamp) -> Translated {
+        let names = follows(request).then(|| self.positions(request));
+        let (Request::Write { swarm, partition, .. }
+        | Request::Read { swarm, partition, .. }
+        | Request::Wait { swarm, partition, .. }
+        | Request::Export { swarm, partition, .. }) = request
+        else {
+            return Translated::Ask;
+        };
+        if names.is_none() {
+            self.note_older_client(now);
+        }
+        let depth = self.id.depth_in(*swarm).filter(|_| self.growth() > Growth::default());
+        let Some(named) = depth.and_then(|depth| self.division.at(depth)?.numbered(*partition)) else {
+            return Translated::Ask;
+        };
+        if named.depth() < self.division.depth() {
+            return Translated::Answer(Response::Refused(Refusal::OtherSwarm));
+        }
+        let positions = names.unwrap_or_default();
+        let holds_all =
+            |span: &Span| !positions.is_empty() && positions.iter().all(|position| span.holds(*position));
+        let is_split = self.driver.span_of(named.id()).is_some_and(|known| known.depth() > named.depth());
+        let half = named.halves().into_iter().flatten().find(holds_all).filter(|_| is_split);
+        let span = half.unwrap_or(named);
+        (*swarm, *partition) = (self.id.at_depth(span.depth()), span.id());
+        let Request::Write { origin, operation, .. } = request else { return Translated::Ask };
+        *origin = apart(*origin, named);
+        let id_of =
+            |number: &mut PartitionId| *number = named.division().numbered(*number).map_or(*number, Span::id);
+        match operation {
+            Operation::Renew { .. } => return Translated::Renew(named),
+            // It was divided for the partitions before. The client divides it again.
+            Operation::Transact { part } if part.keys().any(|key| !named.holds(self.position_of(key))) => {
+                let reply = Reply::Transaction(Transacted::Aborted(Abort::Locked));
+                return Translated::Answer(Response::Reply(reply));
+            }
+            // It would be repeated in one half only.
+            Operation::Clear { .. } if self.growth().is_under_way() => {
+                let why = "the swarm is growing: delete all keys afterwards".to_owned();
+                return Translated::Answer(Response::Refused(Refusal::BadRequest(why)));
+            }
+            Operation::Prepare { id, .. } | Operation::Abandon { id } => id_of(&mut id.home),
+            Operation::Commit { id, participants, .. } => {
+                participants.iter_mut().map(|(number, _)| number).chain([&mut id.home]).for_each(id_of);
+            }
+            _ => {}
+        }
+        Translated::Ask
+    }
+
+    /// The positions of a request's keys, if they matter.
+    fn positions(&self, request: &Request) -> Vec<RingPosition> {
+        let keys: Vec<&[u8]> = match request {
+            _ if !self.growth().is_under_way() => Vec::new(),
+            Request::Write { operation, .. } => operation.keys().collect(),
+            Request::Read { query, .. } => query.key().into_iter().collect(),
+            Request::Wait { watch, .. } => watch.key().into_iter().collect(),
+            _ => Vec::new(),
+        };
+        keys.into_iter().map(|key| self.position_of(key)).collect()
+    }
+}
+
+/// Whether a request is about one name, so that it can follow that.
+fn follows(request: &Request) -> bool {
+    match request {
+        Request::Write { operation: Operation::Clear { .. }, .. } => false,
+        Request::Write { operation, .. } => {
+            !operation.is_idempotent() && operation.keys().all(|key| Some(key) == operation.key())
+        }
+        Request::Read { query, .. } => query.key().is_some(),
+        Request::Wait { watch, .. } => watch.key().is_some(),
+        _ => false,
+    }
+}
+
+/// The client counts its writes by the numbers of partitions, and those name others at each depth. So each count gets a
+/// session of its own.
+fn apart(origin: Origin, named: Span) -> Origin {
+    let mark = u128::from(named.depth()) << u32::BITS | u128::from(named.number().0);
+    Origin { session: SessionId(origin.session.0 ^ if named.depth() > 0 { mark } else { 0 }), ..origin }
+}

@@ -1,0 +1,36 @@
+//! Renews the claims of a client of level 1 in a swarm that has grown.
+//!
+//! Such a client renews all its claims of a partition at once, and takes those for lost that the answer lacks. But some
+//! may have moved with a split, and it may have grouped them before an earlier one.
+
+use std::collections::BTreeMap;
+
+use super::FORWARD_TIMEOUT;
+use crate::id::SwarmId;
+use crate::ring::Span;
+use crate::state_machine::{Operation, Reply};
+use crate::wire::{Refusal, Request, Response, Rpc};
+
+/// Sends the renewal to all parts of `named`; if claims are missing then, to all parts of its first ancestor.
+pub(super) async fn renew(rpc: impl Rpc, id: SwarmId, named: Span, mut request: Request) -> Response {
+    let (Request::Write { operation: Operation::Renew { numbers, .. }, .. }, Some(home)) =
+        (&request, rpc.home())
+    else {
+        return Response::Refused(Refusal::NotServing);
+    };
+    let (claims, mut alive) = (numbers.len(), BTreeMap::new());
+    let mut open = vec![named.before(0), named];
+    open.dedup();
+    while let Some(span) = open.pop().filter(|_| alive.len() < claims) {
+        if let Request::Write { swarm, partition, .. } = &mut request {
+            (*swarm, *partition) = (id.at_depth(span.depth()), span.id());
+        }
+        match rpc.call(home, request.clone(), FORWARD_TIMEOUT).await {
+            Ok(Response::Reply(Reply::Renewed { alive: found })) => alive.extend(found),
+            Ok(Response::Refused(Refusal::Split)) => open.extend(span.halves().into_iter().flatten()),
+            Ok(other) => return other,
+            Err(_) => return Response::Unknown,
+        }
+    }
+    Response::Reply(Reply::Renewed { alive: alive.into_iter().collect() })
+}

@@ -1,0 +1,107 @@
+//! A swarm that doubles its partitions.
+
+use std::time::Duration;
+
+use super::{PARTITIONS, Scenario, for_seeds, keys};
+use crate::id::{NodeId, PartitionId, SessionId};
+use crate::mutation::{Mutation, finds};
+use crate::node::sim::invariants::one_holder;
+use crate::ring::{Growth, RingPosition};
+use crate::state_machine::{Answer, Operation, Origin, Query, Reply};
+use crate::wire::{Consistency, Grow, NodeResponse, Recover, Refusal, Request, Response};
+
+impl Scenario {
+    /// Three durable nodes with some keys.
+    fn filled(&mut self) -> Vec<NodeId> {
+        let nodes: Vec<NodeId> = (0..3).map(|_| self.start_durable()).collect();
+        self.settle();
+        for key in keys(100) {
+            self.put(&nodes, &key, "value");
+        }
+        self.run(Duration::from_secs(1));
+        nodes
+    }
+
+    fn grow(&mut self, node: NodeId) {
+        let grow = Grow { swarm: self.swarm_of(node), depth: 1 };
+        assert_eq!(self.call(node, grow), Some(Response::Node(NodeResponse::Grow(()))));
+        self.run_until(Duration::from_secs(20), "it has grown", |all| all.world.growth() == Growth::at(1));
+    }
+
+    /// Checks that the partitions have doubled, and hold each key once.
+    fn check_grown(&mut self, node: NodeId) {
+        self.run_until(Duration::from_secs(30), "all are split", |all| {
+            one_holder::check(&mut all.world).is_ok()
+        });
+        self.run(Duration::from_secs(2));
+        for key in keys(100) {
+            let partition = self.world.division_at(1).holding(RingPosition::of_key(key.as_bytes())).id();
+            let (swarm, query) = (self.swarm_of(node).at_depth(1), Query::Get { key: key.into() });
+            let consistency = Consistency::Linearizable;
+            let found =
+                self.call(node, Request::Read { swarm, partition, consistency, query, forwarded: false });
+            let is_there = matches!(found, Some(Response::Answer { answer: Answer::Entry(Some(_)), .. }));
+            assert!(is_there, "seed {}: {found:?}", self.seed);
+        }
+        assert_eq!(self.core(node).replicas().iter().map(|replica| replica.keys).sum::<u64>(), 100);
+    }
+}
+
+#[test]
+fn a_node_that_was_off_during_the_growth_catches_up() {
+    for_seeds(|scenario| {
+        let nodes = scenario.filled();
+        scenario.world.crash(nodes[2], true);
+        scenario.grow(nodes[0]);
+        scenario.world.restart_in(nodes[2], Duration::from_secs(1));
+        scenario.run(Duration::from_secs(5));
+        scenario.check_grown(nodes[2]);
+    });
+}
+
+#[test]
+fn a_survivor_that_missed_the_split_has_the_keys_of_both_halves() {
+    finds(Mutation::RecoveryMissesSplit, || {
+        let mut scenario = Scenario::new(1);
+        let nodes = scenario.filled();
+        let survivor = nodes[2];
+        scenario.world.crash(survivor, false);
+        scenario.grow(nodes[0]);
+        scenario.kill(nodes[0]);
+        scenario.kill(nodes[1]);
+        scenario.world.restart_in(survivor, Duration::from_secs(1));
+        scenario.run(Duration::from_secs(2));
+        // As a member without replicas would tell it.
+        scenario.world.with(survivor, |core, now| core.serving().unwrap().hear_growth(Growth::at(1), now));
+        scenario.run(Duration::from_secs(20));
+
+        let swarm = scenario.swarm_of(survivor).at_depth(1);
+        let mut recover =
+            |number| scenario.call(survivor, Recover { swarm, partition: PartitionId(number), empty: false });
+        assert!(
+            matches!(recover(0), Some(Response::Refused(Refusal::BadRequest(why))) if why.contains("first"))
+        );
+        for number in (0..2 * PARTITIONS).rev() {
+            assert_eq!(recover(number), Some(Response::Node(NodeResponse::Recover(()))));
+        }
+        scenario.check_grown(survivor);
+    });
+}
+
+/// Otherwise a released client would take the claims of the upper half for lost.
+#[test]
+fn a_renewal_of_the_lower_half_is_no_answer_for_the_whole() {
+    let mut scenario = Scenario::new(1);
+    let node = scenario.swarm(1)[0];
+    scenario.grow(node);
+    let name = scenario.world.key_in(PartitionId(0), "lock");
+    let mut renew = |depth| {
+        let (swarm, session) = (scenario.swarm_of(node).at_depth(depth), SessionId(7));
+        let origin = Origin { session, sequence: 0, settled_below: 0 };
+        let operation = Operation::Renew { name: name.clone(), session, numbers: vec![1] };
+        let partition = PartitionId(0);
+        scenario.call(node, Request::Write { swarm, partition, origin, turn: 0, operation, forwarded: false })
+    };
+    assert_eq!(renew(1), Some(Response::Reply(Reply::Renewed { alive: Vec::new() })));
+    assert_eq!(renew(0), Some(Response::Refused(Refusal::Split)));
+}

@@ -1,0 +1,83 @@
+//! **Property.** Exactly one partition accepts writes for each position. A partition applies no write to a key beyond its
+//! arc at that depth, and no child is founded anew once it has applied an entry. In the end all have the same depth, so
+//! their arcs cover the circle.
+
+use std::collections::BTreeMap;
+
+use super::Violation;
+use crate::id::PartitionId;
+use crate::node::core::Core;
+use crate::node::sim::world::World;
+use crate::replication::AppliedConfig;
+use crate::ring::{Division, RingPosition};
+
+const PROPERTY: &str = "one partition for each position";
+
+/// A partition of this depth has applied a write to a key.
+pub(super) fn written(
+    base: u32,
+    (partition, depth, key): (PartitionId, u8, Vec<u8>),
+) -> Result<(), Violation> {
+    let holder =
+        Division::of(base << depth, depth).map(|division| division.holding(RingPosition::of_key(&key)).id());
+    if holder == Some(partition) {
+        return Ok(());
+    }
+    let what = format!(
+        "{partition:?} at depth {depth} has written {}, which belongs to {holder:?}",
+        key.escape_ascii()
+    );
+    Err(Violation::new(PROPERTY, what))
+}
+
+/// Where the log of each child begins, and whether it has gone on.
+#[derive(Debug, Default)]
+pub(super) struct Children(BTreeMap<PartitionId, ((u64, u64), bool)>);
+
+impl Children {
+    pub(super) fn founded(&mut self, config: &AppliedConfig) -> Result<(), Violation> {
+        let start = (config.index, config.term);
+        let (first, has_lived) = self.0.entry(config.partition).or_insert((start, false));
+        if *has_lived && *first != start {
+            return Err(Violation::new(
+                PROPERTY,
+                format!("{:?} began at {first:?}, and again at {start:?}", config.partition),
+            ));
+        }
+        *first = start;
+        Ok(())
+    }
+
+    pub(super) fn applied(&mut self, partition: PartitionId) {
+        self.0.entry(partition).and_modify(|(_, has_lived)| *has_lived = true);
+    }
+}
+
+/// Checks that no growth is under way.
+pub(in crate::node) fn check(world: &mut World) -> Result<(), Violation> {
+    let (growth, ids) = (world.growth(), world.ids());
+    for (node, machine) in &mut world.machines {
+        let Some(swarm) = machine.core.as_mut().and_then(Core::serving) else { continue };
+        if growth.is_under_way() || swarm.growth() != growth {
+            return Err(Violation::new(
+                PROPERTY,
+                format!("{node:?} is at {:?} of {growth:?}", swarm.growth()),
+            ));
+        }
+        for id in &ids {
+            if let Some(state) = swarm
+                .driver()
+                .state(*id)
+                .filter(|state| state.depth() != growth.depth() || state.half().is_some())
+            {
+                let what = format!(
+                    "{id:?} on {node:?} has depth {}, and a half: {}",
+                    state.depth(),
+                    state.half().is_some()
+                );
+                return Err(Violation::new(PROPERTY, what));
+            }
+        }
+    }
+    Ok(())
+}
