@@ -159,6 +159,12 @@ impl Membership {
         }
     }
 
+    /// Whether a suspicion should have ended long ago. Its end is told once, so that message was lost.
+    pub(super) fn has_missed_a_verdict(&self, now: Timestamp) -> bool {
+        let is_overdue = |since| now.since(since) >= 2 * self.config.suspect_after;
+        self.members().any(|member| member.state == MemberState::Suspect && is_overdue(member.since))
+    }
+
     /// Whether an entry can change anything. Most arrive once from each neighbour.
     pub(super) fn is_news(&self, entry: &Entry) -> bool {
         self.sparse.is_none()
