@@ -12,6 +12,8 @@ use crate::dataset::{Format, Records};
 pub(super) const POSITION_BYTES: usize = 8;
 /// Bytes of a record's length in a run.
 pub(super) const LENGTH_BYTES: usize = 4;
+/// Sorted records are far apart in memory: see [`Table::touch`].
+const TOUCHED_AT_ONCE: usize = 64;
 
 /// A block to sort.
 #[derive(Debug, Clone, Copy)]
@@ -87,6 +89,16 @@ impl Table<'_> {
         Position { block: self.blocks[block as usize].position, record }
     }
 
+    /// Brings the records of these items into the processor's cache. In a loop this short, their misses overlap.
+    fn touch<'a>(&self, items: &'a [Item]) -> &'a [Item] {
+        let ends = |item: &Item| {
+            let record = self.record(item.at);
+            record.first().unwrap_or(&0) ^ record.last().unwrap_or(&0)
+        };
+        std::hint::black_box(items.iter().map(ends).fold(0, |all, ends| all ^ ends));
+        items
+    }
+
     fn compare(&self, one: &Item, other: &Item) -> Ordering {
         let parts = |item: &Item| (self.key(item.at), self.record(item.at), self.position(item.at));
         one.prefix.cmp(&other.prefix).then_with(|| self.order.records(parts(one), parts(other)))
@@ -129,7 +141,7 @@ pub(crate) fn sort_records<'a>(
         Run { parts: vec![RunPart::default(); splitters.len() + 1], input, dropped: Fingerprint::default() };
     let mut range = 0;
     let mut last: Option<u32> = None;
-    for item in items {
+    for item in items.chunks(TOUCHED_AT_ONCE).flat_map(|items| table.touch(items)) {
         let (key, record, position) = (table.key(item.at), table.record(item.at), table.position(item.at));
         if order.unique && last.is_some_and(|last| table.key(last) == key) {
             run.dropped.add(record);
