@@ -1,4 +1,4 @@
-//! etcd, three members: keys through its KV service, locks through its lock service, which is the recipe of its
+//! etcd: keys through its KV service, locks through its lock service, which is the recipe of its
 //! `concurrency` package.
 
 use std::path::PathBuf;
@@ -10,11 +10,11 @@ use etcd_client::{Channel, KvClient, LockClient, LockOptions, Txn, TxnOp};
 use tonic::transport::Endpoint;
 
 use crate::failover::{self, Connect, Outage};
+use crate::links::address;
 use crate::load::{Client, FILLERS, Missing, Op, Sample, Step, Task, fill, measure};
-use crate::servers::{Servers, free_ports};
+use crate::servers::{Servers, ports_of};
 use crate::setup::Setup;
 
-const MEMBERS: usize = 3;
 /// Most clients that share one HTTP/2 connection: of 1, 4, 16, 64 and 256, the one with most puts and gets per second
 /// over all numbers of clients.
 const CLIENTS_PER_CONNECTION: usize = 64;
@@ -38,14 +38,14 @@ pub(crate) struct Etcd {
 impl Etcd {
     pub(crate) async fn start(setup: &Setup, strace: Option<&PathBuf>) -> Result<Self> {
         let mut servers = Servers::new(setup.scratch.join("etcd"), strace)?;
-        let ports = free_ports(2 * MEMBERS)?;
-        let (client_ports, peer_ports) = ports.split_at(MEMBERS);
-        let url = |port: u16| format!("http://127.0.0.1:{port}");
-        let cluster = (0..MEMBERS)
+        let ports = ports_of(setup.nodes, 2)?;
+        let (client_ports, peer_ports) = ports.split_at(setup.nodes);
+        let url = |port: u16| format!("http://{}:{port}", address(port));
+        let cluster = (0..setup.nodes)
             .map(|number| format!("{}={}", name(number), url(peer_ports[number])))
             .collect::<Vec<_>>()
             .join(",");
-        for number in 0..MEMBERS {
+        for number in 0..setup.nodes {
             let (clients, peers) = (url(client_ports[number]), url(peer_ports[number]));
             let mut command = Command::new(&setup.etcd);
             command.args(["--name", &name(number), "--data-dir"]).arg(servers.make_dir(&name(number))?);
@@ -76,6 +76,13 @@ impl Etcd {
 
     pub(crate) fn servers(&self) -> &Servers {
         &self.servers
+    }
+
+    /// Its command line client, which knows all members.
+    pub(crate) fn command(&self, setup: &Setup) -> Command {
+        let mut command = Command::new(&setup.etcdctl);
+        command.args(["--endpoints", &self.urls.join(",")]);
+        command
     }
 
     /// Kills the leader.

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use crate::day;
 use crate::servers::Servers;
 
-/// Number of different keys, chosen at random.
+/// The usual number of different keys.
 pub(crate) const KEYS: usize = 10_000;
 /// Concurrent clients while many keys are written and nothing is measured.
 pub(crate) const FILLERS: usize = 256;
@@ -81,6 +81,8 @@ pub(crate) struct Task {
     pub(crate) op: Op,
     /// Concurrent clients.
     pub(crate) clients: usize,
+    /// Different keys, chosen at random.
+    pub(crate) keys: usize,
     pub(crate) duration: Duration,
 }
 
@@ -153,8 +155,8 @@ pub(crate) async fn measure<C: Client>(
     task: Task,
 ) -> Result<Sample> {
     match task.op {
-        Op::Get | Op::PipelinedGet => clients = write_keys(clients, KEYS).await?,
-        Op::Day => clients = write_before(clients, KEYS, day::value_bytes, None).await?.0,
+        Op::Get | Op::PipelinedGet => clients = write_keys(clients, task.keys).await?,
+        Op::Day => clients = write_before(clients, task.keys, day::value_bytes, None).await?.0,
         _ => {}
     }
     let fsyncs_before = servers.fsyncs()?;
@@ -164,7 +166,7 @@ pub(crate) async fn measure<C: Client>(
     let end = start + task.duration;
     let mut loops = JoinSet::new();
     for (number, client) in clients.into_iter().enumerate() {
-        loops.spawn(closed_loop(client, number, task.op, end));
+        loops.spawn(closed_loop(client, number, task, end));
     }
     let mut all = Tally::new()?;
     let collect = async {
@@ -245,7 +247,8 @@ async fn write_before<C: Client>(
     Ok((back, written))
 }
 
-async fn closed_loop<C: Client>(mut client: C, number: usize, op: Op, end: Instant) -> Result<Tally> {
+async fn closed_loop<C: Client>(mut client: C, number: usize, task: Task, end: Instant) -> Result<Tally> {
+    let Task { op, keys: all, .. } = task;
     // The same keys in each measurement, different ones in each client.
     let mut rng = StdRng::seed_from_u64(number as u64);
     let mut tally = Tally::new()?;
@@ -254,12 +257,12 @@ async fn closed_loop<C: Client>(mut client: C, number: usize, op: Op, end: Insta
     let mut pushes = false;
     let operations = if matches!(op, Op::PipelinedPut | Op::PipelinedGet) { PIPELINE } else { 1 };
     while Instant::now() < end {
-        let chosen = if op == Op::Day { day::key(&mut rng, KEYS) } else { rng.random_range(0..KEYS) };
+        let chosen = if op == Op::Day { day::key(&mut rng, all) } else { rng.random_range(0..all) };
         let key = key_name(chosen);
         let keys: Vec<String>;
         let step = match op {
             Op::PipelinedPut | Op::PipelinedGet => {
-                keys = (0..PIPELINE).map(|_| key_name(rng.random_range(0..KEYS))).collect();
+                keys = (0..PIPELINE).map(|_| key_name(rng.random_range(0..all))).collect();
                 rng.fill_bytes(&mut value);
                 Step::Pipeline { keys: &keys, value: (op == Op::PipelinedPut).then_some(&value) }
             }

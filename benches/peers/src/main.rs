@@ -4,6 +4,7 @@
 mod day;
 mod etcd;
 mod failover;
+mod links;
 mod load;
 mod nats;
 mod peer;
@@ -62,6 +63,10 @@ async fn run(setup: &Setup) -> Result<()> {
     }
     let mut results = Results::default();
     let mut report = setup.describe()?;
+    if setup.links {
+        println!("{report} {}", links::measure(setup, setup.rounds(Mode::Kv)).await?.trim_end());
+        return Ok(());
+    }
     report.push_str(" CPU in seconds per 100,000 operations.\n");
     for mode in setup.modes() {
         let peers = setup.peers(mode)?;
@@ -136,7 +141,8 @@ async fn measure(setup: &Setup, mode: Mode, peer: Peer, results: &mut Results) -
         }
     };
     for (op, clients) in plan {
-        let sample = running.measure(Task { op, clients, duration: setup.duration() }).await?;
+        let sample =
+            running.measure(Task { op, clients, keys: load::KEYS, duration: setup.duration() }).await?;
         eprintln!("  {op:?}, {clients} clients: {} in {:.1} s", sample.operations, sample.seconds);
         results.add(peer, op, clients, sample);
     }
@@ -147,7 +153,7 @@ async fn measure(setup: &Setup, mode: Mode, peer: Peer, results: &mut Results) -
 async fn count_fsyncs(setup: &Setup, peer: Peer, results: &mut Results) -> Result<()> {
     let mut running = peer.start(setup, Some(&setup.strace)).await?;
     for clients in &setup.clients {
-        let task = Task { op: Op::Put, clients: *clients, duration: setup.duration() };
+        let task = Task { op: Op::Put, clients: *clients, keys: load::KEYS, duration: setup.duration() };
         let sample = running.measure(task).await?;
         eprintln!("  {clients} clients: {:?} fsyncs, {} puts", sample.fsyncs, sample.operations);
         results.add_traced(peer, *clients, sample);

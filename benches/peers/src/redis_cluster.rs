@@ -1,4 +1,4 @@
-//! Redis Cluster: three masters, a replica of each, and `WAIT 1` after every write.
+//! Redis Cluster: masters, a replica of each, and `WAIT 1` after every write.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -9,12 +9,12 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::failover::{self, Connect, Outage};
-use crate::load::{Client, FILLERS, Missing, Sample, Step, Task, fill, measure};
+use crate::links::address;
+use crate::load::{Client, FILLERS, Missing, Sample, Step, Task, fill, measure, write_keys};
 use crate::resp::{Connection, Reply, command};
-use crate::servers::{Servers, free_ports};
+use crate::servers::{Servers, ports_of};
 use crate::setup::Setup;
 
-const MASTERS: usize = 3;
 /// Slots that a cluster's keys are spread over.
 const SLOTS: u16 = 16_384;
 /// How long `WAIT` waits for the replica before it gives up and the write counts as failed.
@@ -63,8 +63,8 @@ impl RedisCluster {
         strace: Option<&PathBuf>,
     ) -> Result<Self> {
         let mut servers = Servers::new(setup.scratch.join("redis-cluster"), strace)?;
-        let ports = free_ports(4 * MASTERS)?;
-        let (ports, bus_ports) = ports.split_at(2 * MASTERS);
+        let ports = ports_of(2 * setup.nodes, 2)?;
+        let (ports, bus_ports) = ports.split_at(2 * setup.nodes);
         for (number, (port, bus_port)) in ports.iter().zip(bus_ports).enumerate() {
             let name = name(number);
             let mut command = server(setup, &servers, &name, *port)?;
@@ -79,7 +79,7 @@ impl RedisCluster {
 
         let mut create = Command::new(&setup.redis_cli);
         create.args(["--cluster", "create"]);
-        create.args(ports.iter().map(|port| format!("127.0.0.1:{port}")));
+        create.args(ports.iter().map(|port| format!("{}:{port}", address(*port))));
         create.args(["--cluster-replicas", "1", "--cluster-yes"]);
         let outcome = create.output().context("cannot start redis-cli")?;
         ensure!(
@@ -92,7 +92,10 @@ impl RedisCluster {
             .wait_until("the redis cluster serves with its replicas", async || serves(ports).await)
             .await?;
         let slots = Slots::ask(ports[0]).await?;
-        Ok(Self { servers, connections, ports: ports.to_vec(), slots: Arc::new(slots) })
+        let cluster = Self { servers, connections, ports: ports.to_vec(), slots: Arc::new(slots) };
+        // The first `WAIT` of a new replica may take a second.
+        write_keys(cluster.own_clients(1).await?, 10 * ports.len()).await?;
+        Ok(cluster)
     }
 
     pub(crate) fn servers(&self) -> &Servers {
@@ -128,7 +131,7 @@ impl RedisCluster {
                 measure(&mut self.servers, clients, task).await
             }
             Connections::Shared => {
-                let mut masters = Vec::with_capacity(MASTERS);
+                let mut masters = Vec::new();
                 for port in &self.slots.masters {
                     masters.push(share(Connection::open(*port).await?));
                 }
@@ -147,7 +150,8 @@ fn name(number: usize) -> String {
 /// The command of a server that keeps nothing on disk unless told otherwise.
 pub(crate) fn server(setup: &Setup, servers: &Servers, name: &str, port: u16) -> Result<Command> {
     let mut command = Command::new(&setup.redis_server);
-    command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--save", "", "--dir"]);
+    command.args(["--port", &port.to_string(), "--bind", &address(port).to_string()]);
+    command.args(["--protected-mode", "no", "--save", "", "--dir"]);
     command.arg(servers.make_dir(name)?);
     Ok(command)
 }
@@ -167,12 +171,14 @@ async fn serves(ports: &[u16]) -> Result<bool> {
         let mut connection = Connection::open(*port).await?;
         let cluster = connection.call(&["CLUSTER", "INFO"]).await?.text()?;
         let replication = connection.call(&["INFO", "replication"]).await?.text()?;
-        if !cluster.contains("cluster_state:ok") || !cluster.contains("cluster_known_nodes:6") {
+        if !cluster.contains("cluster_state:ok")
+            || !cluster.contains(&format!("cluster_known_nodes:{}", ports.len()))
+        {
             return Ok(false);
         }
         replicas += replication.matches("state=online").count();
     }
-    Ok(replicas == MASTERS)
+    Ok(replicas == ports.len() / 2)
 }
 
 /// The masters and their slots.
@@ -238,7 +244,7 @@ pub(crate) struct OwnClient {
 
 impl OwnClient {
     async fn open(slots: Arc<Slots>) -> Result<Self> {
-        let mut connections = Vec::with_capacity(MASTERS);
+        let mut connections = Vec::new();
         for port in &slots.masters {
             connections.push(Connection::open(*port).await?);
         }

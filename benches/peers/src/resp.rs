@@ -113,7 +113,8 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub(crate) async fn open(port: u16) -> Result<Self> {
-        let stream = TcpStream::connect(("127.0.0.1", port)).await.context("connecting to redis")?;
+        let stream =
+            TcpStream::connect((crate::links::address(port), port)).await.context("connecting to redis")?;
         stream.set_nodelay(true)?;
         let (read, out) = stream.into_split();
         Ok(Self { out, replies: Replies::new(read) })

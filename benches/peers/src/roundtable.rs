@@ -1,4 +1,4 @@
-//! Roundtable, three nodes, driven by its own `bench`.
+//! Roundtable, driven by its own `bench`.
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -9,6 +9,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::failover::{self, Connect, Outage};
+use crate::links::APART;
 use crate::load::{Client, Missing, Op, Sample, Step, Task, VALUE_BYTES, measure};
 use crate::redis_cluster::OwnClient;
 use crate::scaling::Shape;
@@ -102,7 +103,7 @@ impl Ring {
 
 impl Roundtable {
     pub(crate) async fn start(setup: &Setup, durable: bool, strace: Option<&PathBuf>) -> Result<Self> {
-        Self::start_as(setup, Shape::default(), durable, strace).await
+        Self::start_as(setup, Shape { nodes: setup.nodes, ..Shape::default() }, durable, strace).await
     }
 
     pub(crate) async fn start_as(
@@ -134,6 +135,7 @@ impl Roundtable {
             let name = name(number);
             let mut command = command(&binary, &runtime_dir);
             command.args(["up", "--partitions", &shape.partitions.to_string()]);
+            command.args(APART.then_some("--lan"));
             if let Some(port) = redis_ports.get(number) {
                 command.args(["--redis", &port.to_string()]);
             }
@@ -158,6 +160,11 @@ impl Roundtable {
 
     pub(crate) fn servers(&self) -> &Servers {
         &self.servers
+    }
+
+    /// Its command line client.
+    pub(crate) fn command(&self) -> Command {
+        command(&self.binary, &self.runtime_dir)
     }
 
     /// Kills a node, which leads about a third of the partitions.
@@ -186,11 +193,11 @@ impl Roundtable {
             Op::PipelinedPut | Op::PipelinedGet | Op::Queue => {
                 bail!("only Redis clients have pipelines and queues")
             }
-            Op::Day => ("day", self.shape.keys),
-            Op::Put => ("put", self.shape.keys),
-            Op::Get => ("get", self.shape.keys),
-            Op::OneKey => ("txn1", self.shape.keys),
-            Op::TwoKeys => ("txn2", self.shape.keys),
+            Op::Day => ("day", task.keys),
+            Op::Put => ("put", task.keys),
+            Op::Get => ("get", task.keys),
+            Op::OneKey => ("txn1", task.keys),
+            Op::TwoKeys => ("txn2", task.keys),
             Op::LockDistinct => ("lock", task.clients),
             Op::LockContended => ("lock", 1),
         };

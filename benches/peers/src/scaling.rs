@@ -109,7 +109,9 @@ async fn point(setup: &Setup, shape: Shape, at: f64) -> Result<Point> {
     let idle = swarm.servers().thread_time()?.saturating_sub(before);
     let mut costs = Vec::new();
     for op in [Op::Put, Op::Get] {
-        let sample = swarm.measure(Task { op, clients: CLIENTS, duration: setup.duration() }).await?;
+        let sample = swarm
+            .measure(Task { op, clients: CLIENTS, keys: shape.keys, duration: setup.duration() })
+            .await?;
         let operations = sample.operations as f64;
         costs.push(((sample.server_cpu + sample.client_cpu) * 1e6 / operations, operations / sample.seconds));
     }

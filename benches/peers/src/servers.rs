@@ -1,4 +1,4 @@
-//! Processes of a peer: started on loopback, measured through `/proc`, killed when dropped.
+//! Processes of a peer: started on loopback or on machines of their own, measured through `/proc`, killed when dropped.
 
 use std::collections::HashSet;
 use std::fs::{self, File};
@@ -8,6 +8,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
+
+use crate::links::APART;
 
 /// Unit of the times in `/proc/PID/stat`: the kernel always reports hundredths of a second to programs.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -53,6 +55,9 @@ impl Servers {
     pub(crate) fn start(&mut self, name: &str, command: &Command) -> Result<()> {
         let mut wrapped = Command::new("setpriv");
         wrapped.args(["--pdeathsig", "KILL"]);
+        if *APART {
+            wrapped.args(["ip", "netns", "exec", &format!("machine{}", self.running.len())]);
+        }
         if let Some(strace) = &self.strace {
             // `-D`: the server stays our child, so that killing it kills it and not its tracer.
             wrapped.arg(strace).args([
@@ -226,6 +231,14 @@ fn parse_stat(text: &str) -> Result<Stat> {
         ticks += time.parse::<f64>()?;
     }
     Ok(Stat { cpu: Duration::from_secs_f64(ticks / TICKS_PER_SECOND), ended: *state == "Z" })
+}
+
+/// So many ports for each server: the first one of each, then the second one of each.
+pub(crate) fn ports_of(servers: usize, each: usize) -> Result<Vec<u16>> {
+    if !*APART {
+        return free_ports(servers * each);
+    }
+    (0..servers * each).map(|at| Ok(u16::try_from(20_000 + 100 * (at / servers) + at % servers)?)).collect()
 }
 
 /// Loopback ports that are free now.

@@ -58,6 +58,12 @@ pub(crate) struct Setup {
     /// into this directory
     #[arg(long, value_name = "DIR", conflicts_with_all = ["only", "peers", "raw"])]
     pub(crate) scaling: Option<PathBuf>,
+    /// Instead, measure Roundtable, etcd and Redis Cluster over links of 1 ms, with 3 and 9 nodes; needs root
+    #[arg(long, conflicts_with_all = ["only", "scaling", "raw"])]
+    pub(crate) links: bool,
+    /// Members of etcd and Roundtable, masters of Redis Cluster
+    #[arg(skip = 3_usize)]
+    pub(crate) nodes: usize,
     /// An empty directory on a disk, for all servers
     #[arg(long, env = "PEERS_SCRATCH", hide = true)]
     pub(crate) scratch: PathBuf,
@@ -69,6 +75,8 @@ pub(crate) struct Setup {
     pub(crate) redis_cli: PathBuf,
     #[arg(long, env = "PEERS_ETCD", hide = true)]
     pub(crate) etcd: PathBuf,
+    #[arg(long, env = "PEERS_ETCDCTL", hide = true)]
+    pub(crate) etcdctl: PathBuf,
     #[arg(long, env = "PEERS_NATS_SERVER", hide = true)]
     pub(crate) nats_server: PathBuf,
     #[arg(long, env = "PEERS_JAVA", hide = true)]
@@ -130,6 +138,11 @@ impl Setup {
             }
         }
         Ok(peers)
+    }
+
+    /// Whether the flags leave this store in.
+    pub(crate) fn wants(&self, peer: Peer) -> bool {
+        self.peers.is_empty() || self.peers.contains(&peer)
     }
 
     fn can_run(&self, peer: Peer) -> Result<()> {
