@@ -82,6 +82,8 @@ pub enum Mutation {
     UpperHalfSkipped,
     /// A backup goes on with the lower halves of partitions that were split.
     BackupIgnoresSplit,
+    /// A leader takes writes before it has noted that its time stood still.
+    StandstillNotNoted,
 }
 
 /// Whether this fault is planted on this thread.
@@ -112,8 +114,8 @@ mod planting {
     }
 
     impl Mutation {
-        /// The faults that the simulator finds. Tests of growth find the others.
-        pub const ALL: [Self; 28] = [
+        /// The faults that the simulator finds. Tests that name them find the others.
+        pub const ALL: [Self; 24] = [
             Self::AckBeforeMajority,
             Self::StaleLease,
             Self::ExpiryByOwnClock,
@@ -136,12 +138,8 @@ mod planting {
             Self::CutIgnoresCauses,
             Self::IdleCloseIsBreak,
             Self::WriteBehindSplit,
-            Self::RetryNotRecalled,
-            Self::SessionsNotInherited,
             Self::ChildCountsAnew,
             Self::LocksStayBehind,
-            Self::SplitIgnoresTransactions,
-            Self::RestartDropsChildren,
         ];
     }
 }

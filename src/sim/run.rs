@@ -143,13 +143,7 @@ pub fn seeds_for(mutation: crate::mutation::Mutation, count: u64) -> impl Iterat
     use crate::mutation::Mutation;
     let bits = match mutation {
         Mutation::IdleCloseIsBreak => LARGE_SWARM,
-        Mutation::WriteBehindSplit
-        | Mutation::RetryNotRecalled
-        | Mutation::SessionsNotInherited
-        | Mutation::ChildCountsAnew
-        | Mutation::LocksStayBehind
-        | Mutation::SplitIgnoresTransactions
-        | Mutation::RestartDropsChildren => GROWS,
+        Mutation::WriteBehindSplit | Mutation::ChildCountsAnew | Mutation::LocksStayBehind => GROWS,
         _ => 0,
     };
     (0..).filter(move |seed| seed & bits == bits).zip(0..count).map(|(seed, _)| seed)

@@ -6,7 +6,8 @@ use proptest::prelude::*;
 use super::testing::Partition;
 use super::tests::{lock_operations, operations};
 use super::*;
-use crate::id::{KeyRule, PartitionId};
+use crate::id::{KeyRule, PartitionId, SessionId};
+use crate::mutation::{Mutation, finds};
 use crate::ring::{Division, Span};
 
 /// All names of [`history`].
@@ -63,6 +64,38 @@ fn a_split_has_no_effect_at_another_depth_or_level_or_before_the_last_half_is_fo
         partition.run(operation);
         assert_eq!((partition.state.depth(), partition.state.half().is_some()), (depth, has_half));
     }
+}
+
+#[test]
+fn a_split_has_no_effect_while_a_transaction_holds_a_key() {
+    finds(Mutation::SplitIgnoresTransactions, || {
+        let mut partition = after(Vec::new());
+        let id =
+            TransactionId { expiry: PartitionTime(1000), home: PartitionId(1), generation: 0, random: 1 };
+        let part =
+            Part { conditions: vec![(b"a".to_vec().into(), logged::Condition::Absent)], changes: Vec::new() };
+        for (operation, depth) in [(Operation::Prepare { id, part }, 0), (Operation::Abandon { id }, 1)] {
+            partition.run(operation);
+            partition.run(split());
+            assert_eq!(partition.state.depth(), depth);
+        }
+    });
+}
+
+#[test]
+fn the_child_knows_the_retry_of_a_write_to_its_parent() {
+    finds(Mutation::SessionsNotInherited, || {
+        let key =
+            NAMES.map(|name| name.as_bytes().to_vec()).into_iter().find(|name| cut().moves(name)).unwrap();
+        let origin = Some(Origin { session: SessionId(1), sequence: 0, settled_below: 0 });
+        let write =
+            Command { time: PartitionTime(1), origin, operation: Operation::Increment { key, by: 1 } };
+        let mut parent = after(Vec::new());
+        parent.index += 1;
+        let first = parent.state.apply(parent.index, write.clone());
+        parent.run(split());
+        assert_eq!(parent.state.half().unwrap().state.clone().apply(parent.index + 1, write), first);
+    });
 }
 
 proptest! {

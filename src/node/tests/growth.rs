@@ -105,3 +105,45 @@ fn a_renewal_of_the_lower_half_is_no_answer_for_the_whole() {
     assert_eq!(renew(1), Some(Response::Reply(Reply::Renewed { alive: Vec::new() })));
     assert_eq!(renew(0), Some(Response::Refused(Refusal::Split)));
 }
+
+#[test]
+fn a_swarm_that_has_grown_is_whole_after_a_power_cut() {
+    finds(Mutation::RestartDropsChildren, || {
+        let mut scenario = Scenario::new(1);
+        let nodes = scenario.filled();
+        scenario.grow(nodes[0]);
+        scenario.check_grown(nodes[0]);
+        for node in &nodes {
+            scenario.world.crash(*node, true);
+            scenario.world.restart_in(*node, Duration::from_secs(1));
+        }
+        scenario.run(Duration::from_secs(5));
+        scenario.check_grown(nodes[0]);
+    });
+}
+
+#[test]
+fn a_partition_that_was_split_says_whether_it_has_applied_a_write() {
+    finds(Mutation::RetryNotRecalled, || {
+        let mut scenario = Scenario::new(1);
+        let node = scenario.swarm(1)[0];
+        let (swarm, partition) = (scenario.swarm_of(node), PartitionId(0));
+        let operation = Operation::Increment { key: scenario.world.key_in(partition, "key"), by: 1 };
+        let write = |sequence| {
+            let origin = Origin { session: SessionId(7), sequence, settled_below: 0 };
+            Request::Write {
+                swarm,
+                partition,
+                origin,
+                turn: 0,
+                operation: operation.clone(),
+                forwarded: false,
+            }
+        };
+        let first = scenario.call(node, write(0));
+        assert!(matches!(first, Some(Response::Reply(Reply::Incremented { value: 1, .. }))));
+        scenario.grow(node);
+        assert_eq!(scenario.call(node, write(0)), first);
+        assert_eq!(scenario.call(node, write(1)), Some(Response::Refused(Refusal::Split)));
+    });
+}

@@ -19,6 +19,7 @@ use super::{Group, Shared};
 use crate::codec;
 use crate::id::{NodeId, ReplicaId};
 use crate::level::Level;
+use crate::mutation::{Mutation, planted};
 use crate::replication::message::{RaftKind, RaftMessage};
 use crate::state_machine::{Command, Operation, PartitionTime};
 use crate::time::Timestamp;
@@ -52,6 +53,8 @@ impl Reading {
 pub(super) struct Dates {
     /// The last one in the log, applied or not.
     epoch_ms: Option<u64>,
+    /// How long the partition's time has stood still since then.
+    pub(super) stood: Duration,
     earlier_since: Option<Timestamp>,
     /// The entry that lets keys expire by the time off, and that time. Reads wait until it is applied.
     counted_at: u64,
@@ -166,6 +169,19 @@ impl Group {
         }
     }
 
+    /// An entry is about to be appended. If the time has stood still, notes that first: the next leader would take it for
+    /// time off, also for keys that are written only now.
+    pub(super) fn note_standstill(&mut self, shared: &mut Shared) {
+        let Some(Dates { epoch_ms: Some(noted), stood, .. }) = self.lead.as_ref().map(|lead| &lead.dates)
+        else {
+            return;
+        };
+        let stood = u64::try_from(stood.as_millis()).unwrap_or(u64::MAX);
+        if stood > MAX_DRIFT_MS && !planted(Mutation::StandstillNotNoted) {
+            self.set_date(noted.saturating_add(stood), 0, shared);
+        }
+    }
+
     /// These nodes are about to vote. If fewer than three clocks stand behind the noted epoch, the newcomers could
     /// outvote it and take its error for time off: so notes the latest of their dates first. `None`: one has not told it.
     pub(super) fn note_dates_of(&mut self, newcomers: &[NodeId], shared: &mut Shared) -> Option<()> {
@@ -184,7 +200,7 @@ impl Group {
         if self.enqueue(None, None, Operation::SetDate { epoch_ms, off_ms }, shared).is_ok()
             && let Some(lead) = &mut self.lead
         {
-            lead.dates.epoch_ms = Some(epoch_ms);
+            (lead.dates.epoch_ms, lead.dates.stood) = (Some(epoch_ms), Duration::ZERO);
         }
     }
 }

@@ -148,6 +148,9 @@ impl Group {
         let Some(time) = self.stamp(shared) else {
             return Err(Refusal::NotLeader { leader: None });
         };
+        if !matches!(operation, Operation::SetDate { .. }) {
+            self.note_standstill(shared);
+        }
         let data = codec::encode(&Command { time, origin, operation });
         // A command that cannot be decoded would halt every replica for good.
         if data.len() > MAX_COMMAND_BYTES || codec::decode::<Command>(&data).is_err() {
@@ -176,11 +179,13 @@ impl Group {
         let state = self.machine.time();
         let lead = self.lead.as_mut()?;
         let step = now.since(lead.counted);
-        lead.elapsed += if step > SUSPENDED {
+        let counted = if step > SUSPENDED {
             step
         } else {
             step.min(half_beat * MAX_STEP_HALF_BEATS).min(quorum_until.since(lead.counted))
         };
+        lead.elapsed += counted;
+        lead.dates.stood += step.saturating_sub(counted);
         lead.counted = now;
         let elapsed = u64::try_from(lead.elapsed.as_millis()).unwrap_or(u64::MAX);
         let mut time = PartitionTime(lead.base.0.saturating_add(elapsed));

@@ -1,6 +1,8 @@
 //! Partition time: it continues after a failover, and stands still without a leader.
 
 use super::*;
+use crate::mutation::{Mutation, finds};
+use crate::state_machine::Origin;
 
 #[test]
 fn a_wait_ends_when_the_key_expires() {
@@ -287,4 +289,29 @@ fn clocks_that_are_set_while_a_leader_runs_delete_nothing() {
     switch_off(&mut sim, &nodes, ms(10_000), &[DAY_MS; 3]);
     let age = age(&mut sim, b"key");
     assert!((ms(30_000)..ms(32_500)).contains(&age), "{age:?}");
+}
+
+#[test]
+fn a_key_does_not_age_by_the_standstill_before_it_was_written() {
+    finds(Mutation::StandstillNotNoted, || {
+        let (mut sim, nodes) = with_clocks(&[0; 3]);
+        let resumes = sim.now + ms(4000);
+        for (node, later) in nodes.iter().zip([ms(1000), ms(1), ms(1)]) {
+            sim.nodes.get_mut(node).unwrap().paused_until = resumes + later;
+        }
+        sim.run(ms(4000));
+        // The leader takes the write before its next tick, which never comes.
+        let put = Operation::Put {
+            key: b"new".to_vec(),
+            value: vec![1],
+            ttl_ms: u64::try_from(LIFE.as_millis()).ok(),
+        };
+        let origin = Origin { session: SessionId(9), sequence: 0, settled_below: 0 };
+        sim.driver(nodes[0]).propose(P, u64::MAX, Some(origin), put, resumes);
+        sim.settle(nodes[0]);
+        sim.run(ms(20));
+        sim.crash(nodes[0]);
+        let age = age(&mut sim, b"new");
+        assert!(age < ms(1000), "{age:?}");
+    });
 }
