@@ -146,7 +146,11 @@ fn three_nodes_with_32_partitions_become_100_with_256() {
     for id in lab.ids().values() {
         within(LIMIT, "the member holds keys", || {
             let status = lab.json(0, &["status", id])?;
-            status["replicas"].as_array()?.iter().any(|replica| replica["keys"].as_u64() > Some(0)).then_some(())
+            status["replicas"]
+                .as_array()?
+                .iter()
+                .any(|replica| replica["keys"].as_u64() > Some(0))
+                .then_some(())
         });
     }
     load.goes_on(SOME);
