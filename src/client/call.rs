@@ -273,10 +273,7 @@ impl<'a, R: Rpc> Call<'a, R> {
             _ => Box::pin(tokio::time::timeout(self.remaining(), router.refresh())).await.ok().flatten(),
         };
         self.refresh_view = false;
-        let Some(view) = known else {
-            self.last = Error::Unreachable;
-            return Next::Pause;
-        };
+        let Some(view) = known else { return Next::Pause };
         let place = match &self.action {
             Action::Write(operation) => {
                 let Some(key) = operation.key() else {

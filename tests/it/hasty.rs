@@ -10,6 +10,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use roundtable::client::Client;
 use roundtable::id::{NodeId, SwarmId};
+use roundtable::ring::Growth;
 use roundtable::state_machine::{Command, Operation, Origin, PartitionTime, Reply, StateMachine};
 use roundtable::time::Timestamp;
 use roundtable::wire::{NodeRequest, NodeResponse, Request, Response, Rpc, RpcError, SwarmView};
@@ -77,7 +78,9 @@ impl Rpc for Leader {
     async fn call(&self, _: NodeId, request: Request, timeout: Duration) -> Result<Response, RpcError> {
         sleep(WAY).await;
         let answer = match request {
-            Request::Node(NodeRequest::View(_)) => Response::Node(NodeResponse::View(Self::view())),
+            Request::Node(NodeRequest::Routes(_)) => {
+                Response::Node(NodeResponse::Routes((Self::view(), Growth::default())))
+            }
             Request::Write { origin, operation, .. } => {
                 Response::Reply(self.0.lock().unwrap().run(Some(origin), operation))
             }
