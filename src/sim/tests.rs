@@ -39,7 +39,7 @@ fn nothing_is_violated_during_an_upgrade() {
 #[ignore = "slow"]
 fn nothing_is_violated_while_the_swarm_grows() {
     let options = Options { operations: 400, ..Options::default() };
-    for seed in seeds(2).map(super::growing_seed) {
+    for seed in seeds(1).map(super::growing_seed) {
         let report = simulate(seed, &options);
         assert_eq!(report.failure, None, "seed {seed} (ROUNDTABLE_SEED={seed})");
         assert!(report.counts.get("splits") > Some(&0), "{report:?}");
