@@ -64,10 +64,18 @@ impl<R: Rpc> Client<R> {
         let depth = view.growth.depth() + 1;
         let next = view.division().at(depth).ok_or(GrowError::TooMany)?;
         if !view.is_growing() {
-            let status = self.upgrade_of(&view, &self.statuses(&view, ANSWER_LIMIT).await).await;
-            if status.away().next().is_some() || !status.without_quorum.is_empty() {
-                return Err(GrowError::NotReady(status.away().collect()));
-            }
+            // After the last doubling, partitions move: each has no leader for a moment.
+            let until = self.now() + self.deadline();
+            let status = loop {
+                let status = self.upgrade_of(&view, &self.statuses(&view, ANSWER_LIMIT).await).await;
+                if status.away().next().is_none() && status.without_quorum.is_empty() {
+                    break status;
+                }
+                if self.now() >= until {
+                    return Err(GrowError::NotReady(status.away().collect()));
+                }
+                tokio::time::sleep(LOOK_INTERVAL).await;
+            };
             if !status.is_finished() {
                 return Err(GrowError::Unfinished);
             }
