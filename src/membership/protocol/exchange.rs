@@ -102,6 +102,7 @@ impl Membership {
         self.outbid_rumours(&named);
         self.refute(entries);
         self.contradict(from, entries, now);
+        self.correct(from, entries, now);
         let entries: Vec<&Entry> = entries.iter().filter(|entry| self.is_news(entry)).collect();
         if entries.is_empty() && self.foca.identity().incarnation == incarnation {
             return Ok(true);

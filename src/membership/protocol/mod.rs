@@ -318,8 +318,8 @@ impl Membership {
             }
             if self.sparse.is_none() {
                 self.notify_suspects(now);
-            } else if self.has_missed_a_verdict(now) {
-                self.next_exchange = now;
+            } else {
+                self.repeat_overdue_suspicions(now);
             }
         }
         if self.next_exchange <= now {

@@ -15,8 +15,8 @@ use std::time::Duration;
 
 use super::Membership;
 use crate::id::NodeId;
-use crate::membership::MemberState;
 use crate::membership::identity::{Entry, Standing};
+use crate::membership::{Member, MemberState};
 use crate::time::Timestamp;
 
 /// Up to this many present members, each is linked with all others.
@@ -159,10 +159,34 @@ impl Membership {
         }
     }
 
-    /// Whether a suspicion should have ended long ago. Its end is told once, so that message was lost.
-    pub(super) fn has_missed_a_verdict(&self, now: Timestamp) -> bool {
-        let is_overdue = |since| now.since(since) >= 2 * self.config.suspect_after;
-        self.members().any(|member| member.state == MemberState::Suspect && is_overdue(member.since))
+    /// Repeats the suspicions that should have ended long ago. Their end is told once, so that message was lost. A
+    /// neighbour that knows better answers with [`Self::correct`].
+    pub(super) fn repeat_overdue_suspicions(&mut self, now: Timestamp) {
+        let Some(sparse) = &mut self.sparse else { return };
+        for Member { node, state, since, .. } in self.records.values().map(|record| &record.member) {
+            if *state == MemberState::Suspect && now.since(*since) >= 2 * self.config.suspect_after {
+                sparse.note(*node);
+            }
+        }
+    }
+
+    /// Tells `from` how those of its suspicions have ended that are over. Fingerprints don't show suspicions.
+    pub(super) fn correct(&mut self, from: NodeId, entries: &[Entry], now: Timestamp) {
+        let suspects = entries.iter().filter(|entry| entry.standing == Standing::Suspect);
+        let said: BTreeMap<NodeId, (u64, u16)> = suspects
+            .map(|entry| (entry.identity.node, (entry.identity.incarnation, entry.refutation)))
+            .collect();
+        if self.sparse.is_none() || said.is_empty() {
+            return;
+        }
+        let ended = self.foca.iter_membership_state().filter(|known| {
+            said.get(&known.id().node).is_some_and(|said| {
+                *said < (known.id().incarnation, known.incarnation())
+                    || said.0 == known.id().incarnation && known.state() == foca::State::Down
+            })
+        });
+        let ended: Vec<Entry> = ended.map(|known| self.entry_of(known, now)).collect();
+        self.send_exchange(from, &ended, false);
     }
 
     /// Whether an entry can change anything. Most arrive once from each neighbour.

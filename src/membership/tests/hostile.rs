@@ -88,20 +88,26 @@ fn gossip_beyond_a_limit_is_refused() {
 
 #[test]
 fn in_a_large_swarm_a_suspicion_ends_even_if_its_refutation_is_lost() {
-    let mut swarm = settled(17, 11);
-    let (now, accuser, victim) = (swarm.now, swarm.ids[0], swarm.ids[1]);
-    (0..17).for_each(|index| swarm.node(index).allow_sparse(now));
-    let known = swarm.node(0).member(victim).expect("known").incarnation;
-    let identity = Identity::named(victim, known);
-    let entry = Entry { identity, refutation: 0, standing: Standing::Suspect, remember_ms: 0 };
-    let rumour = forged(&Gossip::Exchange { entries: vec![entry], reply: false });
-    swarm.group[2] = 1;
-    for at in [1, 2] {
-        swarm.node(at).handle_message(accuser, &rumour, now).expect("accepted");
-        swarm.drain(at);
+    // While the swarm is small, the victim refutes it within its incarnation.
+    for is_large_before in [true, false] {
+        let mut swarm = settled(17, 11);
+        let (now, accuser, victim) = (swarm.now, swarm.ids[0], swarm.ids[1]);
+        let sparse_from_the_start = if is_large_before { 0..17 } else { 2..3 };
+        sparse_from_the_start.for_each(|index| swarm.node(index).allow_sparse(now));
+        let known = swarm.node(0).member(victim).expect("known").incarnation;
+        let identity = Identity::named(victim, known);
+        let entry = Entry { identity, refutation: 0, standing: Standing::Suspect, remember_ms: 0 };
+        let rumour = forged(&Gossip::Exchange { entries: vec![entry], reply: false });
+        swarm.group[2] = 1;
+        for at in [1, 2] {
+            swarm.node(at).handle_message(accuser, &rumour, now).expect("accepted");
+            swarm.drain(at);
+        }
+        swarm.run(secs(1));
+        let now = swarm.now;
+        (0..17).for_each(|index| swarm.node(index).allow_sparse(now));
+        swarm.group[2] = 0;
+        assert_eq!(swarm.state(2, 1), Some(MemberState::Suspect));
+        swarm.time_until(secs(12), "refuted", |swarm| swarm.all_see(1, MemberState::Alive));
     }
-    swarm.run(secs(1));
-    swarm.group[2] = 0;
-    assert_eq!(swarm.state(2, 1), Some(MemberState::Suspect));
-    swarm.time_until(secs(12), "refuted", |swarm| swarm.all_see(1, MemberState::Alive));
 }
