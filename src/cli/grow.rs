@@ -14,9 +14,6 @@ use crate::client::GrowError;
 use crate::id::NodeId;
 use crate::ring::MAX_PARTITIONS;
 
-/// Members named in one line.
-const MAX_NAMED: usize = 3;
-
 /// Double the partitions while the swarm serves
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -52,7 +49,7 @@ impl Command for Grow {
         while partitions < wanted {
             partitions = self.double(&client, partitions).await.map_err(|failure| {
                 if partitions > before {
-                    failure.after(1, &units::partitions(partitions as usize))
+                    failure.after(1, &format!("growing from {before} to {partitions} partitions"))
                 } else {
                     failure
                 }
@@ -98,10 +95,7 @@ impl Grow {
 }
 
 fn failure(error: &GrowError) -> Failure {
-    let named = |nodes: &[NodeId]| {
-        let more = (nodes.len() > MAX_NAMED).then(|| format!("{} more", nodes.len() - MAX_NAMED));
-        nodes.iter().take(MAX_NAMED).copied().map(name).chain(more).collect::<Vec<_>>().join(", ")
-    };
+    let named = |nodes: &[NodeId]| units::first_few(nodes.iter().copied().map(name)).join(", ");
     let advice = match error {
         GrowError::Client(error) => return error.clone().into(),
         GrowError::Interrupted(_) => return Failure::new(Code::Unknown, error.to_string()),

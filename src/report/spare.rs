@@ -22,8 +22,6 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 const MIN_PAUSE: Duration = Duration::from_secs(2);
 /// Longest pause between two checks.
 const MAX_PAUSE: Duration = Duration::from_secs(60);
-/// Members named in one line.
-const MAX_NAMED: usize = 3;
 
 /// Whether any one node may stop.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,11 +92,7 @@ impl Spare {
             let text = |node: &NodeId| {
                 if statuses.contains_key(node) { name(*node) } else { missing_text(*node, &view.members) }
             };
-            let mut names: Vec<String> = nodes.iter().take(MAX_NAMED).map(text).collect();
-            if nodes.len() > MAX_NAMED {
-                names.push(format!("{} more", nodes.len() - MAX_NAMED));
-            }
-            names.join(", ")
+            units::first_few(nodes.iter().map(text)).join(", ")
         };
         if !silent.is_empty() {
             return Self::Unknown(named(&silent));

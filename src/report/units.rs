@@ -169,6 +169,15 @@ pub(crate) fn ranges(partitions: &[PartitionId]) -> String {
     spans.collect::<Vec<_>>().join(", ")
 }
 
+/// The first three items, and the number of the others: `a`, `b`, `c`, `2 more`.
+pub(crate) fn first_few(mut items: impl ExactSizeIterator<Item = String>) -> Vec<String> {
+    let mut few: Vec<String> = items.by_ref().take(3).collect();
+    if items.len() > 0 {
+        few.push(format!("{} more", items.len()));
+    }
+    few
+}
+
 fn short(amount: f64, unit: &str) -> String {
     let decimals = match amount {
         ..10.0 => 2,
@@ -286,6 +295,12 @@ mod tests {
         assert_eq!(count(999), "999");
         assert_eq!(count(52_110), "52_110");
         assert_eq!(count(1_000_000), "1_000_000");
+    }
+
+    #[test]
+    fn a_long_list_is_cut_short() {
+        let few = |count| first_few((0..count).map(|number: u32| number.to_string())).join(", ");
+        assert_eq!([few(0), few(3), few(5)], ["", "0, 1, 2", "0, 1, 2, 2 more"]);
     }
 
     #[test]

@@ -14,6 +14,7 @@ use crate::id::NodeId;
 use crate::net::{Interfaces, Ticket};
 use crate::node::{ConnectError, Connection};
 use crate::report::names::named_view;
+use crate::report::units::first_few;
 use crate::report::view::needs_link;
 use crate::wire::{MemberView, NodeStatus, SwarmView};
 
@@ -21,8 +22,6 @@ use crate::wire::{MemberView, NodeStatus, SwarmView};
 const MAX_DIALLED: usize = 32;
 /// Pause between two checks of a connection.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Most problems named in one line.
-const MAX_NAMED: usize = 3;
 
 const OPEN_PORT: &str = "see that the node runs, and that the firewall there allows its TCP port from here";
 const ANNOUNCE: &str = "its addresses lead to this machine: start it with --lan or, behind a forwarded port, with --announce \
@@ -213,11 +212,7 @@ fn counted(count: usize, what: &str) -> String {
 }
 
 fn named(troubles: &[String]) -> String {
-    let mut named: Vec<String> = troubles.iter().take(MAX_NAMED).cloned().collect();
-    if troubles.len() > MAX_NAMED {
-        named.push(format!("{} more", troubles.len() - MAX_NAMED));
-    }
-    named.join(", ")
+    first_few(troubles.iter().cloned()).join(", ")
 }
 
 #[cfg(test)]

@@ -13,9 +13,6 @@ use crate::report::units::{self, partitions};
 use crate::report::view::{memory_json, name, plain_address, standing};
 use crate::wire::{NodeMetrics, NodeStatus, PartitionStatus, SwarmView};
 
-/// Missing members that the sentence names.
-const MAX_NAMED: usize = 3;
-
 /// What the swarm holds beside keys; `None`: not known at the moment.
 #[derive(Debug, Default)]
 pub(super) struct Contents {
@@ -162,10 +159,7 @@ fn healthy(health: &Health) -> (&'static str, String) {
 
 /// Nodes by their names. Their cards on the page say more.
 fn named(nodes: &BTreeSet<NodeId>) -> String {
-    let mut names: Vec<String> = nodes.iter().take(MAX_NAMED).map(|node| name(*node)).collect();
-    if nodes.len() > MAX_NAMED {
-        names.push(format!("{} more", nodes.len() - MAX_NAMED));
-    }
+    let names = units::first_few(nodes.iter().copied().map(name));
     match names.split_last() {
         Some((last, rest)) if !rest.is_empty() => format!("{} and {last}", rest.join(", ")),
         _ => names.concat(),
