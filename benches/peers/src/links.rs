@@ -17,6 +17,7 @@ use crate::redis_cluster::{all_answer, server};
 use crate::resp::Connection;
 use crate::servers::{Servers, ports_of};
 use crate::setup::Setup;
+use crate::table::middle;
 
 /// Whether servers run on machines of their own.
 pub(crate) static APART: LazyLock<bool> = LazyLock::new(|| std::env::var_os("PEERS_APART").is_some());
@@ -85,7 +86,7 @@ pub(crate) async fn measure(setup: &Setup, rounds: u32) -> Result<String> {
             }
         }
     }
-    Ok(table(&results, median(&trips)))
+    Ok(table(&results, middle(&trips)))
 }
 
 impl Rounds {
@@ -107,7 +108,7 @@ async fn round_trip(setup: &Setup) -> Result<f64> {
         connection.call(&["PING"]).await?;
         times.push(start.elapsed().as_secs_f64() * 1000.0);
     }
-    Ok(median(&times))
+    Ok(middle(&times))
 }
 
 /// The time from the start of a peer's command line client to its end, in ms.
@@ -124,7 +125,7 @@ fn fresh_get(setup: &Setup, running: &Running) -> Result<Option<f64>> {
         timed(put.args(["put", &key, "value"]))?;
         times.push(timed(get.args(["get", &key]))?);
     }
-    Ok(Some(median(&times)))
+    Ok(Some(middle(&times)))
 }
 
 fn timed(command: &mut Command) -> Result<f64> {
@@ -132,12 +133,6 @@ fn timed(command: &mut Command) -> Result<f64> {
     let output = command.output().with_context(|| format!("cannot start {command:?}"))?;
     ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(start.elapsed().as_secs_f64() * 1000.0)
-}
-
-fn median(values: &[f64]) -> f64 {
-    let mut values = values.to_vec();
-    values.sort_by(f64::total_cmp);
-    values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
 fn table(results: &Results, round_trip: f64) -> String {
@@ -148,14 +143,14 @@ fn table(results: &Results, round_trip: f64) -> String {
     );
     for ((nodes, peer, clients, name), all) in results {
         let extreme = |choose: fn(f64, f64) -> f64| all.ms.iter().copied().fold(f64::NAN, choose);
-        let rate = all.per_second.first().map(|_| format!("{:.0}", median(&all.per_second)));
+        let rate = all.per_second.first().map(|_| format!("{:.0}", middle(&all.per_second)));
         let _ = writeln!(
             text,
             "| {nodes} | {} | {} | {name} | {:.2} | {:.2} | {:.2} | {} |",
             peer.label(),
             clients.max(&1),
-            median(&all.ms),
-            median(&all.round_trips),
+            middle(&all.ms),
+            middle(&all.round_trips),
             extreme(f64::max) / extreme(f64::min),
             rate.unwrap_or_default(),
         );

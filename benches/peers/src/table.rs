@@ -279,7 +279,12 @@ fn median(samples: &[Sample], of: impl Fn(&Sample) -> u64) -> u64 {
 }
 
 fn median_f64(samples: &[Sample], of: impl Fn(&Sample) -> f64) -> f64 {
-    let mut values: Vec<f64> = samples.iter().map(of).collect();
+    middle(&samples.iter().map(of).collect::<Vec<_>>())
+}
+
+/// The median.
+pub(crate) fn middle(values: &[f64]) -> f64 {
+    let mut values = values.to_vec();
     values.sort_by(f64::total_cmp);
     values.get(values.len() / 2).copied().unwrap_or(0.0)
 }
