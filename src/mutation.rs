@@ -58,6 +58,8 @@ pub enum Mutation {
     IdleCloseIsBreak,
     /// A leader appends writes behind a split that it has not applied yet.
     WriteBehindSplit,
+    /// A leader keeps its lease while the others may have applied its split.
+    LeaseBehindSplit,
     /// A partition that was split refuses the retry of a write without looking whether it was applied.
     RetryNotRecalled,
     /// A child lacks the sessions of its parent, though writes of released clients follow their keys.

@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
-use super::{PARTITIONS, Scenario, for_seeds, keys};
+use super::{PARTITIONS, Scenario, for_seeds, keys, partition_of, read};
 use crate::id::{NodeId, PartitionId, SessionId};
 use crate::mutation::{Mutation, finds};
 use crate::node::sim::invariants::one_holder;
 use crate::ring::{Growth, RingPosition};
 use crate::state_machine::{Answer, Operation, Origin, Query, Reply};
 use crate::wire::{Consistency, Grow, NodeResponse, Recover, Refusal, Request, Response};
+
+/// Much shorter than a lease.
+const STEP: Duration = Duration::from_millis(20);
 
 impl Scenario {
     /// Three durable nodes with some keys.
@@ -85,6 +88,45 @@ fn a_survivor_that_missed_the_split_has_the_keys_of_both_halves() {
             assert_eq!(recover(number), Some(Response::Node(NodeResponse::Recover(()))));
         }
         scenario.check_grown(survivor);
+    });
+}
+
+#[test]
+fn a_leader_that_applies_its_split_last_hides_no_write_to_the_child() {
+    finds(Mutation::LeaseBehindSplit, || {
+        let mut scenario = Scenario::new(1);
+        let nodes = scenario.filled();
+        let halves = scenario.world.division_at(1);
+        let half_of = |key: &String| halves.holding(RingPosition::of_key(key.as_bytes())).id();
+        let key = keys(100).find(|key| half_of(key) != partition_of(key)).unwrap();
+        let leader = scenario.world.ring().owner(partition_of(&key)).unwrap();
+        let other = *nodes.iter().find(|node| **node != leader).unwrap();
+        let swarm = scenario.swarm_of(leader);
+        let is_read_as_it_was = |scenario: &mut Scenario| {
+            let answer = scenario.call_within(STEP, leader, read(swarm, &key, Consistency::Linearizable));
+            matches!(answer, Some(Response::Answer { answer: Answer::Entry(Some(entry)), .. }) if entry.value == b"value")
+        };
+        assert!(is_read_as_it_was(&mut scenario));
+
+        // It applies only what its own disk has.
+        scenario.world.stall(leader, scenario.now() + Duration::from_secs(10));
+        scenario.call_within(STEP, other, Grow { swarm, depth: 1 });
+        let write = Request::Write {
+            swarm: swarm.at_depth(1),
+            partition: half_of(&key),
+            origin: Origin { session: SessionId(8), sequence: 0, settled_below: 0 },
+            turn: 0,
+            operation: Operation::Put { key: key.clone().into(), value: "new".into(), ttl_ms: None },
+            forwarded: false,
+        };
+        let limit = scenario.now() + Duration::from_secs(10);
+        while !matches!(scenario.call_within(STEP, other, write.clone()), Some(Response::Reply(_))) {
+            assert!(scenario.now() < limit, "the child takes no write");
+            // Reads renew a lease.
+            is_read_as_it_was(&mut scenario);
+            scenario.run(STEP);
+        }
+        assert!(!is_read_as_it_was(&mut scenario));
     });
 }
 

@@ -148,10 +148,19 @@ impl Scenario {
 
     /// Sends one request to one node; `None`: no response within a second.
     fn call(&mut self, node: NodeId, request: impl Into<Request>) -> Option<Response> {
+        self.call_within(Duration::from_secs(1), node, request)
+    }
+
+    fn call_within(
+        &mut self,
+        limit: Duration,
+        node: NodeId,
+        request: impl Into<Request>,
+    ) -> Option<Response> {
         let id = CallId { call: self.next_call, attempt: 0 };
         self.next_call += 1;
         self.world.ask(node, id, request.into());
-        let deadline = self.now() + Duration::from_secs(1);
+        let deadline = self.now() + limit;
         while !self.responses.contains_key(&id) && self.step(deadline) {}
         self.responses.remove(&id).flatten()
     }

@@ -176,7 +176,7 @@ impl Group {
         self.is_leader()
             && self.raw.store().applied().1 == self.raw.raft.term
             && !self.awaits_time_off(now)
-            && !self.is_splitting()
+            && (!self.is_splitting() || planted(Mutation::LeaseBehindSplit))
             && self.lead.as_ref().is_some_and(|lead| {
                 let runs = now < lead.lease_until
                     || (lead.lease_until > Timestamp::ZERO && planted(Mutation::StaleLease));
