@@ -1,8 +1,9 @@
 //! Commands about all keys of the swarm: they ask every partition.
 //!
 //! **`SCAN`.** Any member can continue a scan that another one began, so the cursor itself says where: the partition
-//! and its depth, and the checksum of the next key within it. Each partition returns its keys in the order of their checksums. So a key
-//! that is there throughout is returned, whatever else is written or deleted meanwhile, and it may be returned twice.
+//! and its depth, and the checksum of the next key within it. Each partition returns its keys in the order of their
+//! checksums. So a key that is there throughout is returned, whatever else is written or deleted meanwhile, and it may
+//! be returned twice.
 //!
 //! **`KEYS`** sees each partition at one moment: its leader keeps a listing until the last page is read.
 
@@ -205,8 +206,8 @@ impl<R: Rpc> Store<'_, R> {
                 _ => return Err(unexpected()),
             }
         }
-        // After a split, the page ends where that of the first part with more does.
-        all.retain(|key| end.is_none_or(|end| crc32c::crc32c(key) < end));
+        // After a split, the page ends where that of the first part with more does: maybe between equal checksums.
+        all.retain(|key| end.is_none_or(|end| crc32c::crc32c(key) <= end));
         self.count(all.iter().map(Vec::len).sum())?;
         Ok((all, end))
     }
@@ -226,6 +227,10 @@ impl<R: Rpc> Store<'_, R> {
         else {
             return Ok((Vec::new(), None));
         };
+        if depth > begin.depth && depth > self.client()?.map().await?.growth.target() {
+            // No member has issued this cursor.
+            return Ok((Vec::new(), None));
+        }
         let limit = u32::try_from(count).unwrap_or(MAX_SCAN_ENTRIES).clamp(MIN_PAGE_KEYS, MAX_SCAN_ENTRIES);
         let places: Vec<_> =
             (partition..).map_while(|number| view.numbered(depth, PartitionId(number))).collect();

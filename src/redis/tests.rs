@@ -106,6 +106,21 @@ async fn commands_about_all_keys_miss_none_while_the_swarm_grows() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn keys_with_the_same_checksum_are_flushed() {
+    let [one, other] = ["{t}ue2r43xy", "{t}c54cvxdh"];
+    assert_eq!(crc32c::crc32c(one.as_bytes()), crc32c::crc32c(other.as_bytes()));
+    let client = Net::of(crate::id::SwarmId(7), 1).upgraded().client();
+    let set = format!("mset {one} v {other} v");
+    converse(&client, &[(&set, "+OK"), ("flushdb", "+OK"), ("dbsize", ":0")]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cursor_beyond_the_growth_of_the_swarm_ends_the_scan() {
+    let scan = format!("scan {}", 1u64 << 48);
+    converse(&Net::new().upgraded().client(), &[("set k v", "+OK"), (&scan, "*2|$1|0|*0")]).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn clients_that_change_a_key_at_once_lose_no_change() {
     let net = Net::new();
     net.trouble(10);
