@@ -21,6 +21,8 @@ const MAX_GAP_MS: u64 = 5_000;
 pub(super) struct History {
     /// The members in the order in which they were first seen, with their last state.
     members: Vec<(NodeId, &'static str)>,
+    /// The number of partitions, and their leaders.
+    partitions: u32,
     leaders: BTreeMap<PartitionId, NodeId>,
     /// The newest last.
     events: VecDeque<Value>,
@@ -70,6 +72,11 @@ impl History {
     /// Notes who is a member, and tells what has changed.
     pub(super) fn note_members(&mut self, view: &SwarmView, now_ms: u64) {
         let is_first = self.members.is_empty();
+        if std::mem::replace(&mut self.partitions, view.partitions) != view.partitions && !is_first {
+            // The numbers mean other partitions now.
+            self.leaders.clear();
+            self.tell(&format!("the swarm has grown to {} partitions", view.partitions), now_ms);
+        }
         for member in &view.members {
             let state = standing(member);
             let known = self.members.iter_mut().find(|(node, _)| *node == member.node);
@@ -212,6 +219,17 @@ mod tests {
         history.note_leaders(leads(2), 2);
         let text = format!("{} now leads 5 partitions more", name(node(2)));
         assert_eq!(history.events(), [&json!({"at": 2, "text": text})]);
+    }
+
+    #[test]
+    fn a_growth_is_no_change_of_leaders() {
+        let (mut history, mut swarm) = (History::default(), view(3));
+        for (partitions, leader) in [(1, 1), (2, 2)] {
+            swarm.partitions = partitions;
+            history.note_members(&swarm, 1);
+            history.note_leaders([(PartitionId(0), node(leader))].into(), 1);
+        }
+        assert_eq!(history.events(), [&json!({"at": 1, "text": "the swarm has grown to 2 partitions"})]);
     }
 
     #[test]
