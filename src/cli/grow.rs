@@ -73,13 +73,11 @@ impl Command for Grow {
 
 impl Grow {
     async fn double(&self, client: &Client, partitions: u32) -> Result<u32, Failure> {
-        let grown = async {
-            if self.force { client.grow_despite_older_clients().await } else { client.grow().await }
-        };
+        let grown = client.grow_from(Some(partitions), !self.force);
         let reminder = async {
             tokio::time::sleep(2 * client.deadline()).await;
             note(&format!(
-                "still splitting {}; `roundtable members` shows whether a node is missing",
+                "still splitting {}; `roundtable members` shows whether a node is missing or full",
                 units::partitions(partitions as usize)
             ));
             std::future::pending().await
@@ -104,6 +102,9 @@ fn failure(error: &GrowError) -> Failure {
         }
         GrowError::NotReady(away) => {
             format!("; bring back {}, or wait until others have taken over", named(away))
+        }
+        GrowError::NoRoom(nodes) => {
+            format!("; free disk space on {}, or raise --memory-limit there", named(nodes))
         }
         GrowError::OlderClients(nodes) => {
             format!(

@@ -1,13 +1,14 @@
 //! Doubles the partitions of the swarm.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures::StreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _};
 
 use super::{Client, Error};
 use crate::id::NodeId;
 use crate::ring::MAX_PARTITIONS;
-use crate::wire::{Describe, Grow, Rpc};
+use crate::wire::{Describe, Grow, NodeStatus, Rpc, SwarmView};
 
 /// How long a member has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
@@ -29,6 +30,9 @@ pub enum GrowError {
     /// Nothing was changed: these nodes are away, or a partition has no quorum.
     #[error("every member must answer, and every partition needs a quorum")]
     NotReady(Vec<NodeId>),
+    /// Nothing was changed: these nodes have a full disk, or no memory for a partition. A split would wait for them.
+    #[error("a member has no room for its partitions")]
+    NoRoom(Vec<NodeId>),
     /// Nothing was changed: within the last minute, clients of level 1 have asked these nodes for a scan, a watch, a backup,
     /// a transaction, a dataset or a job. Those would fail once.
     #[error("older clients use scans, watches, backups, transactions, datasets or jobs")]
@@ -48,7 +52,7 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// Each says whether the growth has begun.
     pub async fn grow(&self) -> Result<u32, GrowError> {
-        self.grow_if(true).await
+        self.grow_from(None, true).await
     }
 
     /// [`Client::grow`], even if that ends what clients of level 1 are doing.
@@ -56,32 +60,25 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// As [`Client::grow`].
     pub async fn grow_despite_older_clients(&self) -> Result<u32, GrowError> {
-        self.grow_if(false).await
+        self.grow_from(None, false).await
     }
 
-    async fn grow_if(&self, spares_older_clients: bool) -> Result<u32, GrowError> {
+    /// Does nothing if the swarm already has more `partitions` than these: another client has doubled them.
+    pub(crate) async fn grow_from(
+        &self,
+        partitions: Option<u32>,
+        spares_older_clients: bool,
+    ) -> Result<u32, GrowError> {
         let view = self.map().await?;
+        if partitions.is_some_and(|partitions| partitions < view.partitions) {
+            return Ok(view.partitions);
+        }
         let depth = view.growth.depth() + 1;
-        let next = view.division().at(depth).ok_or(GrowError::TooMany)?;
+        view.division().at(depth).ok_or(GrowError::TooMany)?;
         if !view.is_growing() {
-            // After the last doubling, partitions move: each has no leader for a moment.
-            let until = self.now() + self.deadline();
-            let status = loop {
-                let status = self.upgrade_of(&view, &self.statuses(&view, ANSWER_LIMIT).await).await;
-                if status.away().next().is_none() && status.without_quorum.is_empty() {
-                    break status;
-                }
-                if self.now() >= until {
-                    return Err(GrowError::NotReady(status.away().collect()));
-                }
-                tokio::time::sleep(LOOK_INTERVAL).await;
-            };
-            if !status.is_finished() {
-                return Err(GrowError::Unfinished);
-            }
-            let older = self.with_older_clients(status.nodes.into_keys().collect()).await;
-            if spares_older_clients && !older.is_empty() {
-                return Err(GrowError::OlderClients(older));
+            let nodes = self.ready_to_grow(&view).await?;
+            if spares_older_clients {
+                self.refuse_older_clients(nodes).await?;
             }
             // It tells the others.
             self.ask(view.node, Grow { swarm: view.swarm, depth }).await.map_err(|error| match error {
@@ -89,19 +86,55 @@ impl<R: Rpc> Client<R> {
                 error => error.into(),
             })?;
         }
-        while self.map().await.map_err(GrowError::Interrupted)?.growth.depth() < depth {
+        loop {
+            let view = self.map().await.map_err(GrowError::Interrupted)?;
+            if view.growth.depth() >= depth {
+                return Ok(view.partitions);
+            }
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
-        Ok(next.count().get())
     }
 
-    async fn with_older_clients(&self, nodes: Vec<NodeId>) -> Vec<NodeId> {
-        let client = &self.with_deadline(ANSWER_LIMIT);
-        futures::stream::iter(nodes)
-            .map(|node| async move { client.ask(node, Describe).await.ok()?.has_older_clients.then_some(node) })
-            .buffered(ASKED_AT_ONCE)
-            .filter_map(std::future::ready)
-            .collect()
-            .await
+    /// Returns the members, if all of them can split their partitions now.
+    async fn ready_to_grow(&self, view: &SwarmView) -> Result<Vec<NodeId>, GrowError> {
+        // After the last doubling, partitions move: each has no leader for a moment.
+        let until = self.now() + self.deadline();
+        loop {
+            let statuses = self.statuses(view, ANSWER_LIMIT).await;
+            let status = self.upgrade_of(view, &statuses).await;
+            let cramped = without_room(&statuses);
+            if !cramped.is_empty() {
+                return Err(GrowError::NoRoom(cramped));
+            }
+            if status.away().next().is_none() && status.without_quorum.is_empty() {
+                let is_finished = status.is_finished();
+                return is_finished.then(|| status.nodes.into_keys().collect()).ok_or(GrowError::Unfinished);
+            }
+            if self.now() >= until {
+                return Err(GrowError::NotReady(status.away().collect()));
+            }
+            tokio::time::sleep(LOOK_INTERVAL).await;
+        }
     }
+
+    async fn refuse_older_clients(&self, nodes: Vec<NodeId>) -> Result<(), GrowError> {
+        let client = &self.with_deadline(ANSWER_LIMIT);
+        let ask = |node| async move {
+            let described = client.ask(node, Describe).await.map_err(|_| GrowError::NotReady(vec![node]))?;
+            Ok::<_, GrowError>(described.has_older_clients.then_some(node))
+        };
+        let answers: Vec<_> =
+            futures::stream::iter(nodes).map(ask).buffered(ASKED_AT_ONCE).try_collect().await?;
+        let older: Vec<NodeId> = answers.into_iter().flatten().collect();
+        if older.is_empty() { Ok(()) } else { Err(GrowError::OlderClients(older)) }
+    }
+}
+
+/// The nodes that have a full disk, or have refused a partition as too large.
+fn without_room(statuses: &[NodeStatus]) -> Vec<NodeId> {
+    let is_full = |status: &&NodeStatus| status.storage.as_ref().is_some_and(|disk| disk.full);
+    let full = statuses.iter().filter(is_full).map(|status| &status.node);
+    let small =
+        statuses.iter().flat_map(|status| &status.replicas).flat_map(|replica| &replica.too_large_for);
+    full.chain(small).copied().collect::<BTreeSet<_>>().into_iter().collect()
 }

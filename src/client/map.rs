@@ -1,7 +1,7 @@
 //! Which partition has which keys, as far as a client knows.
 //!
 //! A view has the partitions at the depth that all have reached. While the swarm grows, the client learns of each split
-//! from a refusal. So it may be behind, but never ahead; and a partition refuses what was meant for it before a split.
+//! from a refusal. So it may be behind, and a partition refuses what was meant for it before a split.
 
 use std::collections::BTreeSet;
 use std::ops::Deref;
@@ -40,7 +40,7 @@ impl PartitionRef {
 #[derive(Debug, Clone)]
 pub(crate) struct Map {
     pub(super) view: SwarmView,
-    pub(super) growth: Growth,
+    pub(crate) growth: Growth,
     division: Division,
     /// The partitions of that depth, or a later one, that are known to be split.
     pub(super) split: BTreeSet<Span>,

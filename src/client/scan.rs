@@ -64,7 +64,7 @@ impl<R: Rpc> Scan<R> {
         let query = Query::Scan { prefix: prefix.clone(), after: after.clone(), limit: 1 };
         query.check()?;
         let view = client.known_view().await?;
-        let limit = (HELD_ENTRIES / view.partitions.max(1)).clamp(1, MAX_SCAN_ENTRIES);
+        let limit = (HELD_ENTRIES / view.partitions).clamp(1, MAX_SCAN_ENTRIES);
         let pages: Vec<Page> = stream::iter(view.places())
             .map(|place| fetch(&client, place, &prefix, &after, limit))
             .buffer_unordered(CONCURRENT_PAGES)

@@ -40,6 +40,13 @@ async fn a_write_happens_once_whichever_attempt_meets_the_split() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_doubling_that_another_client_has_done_is_not_repeated() {
+    let (net, client) = filled(2, 1).await;
+    net.grow();
+    assert_eq!(client.grow_from(Some(2), true).await, Ok(4));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_transaction_stays_whole_when_its_keys_part() {
     let (net, client) = filled(1, 12).await;
     for round in 1..=4 {

@@ -38,8 +38,8 @@ pub(crate) enum Next {
 }
 
 impl Coordinator {
-    /// The partition that decides: the first on the ring, in every transaction. Otherwise two transactions could each hold the
-    /// other's home, and both would fail.
+    /// The partition that decides: the first on the ring, in every transaction. Otherwise two transactions could each
+    /// hold the other's home, and both would fail.
     pub(crate) fn home_of(parts: &Parts) -> Option<Span> {
         parts.keys().next().copied()
     }

@@ -186,6 +186,8 @@ fn one_full_disk_of_three_stops_nothing() {
     ));
     load.goes_on(4 * SOME);
     assert_eq!(lab.led_by(&full), 0, "leadership came back to a full disk");
+    let refused = lab.cli(1, &["grow"]);
+    assert!(refused.err.contains("nothing was changed: a member has no room"), "{refused:?}");
     // The node is killed and restarts on its full disk, and still stops nothing.
     lab.kill(0);
     disk.fill();
