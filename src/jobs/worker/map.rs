@@ -16,7 +16,7 @@ use super::{Service, memory};
 use crate::client::Error;
 use crate::compute::{MapTask, Mapped, Partitioning, Ranges, Spills, TABLE_BYTES, TaskError};
 use crate::dataset::{Format, MAX_BLOCK_BYTES};
-use crate::id::{JobId, PartitionId};
+use crate::id::{JobId, PartitionId, SwarmId};
 use crate::report::json::{MAX_READABLE_TIMES, readable};
 use crate::state_machine::{Entry, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, MAX_VALUE_BYTES};
 use crate::wire::{
@@ -33,6 +33,7 @@ const PAGES_BYTES: u64 = (WAITING_PAGES as u64 + 2) * PAGE_BYTES as u64;
 
 /// A part of the input to map.
 pub(super) struct MapPart {
+    pub(super) swarm: SwarmId,
     pub(super) job: JobId,
     pub(super) task: u32,
     pub(super) call: ProgramCall,
@@ -68,7 +69,9 @@ impl MapPart {
                     map_blocks(service, program, ranges, blocks, format).await
                 }
                 MapInput::Keys { partition, prefix } => {
-                    map_keys(service, program, ranges, (0, partition), prefix).await
+                    // A released client names the depth with the swarm.
+                    let depth = service.blocks.store().swarm().and_then(|ours| ours.depth_in(self.swarm));
+                    map_keys(service, program, ranges, (depth.unwrap_or(0), partition), prefix).await
                 }
                 MapInput::KeysAt { depth, partition, prefix } => {
                     map_keys(service, program, ranges, (depth, partition), prefix).await

@@ -34,9 +34,7 @@ pub(crate) use queue::{Assignments, WorkQueue};
 use crate::blocks::{BlockTransfer, Blocks, DatasetError};
 use crate::client::Client;
 use crate::id::{JobId, NodeId, SwarmId};
-use crate::wire::{
-    InputRef, MAX_PART_BYTES, MapInput, Refusal, Response, Rpc, WorkError, WorkRequest, WorkResponse,
-};
+use crate::wire::{InputRef, MAX_PART_BYTES, Refusal, Response, Rpc, WorkError, WorkRequest, WorkResponse};
 use map::MapPart;
 use memory::{Memory, MemoryShare};
 use merge::MergeRange;
@@ -156,14 +154,7 @@ impl<R: Rpc> Service<R> {
                 found.map(|(version, found)| WorkResponse::Described { version, shape: found.shape() })
             }
             WorkRequest::Map { job, task, call, input, ranges, cut } => {
-                // A released client names the depth with the swarm.
-                let input = match (input, self.blocks.store().swarm().and_then(|ours| ours.depth_in(swarm))) {
-                    (MapInput::Keys { partition, prefix }, Some(depth)) => {
-                        MapInput::KeysAt { depth, partition, prefix }
-                    }
-                    (input, _) => input,
-                };
-                MapPart { job, task, call, input, ranges, cut }.run(self).await
+                MapPart { swarm, job, task, call, input, ranges, cut }.run(self).await
             }
             WorkRequest::Reduce { job, range, call, runs, format, destination } => {
                 ReduceRange { swarm, job, range, call, runs, format, destination }.run(self).await

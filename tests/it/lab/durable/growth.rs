@@ -96,7 +96,17 @@ fn a_swarm_grows_under_new_and_released_clients_and_is_the_same_after_a_crash() 
     judge(&lab, &history, lab.client_hosts()[0], &lab.addresses());
     assert_eq!(lab.json(0, &["members"]).expect("members")["partitions"], 8);
     assert_eq!(old_cli(&lab, &["get", "old"]), counted.to_string());
-    assert_eq!(old_cli(&lab, &["scan"]).lines().count(), lab.cli(0, &["scan"]).out.lines().count());
+    let keys = lab.cli(0, &["scan"]).out.lines().count();
+    assert_eq!(old_cli(&lab, &["scan"]).lines().count(), keys);
+    let count = ["job", "run", "count", "--keys", ""];
+    let by_old = within(LIMIT, "a released client's job is served", || {
+        let said = Lab::said(old_command(&lab, &count));
+        assert!(said.code == Some(0) || said.err.contains("has just grown"), "{said:?}");
+        (said.code == Some(0)).then_some(said.out)
+    });
+    for counted in [lab.cli(0, &count).out, by_old] {
+        assert_eq!(counted.split_whitespace().last(), Some(&*keys.to_string()), "{counted}");
+    }
     assert!(old_cli(&lab, &["dataset", "get", "lines"]) == text);
 }
 
