@@ -60,6 +60,10 @@ pub enum Mutation {
     WriteBehindSplit,
     /// A leader keeps its lease while the others may have applied its split.
     LeaseBehindSplit,
+    /// A new leader splits a partition whose restore its predecessor waited for.
+    NewLeaderEndsRestore,
+    /// A node goes on splitting, though the halves that it must keep fill its memory.
+    HalvesUnbounded,
     /// A partition that was split refuses the retry of a write without looking whether it was applied.
     RetryNotRecalled,
     /// A child lacks the sessions of its parent, though writes of released clients follow their keys.

@@ -13,7 +13,7 @@ use super::exit::{Code, Failure};
 use super::progress::bar;
 use super::render::Output;
 use super::units;
-use crate::client::{RestoreError, RestoreSummary};
+use crate::client::{Error, RestoreError, RestoreSummary};
 use crate::report::plural::counted;
 
 /// Put a backup into an empty swarm
@@ -94,6 +94,11 @@ impl From<RestoreError> for Failure {
         };
         let advice = match &error {
             RestoreError::NotEmpty => "not restored; start a new swarm for the backup",
+            RestoreError::Interrupted { error, .. }
+                if matches!(**error, RestoreError::Store(Error::Split)) =>
+            {
+                "the swarm holds a part of the backup, and can't take the rest; start a new swarm for it"
+            }
             RestoreError::Interrupted { .. } => {
                 "the swarm holds a part of the backup; restore the same file again to continue, what is written \
                  meanwhile stays"

@@ -75,6 +75,11 @@ impl Memory {
         self.full
     }
 
+    /// Whether so many more bytes as copies may have would fill the node.
+    pub(super) fn is_tight(&self) -> bool {
+        self.usage().used.saturating_add(self.limit_for_copies()) >= self.limit
+    }
+
     /// The maximum bytes of all copies that are sent, and of all that are received.
     pub(super) fn limit_for_copies(&self) -> usize {
         self.largest.max(self.limit / COPIES_SHARE)

@@ -68,6 +68,11 @@ impl StateMachine {
         self.level >= Level::TWO && self.half.is_none() && self.sealed.is_none()
     }
 
+    /// Whether a restore has begun since the last split. Only its client knows when it ends.
+    pub(crate) fn has_import(&self) -> bool {
+        self.import.is_some()
+    }
+
     /// Sorts about so many more keys into the two halves, beside the state: then the split takes no time. Returns whether
     /// all are sorted. The halves need as much memory as the keys.
     pub(crate) fn prepare_split(&mut self, cut: Cut, keys: &mut usize) -> bool {

@@ -8,7 +8,7 @@ use crate::mutation::{Mutation, finds};
 use crate::node::sim::invariants::one_holder;
 use crate::ring::{Growth, RingPosition};
 use crate::state_machine::{Answer, Operation, Origin, Query, Reply};
-use crate::wire::{Consistency, Grow, NodeResponse, Recover, Refusal, Request, Response};
+use crate::wire::{Consistency, Grow, Member as _, NodeResponse, Recover, Refusal, Request, Response};
 
 /// Much shorter than a lease.
 const STEP: Duration = Duration::from_millis(20);
@@ -76,7 +76,11 @@ fn a_survivor_that_missed_the_split_has_the_keys_of_both_halves() {
         scenario.run(Duration::from_secs(2));
         // As a member without replicas would tell it.
         scenario.world.with(survivor, |core, now| core.serving().unwrap().hear_growth(Growth::at(1), now));
+        // A member that is said to lead the children, but has nothing of them.
+        let empty = scenario.start_durable();
         scenario.run(Duration::from_secs(20));
+        let hearsay = (PARTITIONS..2 * PARTITIONS).map(|child| (PartitionId(child), 9, empty)).collect();
+        scenario.world.with(survivor, |core, _| core.serving().unwrap().hear_leaders(hearsay));
 
         let swarm = scenario.swarm_of(survivor).at_depth(1);
         let mut recover =
@@ -127,6 +131,54 @@ fn a_leader_that_applies_its_split_last_hides_no_write_to_the_child() {
             scenario.run(STEP);
         }
         assert!(!is_read_as_it_was(&mut scenario));
+    });
+}
+
+#[test]
+fn a_restore_delays_the_split_under_a_new_leader_too() {
+    finds(Mutation::NewLeaderEndsRestore, || {
+        let mut scenario = Scenario::new(1);
+        let nodes = scenario.swarm(3);
+        let (swarm, partition) = (scenario.swarm_of(nodes[0]), PartitionId(0));
+        let leader = scenario.world.ring().owner(partition).unwrap();
+        let other = *nodes.iter().find(|node| **node != leader).unwrap();
+        let imports = |scenario: &mut Scenario, number| {
+            let origin = Origin { session: SessionId(8), sequence: number, settled_below: number };
+            let operation = Operation::Import { backup: 1, number, items: Vec::new() };
+            let part = Request::Write { swarm, partition, origin, turn: 0, operation, forwarded: false };
+            matches!(scenario.call(other, part), Some(Response::Reply(Reply::Imported { .. })))
+        };
+        assert!(imports(&mut scenario, 0));
+        scenario.call(other, Grow { swarm, depth: 1 });
+        scenario.run(Duration::from_secs(1));
+        scenario.kill(leader);
+        scenario.run(Duration::from_secs(5));
+        assert!(imports(&mut scenario, 1));
+        scenario
+            .run_until(Duration::from_secs(20), "it has grown", |all| all.world.growth() == Growth::at(1));
+    });
+}
+
+#[test]
+fn halves_for_a_node_that_is_away_do_not_fill_the_others() {
+    finds(Mutation::HalvesUnbounded, || {
+        let mut scenario = Scenario::new(1);
+        let nodes = scenario.filled();
+        for key in keys(100) {
+            scenario.put(&nodes, &key, &"large".repeat(4000));
+        }
+        scenario.world.crash(nodes[2], false);
+        scenario.run(Duration::from_secs(5));
+        let memory = |scenario: &Scenario, node| scenario.core(node).status(scenario.now()).memory;
+        for node in &nodes[..2] {
+            let limit = memory(&scenario, *node).used / 8 * 9;
+            scenario.world.with(*node, |core, _| core.set_memory_limit(limit));
+        }
+        scenario.call(nodes[0], Grow { swarm: scenario.swarm_of(nodes[0]), depth: 1 });
+        scenario.run(Duration::from_secs(10));
+        assert!(nodes[..2].iter().all(|node| !memory(&scenario, *node).full));
+        scenario.world.restart_in(nodes[2], Duration::from_secs(1));
+        scenario.check_grown(nodes[0]);
     });
 }
 

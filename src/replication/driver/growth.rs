@@ -1,7 +1,8 @@
 //! Splits the groups of a node until all have the depth of the swarm. `group::split` has the steps of one.
 //!
 //! **In order, and within the memory.** A replica that prepares a split holds its keys twice. So only the first few do
-//! that at a time. All nodes go by the same order, so the first group is ready on all its voters.
+//! that at a time. All nodes go by the same order, so the first group is ready on all its voters. Halves are
+//! kept for a voter that is away, and need memory too: near its limit, a node waits until they are forgotten.
 //!
 //! **One child.** A node founds its replica of a child only if it never had one: it may have voted with that.
 //!
@@ -12,6 +13,7 @@ use std::time::Duration;
 
 use super::{Driver, Group};
 use crate::id::{KeyRule, PartitionId, ReplicaId};
+use crate::mutation::{Mutation, planted};
 use crate::replication::{GroupStatus, Output, log};
 use crate::ring::{Division, Growth, Span};
 use crate::state_machine::{Cut, StateMachine};
@@ -80,6 +82,13 @@ impl Driver {
     pub(super) fn pursue_splits(&mut self) {
         let (mut keys, mut room) = (KEYS_AT_A_TIME, None);
         let (mut is_open, mut is_urgent) = (false, false);
+        let keeps_half = |partition| self.state(partition).is_some_and(|state| state.half().is_some());
+        if self.shared.memory.is_tight()
+            && self.groups.keys().any(keeps_half)
+            && !planted(Mutation::HalvesUnbounded)
+        {
+            room = Some(0);
+        }
         for partition in self.groups.keys().collect::<Vec<_>>() {
             let Some(state) = self.state(partition) else { continue };
             let (depth, bytes) = (state.depth(), state.memory());

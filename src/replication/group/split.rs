@@ -5,7 +5,7 @@
 //!    applied at the depth at which it was proposed, and no read misses a write to the child.
 //! 3. Each voter *founds* its replica of the child from the half in its state, with its own id and the same voters. The
 //!    group changes no replicas while it keeps the half, so all find the same voters, whenever they come to it.
-//! 4. The leader lets the group forget the half when the child has committed an entry on every voter.
+//! 4. The leader lets the group forget the half when the child has committed an entry on every voter that may need it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,7 +28,8 @@ use crate::time::Timestamp;
 const DRAIN: Duration = Duration::from_millis(250);
 /// If that was not enough, it tries again after this time: a home may have no quorum.
 const DRAIN_AGAIN: Duration = Duration::from_secs(2);
-/// A split would end a restore, so it waits this long after the last part of one.
+/// A split would end a restore, so it waits this long after the last part of one. For a new leader, that part may have
+/// come just now.
 const RESTORE_PAUSE: Duration = Duration::from_secs(10);
 
 /// What a leader knows about the split of its group.
@@ -71,7 +72,7 @@ impl Group {
         self.is_splitting() || self.machine.half().is_some()
     }
 
-    /// Whether an operation must be sent again after the split. Otherwise notes it.
+    /// Whether an operation must be sent again after the split. Notes the parts of a restore.
     pub(super) fn waits_for_split(&mut self, operation: &Operation, shared: &Shared) -> bool {
         let effect = operation.effect();
         if let (Target::Imported(_), Some(lead)) = (effect.target, &mut self.lead) {
@@ -151,12 +152,10 @@ impl Group {
         let (now, term) = (shared.now, self.raw.raft.term);
         let is_free =
             self.machine.undecided().next().is_none() || planted(Mutation::SplitIgnoresTransactions);
-        let Some(Splitting { drains_since, restores_until, .. }) =
-            self.lead.as_mut().map(|lead| &mut lead.splitting)
-        else {
-            return;
-        };
-        if now < *restores_until {
+        let Some(lead) = &mut self.lead else { return };
+        let Splitting { drains_since, restores_until, .. } = &mut lead.splitting;
+        let may_restore = self.machine.has_import() && !planted(Mutation::NewLeaderEndsRestore);
+        if now < *restores_until || (may_restore && now.since(lead.since) < RESTORE_PAUSE) {
             return;
         }
         if drains_since.is_none_or(|since| now.since(since) >= DRAIN_AGAIN) {

@@ -51,7 +51,7 @@ impl Swarm {
         self.links.needed.as_ref().is_none_or(|needed| needed.contains(&node))
     }
 
-    fn is_spare(&self, node: NodeId) -> bool {
+    pub(super) fn is_spare(&self, node: NodeId) -> bool {
         !self.is_needed(node)
             && node != self.me
             && self.membership.member(node).is_some_and(|member| member.state == MemberState::Alive)

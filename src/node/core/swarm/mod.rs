@@ -96,6 +96,8 @@ pub(crate) struct Swarm {
     rng: StdRng,
     /// By the id of each partition: its leader and its term, as far as known.
     leaders: Vec<Option<(u64, NodeId)>>,
+    /// The leaders that have said so themselves, on a link that is still up.
+    announced: BTreeMap<PartitionId, NodeId>,
     /// Partitions that this node has come to lead since its last announcement.
     new_leads: BTreeSet<PartitionId>,
     /// When to check the groups next.
@@ -202,6 +204,7 @@ impl Swarm {
             news: News::default(),
             rng: StdRng::seed_from_u64(!seed),
             leaders: vec![None; partitions.get() as usize],
+            announced: BTreeMap::new(),
             new_leads: BTreeSet::new(),
             reconcile_at: now,
             transferred: BTreeMap::new(),
@@ -317,6 +320,7 @@ impl Swarm {
 
     pub(crate) fn link_down(&mut self, node: NodeId, now: Timestamp) {
         self.linked.remove(&node);
+        self.announced.retain(|_, leader| *leader != node);
         self.others_stopping.remove(&node);
         self.membership.link_down(node, now);
         self.driver.link_down(node, now);
@@ -343,6 +347,9 @@ impl Swarm {
     pub(crate) fn leading(&mut self, from: NodeId, leads: &[(PartitionId, u64)]) {
         for (partition, term) in leads {
             self.heard_leader(*partition, *term, from);
+            if self.leaders.get(partition.0 as usize) == Some(&Some((*term, from))) {
+                self.announced.insert(*partition, from);
+            }
         }
     }
 

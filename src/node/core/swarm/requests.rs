@@ -185,12 +185,14 @@ impl Swarm {
         Ok(())
     }
 
-    /// [`Driver::kept_by_others`](replication::Driver::kept_by_others), unless they have a leader.
+    /// [`Driver::kept_by_others`](replication::Driver::kept_by_others), unless they have a leader. One that is linked must
+    /// say so itself: it may have come back without its replica.
     fn kept_by_others(&self) -> impl Iterator<Item = (PartitionId, PartitionId, GroupStatus)> {
+        let is_far = |node: NodeId| !self.linked.contains(&node) && self.is_spare(node);
         let leader = |id: &PartitionId| Some(self.leaders.get(id.0 as usize).copied()??.1);
         self.driver
             .kept_by_others()
-            .filter(move |(id, ..)| !leader(id).is_some_and(|node| self.reaches(node)))
+            .filter(move |(id, ..)| !self.announced.contains_key(id) && !leader(id).is_some_and(is_far))
     }
 
     /// Serves a request if the partition has the depth that it names. The driver keeps that so until it is answered.
