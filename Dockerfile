@@ -16,6 +16,7 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /build
 COPY Cargo.toml Cargo.lock ./
+COPY .cargo .cargo
 COPY src src
 # Not built, but Cargo.toml refers to it.
 COPY benches benches
