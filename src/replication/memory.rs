@@ -75,7 +75,7 @@ impl Memory {
         self.full
     }
 
-    /// Whether so many more bytes as copies may have would fill the node.
+    /// Whether the free memory is at most the limit for copies.
     pub(super) fn is_tight(&self) -> bool {
         self.usage().used.saturating_add(self.limit_for_copies()) >= self.limit
     }

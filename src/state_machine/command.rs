@@ -351,7 +351,8 @@ pub enum Operation {
         edits: Edits,
     },
     /// Move the upper half of the partition aside, for a new one. No effect at level 1 or another depth, nor while a
-    /// transaction holds a key, an earlier half is kept, or the state is sealed. Proposed by the leader. Answered by [`Reply::Advanced`].
+    /// transaction holds a key, an earlier half is kept, or the state is sealed. Proposed by the leader. Answered by
+    /// [`Reply::Advanced`].
     Split {
         /// Where.
         cut: Cut,

@@ -170,7 +170,7 @@ impl Membership {
         }
     }
 
-    /// Tells `from` how those of its suspicions have ended that are over. Fingerprints don't show suspicions.
+    /// Answers outdated suspicions with the current entries. Fingerprints don't show suspicions.
     pub(super) fn correct(&mut self, from: NodeId, entries: &[Entry], now: Timestamp) {
         let suspects = entries.iter().filter(|entry| entry.standing == Standing::Suspect);
         let said: BTreeMap<NodeId, (u64, u16)> = suspects
