@@ -26,8 +26,10 @@ impl Level {
     pub const ONE: Self = Self(1);
     /// What came with protocol 16.
     pub const TWO: Self = Self(2);
+    /// What came with version 0.1.2.
+    pub const THREE: Self = Self(3);
     /// The level of this program.
-    pub const LATEST: Self = Self::TWO;
+    pub const LATEST: Self = Self::THREE;
 
     /// The level as a number.
     pub const fn get(self) -> u8 {

@@ -7,6 +7,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 
 use super::{Client, Error};
 use crate::id::NodeId;
+use crate::level::Level;
 use crate::ring::MAX_PARTITIONS;
 use crate::wire::{Describe, Grow, NodeStatus, Rpc, SwarmView};
 
@@ -107,8 +108,8 @@ impl<R: Rpc> Client<R> {
                 return Err(GrowError::NoRoom(cramped));
             }
             if status.away().next().is_none() && status.without_quorum.is_empty() {
-                let is_finished = status.is_finished();
-                return is_finished.then(|| status.nodes.into_keys().collect()).ok_or(GrowError::Unfinished);
+                let can_split = status.level >= Level::TWO;
+                return can_split.then(|| status.nodes.into_keys().collect()).ok_or(GrowError::Unfinished);
             }
             if self.now() >= until {
                 return Err(GrowError::NotReady(status.away().collect()));

@@ -313,7 +313,7 @@ async fn a_link_has_the_level_of_the_older_program_and_carries_no_request_above_
     let level = |of: &Peer, with: &Peer| of.net.link(with.id()).unwrap().info().level;
     assert_eq!(
         [level(&new, &old), level(&newer, &old), level(&new, &newer)],
-        [Level::ONE, Level::ONE, Level::TWO]
+        [Level::ONE, Level::ONE, Level::LATEST]
     );
     let refused = Rpc::call(&new.net, old.id(), wire::Describe.into(), SOON).await;
     assert_eq!(refused, Ok(Response::Refused(Refusal::BadRequest(UNFINISHED.to_owned()))));

@@ -268,7 +268,8 @@ impl Simulation {
             [Durability::None, Durability::All, Durability::Some][self.world.rng.random_range(0..3)];
         let durable = if self.upgrades() { Durability::All } else { durable };
         if self.upgrades() {
-            self.world.program = Level::ONE;
+            self.world.released = if self.seed & 16 == 0 { Level::ONE } else { Level::TWO };
+            self.world.program = self.world.released;
         }
         let is_large = self.seed & LARGE_SWARM == LARGE_SWARM;
         let count = self.world.rng.random_range(if is_large { 16..=24 } else { 3..=6 });

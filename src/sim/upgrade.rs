@@ -31,10 +31,10 @@ impl World {
                 self.replace(node, Level::LATEST);
             }
         }
-        let may_go_back = self.machines[&node].disk.as_ref().is_some_and(|disk| disk.level == Level::ONE);
+        let may_go_back = self.machines[&node].disk.as_ref().is_some_and(|disk| disk.level <= self.released);
         if may_go_back && self.machines[&node].program == Level::LATEST && self.rng.random_bool(0.15) {
             self.count("programs put back");
-            self.replace(node, Level::ONE);
+            self.replace(node, self.released);
         } else if let Some(older) = self.older().into_iter().find(|node| nodes.contains(node)) {
             self.count("programs replaced");
             self.replace(older, Level::LATEST);

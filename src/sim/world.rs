@@ -173,6 +173,8 @@ pub(in crate::node) struct World {
     pub(in crate::node) older_calls: BTreeSet<u64>,
     /// The level of the program on new machines.
     pub(in crate::node) program: Level,
+    /// The level of the program that an upgrade starts from.
+    pub(super) released: Level,
     /// New nodes are told the address of this one; `None`: they discover all others.
     pub(in crate::node) joins: Option<NodeId>,
     /// The bytes of all messages between nodes, except those of Raft groups.
@@ -209,6 +211,7 @@ impl World {
             split: BTreeSet::new(),
             older_calls: BTreeSet::new(),
             program: Level::LATEST,
+            released: Level::ONE,
             joins: None,
             gossip_bytes: 0,
             physical: 1,

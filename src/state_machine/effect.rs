@@ -127,11 +127,12 @@ impl Operation {
             | Self::Settle { .. }
             | Self::Refuse { .. } => first(Member, Target::Records),
             Self::Advance => first(Leader, Target::Records),
-            Self::RaiseLevel { .. }
-            | Self::SetDate { .. }
-            | Self::Split { .. }
-            | Self::ForgetHalf { .. }
-            | Self::Recall { .. } => second(Leader, Target::Records),
+            Self::RaiseLevel { to } => {
+                Effect { level: Level::TWO.max(*to), ..second(Leader, Target::Records) }
+            }
+            Self::SetDate { .. } | Self::Split { .. } | Self::ForgetHalf { .. } | Self::Recall { .. } => {
+                second(Leader, Target::Records)
+            }
         }
     }
 

@@ -30,14 +30,14 @@ impl Scenario {
         self.run_until(SOON, "the upgrade is finished", |scenario| scenario.world.check_finished().is_ok());
     }
 
-    /// The response of a leader to an operation of level 2.
+    /// The response of a leader to an operation of the latest level.
     fn new_operation(&mut self, node: NodeId) -> replication::Outcome {
         let mut outcome = None;
         let now = self.world.machines[&node].clock.show(self.world.now);
         let core = self.world.machines.get_mut(&node).unwrap().core.as_mut().unwrap();
         let driver = core.serving().unwrap().driver();
         let (partition, _) = driver.leading().next().unwrap();
-        driver.propose(partition, 1, None, Operation::RaiseLevel { to: Level::TWO }, now);
+        driver.propose(partition, 1, None, Operation::RaiseLevel { to: Level::LATEST }, now);
         while let Some(output) = driver.poll_output() {
             if let replication::Output::Outcome { result, .. } = output {
                 outcome = Some(result);
@@ -52,7 +52,7 @@ fn a_new_operation_is_refused_until_the_upgrade_is_finished() {
     let mut scenario = Scenario::new(0);
     let nodes = scenario.old_swarm();
     for node in &nodes {
-        scenario.replace(*node, Level::TWO);
+        scenario.replace(*node, Level::LATEST);
     }
     let replication::Outcome::Refused(refusal) = scenario.new_operation(nodes[0]) else { panic!("accepted") };
     assert_eq!(refusal.to_string(), UNFINISHED);
@@ -65,14 +65,14 @@ fn one_node_that_has_saved_the_level_completes_the_finish_after_its_crash() {
         let mut scenario = Scenario::new(seed);
         let nodes = scenario.old_swarm();
         scenario.put(&nodes, "key", "old");
-        scenario.replace(nodes[0], Level::TWO);
+        scenario.replace(nodes[0], Level::LATEST);
         let swarm = scenario.swarm_of(nodes[0]);
-        scenario.world.with(nodes[0], |core, _| assert!(core.finish(swarm, Level::TWO).is_err()));
-        scenario.replace(nodes[1], Level::TWO);
-        scenario.replace(nodes[2], Level::TWO);
+        scenario.world.with(nodes[0], |core, _| assert!(core.finish(swarm, Level::LATEST).is_err()));
+        scenario.replace(nodes[1], Level::LATEST);
+        scenario.replace(nodes[2], Level::LATEST);
         scenario.cut(&nodes[..1], &nodes[1..]);
         scenario.world.finish(nodes[0]);
-        scenario.world.replace(nodes[0], Level::TWO);
+        scenario.world.replace(nodes[0], Level::LATEST);
         assert_eq!(scenario.level_of(nodes[1]), Level::ONE);
         scenario.world.heal();
         scenario.finished();
@@ -85,7 +85,7 @@ fn a_partition_waits_for_a_node_that_went_back_during_the_finish() {
         let mut scenario = Scenario::new(seed);
         let nodes = scenario.old_swarm();
         for node in &nodes {
-            scenario.replace(*node, Level::TWO);
+            scenario.replace(*node, Level::LATEST);
         }
         scenario.world.replace(nodes[2], Level::ONE);
         scenario.world.finish(nodes[0]);
@@ -94,7 +94,7 @@ fn a_partition_waits_for_a_node_that_went_back_during_the_finish() {
         assert!(matches!(scenario.put(&nodes[..2], "key", "value"), Reply::Written { .. }));
         let levels = scenario.world.core(nodes[0]).unwrap().describe(scenario.now()).unwrap().partitions;
         assert!(levels.iter().all(|(_, level)| *level == Level::ONE), "{levels:?}");
-        scenario.replace(nodes[2], Level::TWO);
+        scenario.replace(nodes[2], Level::LATEST);
         scenario.finished();
     }
 }

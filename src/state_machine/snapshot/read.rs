@@ -7,8 +7,8 @@ use bincode::config;
 use sha1::{Digest, Sha1};
 
 use super::{
-    CHECKSUM_BYTES, FORMAT, FORMAT_OF_LEVEL_TWO, FORMAT_WITH_DATASETS, FORMAT_WITH_KINDS,
-    FORMAT_WITH_TRANSACTIONS, LENGTH_BYTES, Record, malformed,
+    CHECKSUM_BYTES, FORMAT, FORMAT_OF_LEVEL_THREE, FORMAT_OF_LEVEL_TWO, FORMAT_WITH_DATASETS,
+    FORMAT_WITH_KINDS, FORMAT_WITH_TRANSACTIONS, LENGTH_BYTES, Record, malformed,
 };
 use crate::codec::{DecodeError, decode};
 use crate::dataset::Manifest;
@@ -135,7 +135,7 @@ impl Restoring {
         if self.format == 0 {
             match records.split_first() {
                 None => return Ok(0),
-                Some((format @ FORMAT..=FORMAT_OF_LEVEL_TWO, rest)) => {
+                Some((format @ FORMAT..=FORMAT_OF_LEVEL_THREE, rest)) => {
                     (self.format, records) = (*format, rest);
                 }
                 Some(_) => return Err(malformed("unknown snapshot format")),
@@ -180,7 +180,11 @@ impl Restoring {
         if version_offset > MAX_VERSION_FLOOR {
             return Err(malformed("snapshot has a version floor above the limit"));
         }
-        let level = if self.format >= FORMAT_OF_LEVEL_TWO { Level::TWO } else { Level::ONE };
+        let level = match self.format {
+            FORMAT_OF_LEVEL_THREE => Level::THREE,
+            FORMAT_OF_LEVEL_TWO => Level::TWO,
+            _ => Level::ONE,
+        };
         self.state =
             StateMachine { time, applied, version_offset, import, sealed, ..StateMachine::at(level) };
         self.state.locks.restore_last_token(last_token);
