@@ -197,7 +197,7 @@ pub use {
     access::{Rights, Secret, SecretError, TicketId},
     blocks::{Dataset, DatasetError, DatasetReader, DatasetWriter},
     client::{
-        AccessChanged, Attempt, BackupError, BackupProgress, BackupSummary, Change, Changes, Claim,
+        AccessChanged, AnyRpc, Attempt, BackupError, BackupProgress, BackupSummary, Change, Changes, Claim,
         ClaimView, Client, Committed, Condition, DEFAULT_DEADLINE, DEFAULT_LEASE, DEFAULT_TIMEOUT, Election,
         Entries, Entry, Error, FileError, GrowError, KeyChange, Kind, Leader, Leadership, LimitError, Lock,
         LockError, LockGuard, LockMode, LockView, MAX_DEADLINE, NodeProgram, Outcome, RESTORE_LEAP,

@@ -31,7 +31,7 @@ impl<R: Rpc> Client<R> {
         file: &mut W,
         progress: impl FnMut(BackupProgress) + Send,
     ) -> Result<BackupSummary, BackupError> {
-        back_up(self, file, true, progress).await
+        back_up(&self.erased(), file, true, progress).await
     }
 
     /// [`Client::backup`] without datasets. Scripts are included.
@@ -43,7 +43,7 @@ impl<R: Rpc> Client<R> {
         file: &mut W,
         progress: impl FnMut(BackupProgress) + Send,
     ) -> Result<BackupSummary, BackupError> {
-        back_up(self, file, false, progress).await
+        back_up(&self.erased(), file, false, progress).await
     }
 
     /// Restores the output of [`Client::backup`] into this swarm, which must be empty but for scripts, and may have another number of
@@ -61,17 +61,18 @@ impl<R: Rpc> Client<R> {
         file: &mut F,
         progress: impl FnMut(RestoreProgress) + Send,
     ) -> Result<RestoreSummary, RestoreError> {
-        let mut reader = Reader::begin(file).await?;
-        let summary = restore_keys(self, &mut reader, progress).await?;
+        let (client, mut reader) = (&self.erased(), Reader::begin(file).await?);
+        let summary = restore_keys(client, &mut reader, progress).await?;
         let (keys, of) = (summary.keys, summary.keys);
         let interrupted = |error| RestoreError::Interrupted { keys, of, error: Box::new(error) };
-        let Copied { datasets, scripts, left_out } = restore(self, &mut reader).await.map_err(interrupted)?;
+        let Copied { datasets, scripts, left_out } =
+            restore(client, &mut reader).await.map_err(interrupted)?;
         Ok(RestoreSummary { datasets, scripts, datasets_kept: left_out, ..summary })
     }
 }
 
-async fn back_up<R: Rpc, W: AsyncWrite + Unpin + Send>(
-    client: &Client<R>,
+async fn back_up<W: AsyncWrite + Unpin + Send>(
+    client: &Client,
     file: &mut W,
     with_datasets: bool,
     mut progress: impl FnMut(BackupProgress) + Send,
@@ -108,8 +109,8 @@ fn is_script(name: &[u8]) -> bool {
 
 /// Adds to the file the scripts if it `wants(true)`, and the other datasets if it `wants(false)`. Calls `written` with the
 /// file's length.
-async fn copy<R: Rpc, W: AsyncWrite + Unpin + Send>(
-    client: &Client<R>,
+async fn copy<W: AsyncWrite + Unpin + Send>(
+    client: &Client,
     writer: &mut Writer<'_, W>,
     wants: impl Fn(bool) -> bool + Send,
     mut written: impl FnMut(u64) + Send,
@@ -146,8 +147,8 @@ async fn copy<R: Rpc, W: AsyncWrite + Unpin + Send>(
     Ok(copied)
 }
 
-async fn copy_one<R: Rpc, W: AsyncWrite + Unpin + Send>(
-    dataset: &Dataset<R>,
+async fn copy_one<W: AsyncWrite + Unpin + Send>(
+    dataset: &Dataset,
     writer: &mut Writer<'_, W>,
     written: &mut (impl FnMut(u64) + Send),
 ) -> Result<(), BackupError> {
@@ -166,8 +167,8 @@ async fn copy_one<R: Rpc, W: AsyncWrite + Unpin + Send>(
 }
 
 /// Creates the datasets and scripts of a verified file. One whose name exists stays as it is.
-async fn restore<R: Rpc, F: AsyncRead + AsyncSeek + Unpin + Send>(
-    client: &Client<R>,
+async fn restore<F: AsyncRead + AsyncSeek + Unpin + Send>(
+    client: &Client,
     reader: &mut Reader<'_, F>,
 ) -> Result<Copied, RestoreError> {
     let mut copied = Copied::default();

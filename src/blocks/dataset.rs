@@ -1,12 +1,13 @@
 //! A named dataset: create, read, remove, list.
 
 use std::fmt;
+use std::marker::PhantomData;
 use std::time::Duration;
 
 use futures::Stream;
 
 use super::{DatasetReader, DatasetWriter};
-use crate::client::{Client, Error, failure, unexpected};
+use crate::client::{AnyRpc, Client, Error, Via, failure, unexpected};
 use crate::dataset::{CutError, Format, Manifest};
 use crate::id::DatasetId;
 use crate::state_machine::{Answer, MAX_LISTED_DATASETS, Operation, Query, Reply, SealedDataset};
@@ -16,21 +17,22 @@ use crate::wire::{BlockRefusal, BlockRequest, Request, Rpc};
 const GIVE_UP_LIMIT: Duration = Duration::from_millis(500);
 
 /// A dataset by its name, whether it exists or not; created by [`Client::dataset`].
-pub struct Dataset<R> {
-    client: Client<R>,
+pub struct Dataset<R = AnyRpc> {
+    client: Client,
+    rpc: Via<R>,
     name: Vec<u8>,
 }
 
 impl<R: Rpc> Client<R> {
     /// The dataset of this name. Datasets and keys have separate namespaces: both may use the same name.
     pub fn dataset(&self, name: impl Into<Vec<u8>>) -> Dataset<R> {
-        Dataset { client: self.clone(), name: name.into() }
+        Dataset { client: self.erased(), rpc: PhantomData, name: name.into() }
     }
 
     /// Streams all datasets, partition by partition, in byte order of their names within each. This is not a snapshot.
     /// The stream ends after its first error.
     pub fn datasets(&self) -> impl Stream<Item = Result<(Vec<u8>, SealedDataset), Error>> + Send + 'static {
-        self.list(
+        self.erased().list(
             |after| Query::Datasets { after, limit: MAX_LISTED_DATASETS },
             |answer| match answer {
                 Answer::Datasets { datasets, more } => Some((datasets, more)),
@@ -113,7 +115,7 @@ impl<R> fmt::Debug for Dataset<R> {
 }
 
 /// Tells the linked nodes that a dataset is removed or will never be sealed. Other nodes find out by themselves.
-pub(crate) async fn give_up<R: Rpc>(client: &Client<R>, dataset: DatasetId) {
+pub(crate) async fn give_up(client: &Client, dataset: DatasetId) {
     let request = BlockRequest::GiveUp { dataset };
     client.tell_linked(GIVE_UP_LIMIT, |swarm| Request::Blocks { swarm, request }).await;
 }

@@ -10,7 +10,7 @@ use super::Blocks;
 use super::transfer::{BlockTransfer, Search};
 use crate::client::Client;
 use crate::dataset::BlockId;
-use crate::wire::{BlockRefusal, BlockResponse, Response, Rpc};
+use crate::wire::{BlockRefusal, BlockResponse, Response};
 
 /// The most blocks that a node fetches for such clients at once.
 const MAX_FETCHES: usize = 16;
@@ -22,13 +22,13 @@ pub(super) struct Wanted {
 }
 
 /// The task that fetches them.
-pub(crate) struct Fetcher<R> {
-    pub(crate) client: Client<R>,
+pub(crate) struct Fetcher {
+    pub(crate) client: Client,
     pub(crate) blocks: Arc<Blocks>,
     pub(crate) stop: CancellationToken,
 }
 
-impl<R: Rpc> Fetcher<R> {
+impl Fetcher {
     pub(crate) async fn run(self) {
         let (sender, mut receiver) = mpsc::channel(MAX_FETCHES);
         self.blocks.fetch_by(sender);
@@ -48,7 +48,7 @@ impl<R: Rpc> Fetcher<R> {
     }
 }
 
-async fn fetch<R: Rpc>(client: Client<R>, block: BlockId) -> Option<BlockResponse> {
+async fn fetch(client: Client, block: BlockId) -> Option<BlockResponse> {
     let deadline = client.now() + client.deadline();
     let transfer = BlockTransfer::new(client).await.ok()?;
     let placement = transfer.placement(false).await.ok().filter(|placement| placement.has_own_ring())?;

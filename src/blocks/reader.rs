@@ -1,13 +1,14 @@
 //! Reads a dataset.
 
 use std::fmt;
+use std::marker::PhantomData;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 
 use super::{BlockTransfer, DatasetError};
-use crate::client::Client;
+use crate::client::{AnyRpc, Client, Via};
 use crate::dataset::{BlockId, DatasetSummary, Manifest};
 use crate::wire::Rpc;
 
@@ -15,14 +16,15 @@ use crate::wire::Rpc;
 const READ_AHEAD: usize = 4;
 
 /// Reads a dataset; created by [`Dataset::read`](super::Dataset::read).
-pub struct DatasetReader<R> {
-    transfer: Arc<BlockTransfer<R>>,
+pub struct DatasetReader<R = AnyRpc> {
+    transfer: Arc<BlockTransfer>,
     manifest: Manifest,
+    rpc: Via<R>,
 }
 
 impl<R: Rpc> DatasetReader<R> {
-    pub(super) async fn begin(client: Client<R>, manifest: Manifest) -> Result<Self, DatasetError> {
-        Ok(Self { transfer: BlockTransfer::new(client).await?, manifest })
+    pub(super) async fn begin(client: Client, manifest: Manifest) -> Result<Self, DatasetError> {
+        Ok(Self { transfer: BlockTransfer::new(client).await?, manifest, rpc: PhantomData })
     }
 
     /// The dataset that is read.
@@ -34,7 +36,7 @@ impl<R: Rpc> DatasetReader<R> {
     /// byte for byte. At most four blocks of 1 MiB are in memory. If one replica does not return a block, the next one
     /// is asked. The stream ends after its first error.
     pub fn blocks(self) -> impl Stream<Item = Result<Bytes, DatasetError>> + Send + 'static {
-        let Self { transfer, manifest } = self;
+        let Self { transfer, manifest, .. } = self;
         let Manifest { id: dataset, blocks, .. } = manifest;
         let mut failed = false;
         stream::iter(blocks)

@@ -40,9 +40,9 @@ const GIVEN_UP_TTL: Duration = Duration::from_secs(10);
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
 /// The task that repairs a node's blocks.
-pub(crate) struct Repair<R> {
+pub(crate) struct Repair {
     pub(crate) me: NodeId,
-    pub(crate) client: Client<R>,
+    pub(crate) client: Client,
     pub(crate) blocks: Arc<Blocks>,
     pub(crate) stop: CancellationToken,
 }
@@ -66,7 +66,7 @@ struct Dataset {
     since: Timestamp,
 }
 
-impl<R: Rpc> Repair<R> {
+impl Repair {
     pub(crate) async fn run(self) {
         let mut known = Known::default();
         let stop = self.stop.clone();

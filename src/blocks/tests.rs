@@ -66,7 +66,7 @@ impl Members {
         &self.blocks[&member]
     }
 
-    pub(crate) fn client(&self) -> Client<Self> {
+    pub(crate) fn client(&self) -> Client {
         client_over(self.clone(), 1, Arc::default())
     }
 
@@ -146,14 +146,14 @@ impl Rpc for Members {
 }
 
 /// Writes a dataset of one block.
-pub(crate) async fn write<R: Rpc>(client: &Client<R>, name: &str, text: &str) -> DatasetId {
+pub(crate) async fn write(client: &Client, name: &str, text: &str) -> DatasetId {
     let mut writer = client.dataset(name).create(Format::Lines).await.unwrap();
     writer.write(text.as_bytes()).await.unwrap();
     writer.finish().await.unwrap().id
 }
 
 /// All bytes of a dataset.
-pub(crate) async fn read<R: Rpc>(client: &Client<R>, name: &str) -> String {
+pub(crate) async fn read(client: &Client, name: &str) -> String {
     let reader = client.dataset(name).read().await.unwrap();
     let blocks: Vec<_> = reader.blocks().try_collect().await.unwrap();
     String::from_utf8(blocks.concat()).unwrap()

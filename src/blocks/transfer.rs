@@ -34,13 +34,13 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 const LAGGARD_GRACE: Duration = Duration::from_millis(200);
 
 /// The state that all blocks of one writer or reader share.
-pub(crate) struct BlockTransfer<R> {
-    pub(super) client: Client<R>,
+pub(crate) struct BlockTransfer {
+    pub(super) client: Client,
     placement: Mutex<(Arc<Placement>, Timestamp)>,
 }
 
-impl<R: Rpc> BlockTransfer<R> {
-    pub(crate) async fn new(client: Client<R>) -> Result<Arc<Self>, DatasetError> {
+impl BlockTransfer {
+    pub(crate) async fn new(client: Client) -> Result<Arc<Self>, DatasetError> {
         let placement = fetch(&client).await?;
         let now = client.now();
         Ok(Arc::new(Self { client, placement: Mutex::new((placement, now)) }))
@@ -236,7 +236,7 @@ enum Answered {
     Denied(Rights),
 }
 
-async fn fetch<R: Rpc>(client: &Client<R>) -> Result<Arc<Placement>, Error> {
+async fn fetch(client: &Client) -> Result<Arc<Placement>, Error> {
     let view = client.view().await?;
     // Without a layout, some blocks go to the wrong nodes, and repair moves them.
     let layout = Layout::look(client, &view).await;

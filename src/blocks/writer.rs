@@ -1,13 +1,14 @@
 //! Writes a dataset.
 
 use std::fmt;
+use std::marker::PhantomData;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::task::JoinSet;
 
 use super::{BlockTransfer, DatasetError, give_up};
-use crate::client::{Client, Error, failure};
+use crate::client::{AnyRpc, Client, Error, Via, failure};
 use crate::dataset::{
     Block, BlockId, BlockInfo, Cutter, DatasetSummary, Format, MAX_BLOCKS, MAX_RECORD_BYTES, Manifest,
 };
@@ -23,8 +24,8 @@ const MAX_UNDER_WAY: usize = 4;
 /// At most four blocks of 1 MiB and the one being filled are in memory. The dataset is not visible before
 /// [`finish`](Self::finish) succeeds. Call [`abort`](Self::abort) to give it up; if the writer is only dropped, the
 /// nodes delete the blocks a quarter of an hour later.
-pub struct DatasetWriter<R> {
-    transfer: Arc<BlockTransfer<R>>,
+pub struct DatasetWriter<R = AnyRpc> {
+    transfer: Arc<BlockTransfer>,
     name: Arc<[u8]>,
     id: DatasetId,
     format: Format,
@@ -34,14 +35,11 @@ pub struct DatasetWriter<R> {
     under_way: JoinSet<Result<BlockInfo, DatasetError>>,
     kept: Vec<BlockInfo>,
     next: u32,
+    rpc: Via<R>,
 }
 
 impl<R: Rpc> DatasetWriter<R> {
-    pub(super) async fn begin(
-        client: Client<R>,
-        name: Vec<u8>,
-        format: Format,
-    ) -> Result<Self, DatasetError> {
+    pub(super) async fn begin(client: Client, name: Vec<u8>, format: Format) -> Result<Self, DatasetError> {
         Ok(Self {
             transfer: BlockTransfer::new(client).await?,
             name: name.into(),
@@ -52,6 +50,7 @@ impl<R: Rpc> DatasetWriter<R> {
             under_way: JoinSet::new(),
             kept: Vec::new(),
             next: 0,
+            rpc: PhantomData,
         })
     }
 
@@ -167,7 +166,7 @@ impl<R: Rpc> DatasetWriter<R> {
     }
 }
 
-impl<R: Rpc> BlockTransfer<R> {
+impl BlockTransfer {
     /// Stores a new block of the dataset that will have this name.
     pub(crate) async fn write(
         &self,
@@ -193,11 +192,7 @@ impl<R> fmt::Debug for DatasetWriter<R> {
 }
 
 /// Publishes a dataset under its name. All its blocks must be stored.
-pub(crate) async fn seal<R: Rpc>(
-    client: &Client<R>,
-    name: &[u8],
-    manifest: Manifest,
-) -> Result<(), DatasetError> {
+pub(crate) async fn seal(client: &Client, name: &[u8], manifest: Manifest) -> Result<(), DatasetError> {
     let operation = Operation::SealDataset { name: name.to_vec(), manifest };
     match client.write(operation).await? {
         Reply::DatasetSealed { .. } => Ok(()),

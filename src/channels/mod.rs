@@ -35,7 +35,7 @@ pub(crate) const MAX_MESSAGE_BYTES: usize = 1024 * 1024;
 /// How long one node may take to accept a message. It only has to copy it.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Sends a message to all who listen to its channel now.
     ///
     /// # Errors

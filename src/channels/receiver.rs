@@ -8,7 +8,7 @@ use futures::{FutureExt, StreamExt};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use crate::client::Client;
+use crate::client::{AnyRpc, Client};
 use crate::id::NodeId;
 use crate::membership::MemberState;
 use crate::wire::{
@@ -26,8 +26,8 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Calls `deliver` with every message that is published in the swarm, until it is dropped. `ready` becomes true when all
 /// reachable members know of this receiver.
-pub(crate) async fn receive_all<R: Rpc>(
-    client: &Client<R>,
+pub(crate) async fn receive_all(
+    client: &Client,
     ready: &watch::Sender<bool>,
     deliver: impl Fn(ChannelMessage),
 ) {
@@ -80,7 +80,7 @@ fn alive(view: &SwarmView) -> BTreeMap<NodeId, Vec<String>> {
 }
 
 /// The swarm, again and again.
-fn looks<R: Rpc>(client: &Client<R>) -> impl futures::Stream<Item = SwarmView> {
+fn looks(client: &Client) -> impl futures::Stream<Item = SwarmView> {
     stream::unfold(Instant::now(), async move |next| {
         sleep_until(next).await;
         loop {
@@ -93,8 +93,8 @@ fn looks<R: Rpc>(client: &Client<R>) -> impl futures::Stream<Item = SwarmView> {
 }
 
 /// Asks a node for messages once. Returns them, and how many were lost; `None`: it did not answer.
-async fn poll<R: Rpc>(
-    rpc: R,
+async fn poll(
+    rpc: AnyRpc,
     node: NodeId,
     addresses: Vec<String>,
     mailbox: u128,

@@ -10,7 +10,7 @@ use futures::future::join_all;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
-use crate::client::{Client, Error, unexpected};
+use crate::client::{AnyRpc, Client, Error, unexpected};
 use crate::id::NodeId;
 use crate::membership::MemberState;
 use crate::sync::lock;
@@ -69,7 +69,7 @@ impl Topics {
     }
 
     /// Tells all members, until it is dropped.
-    pub(crate) async fn tell_all<R: Rpc>(&self, client: &Client<R>) {
+    pub(crate) async fn tell_all(&self, client: &Client) {
         // Those that know all but the last changes.
         let mut in_step = BTreeSet::new();
         loop {
@@ -93,7 +93,7 @@ impl Topics {
     }
 
     /// Tells a member the changes, or else everything. Returns whether it is in step.
-    async fn tell(&self, rpc: &impl Rpc, node: NodeId, is_in_step: bool, changes: &[(Topic, u32)]) -> bool {
+    async fn tell(&self, rpc: &AnyRpc, node: NodeId, is_in_step: bool, changes: &[(Topic, u32)]) -> bool {
         if is_in_step {
             return self.send(rpc, node, false, changes).await;
         }
@@ -105,7 +105,7 @@ impl Topics {
         self.send(rpc, node, false, &all).await
     }
 
-    async fn send(&self, rpc: &impl Rpc, node: NodeId, is_first: bool, mut rest: &[(Topic, u32)]) -> bool {
+    async fn send(&self, rpc: &AnyRpc, node: NodeId, is_first: bool, mut rest: &[(Topic, u32)]) -> bool {
         loop {
             let (topics, later) = rest.split_at(rest.len().min(MAX_TOPICS));
             let number = self.requests.fetch_add(1, Ordering::Relaxed);
@@ -121,19 +121,15 @@ impl Topics {
     }
 
     /// How many clients of other servers get a message to this channel.
-    pub(crate) async fn receivers_elsewhere<R: Rpc>(
-        &self,
-        client: &Client<R>,
-        topic: Topic,
-    ) -> Result<usize, Error> {
+    pub(crate) async fn receivers_elsewhere(&self, client: &Client, topic: Topic) -> Result<usize, Error> {
         let counts = counts(client, ChannelRequest::Receivers { server: self.server, topic }).await?;
         Ok(counts.into_iter().sum())
     }
 
     /// How many clients of other servers listen to each of these topics. May leave out those at the end that have none.
-    pub(crate) async fn listeners_elsewhere<R: Rpc>(
+    pub(crate) async fn listeners_elsewhere(
         &self,
-        client: &Client<R>,
+        client: &Client,
         topics: &[Topic],
     ) -> Result<Vec<usize>, Error> {
         let mut all = Vec::new();
@@ -147,9 +143,9 @@ impl Topics {
     }
 
     /// The names of one kind that clients of other servers listen to.
-    pub(crate) async fn names_elsewhere<R: Rpc>(
+    pub(crate) async fn names_elsewhere(
         &self,
-        client: &Client<R>,
+        client: &Client,
         kind: TopicKind,
     ) -> Result<Vec<Bytes>, Error> {
         let mut all: Vec<Bytes> = Vec::new();
@@ -172,7 +168,7 @@ impl Topics {
     }
 }
 
-async fn counts<R: Rpc>(client: &Client<R>, request: ChannelRequest) -> Result<Vec<usize>, Error> {
+async fn counts(client: &Client, request: ChannelRequest) -> Result<Vec<usize>, Error> {
     match ask(client, request).await? {
         Some(ChannelResponse::Counted(counts)) => {
             Ok(counts.into_iter().map(|count| count as usize).collect())
@@ -183,7 +179,7 @@ async fn counts<R: Rpc>(client: &Client<R>, request: ChannelRequest) -> Result<V
 }
 
 /// `None`: the member runs a program that counts nobody.
-async fn ask<R: Rpc>(client: &Client<R>, request: ChannelRequest) -> Result<Option<ChannelResponse>, Error> {
+async fn ask(client: &Client, request: ChannelRequest) -> Result<Option<ChannelResponse>, Error> {
     match client.ask_about_channels(request).await {
         Err(Error::Refused(_)) => Ok(None),
         Err(Error::Unknown) => Err(Error::TimedOut),

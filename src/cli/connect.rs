@@ -12,10 +12,11 @@ use super::render::note;
 use super::units::parse_positive_duration;
 use super::variables::bare;
 use super::{login, state};
+pub(super) use crate::client::Client;
 use crate::client::{Error, LockError};
 use crate::hidden::Hidden;
 use crate::id::NodeId;
-use crate::net::{Net, Secret, Ticket};
+use crate::net::{Secret, Ticket};
 use crate::node::{ConnectError, Connection, ConnectionBuilder, StartError, running_here};
 
 /// The environment variable that holds a secret itself.
@@ -61,9 +62,6 @@ pub(super) struct Target {
     pub(super) runtime_dir: Option<PathBuf>,
 }
 
-/// A client of a swarm.
-pub(super) type Client = crate::client::Client<Net>;
-
 /// A connection to a swarm; closed on drop.
 #[derive(Debug)]
 pub(super) struct Session {
@@ -92,7 +90,7 @@ pub(super) async fn connect(target: &Target) -> Result<Session, Failure> {
         note(&format!("no node runs on this machine: using the swarm `{name}` of `roundtable login`"));
     }
     let connection = connection.connect().await?;
-    let client = connection.client().with_deadline(target.timeout).of_all_kinds();
+    let client = connection.client().erased().with_deadline(target.timeout).of_all_kinds();
     if let Some(ticket) = login {
         login::refresh(&ticket, &client).await;
     }

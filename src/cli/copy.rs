@@ -18,7 +18,6 @@ use super::render::note;
 use crate::blocks::{DatasetError, DatasetWriter};
 use crate::client::{Error, Outcome};
 use crate::dataset::{CutError, DatasetSummary, Format, RecordError};
-use crate::net::Net;
 pub(super) use crate::report::json::summary_json;
 use crate::table::Restorer;
 use crate::text::Encoder;
@@ -66,7 +65,7 @@ pub(super) async fn download(client: &Client, name: &[u8], file: &Path) -> Resul
 pub(super) enum Destination {
     Stdout(tokio::io::Stdout),
     File(Box<Partial>, PathBuf),
-    Dataset(Box<DatasetWriter<Net>>),
+    Dataset(Box<DatasetWriter>),
 }
 
 impl Destination {
@@ -135,7 +134,7 @@ pub(super) async fn deliver(
 
 async fn copy_in(
     mut input: impl AsyncRead + Unpin,
-    writer: &mut DatasetWriter<Net>,
+    writer: &mut DatasetWriter,
     bar: &ProgressBar,
 ) -> Result<(), Failure> {
     let mut buffer = vec![0; READ_BYTES];

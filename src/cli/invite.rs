@@ -13,7 +13,7 @@ use super::render::{Output, note};
 use super::view::plain_address;
 use crate::client::Error;
 use crate::invite::Invitation;
-use crate::net::{Net, Ticket};
+use crate::net::Ticket;
 use crate::wire::{InvitationState, JoinTicket};
 
 /// Addresses that are shown beside a code.
@@ -68,7 +68,7 @@ impl Command for Invite {
 
 /// Shows what becomes of an invitation, until it ends.
 async fn follow(
-    mut invitation: Invitation<Net>,
+    mut invitation: Invitation,
     addresses: &[String],
     for_nodes: bool,
     output: Output,

@@ -75,7 +75,7 @@ impl Command for Login {
         ticket.addresses.splice(..0, typed);
         let connection =
             Connection::builder().join([ticket.to_string()]).timeout(target.timeout).connect().await?;
-        let client = connection.client().with_deadline(target.timeout);
+        let client = connection.client().erased().with_deadline(target.timeout);
         let view = client.view().await?;
         if ticket.rights == Rights::Member && ticket.secret.is_some() {
             // A ticket of its own outlasts a new secret, and can be revoked alone.

@@ -19,7 +19,6 @@ use super::table::{TableOptions, format_of_rows};
 use super::units;
 use crate::dataset::Format;
 use crate::jobs::{self, SortError, SortProgress, SortStage, SortSummary};
-use crate::net::Net;
 use crate::report::plural::counted;
 use crate::sort::{Key, Order};
 use crate::table::{By, Compare, Converter, Purpose, Reading};
@@ -192,7 +191,7 @@ impl Sort {
     }
 
     /// Runs a sort with a progress bar. Fails if the user interrupts it.
-    async fn sort(sort: jobs::Sort<Net>) -> Result<Result<SortSummary, SortError>, Failure> {
+    async fn sort(sort: jobs::Sort) -> Result<Result<SortSummary, SortError>, Failure> {
         let bar = bar("{bar:40} {percent:>3}% {msg}, {bytes_per_sec}, {eta} left");
         let progress = |progress: SortProgress| {
             let (stage, before) = match progress.stage {

@@ -45,7 +45,7 @@ impl<R: Rpc> Client<R> {
         };
         let grant = Grant { rights: rights.clone(), note: note.into() };
         let mut changed =
-            self.change_access(AccessChange::Issue(secret.id(), secret.check_key(), grant)).await?;
+            self.erased().change_access(AccessChange::Issue(secret.id(), secret.check_key(), grant)).await?;
         (changed.ticket.secret, changed.ticket.rights) = (Some(secret), rights);
         Ok(changed)
     }
@@ -55,7 +55,7 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// Without admin rights, or if the swarm is open.
     pub async fn tickets(&self) -> Result<BTreeMap<TicketId, Grant>, Error> {
-        match self.ask_access(None, |_| AccessRequest::Tickets).await {
+        match self.erased().ask_access(None, |_| AccessRequest::Tickets).await {
             Ok(AccessResponse::Tickets(tickets)) => Ok(tickets),
             Ok(_) => Err(unexpected()),
             Err(Error::Unknown) => Err(Error::TimedOut),
@@ -68,7 +68,7 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// Without admin rights, or if the swarm has no such ticket.
     pub async fn revoke(&self, ticket: TicketId) -> Result<AccessChanged, Error> {
-        self.change_access(AccessChange::Revoke(ticket)).await
+        self.erased().change_access(AccessChange::Revoke(ticket)).await
     }
 
     /// Changes the secret of the members. Clients that were given the old one are shut out, this one too: the answer has
@@ -77,7 +77,7 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// Without admin rights, or if the swarm is open.
     pub async fn rotate_secret(&self) -> Result<AccessChanged, Error> {
-        self.change_access(AccessChange::Rotate { expel: None }).await
+        self.erased().change_access(AccessChange::Rotate { expel: None }).await
     }
 
     /// Shuts a member out for good, and [changes the secret](Self::rotate_secret). For its partitions this is a crash:
@@ -86,9 +86,11 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// Without admin rights, if the swarm is open, or if no other member answers.
     pub async fn expel(&self, node: NodeId) -> Result<AccessChanged, Error> {
-        self.change_access(AccessChange::Rotate { expel: Some(node) }).await
+        self.erased().change_access(AccessChange::Rotate { expel: Some(node) }).await
     }
+}
 
+impl Client {
     async fn change_access(&self, change: AccessChange) -> Result<AccessChanged, Error> {
         let avoid = if let AccessChange::Rotate { expel } = change { expel } else { None };
         let request = |left: Duration| {
@@ -109,7 +111,7 @@ impl<R: Rpc> Client<R> {
         avoid: Option<NodeId>,
         request: impl Fn(Duration) -> AccessRequest,
     ) -> Result<AccessResponse, Error> {
-        let (rpc, until) = (self.rpc(), self.now() + self.deadline);
+        let (rpc, until) = (self.rpc(), self.now() + self.deadline());
         self.known_view().await?;
         let mut last = Error::Unreachable;
         while self.now() + PAUSE < until {
@@ -135,15 +137,15 @@ impl<R: Rpc> Client<R> {
 
     /// A client that sends only what the bearer may request; `None`: all that this process may.
     pub(crate) fn on_behalf_of(&self, bearer: Option<&Bearer>) -> Self {
-        Self { rights: bearer.map_or(Rights::Member, |bearer| bearer.rights.clone()), ..self.clone() }
+        self.with(|options| options.rights = bearer.map_or(Rights::Member, |bearer| bearer.rights.clone()))
     }
 
     pub(crate) fn rights(&self) -> &Rights {
-        &self.rights
+        &self.options.rights
     }
 
     pub(crate) fn only_reads(&self) -> bool {
-        matches!(self.rights, Rights::Read(_))
+        matches!(self.options.rights, Rights::Read(_))
     }
 
     /// Why no node could be asked.
@@ -152,7 +154,7 @@ impl<R: Rpc> Client<R> {
     }
 
     pub(crate) fn check_rights(&self, request: &Request) -> Result<(), Error> {
-        if self.rights.allow(request) { Ok(()) } else { Err(Error::Denied(self.rights.clone())) }
+        self.options.check_rights(request)
     }
 }
 

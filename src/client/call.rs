@@ -20,7 +20,7 @@ use super::error::Error;
 use super::outbox::Outbox;
 use super::router::{Asked, Target};
 use super::session::InFlight;
-use super::{Client, Entry, PartitionRef};
+use super::{CallOptions, Client, ClientState, Entry, PartitionRef};
 use crate::id::{NodeId, PartitionId, SessionId, SwarmId};
 use crate::state_machine::{Answer, Operation, Origin, Query, Reply, Transacted, Watch};
 use crate::sync::lock;
@@ -137,8 +137,9 @@ enum Next {
 }
 
 /// The state of one operation.
-pub(super) struct Call<'a, R> {
-    client: &'a Client<R>,
+pub(super) struct Call<'a> {
+    client: &'a ClientState,
+    options: &'a CallOptions,
     action: Action,
     deadline: Timestamp,
     /// The partition of a write whose keys or claims belong together only until that is split.
@@ -165,12 +166,14 @@ pub(super) struct Call<'a, R> {
     outbox: Option<&'a Outbox>,
 }
 
-impl<'a, R: Rpc> Call<'a, R> {
-    pub(super) fn new(client: &'a Client<R>, action: Action) -> Self {
+impl<'a> Call<'a> {
+    pub(super) fn new<R>(client: &'a Client<R>, action: Action) -> Self {
+        let Client { shared: client, options, .. } = client;
         Self {
             client,
+            options,
             action,
-            deadline: client.now() + client.deadline,
+            deadline: client.now() + options.deadline,
             whole: None,
             swarm: None,
             asked: Asked::default(),
@@ -214,7 +217,7 @@ impl<'a, R: Rpc> Call<'a, R> {
                     break;
                 }
             }
-            if self.client.rpc().is_revoked() {
+            if self.client.router.rpc.is_revoked() {
                 return Err(if self.maybe_applied { Error::Unknown } else { Error::Revoked });
             }
             if self.is_without_quorum() || self.remaining().is_zero() {
@@ -232,7 +235,7 @@ impl<'a, R: Rpc> Call<'a, R> {
     /// only be late, so it gets twice the time of one that knows that there is no quorum.
     fn is_without_quorum(&self) -> bool {
         let now = self.client.now();
-        let timeout = self.client.timeout;
+        let timeout = self.options.timeout;
         let is_over = |since: Option<Timestamp>, limit| since.is_some_and(|since| now.since(since) >= limit);
         !self.maybe_applied
             && (is_over(self.no_quorum_since, timeout) || is_over(self.no_leader_since, timeout * 2))
@@ -255,9 +258,9 @@ impl<'a, R: Rpc> Call<'a, R> {
 
     async fn rest(&mut self) {
         if self.no_quorum_since.or(self.no_leader_since).is_some() {
-            self.client.shared.router.dial_more();
+            self.client.router.dial_more();
         }
-        let jitter = lock(&self.client.shared.router.rng).random_range(0.5..1.0);
+        let jitter = lock(&self.client.router.rng).random_range(0.5..1.0);
         let pause = self.pause.mul_f64(jitter).min(self.remaining());
         tokio::time::sleep(pause).await;
         self.pause = (self.pause * 2).min(MAX_PAUSE);
@@ -266,7 +269,7 @@ impl<'a, R: Rpc> Call<'a, R> {
 
     // Rare waits are boxed: every operation would otherwise copy their space.
     async fn attempt(&mut self) -> Next {
-        let router = &self.client.shared.router;
+        let router = &self.client.router;
         let known = match router.trusted() {
             Some(view) if !self.refresh_view => Some(view),
             // Bounded by the deadline, however many calls request a view.
@@ -336,13 +339,13 @@ impl<'a, R: Rpc> Call<'a, R> {
         node: NodeId,
         place: PartitionRef,
         remaining: Duration,
-    ) -> Result<impl Future<Output = Result<Response, RpcError>> + use<'a, R>, Error> {
+    ) -> Result<impl Future<Output = Result<Response, RpcError>> + use<'a>, Error> {
         let (request, timeout) = self.request(place, remaining);
-        self.client.check_rights(&request)?;
+        self.options.check_rights(&request)?;
         // Only the first attempt is shared: a stuck one holds up the others' answers.
         Ok(match self.outbox.take() {
             Some(outbox) => Either::Left(Box::pin(outbox.call(node, request, timeout))),
-            None => Either::Right(self.client.rpc().call_patiently(
+            None => Either::Right(self.client.router.rpc.call_patiently(
                 node,
                 request,
                 timeout,
@@ -364,7 +367,7 @@ impl<'a, R: Rpc> Call<'a, R> {
         }
         // Settle the old number first, or `begin` could wait for it.
         self.in_flight = None;
-        let session = &self.client.shared.session;
+        let session = &self.client.session;
         self.in_flight = match session.try_begin(place) {
             None => Box::pin(session.begin(place, self.remaining())).await,
             begun => begun,
@@ -380,9 +383,9 @@ impl<'a, R: Rpc> Call<'a, R> {
         let (swarm, partition) = place.named();
         let timeout = remaining.min(self.attempt_timeout);
         let forwarded = false;
-        let consistency = self.client.consistency;
+        let consistency = self.options.consistency;
         // If an earlier attempt was applied, the leader knows the answer, whoever has a turn.
-        let turn = if self.maybe_applied { 0 } else { self.client.turn };
+        let turn = if self.maybe_applied { 0 } else { self.options.turn };
         let read = |query| Request::Read { swarm, partition, consistency, query, forwarded };
         match (&self.action, &self.in_flight) {
             (Action::Write(operation), Some(in_flight)) => {
@@ -430,7 +433,7 @@ impl<'a, R: Rpc> Call<'a, R> {
                 Next::Done(Outcome::Exported { node, export: name })
             }
             Ok(Response::Answer { answer, .. }) if !write && !export => {
-                match answer.unreadable().filter(|_| !self.client.takes_envelopes) {
+                match answer.unreadable().filter(|_| !self.options.takes_envelopes) {
                     Some(why) => Next::Fail(Error::Refused(why)),
                     None => Next::Done(Outcome::Answer(answer)),
                 }
@@ -493,7 +496,7 @@ impl<'a, R: Rpc> Call<'a, R> {
     }
 
     fn judge_refusal(&mut self, node: NodeId, place: PartitionRef, refusal: Refusal) -> Next {
-        let (router, swarm, partition) = (&self.client.shared.router, place.swarm, place.span.id());
+        let (router, swarm, partition) = (&self.client.router, place.swarm, place.span.id());
         match refusal {
             Refusal::Split => {
                 router.note_split(place);
@@ -574,14 +577,14 @@ impl<'a, R: Rpc> Call<'a, R> {
         self.last = Error::TimedOut;
         self.reset_no_quorum();
         self.maybe_applied |= matches!(self.action, Action::Write(_) | Action::Commit { .. });
-        self.client.shared.router.forget_leader(partition, node);
+        self.client.router.forget_leader(partition, node);
         self.refresh_view = true;
     }
 
     /// The node cannot serve the request.
     fn silence(&mut self, node: NodeId, partition: PartitionId) {
         self.asked.silent.insert(node);
-        self.client.shared.router.forget_leader(partition, node);
+        self.client.router.forget_leader(partition, node);
         self.refresh_view = true;
     }
 }
@@ -595,9 +598,9 @@ pub(super) async fn ask<R: Rpc, A: Listed>(
     request: A,
 ) -> Result<A::Answer, Error> {
     let request: Request = request.into();
-    client.check_rights(&request)?;
+    client.options.check_rights(&request)?;
     let router = &client.shared.router;
-    let deadline = client.now() + client.deadline;
+    let deadline = client.now() + client.deadline();
     let mut pause = MIN_PAUSE;
     let mut last = Error::Unreachable;
     let mut maybe_done = false;

@@ -7,12 +7,11 @@ use super::{Client, Error, failure, unexpected};
 use crate::id::Version;
 use crate::state_machine::{Answer, Edited, Edits, Key, Operation, Query, Reply, Want, Watch};
 use crate::sync::lock;
-use crate::wire::Rpc;
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// A clone whose entries may be envelopes: make a [`Found`](crate::state_machine::collection::Found) of each.
     pub(crate) fn of_all_kinds(&self) -> Self {
-        Self { takes_envelopes: true, ..self.clone() }
+        self.with(|options| options.takes_envelopes = true)
     }
 
     /// Changes a collection, exactly once.

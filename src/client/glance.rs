@@ -15,13 +15,13 @@ use crate::wire::{MAX_GLANCED, Request, Response, Rpc};
 /// A silent leader leaves most of the deadline for the reads that follow.
 const TIMEOUT: Duration = Duration::from_millis(400);
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// For each key, what [`Request::Glance`] answers.
     pub(crate) async fn glance(&self, keys: &[&Key], with_values: bool) -> Vec<Option<Answer>> {
         let mut answers = vec![None; keys.len()];
         let router = &self.shared.router;
         let Some(view) = router.trusted().filter(|_| keys.len() > 1) else { return answers };
-        let until = self.now() + TIMEOUT.min(self.deadline);
+        let until = self.now() + TIMEOUT.min(self.deadline());
         for (keys, answers) in keys.chunks(MAX_GLANCED).zip(answers.chunks_mut(MAX_GLANCED)) {
             let timeout = until.since(self.now());
             if timeout.is_zero() {

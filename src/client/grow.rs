@@ -53,7 +53,7 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// Each says whether the growth has begun.
     pub async fn grow(&self) -> Result<u32, GrowError> {
-        self.grow_from(None, true).await
+        self.erased().grow_from(None, true).await
     }
 
     /// [`Client::grow`], even if that ends what clients of level 1 are doing.
@@ -61,9 +61,11 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// As [`Client::grow`].
     pub async fn grow_despite_older_clients(&self) -> Result<u32, GrowError> {
-        self.grow_from(None, false).await
+        self.erased().grow_from(None, false).await
     }
+}
 
+impl Client {
     /// Does nothing if the swarm already has more `partitions` than these: another client has doubled them.
     pub(crate) async fn grow_from(
         &self,

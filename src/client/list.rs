@@ -5,16 +5,15 @@ use futures::{Stream, StreamExt, TryStreamExt, stream};
 use super::map::ReadPage;
 use super::{Client, Error};
 use crate::state_machine::Query;
-use crate::wire::Rpc;
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Streams the entries of all partitions, in the order of their names within each. This is not a snapshot. The
     /// stream ends after its first error. `query` asks for the page after a name; `read` takes it from the answer.
     pub(crate) fn list<T: Send + 'static>(
         &self,
         query: fn(Vec<u8>) -> Query,
         read: ReadPage<T>,
-    ) -> impl Stream<Item = Result<(Vec<u8>, T), Error>> + Send + 'static {
+    ) -> impl Stream<Item = Result<(Vec<u8>, T), Error>> + Send + use<T> {
         let client = self.clone();
         stream::once(async move {
             let pages = client.known_view().await?.places().map(move |place| {

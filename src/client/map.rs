@@ -11,7 +11,7 @@ use crate::id::{PartitionId, SwarmId};
 use crate::mutation::{Mutation, planted};
 use crate::ring::{Division, Growth, RingPosition, Span};
 use crate::state_machine::{Answer, KeyBytes, Query};
-use crate::wire::{Rpc, SwarmView};
+use crate::wire::SwarmView;
 
 /// A partition of a given swarm, at one depth.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -126,7 +126,7 @@ impl PartitionRef {
     }
 }
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Reads a page of a partition, even if that has been split. `query` asks for the names after `after`.
     pub(crate) async fn read_page<T>(
         &self,

@@ -8,6 +8,7 @@
 //! recognises a retry.
 
 mod access;
+mod any_rpc;
 pub(crate) mod backup;
 mod call;
 mod elements;
@@ -29,10 +30,10 @@ mod watch;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::marker::PhantomData;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures::StreamExt;
 use futures::stream::BoxStream;
 use rand::RngExt;
 use rand::rngs::StdRng;
@@ -45,6 +46,7 @@ pub use crate::state_machine::{
 };
 pub use access::AccessChanged;
 pub(crate) use access::Bearer;
+pub use any_rpc::AnyRpc;
 pub use backup::{
     BackupError, BackupProgress, BackupSummary, FileError, RESTORE_LEAP, RestoreError, RestoreProgress,
     RestoreSummary,
@@ -88,21 +90,30 @@ pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
 pub type Entries = BoxStream<'static, Result<(Vec<u8>, Entry), Error>>;
 
 /// A client of a swarm. Cheap to clone; clones share the session and the cached view of the swarm.
-pub struct Client<R> {
-    shared: Arc<Shared<R>>,
-    deadline: Duration,
-    timeout: Duration,
-    consistency: Consistency,
-    /// As in [`Watch::Turn`]; 0: nobody waits for this client's writes.
-    turn: u32,
-    /// Those of the Redis or HTTP client that this one works for.
-    rights: Rights,
-    /// Its caller knows that an entry may be an envelope.
-    takes_envelopes: bool,
+///
+/// `R` says how it reaches the swarm. A plain `Client` may be of either kind, so keep that in your structs:
+///
+/// ```no_run
+/// # async fn example(node: roundtable::Node) -> Result<(), roundtable::ConnectError> {
+/// use roundtable::Client;
+///
+/// let inside: Client = node.client().into();
+/// let outside: Client = Client::connect(node.ticket()).await?.into();
+/// # Ok(())
+/// # }
+/// ```
+pub struct Client<R = AnyRpc> {
+    shared: Arc<ClientState>,
+    options: CallOptions,
+    rpc: Via<R>,
 }
 
-struct Shared<R> {
-    router: Router<R>,
+/// Marks a public type with the network of its client. The client itself has that network as an [`AnyRpc`].
+pub(crate) type Via<R> = PhantomData<fn() -> R>;
+
+/// What the clones of a client share.
+struct ClientState {
+    router: Router,
     session: Arc<Session>,
     clock: Clock,
     keeper: lock::Keeper,
@@ -110,34 +121,77 @@ struct Shared<R> {
     contended: transaction::Contended,
 }
 
+impl ClientState {
+    fn new(rpc: AnyRpc, clock: Clock, mut rng: StdRng) -> Arc<Self> {
+        Arc::new(Self {
+            session: Arc::new(Session::new(SessionId(rng.random()))),
+            router: Router::new(rpc, Arc::clone(&clock), rng),
+            clock,
+            keeper: lock::Keeper::default(),
+            home_clocks: Mutex::default(),
+            contended: transaction::Contended::default(),
+        })
+    }
+
+    fn now(&self) -> Timestamp {
+        (self.clock)()
+    }
+}
+
+/// What each clone of a client has for itself.
+#[derive(Clone)]
+struct CallOptions {
+    deadline: Duration,
+    timeout: Duration,
+    consistency: Consistency,
+    /// As in [`Watch::Turn`]; 0: this client has no turn.
+    turn: u32,
+    /// The rights of the Redis or HTTP client that this client works for.
+    rights: Rights,
+    /// The caller can handle entries that are envelopes of collections.
+    takes_envelopes: bool,
+}
+
+impl CallOptions {
+    const DEFAULT: Self = Self {
+        deadline: DEFAULT_DEADLINE,
+        timeout: DEFAULT_TIMEOUT,
+        consistency: Consistency::Linearizable,
+        turn: 0,
+        rights: Rights::Member,
+        takes_envelopes: false,
+    };
+
+    fn check_rights(&self, request: &Request) -> Result<(), Error> {
+        if self.rights.allow(request) { Ok(()) } else { Err(Error::Denied(self.rights.clone())) }
+    }
+}
+
 impl<R: Rpc> Client<R> {
     /// Creates a client over a network. `rng` draws the session id, which must be unique in the life of a swarm: seed
     /// it from the system, except in tests.
-    pub fn new(rpc: R, clock: Clock, mut rng: StdRng) -> Self {
-        let session = Arc::new(Session::new(SessionId(rng.random())));
-        let router = Router::new(rpc, Arc::clone(&clock), rng);
-        Self {
-            shared: Arc::new(Shared {
-                router,
-                session,
-                clock,
-                keeper: lock::Keeper::default(),
-                home_clocks: Mutex::default(),
-                contended: transaction::Contended::default(),
-            }),
-            deadline: DEFAULT_DEADLINE,
-            timeout: DEFAULT_TIMEOUT,
-            consistency: Consistency::default(),
-            turn: 0,
-            rights: Rights::Member,
-            takes_envelopes: false,
-        }
+    pub fn new(rpc: R, clock: Clock, rng: StdRng) -> Self {
+        let shared = ClientState::new(AnyRpc::new(rpc), clock, rng);
+        Self { shared, options: CallOptions::DEFAULT, rpc: PhantomData }
+    }
+
+    /// A clone whose type doesn't name the network. Unlike `into`, this also works for an [`Rpc`] of your own.
+    #[must_use]
+    pub fn erased(&self) -> Client {
+        Client { shared: Arc::clone(&self.shared), options: self.options.clone(), rpc: PhantomData }
+    }
+
+    /// A clone with other options.
+    fn with(&self, change: impl FnOnce(&mut CallOptions)) -> Self {
+        let mut client = self.clone();
+        change(&mut client.options);
+        client
     }
 
     /// A clone whose operations take at most `deadline`, capped at [`MAX_DEADLINE`].
     #[must_use]
     pub fn with_deadline(&self, deadline: Duration) -> Self {
-        Self { deadline: deadline.min(MAX_DEADLINE), ..self.clone() }
+        self.with(|options| options.deadline = deadline.min(MAX_DEADLINE))
     }
 
     /// A clone that waits for `timeout` while a partition has no quorum, before it returns [`Error::NoQuorum`]. With
@@ -145,14 +199,14 @@ impl<R: Rpc> Client<R> {
     /// has no effect.
     #[must_use]
     pub fn with_attempt_timeout(&self, timeout: Duration) -> Self {
-        Self { timeout, ..self.clone() }
+        self.with(|options| options.timeout = timeout)
     }
 
     /// A clone whose reads any replica may answer from its own copy, even without a quorum. They may return old data.
     /// Writes are not affected.
     #[must_use]
     pub fn stale(&self) -> Self {
-        Self { consistency: Consistency::Stale, ..self.clone() }
+        self.with(|options| options.consistency = Consistency::Stale)
     }
 
     /// Reads a key; `None` if it is absent.
@@ -309,7 +363,7 @@ impl<R: Rpc> Client<R> {
 
     /// [`Client::scan`], but only the keys after `after`: continues a scan that has ended there.
     pub fn scan_after(&self, prefix: impl Into<Vec<u8>>, after: impl Into<Vec<u8>>) -> Entries {
-        scan::scan(self.clone(), prefix.into(), after.into()).boxed()
+        scan::scan(self.erased(), prefix.into(), after.into())
     }
 
     /// Waits until a key exists in a version other than `seen` (`None`: until it exists) and returns it, or `None` at
@@ -325,7 +379,7 @@ impl<R: Rpc> Client<R> {
         let key = key.into();
         let begun = self.now();
         let first = self.wait_once(key.clone(), seen).await?;
-        let left = self.deadline.saturating_sub(self.now().since(begun));
+        let left = self.options.deadline.saturating_sub(self.now().since(begun));
         match (first, seen) {
             // Deleted: any new version is a change.
             (None, Some(_)) if !left.is_zero() => self.with_deadline(left).wait_once(key, None).await,
@@ -482,13 +536,13 @@ impl<R: Rpc> Client<R> {
     }
 
     /// The network.
-    pub(crate) fn rpc(&self) -> &R {
+    pub(crate) fn rpc(&self) -> &AnyRpc {
         &self.shared.router.rpc
     }
 
     /// The deadline of an operation.
     pub(crate) fn deadline(&self) -> Duration {
-        self.deadline
+        self.options.deadline
     }
 
     /// The view by which the client routes operations.
@@ -506,13 +560,13 @@ impl<R: Rpc> Client<R> {
 
     /// The time, by the client's clock.
     pub(crate) fn now(&self) -> Timestamp {
-        (self.shared.clock)()
+        self.shared.now()
     }
 }
 
 impl<R> Clone for Client<R> {
     fn clone(&self) -> Self {
-        Self { shared: Arc::clone(&self.shared), rights: self.rights.clone(), ..*self }
+        Self { shared: Arc::clone(&self.shared), options: self.options.clone(), rpc: PhantomData }
     }
 }
 
@@ -520,9 +574,9 @@ impl<R> fmt::Debug for Client<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Client")
             .field("session", &self.shared.session)
-            .field("deadline", &self.deadline)
-            .field("timeout", &self.timeout)
-            .field("consistency", &self.consistency)
+            .field("deadline", &self.options.deadline)
+            .field("timeout", &self.options.timeout)
+            .field("consistency", &self.options.consistency)
             .finish_non_exhaustive()
     }
 }

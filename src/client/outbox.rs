@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
 
+use super::AnyRpc;
 use crate::id::{NodeId, SwarmId};
 use crate::sync::lock;
 use crate::wire::{MAX_RENEWALS, Renewal, Request, Response, Rpc, RpcError};
@@ -80,7 +81,7 @@ impl Outbox {
 
 impl Bundle {
     /// Sends the bundle and distributes the answers.
-    pub(super) async fn deliver<R: Rpc>(self, rpc: R) {
+    pub(super) async fn deliver(self, rpc: AnyRpc) {
         let renewals: Vec<_> =
             self.envelopes.iter().filter_map(|envelope| Renewal::of(&envelope.request)).collect();
         // Each caller also enforces its own timeout.

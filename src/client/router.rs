@@ -12,8 +12,8 @@ use futures::stream::FuturesUnordered;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
-use super::Clock;
 use super::map::{Map, PartitionRef};
+use super::{AnyRpc, Clock};
 use crate::id::{NodeId, PartitionId, SwarmId};
 use crate::net::CLIENT_LINKS;
 use crate::ring::Growth;
@@ -36,8 +36,8 @@ const BUSY_LINKS: usize = 16;
 /// While the swarm grows, a view is used for this long: it tells when all partitions are split.
 const GROWING_VIEW: Duration = Duration::from_secs(1);
 
-pub(super) struct Router<R> {
-    pub(super) rpc: R,
+pub(super) struct Router {
+    pub(super) rpc: AnyRpc,
     clock: Clock,
     pub(super) rng: Mutex<StdRng>,
     routes: Mutex<Routes>,
@@ -94,8 +94,8 @@ pub(super) enum Target {
     NoLink,
 }
 
-impl<R: Rpc> Router<R> {
-    pub(super) fn new(rpc: R, clock: Clock, rng: StdRng) -> Self {
+impl Router {
+    pub(super) fn new(rpc: AnyRpc, clock: Clock, rng: StdRng) -> Self {
         Self {
             rpc,
             clock,
@@ -297,9 +297,7 @@ impl<R: Rpc> Router<R> {
             None => Target::AllTried,
         }
     }
-}
 
-impl<R: Rpc> Router<R> {
     /// Tells all linked nodes something about the swarm. Waits for each at most `limit`.
     pub(super) async fn tell_linked(&self, limit: Duration, request: impl FnOnce(SwarmId) -> Request) {
         let Some(view) = self.cached() else { return };

@@ -7,11 +7,10 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use futures::{Stream, StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 
-use super::{Client, Entry, Error, PartitionRef};
+use super::{Client, Entries, Entry, Error, PartitionRef};
 use crate::state_machine::{Answer, MAX_SCAN_ENTRIES, Query};
-use crate::wire::Rpc;
 
 /// Entries that one scan holds.
 const HELD_ENTRIES: u32 = 8192;
@@ -25,25 +24,22 @@ struct Page {
     more: bool,
 }
 
-struct Scan<R> {
-    client: Client<R>,
+struct Scan {
+    client: Client,
     prefix: Vec<u8>,
     limit: u32,
     /// Non-empty pages by their first key; a key is in one partition only.
     pages: BTreeMap<Vec<u8>, Page>,
 }
 
-pub(super) fn scan<R: Rpc>(
-    client: Client<R>,
-    prefix: Vec<u8>,
-    after: Vec<u8>,
-) -> impl Stream<Item = Result<(Vec<u8>, Entry), Error>> + Send + 'static {
+pub(super) fn scan(client: Client, prefix: Vec<u8>, after: Vec<u8>) -> Entries {
     stream::once(Scan::begin(client, prefix, after))
         .map_ok(|scan| stream::try_unfold(scan, Scan::next))
         .try_flatten()
+        .boxed()
 }
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// The next keys of one partition that begin with `prefix`, in order, and whether more follow.
     pub(crate) async fn page_of(
         &self,
@@ -59,8 +55,8 @@ impl<R: Rpc> Client<R> {
     }
 }
 
-impl<R: Rpc> Scan<R> {
-    async fn begin(client: Client<R>, prefix: Vec<u8>, after: Vec<u8>) -> Result<Self, Error> {
+impl Scan {
+    async fn begin(client: Client, prefix: Vec<u8>, after: Vec<u8>) -> Result<Self, Error> {
         let query = Query::Scan { prefix: prefix.clone(), after: after.clone(), limit: 1 };
         query.check()?;
         let view = client.known_view().await?;
@@ -98,8 +94,8 @@ impl<R: Rpc> Scan<R> {
     }
 }
 
-async fn fetch<R: Rpc>(
-    client: &Client<R>,
+async fn fetch(
+    client: &Client,
     place: PartitionRef,
     prefix: &[u8],
     after: &[u8],

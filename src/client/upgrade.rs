@@ -130,7 +130,7 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// If no node answered before the deadline.
     pub async fn upgrade_status(&self) -> Result<UpgradeStatus, Error> {
-        Ok(self.look_at_upgrade().await?.1)
+        Ok(self.erased().look_at_upgrade().await?.1)
     }
 
     /// Raises the swarm to the level of this program, once all nodes run it, and waits until all partitions have it.
@@ -139,7 +139,13 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// Each says whether the finish has begun.
     pub async fn finish_upgrade(&self) -> Result<UpgradeStatus, UpgradeError> {
-        let deadline = self.now() + self.deadline;
+        self.erased().raise_level().await
+    }
+}
+
+impl Client {
+    async fn raise_level(&self) -> Result<UpgradeStatus, UpgradeError> {
+        let deadline = self.now() + self.deadline();
         let (swarm, mut status) = self.look_at_upgrade().await?;
         if !status.is_finished() && !status.has_begun() {
             let Some(first) = status.nodes.keys().next().filter(|_| status.is_ready()) else {

@@ -54,18 +54,16 @@ impl<R: Rpc> Client<R> {
     /// be. The deadline applies to each step; the watch itself has none. The stream ends after its first error: begin
     /// again, and compare.
     pub fn watch(&self, prefix: impl Into<Vec<u8>>) -> Changes {
-        let (client, prefix) = (self.clone(), prefix.into());
-        stream::once(async move { begin(client, prefix, false).await }).try_flatten().boxed()
+        changes(self.erased(), prefix.into(), false)
     }
 
     /// [`Client::watch`] for one key.
     pub fn watch_key(&self, key: impl Into<Vec<u8>>) -> Changes {
-        let (client, key) = (self.clone(), key.into());
-        stream::once(async move { begin(client, key, true).await }).try_flatten().boxed()
+        changes(self.erased(), key.into(), true)
     }
 }
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Waits for what happens next to the keys of a partition, after this position; `None`: from now on. Returns where to
     /// continue. `watch` makes [`Watch::Events`] or [`Watch::AllEvents`]. Some events are lost if the partition gets another leader, or too much happens at once.
     pub(crate) async fn events_at(
@@ -84,8 +82,12 @@ impl<R: Rpc> Client<R> {
 }
 
 /// Watches the keys with a prefix, or only the key that `is_key`.
-async fn begin<R: Rpc>(
-    client: Client<R>,
+fn changes(client: Client, prefix: Vec<u8>, is_key: bool) -> Changes {
+    stream::once(begin(client, prefix, is_key)).try_flatten().boxed()
+}
+
+async fn begin(
+    client: Client,
     prefix: Vec<u8>,
     is_key: bool,
 ) -> Result<impl Stream<Item = Result<KeyChange, Error>>, Error> {
@@ -109,7 +111,7 @@ async fn begin<R: Rpc>(
 }
 
 /// The changes of several partitions. Each tells when it is listed; the last one tells the caller.
-fn together<R: Rpc>(watchers: Vec<Watcher<R>>) -> Changes {
+fn together(watchers: Vec<Watcher>) -> Changes {
     let mut unlisted = watchers.len();
     let each = |watcher| {
         stream::unfold(Some(watcher), async |watcher| Some(Watcher::next(watcher?).await)).flatten().boxed()
@@ -123,8 +125,8 @@ fn together<R: Rpc>(watchers: Vec<Watcher<R>>) -> Changes {
 }
 
 /// The watch of one partition.
-struct Watcher<R> {
-    client: Client<R>,
+struct Watcher {
+    client: Client,
     prefix: Vec<u8>,
     /// Only the key that is the prefix.
     is_key: bool,
@@ -146,8 +148,8 @@ struct Listing {
     after: Vec<u8>,
 }
 
-impl<R: Rpc> Watcher<R> {
-    fn new(client: &Client<R>, prefix: &[u8], is_key: bool, place: PartitionRef) -> Self {
+impl Watcher {
+    fn new(client: &Client, prefix: &[u8], is_key: bool, place: PartitionRef) -> Self {
         Self {
             client: client.clone(),
             prefix: prefix.to_vec(),

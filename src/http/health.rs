@@ -8,7 +8,7 @@ use crate::report::units::partitions;
 use crate::wire::{Describe, NodeStatus, Rpc, SwarmState};
 
 /// The answer to `/livez`: fails only if a restart would help.
-pub(super) async fn live<R: Rpc>(client: &Client<R>) -> Answer {
+pub(super) async fn live(client: &Client) -> Answer {
     let alive = match client.rpc().home() {
         Some(node) => client.status(node).await.map(|_| "the node answers".to_owned()),
         None => Ok("this process is a client of the swarm".to_owned()),
@@ -17,7 +17,7 @@ pub(super) async fn live<R: Rpc>(client: &Client<R>) -> Answer {
 }
 
 /// The answer to `/readyz`.
-pub(super) async fn ready<R: Rpc>(client: &Client<R>) -> Answer {
+pub(super) async fn ready(client: &Client) -> Answer {
     let missing = |error: Error| error.to_string();
     answer(match client.rpc().home() {
         Some(node) => match client.status(node).await.map_err(missing) {
@@ -29,7 +29,7 @@ pub(super) async fn ready<R: Rpc>(client: &Client<R>) -> Answer {
 }
 
 /// Whether the disk of a node hangs. A full one is no reason to send its clients elsewhere.
-async fn disk_hangs<R: Rpc>(client: &Client<R>, status: &NodeStatus) -> bool {
+async fn disk_hangs(client: &Client, status: &NodeStatus) -> bool {
     status.storage.as_ref().is_some_and(|disk| disk.full)
         && client.ask(status.node, Describe).await.is_ok_and(|node| node.disk_hangs)
 }

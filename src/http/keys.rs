@@ -16,7 +16,7 @@ use crate::report::json::{entry_json, json_bytes, readable};
 use crate::report::layout::Layout;
 use crate::report::location::KeyLocation;
 use crate::state_machine::MAX_VALUE_BYTES;
-use crate::wire::{Rpc, hexadecimal};
+use crate::wire::hexadecimal;
 
 /// Keys in a page, if the request does not say how many.
 const DEFAULT_PAGE: usize = 100;
@@ -28,8 +28,8 @@ const MAX_PAGE_BYTES: usize = 4 * 1024 * 1024;
 const TTL: &str = "roundtable-ttl-ms";
 
 /// The value of a key.
-pub(super) async fn get<R: Rpc>(
-    client: &Client<R>,
+pub(super) async fn get(
+    client: &Client,
     key: Vec<u8>,
     headers: &HeaderMap,
     mut parameters: Parameters,
@@ -82,8 +82,8 @@ impl Condition {
 }
 
 /// Sets a key to the body.
-pub(super) async fn put<R: Rpc>(
-    client: &Client<R>,
+pub(super) async fn put(
+    client: &Client,
     key: Vec<u8>,
     headers: &HeaderMap,
     mut parameters: Parameters,
@@ -97,8 +97,8 @@ pub(super) async fn put<R: Rpc>(
     Ok(tagged(json_answer(StatusCode::OK, &json!({"version": version.0})), version))
 }
 
-async fn write<R: Rpc>(
-    client: &Client<R>,
+async fn write(
+    client: &Client,
     key: Vec<u8>,
     value: Vec<u8>,
     condition: Condition,
@@ -127,8 +127,8 @@ async fn write<R: Rpc>(
 }
 
 /// Deletes a key.
-pub(super) async fn delete<R: Rpc>(
-    client: &Client<R>,
+pub(super) async fn delete(
+    client: &Client,
     key: Vec<u8>,
     headers: &HeaderMap,
     mut parameters: Parameters,
@@ -145,7 +145,7 @@ pub(super) async fn delete<R: Rpc>(
 }
 
 /// A page of keys, in the order of their bytes.
-pub(super) async fn list<R: Rpc>(client: &Client<R>, mut parameters: Parameters) -> Result<Answer, Problem> {
+pub(super) async fn list(client: &Client, mut parameters: Parameters) -> Result<Answer, Problem> {
     let prefix = parameters.bytes("prefix").unwrap_or_default();
     let after = match parameters.parsed("page", from_hex)? {
         Some(last) => last,
@@ -183,11 +183,7 @@ fn from_hex(text: &str) -> Result<Vec<u8>, String> {
 }
 
 /// Where a key is on the ring, which members hold it, and its value.
-pub(super) async fn location<R: Rpc>(
-    client: &Client<R>,
-    key: &[u8],
-    parameters: Parameters,
-) -> Result<Answer, Problem> {
+pub(super) async fn location(client: &Client, key: &[u8], parameters: Parameters) -> Result<Answer, Problem> {
     parameters.finish()?;
     let view = client.view().await?;
     let location = KeyLocation::of(key, &view, &Layout::look(client, &view).await)

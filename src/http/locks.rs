@@ -20,7 +20,6 @@ use super::response::{Answer, Problem, json_answer};
 use crate::client::{ClaimTerms, Client, DEFAULT_LEASE, Error, claim_of};
 use crate::id::FencingToken;
 use crate::report::json::lock_json;
-use crate::wire::Rpc;
 
 /// Most locks in a list.
 const MAX_LISTED: usize = 1000;
@@ -28,23 +27,19 @@ const MAX_LISTED: usize = 1000;
 const MAX_WAIT: Duration = Duration::from_secs(60);
 
 /// All locks that are held, at most [`MAX_LISTED`].
-pub(super) async fn list<R: Rpc>(client: &Client<R>, parameters: Parameters) -> Result<Answer, Problem> {
+pub(super) async fn list(client: &Client, parameters: Parameters) -> Result<Answer, Problem> {
     parameters.finish()?;
     let locks = first(client, MAX_LISTED).await?;
     Ok(json_answer(StatusCode::OK, &json!({"locks": locks})))
 }
 
 /// The first locks that are held.
-pub(super) async fn first<R: Rpc>(client: &Client<R>, limit: usize) -> Result<Vec<Value>, Error> {
+pub(super) async fn first(client: &Client, limit: usize) -> Result<Vec<Value>, Error> {
     client.locks().take(limit).map_ok(|(name, lock)| lock_json(&name, &lock)).try_collect().await
 }
 
 /// The holders and waiters of a lock.
-pub(super) async fn show<R: Rpc>(
-    client: &Client<R>,
-    name: Vec<u8>,
-    parameters: Parameters,
-) -> Result<Answer, Problem> {
+pub(super) async fn show(client: &Client, name: Vec<u8>, parameters: Parameters) -> Result<Answer, Problem> {
     parameters.finish()?;
     match client.lock_state(name.as_slice()).await? {
         Some(lock) => Ok(json_answer(StatusCode::OK, &lock_json(&name, &lock))),
@@ -53,8 +48,8 @@ pub(super) async fn show<R: Rpc>(
 }
 
 /// Takes a lock, after waiting for it if the request says so.
-pub(super) async fn acquire<R: Rpc>(
-    client: &Client<R>,
+pub(super) async fn acquire(
+    client: &Client,
     connection: &Arc<Connection>,
     name: Vec<u8>,
     mut parameters: Parameters,
@@ -75,8 +70,8 @@ pub(super) async fn acquire<R: Rpc>(
 }
 
 /// Renews the lease of a lock.
-pub(super) async fn renew<R: Rpc>(
-    client: &Client<R>,
+pub(super) async fn renew(
+    client: &Client,
     name: Vec<u8>,
     mut parameters: Parameters,
 ) -> Result<Answer, Problem> {
@@ -89,8 +84,8 @@ pub(super) async fn renew<R: Rpc>(
 }
 
 /// Releases a lock.
-pub(super) async fn release<R: Rpc>(
-    client: &Client<R>,
+pub(super) async fn release(
+    client: &Client,
     name: Vec<u8>,
     mut parameters: Parameters,
 ) -> Result<Answer, Problem> {

@@ -107,6 +107,10 @@ impl Listener {
 
     /// Answers from now on. Raises this process's soft limit of open files to the hard limit.
     pub fn serve<R: Rpc>(self, client: &Client<R>) -> Server {
+        self.start(&client.erased())
+    }
+
+    fn start(self, client: &Client) -> Server {
         let Self { socket, address, access } = self;
         let stop = CancellationToken::new();
         let link = link(address, &access.token);
@@ -181,16 +185,16 @@ impl Server {
 }
 
 /// What all requests of a server share.
-struct Site<R> {
-    client: Client<R>,
+struct Site {
+    client: Client,
     access: Access,
-    feed: Feed<R>,
+    feed: Feed,
     prefixes: Arc<Semaphore>,
     lists: Semaphore,
     stop: CancellationToken,
 }
 
-async fn accept<R: Rpc>(socket: TcpListener, site: Arc<Site<R>>) {
+async fn accept(socket: TcpListener, site: Arc<Site>) {
     let mut connections = JoinSet::new();
     // Further ones wait.
     let most = LinkBudget::of_this_process().http;
@@ -217,7 +221,7 @@ async fn accept<R: Rpc>(socket: TcpListener, site: Arc<Site<R>>) {
     connections.join_all().await;
 }
 
-async fn serve<R: Rpc>(stream: TcpStream, site: Arc<Site<R>>, counted: Arc<Connection>) {
+async fn serve(stream: TcpStream, site: Arc<Site>, counted: Arc<Connection>) {
     tcp::prepare(&stream, KEEPALIVE);
     let stop = site.stop.clone();
     let answer = service_fn(move |request| {

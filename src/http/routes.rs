@@ -83,17 +83,13 @@ impl Resource {
 }
 
 /// Answers a request.
-pub(super) async fn answer<R: Rpc>(
-    site: &Site<R>,
-    connection: &Arc<Connection>,
-    request: Request<Incoming>,
-) -> Answer {
+pub(super) async fn answer(site: &Site, connection: &Arc<Connection>, request: Request<Incoming>) -> Answer {
     guarded(site, connection, request).await.unwrap_or_else(Problem::answer)
 }
 
 /// Finds out who asks. What a ticket has begun ends when it is revoked.
-async fn guarded<R: Rpc>(
-    site: &Site<R>,
+async fn guarded(
+    site: &Site,
     connection: &Arc<Connection>,
     request: Request<Incoming>,
 ) -> Result<Answer, Problem> {
@@ -118,8 +114,8 @@ async fn guarded<R: Rpc>(
     }))
 }
 
-async fn routed<R: Rpc>(
-    site: &Site<R>,
+async fn routed(
+    site: &Site,
     connection: &Arc<Connection>,
     resource: Option<Resource>,
     bearer: Option<&Bearer>,
@@ -185,7 +181,7 @@ async fn routed<R: Rpc>(
 }
 
 /// The metrics of the member that this server runs in.
-async fn counted<R: Rpc>(site: &Site<R>) -> Result<Answer, Problem> {
+async fn counted(site: &Site) -> Result<Answer, Problem> {
     let Some(node) = site.client.rpc().home() else {
         let why = "this process is a client: only members have metrics (`roundtable up --http`)";
         return Err(Problem::new(StatusCode::NOT_FOUND, why));

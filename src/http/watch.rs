@@ -17,14 +17,13 @@ use super::response::{Answer, Problem, event, events};
 use crate::access::Need;
 use crate::client::{Bearer, Error, KeyChange};
 use crate::report::json::{entry_json, json_bytes};
-use crate::wire::Rpc;
 
 /// Without an event for this long, a comment tells the client (and every proxy on the way) that the connection works.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 
 /// Streams all keys with a prefix, then their changes: events `put` and `deleted`, and `listed` between the two.
-pub(super) fn follow<R: Rpc>(
-    site: &Site<R>,
+pub(super) fn follow(
+    site: &Site,
     connection: &Arc<Connection>,
     bearer: Option<&Bearer>,
     mut parameters: Parameters,
@@ -63,7 +62,7 @@ fn told(change: &Result<KeyChange, Error>) -> Bytes {
 }
 
 /// An endless answer: it ends with the server, and tells now and then that it goes on.
-pub(super) fn stream_of<R>(site: &Site<R>, lasting: Lasting, news: BoxStream<'static, Bytes>) -> Answer {
+pub(super) fn stream_of(site: &Site, lasting: Lasting, news: BoxStream<'static, Bytes>) -> Answer {
     let stop = site.stop.clone();
     let news = with_heartbeat(news).take_until(stop.cancelled_owned());
     events(holding(lasting, news.boxed()))

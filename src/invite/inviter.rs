@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::client::{Client, Error, unexpected};
+use crate::client::{AnyRpc, Client, Error, unexpected};
 use crate::hidden::Hidden;
 use crate::id::NodeId;
 use crate::wire::{InvitationState, InviteRequest, Refusal, Request, Response, Rpc};
@@ -20,7 +20,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// An open invitation. It closes when it is dropped, after some seconds.
 #[derive(Debug)]
-pub struct Invitation<R> {
+pub struct Invitation<R = AnyRpc> {
     client: Client<R>,
     node: NodeId,
     id: u128,

@@ -87,9 +87,9 @@ pub(super) fn input_of(manifest: &Manifest) -> Vec<InputRef> {
 
 /// Assigns tasks to nodes until all are done. `without`: members known not to have the program. `progress` is called
 /// after each task that ends.
-pub(super) async fn carry_out<R: Rpc, W: Work>(
-    client: &Client<R>,
-    transfer: &BlockTransfer<R>,
+pub(super) async fn carry_out<W: Work>(
+    client: &Client,
+    transfer: &BlockTransfer,
     work: &W,
     plan: &mut PlanOf<W>,
     without: BTreeSet<NodeId>,
@@ -136,7 +136,7 @@ pub(super) async fn carry_out<R: Rpc, W: Work>(
 }
 
 /// Requests links with all members, and returns those that are linked: all of them, or those within a time limit.
-pub(super) async fn link_all<R: Rpc>(client: &Client<R>, placement: &Placement) -> Vec<NodeId> {
+pub(super) async fn link_all(client: &Client, placement: &Placement) -> Vec<NodeId> {
     let rpc = client.rpc();
     for node in placement.members() {
         rpc.request_link(*node, placement.addresses(*node));
@@ -153,7 +153,7 @@ pub(super) async fn link_all<R: Rpc>(client: &Client<R>, placement: &Placement) 
 }
 
 /// Fails at once if the client may run no jobs, instead of with each task. Ends a job that does not exist to find out.
-pub(super) async fn check_rights<R: Rpc>(client: &Client<R>) -> Result<(), Error> {
+pub(super) async fn check_rights(client: &Client) -> Result<(), Error> {
     let view = client.known_view().await?;
     let request = Request::Work { swarm: view.swarm, request: WorkRequest::End { job: JobId(0) } };
     match client.rpc().call(view.node, request, client.deadline()).await {
@@ -163,7 +163,7 @@ pub(super) async fn check_rights<R: Rpc>(client: &Client<R>) -> Result<(), Error
 }
 
 /// Tells the nodes that the job is over.
-pub(super) async fn end<R: Rpc>(client: &Client<R>, job: JobId) {
+pub(super) async fn end(client: &Client, job: JobId) {
     let request = WorkRequest::End { job };
     client.tell_linked(END_LIMIT, |swarm| Request::Work { swarm, request }).await;
 }
@@ -185,9 +185,9 @@ struct JobWorkers {
 
 impl JobWorkers {
     /// Assigns tasks to nodes with free capacity, in turn.
-    fn assign<R: Rpc, I, F: Parts, S>(
+    fn assign<I, F: Parts, S>(
         &mut self,
-        client: &Client<R>,
+        client: &Client,
         placement: &Placement,
         plan: &mut Plan<I, F, S>,
         now: Timestamp,
@@ -246,8 +246,8 @@ impl JobWorkers {
 }
 
 /// Sends a request to a node.
-pub(super) async fn ask<R: Rpc>(
-    client: &Client<R>,
+pub(super) async fn ask(
+    client: &Client,
     placement: &Placement,
     node: NodeId,
     request: WorkRequest,

@@ -10,6 +10,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::marker::PhantomData;
 
 use serde_bytes::ByteBuf;
 
@@ -17,7 +18,7 @@ use super::coordinator::{self, Failure, REST};
 use super::map_reduce::{MapReduce, Reduced, Source, job_progress, summary};
 use super::plan::{GivenUp, Plan};
 use crate::blocks::{BlockTransfer, DatasetError, give_up, seal};
-use crate::client::{Client, Error};
+use crate::client::{AnyRpc, Client, Error, Via};
 use crate::compute::{
     Limits, MAX_ARGUMENT_BYTES, MAX_ARGUMENTS, MAX_MEMORY_BYTES, MAX_TIME_MS, ProgramError, ProgramName,
     ProgramNameError, Shape,
@@ -184,8 +185,8 @@ impl<R: Rpc> Client<R> {
     }
 
     fn new_job(&self, program: Result<ProgramRef, ProgramNameError>) -> Job<R> {
-        Job {
-            client: self.clone(),
+        let spec = JobSpec {
+            client: self.erased(),
             program,
             arguments: Vec::new(),
             limits: Limits::default(),
@@ -194,7 +195,8 @@ impl<R: Rpc> Client<R> {
             format: None,
             id: JobId(rand::random()),
             output_id: DatasetId(rand::random()),
-        }
+        };
+        Job { spec, rpc: PhantomData }
     }
 }
 
@@ -228,8 +230,14 @@ enum Input {
 /// To cancel it, drop the future of [`run`](Self::run) and call [`cancel`](Self::cancel). Otherwise the nodes delete
 /// what they keep for it after some minutes.
 #[must_use]
-pub struct Job<R> {
-    client: Client<R>,
+pub struct Job<R = AnyRpc> {
+    spec: JobSpec,
+    rpc: Via<R>,
+}
+
+/// What to run, on what, and where to.
+struct JobSpec {
+    client: Client,
     program: Result<ProgramRef, ProgramNameError>,
     arguments: Vec<ByteBuf>,
     limits: Limits,
@@ -243,38 +251,38 @@ pub struct Job<R> {
 impl<R: Rpc> Job<R> {
     /// Adds an argument for the program: at most [`MAX_ARGUMENTS`], with [`MAX_ARGUMENT_BYTES`] in total.
     pub fn argument(mut self, argument: impl Into<Vec<u8>>) -> Self {
-        self.arguments.push(ByteBuf::from(argument));
+        self.spec.arguments.push(ByteBuf::from(argument));
         self
     }
 
     /// Sets a dataset as the input.
     pub fn input(mut self, dataset: impl Into<Vec<u8>>) -> Self {
-        self.input = Some(Input::Dataset(dataset.into()));
+        self.spec.input = Some(Input::Dataset(dataset.into()));
         self
     }
 
     /// Sets all keys that begin with a prefix (empty: all) as the input. A record is the key, a tab, and the value. As
     /// with [`Client::scan`], this is not a snapshot: a retried task reads the current keys.
     pub fn keys(mut self, prefix: impl Into<Vec<u8>>) -> Self {
-        self.input = Some(Input::Keys(prefix.into()));
+        self.spec.input = Some(Input::Keys(prefix.into()));
         self
     }
 
     /// Sets the dataset to create with [`run`](Self::run).
     pub fn output(mut self, dataset: impl Into<Vec<u8>>) -> Self {
-        self.output = Some(dataset.into());
+        self.spec.output = Some(dataset.into());
         self
     }
 
     /// Sets the format of the output's records. Default: that of the input; lines for reduced CSV and for keys.
     pub fn format(mut self, format: Format) -> Self {
-        self.format = Some(format);
+        self.spec.format = Some(format);
         self
     }
 
     /// Sets the limits of each attempt at a task. Default: [`Limits::default`].
     pub fn limits(mut self, limits: Limits) -> Self {
-        self.limits = limits;
+        self.spec.limits = limits;
         self
     }
 
@@ -283,15 +291,8 @@ impl<R: Rpc> Job<R> {
     /// # Errors
     /// There is no output then, unless the error is [`DatasetError::Store`] with [`Error::Unknown`]: then the verified,
     /// complete output may exist.
-    pub async fn run(&self, progress: impl FnMut(JobProgress) + Send) -> Result<JobSummary, JobError> {
-        let result = self.try_run(progress).await;
-        let is_unknown = matches!(result, Err(JobError::Dataset(DatasetError::Store(Error::Unknown))));
-        if result.is_err() && !is_unknown {
-            self.cancel().await;
-        } else {
-            coordinator::end(&self.client, self.id).await;
-        }
-        result
+    pub async fn run(&self, mut progress: impl FnMut(JobProgress) + Send) -> Result<JobSummary, JobError> {
+        self.spec.run(&mut progress).await
     }
 
     /// Runs the job and returns the records of the result, in the order of the input, or of ranges and keys. Each range
@@ -302,20 +303,39 @@ impl<R: Rpc> Job<R> {
     /// Nothing of the result remains then.
     pub async fn collect(
         &self,
-        progress: impl FnMut(JobProgress) + Send,
+        mut progress: impl FnMut(JobProgress) + Send,
     ) -> Result<(Vec<Vec<u8>>, JobSummary), JobError> {
-        let result = self.try_collect(progress).await;
-        coordinator::end(&self.client, self.id).await;
+        let result = self.spec.collect(&mut progress).await;
+        coordinator::end(&self.spec.client, self.spec.id).await;
         result
     }
 
     /// Tells the nodes to stop the job and delete what they keep for it.
     pub async fn cancel(&self) {
+        self.spec.cancel().await;
+    }
+}
+
+type OnProgress<'a> = &'a mut (dyn FnMut(JobProgress) + Send);
+
+impl JobSpec {
+    async fn run(&self, progress: OnProgress<'_>) -> Result<JobSummary, JobError> {
+        let result = self.try_run(progress).await;
+        let is_unknown = matches!(result, Err(JobError::Dataset(DatasetError::Store(Error::Unknown))));
+        if result.is_err() && !is_unknown {
+            self.cancel().await;
+        } else {
+            coordinator::end(&self.client, self.id).await;
+        }
+        result
+    }
+
+    async fn cancel(&self) {
         coordinator::end(&self.client, self.id).await;
         give_up(&self.client, self.output_id).await;
     }
 
-    async fn try_run(&self, progress: impl FnMut(JobProgress) + Send) -> Result<JobSummary, JobError> {
+    async fn try_run(&self, progress: OnProgress<'_>) -> Result<JobSummary, JobError> {
         let name = self.output.clone().ok_or(JobError::NoOutput)?;
         if self.client.dataset(name.clone()).info().await?.is_some() {
             return Err(DatasetError::Exists.into());
@@ -338,10 +358,7 @@ impl<R: Rpc> Job<R> {
         Ok(summary)
     }
 
-    async fn try_collect(
-        &self,
-        progress: impl FnMut(JobProgress) + Send,
-    ) -> Result<(Vec<Vec<u8>>, JobSummary), JobError> {
+    async fn collect(&self, progress: OnProgress<'_>) -> Result<(Vec<Vec<u8>>, JobSummary), JobError> {
         let (ranges, summary, format) = self.carry_out(None, progress).await?;
         let records = ranges.iter().flat_map(|range| format.counted(&range.told, range.records));
         let records: Vec<Vec<u8>> = records.map(<[u8]>::to_vec).collect();
@@ -355,7 +372,7 @@ impl<R: Rpc> Job<R> {
     async fn carry_out(
         &self,
         output: Option<&[u8]>,
-        mut progress: impl FnMut(JobProgress) + Send,
+        progress: OnProgress<'_>,
     ) -> Result<(Vec<Reduced>, JobSummary, Format), JobError> {
         let mut named = self.program.clone()?;
         if let ProgramRef::Named { name, version: None | Some(1) } = &mut named
@@ -422,7 +439,7 @@ impl<R: Rpc> Job<R> {
     }
 
     /// Asks the members for the program.
-    async fn describe(&self, transfer: &BlockTransfer<R>, named: ProgramRef) -> Result<Described, JobError> {
+    async fn describe(&self, transfer: &BlockTransfer, named: ProgramRef) -> Result<Described, JobError> {
         for round in 0..MAX_DESCRIBE_ROUNDS {
             let placement = transfer.placement(round > 0).await?;
             let linked = coordinator::link_all(&self.client, &placement).await;
@@ -496,6 +513,9 @@ fn named_as(program: &ProgramRef) -> String {
 
 impl<R> fmt::Debug for Job<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Job").field("id", &self.id).field("program", &self.program).finish_non_exhaustive()
+        f.debug_struct("Job")
+            .field("id", &self.spec.id)
+            .field("program", &self.spec.program)
+            .finish_non_exhaustive()
     }
 }

@@ -14,7 +14,7 @@ use crate::id::{DatasetId, JobId, PartitionId};
 use crate::ring::Division;
 use crate::sort::{Fingerprint, RunPart};
 use crate::wire::{
-    Cut, Destination, MAX_RANGES, MapInput, ProgramCall, RANGE_BLOCKS, Rpc, WorkRequest, WorkResponse,
+    Cut, Destination, MAX_RANGES, MapInput, ProgramCall, RANGE_BLOCKS, WorkRequest, WorkResponse,
 };
 
 /// Approximate bytes of the input per map task.
@@ -69,9 +69,9 @@ impl Source {
     }
 
     /// The parts of the input, one per task.
-    pub(super) async fn parts<R: Rpc>(
+    pub(super) async fn parts(
         self,
-        client: &Client<R>,
+        client: &Client,
         placement: &Placement,
         shape: Shape,
     ) -> Result<Vec<Part<MapInput>>, JobError> {

@@ -11,6 +11,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::fmt;
+use std::marker::PhantomData;
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
@@ -18,7 +19,7 @@ use futures::{StreamExt, stream};
 use super::coordinator::{self, Failure, PlanOf, REST, Work};
 use super::plan::{Attempt, GivenUp, Made, Next, Parts, Plan, Sizes, cut_blocks};
 use crate::blocks::{BlockTransfer, DatasetError, give_up, seal};
-use crate::client::{Client, Error};
+use crate::client::{AnyRpc, Client, Error, Via};
 use crate::dataset::{Block, BlockId, BlockInfo, DatasetSummary, Manifest};
 use crate::id::{DatasetId, JobId};
 use crate::sort::{Fingerprint, Order, RunPart, Sample, Splitter, splitters};
@@ -122,15 +123,16 @@ impl From<Error> for SortError {
 impl<R: Rpc> Client<R> {
     /// A sort of the dataset `input` into a new one named `output`; start it with [`Sort::run`].
     pub fn sort(&self, input: impl Into<Vec<u8>>, output: impl Into<Vec<u8>>, order: Order) -> Sort<R> {
-        Sort {
-            client: self.clone(),
+        let spec = SortSpec {
+            client: self.erased(),
             input: input.into(),
             output: output.into(),
             order,
             rows: None,
             job: JobId(rand::random()),
             id: DatasetId(rand::random()),
-        }
+        };
+        Sort { spec, rpc: PhantomData }
     }
 }
 
@@ -138,8 +140,14 @@ impl<R: Rpc> Client<R> {
 ///
 /// To cancel it, drop the future of [`run`](Self::run) and call [`cancel`](Self::cancel). Otherwise the nodes delete
 /// what they keep for it after some minutes.
-pub struct Sort<R> {
-    client: Client<R>,
+pub struct Sort<R = AnyRpc> {
+    spec: SortSpec,
+    rpc: Via<R>,
+}
+
+/// What to sort, how, and where to.
+struct SortSpec {
+    client: Client,
     input: Vec<u8>,
     output: Vec<u8>,
     order: Order,
@@ -161,8 +169,9 @@ pub(crate) struct Rows {
 
 impl<R: Rpc> Sort<R> {
     /// Sorts rows instead of records, which needs level 2. May fail with [`WorkError::NoKeys`].
-    pub(crate) fn of_rows(self, rows: Rows) -> Self {
-        Self { order: rows.keying.order(), rows: Some(rows), ..self }
+    pub(crate) fn of_rows(mut self, rows: Rows) -> Self {
+        (self.spec.order, self.spec.rows) = (rows.keying.order(), Some(rows));
+        self
     }
 
     /// Sorts the dataset. Returns when the output is verified and complete.
@@ -171,7 +180,18 @@ impl<R: Rpc> Sort<R> {
     /// There is no output then, unless the error is [`DatasetError::Store`] with [`Error::Unknown`]: then the verified,
     /// complete output may exist.
     pub async fn run(&self, mut progress: impl FnMut(SortProgress) + Send) -> Result<SortSummary, SortError> {
-        let result = self.try_run(&mut progress).await;
+        self.spec.run(&mut progress).await
+    }
+
+    /// Tells the nodes to stop the sort and delete what they keep for it.
+    pub async fn cancel(&self) {
+        self.spec.cancel().await;
+    }
+}
+
+impl SortSpec {
+    async fn run(&self, progress: &mut (dyn FnMut(SortProgress) + Send)) -> Result<SortSummary, SortError> {
+        let result = self.try_run(progress).await;
         let is_unknown = matches!(result, Err(SortError::Dataset(DatasetError::Store(Error::Unknown))));
         if result.is_err() && !is_unknown {
             self.cancel().await;
@@ -181,8 +201,7 @@ impl<R: Rpc> Sort<R> {
         result
     }
 
-    /// Tells the nodes to stop the sort and delete what they keep for it.
-    pub async fn cancel(&self) {
+    async fn cancel(&self) {
         self.end().await;
         give_up(&self.client, self.id).await;
     }
@@ -193,7 +212,7 @@ impl<R: Rpc> Sort<R> {
 
     async fn try_run(
         &self,
-        progress: &mut (impl FnMut(SortProgress) + Send),
+        progress: &mut (dyn FnMut(SortProgress) + Send),
     ) -> Result<SortSummary, SortError> {
         let dataset = self.client.dataset(self.input.clone());
         let is_meant =
@@ -250,8 +269,8 @@ impl<R: Rpc> Sort<R> {
 }
 
 /// Defines the tasks of a sort.
-struct Sorting<'a, R> {
-    sort: &'a Sort<R>,
+struct Sorting<'a> {
+    sort: &'a SortSpec,
     manifest: &'a Manifest,
     splitters: Vec<Splitter>,
 }
@@ -280,7 +299,7 @@ struct Merged {
     moved: u64,
 }
 
-impl<R: Rpc> Work for Sorting<'_, R> {
+impl Work for Sorting<'_> {
     type Input = Vec<InputRef>;
     type Run = Sorted;
     type Range = Merged;
@@ -354,11 +373,11 @@ impl From<Failure> for SortError {
     }
 }
 
-impl<R: Rpc> Sort<R> {
+impl SortSpec {
     /// Samples records from the whole input.
     async fn sample(
         &self,
-        transfer: &BlockTransfer<R>,
+        transfer: &BlockTransfer,
         manifest: &Manifest,
         input: &[InputRef],
         ranges: usize,
@@ -402,7 +421,7 @@ impl<R: Rpc> Sort<R> {
     /// Checks the output against the input. Returns its blocks.
     fn check(
         &self,
-        plan: &PlanOf<Sorting<'_, R>>,
+        plan: &PlanOf<Sorting<'_>>,
         manifest: &Manifest,
         tally: Tally,
     ) -> Result<Vec<BlockInfo>, SortError> {
@@ -441,6 +460,9 @@ impl<R: Rpc> Sort<R> {
 
 impl<R> fmt::Debug for Sort<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Sort").field("job", &self.job).field("order", &self.order).finish_non_exhaustive()
+        f.debug_struct("Sort")
+            .field("job", &self.spec.job)
+            .field("order", &self.spec.order)
+            .finish_non_exhaustive()
     }
 }

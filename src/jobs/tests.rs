@@ -50,7 +50,7 @@ impl Workers {
         (workers, running)
     }
 
-    fn client(&self) -> Client<Self> {
+    fn client(&self) -> Client {
         client_over(self.clone(), 1, Arc::default())
     }
 }

@@ -39,6 +39,12 @@ impl<R: Rpc> Client<R> {
     /// # Errors
     /// If the component is not a valid program, or cannot be stored. The error says whether it may have been uploaded.
     pub async fn upload(&self, component: Vec<u8>) -> Result<ProgramRef, UploadError> {
+        self.erased().store_program(component).await
+    }
+}
+
+impl Client {
+    async fn store_program(&self, component: Vec<u8>) -> Result<ProgramRef, UploadError> {
         check_length(component.len() as u64)?;
         #[cfg(feature = "wasm")]
         let component = checked(component).await?;

@@ -236,6 +236,11 @@ impl Connection {
         self.net.links().first().map(|link| link.node)
     }
 
+    /// The secret with which the connection is admitted.
+    pub(crate) fn secret(&self) -> Option<Secret> {
+        self.net.secret()
+    }
+
     /// Whether the connection is linked with this node.
     pub(crate) fn is_linked_with(&self, node: NodeId) -> bool {
         self.net.links().iter().any(|link| link.node == node)
@@ -249,6 +254,12 @@ impl Connection {
     /// Closes the links.
     pub async fn close(self) {
         self.net.shutdown().await;
+    }
+}
+
+impl From<Client<Net>> for Client {
+    fn from(client: Client<Net>) -> Self {
+        client.erased()
     }
 }
 

@@ -128,7 +128,7 @@ impl Node {
         tasks.spawn(parts.runtime.run());
         let repair = Repair {
             me: parts.rpc.me,
-            client: new_client(parts.rpc.clone()),
+            client: new_client(parts.rpc.clone()).into(),
             blocks: Arc::clone(&parts.rpc.blocks),
             stop: parts.shared.stop.clone(),
         };
@@ -136,14 +136,14 @@ impl Node {
         let scrub = Scrub { blocks: Arc::clone(&parts.rpc.blocks), stop: parts.shared.stop.clone() };
         tasks.spawn(scrub.run());
         let fetcher = Fetcher {
-            client: new_client(parts.rpc.clone()),
+            client: new_client(parts.rpc.clone()).into(),
             blocks: Arc::clone(&parts.rpc.blocks),
             stop: parts.shared.stop.clone(),
         };
         tasks.spawn(fetcher.run());
         let worker = Worker {
             me: parts.rpc.me,
-            client: new_client(parts.rpc.clone()),
+            client: new_client(parts.rpc.clone()).into(),
             blocks: Arc::clone(&parts.rpc.blocks),
             programs: parts.programs,
             memory: parts.job_memory,

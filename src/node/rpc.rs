@@ -10,6 +10,7 @@ use super::inbox::{Input, InputBudget, MAX_QUEUED_LOCAL_BYTES, Respond};
 use crate::access::AccessList;
 use crate::blocks::Blocks;
 use crate::channels::Mailboxes;
+use crate::client::Client;
 use crate::codec::encoded_bytes;
 use crate::id::NodeId;
 use crate::invite::InvitationService;
@@ -81,6 +82,12 @@ impl NodeRpc {
         let input = Input::Request { request, respond, arrived, held: Some(InputBudget::without_link(held)) };
         self.inputs.try_send(input).map_err(|_| RpcError::NotSent("the node's queue is full"))?;
         answered(timeout, response).await
+    }
+}
+
+impl From<Client<NodeRpc>> for Client {
+    fn from(client: Client<NodeRpc>) -> Self {
+        client.erased()
     }
 }
 

@@ -12,7 +12,6 @@ use super::transaction::{Effects, Question, Read, Transaction, Unfinished, learn
 use crate::client::{Error, MAX_TURNS, Retry, TransactionError};
 use crate::state_machine::logged::Change;
 use crate::state_machine::{Condition, Key};
-use crate::wire::Rpc;
 
 /// After this many attempts, a transaction takes turns also at keys that it has not seen change: others may have theirs
 /// there.
@@ -28,9 +27,9 @@ enum Attempt {
     Met { keys: Vec<Vec<u8>>, changed: Option<Vec<u8>> },
 }
 
-impl<R: Rpc> Store<'_, R> {
+impl Store<'_> {
     /// The attempts at one transaction.
-    pub(super) fn retry(&self) -> Result<Retry<R>, Error> {
+    pub(super) fn retry(&self) -> Result<Retry, Error> {
         Ok(Retry::new(&self.client()?))
     }
 
@@ -46,7 +45,7 @@ impl<R: Rpc> Store<'_, R> {
     pub(super) async fn attempt_in_turn(
         &self,
         transaction: &Arc<Transaction>,
-        retry: &Retry<R>,
+        retry: &Retry,
     ) -> Result<Option<Effects>, Failure> {
         match self.attempt(transaction, retry).await? {
             Attempt::Ended(effects) => Ok(effects),
@@ -58,7 +57,7 @@ impl<R: Rpc> Store<'_, R> {
     pub(super) async fn insist(
         &self,
         transaction: &Arc<Transaction>,
-        mut retry: Retry<R>,
+        mut retry: Retry,
     ) -> Result<Option<Effects>, Failure> {
         let mut turns: BTreeSet<_> = transaction.line().into_iter().collect();
         let mut attempts = 0;
@@ -80,7 +79,7 @@ impl<R: Rpc> Store<'_, R> {
     }
 
     /// Of all the memory that an attempt takes, only that of its answers stays counted.
-    async fn attempt(&self, transaction: &Arc<Transaction>, retry: &Retry<R>) -> Result<Attempt, Failure> {
+    async fn attempt(&self, transaction: &Arc<Transaction>, retry: &Retry) -> Result<Attempt, Failure> {
         let before = self.memory.bytes();
         let attempt = match self.attempt_without_reading(transaction, retry).await {
             Ok(None) => match self.read_and_commit(transaction, retry).await {
@@ -102,7 +101,7 @@ impl<R: Rpc> Store<'_, R> {
     async fn attempt_without_reading(
         &self,
         transaction: &Transaction,
-        retry: &Retry<R>,
+        retry: &Retry,
     ) -> Result<Option<Attempt>, Failure> {
         let Some(changes) = transaction.operations() else { return Ok(None) };
         let has_edits = changes.values().any(|change| matches!(change, Change::Edit { .. }));
@@ -131,7 +130,7 @@ impl<R: Rpc> Store<'_, R> {
     async fn read_and_commit(
         &self,
         transaction: &Arc<Transaction>,
-        retry: &Retry<R>,
+        retry: &Retry,
     ) -> Result<Attempt, Failure> {
         let mut read = self.read_all(transaction.declared_keys()).await?;
         let mut effects = self.effects(transaction, &mut read).await?;
@@ -231,7 +230,7 @@ impl<R: Rpc> Store<'_, R> {
     /// Makes sure that all conditions of a transaction without changes have held at one moment.
     async fn confirm(
         &self,
-        retry: &Retry<R>,
+        retry: &Retry,
         conditions: &[(Key, Condition)],
         read: &Read,
     ) -> Result<(), TransactionError> {

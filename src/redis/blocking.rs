@@ -22,7 +22,6 @@ use crate::client::{Client, Error, MAX_DEADLINE};
 use crate::state_machine::collection::{Action, Head};
 use crate::state_machine::logged::Kind;
 use crate::state_machine::{Edits, Key, Want, strings};
-use crate::wire::Rpc;
 
 /// About the memory of waiting at one key.
 const WAIT_BYTES: usize = 2048;
@@ -55,8 +54,8 @@ pub(super) struct Blocked {
 }
 
 /// A client's places at its keys. Dropping it gives them up.
-struct Places<'a, R: Rpc> {
-    client: Client<R>,
+struct Places<'a> {
+    client: Client,
     blocked: &'a Blocked,
     wants: Vec<(Key, Want)>,
     place: (u64, u32),
@@ -64,7 +63,7 @@ struct Places<'a, R: Rpc> {
     is_known: bool,
 }
 
-impl<R: Rpc> Store<'_, R> {
+impl Store<'_> {
     /// Runs a command that waits. Ends with an error when the client is `gone`, unless it is taking an element then.
     pub(super) async fn block(
         &self,
@@ -123,7 +122,7 @@ impl<R: Rpc> Store<'_, R> {
         }
     }
 
-    async fn places(&self, awaited: Vec<(Key, Awaited)>) -> Result<Places<'_, R>, Reply> {
+    async fn places(&self, awaited: Vec<(Key, Awaited)>) -> Result<Places<'_>, Reply> {
         let bytes = awaited.iter().map(|(key, _)| WAIT_BYTES + 3 * key.name.len()).sum();
         self.count(bytes).map_err(|error| refusal(&error))?;
         let mut wants = Vec::with_capacity(awaited.len());
@@ -162,7 +161,7 @@ impl<R: Rpc> Store<'_, R> {
     }
 }
 
-impl<R: Rpc> Places<'_, R> {
+impl Places<'_> {
     /// Waits until a leader wakes the client.
     async fn wait(&self) -> Result<(), Error> {
         let at_key = |(key, want): (Key, Want)| async move {
@@ -184,7 +183,7 @@ impl<R: Rpc> Places<'_, R> {
     }
 }
 
-impl<R: Rpc> Drop for Places<'_, R> {
+impl Drop for Places<'_> {
     fn drop(&mut self) {
         self.blocked.count.fetch_sub(1, Ordering::Relaxed);
         let Some(runtime) = tokio::runtime::Handle::try_current().ok().filter(|_| self.is_known) else {

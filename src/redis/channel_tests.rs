@@ -17,13 +17,13 @@ use crate::time::Timestamp;
 
 /// A server and the tasks of its connections.
 struct Server {
-    client: Client<Net>,
+    client: Client,
     shared: Arc<Shared>,
     tasks: JoinSet<()>,
 }
 
 impl Server {
-    fn start(client: Client<Net>) -> Self {
+    fn start(client: Client) -> Self {
         let shared = Arc::new(Shared::new(None, ([127, 0, 0, 1], 6379).into(), 10, Timestamp::ZERO));
         let mut tasks = JoinSet::new();
         tasks.spawn(channels::run(client.clone(), Arc::clone(&shared.channels)));

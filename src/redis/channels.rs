@@ -19,8 +19,8 @@ use crate::channels::{Topics, receive_all};
 use crate::client::Client;
 use crate::state_machine::{Key, KeyEvent};
 use crate::sync::lock;
+use crate::wire::ChannelMessage;
 pub(super) use crate::wire::TopicKind as Kind;
-use crate::wire::{ChannelMessage, Rpc};
 
 /// Maximum number of channels and patterns of one client.
 const MAX_SUBSCRIPTIONS: usize = 10_000;
@@ -387,7 +387,7 @@ pub(super) async fn nobody<T: Default + PartialEq>(listens: &mut watch::Receiver
 }
 
 /// Receives messages while any client listens.
-pub(super) async fn run<R: Rpc>(client: Client<R>, channels: Arc<Channels>) {
+pub(super) async fn run(client: Client, channels: Arc<Channels>) {
     let mut count = channels.count.subscribe();
     while count.wait_for(|count| *count > 0).await.is_ok() {
         tokio::select! {

@@ -85,10 +85,10 @@ struct Commands {
 }
 
 /// Serves a connection until its client leaves, or the server stops. Answers everything that it has read.
-pub(super) async fn serve<R: Rpc>(
+pub(super) async fn serve(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     mut session: Session,
-    client: Client<R>,
+    client: Client,
     stop: CancellationToken,
 ) -> io::Result<()> {
     let (reader, mut writer) = tokio::io::split(stream);
@@ -168,9 +168,9 @@ pub(super) async fn serve<R: Rpc>(
 
 impl Wait {
     /// `Err`: the client has left, or the server stops.
-    async fn run<R: Rpc>(
+    async fn run(
         self,
-        store: &Store<'_, R>,
+        store: &Store<'_>,
         input: &mut Input<impl AsyncRead + Unpin>,
         stop: &CancellationToken,
     ) -> io::Result<Reply> {
@@ -188,8 +188,8 @@ impl Wait {
 }
 
 /// Runs the commands of a batch, and writes their answers.
-async fn run<R: Rpc>(
-    store: &Store<'_, R>,
+async fn run(
+    store: &Store<'_>,
     plans: Vec<Plan>,
     protocols: &[Protocol],
     writer: &mut (impl AsyncWrite + Unpin),

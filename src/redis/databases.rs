@@ -15,7 +15,6 @@ use super::store::{Store, refusal};
 use crate::client::{Error, unexpected};
 use crate::level::{Level, UNFINISHED};
 use crate::state_machine::Database;
-use crate::wire::Rpc;
 
 /// What the `SELECT`s of a connection have done.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -57,7 +56,7 @@ impl Session {
     }
 }
 
-impl<R: Rpc> Store<'_, R> {
+impl Store<'_> {
     /// Asks whether the swarm has all databases. `Err`: the answer to `SELECT`.
     pub(super) async fn look_for_databases(&self) -> Result<(), Reply> {
         if self.level().await.map_err(|error| refusal(&error))? < Level::TWO {

@@ -19,7 +19,6 @@ use crate::id::Version;
 use crate::state_machine::collection::{Action, Collection, Fault, Found};
 use crate::state_machine::logged::Kind;
 use crate::state_machine::{Edited, Edits, Key, MAX_TRIED};
-use crate::wire::Rpc;
 
 /// After a swarm has refused a request for its level, the server uses those of level 1 for this long.
 const OLDER: Duration = Duration::from_secs(5);
@@ -131,7 +130,7 @@ pub(super) struct Steps {
     each: Vec<Edits>,
 }
 
-impl<R: Rpc> Store<'_, R> {
+impl Store<'_> {
     /// Whether the swarm has lately refused a request of level 2.
     pub(super) fn is_older(&self) -> bool {
         let until = self.shared.older_until.load(Ordering::Relaxed);

@@ -77,7 +77,7 @@ impl Sizes {
     }
 }
 
-impl<R: Rpc> Store<'_, R> {
+impl Store<'_> {
     pub(super) async fn ask_everything(&self, what: Everything) -> Result<Reply, Failure> {
         Ok(match what {
             Everything::Scan { database, cursor, count, pattern, kind } => {

@@ -18,7 +18,6 @@ use super::store::{Failure, Store};
 use super::transaction::{Effects, Transaction};
 use crate::client::{Error, Rights, TransactionError};
 use crate::sync::lock;
-use crate::wire::Rpc;
 
 /// Commands of others that join a transaction: no more once it has this many.
 const MAX_STEPS: usize = 1024;
@@ -141,7 +140,7 @@ impl Drop for First {
     }
 }
 
-impl<R: Rpc> Store<'_, R> {
+impl Store<'_> {
     /// Whether transactions have met at this key lately.
     pub(super) fn is_contended(&self, key: &[u8]) -> bool {
         self.client.is_contended(key) || self.shared.lines.has(key)

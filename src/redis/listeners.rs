@@ -9,7 +9,7 @@ use super::glob;
 use super::reply::Reply;
 use super::store::Store;
 use crate::client::Error;
-use crate::wire::{ChannelMessage, Rpc, Topic};
+use crate::wire::{ChannelMessage, Topic};
 
 /// A question about those who listen.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub(super) enum Listeners {
     Patterns,
 }
 
-impl<R: Rpc> Store<'_, R> {
+impl Store<'_> {
     pub(super) async fn listeners(&self, question: Listeners) -> Result<Reply, Error> {
         let channels = &self.shared.channels;
         Ok(match question {

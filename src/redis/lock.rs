@@ -16,7 +16,6 @@ use tokio_util::sync::CancellationToken;
 use super::reply::Reply;
 use super::store::{Store, refusal};
 use crate::client::{Claim, ClaimTerms, Client, Error};
-use crate::wire::Rpc;
 
 /// The longest that a client can wait for a lock.
 pub(super) const MAX_WAIT: Duration = Duration::from_secs(60 * 60);
@@ -28,7 +27,7 @@ pub(super) enum LockCommand {
     Release { name: Vec<u8>, claim: Claim },
 }
 
-impl<R: Rpc> Store<'_, R> {
+impl Store<'_> {
     pub(super) async fn lock(&self, command: LockCommand) -> Reply {
         match command {
             LockCommand::Take(terms) => match self.client() {
@@ -43,7 +42,7 @@ impl<R: Rpc> Store<'_, R> {
     }
 }
 
-async fn take<R: Rpc>(client: &Client<R>, terms: ClaimTerms) -> Reply {
+async fn take(client: &Client, terms: ClaimTerms) -> Reply {
     match client.claim(terms).await {
         Ok(Some(token)) => Reply::count(token.0),
         Ok(None) => Reply::Nil,
@@ -61,8 +60,8 @@ fn try_again(why: impl fmt::Display) -> Reply {
 
 /// Takes a lock for a client that waits for it. `Err`: the client has left. Its place in the queue remains for one lease,
 /// as it may ask again over another connection.
-pub(super) async fn wait<R: Rpc>(
-    client: &Client<R>,
+pub(super) async fn wait(
+    client: &Client,
     terms: ClaimTerms,
     left: impl Future<Output = io::Error>,
     stop: &CancellationToken,

@@ -10,7 +10,7 @@ use crate::client::Client;
 use crate::client::tests::{MS, Net};
 
 /// A connection that stays open, with the task that serves it.
-fn connect(client: &Client<Net>) -> (DuplexStream, impl Future<Output = std::io::Result<()>>) {
+fn connect(client: &Client) -> (DuplexStream, impl Future<Output = std::io::Result<()>>) {
     let (ours, theirs) = duplex(1 << 16);
     (ours, connection::serve(theirs, session(None), client.clone(), CancellationToken::new()))
 }

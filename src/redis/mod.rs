@@ -136,6 +136,10 @@ impl Listener {
 
     /// Answers clients from now on. Raises this process's soft limit of open files to the hard limit.
     pub fn serve<R: Rpc>(self, client: &Client<R>) -> Server {
+        self.start(&client.erased())
+    }
+
+    fn start(self, client: &Client) -> Server {
         let (address, stop) = (self.address, CancellationToken::new());
         let mut tasks = JoinSet::new();
         let client = client.with_deadline(self.timeout);
@@ -187,7 +191,7 @@ impl Server {
     }
 }
 
-async fn accept<R: Rpc>(listener: Listener, client: Client<R>, stop: CancellationToken) {
+async fn accept(listener: Listener, client: Client, stop: CancellationToken) {
     let Listener { socket, address, password, .. } = listener;
     let shared = Arc::new(Shared::new(password, address, LinkBudget::of_this_process().redis, Clock.now()));
     let mut connections = JoinSet::new();
@@ -229,7 +233,7 @@ async fn accept<R: Rpc>(listener: Listener, client: Client<R>, stop: Cancellatio
     connections.join_all().await;
 }
 
-async fn serve<R: Rpc>(stream: TcpStream, session: Session, client: Client<R>, stop: CancellationToken) {
+async fn serve(stream: TcpStream, session: Session, client: Client, stop: CancellationToken) {
     tcp::prepare(&stream, KEEPALIVE);
     // A connection that breaks is the client's business.
     drop(connection::serve(stream, session, client, stop).await);

@@ -21,7 +21,7 @@ use super::channels::{Channels, nobody};
 use crate::client::{Client, Error, PartitionRef};
 use crate::state_machine::logged::Kind;
 use crate::state_machine::{Key, KeyEvent, Verb, Watch};
-use crate::wire::{ChannelMessage, Rpc};
+use crate::wire::ChannelMessage;
 
 /// The names of all channels for events begin so.
 pub(super) const PREFIX: &[u8] = b"__key";
@@ -112,7 +112,7 @@ pub(super) fn messages(
 }
 
 /// Tells the clients of a server what happens, while any of them listens to it.
-pub(super) async fn run<R: Rpc>(client: Client<R>, channels: Arc<Channels>) {
+pub(super) async fn run(client: Client, channels: Arc<Channels>) {
     let mut wanted = channels.wants_events.subscribe();
     // A wait outlives every failover.
     let client = client.with_attempt_timeout(client.deadline());
@@ -126,7 +126,7 @@ pub(super) async fn run<R: Rpc>(client: Client<R>, channels: Arc<Channels>) {
 }
 
 /// Listens to all partitions, until the swarm is another one.
-async fn listen<R: Rpc>(client: &Client<R>, channels: &Channels) {
+async fn listen(client: &Client, channels: &Channels) {
     let Ok(view) = client.known_view().await else { return sleep(PAUSE).await };
     let missing = AtomicUsize::new(view.partitions as usize);
     let follow = |place| follow(client, place, channels, &missing);
@@ -138,8 +138,8 @@ async fn listen<R: Rpc>(client: &Client<R>, channels: &Channels) {
 
 /// Tells what happens in one partition. `missing`: how many partitions have not begun. Returns its halves when it is
 /// split.
-async fn follow<R: Rpc>(
-    client: &Client<R>,
+async fn follow(
+    client: &Client,
     place: PartitionRef,
     channels: &Channels,
     missing: &AtomicUsize,

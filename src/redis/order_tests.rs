@@ -131,7 +131,7 @@ async fn after_a_failed_select_no_command_uses_data() {
     }
 }
 
-async fn said_to(server: &Arc<Shared>, client: &Client<Net>, input: &[u8]) -> String {
+async fn said_to(server: &Arc<Shared>, client: &Client, input: &[u8]) -> String {
     answers_in(Session::of_script(Arc::clone(server)), client, input).await
 }
 

@@ -24,7 +24,6 @@ use super::reply::Reply;
 use super::store::{Failure, Store};
 use super::transaction::{Effects, Transaction};
 use crate::client::{Error, TransactionError};
-use crate::wire::Rpc;
 
 /// Fewer commands than this are faster one by one. A group that has failed is cut into this many.
 const MIN_GROUP: usize = 4;
@@ -75,7 +74,7 @@ fn groups(plans: Vec<Plan>) -> VecDeque<Group> {
     groups
 }
 
-impl<R: Rpc> Store<'_, R> {
+impl Store<'_> {
     /// Sends each answer as soon as it is there; `answers` has capacity for all.
     pub(super) async fn run_all(&self, plans: Vec<Plan>, answers: mpsc::Sender<Reply>) {
         // Fails only if the client is gone.

@@ -37,14 +37,14 @@ pub(super) enum About {
 }
 
 /// Lets the other members know the port, if this process is a member.
-pub(super) async fn announce<R: Rpc>(client: Client<R>, address: SocketAddr) {
+pub(super) async fn announce(client: Client, address: SocketAddr) {
     while let Some(home) = client.rpc().home() {
         let is_told = client.ask(home, RedisPort(address)).await.is_ok();
         tokio::time::sleep(if is_told { REMINDER } else { FIRST_REMINDER }).await;
     }
 }
 
-impl<R: Rpc> Store<'_, R> {
+impl Store<'_> {
     pub(super) async fn sentinel(&self, Sentinel { about, name, local }: Sentinel) -> Result<Reply, Error> {
         // Clients with any rights must find a node.
         let client = self.client()?.on_behalf_of(None);

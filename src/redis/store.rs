@@ -26,7 +26,6 @@ use crate::state_machine::{
     self, Abort, Answer, Entry, Key, MAX_PART_BYTES, MAX_TRANSACTION_KEYS, Operation, Query, Transacted,
 };
 use crate::time::Timestamp;
-use crate::wire::Rpc;
 
 /// Keys that one command reads or changes at the same time.
 pub(super) const PARALLEL_KEYS: usize = 64;
@@ -99,8 +98,8 @@ impl Failure {
 
 /// The data, as the commands of one pipeline use it.
 #[derive(Debug)]
-pub(super) struct Store<'a, R> {
-    pub(super) client: Client<R>,
+pub(super) struct Store<'a> {
+    pub(super) client: Client,
     /// When the last answer is due, in microseconds by the client's clock. Each success gives the rest more time.
     until: AtomicU64,
     pub(super) shared: &'a Shared,
@@ -109,10 +108,10 @@ pub(super) struct Store<'a, R> {
     pub(super) reads: Reads,
 }
 
-impl<'a, R: Rpc> Store<'a, R> {
+impl<'a> Store<'a> {
     /// Has a share of the server's memory until it is dropped. The client's deadline is the longest that a command
     /// takes, and those after it in a pipeline if it fails.
-    pub(super) fn new(client: &Client<R>, shared: &'a Shared) -> Self {
+    pub(super) fn new(client: &Client, shared: &'a Shared) -> Self {
         let until = AtomicU64::new((client.now() + client.deadline()).as_micros());
         Self {
             client: client.of_all_kinds(),
@@ -124,7 +123,7 @@ impl<'a, R: Rpc> Store<'a, R> {
     }
 
     /// A client whose next operation ends in time.
-    pub(super) fn client(&self) -> Result<Client<R>, Error> {
+    pub(super) fn client(&self) -> Result<Client, Error> {
         let until = Timestamp::from_micros(self.until.load(Ordering::Relaxed));
         match until.since(self.client.now()) {
             Duration::ZERO => Err(Error::Overloaded),
@@ -401,7 +400,7 @@ impl<'a, R: Rpc> Store<'a, R> {
 }
 
 /// Writes what a command has changed.
-async fn write<R: Rpc>(client: &Client<R>, operation: Option<Operation>) -> Result<(), Error> {
+async fn write(client: &Client, operation: Option<Operation>) -> Result<(), Error> {
     let Some(operation) = operation else { return Ok(()) };
     match client.write(operation).await? {
         state_machine::Reply::Written { .. }

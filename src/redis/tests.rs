@@ -17,7 +17,7 @@ use crate::client::tests::{MS, Net, NodeBehaviour};
 use crate::report::layout::Layout;
 use crate::report::location::KeyLocation;
 use crate::time::{Clock, Timestamp};
-use crate::wire::{Refusal, Rpc};
+use crate::wire::Refusal;
 
 /// A buffer between client and server.
 const BUFFER: usize = 1 << 20;
@@ -34,11 +34,11 @@ pub(super) fn session(password: Option<&str>) -> Session {
 }
 
 /// What a new connection answers to this input, until it closes.
-pub(super) async fn answers<R: Rpc>(client: &Client<R>, password: Option<&str>, input: &[u8]) -> String {
+pub(super) async fn answers(client: &Client, password: Option<&str>, input: &[u8]) -> String {
     answers_in(session(password), client, input).await
 }
 
-pub(super) async fn answers_in<R: Rpc>(session: Session, client: &Client<R>, input: &[u8]) -> String {
+pub(super) async fn answers_in(session: Session, client: &Client, input: &[u8]) -> String {
     let (mut ours, theirs) = duplex(BUFFER.max(input.len()));
     ours.write_all(input).await.unwrap();
     ours.shutdown().await.unwrap();
@@ -50,7 +50,7 @@ pub(super) async fn answers_in<R: Rpc>(session: Session, client: &Client<R>, inp
 }
 
 /// Types each line, and checks its answer; `|` stands for a line end.
-pub(super) async fn converse<R: Rpc>(client: &Client<R>, lines: &[(&str, &str)]) {
+pub(super) async fn converse(client: &Client, lines: &[(&str, &str)]) {
     let mut wrong = Vec::new();
     for (typed, expected) in lines {
         let said = answers(client, None, format!("{typed}\n").as_bytes()).await;

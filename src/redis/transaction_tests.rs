@@ -7,10 +7,10 @@ use futures::future::join_all;
 use super::tests::answers;
 use crate::client::Client;
 use crate::client::tests::{MS, Net, NodeBehaviour};
-use crate::wire::{Refusal, Rpc};
+use crate::wire::Refusal;
 
 /// Sends lines over one connection, and returns all answers with `|` for each line end.
-pub(super) async fn said<R: Rpc>(client: &Client<R>, lines: &[&str]) -> String {
+pub(super) async fn said(client: &Client, lines: &[&str]) -> String {
     answers(client, None, format!("{}\n", lines.join("\n")).as_bytes()).await.replace('\n', "|")
 }
 
@@ -126,7 +126,7 @@ async fn a_key_that_could_not_be_watched_stops_the_transaction() {
 }
 
 /// Moves an amount between two accounts as Redis clients do. Returns whether it happened; `None`: unknown.
-async fn transfer(client: &Client<Net>, from: &str, to: &str) -> Option<bool> {
+async fn transfer(client: &Client, from: &str, to: &str) -> Option<bool> {
     let watch = format!("watch {from} {to}");
     let (take, give) = (format!("decrby {from} 5"), format!("incrby {to} 5"));
     let said = said(client, &[&watch, "multi", &take, &give, "exec"]).await;

@@ -13,7 +13,7 @@ use super::view::name;
 use crate::client::Client;
 use crate::id::{NodeId, PartitionId};
 use crate::ring::{Domain, DomainName};
-use crate::wire::{NodeStatus, Rpc, SwarmView};
+use crate::wire::{NodeStatus, SwarmView};
 
 /// What may stop now.
 #[derive(Debug, Clone)]
@@ -36,7 +36,7 @@ pub(crate) struct Verdict {
 
 impl Health {
     /// Asks all members that are alive.
-    pub(crate) async fn look<R: Rpc>(client: &Client<R>, view: &SwarmView) -> Self {
+    pub(crate) async fn look(client: &Client, view: &SwarmView) -> Self {
         let (statuses, layout) = tokio::join!(statuses(client, view), Layout::look(client, view));
         Self::judge(view, &statuses, &layout)
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::client::Client;
 use crate::level::Level;
 use crate::ring::{DEFAULT_REPLICAS, Hosts, PartitionCount, Ring};
-use crate::wire::{Describe, Description, Rpc, SwarmView};
+use crate::wire::{Describe, Description, SwarmView};
 
 /// How long the node has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
@@ -28,7 +28,7 @@ impl From<Description> for Layout {
 
 impl Layout {
     /// Asks the node whose view this is.
-    pub(crate) async fn look<R: Rpc>(client: &Client<R>, view: &SwarmView) -> Self {
+    pub(crate) async fn look(client: &Client, view: &SwarmView) -> Self {
         client.with_deadline(ANSWER_LIMIT).ask(view.node, Describe).await.map(Self::from).unwrap_or_default()
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::client::{Client, Error};
 use crate::id::NodeId;
 use crate::sync::lock;
-use crate::wire::{MAX_SHOWN_MEMBERS, Rpc, SwarmView};
+use crate::wire::{MAX_SHOWN_MEMBERS, SwarmView};
 
 /// Longest wait for names: a text is useful without them.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
@@ -22,7 +22,7 @@ pub(crate) fn of(node: NodeId) -> Option<String> {
 }
 
 /// Asks the swarm for its members' names. Nodes of level 1 know none.
-pub(crate) async fn learn<R: Rpc>(client: &Client<R>) {
+pub(crate) async fn learn(client: &Client) {
     let Ok(mut names) = client.with_deadline(client.deadline().min(ANSWER_LIMIT)).node_names().await else {
         return;
     };
@@ -34,7 +34,7 @@ pub(crate) async fn learn<R: Rpc>(client: &Client<R>) {
 }
 
 /// [`Client::view`], for a text that mentions the members.
-pub(crate) async fn named_view<R: Rpc>(client: &Client<R>) -> Result<SwarmView, Error> {
+pub(crate) async fn named_view(client: &Client) -> Result<SwarmView, Error> {
     let view = client.view().await?;
     learn(client).await;
     Ok(view)

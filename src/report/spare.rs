@@ -14,7 +14,7 @@ use super::units;
 use super::view::{is_small, missing_text, name};
 use crate::client::Client;
 use crate::id::{NodeId, PartitionId};
-use crate::wire::{NodeStatus, PartitionStatus, Rpc, SwarmState, SwarmView};
+use crate::wire::{NodeStatus, PartitionStatus, SwarmState, SwarmView};
 
 /// How long a member has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
@@ -54,18 +54,18 @@ pub(crate) enum Why {
 }
 
 /// The statuses of all present members that answer.
-pub(crate) async fn statuses<R: Rpc>(client: &Client<R>, view: &SwarmView) -> Vec<NodeStatus> {
+pub(crate) async fn statuses(client: &Client, view: &SwarmView) -> Vec<NodeStatus> {
     client.statuses(view, ANSWER_LIMIT).await
 }
 
 impl Spare {
     /// Asks all members that are alive.
-    pub(crate) async fn look<R: Rpc>(client: &Client<R>, view: &SwarmView) -> Self {
+    pub(crate) async fn look(client: &Client, view: &SwarmView) -> Self {
         Self::judge(view, &statuses(client, view).await)
     }
 
     /// The same for what every member does again and again. In a large swarm, it asks only the node whose view this is.
-    pub(crate) async fn glance<R: Rpc>(client: &Client<R>, view: &SwarmView) -> Self {
+    pub(crate) async fn glance(client: &Client, view: &SwarmView) -> Self {
         if is_small(view) {
             return Self::look(client, view).await;
         }
@@ -249,15 +249,15 @@ impl Why {
 
 /// Checks again after each change of the membership, until the answer is settled.
 #[derive(Debug)]
-pub(crate) struct Watch<R> {
-    client: Client<R>,
+pub(crate) struct Watch {
+    client: Client,
     /// The pause before the next check; `None`: no check is needed.
     pause: Option<Duration>,
     reported: Option<Spare>,
 }
 
-impl<R: Rpc> Watch<R> {
-    pub(crate) fn new(client: Client<R>) -> Self {
+impl Watch {
+    pub(crate) fn new(client: Client) -> Self {
         Self { client, pause: None, reported: None }
     }
 

@@ -9,16 +9,15 @@ use super::screen::Screen;
 use crate::cli::connect::Client;
 use crate::cli::exit::Failure;
 use crate::client::{LockError, LockGuard};
-use crate::net::Net;
 
 /// Locks by name. Dropping it gives all of them up.
 pub(super) struct Held {
     screen: Screen,
     /// Each with the task that reports its loss.
-    guards: BTreeMap<String, (LockGuard<Net>, AbortHandle)>,
+    guards: BTreeMap<String, (LockGuard, AbortHandle)>,
     /// Each with its task in `waits`.
     wanted: BTreeMap<String, AbortHandle>,
-    waits: JoinSet<(String, Result<LockGuard<Net>, LockError>)>,
+    waits: JoinSet<(String, Result<LockGuard, LockError>)>,
     reports: JoinSet<()>,
 }
 
@@ -112,7 +111,7 @@ impl Held {
     }
 
     /// Keeps a guard, shows `news` of it, and later reports its loss.
-    fn keep(&mut self, name: String, guard: LockGuard<Net>, news: Option<String>) {
+    fn keep(&mut self, name: String, guard: LockGuard, news: Option<String>) {
         while self.reports.try_join_next().is_some() {}
         let (lost, screen) = (guard.lost(), self.screen.clone());
         let loss = format!("you have lost the lock `{name}`");
@@ -128,6 +127,6 @@ impl Held {
     }
 }
 
-fn holding(name: &str, guard: &LockGuard<Net>) -> String {
+fn holding(name: &str, guard: &LockGuard) -> String {
     format!("you hold `{name}` (token {})", guard.token())
 }

@@ -35,7 +35,6 @@ use super::r#where::{self, locate};
 use super::{locks, units};
 use crate::client::Error;
 use crate::id::{NodeId, Version};
-use crate::net::Net;
 use crate::report::layout::Layout;
 use crate::report::names::named_view;
 use crate::report::plural::counted;
@@ -104,7 +103,7 @@ struct Setting {
 struct Talk {
     setting: Setting,
     session: Session,
-    room: Room<Net>,
+    room: Room,
     /// Number of the last message shown.
     shown: watch::Receiver<u64>,
     /// Number of the last message sent.
@@ -299,7 +298,7 @@ impl Talk {
 }
 
 /// Shows messages, except the user's own if the terminal shows them already.
-async fn hear(mut listener: Listener<Net>, screen: Screen, from: u64, shown: watch::Sender<u64>) {
+async fn hear(mut listener: Listener, screen: Screen, from: u64, shown: watch::Sender<u64>) {
     loop {
         match listener.next().await {
             Ok((number, line)) => {
@@ -315,7 +314,7 @@ async fn hear(mut listener: Listener<Net>, screen: Screen, from: u64, shown: wat
 }
 
 /// Shows people who come and go.
-async fn greet(room: Room<Net>, mut people: People, screen: Screen) {
+async fn greet(room: Room, mut people: People, screen: Screen) {
     loop {
         people.begin_watch();
         let mut changes = room.watch_people();
@@ -361,7 +360,7 @@ async fn look(client: Client, mut before: SwarmView, screen: Screen) {
 }
 
 /// Renews the user's presence in the room.
-async fn stay(room: Room<Net>, nick: watch::Receiver<String>, from: u64) {
+async fn stay(room: Room, nick: watch::Receiver<String>, from: u64) {
     let mut ticks = tokio::time::interval(PRESENCE_EVERY);
     loop {
         ticks.tick().await;

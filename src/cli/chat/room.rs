@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 
 use crate::client::{Changes, Client, Error};
 use crate::id::Version;
-use crate::wire::Rpc;
 
 /// The keys of all rooms begin with this.
 pub(super) const PREFIX: &str = "chat/";
@@ -46,20 +45,20 @@ pub(super) struct Line {
 
 /// A room.
 #[derive(Debug)]
-pub(super) struct Room<R> {
-    client: Client<R>,
+pub(super) struct Room {
+    client: Client,
     name: String,
 }
 
-impl<R> Clone for Room<R> {
+impl Clone for Room {
     fn clone(&self) -> Self {
         Self { client: self.client.clone(), name: self.name.clone() }
     }
 }
 
-impl<R: Rpc> Room<R> {
+impl Room {
     /// The room with this name.
-    pub(super) fn new(client: Client<R>, name: &str) -> Self {
+    pub(super) fn new(client: Client, name: &str) -> Self {
         Self { client, name: name.to_owned() }
     }
 
@@ -79,7 +78,7 @@ impl<R: Rpc> Room<R> {
     ///
     /// # Errors
     /// As [`Client::get`].
-    pub(super) async fn listen(&self) -> Result<Listener<R>, Error> {
+    pub(super) async fn listen(&self) -> Result<Listener, Error> {
         let head = self.client.get(self.key("head")).await?;
         let (number, version) = match &head {
             Some(entry) => (number_in(&entry.value)?, Some(entry.version)),
@@ -177,8 +176,8 @@ enum Gap {
 
 /// Returns the messages of a room, each once, in order.
 #[derive(Debug)]
-pub(super) struct Listener<R> {
-    room: Room<R>,
+pub(super) struct Listener {
+    room: Room,
     /// The counter's version at the last read.
     version: Option<Version>,
     /// Number of the next message to read.
@@ -187,7 +186,7 @@ pub(super) struct Listener<R> {
     waiting: Vec<(u64, Line)>,
 }
 
-impl<R: Rpc> Listener<R> {
+impl Listener {
     /// Waits for the next message, however long that takes.
     ///
     /// # Errors
@@ -236,7 +235,7 @@ fn number_in(value: &[u8]) -> Result<u64, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::{Node, NodeRpc};
+    use crate::node::Node;
 
     async fn alone() -> Node {
         let node = Node::builder()
@@ -250,12 +249,12 @@ mod tests {
         node
     }
 
-    async fn say(room: &Room<NodeRpc>, text: &str) -> u64 {
+    async fn say(room: &Room, text: &str) -> u64 {
         let line = Line { nick: "ada".to_owned(), text: text.to_owned(), from: 1 };
         room.say(&line).await.expect("said")
     }
 
-    async fn hear(listener: &mut Listener<NodeRpc>) -> (u64, String) {
+    async fn hear(listener: &mut Listener) -> (u64, String) {
         let (number, line) = listener.next().await.expect("heard");
         (number, line.text)
     }
@@ -263,7 +262,7 @@ mod tests {
     #[tokio::test]
     async fn all_listeners_get_the_same_messages_in_order() {
         let node = alone().await;
-        let room = Room::new(node.client(), "tea");
+        let room = Room::new(node.client().erased(), "tea");
         let mut early = room.listen().await.expect("listening");
         for (number, text) in [(1, "one"), (2, "two"), (3, "three")] {
             assert_eq!(say(&room, text).await, number);
@@ -283,7 +282,7 @@ mod tests {
     #[tokio::test]
     async fn a_newcomer_sees_the_last_messages_only() {
         let node = alone().await;
-        let room = Room::new(node.client(), "tea");
+        let room = Room::new(node.client().erased(), "tea");
         for number in 1..=HISTORY + 5 {
             say(&room, &number.to_string()).await;
         }
@@ -296,7 +295,7 @@ mod tests {
     #[tokio::test]
     async fn a_number_whose_writer_died_is_skipped() {
         let node = alone().await;
-        let client = node.client();
+        let client = node.client().erased();
         let room = Room::new(client.clone(), "tea");
         let mut listener = room.listen().await.expect("listening");
         client.increment("chat/tea/head", 1).await.expect("a number without a message");
@@ -308,7 +307,7 @@ mod tests {
     #[tokio::test]
     async fn people_come_and_go() {
         let node = alone().await;
-        let room = Room::new(node.client(), "tea");
+        let room = Room::new(node.client().erased(), "tea");
         room.be_present("bob", 2).await.expect("present");
         room.be_present("ada", 1).await.expect("present");
         assert_eq!(room.who().await.expect("answered"), ["ada", "bob"]);

@@ -35,7 +35,7 @@ async fn collect(
     let target = Target::augment_args(clap::Command::new("complete")).try_get_matches_from(words).ok()?;
     let target = Target::from_arg_matches(&target).ok()?;
     let connection = connect::connection(&target).ok()?.connect().await.ok()?;
-    let client = &connection.client().with_deadline(target.timeout);
+    let client = &connection.client().erased().with_deadline(target.timeout);
     match kind {
         Live::Keys => take(typed, client.of_all_kinds().scan(typed), names).await,
         Live::Locks => take(typed, client.locks(), names).await,

@@ -24,7 +24,6 @@ use super::units::duration;
 use super::view::leads;
 use crate::client::{Lock, LockError, MAX_DEADLINE};
 use crate::id::NodeId;
-use crate::net::Net;
 use crate::node::running_here;
 use crate::report::layout::Layout;
 use crate::wire::SwarmView;
@@ -215,7 +214,7 @@ async fn greet(writer: &Client, reader: &Client) -> Result<(), Failure> {
 }
 
 /// Asks for a lock that another client holds.
-async fn refused(lock: &Lock<Net>) -> Result<(), Failure> {
+async fn refused(lock: &Lock) -> Result<(), Failure> {
     match lock.try_acquire().await {
         Err(LockError::NotAcquired { .. }) => Ok(()),
         Err(error) => Err(error.into()),

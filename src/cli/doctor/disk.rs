@@ -59,7 +59,7 @@ pub(super) async fn check(given: Option<PathBuf>, target: &Target) -> Vec<Findin
 /// The data directories of the swarm's nodes on this machine, one for each disk.
 async fn of_nodes(target: &Target) -> Option<Vec<PathBuf>> {
     let connection = connection(target).ok()?.connect().await.ok()?;
-    let client = connection.client();
+    let client = connection.client().erased();
     let view = client.view().await.ok()?;
     let paths = statuses(&client, &view).await.into_iter().filter_map(|status| Some(status.storage?.path));
     let paths: BTreeSet<PathBuf> = paths.map(PathBuf::from).filter(|path| path.is_absolute()).collect();

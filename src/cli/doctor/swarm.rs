@@ -89,8 +89,8 @@ fn fix_for(reason: &str) -> &'static str {
 }
 
 async fn read(connection: &Connection, target: &Target) -> Result<Reading, Error> {
-    let client = connection.client().with_deadline(target.timeout);
-    let (view, secret) = (named_view(&client).await?, client.rpc().secret());
+    let client = connection.client().erased().with_deadline(target.timeout);
+    let (view, secret) = (named_view(&client).await?, connection.secret());
     let present = view.members.iter().filter(|member| member.state.is_present());
     let dials = present.take(MAX_DIALLED).map(|member| async {
         let ticket = Ticket::of_node(&view.name, Some(view.swarm), secret.as_ref(), &member.addresses);

@@ -17,7 +17,6 @@ use super::watchdog::{self, Deadlines, Watchdog};
 use super::{GRACE_SHARE, terminal};
 use crate::cli::render::Output;
 use crate::client::LockGuard;
-use crate::net::Net;
 use crate::time::{Clock, Timestamp};
 
 /// The watchdog learns of renewals at least this often per lease.
@@ -44,7 +43,7 @@ pub(super) struct Group {
 impl Group {
     pub(super) fn start(
         command: &[OsString],
-        guard: &LockGuard<Net>,
+        guard: &LockGuard,
         lease: Duration,
         grace: Duration,
         output: Output,
@@ -69,7 +68,7 @@ impl Group {
 
     /// Does the next thing that the command or its watchdog needs. Returns the command's status, if it has ended. Can be
     /// cancelled. After an error, the command is killed.
-    pub(super) async fn attend(&mut self, guard: &LockGuard<Net>) -> io::Result<Option<ExitStatus>> {
+    pub(super) async fn attend(&mut self, guard: &LockGuard) -> io::Result<Option<ExitStatus>> {
         let pause = (self.lease / REPORTS_PER_LEASE).min(guard.remaining() / 2);
         tokio::select! {
             status = self.child.wait() => return status.map(Some),
@@ -100,7 +99,7 @@ impl Group {
     }
 
     /// Tells the watchdog until when the lock is held; starts one if none works.
-    fn report(&mut self, guard: &LockGuard<Net>) -> io::Result<()> {
+    fn report(&mut self, guard: &LockGuard) -> io::Result<()> {
         // This process ends the command when the lock is lost. The watchdog acts only if it has not.
         let (lost, margin) = (Clock.now() + guard.remaining(), self.lease / GRACE_SHARE);
         let deadlines = Deadlines { terminate: lost + margin / 2, kill: lost + margin };

@@ -30,7 +30,6 @@ use super::render::{Output, note, printable};
 use super::signals::Signals;
 use super::units::{parse_duration, parse_positive_duration};
 use crate::client::{LockError, LockGuard};
-use crate::net::Net;
 
 /// Time to send the last message when the wait is interrupted.
 const SEND_TIME: Duration = Duration::from_millis(100);
@@ -98,7 +97,7 @@ impl Hold {
         name: &[u8],
         permits: Option<NonZeroU32>,
         client: &Client,
-    ) -> Result<LockGuard<Net>, Failure> {
+    ) -> Result<LockGuard, Failure> {
         let program = self.program().to_string_lossy();
         let text = self.note.clone().unwrap_or_else(|| format!("{program} ({})", std::process::id()));
         let at_once = self.wait == Some(Duration::ZERO);
@@ -129,7 +128,7 @@ impl Hold {
     #[cfg(unix)]
     async fn supervise(
         &self,
-        guard: &LockGuard<Net>,
+        guard: &LockGuard,
         signals: &mut Signals,
         output: Output,
     ) -> Result<(), Failure> {
@@ -151,12 +150,7 @@ impl Hold {
     }
 
     #[cfg(not(unix))]
-    async fn supervise(
-        &self,
-        guard: &LockGuard<Net>,
-        signals: &mut Signals,
-        _: Output,
-    ) -> Result<(), Failure> {
+    async fn supervise(&self, guard: &LockGuard, signals: &mut Signals, _: Output) -> Result<(), Failure> {
         let mut command = tokio::process::Command::new(self.program());
         command.args(self.command.iter().skip(1)).kill_on_drop(true);
         command.env("ROUNDTABLE_LOCK_TOKEN", guard.token().to_string());

@@ -24,7 +24,6 @@ use crate::cli::units::{self, parse_bytes, parse_positive_duration};
 use crate::compute::{Limits, MAX_COMPONENT_BYTES, ProgramName};
 use crate::dataset::Format;
 use crate::jobs::{Job, JobError, JobProgress, JobStage, JobSummary, UploadError};
-use crate::net::Net;
 use crate::report::plural::counted;
 use crate::text::Encoding;
 
@@ -171,13 +170,13 @@ impl Run {
     }
 
     /// The job with its input, output and limits.
-    fn described(&self, job: Job<Net>, Staged { from, into, format }: Staged) -> Job<Net> {
+    fn described(&self, job: Job, Staged { from, into, format }: Staged) -> Job {
         let job = job.limits(self.limits()).output(into);
         let job = if self.keys.is_some() { job.keys(from) } else { job.input(from) };
         format.or(self.output_records).into_iter().fold(job, Job::format)
     }
 
-    async fn compute(&self, job: Job<Net>, staged: Staged) -> Result<JobSummary, Failure> {
+    async fn compute(&self, job: Job, staged: Staged) -> Result<JobSummary, Failure> {
         let bar = bar("{bar:40} {percent:>3}% {msg}");
         bar.set_message("asking for the program");
         let start = Instant::now();

@@ -260,7 +260,7 @@ impl Command for Up {
             introduce_http(server, has_new_token, output)?;
         }
         let printer = EventPrinter { swarm: node.swarm_name().to_owned(), is_far: is_far(&node) };
-        let mut screen = Screen::new(node.client(), output);
+        let mut screen = Screen::new(node.client().erased(), output);
         loop {
             tokio::select! {
                             spare = screen.next() => {

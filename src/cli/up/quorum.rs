@@ -30,7 +30,7 @@ pub(super) async fn loss_without(node: &Node) -> Option<String> {
 /// The statuses of the members. In a large swarm, only as far as they concern this node's partitions: all nodes may ask
 /// at once.
 async fn ask(node: &Node) -> Vec<NodeStatus> {
-    let client = node.client();
+    let client = node.client().erased();
     // The node may have no swarm yet.
     let Ok(mut view) = client.view().await else { return Vec::new() };
     if is_small(&view) {

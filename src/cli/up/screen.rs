@@ -14,7 +14,7 @@ use crate::client::Client;
 use crate::id::NodeId;
 use crate::node::DEFAULT_SWARM;
 use crate::report::names::named_view;
-use crate::wire::{MemberView, Rpc, SwarmView};
+use crate::wire::{MemberView, SwarmView};
 
 /// Pause between two updates of the view.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -23,14 +23,14 @@ const MAX_SHOWN: usize = 10;
 
 /// Shows whether a node may stop: on a terminal in the live view, otherwise as lines.
 #[derive(Debug)]
-pub(super) struct Screen<R> {
-    watch: Watch<R>,
+pub(super) struct Screen {
+    watch: Watch,
     /// `None`: the output is not a terminal. It disappears when this is dropped.
-    view: Option<View<R>>,
+    view: Option<View>,
 }
 
-impl<R: Rpc> Screen<R> {
-    pub(super) fn new(client: Client<R>, output: Output) -> Self {
+impl Screen {
+    pub(super) fn new(client: Client, output: Output) -> Self {
         let is_seen = output.terminal && !output.json();
         let view = is_seen.then(|| View::new(client.clone(), output));
         Self { watch: Watch::new(client), view }
@@ -66,8 +66,8 @@ impl<R: Rpc> Screen<R> {
 
 /// The live view, below all other lines of the terminal.
 #[derive(Debug)]
-struct View<R> {
-    client: Client<R>,
+struct View {
+    client: Client,
     output: Output,
     live: Live,
     looks: Interval,
@@ -75,8 +75,8 @@ struct View<R> {
     members: Vec<(NodeId, &'static str)>,
 }
 
-impl<R: Rpc> View<R> {
-    fn new(client: Client<R>, output: Output) -> Self {
+impl View {
+    fn new(client: Client, output: Output) -> Self {
         let mut looks = interval(POLL_INTERVAL);
         looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self { client, output, live: Live::new(ProgressDrawTarget::stdout()), looks, members: Vec::new() }

@@ -111,8 +111,8 @@ pub enum BackupError {
 }
 
 /// Begins a backup with all partitions. The summary lacks what follows them.
-pub(crate) async fn fetch_keys<'a, R: Rpc, W: AsyncWrite + Unpin + Send>(
-    client: &Client<R>,
+pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
+    client: &Client,
     file: &'a mut W,
     progress: impl FnMut(BackupProgress) + Send,
 ) -> Result<(Writer<'a, W>, BackupSummary), BackupError> {
@@ -159,9 +159,9 @@ pub(crate) async fn fetch_keys<'a, R: Rpc, W: AsyncWrite + Unpin + Send>(
 }
 
 /// The partitions of a swarm on their way into a file.
-struct Fetch<'a, R, W, P> {
+struct Fetch<'a, W, P> {
     writer: Writer<'a, W>,
-    logs: Logs<R>,
+    logs: Logs,
     has_logs: bool,
     partitions: Vec<Partition>,
     logs_due: Timestamp,
@@ -178,7 +178,7 @@ struct Partition {
     tries: u32,
 }
 
-impl<R: Rpc, W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> Fetch<'_, R, W, P> {
+impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> Fetch<'_, W, P> {
     async fn all(&mut self) -> Result<(), BackupError> {
         (self.progress)(self.done);
         loop {
@@ -328,20 +328,20 @@ impl<R: Rpc, W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> Fetc
 }
 
 /// The logs of a swarm, as one backup reads them.
-struct Logs<R> {
-    client: Client<R>,
+struct Logs {
+    client: Client,
     swarm: SwarmId,
     division: Division,
     reader: u64,
 }
 
-impl<R> Clone for Logs<R> {
+impl Clone for Logs {
     fn clone(&self) -> Self {
         Self { client: self.client.clone(), ..*self }
     }
 }
 
-impl<R: Rpc> Logs<R> {
+impl Logs {
     fn place(&self, partition: PartitionId) -> Result<PartitionRef, Error> {
         let span = self.division.with_id(partition).ok_or_else(unexpected)?;
         let place = PartitionRef { swarm: self.swarm, span };
@@ -388,8 +388,8 @@ impl<R: Rpc> Logs<R> {
 }
 
 /// Creates an export, and returns its node and id. `None`: other backups use the node's capacity for exports.
-async fn export<R: Rpc>(
-    client: &Client<R>,
+async fn export(
+    client: &Client,
     place: PartitionRef,
     is_whole: bool,
 ) -> Result<Option<(NodeId, u64)>, Error> {
@@ -406,14 +406,9 @@ async fn export<R: Rpc>(
 }
 
 /// The next bytes of an export; `None` if it is gone.
-async fn piece<R: Rpc>(
-    client: &Client<R>,
-    node: NodeId,
-    export: u64,
-    offset: u64,
-) -> Result<Option<Vec<u8>>, Error> {
+async fn piece(client: &Client, node: NodeId, export: u64, offset: u64) -> Result<Option<Vec<u8>>, Error> {
     let router = &client.shared.router;
-    let deadline = client.now() + client.deadline;
+    let deadline = client.now() + client.deadline();
     let mut last = Error::Unreachable;
     loop {
         let remaining = deadline.since(client.now());

@@ -23,7 +23,6 @@ use crate::state_machine::{
     Answer, ImportState, Imported, MAX_IMPORTED, MAX_IMPORTED_BYTES, MAX_VERSION_FLOOR, Operation, Query,
     Reply, StateMachine,
 };
-use crate::wire::Rpc;
 
 /// A partition is not split for some seconds after a part of a restore, so each gets one this often.
 const REMIND_AFTER: Duration = Duration::from_secs(3);
@@ -132,8 +131,8 @@ impl Verified {
 }
 
 /// Verifies a backup, and restores its partitions. The summary lacks what follows them.
-pub(crate) async fn restore_keys<R: Rpc, F: AsyncRead + AsyncSeek + Unpin + Send>(
-    client: &Client<R>,
+pub(crate) async fn restore_keys<F: AsyncRead + AsyncSeek + Unpin + Send>(
+    client: &Client,
     reader: &mut Reader<'_, F>,
     mut progress: impl FnMut(RestoreProgress) + Send,
 ) -> Result<RestoreSummary, RestoreError> {
@@ -314,18 +313,18 @@ fn keys(items: &[Imported]) -> u64 {
 }
 
 /// The swarm to restore into, and the backup.
-struct Target<R> {
-    client: Client<R>,
+struct Target {
+    client: Client,
     backup: u128,
 }
 
-impl<R> Clone for Target<R> {
+impl Clone for Target {
     fn clone(&self) -> Self {
         Self { client: self.client.clone(), ..*self }
     }
 }
 
-impl<R: Rpc> Target<R> {
+impl Target {
     /// Sends a request to all partitions, several at a time; the results are in order.
     async fn all<T, Asking>(
         &self,

@@ -17,23 +17,23 @@ use crate::wire::Refusal;
 const OLD: SwarmId = SwarmId(7);
 const NEW: SwarmId = SwarmId(8);
 
-async fn backup_of(client: &Client<Net>) -> Result<(Vec<u8>, BackupSummary), BackupError> {
+async fn backup_of(client: &Client) -> Result<(Vec<u8>, BackupSummary), BackupError> {
     let mut file = Vec::new();
     let summary = client.backup(&mut file, |_| {}).await?;
     assert_eq!(summary.bytes, file.len() as u64);
     Ok((file, summary))
 }
 
-async fn put_back(client: &Client<Net>, file: &[u8]) -> Result<RestoreSummary, RestoreError> {
+async fn put_back(client: &Client, file: &[u8]) -> Result<RestoreSummary, RestoreError> {
     client.restore(&mut Cursor::new(file.to_vec()), |_| {}).await
 }
 
-async fn value(client: &Client<Net>, key: &str) -> Option<Vec<u8>> {
+async fn value(client: &Client, key: &str) -> Option<Vec<u8>> {
     client.get(key).await.unwrap().map(|entry| entry.value)
 }
 
 /// A client of a swarm with `keys` keys.
-async fn swarm_with(keys: usize) -> Client<Net> {
+async fn swarm_with(keys: usize) -> Client {
     let client = Net::of(OLD, 8).upgraded().client();
     for key in 0..keys {
         client.put(format!("key{key}"), format!("value{key}")).await.unwrap();
@@ -41,7 +41,7 @@ async fn swarm_with(keys: usize) -> Client<Net> {
     client
 }
 
-async fn assert_all_there(client: &Client<Net>, keys: usize) {
+async fn assert_all_there(client: &Client, keys: usize) {
     for key in 0..keys {
         assert_eq!(value(client, &format!("key{key}")).await.unwrap(), format!("value{key}").into_bytes());
     }
@@ -298,7 +298,7 @@ async fn a_restore_that_was_interrupted_goes_on_and_loses_nothing_newer() {
 #[test]
 fn backup_and_restore_are_send() {
     fn sendable<T: Send>(_: &T) {}
-    let check = |client: &Client<Net>| {
+    let check = |client: &Client| {
         let (mut file, mut source) = (Vec::new(), Cursor::new(Vec::new()));
         sendable(&client.backup(&mut file, |_| {}));
         sendable(&client.restore(&mut source, |_| {}));

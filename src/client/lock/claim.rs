@@ -11,7 +11,6 @@ use super::super::call::{Action, Call, Outcome, unexpected};
 use super::super::{Client, Error, ttl_ms};
 use crate::id::{FencingToken, SessionId};
 use crate::state_machine::{Answer, Claim, ClaimState, LockMode, Operation, Reply, Watch};
-use crate::wire::Rpc;
 
 /// A waiter renews its position after this part of its lease.
 const RENEW_SHARE: u32 = 3;
@@ -39,12 +38,12 @@ pub(crate) struct ClaimTerms {
 }
 
 /// Releases a claim in the background, unless the caller has got the answer.
-struct Unanswered<'a, R: Rpc> {
-    client: &'a Client<R>,
+struct Unanswered<'a> {
+    client: &'a Client,
     release: Option<Operation>,
 }
 
-impl<R: Rpc> Drop for Unanswered<'_, R> {
+impl Drop for Unanswered<'_> {
     fn drop(&mut self) {
         if let Some(release) = self.release.take() {
             self.client.shared.keeper.write_later(self.client.clone(), release);
@@ -52,7 +51,7 @@ impl<R: Rpc> Drop for Unanswered<'_, R> {
     }
 }
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Takes a lock exclusively. `None`: it was taken until the wait was over. A repeated request takes it once, and
     /// renews its lease.
     pub(crate) async fn claim(&self, terms: ClaimTerms) -> Result<Option<FencingToken>, Error> {

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use futures::{Stream, stream};
 
-use super::{Client, Error, LockError, LockGuard, Terms, take_another, unexpected};
+use super::{AnyRpc, Client, Error, LockError, LockGuard, Terms, take_another, unexpected};
 use crate::id::{FencingToken, Version};
 use crate::state_machine::{LockMode, LockView, Operation, Reply};
 use crate::wire::Rpc;
 
 /// An election, created by [`Client::election`], which has an example.
-pub struct Election<R: Rpc> {
+pub struct Election<R: Rpc = AnyRpc> {
     client: Client<R>,
     terms: Terms,
 }
@@ -61,7 +61,7 @@ impl<R: Rpc> Election<R> {
     /// Streams the leader, now and after each change. Changes in quick succession may be seen as one. The stream ends
     /// after its first error.
     pub fn observe(&self) -> impl Stream<Item = Result<Option<Leader>, Error>> + Send + 'static {
-        let from = (self.client.clone(), self.terms.name.clone(), Seen::Nothing);
+        let from = (self.client.erased(), self.terms.name.clone(), Seen::Nothing);
         stream::try_unfold(from, |(client, name, seen)| async move {
             let mut seen = seen;
             loop {
@@ -96,7 +96,7 @@ impl<R: Rpc> fmt::Debug for Election<R> {
 }
 
 /// The leadership of an election. Dropping it resigns in the background.
-pub struct Leadership<R: Rpc> {
+pub struct Leadership<R: Rpc = AnyRpc> {
     guard: LockGuard<R>,
 }
 

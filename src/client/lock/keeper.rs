@@ -12,6 +12,7 @@
 //! The tasks are in a [`JoinSet`] that is dropped with the last clone of the client, and end with it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::marker::PhantomData;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -25,13 +26,12 @@ use tokio::task::JoinSet;
 use super::{CLOCK_SLICE, LockSession};
 use crate::client::call::{Action, Call, Outcome};
 use crate::client::outbox::Outbox;
-use crate::client::{Client, DEFAULT_TIMEOUT, Error, PartitionRef, Shared};
+use crate::client::{CallOptions, Client, ClientState, Error, PartitionRef};
 use crate::id::{FencingToken, NodeId};
 use crate::mutation::{Mutation, planted};
 use crate::state_machine::{MAX_RENEWED, Operation, Reply};
 use crate::sync::lock;
 use crate::time::Timestamp;
-use crate::wire::{Consistency, Rpc};
 
 /// A failed renewal is retried after this part of the lease.
 const RETRY_SHARE: u32 = 10;
@@ -112,9 +112,9 @@ impl Keeper {
 
     /// Starts to renew a claim that the partition knows since a request sent at `sent`. Returns whether the claim now
     /// holds the lock; a grant that came too late to be relied on is confirmed by a renewal.
-    pub(super) fn keep<R: Rpc>(
+    pub(super) fn keep(
         &self,
-        session: &LockSession<R>,
+        session: &LockSession,
         sent: Timestamp,
         token: Option<FencingToken>,
         now: Timestamp,
@@ -170,7 +170,7 @@ impl Keeper {
     }
 
     /// Writes in the background, if there is a runtime. Failures are only logged.
-    pub(super) fn write_later<R: Rpc>(&self, client: Client<R>, operation: Operation) {
+    pub(super) fn write_later(&self, client: Client, operation: Operation) {
         let mut claims = lock(&self.claims);
         while claims.tasks.try_join_next().is_some() {}
         let Some(runtime) = Handle::try_current().ok().or_else(|| claims.runtime.clone()) else {
@@ -306,7 +306,7 @@ fn trusted_until(sent: Timestamp, lease: Duration) -> Timestamp {
     sent + lease.saturating_sub((lease / MARGIN_SHARE).max(MIN_MARGIN))
 }
 
-async fn renew<R: Rpc>(shared: Weak<Shared<R>>, news: Arc<Notify>) {
+async fn renew(shared: Weak<ClientState>, news: Arc<Notify>) {
     let outbox = Arc::new(Outbox::default());
     let mut under_way: BTreeMap<Place, usize> = BTreeMap::new();
     let mut renewals: FuturesUnordered<BoxFuture<'static, Place>> = FuturesUnordered::new();
@@ -351,22 +351,16 @@ async fn renew<R: Rpc>(shared: Weak<Shared<R>>, news: Arc<Notify>) {
     }
 }
 
-async fn renew_batch<R: Rpc>(shared: Arc<Shared<R>>, outbox: Arc<Outbox>, batch: Batch) -> Place {
-    let client = Client {
-        deadline: (batch.lease / RENEW_SHARE).max(MIN_DEADLINE),
-        timeout: DEFAULT_TIMEOUT,
-        consistency: Consistency::default(),
-        turn: 0,
-        rights: crate::access::Rights::Member,
-        takes_envelopes: false,
-        shared,
-    };
+async fn renew_batch(shared: Arc<ClientState>, outbox: Arc<Outbox>, batch: Batch) -> Place {
+    let options =
+        CallOptions { deadline: (batch.lease / RENEW_SHARE).max(MIN_DEADLINE), ..CallOptions::DEFAULT };
+    let client: Client = Client { shared, options, rpc: PhantomData };
     let operation = Operation::Renew {
         name: batch.name.clone(),
         session: client.shared.session.of_claims(),
         numbers: batch.numbers.clone(),
     };
-    let attempt_timeout = (client.deadline / ATTEMPT_SHARE).clamp(MIN_DEADLINE, MAX_ATTEMPT);
+    let attempt_timeout = (client.deadline() / ATTEMPT_SHARE).clamp(MIN_DEADLINE, MAX_ATTEMPT);
     let sent = client.now();
     let mut call = Call::new(&client, Action::Write(operation)).through(&outbox, attempt_timeout);
     if let Some(place) = batch.partition.filter(|_| !planted(Mutation::RenewalsNotRegrouped)) {

@@ -19,6 +19,7 @@ mod semaphore;
 mod tests;
 
 use std::fmt;
+use std::marker::PhantomData;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -30,7 +31,7 @@ pub use election::{Election, Leader, Leadership};
 pub use semaphore::{RwLock, Semaphore};
 
 use super::call::{Action, Call, Outcome, unexpected};
-use super::{Client, Error, ttl_ms, version};
+use super::{AnyRpc, Client, Error, Via, ttl_ms, version};
 use crate::id::{FencingToken, Version};
 use crate::state_machine::{
     Answer, Claim, ClaimState, LockMode, LockView, MAX_DEADLINE, MAX_LISTED, Operation, Query, Reply, Watch,
@@ -68,12 +69,12 @@ impl Terms {
 /// A lock of the swarm, created by [`Client::lock`], which has an example.
 ///
 /// Each `Lock` holds the lock at most once. Two of the same name exclude each other, also within one process.
-pub struct Lock<R: Rpc> {
+pub struct Lock<R: Rpc = AnyRpc> {
     client: Client<R>,
     terms: Terms,
     reentrant: bool,
     /// The session that holds the lock or waits for it.
-    current: Mutex<Weak<LockSession<R>>>,
+    current: Mutex<Weak<LockSession>>,
 }
 
 impl<R: Rpc> Lock<R> {
@@ -126,6 +127,7 @@ impl<R: Rpc> Lock<R> {
     }
 
     async fn take(&self, wait: bool) -> Result<LockGuard<R>, LockError> {
+        let client = self.client.erased();
         let begin = || {
             // Check and begin under one lock: two concurrent calls must not both find no session.
             let mut current = lock(&self.current);
@@ -133,13 +135,13 @@ impl<R: Rpc> Lock<R> {
                 Some(session) if self.reentrant && session.token().is_some() => Ok(Begun::Held(session)),
                 Some(_) => Err(LockError::Reentrant),
                 None => {
-                    let session = Arc::new(LockSession::begin(self.client.clone(), &self.terms));
+                    let session = Arc::new(LockSession::begin(client.clone(), &self.terms));
                     *current = Arc::downgrade(&session);
                     Ok(Begun::New(session))
                 }
             }
         };
-        take(&self.client, &self.terms, wait, begin).await
+        take(&client, &self.terms, wait, &begin).await.map(LockGuard::new)
     }
 }
 
@@ -150,10 +152,10 @@ impl<R: Rpc> fmt::Debug for Lock<R> {
 }
 
 /// The session that an acquire starts with.
-enum Begun<R: Rpc> {
-    New(Arc<LockSession<R>>),
+enum Begun {
+    New(Arc<LockSession>),
     /// The lock is already held, and reentrant.
-    Held(Arc<LockSession<R>>),
+    Held(Arc<LockSession>),
 }
 
 /// Takes a lock on these terms; each call is a separate holder.
@@ -162,21 +164,23 @@ async fn take_another<R: Rpc>(
     terms: &Terms,
     wait: bool,
 ) -> Result<LockGuard<R>, LockError> {
-    take(client, terms, wait, || Ok(Begun::New(Arc::new(LockSession::begin(client.clone(), terms))))).await
+    let client = client.erased();
+    let begin = || Ok(Begun::New(Arc::new(LockSession::begin(client.clone(), terms))));
+    take(&client, terms, wait, &begin).await.map(LockGuard::new)
 }
 
 /// Takes a lock on these terms. `begin` creates a session for each attempt.
-async fn take<R: Rpc>(
-    client: &Client<R>,
+async fn take(
+    client: &Client,
     terms: &Terms,
     wait: bool,
-    begin: impl Fn() -> Result<Begun<R>, LockError>,
-) -> Result<LockGuard<R>, LockError> {
+    begin: &(dyn Fn() -> Result<Begun, LockError> + Sync),
+) -> Result<Arc<LockSession>, LockError> {
     let until = terms.wait.map_or(Timestamp::NEVER, |wait| client.now() + wait);
     loop {
         let session = match begin()? {
             Begun::New(session) => session,
-            Begun::Held(session) => return Ok(LockGuard { session }),
+            Begun::Held(session) => return Ok(session),
         };
         if let Some(ahead) = session.ask(terms, wait).await?
             && wait
@@ -187,7 +191,7 @@ async fn take<R: Rpc>(
             return Err(LockError::NotAcquired { ahead });
         }
         if session.token().is_some() && session.is_alive() {
-            return Ok(LockGuard { session });
+            return Ok(session);
         }
         // The position was lost during the wait, or the answer came too late to be of use: try again.
         if !wait || client.now() >= until {
@@ -197,8 +201,8 @@ async fn take<R: Rpc>(
 }
 
 /// One claim, from request to release. Dropping it releases it in the background.
-struct LockSession<R: Rpc> {
-    client: Client<R>,
+struct LockSession {
+    client: Client,
     name: Vec<u8>,
     claim: Claim,
     lease: Duration,
@@ -207,8 +211,8 @@ struct LockSession<R: Rpc> {
     over: Mutex<bool>,
 }
 
-impl<R: Rpc> LockSession<R> {
-    fn begin(client: Client<R>, terms: &Terms) -> Self {
+impl LockSession {
+    fn begin(client: Client, terms: &Terms) -> Self {
         let shared = &client.shared;
         let (number, trust) = shared.keeper.begin();
         let claim = Claim { session: shared.session.of_claims(), number };
@@ -321,7 +325,7 @@ async fn changed(trust: &mut watch::Receiver<LeaseView>) -> ClaimState {
     }
 }
 
-impl<R: Rpc> Drop for LockSession<R> {
+impl Drop for LockSession {
     fn drop(&mut self) {
         let keeper = &self.client.shared.keeper;
         keeper.forget(self.claim.number);
@@ -334,11 +338,16 @@ impl<R: Rpc> Drop for LockSession<R> {
 
 /// A held lock. Dropping it releases the lock in the background, on a best-effort basis; [`LockGuard::release`] reports
 /// the result.
-pub struct LockGuard<R: Rpc> {
-    session: Arc<LockSession<R>>,
+pub struct LockGuard<R: Rpc = AnyRpc> {
+    session: Arc<LockSession>,
+    rpc: Via<R>,
 }
 
 impl<R: Rpc> LockGuard<R> {
+    fn new(session: Arc<LockSession>) -> Self {
+        Self { session, rpc: PhantomData }
+    }
+
     /// The fencing token of this grant: higher than that of every earlier grant of the lock.
     pub fn token(&self) -> FencingToken {
         self.session.token().unwrap_or_default()
@@ -520,7 +529,7 @@ impl<R: Rpc> Client<R> {
     /// Streams all held locks, partition by partition, in byte order of their names within each. This is not a
     /// snapshot. The stream ends after its first error.
     pub fn locks(&self) -> impl Stream<Item = Result<(Vec<u8>, LockView), Error>> + Send + 'static {
-        self.list(
+        self.erased().list(
             |after| Query::Locks { after, limit: MAX_LISTED },
             |answer| match answer {
                 Answer::Locks { locks, more } => Some((locks, more)),

@@ -3,12 +3,12 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::{Client, LockError, LockGuard, Terms, take_another};
+use super::{AnyRpc, Client, LockError, LockGuard, Terms, take_another};
 use crate::state_machine::LockMode;
 use crate::wire::Rpc;
 
 /// A limited number of permits in the whole swarm, created by [`Client::semaphore`], which has an example.
-pub struct Semaphore<R: Rpc> {
+pub struct Semaphore<R: Rpc = AnyRpc> {
     client: Client<R>,
     terms: Terms,
 }
@@ -61,7 +61,7 @@ impl<R: Rpc> fmt::Debug for Semaphore<R> {
 /// Many readers or one writer in the whole swarm, created by [`Client::rw_lock`], which has an example.
 ///
 /// The lock is fair: a reader that comes after a waiting writer waits as well.
-pub struct RwLock<R: Rpc> {
+pub struct RwLock<R: Rpc = AnyRpc> {
     client: Client<R>,
     terms: Terms,
 }

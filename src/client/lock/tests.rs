@@ -13,16 +13,16 @@ use crate::client::{Client, Error, LockError, LockGuard};
 
 const LEASE: Duration = Duration::from_secs(3);
 
-async fn take(client: &Client<Net>, name: &str) -> LockGuard<Net> {
+async fn take(client: &Client, name: &str) -> LockGuard {
     client.lock(name).lease(LEASE).acquire().await.unwrap()
 }
 
-async fn holders(client: &Client<Net>, name: &str) -> usize {
+async fn holders(client: &Client, name: &str) -> usize {
     client.lock_state(name).await.unwrap().map_or(0, |lock| lock.holders.len())
 }
 
 /// Two clients of one swarm.
-fn two() -> (Net, Client<Net>, Client<Net>) {
+fn two() -> (Net, Client, Client) {
     let net = Net::new();
     let (one, other) = (net.client_drawing(1), net.client_drawing(2));
     (net, one, other)

@@ -11,7 +11,7 @@ fn keys(count: usize) -> Vec<Vec<u8>> {
     (0..count).map(|number| format!("key{number:05}").into_bytes()).collect()
 }
 
-async fn filled(partitions: u32, count: usize) -> (Net, Client<Net>) {
+async fn filled(partitions: u32, count: usize) -> (Net, Client) {
     let net = Net::of(SwarmId(7), partitions).upgraded();
     let client = net.client();
     futures::future::try_join_all(keys(count).into_iter().map(|key| client.put(key, "0"))).await.unwrap();
@@ -105,7 +105,7 @@ fn locks_stay_held_and_their_queues_keep_their_order() {
     finds_in_time(Mutation::RenewalsNotRegrouped, async || {
         let (net, client) = filled(1, 0).await;
         let lease = Duration::from_secs(3);
-        let take = |client: Client<Net>, name| async move { client.lock(name).lease(lease).acquire().await };
+        let take = |client: Client, name| async move { client.lock(name).lease(lease).acquire().await };
         let mut locks = Vec::new();
         for name in keys(6) {
             let guard = take(client.clone(), name.clone()).await.unwrap();

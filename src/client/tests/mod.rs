@@ -489,7 +489,7 @@ fn two_swarms() -> Net {
     net
 }
 
-async fn swarm_of(client: &Client<Net>) -> Option<SwarmId> {
+async fn swarm_of(client: &Client) -> Option<SwarmId> {
     client.shared.router.fetch().await.map(|view| view.swarm)
 }
 

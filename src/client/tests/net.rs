@@ -224,16 +224,16 @@ impl Net {
         self.world().behaviours.insert(node(number), behaviour);
     }
 
-    pub(crate) fn client(&self) -> Client<Net> {
+    pub(crate) fn client(&self) -> Client {
         self.client_drawing(1)
     }
 
-    pub(crate) fn client_drawing(&self, seed: u64) -> Client<Net> {
+    pub(crate) fn client_drawing(&self, seed: u64) -> Client {
         self.client_with(seed, Arc::default())
     }
 
     /// A client whose clock is `ahead` milliseconds ahead of the runtime's timers.
-    pub(crate) fn client_with(&self, seed: u64, ahead: Arc<AtomicU64>) -> Client<Net> {
+    pub(crate) fn client_with(&self, seed: u64, ahead: Arc<AtomicU64>) -> Client {
         client_over(self.clone(), seed, ahead)
     }
 
@@ -736,9 +736,9 @@ impl Net {
 }
 
 /// A client whose clock is `ahead` milliseconds ahead of the runtime's timers.
-pub(crate) fn client_over<R: Rpc>(rpc: R, seed: u64, ahead: Arc<AtomicU64>) -> Client<R> {
+pub(crate) fn client_over(rpc: impl Rpc, seed: u64, ahead: Arc<AtomicU64>) -> Client {
     let start = Instant::now();
     let clock =
         move || Timestamp::ZERO + start.elapsed() + Duration::from_millis(ahead.load(Ordering::Relaxed));
-    Client::new(rpc, Arc::new(clock), StdRng::seed_from_u64(seed))
+    Client::new(rpc, Arc::new(clock), StdRng::seed_from_u64(seed)).erased()
 }

@@ -13,7 +13,7 @@ fn apart() -> (String, String) {
     (first, other.unwrap())
 }
 
-async fn value(client: &Client<Net>, key: &str) -> Option<String> {
+async fn value(client: &Client, key: &str) -> Option<String> {
     client.get(key).await.unwrap().map(|entry| String::from_utf8(entry.value).unwrap())
 }
 

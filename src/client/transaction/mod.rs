@@ -19,7 +19,7 @@ pub(super) use retry::Contended;
 pub(crate) use retry::{MAX_TURNS, Retry};
 
 use super::call::{self, Action, Call, unexpected};
-use super::{Client, Entry, Error, PartitionRef, ttl_ms};
+use super::{AnyRpc, Client, Entry, Error, PartitionRef, ttl_ms};
 use crate::id::{FencingToken, PartitionId, SwarmId, Version};
 use crate::mutation::{Mutation, planted};
 use crate::ring::Span;
@@ -84,7 +84,7 @@ pub enum TransactionError {
 /// # }
 /// ```
 #[must_use = "a transaction does nothing until it is committed"]
-pub struct Transaction<R> {
+pub struct Transaction<R = AnyRpc> {
     client: Client<R>,
     conditions: Vec<(Key, Condition)>,
     reads: Vec<Vec<u8>>,
@@ -188,6 +188,13 @@ impl<R: Rpc> Transaction<R> {
     /// # Errors
     /// Nothing changed, except after [`Error::Unknown`].
     pub async fn commit(self) -> Result<Committed, TransactionError> {
+        let Self { client, conditions, reads, changes } = self;
+        Transaction { client: client.erased(), conditions, reads, changes }.run().await
+    }
+}
+
+impl Transaction {
+    async fn run(self) -> Result<Committed, TransactionError> {
         let mut retry = Retry::new(&self.client);
         loop {
             let client = retry.client();
@@ -213,7 +220,7 @@ impl<R: Rpc> Transaction<R> {
         conditions.chain(&self.reads).chain(changes).map(Vec::as_slice)
     }
 
-    async fn attempt(&self, client: &Client<R>) -> Result<Committed, TransactionError> {
+    async fn attempt(&self, client: &Client) -> Result<Committed, TransactionError> {
         let mut reads = BTreeMap::new();
         let mut conditions = self.conditions.clone();
         let until = client.now() + client.deadline();
@@ -268,7 +275,7 @@ fn divide(
     (parts, numbers)
 }
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// A clone whose operations end at this time.
     fn until(&self, until: Timestamp) -> Self {
         self.with_deadline(until.since(self.now()))

@@ -2,17 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::marker::PhantomData;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::{Change, Condition, Retry, Transaction, TransactionError, ttl_ms};
-use crate::client::{Client, Entry, Error, Kind};
+use crate::client::{AnyRpc, Client, Entry, Error, Kind, Via};
 use crate::sync::lock;
 use crate::wire::Rpc;
 
 /// One run of the function given to [`Client::transact`]: what it reads and what it will write. Clones are the same run.
-pub struct Attempt<R> {
-    client: Client<R>,
+pub struct Attempt<R = AnyRpc> {
+    client: Client,
+    rpc: Via<R>,
     keys: Arc<Mutex<Keys>>,
 }
 
@@ -50,10 +52,10 @@ impl<R: Rpc> Client<R> {
         E: From<TransactionError>,
         F: Future<Output = Result<T, E>>,
     {
-        let mut retry = Retry::new(self);
+        let mut retry = Retry::new(&self.erased());
         loop {
             let client = retry.client();
-            let attempt = Attempt { client: client.clone(), keys: Arc::default() };
+            let attempt = Attempt { client: client.clone(), rpc: PhantomData, keys: Arc::default() };
             let result = work(attempt.clone()).await;
             if result.is_err() {
                 // Nothing is written. But what it read must have been true at one moment, or the error may not be.
@@ -127,7 +129,7 @@ impl<R: Rpc> Attempt<R> {
         lock(&self.keys).changes.insert(key, change);
     }
 
-    fn into_transaction(self) -> Transaction<R> {
+    fn into_transaction(self) -> Transaction {
         let Keys { read, changes } = std::mem::take(&mut *lock(&self.keys));
         let unchanged =
             |entry: Option<Entry>| entry.map_or(Condition::Absent, |entry| Condition::Version(entry.version));
@@ -142,7 +144,7 @@ impl<R: Rpc> Attempt<R> {
 
 impl<R> Clone for Attempt<R> {
     fn clone(&self) -> Self {
-        Self { client: self.client.clone(), keys: Arc::clone(&self.keys) }
+        Self { client: self.client.clone(), rpc: PhantomData, keys: Arc::clone(&self.keys) }
     }
 }
 

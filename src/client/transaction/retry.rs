@@ -12,7 +12,6 @@ use crate::client::call::{Action, Call};
 use crate::state_machine::Watch;
 use crate::sync::lock;
 use crate::time::Timestamp;
-use crate::wire::Rpc;
 
 /// First pause before a change of several keys is tried again, and of one that failed in its turn; doubles up to
 /// [`MAX_PAUSE`].
@@ -51,7 +50,7 @@ impl Contended {
     }
 }
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Whether this client has lately met others at a key.
     pub(crate) fn is_contended(&self, key: &[u8]) -> bool {
         let mark = self.shared.contended.mark(key).load(Ordering::Relaxed);
@@ -65,8 +64,8 @@ impl<R: Rpc> Client<R> {
 
 /// The attempts at one change, until the client's deadline. Those who meet at a key take turns there, so that all of them
 /// succeed, wherever they are. Dropping it lets others have their turn.
-pub(crate) struct Retry<R: Rpc> {
-    client: Client<R>,
+pub(crate) struct Retry {
+    client: Client,
     until: Timestamp,
     attempts: u32,
     pause: Duration,
@@ -76,9 +75,9 @@ pub(crate) struct Retry<R: Rpc> {
     since: Timestamp,
 }
 
-impl<R: Rpc> Retry<R> {
-    pub(crate) fn new(client: &Client<R>) -> Self {
-        let client = Client { turn: draw(client), ..client.clone() };
+impl Retry {
+    pub(crate) fn new(client: &Client) -> Self {
+        let client = client.with(|options| options.turn = draw(client));
         Self {
             until: client.now() + client.deadline(),
             client,
@@ -90,11 +89,13 @@ impl<R: Rpc> Retry<R> {
     }
 
     /// The client for the next attempt.
-    pub(crate) fn client(&self) -> Client<R> {
+    pub(crate) fn client(&self) -> Client {
         // Its first turns may have run out while it waited for the last. Their next holders now wait for it, so it must
         // not give way to them.
-        let turn = if self.keys.len() > 1 { 0 } else { self.client.turn };
-        Client { turn, ..self.client.until(self.until) }
+        let turn = if self.keys.len() > 1 { 0 } else { self.client.options.turn };
+        let mut client = self.client.until(self.until);
+        client.options.turn = turn;
+        client
     }
 
     /// Waits before the first attempt if others are changing the same key.
@@ -143,7 +144,7 @@ impl<R: Rpc> Retry<R> {
         // All ask in the same order, and never for an earlier key than one that they hold: so none wait in a circle.
         if self.keys != wanted || wanted.len() > 1 {
             self.end();
-            self.client.turn = draw(&self.client);
+            self.client.options.turn = draw(&self.client);
             self.keys.clone_from(&wanted);
         }
         for (number, key) in wanted.iter().enumerate() {
@@ -156,7 +157,7 @@ impl<R: Rpc> Retry<R> {
     }
 
     async fn ask(&self, key: &[u8]) -> Result<(), TransactionError> {
-        let turn = Watch::Turn { key: key.to_vec(), turn: self.client.turn, is_over: false };
+        let turn = Watch::Turn { key: key.to_vec(), turn: self.client.options.turn, is_over: false };
         let client = self.client();
         let result = tokio::time::timeout(self.left(), Call::new(&client, Action::Wait(turn)).run()).await;
         match result {
@@ -186,7 +187,7 @@ impl<R: Rpc> Retry<R> {
         let client = self.client.with_deadline(END_TIMEOUT);
         let calls = async move {
             let calls = keys.into_iter().map(|key| {
-                let turn = Watch::Turn { key, turn: client.turn, is_over: true };
+                let turn = Watch::Turn { key, turn: client.options.turn, is_over: true };
                 let mut call = Call::new(&client, Action::Wait(turn));
                 async move { call.run().await }
             });
@@ -199,13 +200,13 @@ impl<R: Rpc> Retry<R> {
     }
 }
 
-impl<R: Rpc> Drop for Retry<R> {
+impl Drop for Retry {
     fn drop(&mut self) {
         self.end();
     }
 }
 
 /// Another number for [`Watch::Turn`].
-fn draw<R: Rpc>(client: &Client<R>) -> u32 {
+fn draw(client: &Client) -> u32 {
     lock(&client.shared.router.rng).random_range(1..=u32::MAX)
 }

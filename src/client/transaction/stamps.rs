@@ -11,7 +11,6 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use super::TransactionError;
 use crate::client::{Client, Error, PartitionRef, unexpected};
 use crate::state_machine::{Answer, Condition, Key, Query, Stamp};
-use crate::wire::Rpc;
 
 /// Keys in one query: a megabyte at most.
 const PAGE_KEYS: usize = 256;
@@ -21,7 +20,7 @@ const PARALLEL: usize = 64;
 /// A stamp, with the term of the leader that gave it.
 type Seen = (u64, Stamp);
 
-impl<R: Rpc> Client<R> {
+impl Client {
     /// Confirms that keys were all at these versions, or absent, at one moment. They were read before this call.
     ///
     /// # Errors

@@ -24,7 +24,7 @@ use crate::report::json::{json_bytes, summary_json};
 use crate::report::layout::Layout;
 use crate::report::names::named_view;
 use crate::time::Clock;
-use crate::wire::{Metrics, NodeMetrics, Rpc, SwarmView};
+use crate::wire::{Metrics, NodeMetrics, SwarmView};
 use history::History;
 use snapshot::{Contents, snapshot};
 
@@ -55,15 +55,15 @@ pub(super) fn page() -> Answer {
 
 /// Looks at the swarm for all pages of a server.
 #[derive(Clone)]
-pub(super) struct Feed<R> {
-    client: Client<R>,
+pub(super) struct Feed {
+    client: Client,
     /// `None`: nobody looks.
     latest: watch::Sender<Option<Arc<Value>>>,
     opened: Arc<Notify>,
 }
 
-impl<R: Rpc> Feed<R> {
-    pub(super) fn new(client: Client<R>) -> Self {
+impl Feed {
+    pub(super) fn new(client: Client) -> Self {
         Self { client, latest: watch::Sender::new(None), opened: Arc::default() }
     }
 
@@ -125,7 +125,7 @@ impl<R: Rpc> Feed<R> {
     }
 
     /// A snapshot each second, as server-sent events.
-    pub(super) fn follow(&self, site: &Site<R>, lasting: Lasting) -> Answer {
+    pub(super) fn follow(&self, site: &Site, lasting: Lasting) -> Answer {
         let mut latest = self.subscribe();
         // What is known already comes at once.
         latest.mark_changed();
@@ -149,7 +149,7 @@ impl<R: Rpc> Feed<R> {
 }
 
 /// What all members that answer have counted.
-async fn metrics<R: Rpc>(client: &Client<R>, view: &SwarmView) -> Vec<NodeMetrics> {
+async fn metrics(client: &Client, view: &SwarmView) -> Vec<NodeMetrics> {
     let there = view.members.iter().filter(|member| member.state.is_present());
     let there: Vec<NodeId> = there.map(|member| member.node).collect();
     let answers = there.into_iter().map(|node| {
@@ -160,7 +160,7 @@ async fn metrics<R: Rpc>(client: &Client<R>, view: &SwarmView) -> Vec<NodeMetric
 }
 
 /// The first locks and datasets.
-async fn contents<R: Rpc>(client: &Client<R>, has_locks: bool) -> Contents {
+async fn contents(client: &Client, has_locks: bool) -> Contents {
     let locks = if has_locks { locks::first(client, MAX_LISTED).await.ok() } else { Some(Vec::new()) };
     let datasets = client.datasets().take(MAX_LISTED).map_ok(|(name, dataset)| {
         let mut json = summary_json(&dataset.summary);

@@ -20,7 +20,7 @@ use crate::id::{JobId, PartitionId, SwarmId};
 use crate::report::json::{MAX_READABLE_TIMES, readable};
 use crate::state_machine::{Entry, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, MAX_VALUE_BYTES};
 use crate::wire::{
-    Cut, InputRef, MAX_RANGES, MAX_TASK_BLOCKS, MapInput, ProgramCall, Rpc, Site, WorkError, WorkResponse,
+    Cut, InputRef, MAX_RANGES, MAX_TASK_BLOCKS, MapInput, ProgramCall, Site, WorkError, WorkResponse,
 };
 
 /// Pages of keys that wait to be mapped.
@@ -43,7 +43,7 @@ pub(super) struct MapPart {
 }
 
 impl MapPart {
-    pub(super) async fn run<R: Rpc>(self, service: &Service<R>) -> Result<WorkResponse, WorkError> {
+    pub(super) async fn run(self, service: &Service) -> Result<WorkResponse, WorkError> {
         let opened = service.open(self.job)?;
         // Cancelled when this future is dropped.
         let stop = opened.ended.child_token();
@@ -86,8 +86,8 @@ impl MapPart {
 }
 
 /// Maps blocks, from this node or fetched from others.
-async fn map_blocks<R: Rpc>(
-    service: &Service<R>,
+async fn map_blocks(
+    service: &Service,
     program: Execution,
     ranges: Ranges,
     blocks: Vec<InputRef>,
@@ -135,8 +135,8 @@ async fn send_records(
 }
 
 /// Maps the keys of a partition, page by page.
-async fn map_keys<R: Rpc>(
-    service: &Service<R>,
+async fn map_keys(
+    service: &Service,
     program: Execution,
     ranges: Ranges,
     (depth, partition): (u8, PartitionId),

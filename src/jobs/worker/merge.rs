@@ -9,9 +9,7 @@ use crate::dataset::Format;
 use crate::id::{DatasetId, JobId, SwarmId};
 use crate::sort::{Fingerprint, Merge, MergeError, Order};
 use crate::table::Restorer;
-use crate::wire::{
-    MAX_RANGES, MAX_RUNS, MAX_TOLD_KEY_BYTES, RANGE_BLOCKS, Rpc, RunRef, WorkError, WorkResponse,
-};
+use crate::wire::{MAX_RANGES, MAX_RUNS, MAX_TOLD_KEY_BYTES, RANGE_BLOCKS, RunRef, WorkError, WorkResponse};
 
 /// A range to merge.
 #[derive(Debug)]
@@ -33,7 +31,7 @@ struct Summed {
 }
 
 impl MergeRange {
-    pub(super) async fn run<R: Rpc>(self, service: &Service<R>) -> Result<WorkResponse, WorkError> {
+    pub(super) async fn run(self, service: &Service) -> Result<WorkResponse, WorkError> {
         if !self.sorted.is_sound() || self.runs.len() > MAX_RUNS || self.range as usize >= MAX_RANGES {
             return Err(WorkError::Limit);
         }
@@ -46,7 +44,7 @@ impl MergeRange {
         opened.ended.run_until_cancelled(merging).await.unwrap_or(Err(WorkError::Ended))
     }
 
-    async fn merge<R: Rpc>(self, service: &Service<R>) -> Result<WorkResponse, WorkError> {
+    async fn merge(self, service: &Service) -> Result<WorkResponse, WorkError> {
         let mut fetching = Fetching::begin(service, self.swarm, self.job, self.range, &self.runs);
         let sources = std::mem::take(&mut fetching.sources);
         let (order, format, restorer) = match &self.sorted {

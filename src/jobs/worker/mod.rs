@@ -34,7 +34,7 @@ pub(crate) use queue::{Assignments, WorkQueue};
 use crate::blocks::{BlockTransfer, Blocks, DatasetError};
 use crate::client::Client;
 use crate::id::{JobId, NodeId, SwarmId};
-use crate::wire::{InputRef, MAX_PART_BYTES, Refusal, Response, Rpc, WorkError, WorkRequest, WorkResponse};
+use crate::wire::{InputRef, MAX_PART_BYTES, Refusal, Response, WorkError, WorkRequest, WorkResponse};
 use map::MapPart;
 use memory::{Memory, MemoryShare};
 use merge::MergeRange;
@@ -51,9 +51,9 @@ const READING_AHEAD: usize = 1;
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The task that does a member's part in jobs.
-pub(crate) struct Worker<R> {
+pub(crate) struct Worker {
     pub(crate) me: NodeId,
-    pub(crate) client: Client<R>,
+    pub(crate) client: Client,
     pub(crate) blocks: Arc<Blocks>,
     pub(crate) programs: Arc<Programs>,
     /// Bytes of memory for all tasks together.
@@ -62,7 +62,7 @@ pub(crate) struct Worker<R> {
     pub(crate) stop: CancellationToken,
 }
 
-impl<R: Rpc> Worker<R> {
+impl Worker {
     pub(crate) async fn run(self) {
         let Self { me, client, blocks, programs, memory, mut assignments, stop } = self;
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
@@ -99,9 +99,9 @@ impl<R: Rpc> Worker<R> {
 }
 
 /// State shared by all tasks of a member.
-struct Service<R> {
+struct Service {
     me: NodeId,
-    client: Client<R>,
+    client: Client,
     blocks: Arc<Blocks>,
     programs: Arc<Programs>,
     runs: Arc<Runs>,
@@ -111,7 +111,7 @@ struct Service<R> {
     merges: Semaphore,
 }
 
-impl<R: Rpc> Service<R> {
+impl Service {
     async fn answer(&self, swarm: SwarmId, request: WorkRequest) -> Response {
         if let Some(refusal) = self.blocks.refusal_of(swarm) {
             return Response::Refused(refusal);
@@ -186,7 +186,7 @@ impl<R: Rpc> Service<R> {
             local.iter().map(read).collect()
         };
         let local = tokio::task::spawn_blocking(read).await.map_err(|_| WorkError::Ended)?;
-        let mut transfer: Option<Arc<BlockTransfer<R>>> = None;
+        let mut transfer: Option<Arc<BlockTransfer>> = None;
         let (mut found, mut fetched) = (Vec::with_capacity(requested.len()), 0);
         for (requested, local) in requested.iter().zip(local) {
             let bytes = if let Some(bytes) = local {

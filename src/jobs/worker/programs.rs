@@ -14,7 +14,7 @@ use crate::compute::{
     Shape, TaskError, ready,
 };
 use crate::storage::is_full;
-use crate::wire::{ProgramCall, ProgramRef, Rpc, Site, WorkError};
+use crate::wire::{ProgramCall, ProgramRef, Site, WorkError};
 
 /// Programs by name and version, built-in or registered by the embedding process; and WebAssembly programs by their
 /// hash.
@@ -54,10 +54,10 @@ impl Programs {
     }
 
     /// A program and its version; WebAssembly programs have version 0.
-    pub(super) async fn find<R: Rpc>(
+    pub(super) async fn find(
         &self,
         program: &ProgramRef,
-        service: &Service<R>,
+        service: &Service,
     ) -> Result<(u32, Arc<dyn Executable>), WorkError> {
         match program {
             ProgramRef::Named { name, version } => self.named(name, *version),
@@ -85,8 +85,8 @@ pub(super) struct Execution {
 
 impl Execution {
     /// Finds the program and checks its arguments and limits. Cancel `stop` when the result is no longer needed.
-    pub(super) async fn prepare<R: Rpc>(
-        service: &Service<R>,
+    pub(super) async fn prepare(
+        service: &Service,
         call: ProgramCall,
         stop: CancellationToken,
     ) -> Result<Self, WorkError> {

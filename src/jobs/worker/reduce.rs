@@ -10,7 +10,7 @@ use crate::dataset::{Format, MAX_BLOCK_BYTES};
 use crate::id::{JobId, SwarmId};
 use crate::sort::Fingerprint;
 use crate::wire::{
-    Destination, MAX_RANGES, MAX_RUNS, MAX_TOLD_RANGE_BYTES, ProgramCall, Rpc, RunRef, Site, WorkError,
+    Destination, MAX_RANGES, MAX_RUNS, MAX_TOLD_RANGE_BYTES, ProgramCall, RunRef, Site, WorkError,
     WorkResponse,
 };
 
@@ -26,7 +26,7 @@ pub(super) struct ReduceRange {
 }
 
 impl ReduceRange {
-    pub(super) async fn run<R: Rpc>(self, service: &Service<R>) -> Result<WorkResponse, WorkError> {
+    pub(super) async fn run(self, service: &Service) -> Result<WorkResponse, WorkError> {
         if self.runs.len() > MAX_RUNS || self.range as usize >= MAX_RANGES {
             return Err(WorkError::Limit);
         }
@@ -44,11 +44,7 @@ impl ReduceRange {
         opened.ended.run_until_cancelled(reducing).await.unwrap_or(Err(WorkError::Ended))
     }
 
-    async fn reduce<R: Rpc>(
-        self,
-        service: &Service<R>,
-        program: Execution,
-    ) -> Result<WorkResponse, WorkError> {
+    async fn reduce(self, service: &Service, program: Execution) -> Result<WorkResponse, WorkError> {
         let Self { swarm, job, range, runs, format, destination, .. } = self;
         let mut fetching = Fetching::begin(service, swarm, job, range, &runs);
         let sources = std::mem::take(&mut fetching.sources);

@@ -15,6 +15,7 @@ use tokio::task::JoinSet;
 
 use super::Service;
 use crate::blocks::{BlockTransfer, DatasetError};
+use crate::client::AnyRpc;
 use crate::dataset::{Block, BlockId, BlockInfo, Format, MAX_BLOCK_BYTES};
 use crate::id::{DatasetId, JobId, SwarmId};
 use crate::wire::{
@@ -55,13 +56,7 @@ pub(super) struct Fetching {
 
 impl Fetching {
     /// Starts to fetch a range.
-    pub(super) fn begin<R: Rpc>(
-        service: &Service<R>,
-        swarm: SwarmId,
-        job: JobId,
-        range: u32,
-        runs: &[RunRef],
-    ) -> Self {
+    pub(super) fn begin(service: &Service, swarm: SwarmId, job: JobId, range: u32, runs: &[RunRef]) -> Self {
         let moved = Arc::new(AtomicU64::new(0));
         let mut tasks = JoinSet::new();
         let mut sources = Vec::with_capacity(runs.len());
@@ -97,8 +92,8 @@ fn part_bytes(runs: usize) -> u32 {
 }
 
 /// Fetches one range of one run, part by part.
-struct Fetch<R> {
-    rpc: R,
+struct Fetch {
+    rpc: AnyRpc,
     swarm: SwarmId,
     job: JobId,
     range: u32,
@@ -110,7 +105,7 @@ struct Fetch<R> {
     moved: Option<Arc<AtomicU64>>,
 }
 
-impl<R: Rpc> Fetch<R> {
+impl Fetch {
     async fn run(self, parts: mpsc::Sender<Bytes>) {
         let mut offset = 0;
         while offset < self.run.bytes {
@@ -230,8 +225,8 @@ impl Filler {
 }
 
 /// Sends blocks to their replicas as they arrive, numbered from `first`.
-pub(super) async fn write<R: Rpc>(
-    service: &Service<R>,
+pub(super) async fn write(
+    service: &Service,
     (dataset, name): (DatasetId, &[u8]),
     first: u32,
     mut blocks: mpsc::Receiver<Block>,

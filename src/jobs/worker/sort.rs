@@ -9,7 +9,7 @@ use crate::dataset::{Format, MAX_BLOCK_BYTES};
 use crate::id::JobId;
 use crate::sort::{InputBlock, Order, Run, Splitter, sample, sort_into_run, sort_records};
 use crate::table::{Keying, Tally};
-use crate::wire::{InputRef, MAX_BLOCK_SAMPLES, MAX_RANGES, MAX_TASK_BLOCKS, Rpc, WorkError, WorkResponse};
+use crate::wire::{InputRef, MAX_BLOCK_SAMPLES, MAX_RANGES, MAX_TASK_BLOCKS, WorkError, WorkResponse};
 
 /// Most bytes that a run adds to each record.
 const RECORD_OVERHEAD_BYTES: u64 = 12;
@@ -42,7 +42,7 @@ pub(super) struct SortBlocks {
 }
 
 impl SortBlocks {
-    pub(super) async fn run<R: Rpc>(self, service: &Service<R>) -> Result<WorkResponse, WorkError> {
+    pub(super) async fn run(self, service: &Service) -> Result<WorkResponse, WorkError> {
         if !is_possible(&self.sorted, &self.blocks)
             || self.splitters.len() >= MAX_RANGES
             || !self.splitters.iter().all(Splitter::is_sound)
@@ -61,7 +61,7 @@ impl SortBlocks {
         opened.ended.run_until_cancelled(sorting).await.unwrap_or(Err(WorkError::Ended))
     }
 
-    async fn sort<R: Rpc>(self, service: &Service<R>) -> Result<WorkResponse, WorkError> {
+    async fn sort(self, service: &Service) -> Result<WorkResponse, WorkError> {
         let (mut found, fetched) = service.fetch(&self.blocks).await?;
         let Self { job, task, sorted, splitters, blocks: stored } = self;
         let runs = Arc::clone(&service.runs);
@@ -105,8 +105,8 @@ fn input_of(found: &[(u32, Bytes)]) -> (Vec<InputBlock<'_>>, u64) {
 }
 
 /// Samples `count` records of each block.
-pub(super) async fn pick<R: Rpc>(
-    service: &Service<R>,
+pub(super) async fn pick(
+    service: &Service,
     sorted: Sorted,
     blocks: Vec<InputRef>,
     count: u32,

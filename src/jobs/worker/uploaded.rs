@@ -12,7 +12,7 @@ use crate::compute::{Executable, ProgramError};
 use crate::jobs::UploadError;
 use crate::sync::lock;
 use crate::wasm::{CompiledProgram, Runtime};
-use crate::wire::{Rpc, Site, WorkError};
+use crate::wire::{Site, WorkError};
 
 /// Most compiled programs in the cache.
 const MAX_KEPT: usize = 64;
@@ -40,10 +40,10 @@ impl UploadedPrograms {
     }
 
     /// The program with this hash, ready to run.
-    pub(super) async fn find<R: Rpc>(
+    pub(super) async fn find(
         &self,
         sha256: [u8; 32],
-        service: &Service<R>,
+        service: &Service,
     ) -> Result<Arc<dyn Executable>, WorkError> {
         let runtime = self.runtime.get_or_init(|| {
             Runtime::new()

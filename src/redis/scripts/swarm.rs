@@ -20,7 +20,6 @@ use crate::redis::reply::Reply;
 use crate::redis::store::{Failure, Store, refusal};
 use crate::redis::transaction::Transaction;
 use crate::time::Timestamp;
-use crate::wire::Rpc;
 
 /// Prefix of the names of datasets that are scripts; the hash follows.
 const PREFIX: &str = crate::dataset::SCRIPT_PREFIX;
@@ -50,9 +49,9 @@ impl Scripts {
     }
 }
 
-impl<R: Rpc> Store<'_, R> {
+impl Store<'_> {
     /// Scripts belong to the server, whatever the rights of the client that runs them.
-    fn keeper(&self) -> Result<Client<R>, Error> {
+    fn keeper(&self) -> Result<Client, Error> {
         Ok(self.client()?.on_behalf_of(None))
     }
 

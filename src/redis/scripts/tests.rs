@@ -27,7 +27,7 @@ const RECORDED: &str = include_str!("redis-7.2.jsonl");
 const UNKNOWN: &str = "Unknown Redis command called from script: 'nope'";
 
 /// With a deadline that suits a slow machine.
-fn patient_client() -> Client<Members> {
+fn patient_client() -> Client {
     let members = Members::new();
     // Times to live stay as they were set, however slow the machine is.
     members.net.stop_time(true);
@@ -288,7 +288,7 @@ const TRANSFER: &str = "local left = tonumber(redis.call('get', KEYS[1])); if le
 async fn scripts_that_run_at_once_lose_no_change() {
     let client = patient_client();
     said(&client, &["mset a 100 b 100 c 100"]).await;
-    let transfer = |client: Client<Members>, from: &'static str, to: &'static str| async move {
+    let transfer = |client: Client, from: &'static str, to: &'static str| async move {
         let lines = vec![format!("eval \"{TRANSFER}\" 2 {from} {to}"); 15];
         let lines: Vec<_> = lines.iter().map(String::as_str).collect();
         let said = said(&client, &lines).await;

@@ -14,7 +14,7 @@ use crate::redis::session::{Session, Shared};
 use crate::redis::tests::{answers, converse, session};
 
 /// A connection that has sent a line, and stays open.
-async fn sent(server: &Arc<Shared>, client: &Client<Net>, line: &str) -> DuplexStream {
+async fn sent(server: &Arc<Shared>, client: &Client, line: &str) -> DuplexStream {
     let (mut ours, theirs) = duplex(4096);
     let session = Session::of_script(Arc::clone(server));
     drop(tokio::runtime::Handle::current().spawn(connection::serve(
