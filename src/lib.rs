@@ -142,6 +142,7 @@ pub mod hidden;
 pub mod http;
 #[cfg_attr(doc, doc(hidden))]
 pub mod id;
+mod invariant;
 #[cfg_attr(doc, doc(hidden))]
 pub mod invite;
 #[cfg_attr(doc, doc(hidden))]

@@ -90,6 +90,8 @@ pub enum Mutation {
     BackupIgnoresSplit,
     /// A leader takes writes before it has noted that its time stood still.
     StandstillNotNoted,
+    /// A leader goes on counting a wait that was cancelled.
+    CancelledWaitCounted,
 }
 
 /// Whether this fault is planted on this thread.

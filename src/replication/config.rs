@@ -120,7 +120,7 @@ impl ConfigStep {
 
 /// The voters and learners by id: what the Raft core calls its conf state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Voting {
+pub(crate) struct VoterConfig {
     pub(crate) voters: Vec<u64>,
     pub(crate) learners: Vec<u64>,
     pub(crate) outgoing: Vec<u64>,
@@ -128,7 +128,7 @@ pub(crate) struct Voting {
     pub(crate) auto_leave: bool,
 }
 
-impl Voting {
+impl VoterConfig {
     /// Whether the Raft core accepts it (the core panics on invalid configurations), the roster has every replica in
     /// it, and it includes `me`.
     pub(crate) fn is_sound(&self, roster: &Roster, me: ReplicaId) -> bool {

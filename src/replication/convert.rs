@@ -7,7 +7,7 @@ use bytes::Bytes;
 use raft::eraftpb;
 use raft::eraftpb::{ConfChangeTransition, ConfChangeType, EntryType, MessageType};
 
-use super::config::{ConfigStep, Voting};
+use super::config::{ConfigStep, VoterConfig};
 use super::durable::HardState;
 use super::message::{LogEntry, RaftKind, RaftMessage};
 use crate::id::ReplicaId;
@@ -122,7 +122,7 @@ pub(super) fn to_core_hard_state(state: HardState) -> eraftpb::HardState {
     core
 }
 
-/// One message with all proposals of a turn, so that they are sent together.
+/// One message with all proposals of a pass, so that they are sent together.
 pub(super) fn proposals(me: ReplicaId, commands: impl Iterator<Item = Bytes>) -> eraftpb::Message {
     let entries: Vec<_> = commands
         .map(|data| {
@@ -166,7 +166,7 @@ pub(super) fn conf_change(steps: &[ConfigStep]) -> eraftpb::ConfChangeV2 {
 }
 
 /// Converts a configuration for the Raft core.
-pub(super) fn to_conf_state(voting: &Voting) -> eraftpb::ConfState {
+pub(super) fn to_conf_state(voting: &VoterConfig) -> eraftpb::ConfState {
     let mut state = eraftpb::ConfState::default();
     state.set_voters(voting.voters.clone());
     state.set_learners(voting.learners.clone());
@@ -177,13 +177,13 @@ pub(super) fn to_conf_state(voting: &Voting) -> eraftpb::ConfState {
 }
 
 /// Converts a configuration of the Raft core, ids in ascending order.
-pub(super) fn from_conf_state(state: &eraftpb::ConfState) -> Voting {
+pub(super) fn from_conf_state(state: &eraftpb::ConfState) -> VoterConfig {
     let sorted = |ids: &[u64]| {
         let mut ids = ids.to_vec();
         ids.sort_unstable();
         ids
     };
-    Voting {
+    VoterConfig {
         voters: sorted(state.get_voters()),
         learners: sorted(state.get_learners()),
         outgoing: sorted(state.get_voters_outgoing()),
@@ -193,7 +193,7 @@ pub(super) fn from_conf_state(state: &eraftpb::ConfState) -> Voting {
 }
 
 /// The metadata of a snapshot, without its data.
-pub(super) fn snapshot(index: u64, term: u64, voting: &Voting) -> eraftpb::Snapshot {
+pub(super) fn snapshot(index: u64, term: u64, voting: &VoterConfig) -> eraftpb::Snapshot {
     let mut snapshot = eraftpb::Snapshot::default();
     let metadata = snapshot.mut_metadata();
     metadata.index = index;

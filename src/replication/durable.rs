@@ -148,7 +148,7 @@ pub struct LargeSnapshot {
 }
 
 impl LargeSnapshot {
-    /// The same as it is read after a restart, for simulated disks.
+    /// The snapshot as it is read after a restart, for simulated disks.
     #[cfg(any(test, feature = "sim"))]
     pub(crate) fn stored(mut self) -> StoredSnapshot {
         let data = self.state.next_piece(usize::MAX);
@@ -175,7 +175,7 @@ pub struct StoredReplica {
     /// The last stored state; `None`: it never had one.
     pub state: Option<StoredSnapshot>,
     /// Index of the first of `entries`.
-    // Invariant of a sound replica: state.index < first <= state.index + 1, or no entries and no state.
+    // Invariant: first == state.index + 1, or 1 without a state. `is_whole` checks it, because a disk can break it.
     pub first: u64,
     /// The log entries after the state.
     pub entries: VecDeque<LogEntry>,
@@ -219,42 +219,42 @@ impl Stored {
         let gap = Gap { partition };
         match write {
             Write::Append { replica, first, entries, .. } => {
-                let kept = self.replica(partition, replica);
-                if first > kept.last() + 1 {
-                    kept.damaged = true;
+                let stored = self.replica(partition, replica);
+                if first > stored.last() + 1 {
+                    stored.damaged = true;
                     return Err(gap);
                 }
-                if first < kept.first {
+                if first < stored.first {
                     // Only uncommitted entries are ever replaced, and a state contains committed ones.
-                    kept.damaged = true;
+                    stored.damaged = true;
                     return Err(gap);
                 }
-                kept.entries.truncate(usize::try_from(first - kept.first).unwrap_or(usize::MAX));
-                kept.entries.extend(entries);
+                stored.entries.truncate(usize::try_from(first - stored.first).unwrap_or(usize::MAX));
+                stored.entries.extend(entries);
             }
             Write::HardState { replica, state, .. } => self.replica(partition, replica).hard_state = state,
             Write::State { replica, replaces_log, state, .. } => {
-                let kept = self.replica(partition, replica);
-                if replaces_log || state.index >= kept.last() {
-                    kept.entries.clear();
-                } else if state.index + 1 < kept.first {
+                let stored = self.replica(partition, replica);
+                if replaces_log || state.index >= stored.last() {
+                    stored.entries.clear();
+                } else if state.index + 1 < stored.first {
                     // Older than the stored state: the entries between the two are gone.
-                    kept.damaged = true;
+                    stored.damaged = true;
                     return Err(gap);
                 } else {
-                    let covered = (state.index + 1).saturating_sub(kept.first);
-                    kept.entries.drain(..usize::try_from(covered).unwrap_or(usize::MAX));
+                    let covered = (state.index + 1).saturating_sub(stored.first);
+                    stored.entries.drain(..usize::try_from(covered).unwrap_or(usize::MAX));
                 }
-                kept.first = state.index + 1;
-                kept.state = Some(state);
+                stored.first = state.index + 1;
+                stored.state = Some(state);
             }
             Write::Saved { replica, .. } => {
-                // Whoever reads the disk replaces it by the snapshot. Without that, the state is unknown.
+                // The store replaces this write by the snapshot when it reads the disk. Without that, the state is unknown.
                 self.replica(partition, replica).damaged = true;
                 return Err(gap);
             }
             Write::Destroy { replica, .. } => {
-                if self.replicas.get(&partition).is_some_and(|kept| kept.replica <= replica) {
+                if self.replicas.get(&partition).is_some_and(|stored| stored.replica <= replica) {
                     self.replicas.remove(&partition);
                 }
                 let destroyed = self.destroyed.entry(partition).or_insert(replica);
@@ -266,11 +266,11 @@ impl Stored {
 
     /// The replica with this id; replaces one with another id.
     fn replica(&mut self, partition: PartitionId, replica: ReplicaId) -> &mut StoredReplica {
-        let kept = self.replicas.entry(partition).or_insert_with(|| StoredReplica::new(replica));
-        if kept.replica != replica {
-            *kept = StoredReplica::new(replica);
+        let stored = self.replicas.entry(partition).or_insert_with(|| StoredReplica::new(replica));
+        if stored.replica != replica {
+            *stored = StoredReplica::new(replica);
         }
-        kept
+        stored
     }
 }
 

@@ -15,7 +15,7 @@ const MAX_LISTINGS: usize = 64;
 const LISTING_TTL: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
-struct Kept {
+struct OpenListing {
     listing: Listing,
     /// [`Listing::bytes`] when it began.
     bytes: usize,
@@ -24,34 +24,34 @@ struct Kept {
 
 /// The listings of one node, by their numbers.
 #[derive(Debug, Default)]
-pub(super) struct Listings(BTreeMap<u64, Kept>);
+pub(super) struct Listings(BTreeMap<u64, OpenListing>);
 
 impl Listings {
     /// Keeps a listing, unless all would need more than `most_bytes`. One always fits. `number` must be random: that of
     /// another node's listing must not lead to this one.
     pub(super) fn keep(&mut self, number: u64, listing: Listing, most_bytes: usize, now: Timestamp) -> bool {
         let bytes = listing.bytes();
-        let all = bytes + self.0.values().map(|kept| kept.bytes).sum::<usize>();
+        let all = bytes + self.0.values().map(|open| open.bytes).sum::<usize>();
         let fits = self.0.is_empty() || (self.0.len() < MAX_LISTINGS && all <= most_bytes);
         if fits {
-            self.0.insert(number, Kept { listing, bytes, until: now + LISTING_TTL });
+            self.0.insert(number, OpenListing { listing, bytes, until: now + LISTING_TTL });
         }
         fits
     }
 
     /// The next page of a listing. Drops the listing after its last one.
     pub(super) fn page(&mut self, number: u64, prefix: &[u8], after: &[u8], now: Timestamp) -> Answer {
-        let Some(mut kept) = self.0.remove(&number) else { return Answer::NoListing };
-        let (names, more) = kept.listing.page(prefix, after);
+        let Some(mut open) = self.0.remove(&number) else { return Answer::NoListing };
+        let (names, more) = open.listing.page(prefix, after);
         if more {
-            self.0.insert(number, Kept { until: now + LISTING_TTL, ..kept });
+            self.0.insert(number, OpenListing { until: now + LISTING_TTL, ..open });
         }
         Answer::Names { names, listing: more.then_some(number) }
     }
 
     /// Drops idle listings.
     pub(super) fn expire(&mut self, now: Timestamp) {
-        self.0.retain(|_, kept| now < kept.until);
+        self.0.retain(|_, open| now < open.until);
     }
 }
 
@@ -74,8 +74,8 @@ mod tests {
         let mut listings = Listings::default();
         assert!(listings.keep(0, listing(), 1, NOW));
         assert!(!listings.keep(1, listing(), 2 * listing().bytes() - 1, NOW));
-        let kept = (1..100).filter(|number| listings.keep(*number, listing(), usize::MAX, NOW));
-        assert_eq!(kept.count(), MAX_LISTINGS - 1);
+        let open = (1..100).filter(|number| listings.keep(*number, listing(), usize::MAX, NOW));
+        assert_eq!(open.count(), MAX_LISTINGS - 1);
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! The log of one replica, in memory: the Raft core's storage.
 //!
-//! The core writes only through [`Log::append`], [`Log::set_hard_state`] and [`Log::install`], which are called
-//! together, once per turn and group. The writes are in memory at once, where the core reads them. When they are also
-//! on the disk is known later; whatever depends on that waits for it (`turn`).
+//! The core writes only through [`ReplicaLog::append`], [`ReplicaLog::set_hard_state`] and [`ReplicaLog::install`],
+//! which are called together, once per pass and group. The writes are in memory at once, where the core reads them.
+//! When they are also on the disk is known later; whatever depends on that waits for it (`pass`).
 
 use std::collections::VecDeque;
 
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use raft::eraftpb::{ConfState, Entry, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
-use super::config::Voting;
+use super::config::VoterConfig;
 use super::convert;
 
 /// Approximate bytes of an entry in addition to its data.
@@ -18,7 +18,7 @@ const ENTRY_OVERHEAD_BYTES: usize = 96;
 
 /// The log of one replica.
 #[derive(Debug)]
-pub(super) struct Log {
+pub(super) struct ReplicaLog {
     hard_state: HardState,
     conf_state: ConfState,
     /// Index and term of the entry before the first one in the log.
@@ -33,7 +33,7 @@ pub(super) struct Log {
 /// Such a replica starts from a snapshot, which includes the configuration.
 pub(super) const FIRST: (u64, u64) = (1, 1);
 
-impl Log {
+impl ReplicaLog {
     /// The log of a replica without any data yet.
     pub(super) fn empty() -> Self {
         Self {
@@ -47,7 +47,7 @@ impl Log {
     }
 
     /// The log of a group's first replica.
-    pub(super) fn first(voting: &Voting) -> Self {
+    pub(super) fn first(voting: &VoterConfig) -> Self {
         let mut log = Self::empty();
         log.truncated = FIRST;
         log.applied = FIRST;
@@ -61,7 +61,7 @@ impl Log {
     pub(super) fn restored(
         hard_state: HardState,
         applied: (u64, u64),
-        voting: &Voting,
+        voting: &VoterConfig,
         entries: impl IntoIterator<Item = Entry>,
     ) -> Self {
         let mut log = Self::empty();
@@ -109,7 +109,7 @@ impl Log {
     }
 
     /// Replaces the whole log by a snapshot.
-    pub(super) fn install(&mut self, index: u64, term: u64, voting: &Voting) {
+    pub(super) fn install(&mut self, index: u64, term: u64, voting: &VoterConfig) {
         self.entries.clear();
         self.bytes = 0;
         self.truncated = (index, term);
@@ -123,7 +123,7 @@ impl Log {
     }
 
     /// The applied configuration.
-    pub(super) fn voting(&self) -> Voting {
+    pub(super) fn voting(&self) -> VoterConfig {
         convert::from_conf_state(&self.conf_state)
     }
 
@@ -187,7 +187,7 @@ fn bytes_of(entry: &Entry) -> usize {
     ENTRY_OVERHEAD_BYTES + entry.data.len() + entry.context.len()
 }
 
-impl Storage for Log {
+impl Storage for ReplicaLog {
     fn initial_state(&self) -> raft::Result<RaftState> {
         Ok(RaftState::new(self.hard_state.clone(), self.conf_state.clone()))
     }

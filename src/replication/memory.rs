@@ -14,6 +14,7 @@
 
 use super::partitions::PartitionMap;
 use crate::id::PartitionId;
+use crate::invariant::{Checked, ensure};
 
 /// Copies of the largest state to count: one that is received, and what others keep while they are sent, exported or
 /// saved.
@@ -27,18 +28,18 @@ const RESUME_SIXTEENTHS: usize = 15;
 
 /// The memory of one replica, in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Size {
+pub(super) struct ReplicaSize {
     pub(super) state: usize,
     pub(super) log: usize,
 }
 
 /// The memory of all replicas of a node.
 #[derive(Debug)]
-pub(super) struct Memory {
+pub(super) struct NodeMemory {
     limit: usize,
-    replicas: PartitionMap<Size>,
-    // Invariant: kept == sum over replicas of state + log.
-    kept: usize,
+    replicas: PartitionMap<ReplicaSize>,
+    // Invariant: total == sum over replicas of state + log.
+    total: usize,
     // Invariant: largest == maximum over replicas of state.
     largest: usize,
     full: bool,
@@ -55,19 +56,19 @@ pub struct MemoryUse {
     pub full: bool,
 }
 
-impl Memory {
+impl NodeMemory {
     /// No limit.
     pub(super) fn new() -> Self {
-        Self { limit: usize::MAX, replicas: PartitionMap::default(), kept: 0, largest: 0, full: false }
+        Self { limit: usize::MAX, replicas: PartitionMap::default(), total: 0, largest: 0, full: false }
     }
 
     pub(super) fn set_limit(&mut self, bytes: usize) {
         self.limit = bytes;
-        self.settle();
+        self.update_full();
     }
 
     pub(super) fn usage(&self) -> MemoryUse {
-        let used = self.kept.saturating_add(self.largest.saturating_mul(COPIES));
+        let used = self.total.saturating_add(self.largest.saturating_mul(COPIES));
         MemoryUse { used, limit: self.limit, full: self.full }
     }
 
@@ -85,33 +86,39 @@ impl Memory {
         self.largest.max(self.limit / COPIES_SHARE)
     }
 
+    pub(super) fn check_invariants(&self) -> Checked {
+        ensure!(self.total == self.replicas.values().map(|size| size.state + size.log).sum::<usize>());
+        ensure!(self.largest == self.replicas.values().map(|size| size.state).max().unwrap_or(0));
+        Ok(())
+    }
+
     /// Sets the size of a replica.
-    pub(super) fn count(&mut self, partition: PartitionId, size: Size) {
+    pub(super) fn count(&mut self, partition: PartitionId, size: ReplicaSize) {
         let before = self.replicas.insert(partition, size).unwrap_or_default();
         if before != size {
-            self.exchange(before, size);
+            self.replace_size(before, size);
         }
     }
 
     /// Removes a replica.
     pub(super) fn forget(&mut self, partition: PartitionId) {
         if let Some(size) = self.replicas.remove(partition) {
-            self.exchange(size, Size::default());
+            self.replace_size(size, ReplicaSize::default());
         }
     }
 
     /// Replaces the size of one replica.
-    fn exchange(&mut self, before: Size, after: Size) {
-        self.kept = self.kept + after.state + after.log - before.state - before.log;
+    fn replace_size(&mut self, before: ReplicaSize, after: ReplicaSize) {
+        self.total = self.total + after.state + after.log - before.state - before.log;
         if after.state >= self.largest {
             self.largest = after.state;
         } else if before.state == self.largest {
             self.largest = self.replicas.values().map(|size| size.state).max().unwrap_or(0);
         }
-        self.settle();
+        self.update_full();
     }
 
-    fn settle(&mut self) {
+    fn update_full(&mut self) {
         let MemoryUse { used, limit, .. } = self.usage();
         self.full = if self.full { used >= limit / 16 * RESUME_SIXTEENTHS } else { used >= limit };
     }
@@ -121,14 +128,14 @@ impl Memory {
 mod tests {
     use super::*;
 
-    fn count(memory: &mut Memory, partition: u32, state: usize, log: usize) -> MemoryUse {
-        memory.count(PartitionId(partition), Size { state, log });
+    fn count(memory: &mut NodeMemory, partition: u32, state: usize, log: usize) -> MemoryUse {
+        memory.count(PartitionId(partition), ReplicaSize { state, log });
         memory.usage()
     }
 
     #[test]
     fn the_copies_of_the_largest_state_are_counted() {
-        let mut memory = Memory::new();
+        let mut memory = NodeMemory::new();
         assert_eq!(count(&mut memory, 1, 100, 10).used, 110 + COPIES * 100);
         assert_eq!(count(&mut memory, 2, 300, 20).used, 430 + COPIES * 300);
         assert_eq!(count(&mut memory, 1, 200, 10).used, 530 + COPIES * 300);
@@ -141,7 +148,7 @@ mod tests {
 
     #[test]
     fn a_full_node_accepts_writes_again_only_when_it_needs_clearly_less() {
-        let mut memory = Memory::new();
+        let mut memory = NodeMemory::new();
         memory.set_limit(1600);
         assert!(!count(&mut memory, 1, 0, 1599).full);
         assert!(count(&mut memory, 1, 0, 1600).full);

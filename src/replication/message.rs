@@ -28,9 +28,9 @@ pub struct GroupMessage {
 /// A frame of messages to one node ends with the message that brings it to this many bytes by [`GroupMessage::weight`].
 pub(crate) const FRAME_BYTES: usize = 2 * 1024 * 1024;
 /// The minimum weight of a message, in bytes.
-const FIXED: usize = 64;
+const MIN_WEIGHT: usize = 64;
 /// Maximum number of messages in one frame.
-pub const MAX_FRAME_MESSAGES: usize = FRAME_BYTES / FIXED + 1;
+pub const MAX_FRAME_MESSAGES: usize = FRAME_BYTES / MIN_WEIGHT + 1;
 /// Maximum number of entries in one message: more than fit, even if they are short.
 pub const MAX_MESSAGE_ENTRIES: usize = 128 * 1024;
 
@@ -48,7 +48,7 @@ impl GroupMessage {
     /// Approximate encoded size of the message, in bytes; bounds the frames.
     pub(crate) fn weight(&self) -> usize {
         const PER_ENTRY: usize = 24;
-        FIXED
+        MIN_WEIGHT
             + match &self.body {
                 Body::Raft(message) => {
                     message.context.len()
@@ -160,7 +160,8 @@ impl RaftMessage {
         }
     }
 
-    /// Takes out that flag, which the Raft core must not see. `None`: this kind of message has none.
+    /// Takes out the flag of [`RaftMessage::set_memory_full`], which the Raft core must not see. `None`: this kind of
+    /// message has none.
     pub(super) fn take_memory_full(&mut self) -> Option<bool> {
         self.has_memory_full().then(|| std::mem::take(&mut self.reject_hint) != 0)
     }

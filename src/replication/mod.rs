@@ -24,10 +24,11 @@
 //! - **Growth.** A split makes a new group of the same voters: see `driver::growth`.
 //! - **Memory.** Applied entries are removed from the log; a replica that lags too far receives a snapshot in pieces.
 //! - **Durability**, if [`DriverConfig::durable`]: the driver emits what to store as [`Output::Persist`], one batch for
-//!   all groups of a turn, and sends nothing that depends on it before [`Driver::persisted`]. Otherwise a node that
+//!   all groups of a pass, and sends nothing that depends on it before [`Driver::persisted`]. Otherwise a node that
 //!   restarts is a new node.
 
 mod config;
+mod context;
 mod convert;
 mod driver;
 mod durable;
@@ -37,7 +38,6 @@ mod log;
 mod memory;
 mod message;
 mod partitions;
-mod shared;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -46,7 +46,7 @@ pub use config::DriverConfig;
 pub use driver::Driver;
 pub use durable::{Gap, HardState, LargeSnapshot, Stored, StoredReplica, StoredSnapshot, Write};
 #[cfg(test)]
-pub(crate) use group::{Takers, Turns};
+pub(crate) use group::{BlockedClients, TurnQueues};
 pub use memory::MemoryUse;
 pub use message::{
     Body, GroupMessage, LogEntry, MAX_FRAME_MESSAGES, MAX_MESSAGE_ENTRIES, RaftKind, RaftMessage,
@@ -81,7 +81,7 @@ pub enum Output {
     },
     /// The outcome of a proposal, read or wait.
     Outcome {
-        /// The tag that the caller gave it.
+        /// The id that the caller gave the request.
         tag: u64,
         /// The outcome.
         result: Outcome,

@@ -2,8 +2,8 @@
 //! frame nor delays the heartbeats of the others, and needs no second copy in memory.
 //!
 //! Go-back-N: the receiver accepts pieces in order only and reports how far it got. Without progress the sender repeats
-//! the next piece, more and more rarely, and gives up after a while. Once that piece has arrived, it repeats the others. The snapshot ends with a checksum of the whole.
-//! [`Pace`] decides how much is sent ahead.
+//! the next piece, more and more rarely, and gives up after a while. Once that piece has arrived, it repeats the
+//! others. The snapshot ends with a checksum of the whole. [`Pace`] decides how much is sent ahead.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::config::{Roster, Voting};
+use super::config::{Roster, VoterConfig};
 use super::message::SnapshotChunk;
 use crate::codec::DecodeError;
 use crate::id::{NodeId, ReplicaId};
@@ -32,14 +32,14 @@ const RESEND_AFTER: Duration = Duration::from_millis(400);
 pub(super) const ABANDON_AFTER: Duration = Duration::from_secs(10);
 
 /// The number and total size of the snapshots that a node is sending, or receiving.
-#[derive(Debug, Default)]
-pub(super) struct Transfers {
-    // Invariant: count == 0 implies bytes == 0.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct TransferTotals {
+    // Invariant: both are sums over the transfers of all groups.
     count: usize,
     bytes: usize,
 }
 
-impl Transfers {
+impl TransferTotals {
     /// Whether another snapshot of about `bytes` may start, within `max_count` snapshots and `max_bytes` in total. A
     /// single one always may, however large.
     pub(super) fn has_capacity(&self, bytes: usize, max_count: usize, max_bytes: usize) -> bool {
@@ -65,7 +65,7 @@ pub(super) struct SnapshotHeader {
     /// Index and term of the last applied entry.
     pub(super) index: u64,
     pub(super) term: u64,
-    pub(super) voting: Voting,
+    pub(super) voting: VoterConfig,
     pub(super) roster: Roster,
     /// [`StateMachine::memory`] of the state.
     pub(super) bytes: u64,
@@ -73,7 +73,7 @@ pub(super) struct SnapshotHeader {
 
 /// A snapshot that this node sends.
 #[derive(Debug)]
-pub(super) struct Outgoing {
+pub(super) struct OutgoingSnapshot {
     pub(super) node: NodeId,
     pub(super) transfer: u64,
     header: Vec<u8>,
@@ -95,7 +95,7 @@ pub(super) struct Outgoing {
     is_repeating: bool,
 }
 
-impl Outgoing {
+impl OutgoingSnapshot {
     /// Sends `state` as it is now.
     pub(super) fn new(
         node: NodeId,
@@ -131,7 +131,7 @@ impl Outgoing {
         let sent = if self.is_repeating { 0 } else { self.window.len() };
         self.is_repeating = false;
         while let Some(bytes) = self.pace.next_piece(self.bytes_before(self.window.len()))
-            && !self.is_cut()
+            && !self.has_made_last_piece()
         {
             if self.encoded.is_empty() {
                 self.encoded = self.frozen.next_piece(PIECE_BYTES).into();
@@ -142,7 +142,7 @@ impl Outgoing {
     }
 
     /// Whether the last piece was made.
-    fn is_cut(&self) -> bool {
+    fn has_made_last_piece(&self) -> bool {
         self.encoded.is_empty() && self.frozen.is_finished()
     }
 
@@ -165,7 +165,7 @@ impl Outgoing {
             transfer: self.transfer,
             header: if offset == 0 { self.header.clone() } else { Vec::new() },
             offset,
-            is_last: position + 1 >= self.window.len() && self.is_cut(),
+            is_last: position + 1 >= self.window.len() && self.has_made_last_piece(),
             data,
         }
     }
@@ -182,7 +182,7 @@ impl Outgoing {
             self.pause = RESEND_AFTER + self.pace.round_trip().min(RESEND_AFTER);
         }
         if self.window.is_empty() {
-            // It has everything, and is still there to install it.
+            // The receiver has everything, and is alive to install it.
             self.progress_at = now;
         }
     }
@@ -212,7 +212,7 @@ pub(super) struct TimedOut;
 
 /// A snapshot that this node receives.
 #[derive(Debug)]
-pub(super) struct Incoming {
+pub(super) struct IncomingSnapshot {
     pub(super) from: ReplicaId,
     pub(super) node: NodeId,
     pub(super) transfer: u64,
@@ -221,21 +221,21 @@ pub(super) struct Incoming {
     pub(super) bytes: usize,
     /// Bytes that have arrived without a gap.
     pub(super) received: u64,
-    stage: Stage,
+    stage: IncomingStage,
     /// When the next piece arrived, or the sender last asked about the end.
     progress_at: Timestamp,
 }
 
 #[derive(Debug)]
-enum Stage {
+enum IncomingStage {
     Arriving(SnapshotHeader, Box<Restoring>),
-    /// All of it is here and valid.
-    Arrived(Box<Arrived>),
-    /// No more: a piece was damaged.
+    /// The whole snapshot is here and valid.
+    Arrived(Box<ArrivedSnapshot>),
+    /// The snapshot was damaged.
     Failed,
 }
 
-impl Incoming {
+impl IncomingSnapshot {
     pub(super) fn new(
         (from, node): (ReplicaId, NodeId),
         transfer: u64,
@@ -249,14 +249,14 @@ impl Incoming {
             leader_term: header.leader_term,
             bytes: usize::try_from(header.bytes).unwrap_or(usize::MAX),
             received: 0,
-            stage: Stage::Arriving(header, Box::default()),
+            stage: IncomingStage::Arriving(header, Box::default()),
             progress_at: now,
         }
     }
 
     /// Adds a piece to the state if it is the next. `Err`: no correct replica has sent this snapshot.
     pub(super) fn take(&mut self, chunk: &SnapshotChunk, now: Timestamp) -> Result<(), DecodeError> {
-        let Stage::Arriving(_, restoring) = &mut self.stage else {
+        let IncomingStage::Arriving(_, restoring) = &mut self.stage else {
             self.progress_at = now;
             return Ok(());
         };
@@ -270,26 +270,28 @@ impl Incoming {
             return Err(DecodeError::TrailingBytes(restoring.bytes() - self.bytes));
         }
         if chunk.is_last
-            && let Stage::Arriving(header, restoring) = std::mem::replace(&mut self.stage, Stage::Failed)
+            && let IncomingStage::Arriving(header, restoring) =
+                std::mem::replace(&mut self.stage, IncomingStage::Failed)
         {
             let machine = restoring.finish()?;
-            self.stage = Stage::Arrived(Box::new(Arrived { header, machine, saved_as: None }));
+            self.stage =
+                IncomingStage::Arrived(Box::new(ArrivedSnapshot { header, machine, saved_as: None }));
         }
         Ok(())
     }
 
     /// The snapshot, if all of it has arrived.
-    pub(super) fn arrived(&mut self) -> Option<&mut Arrived> {
+    pub(super) fn arrived(&mut self) -> Option<&mut ArrivedSnapshot> {
         match &mut self.stage {
-            Stage::Arrived(arrived) => Some(arrived),
-            Stage::Arriving(..) | Stage::Failed => None,
+            IncomingStage::Arrived(arrived) => Some(arrived),
+            IncomingStage::Arriving(..) | IncomingStage::Failed => None,
         }
     }
 
-    pub(super) fn into_arrived(self) -> Option<Arrived> {
+    pub(super) fn into_arrived(self) -> Option<ArrivedSnapshot> {
         match self.stage {
-            Stage::Arrived(arrived) => Some(*arrived),
-            Stage::Arriving(..) | Stage::Failed => None,
+            IncomingStage::Arrived(arrived) => Some(*arrived),
+            IncomingStage::Arriving(..) | IncomingStage::Failed => None,
         }
     }
 
@@ -300,7 +302,7 @@ impl Incoming {
 
 /// A snapshot that has arrived completely, is valid, and only needs the consent of the Raft core.
 #[derive(Debug)]
-pub(super) struct Arrived {
+pub(super) struct ArrivedSnapshot {
     pub(super) header: SnapshotHeader,
     pub(super) machine: StateMachine,
     /// The id under which it is being saved; `None`: it is small.

@@ -11,7 +11,7 @@ use super::super::*;
 use crate::channels::Mailboxes;
 use crate::level::{Level, UNFINISHED};
 use crate::membership::MemberState;
-use crate::replication::{Takers, Turns};
+use crate::replication::{BlockedClients, TurnQueues};
 use crate::ring::{Division, Growth, RingPosition};
 use crate::state_machine::{
     Abort, Command, Cut, Decision, Imported, Key, MAX_LISTED, Origin, PartitionTime, Position, StateMachine,
@@ -97,8 +97,8 @@ pub(super) struct World {
     /// The next N requests for a piece of an export are refused.
     pub(super) gone: usize,
     pub(super) mailboxes: BTreeMap<NodeId, Arc<Mailboxes>>,
-    turns: Turns,
-    takers: Takers,
+    turns: TurnQueues,
+    blocked: BlockedClients,
     /// Requests for a turn, and those that wait for it.
     turns_asked: u64,
     waiting: BTreeSet<u64>,
@@ -134,8 +134,8 @@ impl Net {
             chaos: None,
             delayed: Vec::new(),
             asked: Vec::new(),
-            turns: Turns::default(),
-            takers: Takers::default(),
+            turns: TurnQueues::default(),
+            blocked: BlockedClients::default(),
             turns_asked: 0,
             waiting: BTreeSet::new(),
             views: 0,
@@ -506,14 +506,14 @@ impl World {
         self.turns_asked += 1;
         let (tag, now) = (self.turns_asked, self.now());
         self.waiting.insert(tag);
-        let woken = self.takers.ask(tag, asked, self.partitions[partition.0 as usize].outline(asked.0), now);
+        let woken = self.blocked.ask(tag, asked, self.partitions[partition.0 as usize].outline(asked.0), now);
         self.begin_turns(woken);
         tag
     }
 
     fn waits_for_elements(&mut self, partition: PartitionId, key: &Key, tag: u64) -> bool {
         let now = self.now();
-        let woken = self.takers.wake(key, self.partitions[partition.0 as usize].outline(key), now);
+        let woken = self.blocked.wake(key, self.partitions[partition.0 as usize].outline(key), now);
         self.begin_turns(woken);
         self.waiting.contains(&tag)
     }
@@ -712,7 +712,7 @@ impl Net {
                 }
                 sleep(MS).await;
             }
-            self.world().takers.cancel(tag);
+            self.world().blocked.cancel(tag);
             return Ok(Response::Unchanged);
         }
         if let Watch::Prefix { .. } = &watch {

@@ -4,7 +4,7 @@
 //! that at a time. All nodes go by the same order, so the first group is ready on all its voters. Halves are
 //! kept for a voter that is away, and need memory too: near its limit, a node waits until they are forgotten.
 //!
-//! **One child.** A node founds its replica of a child only if it never had one: it may have voted with that.
+//! **One child.** A node founds its replica of a child only if it never had one: an earlier replica may have voted.
 //!
 //! **Recovery.** A survivor that missed a split also has keys of the child, and that may be their last copy. So it counts
 //! as a damaged replica of the child, too. A recovery takes only its own partition's share of it.
@@ -19,15 +19,15 @@ use crate::ring::{Division, Growth, Span};
 use crate::state_machine::{Cut, StateMachine};
 use crate::time::Timestamp;
 
-/// Keys that a node prepares between two looks at its requests: about two milliseconds.
+/// Keys that a node prepares before it handles requests again: about two milliseconds.
 const KEYS_AT_A_TIME: usize = 4096;
-/// The pause after those.
+/// The pause after [`KEYS_AT_A_TIME`] keys.
 const PAUSE: Duration = Duration::from_millis(1);
 
 impl Driver {
     /// Sets the rule by which the swarm places keys.
     pub(crate) fn set_key_rule(&mut self, rule: KeyRule) {
-        self.shared.rule = rule;
+        self.cx.rule = rule;
     }
 
     /// Splits all groups until they have the depth that the swarm grows to.
@@ -35,19 +35,19 @@ impl Driver {
         self.reached = self.reached.max(growth.depth());
         if growth.target() > self.depth() {
             let deeper = |division: Division| division.at(growth.target()).unwrap_or(division);
-            self.shared.division = self.shared.division.map(deeper);
-            self.split_at = self.shared.now;
+            self.cx.division = self.cx.division.map(deeper);
+            self.split_at = self.cx.now;
         }
     }
 
     /// A partition has had a leader, so it exists.
     pub(crate) fn note_led(&mut self, partition: PartitionId) {
-        self.heard.insert(partition);
+        self.had_leader.insert(partition);
     }
 
     /// A partition at the depth that it is known to have reached.
     pub(crate) fn span_of(&self, partition: PartitionId) -> Option<Span> {
-        let mut span = self.shared.division?.newborn(partition)?;
+        let mut span = self.cx.division?.newborn(partition)?;
         while let Some([lower, child]) = span.halves()
             && self.exists(child)
         {
@@ -60,21 +60,21 @@ impl Driver {
     fn exists(&self, born: Span) -> bool {
         let parent = self.state(born.before(born.depth().saturating_sub(1)).id());
         born.depth() <= self.reached
-            || self.heard.contains(born.id())
+            || self.had_leader.contains(born.id())
             || self.replica_of(born.id()).is_some()
             || self.destroyed.contains_key(&born.id())
             || parent.is_some_and(|parent| parent.depth() >= born.depth())
     }
 
     pub(super) fn depth(&self) -> u8 {
-        self.shared.division.map_or(0, Division::depth)
+        self.cx.division.map_or(0, Division::depth)
     }
 
-    /// A replica has this depth.
+    /// Notes that a replica has this depth, so the swarm grows at least that far.
     pub(super) fn note_depth(&mut self, depth: u8) {
         if depth > self.depth() {
             self.grow(Growth::towards(depth));
-            self.shared.outputs.push_back(Output::Grows { depth });
+            self.cx.outputs.push_back(Output::Grows { depth });
         }
     }
 
@@ -83,7 +83,7 @@ impl Driver {
         let (mut keys, mut room) = (KEYS_AT_A_TIME, None);
         let (mut is_open, mut is_urgent) = (false, false);
         let keeps_half = |partition| self.state(partition).is_some_and(|state| state.half().is_some());
-        if self.shared.memory.is_tight()
+        if self.cx.memory.is_tight()
             && self.groups.keys().any(keeps_half)
             && !planted(Mutation::HalvesUnbounded)
         {
@@ -97,54 +97,54 @@ impl Driver {
                 self.forget_half(partition, depth, half.index());
                 continue;
             }
-            let child = self.shared.child_of(partition, depth + 1);
+            let child = self.cx.child_of(partition, depth + 1);
             let Some(child) = child.filter(|_| depth < self.depth() && state.may_split()) else { continue };
             is_open = true;
-            let left = room.unwrap_or(self.shared.memory.limit_for_copies().max(bytes));
-            let cut = Cut::before(child, self.shared.rule);
-            self.with(partition, |group, shared| {
-                if group.is_stranded(shared) {
+            let left = room.unwrap_or(self.cx.memory.limit_for_copies().max(bytes));
+            let cut = Cut::before(child, self.cx.rule);
+            self.with(partition, |group, cx| {
+                if group.is_stranded(cx) {
                     return group.postpone_split();
                 }
                 room = Some(left.saturating_sub(bytes));
                 if bytes > left {
                     return group.postpone_split();
                 }
-                group.pursue_split(cut, &mut keys, shared);
-                is_urgent |= group.is_draining(shared);
+                group.pursue_split(cut, &mut keys, cx);
+                is_urgent |= group.is_draining(cx);
             });
         }
         self.split_at = match is_open {
             false => Timestamp::NEVER,
-            true if keys == 0 || is_urgent => self.shared.now + PAUSE,
-            true => self.shared.now + self.shared.config.tick,
+            true if keys == 0 || is_urgent => self.cx.now + PAUSE,
+            true => self.cx.now + self.cx.config.tick,
         };
     }
 
     /// Lets a group forget its half, if this node's replica of the child has gone beyond it.
     fn forget_half(&mut self, partition: PartitionId, depth: u8, index: u64) {
-        let Some(child) = self.shared.child_of(partition, depth).map(Span::id) else { return };
+        let Some(child) = self.cx.child_of(partition, depth).map(Span::id) else { return };
         let voters = match self.groups.get(child) {
             Some(child) if child.has_applied_beyond(index) => child.voters(),
             // Only a group that has committed entries removes a replica.
             _ if self.destroyed.contains_key(&child) => Vec::new(),
             // This replica can't be founded again. A leader needs to know more.
-            None if self.damaged.contains_key(&child) && self.leader(partition) != Some(self.shared.me) => {
+            None if self.damaged.contains_key(&child) && self.leader(partition) != Some(self.cx.me) => {
                 Vec::new()
             }
             _ => return,
         };
-        self.with(partition, |group, shared| group.forget_half(&voters, shared));
+        self.with(partition, |group, cx| group.forget_half(&voters, cx));
     }
 
     pub(super) fn found_children(&mut self) {
-        for mut child in std::mem::take(&mut self.shared.children) {
+        for mut child in std::mem::take(&mut self.cx.children) {
             let partition = child.partition();
             self.note_depth(child.machine().map_or(0, StateMachine::depth));
             if self.replica_of(partition).is_some() || self.destroyed.contains_key(&partition) {
                 continue;
             }
-            if child.found(&mut self.shared) {
+            if child.found(&mut self.cx) {
                 self.begin_child(child);
             } else {
                 self.founding.insert(partition, child);
@@ -154,15 +154,15 @@ impl Driver {
 
     pub(super) fn begin_child(&mut self, mut child: Group) {
         let partition = child.partition();
-        child.begin(&mut self.shared);
+        child.begin(&mut self.cx);
         self.groups.insert(partition, child);
         self.touched.insert(partition);
-        self.shared.outputs.push_back(Output::ReplicaCreated { partition });
+        self.cx.outputs.push_back(Output::ReplicaCreated { partition });
     }
 
     /// Whether this node is about to found a replica. If it began empty instead, it would have no vote for a while.
     pub(super) fn will_found(&self, child: PartitionId, replica: ReplicaId) -> bool {
-        let Some(born) = self.shared.division.and_then(|division| division.newborn(child)) else {
+        let Some(born) = self.cx.division.and_then(|division| division.newborn(child)) else {
             return false;
         };
         let parent = born.depth().checked_sub(1).and_then(|depth| self.groups.get(born.before(depth).id()));
@@ -170,14 +170,14 @@ impl Driver {
             parent.id() == replica && parent.machine().is_some_and(|state| state.depth() < born.depth())
         };
         self.founding.contains_key(&child)
-            || self.shared.children.iter().any(|offered| offered.partition() == child)
+            || self.cx.children.iter().any(|offered| offered.partition() == child)
             || parent.is_some_and(is_due)
     }
 
     /// The partition whose replica has the keys of another one, of which this node has no copy. That replica has missed a
     /// split, and has no leader to learn it from.
     pub(super) fn keeper_of(&self, partition: PartitionId) -> Option<PartitionId> {
-        let born = self.shared.division?.newborn(partition)?;
+        let born = self.cx.division?.newborn(partition)?;
         if self.state(partition).is_some()
             || self.founding.contains_key(&partition)
             || self.reads_damaged(partition)
@@ -188,7 +188,7 @@ impl Driver {
         (0..born.depth()).rev().find_map(|depth| {
             let ancestor = born.before(depth).id();
             let whole_at = match self.groups.get(ancestor) {
-                Some(group) => group.whole_at().filter(|_| group.is_stranded(&self.shared)),
+                Some(group) => group.whole_at().filter(|_| group.is_stranded(&self.cx)),
                 None => self.damaged.get(&ancestor)?.whole_at,
             };
             (ancestor != partition && whole_at? <= depth).then_some(ancestor)
@@ -198,7 +198,7 @@ impl Driver {
     /// The partitions that can only be recovered from the replica of another one: each with that one, and the status of
     /// its copy.
     pub(crate) fn kept_by_others(&self) -> impl Iterator<Item = (PartitionId, PartitionId, GroupStatus)> {
-        let division = self.shared.division.filter(|division| division.depth() > 0);
+        let division = self.cx.division.filter(|division| division.depth() > 0);
         division.into_iter().flat_map(Division::spans).filter_map(|span| {
             let keeper = self.keeper_of(span.id())?;
             let status = self.group(keeper)?;

@@ -33,7 +33,7 @@ impl Group {
 
     /// A replica has accepted an append up to this index. The core ends its probing only if that is news.
     pub(super) fn end_probing(&mut self, from: ReplicaId, index: u64) {
-        let (lacks, is_full) = (index < self.last_index(), self.is_full(from));
+        let (lacks, is_full) = (index < self.last_index(), self.has_full_disk(from));
         let Some(progress) = self.raw.raft.mut_prs().get_mut(from.0) else { return };
         if progress.state != ProgressState::Probe || progress.next_idx != index + 1 || !lacks || is_full {
             return;
@@ -59,7 +59,7 @@ impl Group {
         lead.paced.retain(|id, least| {
             let Some(progress) = self.raw.raft.mut_prs().get_mut(id.0) else { return false };
             let backlog = committed.saturating_sub(progress.matched);
-            let is_sending = self.outgoing.contains_key(id);
+            let is_sending = self.snapshots.is_sending(*id);
             *least = if is_sending { backlog } else { backlog.min(*least) };
             let is_narrow = backlog > window && backlog - *least <= LOST_WINDOWS * window;
             progress.ins.set_cap(if is_narrow { appends } else { MAX_INFLIGHT_APPENDS });

@@ -14,11 +14,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{Group, Shared};
+use super::{Group, GroupContext};
 use crate::codec::{self, DecodeError};
 use crate::id::{NodeId, ReplicaId};
 use crate::mutation::{Mutation, planted};
-use crate::replication::config::{ConfigStep, Voting};
+use crate::replication::config::{ConfigStep, VoterConfig};
 use crate::replication::message::Body;
 use crate::replication::{Change, ChangeError, MAX_REPLICAS, convert};
 use crate::time::Timestamp;
@@ -27,7 +27,7 @@ use crate::time::Timestamp;
 const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 /// A replica that has not heard from a leader for this long asks whether it is still a member.
 const INQUIRE_AFTER: Duration = Duration::from_secs(5);
-/// Minimum time between two such questions.
+/// Minimum time between two questions whether a replica is still a member.
 const INQUIRE_AGAIN: Duration = Duration::from_millis(100);
 /// A replica that never received its state deletes itself after this time without messages.
 const UNINITIALISED_AFTER: Duration = Duration::from_secs(30);
@@ -39,9 +39,9 @@ impl Group {
         &mut self,
         based_on: u64,
         change: &Change,
-        shared: &mut Shared,
+        cx: &mut GroupContext,
     ) -> Result<(), ChangeError> {
-        self.observe(shared);
+        self.follow_role(cx);
         if !self.is_leader() {
             return Err(ChangeError::NotLeader);
         }
@@ -62,12 +62,12 @@ impl Group {
         let steps = match change {
             Change::AddLearners(nodes) => self.learner_steps(nodes)?,
             Change::Replace { promote, remove } => {
-                let steps = self.replace_steps(promote, remove, shared)?;
-                self.note_dates_of(promote, shared).ok_or(ChangeError::Pending)?;
+                let steps = self.replace_steps(promote, remove, cx)?;
+                self.note_dates_of(promote, cx).ok_or(ChangeError::Pending)?;
                 steps
             }
         };
-        self.flush_batch(shared);
+        self.append_queued(cx);
         let context = codec::encode(&steps);
         self.raw.propose_conf_change(context, convert::conf_change(&steps)).map_err(|_| ChangeError::Pending)
     }
@@ -102,7 +102,7 @@ impl Group {
         &self,
         promote: &[NodeId],
         remove: &[NodeId],
-        shared: &Shared,
+        cx: &GroupContext,
     ) -> Result<Vec<ConfigStep>, ChangeError> {
         let unique: BTreeSet<_> = promote.iter().chain(remove).collect();
         if unique.is_empty() || unique.len() != promote.len() + remove.len() {
@@ -116,7 +116,7 @@ impl Group {
                 .replica_on(*node)
                 .filter(|id| self.voting.learners.contains(&id.0))
                 .ok_or(ChangeError::NoSuchReplica(*node))?;
-            if !self.is_caught_up(id, shared) {
+            if !self.is_caught_up(id, cx) {
                 return Err(ChangeError::NotCaughtUp(*node));
             }
             voters.insert(id.0);
@@ -131,8 +131,8 @@ impl Group {
         }
         // The new configuration must have a live quorum, or the joint configuration would never end. A link is not
         // enough: a damaged replica does not respond.
-        let after = Voting { voters: voters.into_iter().collect(), ..Voting::default() };
-        if !after.has_quorum(|id| id == self.id.0 || self.is_live(ReplicaId(id), shared)) {
+        let after = VoterConfig { voters: voters.into_iter().collect(), ..VoterConfig::default() };
+        if !after.has_quorum(|id| id == self.id.0 || self.is_live(ReplicaId(id), cx)) {
             return Err(ChangeError::NoQuorum);
         }
         Ok(steps)
@@ -143,7 +143,7 @@ impl Group {
         &mut self,
         index: u64,
         context: &[u8],
-        shared: &mut Shared,
+        cx: &mut GroupContext,
     ) -> Result<(), DecodeError> {
         let steps = ConfigStep::decode_all(context)?;
         let Ok(state) = self.raw.apply_conf_change(&convert::conf_change(&steps)) else {
@@ -157,28 +157,28 @@ impl Group {
             if let ConfigStep::AddLearner(id, node) = step {
                 self.roster.last_replica = self.roster.last_replica.max(id.0);
                 self.roster.replicas.insert(id, node);
-                self.hints.remove(&id);
+                self.node_hints.remove(&id);
             }
         }
         self.roster.config = index;
-        self.retire_removed(shared);
+        self.retire_removed(cx);
         if let Some(lead) = &mut self.lead {
             // The lease was confirmed under the previous configuration; a new round is cheap.
             lead.lease_until = Timestamp::ZERO;
         }
-        self.relink(shared);
-        if self.doomed {
+        self.relink(cx);
+        if self.must_delete {
             // The core's last messages.
             let messages = std::mem::take(&mut self.raw.raft.msgs);
-            self.route(messages, shared);
+            self.route(messages, cx);
         }
         Ok(())
     }
 
     /// A replica can be elected before it applies the change that takes its vote. The core would let it lead on, and
-    /// confirm its reads without asking, if one voter is left: which can elect itself at any time.
+    /// confirm its reads without asking, if one voter is left. But that voter can elect itself at any time.
     pub(super) fn resign_without_vote(&mut self) {
-        if self.doomed || !self.is_leader() || self.voting.votes(self.id.0) {
+        if self.must_delete || !self.is_leader() || self.voting.votes(self.id.0) {
             return;
         }
         // The voters learn that the change is committed. They elect a leader when they no longer hear this one.
@@ -188,7 +188,7 @@ impl Group {
     }
 
     /// Removes the replicas that are in no configuration any more, and tells them.
-    fn retire_removed(&mut self, shared: &mut Shared) {
+    fn retire_removed(&mut self, cx: &mut GroupContext) {
         let voting = &self.voting;
         let removed: Vec<(ReplicaId, NodeId)> = self
             .roster
@@ -207,15 +207,13 @@ impl Group {
                 lead.catching_up.remove(&id);
                 lead.too_large_for.remove(&id);
             }
-            if let Some(outgoing) = self.outgoing.remove(&id) {
-                shared.outgoing.end(outgoing.bytes());
-            }
+            self.snapshots.drop_outgoing(id, cx);
             if id == self.id {
-                self.doomed = true;
+                self.must_delete = true;
             } else if self.is_leader() {
-                shared.send(node, Self::message(self.partition, self.id, id, Body::Retired));
+                self.send(node, id, Body::Retired, cx);
                 if let Some(lead) = &mut self.lead {
-                    lead.retired.insert(id, (node, shared.now + RETIRED_NOTICES));
+                    lead.retired.insert(id, (node, cx.now + RETIRED_NOTICES));
                 }
             }
         }
@@ -223,34 +221,34 @@ impl Group {
 
     /// Transfers leadership to the replica on `to`, unless its disk is full or was recently. Returns whether the
     /// transfer started.
-    pub(in crate::replication) fn transfer(&mut self, to: NodeId, shared: &mut Shared) -> bool {
-        self.observe(shared);
+    pub(in crate::replication) fn transfer(&mut self, to: NodeId, cx: &mut GroupContext) -> bool {
+        self.follow_role(cx);
         let Some(id) = self.roster.replica_on(to) else {
             return false;
         };
-        self.may_lead(id, shared) && self.start_transfer(id, shared)
+        self.may_lead(id, cx) && self.start_transfer(id, cx)
     }
 
     /// Transfers leadership to a voter that has caught up. Returns whether the transfer started.
-    pub(super) fn start_transfer(&mut self, id: ReplicaId, shared: &mut Shared) -> bool {
-        self.observe(shared);
+    pub(super) fn start_transfer(&mut self, id: ReplicaId, cx: &mut GroupContext) -> bool {
+        self.follow_role(cx);
         if !self.is_leader()
             || id == self.id
             || self.raw.raft.lead_transferee.is_some()
             || !self.voting.voters.contains(&id.0)
-            || !self.is_caught_up(id, shared)
+            || !self.is_caught_up(id, cx)
         {
             return false;
         }
-        self.flush_batch(shared);
+        self.append_queued(cx);
         // The successor continues from this time.
-        self.stamp(shared);
+        self.stamp(cx);
         let Some(lead) = &mut self.lead else {
             return false;
         };
         lead.transferred = true;
         lead.lease_until = Timestamp::ZERO;
-        lead.transfer_until = Some(shared.now + TRANSFER_TIMEOUT);
+        lead.transfer_until = Some(cx.now + TRANSFER_TIMEOUT);
         self.raw.transfer_leader(id.0);
         true
     }
@@ -268,7 +266,7 @@ impl Group {
     pub(in crate::replication) fn hand_over(
         &mut self,
         stopping: &BTreeSet<NodeId>,
-        shared: &mut Shared,
+        cx: &mut GroupContext,
     ) -> bool {
         let mut candidates: Vec<(bool, Reverse<u64>, ReplicaId)> = self
             .roster
@@ -277,31 +275,31 @@ impl Group {
             .filter(|(id, node)| self.voting.voters.contains(&id.0) && !stopping.contains(node))
             .filter_map(|(id, _)| {
                 let matched = self.raw.raft.prs().get(id.0)?.matched;
-                Some((self.is_full(*id), Reverse(matched), *id))
+                Some((self.has_full_disk(*id), Reverse(matched), *id))
             })
             .collect();
         candidates.sort_unstable();
-        candidates.into_iter().any(|(_, _, id)| self.start_transfer(id, shared))
+        candidates.into_iter().any(|(_, _, id)| self.start_transfer(id, cx))
     }
 
     /// A replica without a leader asks whether it is still a member of the group.
-    pub(super) fn inquire(&mut self, shared: &mut Shared) {
-        let now = shared.now;
+    pub(super) fn inquire(&mut self, cx: &mut GroupContext) {
+        let now = cx.now;
         if self.is_leader() || now.since(self.heard_at.max(self.inquired_at)) < INQUIRE_AFTER {
             return;
         }
         if !self.initialised && now.since(self.heard_at) >= UNINITIALISED_AFTER {
-            self.doomed = true;
+            self.must_delete = true;
             return;
         }
-        self.ask_membership(shared);
+        self.ask_membership(cx);
     }
 
     /// Asks all linked nodes: those that this replica knows may all have left the group.
-    pub(in crate::replication) fn ask_membership(&mut self, shared: &mut Shared) {
-        self.inquired_at = shared.now;
-        for node in shared.linked.clone() {
-            shared.send(node, Self::message(self.partition, self.id, ReplicaId(0), Body::Inquiry));
+    pub(in crate::replication) fn ask_membership(&mut self, cx: &mut GroupContext) {
+        self.inquired_at = cx.now;
+        for node in cx.linked.clone() {
+            self.send(node, ReplicaId(0), Body::Inquiry, cx);
         }
     }
 

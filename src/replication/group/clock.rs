@@ -1,4 +1,4 @@
-//! Carries the partition's time from one leader to the next.
+//! Counts the partition's time, and carries it from one leader to the next.
 //!
 //! **Problem.** Only entries carry the time into the log, and an idle partition has none. A leader that continued from
 //! the last entry would add the whole idle time to every lease and every time to live.
@@ -6,28 +6,56 @@
 //! **Method.** A leader tells its followers the time with each message, and voters pass it on with their votes. So a
 //! failover loses at most the time between two heartbeats, and nothing is written for it.
 //!
-//! **Rule.** A replica continues from a told time only if its log ends in the term of the leader that told it. Another
-//! leader may have continued from an earlier time, and what it stamped would expire early.
+//! **Rule.** A replica continues from a reported time only if its log ends in the term of the leader that reported it.
+//! Another leader may have continued from an earlier time, and what it stamped would expire early.
 
 use std::time::Duration;
 
-use super::{Group, Shared};
+use super::{Group, GroupContext};
+use crate::id::ReplicaId;
 use crate::mutation::{Mutation, planted};
 use crate::replication::message::{RaftKind, RaftMessage};
 use crate::state_machine::PartitionTime;
+use crate::time::Timestamp;
 
 /// A client that reads the clock of a home gets a time that the log lacks by at most about this much. A home decides only
 /// transactions that expire within minutes of its time, also after all its replicas have restarted.
 const MAX_UNLOGGED: Duration = Duration::from_secs(10);
+/// A leader counts time as partition time until this many half heartbeats after a quorum responded. More than
+/// two, or partition time would lag in every pause between two heartbeats.
+const QUORUM_HALF_BEATS: u32 = 3;
+/// Longest time between two readings of the clock that is counted, in half heartbeats: a leader reads the clock at
+/// each heartbeat, so after a longer time it was paused.
+const MAX_STEP_HALF_BEATS: u32 = 3;
+/// After a longer time between two readings, the machine was suspended while time passed on the other nodes. The leader
+/// counts that time.
+const SUSPENDED: Duration = Duration::from_secs(5);
+
+/// The partition's time, as its leader counts it.
+#[derive(Debug, Default)]
+pub(super) struct LeaderClock {
+    /// The partition's time when this replica took over, the time counted since, and the end of the counted time.
+    base: PartitionTime,
+    elapsed: Duration,
+    counted: Timestamp,
+    /// The last result of [`Group::stamp`].
+    pub(super) stamp: PartitionTime,
+}
+
+impl LeaderClock {
+    pub(super) fn new(base: PartitionTime, now: Timestamp) -> Self {
+        Self { base, elapsed: Duration::ZERO, counted: now, stamp: base }
+    }
+}
 
 /// A time that the leader of a term has reached. Ordered by term.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Told {
+pub(super) struct ReportedTime {
     term: u64,
     time: PartitionTime,
 }
 
-impl Told {
+impl ReportedTime {
     /// Takes the time out of a message: the Raft core must not see it.
     pub(super) fn take(message: &mut RaftMessage) -> Option<Self> {
         let term = match message.kind {
@@ -40,14 +68,63 @@ impl Told {
 }
 
 impl Group {
+    /// The partition's time: its value when this replica took over, plus the time since; never goes back.
+    ///
+    /// Only time in which the leader was running and in contact with a quorum counts. While it is paused, or hears from
+    /// no quorum, it cannot learn that clients renew their leases; but its timestamps may still reach the others, and
+    /// would end those leases under the next leader.
+    pub(super) fn stamp(&mut self, cx: &GroupContext) -> Option<PartitionTime> {
+        let (now, half_beat) = (cx.now, cx.config.heartbeat / 2);
+        let quorum_until = self.heard_by_quorum(now - half_beat)? + half_beat * QUORUM_HALF_BEATS;
+        let state = self.machine.time();
+        let lead = self.lead.as_mut()?;
+        let step = now.since(lead.clock.counted);
+        let counted = if step > SUSPENDED {
+            step
+        } else {
+            step.min(half_beat * MAX_STEP_HALF_BEATS).min(quorum_until.since(lead.clock.counted))
+        };
+        lead.clock.elapsed += counted;
+        lead.dates.stood += step.saturating_sub(counted);
+        lead.clock.counted = now;
+        let elapsed = u64::try_from(lead.clock.elapsed.as_millis()).unwrap_or(u64::MAX);
+        let mut time = PartitionTime(lead.clock.base.0.saturating_add(elapsed));
+        if state > time {
+            // The previous leader's last timestamp was applied only now. Time continues from there: otherwise it would
+            // stand still until this leader's own count has caught up, which takes an hour after an idle hour.
+            lead.clock.base = state;
+            lead.clock.elapsed = Duration::ZERO;
+            time = state;
+        }
+        lead.clock.stamp = lead.clock.stamp.max(time);
+        Some(lead.clock.stamp)
+    }
+
+    /// The latest time since which a quorum has responded, but at most `until`; only on a leader.
+    fn heard_by_quorum(&self, until: Timestamp) -> Option<Timestamp> {
+        let lead = self.lead.as_ref()?;
+        let heard = |id: u64| match lead.heard.get(&ReplicaId(id)) {
+            _ if id == self.id.0 => Timestamp::NEVER,
+            // No response yet, but it voted for this leader.
+            heard => heard.copied().unwrap_or(lead.since),
+        };
+        if self.voting.has_quorum(|id| heard(id) >= until) {
+            return Some(until);
+        }
+        let voters = self.voting.voters.iter().chain(&self.voting.outgoing);
+        voters.map(|id| heard(*id)).filter(|moment| self.voting.has_quorum(|id| heard(id) >= *moment)).max()
+    }
+
     /// The latest time that this replica knows of.
-    pub(super) fn latest_time(&self) -> Told {
-        self.lead.as_ref().map_or(self.told, |lead| Told { term: lead.term, time: lead.stamp })
+    pub(super) fn latest_time(&self) -> ReportedTime {
+        self.lead
+            .as_ref()
+            .map_or(self.reported_time, |lead| ReportedTime { term: lead.term, time: lead.clock.stamp })
     }
 
     /// Adds the time to a message, if its kind carries it.
     pub(super) fn tell_time(&self, message: &mut RaftMessage) {
-        let Told { term, time } = self.latest_time();
+        let ReportedTime { term, time } = self.latest_time();
         match message.kind {
             RaftKind::Append | RaftKind::Heartbeat | RaftKind::TimeoutNow if term == message.term => {
                 message.reject_hint = time.0;
@@ -57,9 +134,11 @@ impl Group {
         }
     }
 
-    pub(super) fn learn_time(&mut self, told: Option<Told>) {
-        if let Some(told) = told.filter(|told| told.term == self.raw.raft.raft_log.last_term()) {
-            self.told = self.told.max(told);
+    pub(super) fn learn_time(&mut self, reported: Option<ReportedTime>) {
+        if let Some(reported) =
+            reported.filter(|reported| reported.term == self.raw.raft.raft_log.last_term())
+        {
+            self.reported_time = self.reported_time.max(reported);
         }
     }
 
@@ -67,14 +146,14 @@ impl Group {
     pub(super) fn inherited_time(&self) -> PartitionTime {
         let before = self.raw.raft.raft_log.term(self.last_index().saturating_sub(1));
         let is_valid =
-            before.is_ok_and(|term| term == self.told.term) && !planted(Mutation::IdleTimeForgotten);
-        self.machine.time().max(if is_valid { self.told.time } else { PartitionTime(0) })
+            before.is_ok_and(|term| term == self.reported_time.term) && !planted(Mutation::IdleTimeForgotten);
+        self.machine.time().max(if is_valid { self.reported_time.time } else { PartitionTime(0) })
     }
 
     /// A client is about to begin a transaction at this time.
-    pub(super) fn log_time(&mut self, now: PartitionTime, shared: &mut Shared) {
+    pub(super) fn log_time(&mut self, now: PartitionTime, cx: &mut GroupContext) {
         if Duration::from_millis(now.0.saturating_sub(self.machine.time().0)) > MAX_UNLOGGED {
-            self.advance(shared);
+            self.advance(cx);
         }
     }
 }

@@ -18,7 +18,7 @@
 
 use std::time::Duration;
 
-use super::{Group, Shared};
+use super::{Group, GroupContext};
 use crate::id::ReplicaId;
 use crate::replication::message::Body;
 use crate::time::Timestamp;
@@ -36,13 +36,13 @@ const TAKEOVER_BYTES: usize = 2 * 1024 * 1024;
 
 /// A full disk.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::replication) struct Full {
+pub(in crate::replication) struct FullDisk {
     since: Timestamp,
     /// The unused part of [`TAKEOVER_BYTES`].
     left: usize,
 }
 
-impl Full {
+impl FullDisk {
     pub(in crate::replication) fn since(now: Timestamp) -> Self {
         Self { since: now, left: TAKEOVER_BYTES }
     }
@@ -77,10 +77,10 @@ impl FollowerDisk {
 
 impl Group {
     /// Records the disk status of a follower's heartbeat response.
-    pub(super) fn note_disk(&mut self, id: ReplicaId, full: bool, shared: &Shared) {
+    pub(super) fn note_disk(&mut self, id: ReplicaId, full: bool, cx: &GroupContext) {
         if let Some(lead) = &mut self.lead {
             let before = lead.disks.get(&id).and_then(|disk| disk.full_at);
-            let full_at = if full { Some(shared.now) } else { before };
+            let full_at = if full { Some(cx.now) } else { before };
             lead.disks.insert(id, FollowerDisk { full, full_at });
         }
     }
@@ -90,104 +90,104 @@ impl Group {
     }
 
     /// Whether a follower reports a full disk.
-    pub(super) fn is_full(&self, id: ReplicaId) -> bool {
+    pub(super) fn has_full_disk(&self, id: ReplicaId) -> bool {
         self.disk(id).is_some_and(|disk| disk.full)
     }
 
     /// Whether a follower's disk is full, or was recently.
-    pub(super) fn was_full(&self, id: ReplicaId, shared: &Shared) -> bool {
-        self.disk(id).is_some_and(|disk| disk.was_full(shared.now))
+    pub(super) fn had_full_disk(&self, id: ReplicaId, cx: &GroupContext) -> bool {
+        self.disk(id).is_some_and(|disk| disk.was_full(cx.now))
     }
 
     /// Whether a follower's disk allows it to lead; false before its first response.
-    pub(super) fn may_lead(&self, id: ReplicaId, shared: &Shared) -> bool {
-        self.disk(id).is_some_and(|disk| !disk.was_full(shared.now))
+    pub(super) fn may_lead(&self, id: ReplicaId, cx: &GroupContext) -> bool {
+        self.disk(id).is_some_and(|disk| !disk.was_full(cx.now))
     }
 
     /// Whether a majority, without this replica, is live and has free space.
-    fn others_have_space(&self, shared: &Shared) -> bool {
+    fn others_have_space(&self, cx: &GroupContext) -> bool {
         self.voting.has_quorum(|id| {
             let id = ReplicaId(id);
-            id != self.id && self.is_live(id, shared) && !self.is_full(id)
+            id != self.id && self.is_live(id, cx) && !self.has_full_disk(id)
         })
     }
 
     /// Whether any replica of the group is on a node at its memory limit; only on a leader.
-    pub(super) fn lacks_memory(&self, shared: &Shared) -> bool {
+    pub(super) fn lacks_memory(&self, cx: &GroupContext) -> bool {
         let mut others = self.lead.iter().flat_map(|lead| &lead.memory_full);
-        shared.memory.is_full() || others.any(|id| self.is_linked(*id, shared))
+        cx.memory.is_full() || others.any(|id| self.is_linked(*id, cx))
     }
 
     /// Whether a new proposal could not reach a majority of disks, because those of other replicas are full.
-    fn others_lack_space(&self, shared: &Shared) -> bool {
+    fn others_lack_space(&self, cx: &GroupContext) -> bool {
         // A quick check first: this runs for every proposal, and disks are rarely full.
         self.lead.as_ref().is_some_and(|lead| lead.disks.values().any(|disk| disk.full))
             && !self.voting.has_quorum(|id| {
                 let id = ReplicaId(id);
-                id == self.id || (self.is_linked(id, shared) && !self.is_full(id))
+                id == self.id || (self.is_linked(id, cx) && !self.has_full_disk(id))
             })
     }
 
     /// Whether this new leader can serve no reads until full disks have stored its takeover entries.
-    pub(super) fn takes_over_on_full_disks(&self, shared: &Shared) -> bool {
-        !self.raw.raft.commit_to_current_term() && self.others_lack_space(shared)
+    pub(super) fn takes_over_on_full_disks(&self, cx: &GroupContext) -> bool {
+        !self.raw.raft.commit_to_current_term() && self.others_lack_space(cx)
     }
 
     /// Why this leader refuses proposals, if it does.
-    pub(super) fn proposals_blocked(&self, shared: &Shared) -> Option<ProposalsBlocked> {
-        if self.expects_successor(shared) {
-            return Some(ProposalsBlocked::AskAgain);
+    pub(super) fn proposals_paused(&self, cx: &GroupContext) -> Option<ProposalsPaused> {
+        if self.expects_successor(cx) {
+            return Some(ProposalsPaused::AskAgain);
         }
-        (shared.is_full() || self.others_lack_space(shared)).then_some(ProposalsBlocked::Full)
+        (cx.is_disk_full() || self.others_lack_space(cx)).then_some(ProposalsPaused::Full)
     }
 
     /// Whether another replica is likely to take over soon, because this node's disk is full.
-    fn expects_successor(&self, shared: &Shared) -> bool {
-        let Some((full, lead)) = shared.full.zip(self.lead.as_ref()) else {
+    fn expects_successor(&self, cx: &GroupContext) -> bool {
+        let Some((full, lead)) = cx.full_disk.zip(self.lead.as_ref()) else {
             return false;
         };
-        shared.now.since(full.since.max(lead.since)) < SUCCESSOR_WITHIN && self.others_have_space(shared)
+        cx.now.since(full.since.max(lead.since)) < SUCCESSOR_WITHIN && self.others_have_space(cx)
     }
 
     /// Transfers the leadership if this node's disk is full and another replica can take over.
-    pub(in crate::replication) fn offer_leadership(&mut self, shared: &mut Shared) {
-        if !self.may_offer_leadership(shared) || self.raw.raft.lead_transferee.is_some() {
+    pub(in crate::replication) fn offer_leadership(&mut self, cx: &mut GroupContext) {
+        if !self.may_offer_leadership(cx) || self.raw.raft.lead_transferee.is_some() {
             return;
         }
         let Some(lead) = &self.lead else {
             return;
         };
         let candidates = self.voting.voters.iter().map(|id| ReplicaId(*id));
-        let candidates = candidates.filter(|id| *id != self.id && self.may_lead(*id, shared));
+        let candidates = candidates.filter(|id| *id != self.id && self.may_lead(*id, cx));
         let (offered, mut left): (Vec<_>, Vec<_>) = candidates.partition(|id| lead.offered.contains(id));
         // The replica with the longest matching log takes over soonest.
         left.sort_by_key(|id| std::cmp::Reverse(self.raw.raft.prs().get(id.0).map_or(0, |has| has.matched)));
         if left.is_empty() && !offered.is_empty() {
             if let Some(lead) = &mut self.lead {
                 lead.offered.clear();
-                lead.next_offers_at = shared.now + OFFER_AGAIN;
+                lead.next_offers_at = cx.now + OFFER_AGAIN;
             }
             return;
         }
         // A replica that has not caught up gets the offer at the next tick.
-        let successor = left.into_iter().find(|id| self.start_transfer(*id, shared));
+        let successor = left.into_iter().find(|id| self.start_transfer(*id, cx));
         if let Some((successor, lead)) = successor.zip(self.lead.as_mut()) {
             lead.offered.insert(successor);
         }
     }
 
     /// Whether another replica may be able to take over, now or at the next tick.
-    pub(super) fn may_offer_leadership(&self, shared: &Shared) -> bool {
-        shared.is_full()
+    pub(super) fn may_offer_leadership(&self, cx: &GroupContext) -> bool {
+        cx.is_disk_full()
             && self.is_leader()
-            && self.lead.as_ref().is_some_and(|lead| shared.now >= lead.next_offers_at)
-            && self.others_have_space(shared)
+            && self.lead.as_ref().is_some_and(|lead| cx.now >= lead.next_offers_at)
+            && self.others_have_space(cx)
     }
 }
 
 /// Why a leader refuses proposals.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ProposalsBlocked {
+pub(super) enum ProposalsPaused {
     /// Another replica will lead soon.
     AskAgain,
     /// The disk is full on this node, or on too many others.

@@ -13,24 +13,64 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use super::{Group, Shared};
+use super::{Group, GroupContext};
 use crate::id::{NodeId, ReplicaId};
 use crate::replication::{DriverConfig, Output, Refusal};
+use crate::time::Timestamp;
 
 /// Shortest and longest pause between campaigns in a group without a leader whose quorum is linked.
 const CAMPAIGN_RETRY: Duration = Duration::from_millis(100);
 const CAMPAIGN_RETRY_MAX: Duration = Duration::from_millis(1600);
 
+/// When a replica may vote, and when it campaigns.
+#[derive(Debug, Default)]
+pub(super) struct Election {
+    /// Until then this replica supports no other leader. Never decreases.
+    vote_guard_until: Timestamp,
+    /// The election timeout of this term.
+    timeout_ticks: usize,
+    /// The leader in the last [`Output::LeaderChanged`].
+    announced: Option<NodeId>,
+    /// When to campaign next, and the number of campaigns since the group had a leader.
+    campaign_at: Option<Timestamp>,
+    campaigns: u32,
+}
+
+impl Election {
+    pub(super) fn in_vote_guard(&self, now: Timestamp) -> bool {
+        now < self.vote_guard_until
+    }
+
+    pub(super) fn renew_vote_guard(&mut self, cx: &GroupContext) {
+        self.vote_guard_until = self.vote_guard_until.max(cx.now + cx.config.lease);
+    }
+
+    pub(super) fn plans_campaign(&self) -> bool {
+        self.campaign_at.is_some()
+    }
+
+    pub(super) fn end_campaigns(&mut self) {
+        (self.campaign_at, self.campaigns) = (None, 0);
+    }
+}
+
 impl Group {
-    pub(super) fn relink(&mut self, shared: &Shared) {
-        let is_linked = |id| {
-            self.node_of(ReplicaId(id)).is_some_and(|node| node == shared.me || shared.linked.contains(&node))
-        };
+    /// Lets another candidate try first.
+    pub(super) fn postpone_campaign(&mut self, cx: &mut GroupContext) {
+        if self.election.plans_campaign() {
+            self.election.campaigns = self.election.campaigns.max(1);
+            self.plan_campaign(cx);
+        }
+    }
+
+    pub(super) fn relink(&mut self, cx: &GroupContext) {
+        let is_linked =
+            |id| self.node_of(ReplicaId(id)).is_some_and(|node| node == cx.me || cx.linked.contains(&node));
         self.quorum_linked = self.initialised && self.voting.has_quorum(is_linked);
     }
 
-    pub(in crate::replication) fn link_changed(&mut self, node: NodeId, up: bool, shared: &mut Shared) {
-        self.relink(shared);
+    pub(in crate::replication) fn link_changed(&mut self, node: NodeId, up: bool, cx: &mut GroupContext) {
+        self.relink(cx);
         let Some(id) = self.roster.replica_on(node) else {
             return;
         };
@@ -47,77 +87,77 @@ impl Group {
                 self.cancel_transfer();
             }
             if !self.quorum_linked {
-                self.refuse_reads(Refusal::NoQuorum, shared);
+                self.refuse_reads(Refusal::NoQuorum, cx);
             }
         } else if self.raw.raft.leader_id == id.0 {
-            self.plan_campaign(shared);
+            self.plan_campaign(cx);
         }
-        self.announce(shared);
+        self.announce(cx);
     }
 
     /// Reports a change of the leader, and plans a campaign if there is none.
-    pub(super) fn announce(&mut self, shared: &mut Shared) {
-        let leader = self.leader(shared);
-        if leader != self.announced {
-            self.announced = leader;
-            shared.outputs.push_back(Output::LeaderChanged { partition: self.partition, leader });
+    pub(super) fn announce(&mut self, cx: &mut GroupContext) {
+        let leader = self.leader(cx);
+        if leader != self.election.announced {
+            self.election.announced = leader;
+            cx.outputs.push_back(Output::LeaderChanged { partition: self.partition, leader });
         }
         if leader.is_some() {
-            self.campaign_at = None;
-            self.campaigns = 0;
-        } else if self.campaign_at.is_none() && self.initialised {
-            self.plan_campaign(shared);
+            self.election.end_campaigns();
+        } else if self.election.campaign_at.is_none() && self.initialised {
+            self.plan_campaign(cx);
         }
     }
 
     /// The order of the campaigns: by id among the linked voters; after all of them if the disk is full.
-    fn rank(&self, shared: &Shared) -> u32 {
+    fn rank(&self, cx: &GroupContext) -> u32 {
         let before = self.voting.voters.iter().map(|id| ReplicaId(*id));
-        let before = before.filter(|id| *id < self.id && self.is_linked(*id, shared));
-        let last = if shared.is_full() { self.voting.voters.len() } else { 0 };
+        let before = before.filter(|id| *id < self.id && self.is_linked(*id, cx));
+        let last = if cx.is_disk_full() { self.voting.voters.len() } else { 0 };
         u32::try_from(before.count() + last).unwrap_or(u32::MAX)
     }
 
     /// Without a leader: campaigns once the vote guard has passed, unless a survivor with a lower rank has done so.
-    pub(super) fn plan_campaign(&mut self, shared: &mut Shared) {
+    pub(super) fn plan_campaign(&mut self, cx: &mut GroupContext) {
         if !self.voting.votes(self.id.0) || self.is_leader() {
             return;
         }
-        let mut at = shared.now.max(self.vote_guard_until) + shared.config.campaign_step * self.rank(shared);
-        if self.has_voted_for_another(shared) {
+        let mut at = cx.now.max(self.election.vote_guard_until) + cx.config.campaign_step * self.rank(cx);
+        if self.has_voted_for_another(cx) {
             at = at + CAMPAIGN_RETRY;
         }
-        if self.campaigns > 0 {
-            let retry = (CAMPAIGN_RETRY * 2u32.pow(self.campaigns.min(5) - 1)).min(CAMPAIGN_RETRY_MAX);
-            let jitter = shared.rng.random_range(0..=retry.as_micros().try_into().unwrap_or(0u64) / 4);
+        if self.election.campaigns > 0 {
+            let retry =
+                (CAMPAIGN_RETRY * 2u32.pow(self.election.campaigns.min(5) - 1)).min(CAMPAIGN_RETRY_MAX);
+            let jitter = cx.rng.random_range(0..=retry.as_micros().try_into().unwrap_or(0u64) / 4);
             at = at + retry + Duration::from_micros(jitter);
         }
-        self.campaign_at = Some(at);
-        shared.timers.insert((self.vote_guard_until.max(shared.now), self.partition));
-        shared.timers.insert((at, self.partition));
+        self.election.campaign_at = Some(at);
+        cx.timers.insert((self.election.vote_guard_until.max(cx.now), self.partition));
+        cx.timers.insert((at, self.partition));
     }
 
     /// Whether this replica voted for another one that may be about to announce its leadership. Without this pause, a
     /// leader that transfers its leadership would campaign against its successor.
-    fn has_voted_for_another(&self, shared: &Shared) -> bool {
+    fn has_voted_for_another(&self, cx: &GroupContext) -> bool {
         let vote = ReplicaId(self.raw.raft.vote);
-        self.raw.raft.leader_id == 0 && vote != self.id && self.is_linked(vote, shared)
+        self.raw.raft.leader_id == 0 && vote != self.id && self.is_linked(vote, cx)
     }
 
-    pub(in crate::replication) fn on_timer(&mut self, shared: &mut Shared) {
-        let now = shared.now;
-        let Some(at) = self.campaign_at else {
+    pub(in crate::replication) fn on_timer(&mut self, cx: &mut GroupContext) {
+        let now = cx.now;
+        let Some(at) = self.election.campaign_at else {
             return;
         };
-        if self.is_leader() || now < self.vote_guard_until {
+        if self.is_leader() || now < self.election.vote_guard_until {
             if !self.is_leader() {
-                shared.timers.insert((self.vote_guard_until, self.partition));
+                cx.timers.insert((self.election.vote_guard_until, self.partition));
             }
             return;
         }
         if self.raw.raft.leader_id != 0 {
-            if self.leader(shared).is_some() {
-                self.campaign_at = None;
+            if self.leader(cx).is_some() {
+                self.election.campaign_at = None;
                 return;
             }
             // The vote guard has passed and the leader's link is down, so this replica may vote for another one. This
@@ -127,37 +167,37 @@ impl Group {
         if now < at {
             return;
         }
-        self.campaigns += 1;
-        self.settle(shared);
-        if self.quorum_linked && self.may_campaign(shared) {
+        self.election.campaigns += 1;
+        self.write_unstable(cx);
+        if self.quorum_linked && self.may_campaign(cx) {
             // An error means that there is no reason to campaign.
             let _ = self.raw.campaign();
         }
-        self.plan_campaign(shared);
+        self.plan_campaign(cx);
     }
 
-    pub(super) fn draw_election_timeout(&mut self, shared: &mut Shared) {
-        let (min, max) = election_bounds(&shared.config);
-        self.election_ticks = shared.rng.random_range(min..max);
+    pub(super) fn draw_election_timeout(&mut self, cx: &mut GroupContext) {
+        let (min, max) = election_bounds(&cx.config);
+        self.election.timeout_ticks = cx.rng.random_range(min..max);
     }
 
     /// Ticks of silence before this replica campaigns: the maximum if the disk is full.
-    pub(super) fn election_ticks(&self, shared: &Shared) -> usize {
-        if shared.is_full() { election_bounds(&shared.config).1 - 1 } else { self.election_ticks }
+    pub(super) fn election_ticks(&self, cx: &GroupContext) -> usize {
+        if cx.is_disk_full() { election_bounds(&cx.config).1 - 1 } else { self.election.timeout_ticks }
     }
 
     /// The leader sent a message: renews the vote guard.
-    pub(super) fn hear(&mut self, shared: &Shared) {
-        self.heard_at = shared.now;
-        self.vote_guard_until = self.vote_guard_until.max(shared.now + shared.config.lease);
+    pub(super) fn hear(&mut self, cx: &GroupContext) {
+        self.heard_at = cx.now;
+        self.election.renew_vote_guard(cx);
     }
 
     /// Lets the core write its unstable entries before a message that may decide an election: it must have none when it
     /// is elected.
-    pub(super) fn settle(&mut self, shared: &mut Shared) {
+    pub(super) fn write_unstable(&mut self, cx: &mut GroupContext) {
         let log = &self.raw.raft.raft_log;
         if !log.unstable_entries().is_empty() || log.unstable_snapshot().is_some() {
-            self.drain(shared);
+            self.run_pass(cx);
         }
     }
 
@@ -167,18 +207,12 @@ impl Group {
     ///
     /// The core reads all entries that were not reported as applied. A snapshot is reported only when it is on the
     /// disk; until then the entries before its end are missing.
-    pub(super) fn may_campaign(&mut self, shared: &mut Shared) -> bool {
+    pub(super) fn may_campaign(&mut self, cx: &mut GroupContext) -> bool {
         let reported = self.raw.raft.raft_log.applied;
-        (self.unpersisted.is_empty() || !self.voting.has_quorum(|id| id == self.id.0))
-            && !self.waits_for_disk(shared)
+        (self.persistence.is_synced() || !self.voting.has_quorum(|id| id == self.id.0))
+            && !self.waits_for_disk(cx)
             && self.raw.store().follows_on(reported)
-            && self.can_read_log(shared)
-    }
-
-    pub(super) fn settle_if_electing(&mut self, shared: &mut Shared) {
-        if !self.is_leader() {
-            self.settle(shared);
-        }
+            && self.can_read_log(cx)
     }
 }
 

@@ -4,8 +4,8 @@
 //! checked here, against the roster (a replica sends only from its own node) and against the core's assertions; invalid
 //! messages are dropped and counted. No message, however malformed, may make the driver panic.
 
-use super::clock::Told;
-use super::{Group, Shared};
+use super::clock::ReportedTime;
+use super::{Group, GroupContext};
 use crate::id::{NodeId, PartitionId, ReplicaId};
 use crate::mutation::{Mutation, planted};
 use crate::replication::convert;
@@ -13,7 +13,7 @@ use crate::replication::message::{Body, GroupMessage, RaftKind, RaftMessage};
 
 /// Maximum number of replicas whose node is known only from their messages, because the roster does not have them
 /// (yet).
-const MAX_HINTS: usize = 32;
+const MAX_NODE_HINTS: usize = 32;
 /// Longest context of a message, in bytes.
 const MAX_CONTEXT_BYTES: usize = 64;
 /// Terms and indices above this are invalid: far below the point where arithmetic overflows.
@@ -36,47 +36,47 @@ impl Group {
         &mut self,
         node: NodeId,
         message: GroupMessage,
-        shared: &mut Shared,
+        cx: &mut GroupContext,
     ) {
         let from = message.from;
         if from.0 == 0 || from == self.id || from.0 > MAX_NUMBER {
-            shared.dropped += 1;
+            cx.dropped += 1;
             return;
         }
         match self.roster.replicas.get(&from) {
             Some(known) if *known != node => {
-                shared.dropped += 1;
+                cx.dropped += 1;
                 return;
             }
             Some(_) => {}
             None if self.has_removed(from) => {
                 if message.body != Body::Retired {
-                    shared.send(node, Self::message(self.partition, self.id, from, Body::Retired));
+                    self.send(node, from, Body::Retired, cx);
                 }
                 return;
             }
             None => {
-                if self.hints.len() >= MAX_HINTS && !self.hints.contains_key(&from) {
-                    self.hints.pop_first();
+                if self.node_hints.len() >= MAX_NODE_HINTS && !self.node_hints.contains_key(&from) {
+                    self.node_hints.pop_first();
                 }
-                self.hints.insert(from, node);
+                self.node_hints.insert(from, node);
             }
         }
         match message.body {
-            Body::Raft(_) if self.waits_for_disk(shared) => {}
+            Body::Raft(_) if self.waits_for_disk(cx) => {}
             Body::Raft(raft) => {
                 if self.has_forgotten(&raft) {
-                    shared.send(node, Self::message(self.partition, self.id, from, Body::Lost));
+                    self.send(node, from, Body::Lost, cx);
                 }
-                if !self.step(from, raft, shared) {
-                    shared.dropped += 1;
+                if !self.step(from, raft, cx) {
+                    cx.dropped += 1;
                 }
             }
-            Body::SnapshotChunk(chunk) => self.take_chunk(from, node, &chunk, shared),
-            Body::SnapshotAck(ack) => self.take_ack(from, &ack, shared),
+            Body::SnapshotChunk(chunk) => self.take_chunk(from, node, &chunk, cx),
+            Body::SnapshotAck(ack) => self.take_ack(from, &ack, cx),
             // Only a replica with a later configuration sends this. A leader learns of configurations from its own log,
             // but not that a later generation of its group exists, whose replicas it never created.
-            Body::Retired => self.doomed = !self.is_leader() || from.0 > self.roster.last_replica,
+            Body::Retired => self.must_delete = !self.is_leader() || from.0 > self.roster.last_replica,
             Body::Lost => {
                 if let Some(lead) = &mut self.lead {
                     lead.lost.insert(from);
@@ -100,18 +100,18 @@ impl Group {
             && !ack.reject
             && ack.term == raft.term
             && ack.index <= raft.raft_log.committed
-            && self.lead.as_ref().is_some_and(|lead| lead.told_to_all < ack.index)
+            && self.lead.as_ref().is_some_and(|lead| lead.commit_sent_to_all < ack.index)
     }
 
-    /// Receives such a message. Returns whether the group needs a turn: only if the core has more to send. The rest
-    /// waits for the tick that tells the follower of the commit.
+    /// Receives a [late acknowledgement](Self::is_late_ack). Returns whether the group needs a pass: only if the core
+    /// has more to send. All else waits for the tick that tells the follower of the commit.
     pub(in crate::replication) fn receive_late_ack(
         &mut self,
         node: NodeId,
         message: GroupMessage,
-        shared: &mut Shared,
+        cx: &mut GroupContext,
     ) -> bool {
-        self.receive(node, message, shared);
+        self.receive(node, message, cx);
         !self.raw.raft.msgs.is_empty()
     }
 
@@ -174,38 +174,34 @@ impl Group {
             && (self.initialised || message.index > 0)
     }
 
-    fn step(&mut self, from: ReplicaId, mut message: RaftMessage, shared: &mut Shared) -> bool {
+    fn step(&mut self, from: ReplicaId, mut message: RaftMessage, cx: &mut GroupContext) -> bool {
         if !self.is_sane(&message) {
             return false;
         }
         match message.kind {
             RaftKind::Vote | RaftKind::PreVote => {
                 let transfer = message.kind == RaftKind::Vote && message.context == TRANSFER_CONTEXT;
-                if shared.now < self.vote_guard_until && !transfer {
+                if self.election.in_vote_guard(cx.now) && !transfer {
                     // Refused because of the vote guard. The message is valid, so it is not counted as dropped.
                     return true;
                 }
-                if self.campaign_at.is_some() {
-                    // Let the other candidate try, and campaign later.
-                    self.campaigns = self.campaigns.max(1);
-                    self.plan_campaign(shared);
-                }
-                self.settle(shared);
+                self.postpone_campaign(cx);
+                self.write_unstable(cx);
             }
             RaftKind::TimeoutNow => {
                 // Only the leader of the current term can transfer its leadership.
                 if self.raw.raft.leader_id != from.0 || message.term != self.raw.raft.term {
                     return true;
                 }
-                self.settle(shared);
-                if !self.may_campaign(shared) {
+                self.write_unstable(cx);
+                if !self.may_campaign(cx) {
                     return true;
                 }
             }
-            RaftKind::VoteResponse | RaftKind::PreVoteResponse => self.settle(shared),
+            RaftKind::VoteResponse | RaftKind::PreVoteResponse => self.write_unstable(cx),
             RaftKind::Append | RaftKind::Heartbeat => {
                 if message.term >= self.raw.raft.term {
-                    self.hear(shared);
+                    self.hear(cx);
                 }
             }
             RaftKind::AppendResponse | RaftKind::HeartbeatResponse => {
@@ -213,26 +209,26 @@ impl Group {
                     && lead.term == message.term
                     && self.raw.raft.prs().get(from.0).is_some()
                 {
-                    lead.heard.insert(from, shared.now);
+                    lead.heard.insert(from, cx.now);
                     match message.take_memory_full() {
                         Some(true) => drop(lead.memory_full.insert(from)),
                         Some(false) => drop(lead.memory_full.remove(&from)),
                         None => {}
                     }
                     if message.kind == RaftKind::HeartbeatResponse {
-                        self.note_disk(from, std::mem::take(&mut message.reject), shared);
+                        self.note_disk(from, std::mem::take(&mut message.reject), cx);
                     } else if !message.reject && self.is_leader() && self.raw.raft.term == message.term {
                         self.end_probing(from, message.index);
                     }
                 }
             }
         }
-        self.learn_date(from, &mut message, shared);
-        let told = Told::take(&mut message);
+        self.learn_date(from, &mut message, cx);
+        let reported = ReportedTime::take(&mut message);
         // Before a vote makes this replica the leader, and after an append has extended its log.
-        self.learn_time(told);
+        self.learn_time(reported);
         let stepped = self.raw.step(convert::to_core(from, self.id, message));
-        self.learn_time(told);
+        self.learn_time(reported);
         stepped.is_ok()
     }
 }

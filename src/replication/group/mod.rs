@@ -1,6 +1,6 @@
 //! One replica of one group: the Raft core, the state machine, and the rules around them.
 //!
-//! **Rule.** Inputs only change the state of the replica; its *turn* (`turn`) lets the core write, send and apply, in
+//! **Rule.** Inputs only change the state of the replica; its *pass* (`pass`) lets the core write, send and apply, in
 //! that order. Every other rule has its own module, together with its constants:
 //!
 //! - `proposals`: adds commands to the log, applies them, and answers the proposers;
@@ -8,8 +8,11 @@
 //! - `dates`: counts for keys the time without a leader, by wall clocks;
 //! - `numbers`: keeps versions and fencing tokens comparable across partitions;
 //! - `reads`: decides when the state is recent enough to be read;
-//! - `readers`: lets backups read the log;
-//! - `recent`: which keys changed, for those who watch a prefix;
+//! - `watchers`: clients that wait for a change of one key or lock;
+//! - `recent`: which keys changed, for clients that watch a prefix;
+//! - `turns`: clients that change the same key take turns;
+//! - `blocked_clients`: clients that wait for the elements of a collection;
+//! - `log_readers`: lets backups read the log;
 //! - `changes`: configuration changes, leadership transfers, removed replicas;
 //! - `elections`: votes and campaigns;
 //! - `transfers`: sends and receives snapshots for replicas that lag too far;
@@ -19,55 +22,58 @@
 //! - `messages`: checks the messages of other replicas;
 //! - `disk_full`: leadership and proposals while disks are full;
 //! - `recovery`: restores a replica after a restart, and recovers a group that lost its majority;
-//! - `lead`: the state of a leader; `status`: the status for callers.
+//! - `leader`: the state of a leader; `status`: the status for callers; `invariants`: checks all parts.
 
 mod backlog;
+mod blocked_clients;
 mod changes;
 mod clock;
-mod contention;
 mod dates;
 mod disk_full;
 mod elections;
-mod lead;
+mod invariants;
+mod leader;
+mod log_readers;
 mod messages;
 mod numbers;
+mod pass;
 mod proposals;
-mod readers;
 mod reads;
 mod recent;
 mod recovery;
 mod saving;
 mod split;
 mod status;
-mod takers;
 mod transfers;
-mod turn;
+mod turns;
+mod watchers;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use raft::{RawNode, StateRole};
 
-use super::config::{Roster, Voting};
-use super::durable::HardState;
-use super::log::{self, Log};
-use super::shared::Shared;
-use super::snapshot::{Arrived, Incoming, Outgoing};
-use super::{DriverConfig, Outcome, Refusal};
+use super::config::{Roster, VoterConfig};
+use super::context::GroupContext;
+use super::log::{self, ReplicaLog};
+use super::message::Body;
+use super::{DriverConfig, Refusal};
 use crate::id::{NodeId, PartitionId, ReplicaId};
 use crate::level::Level;
 use crate::state_machine::StateMachine;
 use crate::time::Timestamp;
 #[cfg(test)]
-pub(crate) use contention::Turns;
-pub(super) use dates::Reading;
-pub(super) use disk_full::Full;
-use lead::Lead;
-use proposals::{MAX_UNCOMMITTED_BYTES, Pending};
-pub(super) use recovery::{Damaged, Survivor, date};
+pub(crate) use blocked_clients::BlockedClients;
+pub(super) use dates::WallClock;
+pub(super) use disk_full::FullDisk;
+use elections::Election;
+use invariants::CheckSchedule;
+use leader::LeaderState;
+use pass::Persistence;
+use proposals::{MAX_UNCOMMITTED_BYTES, Proposals, Readability};
+pub(super) use recovery::{DamagedReplica, Survivor, clock_floor};
+use transfers::SnapshotTransfers;
 #[cfg(test)]
-pub(crate) use takers::Takers;
-use turn::Unpersisted;
+pub(crate) use turns::TurnQueues;
 
 /// Bytes of entries in one message; a single longer entry is still sent.
 const MAX_APPEND_BYTES: u64 = 1024 * 1024;
@@ -78,50 +84,36 @@ const MAX_INFLIGHT_APPENDS: usize = 256;
 pub(super) struct Group {
     partition: PartitionId,
     id: ReplicaId,
-    raw: RawNode<Log>,
+    // Invariant: applied <= committed <= last.
+    raw: RawNode<ReplicaLog>,
     machine: StateMachine,
     roster: Roster,
-    voting: Voting,
+    voting: VoterConfig,
+    /// Whether the replica has a state: its leader sends the first one as a snapshot.
     initialised: bool,
     /// Nodes of replicas that the roster does not have: learned from their messages.
-    hints: BTreeMap<ReplicaId, NodeId>,
-    /// Until then this replica supports no other leader.
-    vote_guard_until: Timestamp,
+    node_hints: BTreeMap<ReplicaId, NodeId>,
+    /// When a leader last sent a message, and when this replica last asked whether it is still a member.
     heard_at: Timestamp,
     inquired_at: Timestamp,
     quorum_linked: bool,
     /// The driver's tick at which this group was last handled.
     ticked: usize,
-    election_ticks: usize,
+    /// The core's term and role at the last [`Group::follow_role`].
     seen: (u64, StateRole),
-    announced: Option<NodeId>,
-    campaign_at: Option<Timestamp>,
-    campaigns: u32,
-    lead: Option<Lead>,
-    /// The partition's time, as far as leaders have told it.
-    told: clock::Told,
-    batch: Vec<(Option<u64>, Bytes)>,
-    batch_bytes: usize,
-    pending: VecDeque<Pending>,
-    pending_until: Option<Timestamp>,
-    outgoing: BTreeMap<ReplicaId, Outgoing>,
-    incoming: Option<Incoming>,
-    finished_transfer: Option<u64>,
-    arrived: Option<Arrived>,
+    election: Election,
+    lead: Option<LeaderState>,
+    /// The partition's time, as far as leaders have reported it.
+    reported_time: clock::ReportedTime,
+    proposals: Proposals,
+    readability: Readability,
+    snapshots: SnapshotTransfers,
+    persistence: Persistence,
     /// The snapshot of this replica's own state that is being saved.
     saving: Option<u64>,
-    /// Messages that wait for the disk, in the order of their batches.
-    unpersisted: VecDeque<Unpersisted>,
-    /// Term, vote and commit as last written.
-    kept: HardState,
-    /// The batch in which the term or vote was last written.
-    term_batch: u64,
-    /// The first entry of the log that this program cannot read, if it has found one.
-    unreadable: Option<u64>,
-    /// All entries up to this one can be read.
-    readable: u64,
-    /// The replica must be deleted, usually because the group has removed it.
-    doomed: bool,
+    checks: CheckSchedule,
+    /// The driver must delete the replica, usually because the group has removed it.
+    must_delete: bool,
 }
 
 impl std::fmt::Debug for Group {
@@ -140,43 +132,43 @@ type GroupResult = Result<Group, raft::Error>;
 
 impl Group {
     /// The first replica of a new group: its only voter, which leads at once.
-    pub(super) fn first(partition: PartitionId, level: Level, shared: &mut Shared) -> GroupResult {
+    pub(super) fn first(partition: PartitionId, level: Level, cx: &mut GroupContext) -> GroupResult {
         let roster = Roster {
-            replicas: BTreeMap::from([(ReplicaId(1), shared.me)]),
+            replicas: BTreeMap::from([(ReplicaId(1), cx.me)]),
             last_replica: 1,
             config: log::FIRST.0,
         };
-        let voting = Voting { voters: vec![1], ..Voting::default() };
-        let log = Log::first(&voting);
-        let mut group = Self::make(partition, ReplicaId(1), log, roster, voting, shared)?;
+        let voting = VoterConfig { voters: vec![1], ..VoterConfig::default() };
+        let log = ReplicaLog::first(&voting);
+        let mut group = Self::make(partition, ReplicaId(1), log, roster, voting, cx)?;
         group.machine = StateMachine::at(level);
-        group.begin_alone(shared)?;
+        group.begin_alone(cx)?;
         Ok(group)
     }
 
     /// Persists the initial state of a group's only voter, and makes it the leader.
-    fn begin_alone(&mut self, shared: &mut Shared) -> Result<(), raft::Error> {
+    fn begin_alone(&mut self, cx: &mut GroupContext) -> Result<(), raft::Error> {
         self.initialised = true;
-        self.relink(shared);
-        self.persist_snapshot(false, shared);
+        self.relink(cx);
+        self.persist_snapshot(false, cx);
         self.raw.campaign()
     }
 
     /// A replica without data, created because a leader sent a message to it.
-    pub(super) fn blank(partition: PartitionId, id: ReplicaId, shared: &mut Shared) -> GroupResult {
-        Self::make(partition, id, Log::empty(), Roster::default(), Voting::default(), shared)
+    pub(super) fn blank(partition: PartitionId, id: ReplicaId, cx: &mut GroupContext) -> GroupResult {
+        Self::make(partition, id, ReplicaLog::empty(), Roster::default(), VoterConfig::default(), cx)
     }
 
     fn make(
         partition: PartitionId,
         id: ReplicaId,
-        log: Log,
+        log: ReplicaLog,
         roster: Roster,
-        voting: Voting,
-        shared: &mut Shared,
+        voting: VoterConfig,
+        cx: &mut GroupContext,
     ) -> GroupResult {
         let logger = slog::Logger::root(slog::Discard, slog::o!());
-        let raw = RawNode::new(&core_config(id, &log, &shared.config), log, &logger)?;
+        let raw = RawNode::new(&core_config(id, &log, &cx.config), log, &logger)?;
         let seen = (raw.raft.term, raw.raft.state);
         let mut group = Self {
             partition,
@@ -186,36 +178,24 @@ impl Group {
             roster,
             voting,
             initialised: false,
-            hints: BTreeMap::new(),
-            vote_guard_until: Timestamp::ZERO,
-            heard_at: shared.now,
-            inquired_at: shared.now,
+            node_hints: BTreeMap::new(),
+            heard_at: cx.now,
+            inquired_at: cx.now,
             quorum_linked: false,
             ticked: 0,
-            election_ticks: 0,
             seen,
-            announced: None,
-            campaign_at: None,
-            campaigns: 0,
+            election: Election::default(),
             lead: None,
-            told: clock::Told::default(),
-            batch: Vec::new(),
-            batch_bytes: 0,
-            pending: VecDeque::new(),
-            pending_until: None,
-            outgoing: BTreeMap::new(),
-            incoming: None,
-            finished_transfer: None,
-            arrived: None,
+            reported_time: clock::ReportedTime::default(),
+            proposals: Proposals::default(),
+            readability: Readability::default(),
+            snapshots: SnapshotTransfers::default(),
+            persistence: Persistence::default(),
             saving: None,
-            unpersisted: VecDeque::new(),
-            kept: HardState::default(),
-            term_batch: 0,
-            unreadable: None,
-            readable: 0,
-            doomed: false,
+            checks: CheckSchedule::default(),
+            must_delete: false,
         };
-        group.draw_election_timeout(shared);
+        group.draw_election_timeout(cx);
         Ok(group)
     }
 
@@ -223,8 +203,8 @@ impl Group {
         self.id
     }
 
-    pub(super) fn is_doomed(&self) -> bool {
-        self.doomed
+    pub(super) fn must_delete(&self) -> bool {
+        self.must_delete
     }
 
     pub(super) fn machine(&self) -> Option<&StateMachine> {
@@ -245,18 +225,18 @@ impl Group {
     }
 
     fn node_of(&self, id: ReplicaId) -> Option<NodeId> {
-        self.roster.replicas.get(&id).or_else(|| self.hints.get(&id)).copied()
+        self.roster.replicas.get(&id).or_else(|| self.node_hints.get(&id)).copied()
     }
 
     /// Whether the link to the node of another replica is up; false for this one.
-    fn is_linked(&self, id: ReplicaId, shared: &Shared) -> bool {
-        self.node_of(id).is_some_and(|node| shared.linked.contains(&node))
+    fn is_linked(&self, id: ReplicaId, cx: &GroupContext) -> bool {
+        self.node_of(id).is_some_and(|node| cx.linked.contains(&node))
     }
 
     /// The leader, if it is known and linked.
-    pub(super) fn leader(&self, shared: &Shared) -> Option<NodeId> {
+    pub(super) fn leader(&self, cx: &GroupContext) -> Option<NodeId> {
         let node = self.node_of(ReplicaId(self.raw.raft.leader_id))?;
-        (node == shared.me || shared.linked.contains(&node)).then_some(node)
+        (node == cx.me || cx.linked.contains(&node)).then_some(node)
     }
 
     fn applied(&self) -> u64 {
@@ -267,30 +247,22 @@ impl Group {
         self.raw.raft.raft_log.last_index()
     }
 
+    fn send(&self, node: NodeId, to: ReplicaId, body: Body, cx: &mut GroupContext) {
+        cx.send(node, Self::message(self.partition, self.id, to, body));
+    }
+
     /// Closes the replica: answers everything that is still open.
-    pub(super) fn close(&mut self, shared: &mut Shared) {
-        self.refuse_reads(Refusal::NoReplica, shared);
-        for (tag, _) in std::mem::take(&mut self.batch) {
-            if let Some(tag) = tag {
-                shared.refuse(tag, Refusal::NoReplica);
-            }
-        }
-        for pending in std::mem::take(&mut self.pending) {
-            if let Some(tag) = pending.tag {
-                shared.outcome(tag, Outcome::Unknown);
-            }
-        }
-        for outgoing in std::mem::take(&mut self.outgoing).into_values() {
-            shared.outgoing.end(outgoing.bytes());
-        }
-        self.drop_incoming(shared);
-        self.discard_saving(shared);
+    pub(super) fn close(&mut self, cx: &mut GroupContext) {
+        self.refuse_reads(Refusal::NoReplica, cx);
+        self.proposals.close(cx);
+        self.snapshots.close(cx);
+        self.discard_saving(cx);
         self.lead = None;
     }
 }
 
 /// The Raft core's settings for a replica. The driver replaces the core's clock and random numbers: see `elections`.
-fn core_config(id: ReplicaId, log: &Log, config: &DriverConfig) -> raft::Config {
+fn core_config(id: ReplicaId, log: &ReplicaLog, config: &DriverConfig) -> raft::Config {
     let (election_min, election_max) = elections::election_bounds(config);
     raft::Config {
         id: id.0,
@@ -299,7 +271,7 @@ fn core_config(id: ReplicaId, log: &Log, config: &DriverConfig) -> raft::Config 
         max_election_tick: election_max,
         // The driver sends all heartbeats at once, so that the groups share a frame.
         heartbeat_tick: election_min - 1,
-        // Followers learn of a higher commit index with the next entries, or at the next tick: see `turn`.
+        // Followers learn of a higher commit index with the next entries, or at the next tick: see `pass`.
         skip_bcast_commit: true,
         applied: log.applied().0,
         max_size_per_msg: MAX_APPEND_BYTES,

@@ -2,7 +2,7 @@
 //!
 //! **Problem.** Each partition counts its own versions and tokens, but a key may be written with the token of a lock in
 //! any partition. So a partition cannot know whether a lock has issued a token. If it accepted any number, one that is
-//! too high would shut out all later holders: for ever, by a slip of the pen.
+//! too high would shut out all later holders for ever.
 //!
 //! **Method.** Nodes tell each other the highest number that they know: issued by a partition, or accepted as a token.
 //! - *A much higher token is refused.* [`MAX_AHEAD`] allows for numbers that were issued since the last message. After
@@ -14,17 +14,17 @@
 //!   matter which lock those were from, or whether they were invented.
 //!
 //! **The range is not used up.** Invented tokens move the numbers by [`MAX_AHEAD`] in each interval between two
-//! messages at most. `RaiseVersions`, which a restore needs, may raise them up to the date (see `recovery`) and
-//! [`MAX_RAISE`]: numbers that are issued normally grow slower than the date, and a restore adds 2^40 to them.
+//! messages at most. `RaiseVersions`, which a restore needs, may raise them up to the clock floor (see `recovery`) and
+//! [`MAX_RAISE`]: numbers that are issued normally grow slower than that floor, and a restore adds 2^40 to them.
 
-use super::{Group, Refusal, Shared};
+use super::{Group, GroupContext, Refusal};
 use crate::id::{FencingToken, Version};
 use crate::state_machine::Operation;
 
 /// How far a token may be above all known numbers: a partition with 100,000 writes per second issues as many in 40 s.
 const MAX_AHEAD: u64 = 1 << 22;
-/// How far a client may raise versions above the date: 256 restores, one after the other. The date grows by as much in
-/// half a year.
+/// How far a client may raise versions above the clock floor: 256 restores, one after the other. The floor grows by as
+/// much in half a year.
 const MAX_RAISE: u64 = 1 << 48;
 
 impl Group {
@@ -44,8 +44,8 @@ impl Group {
     }
 
     /// Checks the numbers in a client's operation.
-    pub(super) fn check_numbers(&self, operation: &Operation, shared: &Shared) -> Result<(), Refusal> {
-        let known = Self::highest_token(shared.issued.max(self.machine.highest()));
+    pub(super) fn check_numbers(&self, operation: &Operation, cx: &GroupContext) -> Result<(), Refusal> {
+        let known = Self::highest_token(cx.issued.max(self.machine.highest()));
         let is_beyond = |token: FencingToken| token.0 > known;
         if operation
             .tokens()
@@ -55,7 +55,7 @@ impl Group {
         }
         match operation {
             Operation::RaiseVersions { above }
-                if *above > self.machine.highest() && above.0 > shared.date.saturating_add(MAX_RAISE) =>
+                if *above > self.machine.highest() && above.0 > cx.clock_floor.saturating_add(MAX_RAISE) =>
             {
                 Err(Refusal::TooFarAhead)
             }
@@ -64,11 +64,11 @@ impl Group {
     }
 
     /// Before a lock is granted: lets the partition continue above all known numbers.
-    pub(super) fn catch_up(&mut self, operation: &Operation, shared: &mut Shared) {
-        if matches!(operation, Operation::Acquire { .. }) && self.machine.highest() < shared.issued {
-            let above = shared.issued;
-            // Without it the lock is granted all the same.
-            let _ = self.enqueue(None, None, Operation::RaiseVersions { above }, shared);
+    pub(super) fn raise_before_grant(&mut self, operation: &Operation, cx: &mut GroupContext) {
+        if matches!(operation, Operation::Acquire { .. }) && self.machine.highest() < cx.issued {
+            let above = cx.issued;
+            // If this fails, the lock is still granted.
+            let _ = self.enqueue(None, None, Operation::RaiseVersions { above }, cx);
         }
     }
 }

@@ -4,23 +4,24 @@
 //! (same index *and* term) is applied; with *not leader* when it was never in the log or another entry has replaced it;
 //! with *unknown* when this node lost its leadership before either was known.
 //!
-//! The proposals of one turn go to the core as one message, so that they reach the followers as one.
+//! The proposals of one pass go to the core as one message, so that they reach the followers as one.
 //!
 //! **No entry is skipped.** A newer version may have written entries that this program cannot read. A replica that
 //! skipped one would differ from the others without any sign of it. So it *halts*: it applies nothing from that entry
 //! on, serves nothing, does not lead, and accepts no more entries (as if its disk were full), until a program that can
 //! read the entry continues with its log.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
 use raft::eraftpb::{self, EntryType};
 
-use super::contention::wanted_by;
-use super::disk_full::ProposalsBlocked;
-use super::{Group, Shared};
+use super::disk_full::ProposalsPaused;
+use super::turns::awaited_key;
+use super::{Group, GroupContext};
 use crate::codec::{self, DecodeError};
-use crate::id::ReplicaId;
+use crate::invariant::{Checked, ensure};
 use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::replication::{Outcome, Output, Refusal, convert};
@@ -35,353 +36,359 @@ const MAX_PROPOSALS: usize = 4096;
 pub(super) const MAX_UNCOMMITTED_BYTES: usize = 16 * 1024 * 1024;
 /// Longest encoded command: a transaction with the most keys and bytes, and space for the other fields.
 const MAX_COMMAND_BYTES: usize = MAX_PART_BYTES + 512 * 1024;
-/// For this long after this node lost its leadership, proposals may still turn out to be applied or replaced.
-pub(super) const PENDING_GRACE: Duration = Duration::from_millis(300);
+/// For this long after this node lost its leadership, proposals may still be applied or replaced.
+const PENDING_GRACE: Duration = Duration::from_millis(300);
 
 /// For this long after a transaction kept a key from being written, other transactions may not lock it.
 const WRITE_PRIORITY: Duration = Duration::from_millis(250);
-/// Maximum number of such keys of one group.
-const MAX_WANTED: usize = 1024;
+/// Maximum number of keys of one group at which a write has that priority.
+const MAX_PRIORITY_KEYS: usize = 1024;
 
-/// A leader counts time as partition time until this many half heartbeats after a quorum responded. More than
-/// two, or partition time would lag in every pause between two heartbeats.
-const QUORUM_HALF_BEATS: u32 = 3;
-/// Longest time between two readings of the clock that is counted, in half heartbeats: a leader reads the clock at
-/// each heartbeat, so after a longer time it was paused.
-const MAX_STEP_HALF_BEATS: u32 = 3;
-/// But after a longer time than this the machine was suspended, while time passed on the other nodes: that time is
-/// counted.
-const SUSPENDED: Duration = Duration::from_secs(5);
+/// The proposals that are not answered yet. The leader's own have no request id.
+#[derive(Debug, Default)]
+pub(super) struct Proposals {
+    /// The commands that the next pass appends to the log.
+    queued: Vec<(Option<u64>, Bytes)>,
+    // Invariant: queued_bytes == sum over queued of command.len().
+    queued_bytes: usize,
+    // Invariant: the indexes ascend.
+    pending: VecDeque<PendingProposal>,
+    /// When to stop waiting for the pending proposals of a leadership that has ended.
+    give_up_at: Option<Timestamp>,
+}
 
 /// A proposal in the log that is not applied yet.
 #[derive(Debug)]
-pub(super) struct Pending {
-    pub(super) index: u64,
-    pub(super) term: u64,
-    pub(super) tag: Option<u64>,
+struct PendingProposal {
+    index: u64,
+    term: u64,
+    request: Option<u64>,
+}
+
+impl Proposals {
+    pub(super) fn len(&self) -> usize {
+        self.queued.len() + self.pending.len()
+    }
+
+    /// Number of proposals that are not in the log yet.
+    pub(super) fn queued(&self) -> usize {
+        self.queued.len()
+    }
+
+    pub(super) fn end_leadership(&mut self, now: Timestamp) {
+        self.give_up_at = Some(now + PENDING_GRACE);
+    }
+
+    pub(super) fn needs_tick(&self) -> bool {
+        self.give_up_at.is_some()
+    }
+
+    /// Answers *unknown* to the proposals up to an index, whose entries this replica will never apply.
+    pub(super) fn give_up_to(&mut self, index: u64, cx: &mut GroupContext) {
+        let count = self.pending.partition_point(|pending| pending.index <= index);
+        for request in self.pending.drain(..count).filter_map(|pending| pending.request) {
+            cx.outcome(request, Outcome::Unknown);
+        }
+    }
+
+    /// Answers all proposals, because the replica is gone.
+    pub(super) fn close(&mut self, cx: &mut GroupContext) {
+        self.queued_bytes = 0;
+        for request in self.queued.drain(..).filter_map(|(request, _)| request) {
+            cx.refuse(request, Refusal::NoReplica);
+        }
+        self.give_up_to(u64::MAX, cx);
+    }
+
+    pub(super) fn check_invariants(&self) -> Checked {
+        ensure!(self.queued_bytes == self.queued.iter().map(|(_, command)| command.len()).sum::<usize>());
+        ensure!(self.pending.iter().is_sorted_by(|one, next| one.index < next.index));
+        Ok(())
+    }
+}
+
+/// How much of the log this program can decode.
+#[derive(Debug, Default)]
+pub(super) struct Readability {
+    /// All entries up to this one can be read.
+    readable: u64,
+    /// The first entry that cannot be read, if the replica has found one.
+    unreadable: Option<u64>,
+}
+
+impl Readability {
+    /// The entries from `first` on are about to be replaced.
+    pub(super) fn forget_from(&mut self, first: u64) {
+        self.readable = self.readable.min(first - 1);
+        self.unreadable = self.unreadable.filter(|index| *index < first);
+    }
 }
 
 impl Group {
     pub(super) fn propose_now(
         &mut self,
-        tag: u64,
+        request: u64,
         origin: Option<Origin>,
         turn: u32,
         mut operation: Operation,
-        shared: &mut Shared,
+        cx: &mut GroupContext,
     ) {
-        if let Some(refusal) = self.refusal(shared) {
-            return shared.refuse(tag, refusal);
+        if let Some(refusal) = self.refusal(cx) {
+            return cx.refuse(request, refusal);
         }
-        // This node may have become the leader after its last turn.
-        self.observe(shared);
-        if self.raw.raft.lead_transferee.is_some() || self.waits_for_split(&operation, shared) {
-            return shared.refuse(tag, Refusal::NotLeader { leader: None });
+        // This node may have become the leader after its last pass.
+        self.follow_role(cx);
+        if self.raw.raft.lead_transferee.is_some() || self.waits_for_split(&operation, cx) {
+            return cx.refuse(request, Refusal::NotLeader { leader: None });
         }
-        match self.proposals_blocked(shared) {
+        match self.proposals_paused(cx) {
             None => {}
-            Some(ProposalsBlocked::AskAgain) => {
-                return shared.refuse(tag, Refusal::NotLeader { leader: None });
+            Some(ProposalsPaused::AskAgain) => {
+                return cx.refuse(request, Refusal::NotLeader { leader: None });
             }
-            Some(ProposalsBlocked::Full) => return shared.refuse(tag, Refusal::StorageFull),
+            Some(ProposalsPaused::Full) => return cx.refuse(request, Refusal::StorageFull),
         }
-        let is_drained = matches!(operation, Operation::Prepare { .. }) && self.is_draining(shared);
-        if is_drained || self.must_give_way(&operation, turn, shared) {
+        let is_drained = matches!(operation, Operation::Prepare { .. }) && self.is_draining(cx);
+        if is_drained || self.must_give_way(&operation, turn, cx) {
             match operation {
                 Operation::Prepare { .. } => {
                     let reply = Reply::Transaction(Transacted::Aborted(Abort::Locked));
-                    return shared.outcome(tag, Outcome::Reply(reply));
+                    return cx.outcome(request, Outcome::Reply(reply));
                 }
                 // Without a record, a late copy of the request could still commit.
                 Operation::Commit { id, .. } => operation = Operation::Refuse { id },
-                _ => return shared.refuse(tag, Refusal::OthersTurn),
+                _ => return cx.refuse(request, Refusal::OthersTurn),
             }
         }
-        if let Err(refusal) = self.check_numbers(&operation, shared) {
-            return shared.refuse(tag, refusal);
+        if let Err(refusal) = self.check_numbers(&operation, cx) {
+            return cx.refuse(request, refusal);
         }
-        if self.lacks_memory(shared) && self.machine.needs_memory(&operation) {
-            return shared.refuse(tag, Refusal::MemoryFull);
+        if self.lacks_memory(cx) && self.machine.needs_memory(&operation) {
+            return cx.refuse(request, Refusal::MemoryFull);
         }
-        self.catch_up(&operation, shared);
-        if let Err(refusal) = self.enqueue(Some(tag), origin, operation, shared) {
-            shared.refuse(tag, refusal);
+        self.raise_before_grant(&operation, cx);
+        if let Err(refusal) = self.enqueue(Some(request), origin, operation, cx) {
+            cx.refuse(request, refusal);
         }
     }
 
     /// Proposes a level. The caller knows that every replica is on a member of that level.
-    pub(in crate::replication) fn raise_level(&mut self, to: Level, shared: &mut Shared) {
+    pub(in crate::replication) fn raise_level(&mut self, to: Level, cx: &mut GroupContext) {
         let is_free = self.lead.as_ref().is_some_and(|lead| !lead.advancing)
             && self.raw.raft.lead_transferee.is_none()
-            && self.proposals_blocked(shared).is_none();
+            && self.proposals_paused(cx).is_none();
         if is_free
-            && self.append(None, None, Operation::RaiseLevel { to }, shared).is_ok()
+            && self.append(None, None, Operation::RaiseLevel { to }, cx).is_ok()
             && let Some(lead) = &mut self.lead
         {
             lead.advancing = true;
         }
     }
 
-    /// Adds a command to this turn's proposals, unless it is above the partition's level.
+    /// Adds a command to this pass's proposals, unless it is above the partition's level.
     pub(super) fn enqueue(
         &mut self,
-        tag: Option<u64>,
+        request: Option<u64>,
         origin: Option<Origin>,
         operation: Operation,
-        shared: &mut Shared,
+        cx: &mut GroupContext,
     ) -> Result<(), Refusal> {
         if operation.level() > self.machine.level() {
             return Err(Refusal::Unfinished);
         }
-        self.append(tag, origin, operation, shared)
+        self.append(request, origin, operation, cx)
     }
 
     fn append(
         &mut self,
-        tag: Option<u64>,
+        request: Option<u64>,
         origin: Option<Origin>,
         operation: Operation,
-        shared: &mut Shared,
+        cx: &mut GroupContext,
     ) -> Result<(), Refusal> {
-        // This node may have become the leader after its last turn.
-        self.observe(shared);
-        let Some(time) = self.stamp(shared) else {
+        // This node may have become the leader after its last pass.
+        self.follow_role(cx);
+        let Some(time) = self.stamp(cx) else {
             return Err(Refusal::NotLeader { leader: None });
         };
         if !matches!(operation, Operation::SetDate { .. }) {
-            self.note_standstill(shared);
+            self.note_standstill(cx);
         }
         let data = codec::encode(&Command { time, origin, operation });
         // A command that cannot be decoded would halt every replica for good.
         if data.len() > MAX_COMMAND_BYTES || codec::decode::<Command>(&data).is_err() {
             return Err(Refusal::TooLarge);
         }
-        let uncommitted = self.raw.raft.uncommitted_size() + self.batch_bytes;
-        if self.pending.len() + self.batch.len() >= MAX_PROPOSALS
-            || uncommitted + data.len() > MAX_UNCOMMITTED_BYTES
-        {
+        let uncommitted = self.raw.raft.uncommitted_size() + self.proposals.queued_bytes;
+        if self.proposals.len() >= MAX_PROPOSALS || uncommitted + data.len() > MAX_UNCOMMITTED_BYTES {
             return Err(Refusal::Overloaded);
         }
-        self.batch_bytes += data.len();
-        // Without the encoder's spare capacity, because entries are kept for long.
-        self.batch.push((tag, Bytes::copy_from_slice(&data)));
+        self.proposals.queued_bytes += data.len();
+        // Without the encoder's unused capacity, because entries are kept for long.
+        self.proposals.queued.push((request, Bytes::copy_from_slice(&data)));
         Ok(())
     }
 
-    /// The partition's time: its value when this replica took over, plus the time since; never goes back.
-    ///
-    /// Only time in which the leader was running and in contact with a quorum counts. While it is paused, or hears from
-    /// no quorum, it cannot learn that clients renew their leases; but its timestamps may still reach the others, and
-    /// would end those leases under the next leader.
-    pub(super) fn stamp(&mut self, shared: &Shared) -> Option<PartitionTime> {
-        let (now, half_beat) = (shared.now, shared.config.heartbeat / 2);
-        let quorum_until = self.heard_by_quorum(now - half_beat)? + half_beat * QUORUM_HALF_BEATS;
-        let state = self.machine.time();
-        let lead = self.lead.as_mut()?;
-        let step = now.since(lead.counted);
-        let counted = if step > SUSPENDED {
-            step
-        } else {
-            step.min(half_beat * MAX_STEP_HALF_BEATS).min(quorum_until.since(lead.counted))
-        };
-        lead.elapsed += counted;
-        lead.dates.stood += step.saturating_sub(counted);
-        lead.counted = now;
-        let elapsed = u64::try_from(lead.elapsed.as_millis()).unwrap_or(u64::MAX);
-        let mut time = PartitionTime(lead.base.0.saturating_add(elapsed));
-        if state > time {
-            // The previous leader's last timestamp was applied only now. Time continues from there: otherwise it would
-            // stand still until this leader's own count has caught up, which takes an hour after an idle hour.
-            lead.base = state;
-            lead.elapsed = Duration::ZERO;
-            time = state;
-        }
-        lead.stamp = lead.stamp.max(time);
-        Some(lead.stamp)
-    }
-
-    /// The latest time since which a quorum has responded, but at most `until`; only on a leader.
-    fn heard_by_quorum(&self, until: Timestamp) -> Option<Timestamp> {
-        let lead = self.lead.as_ref()?;
-        let heard = |id: u64| match lead.heard.get(&ReplicaId(id)) {
-            _ if id == self.id.0 => Timestamp::NEVER,
-            // No response yet, but it voted for this leader.
-            heard => heard.copied().unwrap_or(lead.since),
-        };
-        if self.voting.has_quorum(|id| heard(id) >= until) {
-            return Some(until);
-        }
-        let voters = self.voting.voters.iter().chain(&self.voting.outgoing);
-        voters.map(|id| heard(*id)).filter(|moment| self.voting.has_quorum(|id| heard(id) >= *moment)).max()
-    }
-
-    pub(super) fn flush_batch(&mut self, shared: &mut Shared) {
-        if self.batch.is_empty() {
+    pub(super) fn append_queued(&mut self, cx: &mut GroupContext) {
+        if self.proposals.queued.is_empty() {
             return;
         }
-        let mut batch = std::mem::take(&mut self.batch);
-        self.batch_bytes = 0;
+        let mut queued = std::mem::take(&mut self.proposals.queued);
+        self.proposals.queued_bytes = 0;
         let term = self.raw.raft.term;
         let first = self.last_index() + 1;
         if planted(Mutation::AckBeforeMajority) {
-            self.answer_early(&mut batch, shared);
+            self.answer_early(&mut queued, cx);
         }
-        let proposals = convert::proposals(self.id, batch.iter_mut().map(|(_, data)| std::mem::take(data)));
-        let tags = batch.into_iter().map(|(tag, _)| tag);
+        let proposals = convert::proposals(self.id, queued.iter_mut().map(|(_, data)| std::mem::take(data)));
+        let requests = queued.into_iter().map(|(request, _)| request);
         if self.is_leader() && self.raw.step(proposals).is_ok() {
             // Proposals of an earlier term that are no longer in this log; they may still be in another.
-            while self.pending.back().is_some_and(|pending| pending.index >= first) {
-                if let Some(tag) = self.pending.pop_back().and_then(|pending| pending.tag) {
-                    shared.outcome(tag, Outcome::Unknown);
+            while self.proposals.pending.back().is_some_and(|pending| pending.index >= first) {
+                if let Some(request) = self.proposals.pending.pop_back().and_then(|pending| pending.request) {
+                    cx.outcome(request, Outcome::Unknown);
                 }
             }
-            let pending = tags.zip(first..).map(|(tag, index)| Pending { index, term, tag });
-            self.pending.extend(pending);
+            let pending =
+                requests.zip(first..).map(|(request, index)| PendingProposal { index, term, request });
+            self.proposals.pending.extend(pending);
             return;
         }
         // The proposals never entered the log.
         if let Some(lead) = &mut self.lead {
             lead.advancing = false;
         }
-        let leader = self.leader(shared);
-        for tag in tags.flatten() {
-            shared.refuse(tag, Refusal::NotLeader { leader });
+        let leader = self.leader(cx);
+        for request in requests.flatten() {
+            cx.refuse(request, Refusal::NotLeader { leader });
         }
     }
 
     /// The planted fault: answers proposals as if they were committed.
-    fn answer_early(&self, batch: &mut [(Option<u64>, Bytes)], shared: &mut Shared) {
+    fn answer_early(&self, queued: &mut [(Option<u64>, Bytes)], cx: &mut GroupContext) {
         let mut machine = self.machine.clone();
-        for ((tag, data), index) in batch.iter_mut().zip(self.last_index() + 1..) {
-            if let (Some(tag), Ok(command)) = (tag.take(), codec::decode(data)) {
-                shared.outcome(tag, Outcome::Reply(machine.apply(index, command)));
+        for ((request, data), index) in queued.iter_mut().zip(self.last_index() + 1..) {
+            if let (Some(request), Ok(command)) = (request.take(), codec::decode(data)) {
+                cx.outcome(request, Outcome::Reply(machine.apply(index, command)));
             }
         }
     }
 
-    pub(super) fn apply(&mut self, entries: Vec<eraftpb::Entry>, shared: &mut Shared) {
+    pub(super) fn apply(&mut self, entries: Vec<eraftpb::Entry>, cx: &mut GroupContext) {
         for entry in entries {
             let (index, term) = (entry.index, entry.term);
-            if self.unreadable.is_some_and(|unreadable| index >= unreadable) {
+            if self.readability.unreadable.is_some_and(|unreadable| index >= unreadable) {
                 return;
             }
             let reply = if entry.get_entry_type() == EntryType::EntryNormal {
-                let Ok(reply) = self.apply_command(index, &entry.data, shared) else {
-                    return self.halt_before(index, shared);
+                let Ok(reply) = self.apply_command(index, &entry.data, cx) else {
+                    return self.halt_before(index, cx);
                 };
                 reply
             } else {
-                if self.apply_config(index, &entry.context, shared).is_err() {
-                    return self.halt_before(index, shared);
+                if self.apply_config(index, &entry.context, cx).is_err() {
+                    return self.halt_before(index, cx);
                 }
                 // Otherwise, in a group without writes, a restart would forget that the change is complete, and the
                 // replica could ask for the vote of one that is gone for good.
-                self.keep_commit(shared);
+                self.persist_commit(cx);
                 None
             };
             #[cfg(any(test, feature = "sim"))]
-            self.show(&entry, shared);
+            self.report_to_simulator(&entry, cx);
             self.raw.mut_store().set_applied(index, term);
-            self.answer(index, term, reply.as_ref(), shared);
-            if self.doomed {
+            self.answer(index, term, reply.as_ref(), cx);
+            if self.must_delete {
                 return;
             }
         }
     }
 
     /// This program cannot read the entry at `index`.
-    fn halt_before(&mut self, index: u64, shared: &mut Shared) {
-        self.unreadable = Some(index);
-        shared.outputs.push_back(Output::Unreadable { partition: self.partition, index });
+    fn halt_before(&mut self, index: u64, cx: &mut GroupContext) {
+        self.readability.unreadable = Some(index);
+        cx.outputs.push_back(Output::Unreadable { partition: self.partition, index });
     }
 
     /// Whether an entry is committed that this program cannot read.
     pub(super) fn is_halted(&self) -> bool {
-        self.unreadable.is_some_and(|index| index <= self.raw.raft.raft_log.committed)
+        self.readability.unreadable.is_some_and(|index| index <= self.raw.raft.raft_log.committed)
     }
 
     /// Whether this program can read the whole log: a leader has to apply it.
-    pub(super) fn can_read_log(&mut self, shared: &mut Shared) -> bool {
-        if self.unreadable.is_none() {
+    pub(super) fn can_read_log(&mut self, cx: &mut GroupContext) -> bool {
+        if self.readability.unreadable.is_none() {
             let unreadable = self
                 .raw
                 .store()
                 .unapplied()
-                .filter(|entry| entry.index > self.readable)
+                .filter(|entry| entry.index > self.readability.readable)
                 .find(|entry| !convert::from_core_entry(entry).is_readable())
                 .map(|entry| entry.index);
             match unreadable {
-                Some(index) => self.halt_before(index, shared),
-                None => self.readable = self.last_index(),
+                Some(index) => self.halt_before(index, cx),
+                None => self.readability.readable = self.last_index(),
             }
         }
-        self.unreadable.is_none()
-    }
-
-    /// Updates the readable range: entries from `first` on are about to be replaced.
-    pub(super) fn forget_readable(&mut self, first: u64) {
-        self.readable = self.readable.min(first - 1);
-        self.unreadable = self.unreadable.filter(|index| *index < first);
+        self.readability.unreadable.is_none()
     }
 
     /// Reports applied entries to the checks of a simulator.
     #[cfg(any(test, feature = "sim"))]
-    fn show(&self, entry: &eraftpb::Entry, shared: &mut Shared) {
-        if !shared.observed.on {
+    fn report_to_simulator(&self, entry: &eraftpb::Entry, cx: &mut GroupContext) {
+        if !cx.observed.on {
             return;
         }
         let is_config = entry.get_entry_type() != EntryType::EntryNormal;
         let mut what = if is_config { entry.context.to_vec() } else { entry.data.to_vec() };
         what.extend_from_slice(&entry.term.to_be_bytes());
-        shared.observed.applied.push((self.partition, entry.index, what));
+        cx.observed.applied.push((self.partition, entry.index, what));
         if is_config && self.roster.config == entry.index {
             let (voters, outgoing) = (self.voting.voters.clone(), self.voting.outgoing.clone());
             let (partition, term, index) = (self.partition, entry.term, entry.index);
             let config = super::super::AppliedConfig { partition, term, index, voters, outgoing };
-            shared.observed.configs.push(config);
+            cx.observed.configs.push(config);
         }
     }
 
     /// Answers the proposal of the entry that was just applied, and those that it replaced.
-    fn answer(&mut self, index: u64, term: u64, reply: Option<&Reply>, shared: &mut Shared) {
-        while let Some(pending) = self.pending.front()
+    fn answer(&mut self, index: u64, term: u64, reply: Option<&Reply>, cx: &mut GroupContext) {
+        while let Some(pending) = self.proposals.pending.front()
             && pending.index <= index
+            && let Some(PendingProposal { index: pending_index, term: pending_term, request }) =
+                self.proposals.pending.pop_front()
         {
-            let ours = pending.index == index && pending.term == term;
-            let pending_index = pending.index;
-            let Some(Pending { tag, .. }) = self.pending.pop_front() else {
-                break;
-            };
-            let Some(tag) = tag else {
+            let ours = (pending_index, pending_term) == (index, term);
+            let Some(request) = request else {
                 if let Some(lead) = &mut self.lead {
                     lead.advancing = false;
                 }
                 continue;
             };
             match reply {
-                Some(reply) if ours => shared.outcome(tag, Outcome::Reply(reply.clone())),
-                _ if pending_index < index => shared.outcome(tag, Outcome::Unknown),
+                Some(reply) if ours => cx.outcome(request, Outcome::Reply(reply.clone())),
+                _ if pending_index < index => cx.outcome(request, Outcome::Unknown),
                 // Another leader's entry has replaced it: the proposal had no effect.
                 _ => {
-                    let leader = self.leader(shared);
-                    shared.refuse(tag, Refusal::NotLeader { leader });
+                    let leader = self.leader(cx);
+                    cx.refuse(request, Refusal::NotLeader { leader });
                 }
             }
         }
     }
 
     /// After this node lost its leadership: answers the proposals that are neither applied nor replaced by now.
-    pub(super) fn give_up_pending(&mut self, shared: &mut Shared) {
-        if self.pending_until.is_none_or(|until| shared.now < until) {
+    pub(super) fn give_up_pending(&mut self, cx: &mut GroupContext) {
+        if self.proposals.give_up_at.is_none_or(|until| cx.now < until) {
             return;
         }
-        self.pending_until = None;
+        self.proposals.give_up_at = None;
         let term = self.lead.as_ref().map_or(0, |lead| lead.term);
-        for pending in std::mem::take(&mut self.pending) {
+        for pending in std::mem::take(&mut self.proposals.pending) {
             if pending.term == term {
-                self.pending.push_back(pending);
-            } else if let Some(tag) = pending.tag {
-                shared.outcome(tag, Outcome::Unknown);
+                self.proposals.pending.push_back(pending);
+            } else if let Some(request) = pending.request {
+                cx.outcome(request, Outcome::Unknown);
             }
         }
     }
@@ -391,20 +398,20 @@ impl Group {
         &mut self,
         index: u64,
         data: &[u8],
-        shared: &mut Shared,
+        cx: &mut GroupContext,
     ) -> Result<Option<Reply>, DecodeError> {
         if data.is_empty() {
             return Ok(None);
         }
         let mut command: Command = codec::decode(data)?;
         if planted(Mutation::ExpiryByOwnClock) {
-            command.time = command.time.max(PartitionTime(shared.now.as_millis()));
+            command.time = command.time.max(PartitionTime(cx.now.as_millis()));
         }
         self.report_time_off(index, command.time);
-        let watched = self.lead.as_ref().is_some_and(|lead| lead.watcher_count > 0);
-        let has_takers = self.lead.as_ref().is_some_and(|lead| !lead.takers.is_empty());
+        let watched = self.lead.as_ref().is_some_and(|lead| lead.watcher_count() > 0);
+        let has_blocked = self.lead.as_ref().is_some_and(|lead| !lead.blocked_clients.is_empty());
         let keys =
-            if watched || has_takers { self.machine.changed_by(&command.operation) } else { Vec::new() };
+            if watched || has_blocked { self.machine.changed_by(&command.operation) } else { Vec::new() };
         let expires = watched && self.machine.next_due().is_some_and(|due| due <= command.time);
         let target = command.operation.effect().target;
         let releases = matches!(target, Target::Held(_));
@@ -412,38 +419,40 @@ impl Group {
         let clears = matches!(target, Target::AllKeys(_));
         let depth = self.machine.depth();
         #[cfg(any(test, feature = "sim"))]
-        shared.observed.write(self.partition, depth, &command.operation);
+        cx.observed.write(self.partition, depth, &command.operation);
         let reply = if self.lead.as_ref().is_some_and(|lead| lead.recent.is_some()) {
-            self.apply_recorded(index, command, shared)
+            self.apply_recorded(index, command, cx)
         } else {
             self.machine.apply(index, command)
         };
         if self.machine.depth() > depth {
-            self.has_split(shared);
+            self.has_split(cx);
         }
         if let (Reply::Locked, Some(lead)) = (&reply, &mut self.lead)
-            && lead.wanted.len() < MAX_WANTED
-            // Rare: cheaper than a copy of every key.
+            && lead.priority_keys.len() < MAX_PRIORITY_KEYS
+            // This is rare, so decoding again costs less than a copy of the key of every command.
             && let Ok(Command { operation, .. }) = codec::decode(data)
-            && let Some(key) = wanted_by(&operation)
+            && let Some(key) = awaited_key(&operation)
         {
-            lead.wanted.insert(key.to_vec(), shared.now + WRITE_PRIORITY);
+            lead.priority_keys.insert(key.to_vec(), cx.now + WRITE_PRIORITY);
         }
-        if watched && (expires || clears) {
-            self.notify(None, shared);
-        } else {
-            for (key, _) in &keys {
-                self.notify(Some(&key.name), shared);
+        match &mut self.lead {
+            Some(lead) if watched && (expires || clears) => lead.watchers.notify(None, &self.machine, cx),
+            Some(lead) => {
+                for (key, _) in &keys {
+                    lead.watchers.notify(Some(&key.name), &self.machine, cx);
+                }
             }
+            None => {}
         }
         for (key, _) in &keys {
-            self.wake_takers(key, shared);
+            self.wake_blocked(key, cx);
         }
         if releases {
-            self.serve_blocked(shared);
+            self.serve_locked_reads(cx);
         }
         if locks && self.lead.is_some() {
-            shared.outputs.push_back(Output::Transactions { partition: self.partition });
+            cx.outputs.push_back(Output::Transactions { partition: self.partition });
         }
         Ok(Some(reply))
     }

@@ -17,8 +17,8 @@ use std::time::Duration;
 
 use rand::RngExt as _;
 
-use super::recent::Wanted;
-use super::{Group, Shared};
+use super::recent::Subscription;
+use super::{Group, GroupContext};
 use crate::id::Version;
 use crate::mutation::{Mutation, planted};
 use crate::replication::{Outcome, Refusal};
@@ -30,9 +30,9 @@ const MAX_READS: usize = 4096;
 /// Maximum number of waits of one group.
 pub(super) const MAX_WATCHERS: usize = 4096;
 /// Maximum number of reads of one group that wait for transactions.
-const MAX_BLOCKED: usize = 4096;
+const MAX_LOCKED_READS: usize = 4096;
 /// Longest wait of a read for a transaction. The client then knows why it waits, and asks again.
-const BLOCKED_TIMEOUT: Duration = Duration::from_millis(500);
+const LOCKED_READ_TIMEOUT: Duration = Duration::from_millis(500);
 /// A round without a response is repeated after this time.
 const ROUND_RETRY: Duration = Duration::from_millis(100);
 /// Maximum number of attempts of one round that still count.
@@ -42,132 +42,127 @@ const LEASE_SHARE: f64 = 0.8;
 
 /// A linearizable read that waits for a round, or a wait before its first check.
 #[derive(Debug)]
-pub(super) struct Read {
-    pub(super) tag: u64,
-    pub(super) ask: Ask,
+pub(super) struct PendingRead {
+    pub(super) request: u64,
+    pub(super) ask: ReadRequest,
 }
 
 #[derive(Debug)]
-pub(super) enum Ask {
+pub(super) enum ReadRequest {
     Query(Query),
     Wait(Watch),
     Export,
     /// An export that waits until no transaction holds a key by this lock or an older one: all that were acknowledged
     /// before the export began are then in the state.
     ExportAfter(Version),
-    /// The same for a query about all keys.
+    /// A query about all keys that waits as [`ReadRequest::ExportAfter`] does.
     QueryAfter(Version, Query),
 }
 
 /// A `ReadIndex` round: its attempts with their times, and the reads that joined before the first one.
 #[derive(Debug)]
-pub(super) struct Round {
+pub(super) struct ReadRound {
     pub(super) attempts: VecDeque<(u64, Timestamp)>,
-    pub(super) reads: VecDeque<Read>,
+    pub(super) reads: VecDeque<PendingRead>,
     /// A quorum has confirmed the round: the reads wait until this index is applied.
     pub(super) confirmed: Option<u64>,
 }
 
 impl Group {
-    /// Reads a key, if that changes nothing in the group, which then needs no turn. So it is with most reads.
-    pub(in crate::replication) fn get(&self, query: &Query, shared: &Shared) -> Option<Answer> {
+    /// Reads a key under the lease, if that changes nothing in the group. Most reads end here, and need no pass.
+    pub(in crate::replication) fn get_at_once(&self, query: &Query, cx: &GroupContext) -> Option<Answer> {
         let is_plain =
             matches!(query, Query::Get { .. } | Query::GetIn { .. }) && !self.machine.shows_time(query);
-        if is_plain && self.may_answer(shared) { self.machine.read(query, self.machine.time()) } else { None }
+        if is_plain && self.may_answer(cx) { self.machine.read(query, self.machine.time()) } else { None }
     }
 
-    /// [`Group::get`] for any query about given keys.
-    pub(in crate::replication) fn glance(&mut self, query: &Query, shared: &Shared) -> Option<Answer> {
-        self.may_answer(shared).then(|| self.answer_now(query, shared))?
+    /// Answers any query about given keys under the lease. `None`: it would have to wait.
+    pub(in crate::replication) fn read_at_once(
+        &mut self,
+        query: &Query,
+        cx: &GroupContext,
+    ) -> Option<Answer> {
+        self.may_answer(cx).then(|| self.answer_now(query, cx))?
     }
 
-    fn may_answer(&self, shared: &Shared) -> bool {
-        self.holds_lease(shared.now) && self.quorum_linked && !self.lease_is_due(shared)
+    fn may_answer(&self, cx: &GroupContext) -> bool {
+        self.holds_lease(cx.now) && self.quorum_linked && !self.lease_is_due(cx)
     }
 
     /// Answers from the current state. `None`: a transaction is changing a key.
-    fn answer_now(&mut self, query: &Query, shared: &Shared) -> Option<Answer> {
+    fn answer_now(&mut self, query: &Query, cx: &GroupContext) -> Option<Answer> {
         // Without new commands the state's own time stands still, and so would the times to live.
-        let stamp = if self.machine.shows_time(query) { self.stamp(shared) } else { None };
+        let stamp = if self.machine.shows_time(query) { self.stamp(cx) } else { None };
         match self.machine.read(query, stamp.unwrap_or_else(|| self.machine.time()))? {
             Answer::Stamps { stamps, .. } => Some(Answer::Stamps { term: self.raw.raft.term, stamps }),
             answer => Some(answer),
         }
     }
 
-    pub(in crate::replication) fn read(&mut self, tag: u64, query: Query, shared: &mut Shared) {
-        self.ask(Read { tag, ask: Ask::Query(query) }, shared);
+    pub(in crate::replication) fn read(&mut self, request: u64, query: Query, cx: &mut GroupContext) {
+        self.ask(PendingRead { request, ask: ReadRequest::Query(query) }, cx);
     }
 
-    pub(in crate::replication) fn wait(&mut self, tag: u64, watch: Watch, shared: &mut Shared) {
-        shared.waits.insert(tag, self.partition);
-        self.ask(Read { tag, ask: Ask::Wait(watch) }, shared);
+    pub(in crate::replication) fn wait(&mut self, request: u64, watch: Watch, cx: &mut GroupContext) {
+        cx.waits.insert(request, self.partition);
+        self.ask(PendingRead { request, ask: ReadRequest::Wait(watch) }, cx);
     }
 
-    pub(in crate::replication) fn export(&mut self, tag: u64, shared: &mut Shared) {
-        self.ask(Read { tag, ask: Ask::Export }, shared);
+    pub(in crate::replication) fn export(&mut self, request: u64, cx: &mut GroupContext) {
+        self.ask(PendingRead { request, ask: ReadRequest::Export }, cx);
     }
 
     /// Answers from this replica's state, without asking others.
-    pub(in crate::replication) fn read_stale(&self, tag: u64, query: &Query, shared: &mut Shared) {
+    pub(in crate::replication) fn read_stale(&self, request: u64, query: &Query, cx: &mut GroupContext) {
         if self.machine().is_none() {
-            return shared.refuse(tag, Refusal::NoReplica);
+            return cx.refuse(request, Refusal::NoReplica);
         }
         let answer = self.machine.query(query);
-        shared.outcome(tag, Outcome::Answer { answer, stale: true });
+        cx.outcome(request, Outcome::Answer { answer, stale: true });
     }
 
     /// Cancels a wait.
-    pub(in crate::replication) fn cancel(&mut self, tag: u64) {
+    pub(in crate::replication) fn cancel(&mut self, request: u64) {
         let Some(lead) = &mut self.lead else {
             return;
         };
-        lead.waiting.retain(|read| read.tag != tag);
-        lead.blocked.retain(|(_, read)| read.tag != tag);
-        lead.turns.cancel(tag);
-        lead.takers.cancel(tag);
+        lead.waiting.retain(|read| read.request != request);
+        lead.locked_reads.retain(|(_, read)| read.request != request);
+        lead.turns.cancel(request);
+        lead.blocked_clients.cancel(request);
+        lead.watchers.cancel(request);
+        lead.change_waits.retain(|wait| wait.request != request);
         if let Some(round) = &mut lead.round {
-            round.reads.retain(|read| read.tag != tag);
+            round.reads.retain(|read| read.request != request);
         }
-        let mut gone = 0;
-        lead.watchers.retain(|_, waits| {
-            let before = waits.len();
-            waits.retain(|(wait, _)| *wait != tag);
-            gone += before - waits.len();
-            !waits.is_empty()
-        });
-        let before = lead.change_waits.len();
-        lead.change_waits.retain(|wait| wait.tag != tag);
-        lead.watcher_count -= gone + before - lead.change_waits.len();
     }
 
-    fn ask(&mut self, read: Read, shared: &mut Shared) {
-        if let Some(refusal) = self.refusal(shared) {
-            return shared.refuse(read.tag, refusal);
+    fn ask(&mut self, read: PendingRead, cx: &mut GroupContext) {
+        if let Some(refusal) = self.refusal(cx) {
+            return cx.refuse(read.request, refusal);
         }
-        self.observe(shared);
-        if self.holds_lease(shared.now) {
-            if self.lease_is_due(shared) {
-                self.begin_round(shared);
+        self.follow_role(cx);
+        if self.holds_lease(cx.now) {
+            if self.lease_is_due(cx) {
+                self.begin_round(cx);
             }
-            return self.serve(read, shared);
+            return self.serve(read, cx);
         }
         let Some(lead) = &mut self.lead else {
-            return shared.refuse(read.tag, Refusal::NotLeader { leader: None });
+            return cx.refuse(read.request, Refusal::NotLeader { leader: None });
         };
         let queued = lead.waiting.len() + lead.round.as_ref().map_or(0, |round| round.reads.len());
         if queued >= MAX_READS {
-            return shared.refuse(read.tag, Refusal::Overloaded);
+            return cx.refuse(read.request, Refusal::Overloaded);
         }
         lead.waiting.push_back(read);
-        self.begin_round(shared);
+        self.begin_round(cx);
     }
 
     /// Whether it is time to renew the lease.
-    fn lease_is_due(&self, shared: &Shared) -> bool {
+    fn lease_is_due(&self, cx: &GroupContext) -> bool {
         self.lead.as_ref().is_some_and(|lead| {
-            lead.round.is_none()
-                && shared.now + shared.config.lease.mul_f64(LEASE_SHARE / 3.0) >= lead.lease_until
+            lead.round.is_none() && cx.now + cx.config.lease.mul_f64(LEASE_SHARE / 3.0) >= lead.lease_until
         })
     }
 
@@ -186,7 +181,7 @@ impl Group {
 
     /// Asks a quorum whether this replica still leads, unless a round is in progress (reads that arrived after it
     /// started wait for the next one) or cannot start yet.
-    fn begin_round(&mut self, shared: &mut Shared) {
+    fn begin_round(&mut self, cx: &mut GroupContext) {
         if !self.is_leader() || !self.raw.raft.commit_to_current_term() {
             return;
         }
@@ -196,9 +191,9 @@ impl Group {
         if lead.round.is_some() {
             return;
         }
-        let context = shared.next_id();
-        lead.round = Some(Round {
-            attempts: VecDeque::from([(context, shared.now)]),
+        let context = cx.next_id();
+        lead.round = Some(ReadRound {
+            attempts: VecDeque::from([(context, cx.now)]),
             reads: std::mem::take(&mut lead.waiting),
             confirmed: None,
         });
@@ -206,24 +201,24 @@ impl Group {
     }
 
     /// Repeats the round if its messages may be lost.
-    pub(super) fn retry_round(&mut self, shared: &mut Shared) {
+    pub(super) fn retry_round(&mut self, cx: &mut GroupContext) {
         let Some(round) = self.lead.as_mut().and_then(|lead| lead.round.as_mut()) else {
             return;
         };
         let last = round.attempts.back().map_or(Timestamp::ZERO, |(_, asked)| *asked);
-        if round.confirmed.is_some() || shared.now.since(last) < ROUND_RETRY {
+        if round.confirmed.is_some() || cx.now.since(last) < ROUND_RETRY {
             return;
         }
         if round.attempts.len() >= MAX_ROUND_ATTEMPTS {
             round.attempts.pop_front();
         }
-        let context = shared.next_id();
-        round.attempts.push_back((context, shared.now));
+        let context = cx.next_id();
+        round.attempts.push_back((context, cx.now));
         self.raw.read_index(context.to_be_bytes().to_vec());
     }
 
-    pub(super) fn confirm_round(&mut self, context: &[u8], index: u64, shared: &Shared) {
-        let lease = shared.config.lease.mul_f64(LEASE_SHARE);
+    pub(super) fn confirm_round(&mut self, context: &[u8], index: u64, cx: &GroupContext) {
+        let lease = cx.config.lease.mul_f64(LEASE_SHARE);
         let Ok(context) = context.try_into().map(u64::from_be_bytes) else {
             return;
         };
@@ -241,8 +236,8 @@ impl Group {
     }
 
     /// Answers the reads whose round is confirmed and whose index is applied. Returns whether it started a new round.
-    pub(super) fn finish_round(&mut self, shared: &mut Shared) -> bool {
-        let (applied, waits) = (self.applied(), self.awaits_time_off(shared.now));
+    pub(super) fn finish_round(&mut self, cx: &mut GroupContext) -> bool {
+        let (applied, waits) = (self.applied(), self.awaits_time_off(cx.now));
         let Some(lead) = self.lead.as_mut().filter(|_| !waits) else {
             return false;
         };
@@ -250,32 +245,32 @@ impl Group {
         if confirmed.is_some_and(|index| index <= applied) {
             let reads = lead.round.take().map(|round| round.reads).unwrap_or_default();
             for read in reads {
-                self.serve(read, shared);
+                self.serve(read, cx);
             }
         }
-        if self.holds_lease(shared.now) {
+        if self.holds_lease(cx.now) {
             let waiting = self.lead.as_mut().map(|lead| std::mem::take(&mut lead.waiting));
             for read in waiting.unwrap_or_default() {
-                self.serve(read, shared);
+                self.serve(read, cx);
             }
         }
         let idle = self.lead.as_ref().is_some_and(|lead| lead.round.is_none() && !lead.waiting.is_empty());
         if idle && self.raw.raft.commit_to_current_term() {
-            self.begin_round(shared);
+            self.begin_round(cx);
             return true;
         }
         false
     }
 
     /// Answers from the current state.
-    pub(super) fn serve(&mut self, read: Read, shared: &mut Shared) {
-        let tag = read.tag;
+    pub(super) fn serve(&mut self, read: PendingRead, cx: &mut GroupContext) {
+        let request = read.request;
         match read.ask {
-            Ask::Query(Query::Names { prefix, after, listing: Some(number), .. }) => {
-                let answer = shared.listings.page(number, &prefix, &after, shared.now);
-                shared.outcome(tag, Outcome::Answer { answer, stale: false });
+            ReadRequest::Query(Query::Names { prefix, after, listing: Some(number), .. }) => {
+                let answer = cx.listings.page(number, &prefix, &after, cx.now);
+                cx.answer(request, answer);
             }
-            Ask::Query(
+            ReadRequest::Query(
                 query @ (Query::Keys { .. }
                 | Query::KeysIn { .. }
                 | Query::Names { .. }
@@ -283,63 +278,71 @@ impl Group {
                 | Query::Sizes),
             ) => {
                 let newest = self.machine.latest();
-                self.serve(Read { tag, ask: Ask::QueryAfter(newest, query) }, shared);
+                self.serve(PendingRead { request, ask: ReadRequest::QueryAfter(newest, query) }, cx);
             }
-            Ask::Query(Query::Log { reader, after, keep }) => self.read_log(tag, reader, after, keep, shared),
-            Ask::QueryAfter(newest, query) if self.holds_since(newest) => {
-                self.block(Read { tag, ask: Ask::QueryAfter(newest, query) }, shared);
+            ReadRequest::Query(Query::Log { reader, after, keep }) => {
+                self.read_log(request, reader, after, keep, cx);
             }
-            Ask::QueryAfter(_, Query::Names { database, prefix, after, .. }) => {
-                self.begin_listing(tag, database, &prefix, &after, shared);
+            ReadRequest::QueryAfter(newest, query) if self.holds_since(newest) => {
+                self.wait_for_transaction(
+                    PendingRead { request, ask: ReadRequest::QueryAfter(newest, query) },
+                    cx,
+                );
             }
-            Ask::Query(query) | Ask::QueryAfter(_, query) => {
-                let answer = self.answer_now(&query, shared);
+            ReadRequest::QueryAfter(_, Query::Names { database, prefix, after, .. }) => {
+                self.begin_listing(request, database, &prefix, &after, cx);
+            }
+            ReadRequest::Query(query) | ReadRequest::QueryAfter(_, query) => {
+                let answer = self.answer_now(&query, cx);
                 if let Some(Answer::HomeClock(clock)) = &answer {
-                    self.log_time(clock.time, shared);
+                    self.log_time(clock.time, cx);
                 }
                 match answer {
-                    Some(answer) => shared.outcome(tag, Outcome::Answer { answer, stale: false }),
-                    None => self.block(Read { tag, ask: Ask::Query(query) }, shared),
+                    Some(answer) => cx.answer(request, answer),
+                    None => {
+                        self.wait_for_transaction(
+                            PendingRead { request, ask: ReadRequest::Query(query) },
+                            cx,
+                        );
+                    }
                 }
             }
-            Ask::Export => {
+            ReadRequest::Export => {
                 let newest = self.machine.latest();
-                self.serve(Read { tag, ask: Ask::ExportAfter(newest) }, shared);
+                self.serve(PendingRead { request, ask: ReadRequest::ExportAfter(newest) }, cx);
             }
-            Ask::ExportAfter(newest) if self.holds_since(newest) => {
-                self.block(Read { tag, ask: Ask::ExportAfter(newest) }, shared);
+            ReadRequest::ExportAfter(newest) if self.holds_since(newest) => {
+                self.wait_for_transaction(PendingRead { request, ask: ReadRequest::ExportAfter(newest) }, cx);
             }
-            Ask::ExportAfter(_) => {
-                shared.outcome(tag, Outcome::Export(self.machine.export()));
+            ReadRequest::ExportAfter(_) => {
+                cx.outcome(request, Outcome::Export(self.machine.export()));
             }
-            Ask::Wait(Watch::Prefix { prefix, after }) => {
-                self.watch_changes(tag, Wanted::Keys(prefix), after, shared);
+            ReadRequest::Wait(Watch::Prefix { prefix, after }) => {
+                self.watch_changes(request, Subscription::Keys(prefix), after, cx);
             }
-            Ask::Wait(Watch::Events { after }) => self.watch_changes(tag, Wanted::Events, after, shared),
-            Ask::Wait(Watch::AllEvents { after }) => {
-                self.watch_changes(tag, Wanted::AllEvents, after, shared);
+            ReadRequest::Wait(Watch::Events { after }) => {
+                self.watch_changes(request, Subscription::Events, after, cx);
             }
-            Ask::Wait(Watch::Turn { key, turn, is_over: false }) => {
-                self.wait_for_turn(tag, key, turn, shared);
+            ReadRequest::Wait(Watch::AllEvents { after }) => {
+                self.watch_changes(request, Subscription::AllEvents, after, cx);
             }
-            Ask::Wait(Watch::Turn { key, turn, is_over: true }) => {
-                self.end_turn(tag, &key, turn, shared);
+            ReadRequest::Wait(Watch::Turn { key, turn, is_over: false }) => {
+                self.wait_for_turn(request, key, turn, cx);
             }
-            Ask::Wait(Watch::Elements { key, want, place }) => {
-                self.wait_for_elements(tag, (&key, place, want), shared);
+            ReadRequest::Wait(Watch::Turn { key, turn, is_over: true }) => {
+                self.end_turn(request, &key, turn, cx);
             }
-            Ask::Wait(watch) => {
+            ReadRequest::Wait(Watch::Elements { key, want, place }) => {
+                self.wait_for_elements(request, (&key, place, want), cx);
+            }
+            ReadRequest::Wait(watch) => {
                 if let Some(answer) = self.machine.look(&watch) {
-                    return shared.outcome(tag, Outcome::Answer { answer, stale: false });
+                    return cx.answer(request, answer);
                 }
                 match &mut self.lead {
-                    Some(lead) if lead.watcher_count < MAX_WATCHERS => {
-                        lead.watcher_count += 1;
-                        let key = watch.key().unwrap_or_default().to_vec();
-                        lead.watchers.entry(key).or_default().push((tag, watch));
-                    }
-                    Some(_) => shared.refuse(tag, Refusal::Overloaded),
-                    None => shared.refuse(tag, Refusal::NotLeader { leader: None }),
+                    Some(lead) if lead.watcher_count() < MAX_WATCHERS => lead.watchers.add(request, watch),
+                    Some(_) => cx.refuse(request, Refusal::Overloaded),
+                    None => cx.refuse(request, Refusal::NotLeader { leader: None }),
                 }
             }
         }
@@ -348,22 +351,22 @@ impl Group {
     /// Answers with the first page of a listing, and keeps the rest.
     fn begin_listing(
         &mut self,
-        tag: u64,
+        request: u64,
         database: Database,
         prefix: &[u8],
         after: &[u8],
-        shared: &mut Shared,
+        cx: &mut GroupContext,
     ) {
-        let now = self.stamp(shared).unwrap_or_else(|| self.machine.time());
+        let now = self.stamp(cx).unwrap_or_else(|| self.machine.time());
         let mut rest = self.machine.listing(database, prefix, now);
         let (names, more) = rest.page(prefix, after);
-        let listing = more.then(|| shared.rng.random());
+        let listing = more.then(|| cx.rng.random());
         if let Some(number) = listing
-            && !shared.listings.keep(number, rest, shared.memory.limit_for_copies(), shared.now)
+            && !cx.listings.keep(number, rest, cx.memory.limit_for_copies(), cx.now)
         {
-            return shared.refuse(tag, Refusal::Overloaded);
+            return cx.refuse(request, Refusal::Overloaded);
         }
-        shared.outcome(tag, Outcome::Answer { answer: Answer::Names { names, listing }, stale: false });
+        cx.answer(request, Answer::Names { names, listing });
     }
 
     /// Whether a transaction holds a key by this lock or an older one.
@@ -372,26 +375,26 @@ impl Group {
     }
 
     /// Lets a read wait for a transaction.
-    fn block(&mut self, read: Read, shared: &mut Shared) {
+    fn wait_for_transaction(&mut self, read: PendingRead, cx: &mut GroupContext) {
         match &mut self.lead {
-            Some(lead) if lead.blocked.len() < MAX_BLOCKED => {
-                lead.blocked.push_back((shared.now + BLOCKED_TIMEOUT, read));
+            Some(lead) if lead.locked_reads.len() < MAX_LOCKED_READS => {
+                lead.locked_reads.push_back((cx.now + LOCKED_READ_TIMEOUT, read));
             }
-            Some(_) => shared.refuse(read.tag, Refusal::Overloaded),
-            None => shared.refuse(read.tag, Refusal::NotLeader { leader: None }),
+            Some(_) => cx.refuse(read.request, Refusal::Overloaded),
+            None => cx.refuse(read.request, Refusal::NotLeader { leader: None }),
         }
     }
 
     /// A transaction has released its keys: answers the reads that waited for them.
-    pub(super) fn serve_blocked(&mut self, shared: &mut Shared) {
-        let blocked = self.lead.as_mut().map(|lead| std::mem::take(&mut lead.blocked));
-        for (until, read) in blocked.unwrap_or_default() {
-            let before = self.lead.as_ref().map_or(0, |lead| lead.blocked.len());
-            self.serve(read, shared);
-            // It waits for another one, but not for longer.
+    pub(super) fn serve_locked_reads(&mut self, cx: &mut GroupContext) {
+        let locked_reads = self.lead.as_mut().map(|lead| std::mem::take(&mut lead.locked_reads));
+        for (until, read) in locked_reads.unwrap_or_default() {
+            let before = self.lead.as_ref().map_or(0, |lead| lead.locked_reads.len());
+            self.serve(read, cx);
+            // The read now waits for another transaction, and keeps its deadline.
             if let Some(lead) = &mut self.lead
-                && lead.blocked.len() > before
-                && let Some((newest, _)) = lead.blocked.back_mut()
+                && lead.locked_reads.len() > before
+                && let Some((newest, _)) = lead.locked_reads.back_mut()
             {
                 *newest = until;
             }
@@ -399,61 +402,26 @@ impl Group {
     }
 
     /// Refuses the reads that have waited for too long.
-    pub(super) fn refuse_blocked(&mut self, shared: &mut Shared) {
+    pub(super) fn refuse_locked_reads(&mut self, cx: &mut GroupContext) {
         let Some(lead) = &mut self.lead else { return };
-        while lead.blocked.front().is_some_and(|(until, _)| *until <= shared.now)
-            && let Some((_, read)) = lead.blocked.pop_front()
+        while lead.locked_reads.front().is_some_and(|(until, _)| *until <= cx.now)
+            && let Some((_, read)) = lead.locked_reads.pop_front()
         {
-            shared.refuse(read.tag, Refusal::Locked);
+            cx.refuse(read.request, Refusal::Locked);
         }
     }
 
-    /// Answers the waits whose condition now holds, among those for this key or lock (`None`: among all).
-    pub(super) fn notify(&mut self, key: Option<&[u8]>, shared: &mut Shared) {
-        let Some(lead) = &mut self.lead else {
-            return;
-        };
-        let keys: Vec<Vec<u8>> = match key {
-            Some(key) if lead.watchers.contains_key(key) => vec![key.to_vec()],
-            Some(_) => return,
-            None => lead.watchers.keys().cloned().collect(),
-        };
-        for key in keys {
-            let Some(waits) = lead.watchers.get_mut(&key) else {
-                continue;
-            };
-            let before = waits.len();
-            waits.retain(|(tag, watch)| match self.machine.look(watch) {
-                Some(answer) => {
-                    shared.outcome(*tag, Outcome::Answer { answer, stale: false });
-                    false
-                }
-                None => true,
-            });
-            lead.watcher_count -= before - waits.len();
-            if waits.is_empty() {
-                lead.watchers.remove(&key);
-            }
-        }
-    }
-
-    pub(super) fn refuse_reads(&mut self, refusal: Refusal, shared: &mut Shared) {
+    pub(super) fn refuse_reads(&mut self, refusal: Refusal, cx: &mut GroupContext) {
         let Some(lead) = &mut self.lead else {
             return;
         };
         let round = lead.round.take().map(|round| round.reads).unwrap_or_default();
         let waiting = std::mem::take(&mut lead.waiting);
-        let blocked = std::mem::take(&mut lead.blocked).into_iter().map(|(_, read)| read);
-        let watchers = std::mem::take(&mut lead.watchers);
-        let change_waits = std::mem::take(&mut lead.change_waits);
-        let turns = lead.turns.close().chain(lead.takers.close());
-        lead.watcher_count = 0;
-        for read in round.into_iter().chain(waiting).chain(blocked) {
-            shared.refuse(read.tag, refusal);
-        }
-        let watchers = watchers.into_values().flatten().map(|(tag, _)| tag);
-        for tag in watchers.chain(change_waits.into_iter().map(|wait| wait.tag)).chain(turns) {
-            shared.refuse(tag, refusal);
+        let locked_reads = std::mem::take(&mut lead.locked_reads).into_iter().map(|(_, read)| read);
+        let reads = round.into_iter().chain(waiting).chain(locked_reads).map(|read| read.request);
+        let watchers = lead.watchers.close().chain(lead.change_waits.drain(..).map(|wait| wait.request));
+        for request in reads.chain(watchers).chain(lead.turns.close()).chain(lead.blocked_clients.close()) {
+            cx.refuse(request, refusal);
         }
     }
 }

@@ -1,20 +1,21 @@
-//! Which keys changed recently, for those who watch a prefix, and how, for those who listen to events.
+//! Which keys changed recently, for clients that watch a prefix, and how, for clients that listen to events.
 //!
-//! **Rule.** While anyone watches a prefix, the leader records which keys change. A watcher names the position up to
+//! **Rule.** While a client watches a prefix, the leader records which keys change. A watcher names the position up to
 //! which it knows all changes, and gets the present state of every key that changed after it. If the record does not
 //! reach back that far, because another replica led or too much has changed, the watcher is told so, and lists the keys
 //! again. So no history is replicated or stored, and the latest state of a key is never missed.
 //!
-//! Those who listen to events, as Redis clients can, are told every change instead, but may miss some: events that the
+//! Listeners to events, such as Redis clients, are told every change instead, but may miss some: events that the
 //! record has forgotten are lost.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 use std::time::Duration;
 
-use super::{Group, Shared};
+use super::{Group, GroupContext};
+use crate::invariant::{Checked, ensure};
 use crate::level::Level;
-use crate::replication::{Outcome, Refusal};
+use crate::replication::Refusal;
 use crate::state_machine::{
     Answer, Command, Entry, Key, KeyBytes, KeyEvent, MAX_EVENTS, MAX_SCAN_BYTES, Position, Query, Reply,
     StateMachine, Target,
@@ -23,14 +24,14 @@ use crate::time::Timestamp;
 
 /// Most keys in the record of one partition.
 const MAX_KEYS: usize = 4096;
-/// Most bytes of these keys.
+/// Most bytes of the keys in the record.
 const MAX_BYTES: usize = 1024 * 1024;
 /// The record ends this long after the last request for it.
 const IDLE: Duration = Duration::from_secs(60);
 
 /// The keys of the first database that changed since the record began.
 #[derive(Debug)]
-pub(super) struct Recent {
+pub(super) struct RecentChanges {
     /// All changes after this log index are in the record.
     from: u64,
     // Invariant: (i, k) is in `by_index` exactly when by_key[k] == i: the last change of k.
@@ -38,13 +39,13 @@ pub(super) struct Recent {
     by_key: BTreeMap<Vec<u8>, u64>,
     // Invariant: bytes == sum over by_key of key.len().
     bytes: usize,
-    events: Events,
+    events: RecentEvents,
     asked: Timestamp,
 }
 
 /// Every change in any database since the record began, in order, each with its log index.
 #[derive(Debug, Default)]
-struct Events {
+struct RecentEvents {
     /// All events after this log index are in the record.
     from: u64,
     log: VecDeque<(u64, Key, KeyEvent)>,
@@ -52,7 +53,7 @@ struct Events {
     bytes: usize,
 }
 
-impl Events {
+impl RecentEvents {
     fn note(&mut self, index: u64, key: Key, event: KeyEvent) {
         self.bytes += key.name.len();
         self.log.push_back((index, key, event));
@@ -64,17 +65,18 @@ impl Events {
         }
     }
 
-    fn after(&self, after: u64, wanted: &Wanted) -> Vec<(Key, KeyEvent)> {
+    fn after(&self, after: u64, wanted: &Subscription) -> Vec<(Key, KeyEvent)> {
         let first = self.log.partition_point(|(index, ..)| *index <= after);
-        let knows = |event: KeyEvent| matches!(wanted, Wanted::AllEvents) || event.level() == Level::ONE;
+        let knows =
+            |event: KeyEvent| matches!(wanted, Subscription::AllEvents) || event.level() == Level::ONE;
         let later = self.log.range(first..).filter(|(_, key, event)| wanted.concerns(key) && knows(*event));
         later.map(|(_, key, event)| (key.clone(), *event)).collect()
     }
 }
 
-/// What somebody wants to know of all changes.
+/// Which changes a client wants to know.
 #[derive(Debug)]
-pub(super) enum Wanted {
+pub(super) enum Subscription {
     /// The state of the keys with this prefix.
     Keys(Vec<u8>),
     /// What happens to any key of the first database.
@@ -83,7 +85,7 @@ pub(super) enum Wanted {
     AllEvents,
 }
 
-impl Wanted {
+impl Subscription {
     /// The answer if changes before this position are not known.
     fn begin(&self, position: Position) -> Answer {
         match self {
@@ -104,15 +106,27 @@ impl Wanted {
 /// A request that waits for the next change.
 #[derive(Debug)]
 pub(super) struct ChangeWait {
-    pub(super) tag: u64,
-    wanted: Wanted,
+    pub(super) request: u64,
+    wanted: Subscription,
     after: u64,
 }
 
-impl Recent {
+impl RecentChanges {
     fn new(from: u64, now: Timestamp) -> Self {
-        let events = Events { from, ..Events::default() };
+        let events = RecentEvents { from, ..RecentEvents::default() };
         Self { from, by_index: BTreeSet::new(), by_key: BTreeMap::new(), bytes: 0, events, asked: now }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.by_key.len() + self.events.log.len()
+    }
+
+    pub(super) fn check_invariants(&self) -> Checked {
+        ensure!(self.by_index.len() == self.by_key.len());
+        ensure!(self.by_index.iter().all(|(index, key)| self.by_key.get(key) == Some(index)));
+        ensure!(self.bytes == self.by_key.keys().map(Vec::len).sum::<usize>());
+        ensure!(self.events.bytes == self.events.log.iter().map(|(_, key, _)| key.name.len()).sum::<usize>());
+        Ok(())
     }
 
     /// A key has changed.
@@ -133,16 +147,24 @@ impl Recent {
     }
 
     /// What has changed after an index. `None`: nothing.
-    fn answer(&self, wanted: &Wanted, after: u64, now: Position, machine: &StateMachine) -> Option<Answer> {
+    fn answer(
+        &self,
+        wanted: &Subscription,
+        after: u64,
+        now: Position,
+        machine: &StateMachine,
+    ) -> Option<Answer> {
         match wanted {
-            Wanted::Keys(_) if after < self.from => Some(wanted.begin(now)),
-            Wanted::Keys(prefix) => {
+            Subscription::Keys(_) if after < self.from => Some(wanted.begin(now)),
+            Subscription::Keys(prefix) => {
                 let (index, changes) = self.changes(prefix, after, now.index, machine);
                 let position = Position { index, ..now };
                 (!changes.is_empty()).then_some(Answer::Changes { position, changes: Some(changes) })
             }
-            Wanted::Events | Wanted::AllEvents if after < self.events.from => Some(wanted.begin(now)),
-            Wanted::Events | Wanted::AllEvents => {
+            Subscription::Events | Subscription::AllEvents if after < self.events.from => {
+                Some(wanted.begin(now))
+            }
+            Subscription::Events | Subscription::AllEvents => {
                 let events = self.events.after(after, wanted);
                 (!events.is_empty()).then_some(Answer::Events { position: now, events })
             }
@@ -165,7 +187,7 @@ impl Recent {
             if bytes > MAX_SCAN_BYTES && *index > last {
                 return (last, changes);
             }
-            // Beyond that, large collections come without elements: one entry of the log can change many.
+            // Beyond the limit, large collections come without elements: one entry of the log can change many.
             let key_of = key.clone();
             let query = if bytes > MAX_SCAN_BYTES {
                 Query::GetIn { key: key_of.into() }
@@ -188,17 +210,17 @@ impl Group {
     /// Answers a watcher of all changes, at once or at the next one.
     pub(super) fn watch_changes(
         &mut self,
-        tag: u64,
-        wanted: Wanted,
+        request: u64,
+        wanted: Subscription,
         after: Option<Position>,
-        shared: &mut Shared,
+        cx: &mut GroupContext,
     ) {
         let applied = self.applied();
         let Some(lead) = &mut self.lead else {
-            return shared.refuse(tag, Refusal::NotLeader { leader: None });
+            return cx.refuse(request, Refusal::NotLeader { leader: None });
         };
-        let recent = lead.recent.get_or_insert_with(|| Recent::new(applied, shared.now));
-        recent.asked = shared.now;
+        let recent = lead.recent.get_or_insert_with(|| RecentChanges::new(applied, cx.now));
+        recent.asked = cx.now;
         let now = Position { term: lead.term, index: applied };
         let known = after.filter(|after| after.term == lead.term).map(|after| after.index);
         let answer = match known {
@@ -206,20 +228,19 @@ impl Group {
             None => Some(wanted.begin(now)),
         };
         if let Some(answer) = answer {
-            return shared.outcome(tag, Outcome::Answer { answer, stale: false });
+            return cx.answer(request, answer);
         }
-        if lead.watcher_count >= super::reads::MAX_WATCHERS {
-            return shared.refuse(tag, Refusal::Overloaded);
+        if lead.watcher_count() >= super::reads::MAX_WATCHERS {
+            return cx.refuse(request, Refusal::Overloaded);
         }
-        lead.watcher_count += 1;
-        lead.change_waits.push(ChangeWait { tag, wanted, after: known.unwrap_or(applied) });
+        lead.change_waits.push(ChangeWait { request, wanted, after: known.unwrap_or(applied) });
     }
 
     /// Applies a command, and records the keys that it changes.
-    pub(super) fn apply_recorded(&mut self, index: u64, command: Command, shared: &mut Shared) -> Reply {
+    pub(super) fn apply_recorded(&mut self, index: u64, command: Command, cx: &mut GroupContext) -> Reply {
         if matches!(command.operation.effect().target, Target::Imported(_) | Target::AllKeys(_)) {
             let reply = self.machine.apply(index, command);
-            self.forget_changes(index, shared);
+            self.forget_changes(index, cx);
             return reply;
         }
         let due: BTreeSet<_> = self.machine.keys_due(command.time).collect();
@@ -237,16 +258,16 @@ impl Group {
             }
         }
         if !changed.is_empty() {
-            self.note_changes(index, changed, shared);
+            self.note_changes(index, changed, cx);
         }
         reply
     }
 
     /// Records the keys that the entry at `index` has changed, and answers their watchers.
-    fn note_changes(&mut self, index: u64, keys: Vec<(Key, KeyEvent)>, shared: &mut Shared) {
+    fn note_changes(&mut self, index: u64, keys: Vec<(Key, KeyEvent)>, cx: &mut GroupContext) {
         let Some(lead) = &mut self.lead else { return };
         let Some(recent) = &mut lead.recent else { return };
-        if lead.change_waits.is_empty() && shared.now.since(recent.asked) > IDLE {
+        if lead.change_waits.is_empty() && cx.now.since(recent.asked) > IDLE {
             lead.recent = None;
             return;
         }
@@ -258,25 +279,23 @@ impl Group {
             }
             recent.events.note(index, key, event);
         }
-        lead.watcher_count -= due.len();
         let now = Position { term: lead.term, index };
-        for ChangeWait { tag, wanted, after } in due {
+        for ChangeWait { request, wanted, after } in due {
             // If so much has changed at once that the record does not reach back to `after`, the answer says so.
             let answer = recent.answer(&wanted, after, now, &self.machine);
             let answer = answer.unwrap_or_else(|| wanted.begin(now));
-            shared.outcome(tag, Outcome::Answer { answer, stale: false });
+            cx.answer(request, answer);
         }
     }
 
     /// Ends the record: more has changed than it can hold. Its watchers list the keys again.
-    fn forget_changes(&mut self, index: u64, shared: &mut Shared) {
+    fn forget_changes(&mut self, index: u64, cx: &mut GroupContext) {
         let Some(lead) = &mut self.lead else { return };
         lead.recent = None;
-        lead.watcher_count -= lead.change_waits.len();
-        for ChangeWait { tag, wanted, .. } in lead.change_waits.drain(..) {
+        for ChangeWait { request, wanted, .. } in lead.change_waits.drain(..) {
             // No record begins at this position, so the next request is told to begin again, too.
             let answer = wanted.begin(Position { term: 0, index });
-            shared.outcome(tag, Outcome::Answer { answer, stale: false });
+            cx.answer(request, answer);
         }
     }
 }
@@ -287,12 +306,12 @@ mod tests {
 
     #[test]
     fn a_key_is_in_the_record_once_and_the_oldest_go_first() {
-        let mut recent = Recent::new(10, Timestamp::ZERO);
+        let mut recent = RecentChanges::new(10, Timestamp::ZERO);
         let machine = StateMachine::default();
         recent.note(11, b"a/1".to_vec());
         recent.note(12, b"b".to_vec());
         recent.note(13, b"a/1".to_vec());
-        let keys = |recent: &Recent, after| {
+        let keys = |recent: &RecentChanges, after| {
             let (index, changes) = recent.changes(b"a/", after, 20, &machine);
             (index, changes.into_iter().map(|(key, _)| key.into_vec()).collect::<Vec<_>>())
         };

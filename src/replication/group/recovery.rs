@@ -11,9 +11,9 @@
 //! they are told so, and delete themselves.
 //!
 //! **These numbers never go back**, even if nothing is left that shows how far they had come. So a new generation
-//! starts at least at the *date*: a number that grows with the wall clock, faster than a partition can use up terms and
-//! versions. If the clock is behind the known numbers, the generation leaps from those. (Only this rests on a wall
-//! clock, and only if nothing else is known. The clocks of nodes may differ by less than the time between two
+//! starts at least at the *clock floor*: a number that grows with the wall clock, faster than a partition can use up
+//! terms and versions. If the clock is behind the known numbers, the generation leaps from those. (Only this rests on a
+//! wall clock, and only if nothing else is known. The clocks of nodes may differ by less than the time between two
 //! recoveries.)
 
 use std::collections::BTreeMap;
@@ -24,13 +24,13 @@ use rand::RngExt;
 use serde::{Deserialize, Serialize};
 
 use super::messages::MAX_NUMBER;
-use super::{Group, Shared};
+use super::{Group, GroupContext, Persistence};
 use crate::codec;
 use crate::id::{PartitionId, ReplicaId};
 use crate::mutation::{Mutation, planted};
-use crate::replication::config::{Roster, Voting};
+use crate::replication::config::{Roster, VoterConfig};
 use crate::replication::durable::{StoredReplica, StoredSnapshot, Write};
-use crate::replication::log::{self, Log};
+use crate::replication::log::{self, ReplicaLog};
 use crate::replication::{GroupStatus, HardState, LogEntry, RecoverError, Role, convert};
 use crate::ring::Span;
 use crate::state_machine::{Command, Operation, StateMachine};
@@ -44,25 +44,25 @@ const VERSION_LEAP: u64 = 1 << 40;
 /// How many earlier recoveries a partition may have had of which nothing is known any more.
 const FORGOTTEN_GENERATIONS: u64 = 1 << 10;
 
-/// Growth of the date per millisecond. (Until 2042 it is below 2^53, so that no JSON reader rounds it.)
-const DATE_PER_MS: u64 = 1 << 14;
-/// The date is 0 at the beginning of 2025, in milliseconds of Unix time.
-const DATE_BEGINS_MS: u64 = 1_735_689_600_000;
-/// The latest date, which leaves space for leaps.
-const DATE_ENDS: u64 = 1 << 56;
-/// A date below this means that the clock is wrong; lower terms and ids come from counted generations.
-const DATED: u64 = 1 << 48;
+/// Growth of the clock floor per millisecond. (Until 2042 it is below 2^53, so that no JSON reader rounds it.)
+const FLOOR_PER_MS: u64 = 1 << 14;
+/// The clock floor is 0 at the beginning of 2025, in milliseconds of Unix time.
+const FLOOR_BEGINS_MS: u64 = 1_735_689_600_000;
+/// The highest clock floor, which leaves space for leaps.
+const MAX_FLOOR: u64 = 1 << 56;
+/// A clock floor below this means that the clock is wrong; lower terms and ids come from counted generations.
+const MIN_PLAUSIBLE_FLOOR: u64 = 1 << 48;
 /// Minimum time between two recoveries of a partition: 4 s.
-const DATE_STEP: u64 = 4000 * DATE_PER_MS;
+const FLOOR_STEP: u64 = 4000 * FLOOR_PER_MS;
 
 /// The minimum for the numbers of a new generation at this time of the wall clock.
-pub(in crate::replication) fn date(unix_ms: u64) -> u64 {
-    unix_ms.saturating_sub(DATE_BEGINS_MS).saturating_mul(DATE_PER_MS).min(DATE_ENDS)
+pub(in crate::replication) fn clock_floor(unix_ms: u64) -> u64 {
+    unix_ms.saturating_sub(FLOOR_BEGINS_MS).saturating_mul(FLOOR_PER_MS).min(MAX_FLOOR)
 }
 
 /// The first number of a new generation if `last` is the highest known one.
-fn beyond(last: u64, leap: u64, date: u64) -> u64 {
-    if date >= last.saturating_add(DATE_STEP) { date } else { last.saturating_add(leap) }
+fn beyond(last: u64, leap: u64, clock_floor: u64) -> u64 {
+    if clock_floor >= last.saturating_add(FLOOR_STEP) { clock_floor } else { last.saturating_add(leap) }
 }
 
 /// A replica that heard from a leader within this time is not recovered: its group may still elect a leader.
@@ -71,13 +71,13 @@ const LEADERLESS_FOR: Duration = Duration::from_secs(5);
 /// The members of the group, stored with a state.
 #[derive(Serialize, Deserialize)]
 pub(super) struct StateHeader {
-    pub(super) voting: Voting,
+    pub(super) voting: VoterConfig,
     pub(super) roster: Roster,
 }
 
 /// A stored replica that lost data: it takes no part in its group any more.
 #[derive(Debug)]
-pub(in crate::replication) struct Damaged {
+pub(in crate::replication) struct DamagedReplica {
     pub(in crate::replication) stored: StoredReplica,
     pub(in crate::replication) status: GroupStatus,
     /// As [`Group::whole_at`].
@@ -86,7 +86,7 @@ pub(in crate::replication) struct Damaged {
     committed: OnceLock<Option<StateMachine>>,
 }
 
-impl Damaged {
+impl DamagedReplica {
     fn new(mut stored: StoredReplica) -> Self {
         for entry in &mut stored.entries {
             *entry = entry.unshared();
@@ -95,7 +95,7 @@ impl Damaged {
         Self { status, whole_at, stored, committed: OnceLock::new() }
     }
 
-    /// What is left of it.
+    /// What this replica can contribute to a new generation.
     pub(in crate::replication) fn survivor(&self) -> Result<Survivor, RecoverError> {
         let Self { stored, .. } = self;
         let state = stored.state.as_ref().ok_or(RecoverError::NoState)?;
@@ -129,7 +129,7 @@ impl Damaged {
         self.committed.get_or_init(restore).as_ref()
     }
 
-    /// Whether the group can be recovered from it.
+    /// Whether the group can be recovered from this replica.
     pub(in crate::replication) fn holds_state(&self) -> bool {
         self.status.last.1 > 0
     }
@@ -173,25 +173,26 @@ impl Group {
     pub(in crate::replication) fn restored(
         partition: PartitionId,
         stored: StoredReplica,
-        shared: &mut Shared,
-    ) -> Result<Self, Box<Damaged>> {
-        let Some(Decoded { roster, voting, machine, log }) = Decoded::new(&stored) else {
-            return Err(Box::new(Damaged::new(stored)));
+        cx: &mut GroupContext,
+    ) -> Result<Self, Box<DamagedReplica>> {
+        let Some(DecodedReplica { roster, voting, machine, log }) = DecodedReplica::new(&stored) else {
+            return Err(Box::new(DamagedReplica::new(stored)));
         };
         let initialised = machine.is_some();
-        let Ok(mut group) = Self::make(partition, stored.replica, log, roster, voting, shared) else {
-            return Err(Box::new(Damaged::new(stored)));
+        let Ok(mut group) = Self::make(partition, stored.replica, log, roster, voting, cx) else {
+            return Err(Box::new(DamagedReplica::new(stored)));
         };
         group.machine = machine.unwrap_or_default();
         group.initialised = initialised;
-        group.kept = stored.hard_state;
-        group.vote_guard_until = shared.now + shared.config.lease;
-        group.relink(shared);
-        group.plan_campaign(shared);
-        // Drop it before the next replica is restored: only the end of its log still needs the bytes that were read.
+        group.persistence = Persistence::restored(stored.hard_state);
+        group.election.renew_vote_guard(cx);
+        group.relink(cx);
+        group.plan_campaign(cx);
+        // Drop the stored data before the next replica is restored: only the end of its log still needs the bytes that
+        // were read.
         drop(stored);
-        group.offer_child(shared);
-        group.drain(shared);
+        group.offer_child(cx);
+        group.run_pass(cx);
         group.raw.mut_store().unshare();
         Ok(group)
     }
@@ -216,28 +217,31 @@ impl Group {
     }
 
     /// Whether the group has lost its majority, as far as this replica can tell.
-    pub(in crate::replication) fn is_stranded(&self, shared: &Shared) -> bool {
+    pub(in crate::replication) fn is_stranded(&self, cx: &GroupContext) -> bool {
         if self.is_leader() {
             return !self.quorum_linked;
         }
-        self.leader(shared).is_none() && shared.now.since(self.heard_at) >= LEADERLESS_FOR
+        self.leader(cx).is_none() && cx.now.since(self.heard_at) >= LEADERLESS_FOR
     }
 
-    /// The lowest depth at which it has all keys of its partition; `None` without a state.
+    /// The lowest depth at which this replica has all keys of its partition; `None` without a state.
     pub(in crate::replication) fn whole_at(&self) -> Option<u8> {
         self.machine().map(whole_at)
     }
 
     /// What this replica can contribute to a new generation.
-    pub(in crate::replication) fn survivor(&mut self, shared: &mut Shared) -> Result<Survivor, RecoverError> {
-        if !self.is_stranded(shared) {
+    pub(in crate::replication) fn survivor(
+        &mut self,
+        cx: &mut GroupContext,
+    ) -> Result<Survivor, RecoverError> {
+        if !self.is_stranded(cx) {
             return Err(RecoverError::HasQuorum);
         }
         if !self.initialised {
             return Err(RecoverError::NoState);
         }
-        self.drain(shared);
-        if !self.can_read_log(shared) {
+        self.run_pass(cx);
+        if !self.can_read_log(cx) {
             return Err(RecoverError::Unreadable);
         }
         Ok(Survivor {
@@ -250,10 +254,8 @@ impl Group {
     }
 
     /// Whether this replica has no state and no leader, so that an empty generation may replace it.
-    pub(in crate::replication) fn is_empty_and_alone(&self, shared: &Shared) -> bool {
-        !self.initialised
-            && self.leader(shared).is_none()
-            && shared.now.since(self.heard_at) >= LEADERLESS_FOR
+    pub(in crate::replication) fn is_empty_and_alone(&self, cx: &GroupContext) -> bool {
+        !self.initialised && self.leader(cx).is_none() && cx.now.since(self.heard_at) >= LEADERLESS_FOR
     }
 
     /// The status of a damaged replica, as far as it is known, and its [`Group::whole_at`].
@@ -270,7 +272,7 @@ impl Group {
         });
         // Ignore a state that cannot be recovered.
         let state = state.filter(|_| header.is_some() && machine.is_some());
-        let nodes = |ids: fn(&Voting) -> &Vec<u64>| {
+        let nodes = |ids: fn(&VoterConfig) -> &Vec<u64>| {
             let header = header.as_ref();
             let ids = header.map_or(&[][..], |header| ids(&header.voting));
             let node = |id: &u64| header?.roster.replicas.get(&ReplicaId(*id)).copied();
@@ -309,7 +311,7 @@ impl Group {
         span: Span,
         survivor: Survivor,
         old: Option<ReplicaId>,
-        shared: &mut Shared,
+        cx: &mut GroupContext,
     ) -> Result<Self, RecoverError> {
         let partition = span.id();
         let Survivor { mut machine, mut index, entries, term, last_replica } = survivor;
@@ -321,35 +323,34 @@ impl Group {
                 index = apply_all(&mut machine, index, [entry]);
             }
         }
-        // It takes the depth that the partition is known to have, so that it founds no child a second time.
+        // The state takes the depth that the partition is known to have, so that it founds no child a second time.
         if machine.depth() <= span.depth() && !planted(Mutation::RecoveryMissesSplit) {
-            machine = machine.narrowed(span, shared.rule);
+            machine = machine.narrowed(span, cx.rule);
         }
         let highest = machine.highest().0;
-        let raised = beyond(highest, VERSION_LEAP, shared.date) - highest;
+        let raised = beyond(highest, VERSION_LEAP, cx.clock_floor) - highest;
         if !planted(Mutation::VersionsRepeat) {
             machine.raise_by(raised).map_err(|_| RecoverError::TooOften)?;
         }
         // Two survivors that are recovered by mistake must get different replica ids.
-        let random = shared.rng.random_range(0..RANDOM_IDS);
-        let id = ReplicaId((beyond(last_replica, GENERATION, shared.date) + random).min(MAX_NUMBER));
-        let term = beyond(term, GENERATION, shared.date).min(MAX_NUMBER);
-        let roster =
-            Roster { replicas: BTreeMap::from([(id, shared.me)]), last_replica: id.0, config: index };
-        let voting = Voting { voters: vec![id.0], ..Voting::default() };
+        let random = cx.rng.random_range(0..RANDOM_IDS);
+        let id = ReplicaId((beyond(last_replica, GENERATION, cx.clock_floor) + random).min(MAX_NUMBER));
+        let term = beyond(term, GENERATION, cx.clock_floor).min(MAX_NUMBER);
+        let roster = Roster { replicas: BTreeMap::from([(id, cx.me)]), last_replica: id.0, config: index };
+        let voting = VoterConfig { voters: vec![id.0], ..VoterConfig::default() };
         #[cfg(any(test, feature = "sim"))]
-        shared.observed.recovered.push((partition, term));
+        cx.observed.recovered.push((partition, term));
         let hard_state = HardState { term, vote: 0, commit: index };
-        let log = Log::restored(convert::to_core_hard_state(hard_state), (index, term), &voting, []);
+        let log = ReplicaLog::restored(convert::to_core_hard_state(hard_state), (index, term), &voting, []);
         let mut group =
-            Self::make(partition, id, log, roster, voting, shared).map_err(|_| RecoverError::NoState)?;
+            Self::make(partition, id, log, roster, voting, cx).map_err(|_| RecoverError::NoState)?;
         machine.renew_half(term);
         group.machine = machine;
-        group.offer_child(shared);
+        group.offer_child(cx);
         if let Some(replica) = old {
-            shared.keep(Write::Destroy { partition, replica });
+            cx.persist(Write::Destroy { partition, replica });
         }
-        group.begin_alone(shared).map_err(|_| RecoverError::NoState)?;
+        group.begin_alone(cx).map_err(|_| RecoverError::NoState)?;
         Ok(group)
     }
 }
@@ -369,14 +370,14 @@ impl Survivor {
     pub(in crate::replication) fn of_nothing(
         term: u64,
         replica: ReplicaId,
-        shared: &Shared,
+        cx: &GroupContext,
     ) -> Result<Self, RecoverError> {
-        // Each recovery raises terms and replica ids together, by one generation or to the date, and versions by one
+        // Each recovery raises terms and replica ids together, by one generation or to the clock floor, and versions by one
         // leap per generation.
         let mut known = term.max(replica.0);
-        let mut leaps = if known < DATED { known / GENERATION } else { 0 };
+        let mut leaps = if known < MIN_PLAUSIBLE_FLOOR { known / GENERATION } else { 0 };
         let mut machine = StateMachine::default();
-        if shared.date <= known || shared.date < DATED {
+        if cx.clock_floor <= known || cx.clock_floor < MIN_PLAUSIBLE_FLOOR {
             // The clock is of no use.
             leaps += FORGOTTEN_GENERATIONS;
             known = known.saturating_add(FORGOTTEN_GENERATIONS * GENERATION);
@@ -386,7 +387,7 @@ impl Survivor {
         Ok(Self { machine, index: log::FIRST.0, entries: Vec::new(), term: known, last_replica: known })
     }
 
-    /// The same, for a group that had this replica.
+    /// Makes the new replica id higher than that of `replica`, which was on this node.
     pub(in crate::replication) fn after(self, replica: Option<ReplicaId>) -> Self {
         Self { last_replica: self.last_replica.max(replica.map_or(0, |replica| replica.0)), ..self }
     }
@@ -397,15 +398,15 @@ fn whole_at(machine: &StateMachine) -> u8 {
 }
 
 /// A stored replica, decoded.
-struct Decoded {
+struct DecodedReplica {
     roster: Roster,
-    voting: Voting,
+    voting: VoterConfig,
     /// `None`: it never had a state.
     machine: Option<StateMachine>,
-    log: Log,
+    log: ReplicaLog,
 }
 
-impl Decoded {
+impl DecodedReplica {
     /// `None`: the stored data is damaged.
     fn new(stored: &StoredReplica) -> Option<Self> {
         let StoredReplica { replica, hard_state, state, entries, .. } = stored;
@@ -414,11 +415,11 @@ impl Decoded {
         }
         let Some(state) = state else {
             // A replica without a state never stores entries.
-            let mut log = Log::empty();
+            let mut log = ReplicaLog::empty();
             log.set_hard_state(convert::to_core_hard_state(*hard_state));
             return entries.is_empty().then(|| Self {
                 roster: Roster::default(),
-                voting: Voting::default(),
+                voting: VoterConfig::default(),
                 machine: None,
                 log,
             });
@@ -436,7 +437,7 @@ impl Decoded {
         };
         let entries = convert::to_core_entries(stored.first, entries.iter().cloned());
         let core_state = convert::to_core_hard_state(hard_state);
-        let log = Log::restored(core_state, (state.index, state.term), &voting, entries);
+        let log = ReplicaLog::restored(core_state, (state.index, state.term), &voting, entries);
         Some(Self { roster, voting, machine: Some(machine), log })
     }
 }

@@ -6,91 +6,91 @@
 //! discarded: the disk would go back.
 
 use super::recovery::StateHeader;
-use super::{Group, Shared};
+use super::{Group, GroupContext};
 use crate::codec;
-use crate::replication::config::{Roster, Voting};
+use crate::replication::config::{Roster, VoterConfig};
 use crate::replication::convert;
 use crate::replication::durable::{LargeSnapshot, StoredSnapshot, Write};
 use crate::state_machine::StateMachine;
 
 impl Group {
     /// Persists the current state with the next batch.
-    pub(super) fn persist_snapshot(&mut self, replaces_log: bool, shared: &mut Shared) {
-        if !shared.config.durable {
+    pub(super) fn persist_snapshot(&mut self, replaces_log: bool, cx: &mut GroupContext) {
+        if !cx.config.durable {
             return;
         }
-        self.discard_saving(shared);
+        self.discard_saving(cx);
         let (index, term) = self.raw.store().applied();
         let header = state_header(&self.voting, &self.roster);
         let state = StoredSnapshot { index, term, header, data: self.machine.snapshot() };
         let (partition, replica) = (self.partition, self.id);
-        shared.keep(Write::State { partition, replica, replaces_log, state });
+        cx.persist(Write::State { partition, replica, replaces_log, state });
     }
 
     /// Persists the current state, and again the entries that are not applied yet: all earlier writes can then be
     /// deleted.
-    pub(in crate::replication) fn keep_again(&mut self, shared: &mut Shared) {
+    pub(in crate::replication) fn persist_again(&mut self, cx: &mut GroupContext) {
         if !self.initialised || self.saving.is_some() {
             return;
         }
-        if Self::is_large(self.machine.bytes(), shared) {
+        if Self::is_large(self.machine.bytes(), cx) {
             let at = self.raw.store().applied();
-            self.saving = Some(self.save(at, &self.voting, &self.roster, &self.machine, shared));
+            self.saving = Some(self.save(at, &self.voting, &self.roster, &self.machine, cx));
         } else {
-            self.persist_snapshot(false, shared);
+            self.persist_snapshot(false, cx);
         }
         let entries: Vec<_> = self.raw.store().unapplied().map(convert::from_core_entry).collect();
         if !entries.is_empty() {
             let (partition, replica, first) = (self.partition, self.id, self.applied() + 1);
-            shared.keep(Write::Append { partition, replica, first, entries });
+            cx.persist(Write::Append { partition, replica, first, entries });
         }
     }
 
     /// Whether a state of so many bytes is saved beside the batches.
-    pub(super) fn is_large(bytes: usize, shared: &Shared) -> bool {
-        shared.config.durable && bytes > shared.config.batch_snapshot_bytes
+    pub(super) fn is_large(bytes: usize, cx: &GroupContext) -> bool {
+        cx.config.durable && bytes > cx.config.batch_snapshot_bytes
     }
 
     /// Saves a state beside the batches. Returns the snapshot's id.
     pub(super) fn save(
         &self,
         (index, term): (u64, u64),
-        voting: &Voting,
+        voting: &VoterConfig,
         roster: &Roster,
         state: &StateMachine,
-        shared: &mut Shared,
+        cx: &mut GroupContext,
     ) -> u64 {
-        let id = shared.next_id();
+        let id = cx.next_id();
         let (partition, replica, header) = (self.partition, self.id, state_header(voting, roster));
-        shared.save(LargeSnapshot { id, partition, replica, index, term, header, state: state.freeze() });
+        cx.save(LargeSnapshot { id, partition, replica, index, term, header, state: state.freeze() });
         id
     }
 
     /// A snapshot is on the disk.
-    pub(in crate::replication) fn saved(&mut self, id: u64, shared: &mut Shared) {
+    pub(in crate::replication) fn saved(&mut self, id: u64, cx: &mut GroupContext) {
         if self.saving == Some(id) {
             self.saving = None;
-            self.refer_to(id, false, shared);
+            self.refer_to(id, false, cx);
         } else {
-            self.install_saved(id, shared);
+            self.install_saved(id, cx);
         }
     }
 
     /// Lets the next batch refer to a snapshot that is on the disk.
-    pub(super) fn refer_to(&mut self, id: u64, replaces_log: bool, shared: &mut Shared) {
-        self.discard_saving(shared);
+    pub(super) fn refer_to(&mut self, id: u64, replaces_log: bool, cx: &mut GroupContext) {
+        self.discard_saving(cx);
         let (partition, replica) = (self.partition, self.id);
-        shared.keep(Write::Saved { partition, replica, replaces_log, id });
+        cx.persist(Write::Saved { partition, replica, replaces_log, id });
     }
 
     /// Another snapshot is newer than the one that is being saved.
-    pub(super) fn discard_saving(&mut self, shared: &mut Shared) {
+    pub(super) fn discard_saving(&mut self, cx: &mut GroupContext) {
         if let Some(id) = self.saving.take() {
-            shared.discard(id);
+            cx.discard(id);
         }
     }
 }
 
-fn state_header(voting: &Voting, roster: &Roster) -> Vec<u8> {
+fn state_header(voting: &VoterConfig, roster: &Roster) -> Vec<u8> {
     codec::encode(&StateHeader { voting: voting.clone(), roster: roster.clone() })
 }

@@ -5,7 +5,7 @@
 
 use raft::{ProgressState, StateRole};
 
-use super::{Group, Shared};
+use super::{Group, GroupContext};
 use crate::id::ReplicaId;
 use crate::replication::{GroupStatus, Refusal, ReplicaProgress, Role};
 
@@ -13,7 +13,7 @@ use crate::replication::{GroupStatus, Refusal, ReplicaProgress, Role};
 const CAUGHT_UP_ENTRIES: u64 = 64;
 
 impl Group {
-    pub(in crate::replication) fn status(&self, shared: &Shared) -> GroupStatus {
+    pub(in crate::replication) fn status(&self, cx: &GroupContext) -> GroupStatus {
         let raft = &self.raw.raft;
         let nodes =
             |ids: &[u64]| ids.iter().filter_map(|id| self.node_of(ReplicaId(*id))).collect::<Vec<_>>();
@@ -23,19 +23,18 @@ impl Group {
             StateRole::Follower => Role::Follower,
             StateRole::Candidate | StateRole::PreCandidate => Role::Candidate,
         };
-        let hears_leader =
-            self.leader(shared).is_some() && shared.now.since(self.heard_at) < shared.config.election_max;
+        let hears_leader = self.leader(cx).is_some() && cx.now.since(self.heard_at) < cx.config.election_max;
         GroupStatus {
             replica: self.id,
             role,
             term: raft.term,
-            leader: self.leader(shared),
+            leader: self.leader(cx),
             config: self.roster.config,
             changing: self.is_changing(),
             voters: nodes(&self.voting.voters),
             outgoing: nodes(&self.voting.learners_next),
             learners: nodes(&self.voting.learners),
-            progress: if role == Role::Leader { self.progress(shared) } else { Vec::new() },
+            progress: if role == Role::Leader { self.progress(cx) } else { Vec::new() },
             has_quorum: if role == Role::Leader { self.quorum_linked } else { hears_leader },
             keys: self.machine.len(),
             bytes: self.machine.bytes(),
@@ -49,7 +48,7 @@ impl Group {
     }
 
     /// The progress of the other replicas; only on a leader.
-    fn progress(&self, shared: &Shared) -> Vec<ReplicaProgress> {
+    fn progress(&self, cx: &GroupContext) -> Vec<ReplicaProgress> {
         let others = self.roster.replicas.iter().filter(|(id, _)| **id != self.id);
         others
             .filter_map(|(id, node)| {
@@ -59,10 +58,10 @@ impl Group {
                     voter: self.voting.votes(id.0),
                     matched,
                     lag: self.last_index().saturating_sub(matched),
-                    live: self.is_live(*id, shared),
-                    caught_up: self.is_caught_up(*id, shared),
+                    live: self.is_live(*id, cx),
+                    caught_up: self.is_caught_up(*id, cx),
                     lost: self.lead.as_ref().is_some_and(|lead| lead.lost.contains(id)),
-                    full: self.was_full(*id, shared),
+                    full: self.had_full_disk(*id, cx),
                     too_large: self.lead.as_ref().is_some_and(|lead| lead.too_large_for.contains_key(id)),
                 })
             })
@@ -73,14 +72,13 @@ impl Group {
         !self.voting.outgoing.is_empty() || (self.is_leader() && self.raw.raft.has_pending_conf())
     }
 
-    pub(super) fn is_live(&self, id: ReplicaId, shared: &Shared) -> bool {
+    pub(super) fn is_live(&self, id: ReplicaId, cx: &GroupContext) -> bool {
         let heard = self.lead.as_ref().and_then(|lead| lead.heard.get(&id));
-        heard.is_some_and(|at| shared.now.since(*at) < shared.config.election_min)
-            && self.is_linked(id, shared)
+        heard.is_some_and(|at| cx.now.since(*at) < cx.config.election_min) && self.is_linked(id, cx)
     }
 
-    pub(super) fn is_caught_up(&self, id: ReplicaId, shared: &Shared) -> bool {
-        self.is_live(id, shared)
+    pub(super) fn is_caught_up(&self, id: ReplicaId, cx: &GroupContext) -> bool {
+        self.is_live(id, cx)
             && self.raw.raft.prs().get(id.0).is_some_and(|progress| {
                 progress.state != ProgressState::Snapshot
                     // Even with a short log: a replica without the state could not vote.
@@ -90,11 +88,11 @@ impl Group {
     }
 
     /// Why this replica does not serve requests now, if it does not.
-    pub(super) fn refusal(&self, shared: &Shared) -> Option<Refusal> {
+    pub(super) fn refusal(&self, cx: &GroupContext) -> Option<Refusal> {
         if self.is_leader() {
             return (!self.quorum_linked).then_some(Refusal::NoQuorum);
         }
-        let leader = self.leader(shared);
+        let leader = self.leader(cx);
         if leader.is_none() && self.initialised && !self.quorum_linked {
             return Some(Refusal::NoQuorum);
         }

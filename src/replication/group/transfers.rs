@@ -8,24 +8,26 @@
 //! Meanwhile it answers that it has everything, and the sender asks now and then.
 //!
 //! **No size is too large.** Neither side holds more than a few pieces. The leader keeps the log entries after the
-//! snapshot until the replica has caught up, however many there are, as long as they are fewer bytes than the state (see
-//! `turn`): otherwise, a replica of a large partition that is written to would need one snapshot after the other. Only a
-//! state that exceeds the memory limit of the receiving node by itself is refused, and reported.
+//! snapshot until the replica has caught up, however many there are, as long as they are fewer bytes than the state
+//! (see `pass`): otherwise, a replica of a large partition that is written to would need one snapshot after the other.
+//! Only a state that exceeds the memory limit of the receiving node by itself is refused, and reported.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft::SnapshotStatus;
 
 use super::messages::MAX_NUMBER;
-use super::{Group, Shared};
+use super::{Group, GroupContext, Readability};
 use crate::codec;
 use crate::id::{NodeId, ReplicaId};
 use crate::pace::PIECE_BYTES;
 use crate::replication::message::{Body, SnapshotAck, SnapshotChunk, SnapshotState};
 use crate::replication::snapshot::{
-    self, ABANDON_AFTER, Arrived, Incoming, Outgoing, SnapshotHeader, TimedOut,
+    self, ABANDON_AFTER, ArrivedSnapshot, IncomingSnapshot, OutgoingSnapshot, SnapshotHeader, TimedOut,
+    TransferTotals,
 };
-use crate::replication::{MAX_REPLICAS, Outcome, Output, convert};
+use crate::replication::{MAX_REPLICAS, Output, convert};
 use crate::time::Timestamp;
 
 /// A node that had not enough memory for a state is asked again after this time.
@@ -51,29 +53,80 @@ pub(super) struct CatchingUp {
     progress_at: Timestamp,
 }
 
-impl Group {
-    pub(super) fn send_snapshot(&mut self, to: ReplicaId, shared: &mut Shared) {
-        if !self.is_leader() {
-            // It no longer leads, and must not send snapshots as if it led in the new term.
-            return self.end_outgoing(to, SnapshotStatus::Failure, shared);
+/// The snapshots that a replica sends and receives.
+#[derive(Debug, Default)]
+pub(super) struct SnapshotTransfers {
+    outgoing: BTreeMap<ReplicaId, OutgoingSnapshot>,
+    incoming: Option<IncomingSnapshot>,
+    /// The last transfer that was installed.
+    finished: Option<u64>,
+    /// The snapshot about which the core is deciding.
+    arrived: Option<ArrivedSnapshot>,
+}
+
+impl SnapshotTransfers {
+    pub(super) fn is_active(&self) -> bool {
+        self.incoming.is_some() || !self.outgoing.is_empty()
+    }
+
+    pub(super) fn is_sending(&self, to: ReplicaId) -> bool {
+        self.outgoing.contains_key(&to)
+    }
+
+    pub(super) fn drop_outgoing(&mut self, to: ReplicaId, cx: &mut GroupContext) {
+        if let Some(outgoing) = self.outgoing.remove(&to) {
+            cx.outgoing.end(outgoing.bytes());
         }
-        if self.is_full(to) || self.refused_lately(to, shared.now) {
+    }
+
+    fn drop_incoming(&mut self, cx: &mut GroupContext) {
+        if let Some(mut incoming) = self.incoming.take() {
+            cx.incoming.end(incoming.bytes);
+            if let Some(id) = incoming.arrived().and_then(|arrived| arrived.saved_as) {
+                cx.discard(id);
+            }
+        }
+    }
+
+    pub(super) fn close(&mut self, cx: &mut GroupContext) {
+        for outgoing in std::mem::take(&mut self.outgoing).values() {
+            cx.outgoing.end(outgoing.bytes());
+        }
+        self.drop_incoming(cx);
+    }
+}
+
+impl Group {
+    /// Adds this replica's transfers to the sums of those that are sent, and of those that are received.
+    pub(in crate::replication) fn count_transfers(
+        &self,
+        sent: &mut TransferTotals,
+        received: &mut TransferTotals,
+    ) {
+        self.snapshots.outgoing.values().for_each(|outgoing| sent.begin(outgoing.bytes()));
+        self.snapshots.incoming.iter().for_each(|incoming| received.begin(incoming.bytes));
+    }
+
+    pub(super) fn send_snapshot(&mut self, to: ReplicaId, cx: &mut GroupContext) {
+        if !self.is_leader() {
+            // This replica no longer leads, and must not send snapshots as if it led in the new term.
+            return self.end_outgoing(to, SnapshotStatus::Failure, cx);
+        }
+        if self.has_full_disk(to) || self.refused_lately(to, cx.now) {
             // Do not even create the snapshot: the core asks again with every heartbeat.
-            return self.end_outgoing(to, SnapshotStatus::Failure, shared);
+            return self.end_outgoing(to, SnapshotStatus::Failure, cx);
         }
         // Drop the previous transfer before there are two frozen states.
-        if let Some(outgoing) = self.outgoing.remove(&to) {
-            shared.outgoing.end(outgoing.bytes());
-        }
-        let node = self.node_of(to).filter(|node| shared.linked.contains(node));
+        self.snapshots.drop_outgoing(to, cx);
+        let node = self.node_of(to).filter(|node| cx.linked.contains(node));
         let Some(node) = node else {
-            return self.end_outgoing(to, SnapshotStatus::Failure, shared);
+            return self.end_outgoing(to, SnapshotStatus::Failure, cx);
         };
-        let (limit, bytes) = (shared.memory.limit_for_copies(), self.machine.bytes());
-        if !shared.outgoing.has_capacity(bytes, snapshot::MAX_OUTGOING, limit) {
+        let (limit, bytes) = (cx.memory.limit_for_copies(), self.machine.bytes());
+        if !cx.outgoing.has_capacity(bytes, snapshot::MAX_OUTGOING, limit) {
             return self.raw.report_snapshot(to.0, SnapshotStatus::Failure);
         }
-        shared.outgoing.begin(bytes);
+        cx.outgoing.begin(bytes);
         let (index, term) = self.raw.store().applied();
         let header = SnapshotHeader {
             leader_term: self.raw.raft.term,
@@ -83,35 +136,41 @@ impl Group {
             roster: self.roster.clone(),
             bytes: self.machine.memory() as u64,
         };
-        let transfer = shared.next_id();
-        let mut outgoing = Outgoing::new(node, transfer, &header, &self.machine, shared.now);
-        for chunk in outgoing.next_chunks(shared.now) {
-            shared.send(node, Self::message(self.partition, self.id, to, Body::SnapshotChunk(chunk)));
+        let transfer = cx.next_id();
+        let mut outgoing = OutgoingSnapshot::new(node, transfer, &header, &self.machine, cx.now);
+        for chunk in outgoing.next_chunks(cx.now) {
+            self.send(node, to, Body::SnapshotChunk(chunk), cx);
         }
-        self.outgoing.insert(to, outgoing);
+        self.snapshots.outgoing.insert(to, outgoing);
         if let Some(lead) = &mut self.lead {
             lead.paced.insert(to, u64::MAX);
         }
     }
 
-    pub(super) fn end_outgoing(&mut self, to: ReplicaId, status: SnapshotStatus, shared: &mut Shared) {
-        if let Some(outgoing) = self.outgoing.remove(&to) {
-            shared.outgoing.end(outgoing.bytes());
+    /// The leadership has ended.
+    pub(super) fn fail_outgoing(&mut self, cx: &mut GroupContext) {
+        while let Some(&id) = self.snapshots.outgoing.keys().next() {
+            self.end_outgoing(id, SnapshotStatus::Failure, cx);
         }
+    }
+
+    fn end_outgoing(&mut self, to: ReplicaId, status: SnapshotStatus, cx: &mut GroupContext) {
+        self.snapshots.drop_outgoing(to, cx);
         if let Some(lead) = self.lead.as_mut().filter(|_| status == SnapshotStatus::Finish) {
             lead.too_large_for.remove(&to);
-            lead.catching_up.insert(to, CatchingUp { matched: 0, progress_at: shared.now });
+            lead.catching_up.insert(to, CatchingUp { matched: 0, progress_at: cx.now });
         }
         self.raw.report_snapshot(to.0, status);
     }
 
     /// Whether a replica receives a snapshot, or the entries after one.
     pub(super) fn is_filling(&self) -> bool {
-        !self.outgoing.is_empty() || self.lead.as_ref().is_some_and(|lead| !lead.catching_up.is_empty())
+        !self.snapshots.outgoing.is_empty()
+            || self.lead.as_ref().is_some_and(|lead| !lead.catching_up.is_empty())
     }
 
     /// Forgets the replicas that have caught up after a snapshot, and those that make no progress.
-    pub(super) fn watch_catching_up(&mut self, shared: &Shared) {
+    pub(super) fn watch_catching_up(&mut self, cx: &GroupContext) {
         let Some(mut catching_up) = self.lead.as_mut().map(|lead| std::mem::take(&mut lead.catching_up))
         else {
             return;
@@ -119,9 +178,9 @@ impl Group {
         catching_up.retain(|id, progress| {
             let matched = self.raw.raft.prs().get(id.0).map_or(0, |known| known.matched);
             if matched > progress.matched {
-                *progress = CatchingUp { matched, progress_at: shared.now };
+                *progress = CatchingUp { matched, progress_at: cx.now };
             }
-            !self.is_caught_up(*id, shared) && shared.now.since(progress.progress_at) < ABANDON_AFTER
+            !self.is_caught_up(*id, cx) && cx.now.since(progress.progress_at) < ABANDON_AFTER
         });
         if let Some(lead) = &mut self.lead {
             lead.catching_up = catching_up;
@@ -140,40 +199,40 @@ impl Group {
     }
 
     /// The replica's node can never hold this state. Reports it once per leadership.
-    fn note_too_large(&mut self, id: ReplicaId, node: NodeId, shared: &mut Shared) {
+    fn note_too_large(&mut self, id: ReplicaId, node: NodeId, cx: &mut GroupContext) {
         let Some(lead) = &mut self.lead else { return };
-        if lead.too_large_for.insert(id, shared.now).is_none() {
+        if lead.too_large_for.insert(id, cx.now).is_none() {
             let (partition, bytes) = (self.partition, self.machine.bytes());
-            shared.outputs.push_back(Output::TooLarge { partition, node, bytes });
+            cx.outputs.push_back(Output::TooLarge { partition, node, bytes });
         }
     }
 
-    pub(super) fn tick_transfers(&mut self, shared: &mut Shared) {
-        if self.incoming.as_ref().is_some_and(|incoming| incoming.is_abandoned(shared.now)) {
-            self.drop_incoming(shared);
+    pub(super) fn tick_transfers(&mut self, cx: &mut GroupContext) {
+        if self.snapshots.incoming.as_ref().is_some_and(|incoming| incoming.is_abandoned(cx.now)) {
+            self.snapshots.drop_incoming(cx);
         }
-        if self.outgoing.is_empty() {
+        if self.snapshots.outgoing.is_empty() {
             return;
         }
         let mut failed = Vec::new();
         let mut resent = Vec::new();
-        for (id, outgoing) in &mut self.outgoing {
-            match outgoing.retry(shared.now) {
-                // Without a link, they are lost: it may come back in time.
+        for (id, outgoing) in &mut self.snapshots.outgoing {
+            match outgoing.retry(cx.now) {
+                // Without a link the chunk is lost, but the link may return in time.
                 Ok(chunk) => resent.extend(chunk.map(|chunk| (*id, outgoing.node, chunk))),
                 Err(TimedOut) => failed.push(*id),
             }
         }
         for (id, node, chunk) in resent {
-            shared.send(node, Self::message(self.partition, self.id, id, Body::SnapshotChunk(chunk)));
+            self.send(node, id, Body::SnapshotChunk(chunk), cx);
         }
         for id in failed {
-            self.end_outgoing(id, SnapshotStatus::Failure, shared);
+            self.end_outgoing(id, SnapshotStatus::Failure, cx);
         }
     }
 
-    pub(super) fn take_ack(&mut self, from: ReplicaId, ack: &SnapshotAck, shared: &mut Shared) {
-        let Some(outgoing) = self.outgoing.get_mut(&from) else {
+    pub(super) fn take_ack(&mut self, from: ReplicaId, ack: &SnapshotAck, cx: &mut GroupContext) {
+        let Some(outgoing) = self.snapshots.outgoing.get_mut(&from) else {
             return;
         };
         if outgoing.transfer != ack.transfer {
@@ -182,17 +241,17 @@ impl Group {
         let node = outgoing.node;
         match ack.state {
             SnapshotState::Received(bytes) => {
-                outgoing.confirm(bytes, shared.now);
-                for chunk in outgoing.next_chunks(shared.now) {
+                outgoing.confirm(bytes, cx.now);
+                for chunk in outgoing.next_chunks(cx.now) {
                     let body = Body::SnapshotChunk(chunk);
-                    shared.send(node, Self::message(self.partition, self.id, from, body));
+                    self.send(node, from, body, cx);
                 }
             }
-            SnapshotState::Installed => self.end_outgoing(from, SnapshotStatus::Finish, shared),
-            SnapshotState::Refused => self.end_outgoing(from, SnapshotStatus::Failure, shared),
+            SnapshotState::Installed => self.end_outgoing(from, SnapshotStatus::Finish, cx),
+            SnapshotState::Refused => self.end_outgoing(from, SnapshotStatus::Failure, cx),
             SnapshotState::TooLarge => {
-                self.note_too_large(from, node, shared);
-                self.end_outgoing(from, SnapshotStatus::Failure, shared);
+                self.note_too_large(from, node, cx);
+                self.end_outgoing(from, SnapshotStatus::Failure, cx);
             }
         }
     }
@@ -202,15 +261,15 @@ impl Group {
         from: ReplicaId,
         node: NodeId,
         chunk: &SnapshotChunk,
-        shared: &mut Shared,
+        cx: &mut GroupContext,
     ) {
-        let state = self.chunk_state(from, node, chunk, shared);
+        let state = self.chunk_state(from, node, chunk, cx);
         let Some(state) = state else {
-            shared.dropped += 1;
+            cx.dropped += 1;
             return;
         };
         let ack = SnapshotAck { transfer: chunk.transfer, state };
-        shared.send(node, Self::message(self.partition, self.id, from, Body::SnapshotAck(ack)));
+        self.send(node, from, Body::SnapshotAck(ack), cx);
     }
 
     /// Handles a chunk; returns the response, if any.
@@ -219,63 +278,64 @@ impl Group {
         from: ReplicaId,
         node: NodeId,
         chunk: &SnapshotChunk,
-        shared: &mut Shared,
+        cx: &mut GroupContext,
     ) -> Option<SnapshotState> {
         if chunk.data.len() > PIECE_BYTES || chunk.header.len() > snapshot::MAX_HEADER_BYTES {
             return None;
         }
-        if self.finished_transfer == Some(chunk.transfer) {
+        if self.snapshots.finished == Some(chunk.transfer) {
             return Some(SnapshotState::Installed);
         }
         let known = self
+            .snapshots
             .incoming
             .as_ref()
             .is_some_and(|incoming| incoming.from == from && incoming.transfer == chunk.transfer);
         if !known {
-            match self.begin_incoming((from, node), chunk, shared) {
+            match self.begin_incoming((from, node), chunk, cx) {
                 TransferStart::Accepted => {}
                 TransferStart::Refused => return Some(SnapshotState::Refused),
                 TransferStart::TooLarge => return Some(SnapshotState::TooLarge),
                 TransferStart::Invalid => return None,
             }
         }
-        let incoming = self.incoming.as_mut()?;
-        if incoming.take(chunk, shared.now).is_err() {
-            self.drop_incoming(shared);
+        let incoming = self.snapshots.incoming.as_mut()?;
+        if incoming.take(chunk, cx.now).is_err() {
+            self.snapshots.drop_incoming(cx);
             return Some(SnapshotState::Refused);
         }
         let received = SnapshotState::Received(incoming.received);
         let is_complete = incoming.arrived().is_some();
         if incoming.leader_term >= self.raw.raft.term {
-            // A snapshot chunk proves the leader's life as well as a heartbeat.
-            self.hear(shared);
+            // A snapshot chunk shows that the leader is alive, as a heartbeat does.
+            self.hear(cx);
         }
-        Some(if is_complete && !self.save_first(shared) { self.install(shared) } else { received })
+        Some(if is_complete && !self.save_first(cx) { self.install(cx) } else { received })
     }
 
     /// The whole snapshot is here. Returns whether it must be saved before it is installed.
-    fn save_first(&mut self, shared: &mut Shared) -> bool {
-        let Some(mut incoming) = self.incoming.take() else { return false };
-        let is_large = Self::is_large(incoming.bytes, shared);
-        if let Some(Arrived { header, machine, saved_as }) = incoming.arrived().filter(|_| is_large)
+    fn save_first(&mut self, cx: &mut GroupContext) -> bool {
+        let Some(mut incoming) = self.snapshots.incoming.take() else { return false };
+        let is_large = Self::is_large(incoming.bytes, cx);
+        if let Some(ArrivedSnapshot { header, machine, saved_as }) = incoming.arrived().filter(|_| is_large)
             && saved_as.is_none()
         {
             let at = (header.index, header.term);
-            *saved_as = Some(self.save(at, &header.voting, &header.roster, machine, shared));
+            *saved_as = Some(self.save(at, &header.voting, &header.roster, machine, cx));
         }
-        self.incoming = Some(incoming);
+        self.snapshots.incoming = Some(incoming);
         is_large
     }
 
     /// A snapshot is on the disk: installs it, if it is the one that arrived, and tells its sender.
-    pub(super) fn install_saved(&mut self, id: u64, shared: &mut Shared) {
-        let Some(incoming) = &mut self.incoming else { return };
+    pub(super) fn install_saved(&mut self, id: u64, cx: &mut GroupContext) {
+        let Some(incoming) = &mut self.snapshots.incoming else { return };
         if incoming.arrived().is_none_or(|arrived| arrived.saved_as != Some(id)) {
             return;
         }
         let (from, node, transfer) = (incoming.from, incoming.node, incoming.transfer);
-        let ack = SnapshotAck { transfer, state: self.install(shared) };
-        shared.send(node, Self::message(self.partition, self.id, from, Body::SnapshotAck(ack)));
+        let ack = SnapshotAck { transfer, state: self.install(cx) };
+        self.send(node, from, Body::SnapshotAck(ack), cx);
     }
 
     /// Handles the first chunk of a transfer; it replaces a transfer in progress.
@@ -283,7 +343,7 @@ impl Group {
         &mut self,
         sender: (ReplicaId, NodeId),
         chunk: &SnapshotChunk,
-        shared: &mut Shared,
+        cx: &mut GroupContext,
     ) -> TransferStart {
         if chunk.offset != 0 {
             return TransferStart::Refused;
@@ -297,17 +357,17 @@ impl Group {
         if header.leader_term < self.raw.raft.term {
             return TransferStart::Refused;
         }
-        self.drop_incoming(shared);
-        let incoming = Incoming::new(sender, chunk.transfer, header, shared.now);
-        if incoming.bytes > shared.memory.usage().limit.max(SMALL_BYTES) {
+        self.snapshots.drop_incoming(cx);
+        let incoming = IncomingSnapshot::new(sender, chunk.transfer, header, cx.now);
+        if incoming.bytes > cx.memory.usage().limit.max(SMALL_BYTES) {
             return TransferStart::TooLarge;
         }
-        let limit = shared.memory.limit_for_copies();
-        if !shared.incoming.has_capacity(incoming.bytes, snapshot::MAX_INCOMING, limit) {
+        let limit = cx.memory.limit_for_copies();
+        if !cx.incoming.has_capacity(incoming.bytes, snapshot::MAX_INCOMING, limit) {
             return TransferStart::Refused;
         }
-        shared.incoming.begin(incoming.bytes);
-        self.incoming = Some(incoming);
+        cx.incoming.begin(incoming.bytes);
+        self.snapshots.incoming = Some(incoming);
         TransferStart::Accepted
     }
 
@@ -322,66 +382,52 @@ impl Group {
             && !(self.is_leader() && header.leader_term == self.raw.raft.term)
     }
 
-    pub(super) fn drop_incoming(&mut self, shared: &mut Shared) {
-        if let Some(mut incoming) = self.incoming.take() {
-            shared.incoming.end(incoming.bytes);
-            if let Some(id) = incoming.arrived().and_then(|arrived| arrived.saved_as) {
-                shared.discard(id);
-            }
-        }
-    }
-
     /// The snapshot is complete, and on the disk if it had to be: lets the core decide. Returns whether this replica's
     /// state now includes it.
-    fn install(&mut self, shared: &mut Shared) -> SnapshotState {
-        let Some(incoming) = self.incoming.take() else {
+    fn install(&mut self, cx: &mut GroupContext) -> SnapshotState {
+        let Some(incoming) = self.snapshots.incoming.take() else {
             return SnapshotState::Refused;
         };
-        shared.incoming.end(incoming.bytes);
+        cx.incoming.end(incoming.bytes);
         let (from, transfer) = (incoming.from, incoming.transfer);
         let Some(arrived) = incoming.into_arrived() else {
             return SnapshotState::Refused;
         };
-        self.drain(shared);
+        self.run_pass(cx);
         let header = &arrived.header;
         let (index, snapshot) = (header.index, convert::snapshot(header.index, header.term, &header.voting));
         let message = convert::snapshot_message(from, self.id, header.leader_term, snapshot);
-        self.arrived = Some(arrived);
+        self.snapshots.arrived = Some(arrived);
         let _ = self.raw.step(message);
-        self.drain(shared);
-        if let Some(id) = self.arrived.take().and_then(|refused| refused.saved_as) {
-            shared.discard(id);
+        self.run_pass(cx);
+        if let Some(id) = self.snapshots.arrived.take().and_then(|refused| refused.saved_as) {
+            cx.discard(id);
         }
         if self.applied() < index {
             return SnapshotState::Refused;
         }
-        self.finished_transfer = Some(transfer);
+        self.snapshots.finished = Some(transfer);
         SnapshotState::Installed
     }
 
-    pub(super) fn take_over_snapshot(&mut self, shared: &mut Shared) {
-        let Some(arrived) = self.arrived.take() else {
+    pub(super) fn adopt_snapshot(&mut self, cx: &mut GroupContext) {
+        let Some(arrived) = self.snapshots.arrived.take() else {
             return;
         };
-        let Arrived { header, machine, saved_as } = arrived;
+        let ArrivedSnapshot { header, machine, saved_as } = arrived;
         self.machine = machine;
         self.voting = header.voting;
         self.roster = header.roster;
         self.initialised = true;
-        self.unreadable = None;
-        self.readable = 0;
-        self.hints.retain(|id, _| !self.roster.replicas.contains_key(id));
+        self.readability = Readability::default();
+        self.node_hints.retain(|id, _| !self.roster.replicas.contains_key(id));
         self.raw.mut_store().install(header.index, header.term, &self.voting);
         match saved_as {
-            Some(id) => self.refer_to(id, true, shared),
-            None => self.persist_snapshot(true, shared),
+            Some(id) => self.refer_to(id, true, cx),
+            None => self.persist_snapshot(true, cx),
         }
-        self.relink(shared);
-        self.offer_child(shared);
-        while self.pending.front().is_some_and(|pending| pending.index <= header.index) {
-            if let Some(tag) = self.pending.pop_front().and_then(|pending| pending.tag) {
-                shared.outcome(tag, Outcome::Unknown);
-            }
-        }
+        self.relink(cx);
+        self.offer_child(cx);
+        self.proposals.give_up_to(header.index, cx);
     }
 }

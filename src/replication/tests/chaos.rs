@@ -452,9 +452,9 @@ impl Chaos {
                     return true;
                 };
                 sim.keep_outcomes = true;
-                let tag = sim.put(leader, partition, b"peace", b"yes");
+                let request = sim.put(leader, partition, b"peace", b"yes");
                 sim.run(ms(20));
-                !matches!(sim.outcomes.get(&tag), Some(crate::replication::Outcome::Reply(_)))
+                !matches!(sim.outcomes.get(&request), Some(crate::replication::Outcome::Reply(_)))
             });
             let leader = self.sim.leader(partition).unwrap();
             self.settle_writes(leader, partition);

@@ -31,9 +31,9 @@ fn put(sim: &mut Sim, partition: PartitionId, key: &[u8]) -> Outcome {
     let mut last = Outcome::Refused(Refusal::NoReplica);
     sim.run_while(STALL_TIMEOUT, |sim| {
         let Some(leader) = sim.leader(partition) else { return true };
-        let tag = sim.put(leader, partition, key, b"value");
-        sim.run_while(STALL_TIMEOUT, |sim| !sim.outcomes.contains_key(&tag));
-        last = sim.outcomes[&tag].clone();
+        let request = sim.put(leader, partition, key, b"value");
+        sim.run_while(STALL_TIMEOUT, |sim| !sim.outcomes.contains_key(&request));
+        last = sim.outcomes[&request].clone();
         matches!(last, Outcome::Refused(Refusal::NotLeader { .. }))
     });
     last
@@ -41,9 +41,9 @@ fn put(sim: &mut Sim, partition: PartitionId, key: &[u8]) -> Outcome {
 
 fn is_read(sim: &mut Sim, partition: PartitionId, key: &[u8]) -> bool {
     let leader = sim.leader(partition).unwrap();
-    let tag = sim.get(leader, partition, key);
+    let request = sim.get(leader, partition, key);
     sim.run(ms(600));
-    matches!(sim.outcomes.get(&tag), Some(Outcome::Answer { stale: false, .. }))
+    matches!(sim.outcomes.get(&request), Some(Outcome::Answer { stale: false, .. }))
 }
 
 #[test]
@@ -69,10 +69,10 @@ fn a_leader_whose_disk_is_full_transfers_its_leadership_and_no_write_fails() {
             assert!(is_written(Some(&outcome)), "{outcome:?}");
         }
         sim.run(ms(600));
-        for tag in &before {
+        for request in &before {
             // With a stalled disk, the node cannot acknowledge entries, so it does not learn what became of these
             // writes.
-            let outcome = sim.outcomes.get(tag);
+            let outcome = sim.outcomes.get(request);
             let is_unknown = is_stalled && outcome == Some(&Outcome::Unknown);
             assert!(is_written(outcome) || is_unknown, "in flight: {outcome:?}");
         }
@@ -189,8 +189,8 @@ fn is_order(message: &crate::replication::GroupMessage) -> bool {
 }
 
 fn put_once(sim: &mut Sim, at: NodeId) -> Outcome {
-    let tag = sim.put(at, P, b"key", b"value");
-    sim.outcomes[&tag].clone()
+    let request = sim.put(at, P, b"key", b"value");
+    sim.outcomes[&request].clone()
 }
 
 #[test]

@@ -9,7 +9,7 @@ use super::cluster;
 use super::sim::{ms, node_id};
 use crate::codec;
 use crate::id::{PartitionId, ReplicaId};
-use crate::replication::config::{ConfigStep, Roster, Voting};
+use crate::replication::config::{ConfigStep, Roster, VoterConfig};
 use crate::replication::snapshot::SnapshotHeader;
 use crate::replication::{
     Body, GroupMessage, LogEntry, RaftKind, RaftMessage, SnapshotAck, SnapshotChunk, SnapshotState,
@@ -104,7 +104,7 @@ fn header() -> impl Strategy<Value = Vec<u8>> {
                 leader_term,
                 index,
                 term,
-                voting: Voting { voters, learners, outgoing, learners_next: next, auto_leave },
+                voting: VoterConfig { voters, learners, outgoing, learners_next: next, auto_leave },
                 roster: Roster {
                     replicas: roster
                         .0

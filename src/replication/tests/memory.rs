@@ -10,9 +10,9 @@ use crate::state_machine::{Claim, LockMode, Operation, Reply, StateMachine};
 /// The outcome of an operation at the leader.
 fn ask(sim: &mut Sim, operation: Operation) -> Outcome {
     let leader = sim.leader(P).unwrap();
-    let tag = sim.propose(leader, P, operation);
+    let request = sim.propose(leader, P, operation);
     sim.run(ms(50));
-    sim.outcomes[&tag].clone()
+    sim.outcomes[&request].clone()
 }
 
 fn put(sim: &mut Sim, key: &[u8], value: &[u8]) -> Outcome {

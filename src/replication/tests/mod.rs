@@ -4,19 +4,19 @@
 
 mod backlog;
 mod chaos;
-mod contention;
 mod full;
 mod history;
 mod hostile;
+mod log_readers;
 mod memory;
 mod numbers;
-mod readers;
 mod recent;
 mod recovery;
 mod saving;
 mod sim;
 mod time;
 mod transcript;
+mod turns;
 mod versions;
 
 use std::collections::BTreeSet;
@@ -27,6 +27,7 @@ use sim::{Sim, ms};
 
 use crate::codec;
 use crate::id::{NodeId, PartitionId, SessionId};
+use crate::mutation::{Mutation, finds};
 use crate::replication::{
     Body, Change, ChangeError, DriverConfig, GroupMessage, Outcome, Output, Refusal, Role, Write,
 };
@@ -106,6 +107,17 @@ fn is_written(outcome: Option<&Outcome>) -> bool {
 }
 
 #[test]
+fn the_check_of_invariants_finds_a_wait_that_is_still_counted() {
+    finds(Mutation::CancelledWaitCounted, || {
+        let (mut sim, nodes) = cluster(1, 1, 3);
+        let wait = sim.wait(nodes[0], P, b"key", None);
+        sim.run(ms(100));
+        sim.driver(nodes[0]).cancel(wait);
+        sim.run(ms(500));
+    });
+}
+
+#[test]
 fn survivors_take_over_at_once_when_the_leader_is_gone() {
     for seed in seeds(6) {
         let (mut sim, nodes) = cluster(seed, 8, 3);
@@ -119,9 +131,9 @@ fn survivors_take_over_at_once_when_the_leader_is_gone() {
                 let Some(leader) = sim.leader(partition) else {
                     return true;
                 };
-                let tag = sim.put(leader, partition, b"key", b"value");
+                let request = sim.put(leader, partition, b"key", b"value");
                 sim.run(ms(4));
-                !is_written(sim.outcomes.get(&tag))
+                !is_written(sim.outcomes.get(&request))
             });
         }
         assert!(sim.now.since(crashed) < ms(240), "{:?}", sim.now.since(crashed));
@@ -202,16 +214,16 @@ fn a_transfer_ends_the_lease_when_it_starts() {
 fn leadership_moves_on_request_without_losing_a_proposal() {
     let (mut sim, nodes) = cluster(3, 16, 3);
     sim.keep_outcomes = true;
-    let mut tags = Vec::new();
+    let mut requests = Vec::new();
     for partition in (0..16).map(PartitionId) {
-        tags.push(sim.put(nodes[0], partition, b"key", b"value"));
+        requests.push(sim.put(nodes[0], partition, b"key", b"value"));
     }
     let now = sim.now;
     assert_eq!(sim.driver(nodes[0]).hand_over(&BTreeSet::new(), now), 16);
     sim.settle(nodes[0]);
     sim.run(ms(20));
-    for tag in tags {
-        assert!(is_written(sim.outcomes.get(&tag)), "{:?}", sim.outcomes.get(&tag));
+    for request in requests {
+        assert!(is_written(sim.outcomes.get(&request)), "{:?}", sim.outcomes.get(&request));
     }
     for partition in (0..16).map(PartitionId) {
         assert_ne!(sim.leader(partition), Some(nodes[0]));
@@ -233,9 +245,9 @@ fn a_transfer_to_a_crashed_node_is_cancelled_at_once() {
     // The order to campaign is lost with the node.
     sim.crash(nodes[1]);
     sim.run(ms(20));
-    let tag = sim.put(nodes[0], P, b"key", b"value");
+    let request = sim.put(nodes[0], P, b"key", b"value");
     sim.run(ms(20));
-    assert!(is_written(sim.outcomes.get(&tag)), "{:?}", sim.outcomes.get(&tag));
+    assert!(is_written(sim.outcomes.get(&request)), "{:?}", sim.outcomes.get(&request));
 }
 
 #[test]
@@ -354,9 +366,9 @@ fn a_leader_that_lost_its_quorum_silently_answers_every_call() {
     let get = sim.get(nodes[0], P, b"key");
     let wait = sim.wait(nodes[0], P, b"key", None);
     sim.run(ms(3000));
-    let unknown = puts.iter().filter(|tag| sim.outcomes[tag] == Outcome::Unknown).count();
+    let unknown = puts.iter().filter(|request| sim.outcomes[request] == Outcome::Unknown).count();
     let overloaded = Outcome::Refused(Refusal::Overloaded);
-    let refused = puts.iter().filter(|tag| sim.outcomes[tag] == overloaded).count();
+    let refused = puts.iter().filter(|request| sim.outcomes[request] == overloaded).count();
     assert_eq!((unknown, refused), (4096, 904));
     assert_eq!(sim.outcomes[&get], Outcome::Refused(Refusal::NoQuorum));
     assert_eq!(sim.outcomes[&wait], Outcome::Refused(Refusal::NoQuorum));
@@ -612,9 +624,9 @@ fn survivors_take_over_at_once_even_after_restarts() {
                     let Some(leader) = sim.leader(partition) else {
                         return true;
                     };
-                    let tag = sim.put(leader, partition, b"key", b"value");
+                    let request = sim.put(leader, partition, b"key", b"value");
                     sim.run(ms(10));
-                    !is_written(sim.outcomes.get(&tag))
+                    !is_written(sim.outcomes.get(&request))
                 });
             }
             assert!(sim.now.since(crashed) < ms(600), "{:?}", sim.now.since(crashed));

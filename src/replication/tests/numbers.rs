@@ -12,9 +12,9 @@ const IN_2030: u64 = 1_893_456_000_000;
 
 fn ask(sim: &mut Sim, partition: PartitionId, operation: Operation) -> Outcome {
     let leader = sim.leader(partition).unwrap();
-    let tag = sim.propose(leader, partition, operation);
+    let request = sim.propose(leader, partition, operation);
     sim.run(ms(50));
-    sim.outcomes[&tag].clone()
+    sim.outcomes[&request].clone()
 }
 
 fn put(sim: &mut Sim, token: u64) -> Outcome {

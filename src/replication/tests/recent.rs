@@ -7,23 +7,24 @@ use crate::replication::Outcome;
 use crate::state_machine::logged::Kind;
 use crate::state_machine::{Answer, KeyEvent, Operation, Position, Watch};
 
-/// A request of a watcher, with a tag above those of the simulation.
+/// A request of a watcher, with an id above those of the simulation.
 fn watch(sim: &mut Sim, at: NodeId, after: Option<Position>) -> u64 {
-    let tag = 1 << 32 | sim.outcomes.len() as u64;
+    let request = 1 << 32 | sim.outcomes.len() as u64;
     let (now, prefix) = (sim.now, b"a/".to_vec());
-    sim.driver(at).wait(P, tag, Watch::Prefix { prefix, after }, now);
+    sim.driver(at).wait(P, request, Watch::Prefix { prefix, after }, now);
     sim.settle(at);
-    tag
+    request
 }
 
 /// The position and the keys in an answer, each with whether it exists; `None`: list them.
 /// Keys that changed, and whether each exists.
 type Changed = Option<Vec<(Vec<u8>, bool)>>;
 
-fn answer(sim: &Sim, tag: u64) -> (Position, Changed) {
-    let Some(Outcome::Answer { answer: Answer::Changes { position, changes }, .. }) = sim.outcomes.get(&tag)
+fn answer(sim: &Sim, request: u64) -> (Position, Changed) {
+    let Some(Outcome::Answer { answer: Answer::Changes { position, changes }, .. }) =
+        sim.outcomes.get(&request)
     else {
-        panic!("{:?}", sim.outcomes.get(&tag));
+        panic!("{:?}", sim.outcomes.get(&request));
     };
     let keys = changes.as_ref().map(|changes| {
         changes.iter().map(|(key, entry)| (key.to_vec(), entry.is_some())).collect::<Vec<_>>()
@@ -78,11 +79,11 @@ fn a_watcher_of_a_prefix_learns_each_change_after_its_position() {
 
 /// The next events after a position.
 fn events(sim: &mut Sim, at: NodeId, after: Option<Position>) -> (Position, Vec<(String, KeyEvent)>) {
-    let (tag, now) = (1 << 32 | sim.outcomes.len() as u64, sim.now);
-    sim.driver(at).wait(P, tag, Watch::Events { after }, now);
+    let (request, now) = (1 << 32 | sim.outcomes.len() as u64, sim.now);
+    sim.driver(at).wait(P, request, Watch::Events { after }, now);
     sim.settle(at);
     sim.run(ms(300));
-    match sim.outcomes.get(&tag) {
+    match sim.outcomes.get(&request) {
         Some(Outcome::Answer { answer: Answer::Events { position, events }, .. }) => {
             let text = |key: &[u8]| String::from_utf8_lossy(key).into_owned();
             (*position, events.iter().map(|(key, event)| (text(&key.name), *event)).collect())

@@ -48,17 +48,18 @@ pub(super) fn fill(sim: &mut Sim, keys: std::ops::Range<u8>) {
 /// Reads every key linearizably, as soon as that is possible; the history knows which versions are stale.
 pub(super) fn read_all(sim: &mut Sim, keys: std::ops::Range<u8>) {
     for key in keys {
-        let mut tag = None;
+        let mut request = None;
         sim.run_while(ms(3000), |sim| {
-            let answered =
-                tag.is_some_and(|tag| matches!(sim.outcomes.get(&tag), Some(Outcome::Answer { .. })));
-            let refused = tag.is_none_or(|tag| matches!(sim.outcomes.get(&tag), Some(Outcome::Refused(_))));
+            let answered = request
+                .is_some_and(|request| matches!(sim.outcomes.get(&request), Some(Outcome::Answer { .. })));
+            let refused =
+                request.is_none_or(|request| matches!(sim.outcomes.get(&request), Some(Outcome::Refused(_))));
             if refused && let Some(leader) = sim.leader(P) {
-                tag = Some(sim.get(leader, P, &[key]));
+                request = Some(sim.get(leader, P, &[key]));
             }
             !answered
         });
-        let Outcome::Answer { answer: Answer::Entry(entry), .. } = &sim.outcomes[&tag.unwrap()] else {
+        let Outcome::Answer { answer: Answer::Entry(entry), .. } = &sim.outcomes[&request.unwrap()] else {
             panic!("not an entry");
         };
         assert_eq!(entry.as_ref().map(|entry| &entry.value[..]), Some(&[b'v', key][..]));
@@ -71,11 +72,11 @@ fn lock(sim: &mut Sim, at: NodeId, number: u64) -> FencingToken {
     let (name, note) = (number.to_be_bytes().to_vec(), Vec::new());
     let acquire =
         Operation::Acquire { name, claim, mode: LockMode::Exclusive, lease_ms: 60_000, wait: false, note };
-    let (now, tag) = (sim.now, 1 << 40 | number);
-    sim.driver(at).propose(P, tag, None, acquire, now);
+    let (now, request) = (sim.now, 1 << 40 | number);
+    sim.driver(at).propose(P, request, None, acquire, now);
     sim.settle(at);
-    sim.run_while(ms(2000), |sim| !sim.outcomes.contains_key(&tag));
-    match &sim.outcomes[&tag] {
+    sim.run_while(ms(2000), |sim| !sim.outcomes.contains_key(&request));
+    match &sim.outcomes[&request] {
         Outcome::Reply(Reply::Granted { token, .. }) => *token,
         other => panic!("{other:?}"),
     }

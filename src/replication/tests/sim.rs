@@ -113,7 +113,7 @@ pub(super) struct Sim {
     leaders: BTreeMap<(PartitionId, u64), NodeId>,
     /// Applied entries by partition, generation (each recovery starts one, with a term that leaps) and index.
     log: BTreeMap<(PartitionId, u64, u64), Vec<u8>>,
-    next_tag: u64,
+    last_request: u64,
     pub(super) calls: BTreeMap<u64, Call>,
     /// The node of each call.
     called: BTreeMap<u64, NodeId>,
@@ -167,7 +167,7 @@ impl Sim {
             tracing: false,
             leaders: BTreeMap::new(),
             log: BTreeMap::new(),
-            next_tag: 1,
+            last_request: 1,
             calls: BTreeMap::new(),
             called: BTreeMap::new(),
             frames: BTreeMap::new(),
@@ -312,7 +312,7 @@ impl Sim {
         self.lose_unwritten(id);
         // Events of links that it has not seen yet must not reach its next incarnation.
         self.queue.retain(|_, (to, event)| *to != id || !matches!(event, Event::Link(..)));
-        self.calls.retain(|tag, _| self.called[tag] != id);
+        self.calls.retain(|request, _| self.called[request] != id);
         self.crashed.insert(id);
         for peer in self.ids() {
             let delay = ms(self.rng.random_range(0..=5));
@@ -363,6 +363,7 @@ impl Sim {
         while let Some(output) = node.driver.poll_output() {
             outputs.push(output);
         }
+        assert_eq!(node.driver.check_invariants(), Ok(()), "seed {}", self.seed);
         let applied = node.driver.take_observed().applied;
         let checked = if self.checks { self.partitions } else { 0 };
         for partition in (0..checked).map(PartitionId) {
@@ -387,7 +388,7 @@ impl Sim {
             }
             match output {
                 Output::Frame { to, messages } => self.transmit(id, to, &messages),
-                Output::Outcome { tag, result } => self.outcome(tag, result),
+                Output::Outcome { tag: request, result } => self.outcome(request, result),
                 Output::ReplicaCreated { .. } => self.count("created"),
                 Output::ReplicaRemoved { .. } => self.count("removed"),
                 Output::LeaderChanged { .. } => self.count("leader changes"),
@@ -432,11 +433,11 @@ impl Sim {
         }
     }
 
-    fn outcome(&mut self, tag: u64, result: Outcome) {
+    fn outcome(&mut self, request: u64, result: Outcome) {
         if self.keep_outcomes {
-            self.outcomes.insert(tag, result.clone());
+            self.outcomes.insert(request, result.clone());
         }
-        let Some(call) = self.calls.remove(&tag) else {
+        let Some(call) = self.calls.remove(&request) else {
             return;
         };
         match (call, result) {
@@ -486,13 +487,13 @@ impl Sim {
         }
     }
 
-    fn tag(&mut self) -> u64 {
-        self.next_tag += 1;
-        self.next_tag
+    fn next_request(&mut self) -> u64 {
+        self.last_request += 1;
+        self.last_request
     }
 
     pub(super) fn put(&mut self, at: NodeId, partition: PartitionId, key: &[u8], value: &[u8]) -> u64 {
-        let tag = self.tag();
+        let request = self.next_request();
         let (key, value) = (key.to_vec(), value.to_vec());
         let call = Call::Put {
             partition,
@@ -500,46 +501,46 @@ impl Sim {
             value: value.clone(),
             floor: self.history.floor(partition, &key),
         };
-        self.calls.insert(tag, call);
-        self.called.insert(tag, at);
+        self.calls.insert(request, call);
+        self.called.insert(request, at);
         let now = self.now;
         let operation = Operation::Put { key, value, ttl_ms: None };
-        self.driver(at).propose(partition, tag, None, operation, now);
+        self.driver(at).propose(partition, request, None, operation, now);
         self.settle(at);
-        tag
+        request
     }
 
     /// Proposes an operation that the history does not track.
     pub(super) fn propose(&mut self, at: NodeId, partition: PartitionId, operation: Operation) -> u64 {
-        let (tag, now) = (self.tag(), self.now);
-        self.driver(at).propose(partition, tag, None, operation, now);
+        let (request, now) = (self.next_request(), self.now);
+        self.driver(at).propose(partition, request, None, operation, now);
         self.settle(at);
-        tag
+        request
     }
 
     /// Sends a write of the history, for the first time or again.
     pub(super) fn attempt(&mut self, at: NodeId, write: usize) {
-        let tag = self.tag();
-        self.calls.insert(tag, Call::Write(write));
-        self.called.insert(tag, at);
+        let request = self.next_request();
+        self.calls.insert(request, Call::Write(write));
+        self.called.insert(request, at);
         let now = self.now;
         let origin = self.history.origin(write);
         let Write { partition, ref operation, .. } = self.history.writes[write];
         let operation = operation.clone();
-        self.driver(at).propose(partition, tag, Some(origin), operation, now);
+        self.driver(at).propose(partition, request, Some(origin), operation, now);
         self.settle(at);
     }
 
     pub(super) fn get(&mut self, at: NodeId, partition: PartitionId, key: &[u8]) -> u64 {
-        let tag = self.tag();
+        let request = self.next_request();
         let before = self.history.before(partition, key);
         let call = Call::Get { partition, key: key.to_vec(), before };
-        self.calls.insert(tag, call);
-        self.called.insert(tag, at);
+        self.calls.insert(request, call);
+        self.called.insert(request, at);
         let now = self.now;
-        self.driver(at).read(partition, tag, Query::Get { key: key.to_vec() }, now);
+        self.driver(at).read(partition, request, Query::Get { key: key.to_vec() }, now);
         self.settle(at);
-        tag
+        request
     }
 
     pub(super) fn wait(
@@ -549,16 +550,16 @@ impl Sim {
         key: &[u8],
         seen: Option<Version>,
     ) -> u64 {
-        let tag = self.tag();
+        let request = self.next_request();
         let before = self.history.before(partition, key);
         let call = Call::Wait { partition, key: key.to_vec(), seen, before };
-        self.calls.insert(tag, call);
-        self.called.insert(tag, at);
+        self.calls.insert(request, call);
+        self.called.insert(request, at);
         let now = self.now;
         let watch = Watch::Key { key: key.to_vec(), seen };
-        self.driver(at).wait(partition, tag, watch, now);
+        self.driver(at).wait(partition, request, watch, now);
         self.settle(at);
-        tag
+        request
     }
 
     /// The time of the next event.

@@ -1,13 +1,14 @@
 //! The invariants, one property per file.
 //!
 //! After every step, the node that took it is checked ([`Judge::look`]): [`one_leader`], [`committed_stays`],
-//! [`quorums_intersect`], [`one_holder`]; and the disks: [`disk_stops_nothing`], [`within_level`]. Before the faults:
+//! [`quorums_intersect`], [`one_holder`], [`fields_agree`]; and the disks: [`disk_stops_nothing`], [`within_level`]. Before the faults:
 //! [`nobody_suspected`]. After the heal: [`available`], [`rings_agree`],
 //! [`no_removed_voter`], [`replicas_agree`], [`leaders_known`], [`transactions_end`].
 
 pub(in crate::node) mod available;
 mod committed_stays;
 pub(in crate::node) mod disk_stops_nothing;
+mod fields_agree;
 pub(in crate::node) mod leaders_known;
 pub(in crate::node) mod no_removed_voter;
 pub(in crate::node) mod nobody_suspected;
@@ -87,6 +88,7 @@ impl Judge {
         let base = swarm.base();
         let driver = swarm.driver();
         driver.observe();
+        fields_agree::check(node, driver)?;
         for (partition, term) in driver.leading() {
             seen.leaders.note(partition, term, node)?;
         }

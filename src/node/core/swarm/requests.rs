@@ -82,7 +82,7 @@ impl Swarm {
             let room = left?;
             let partition = self.holder_of(&key.name)?;
             let query = if with_values { Query::GetIn { key } } else { Query::Stamps { keys: vec![key] } };
-            let answer = self.driver.glance(partition, &query, now)?;
+            let answer = self.driver.read_at_once(partition, &query, now)?;
             if let Answer::Entry(Some(entry)) = &answer {
                 left = room.checked_sub(entry.value.len());
             }

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use raft::eraftpb::EntryType;
 
-use super::{Group, Shared};
+use super::{Group, GroupContext};
 use crate::level::Level;
-use crate::replication::{Outcome, Refusal};
+use crate::replication::Refusal;
 use crate::state_machine::Answer;
 use crate::time::Timestamp;
 
@@ -22,47 +22,47 @@ const READER_TTL: Duration = Duration::from_secs(30);
 const MAX_BYTES_IF_FULL: usize = 1024 * 1024;
 
 /// Of each reader: the index after which it needs the entries, and until when.
-pub(super) type Readers = BTreeMap<u64, (u64, Timestamp)>;
+pub(super) type LogReaders = BTreeMap<u64, (u64, Timestamp)>;
 
 impl Group {
     /// Answers [`Query::Log`](crate::state_machine::Query::Log).
     pub(super) fn read_log(
         &mut self,
-        tag: u64,
+        request: u64,
         reader: u64,
         after: Option<u64>,
         keep: bool,
-        shared: &mut Shared,
+        cx: &mut GroupContext,
     ) {
         let applied = self.applied();
         let after = after.unwrap_or(applied);
         if self.machine.level() < Level::TWO {
-            return shared.refuse(tag, Refusal::Unfinished);
+            return cx.refuse(request, Refusal::Unfinished);
         }
         let Some(lead) = &mut self.lead else {
-            return shared.refuse(tag, Refusal::NotLeader { leader: None });
+            return cx.refuse(request, Refusal::NotLeader { leader: None });
         };
-        lead.readers.retain(|other, (_, until)| *other != reader && shared.now < *until);
+        lead.log_readers.retain(|other, (_, until)| *other != reader && cx.now < *until);
         let Some(entries) = self.raw.store().applied_after(after) else {
-            return shared.outcome(tag, Outcome::Answer { answer: Answer::Log(None), stale: false });
+            return cx.answer(request, Answer::Log(None));
         };
         if keep {
-            if lead.readers.len() >= MAX_READERS {
-                return shared.refuse(tag, Refusal::Overloaded);
+            if lead.log_readers.len() >= MAX_READERS {
+                return cx.refuse(request, Refusal::Overloaded);
             }
-            lead.readers.insert(reader, (after, shared.now + READER_TTL));
+            lead.log_readers.insert(reader, (after, cx.now + READER_TTL));
         }
         let commands = entries
             .filter(|entry| entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty())
             .map(|entry| (entry.index, &entry.data[..]));
         let page = self.machine.page_of(commands, applied);
-        shared.outcome(tag, Outcome::Answer { answer: Answer::Log(Some(page)), stale: false });
+        cx.answer(request, Answer::Log(Some(page)));
     }
 
     /// The index after which the log must stay for readers, if there are any.
-    pub(super) fn kept_for_readers(&self, shared: &Shared) -> Option<u64> {
-        let most = if shared.memory.is_full() { MAX_BYTES_IF_FULL } else { shared.config.log_bytes_cap };
-        let readers = self.lead.as_ref()?.readers.values().filter(|(_, until)| shared.now < *until);
-        readers.map(|(after, _)| *after).min().filter(|_| self.raw.store().bytes() <= most)
+    pub(super) fn kept_for_readers(&self, cx: &GroupContext) -> Option<u64> {
+        let most = if cx.memory.is_full() { MAX_BYTES_IF_FULL } else { cx.config.log_bytes_cap };
+        let log_readers = self.lead.as_ref()?.log_readers.values().filter(|(_, until)| cx.now < *until);
+        log_readers.map(|(after, _)| *after).min().filter(|_| self.raw.store().bytes() <= most)
     }
 }

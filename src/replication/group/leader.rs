@@ -5,65 +5,64 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use super::contention::{Turns, begin_turns};
-use super::dates::Dates;
+use super::blocked_clients::BlockedClients;
+use super::clock::LeaderClock;
+use super::dates::EpochTracker;
 use super::disk_full::FollowerDisk;
-use super::readers::Readers;
-use super::reads::{Read, Round};
-use super::recent::{ChangeWait, Recent};
-use super::split::Splitting;
-use super::takers::Takers;
+use super::log_readers::LogReaders;
+use super::reads::{PendingRead, ReadRound};
+use super::recent::{ChangeWait, RecentChanges};
+use super::split::SplitProgress;
 use super::transfers::CatchingUp;
-use super::{Group, Shared};
+use super::turns::TurnQueues;
+use super::watchers::KeyWatchers;
+use super::{Group, GroupContext};
 use crate::id::{NodeId, ReplicaId};
+use crate::invariant::Checked;
 use crate::replication::convert;
 use crate::replication::message::Body;
-use crate::state_machine::{Operation, PartitionTime, Watch};
+use crate::state_machine::{Operation, PartitionTime};
 use crate::time::Timestamp;
 
 /// If a joint configuration lasts longer than this, the driver proposes to leave it.
 const JOINT_STUCK_AFTER: Duration = Duration::from_secs(2);
 
 /// The state of a replica while it leads.
-#[derive(Debug)]
-pub(super) struct Lead {
+#[derive(Debug, Default)]
+pub(super) struct LeaderState {
     pub(super) term: u64,
     pub(super) since: Timestamp,
-    /// The partition's time when this replica took over, the time counted since, and the end of the counted time.
-    pub(super) base: PartitionTime,
-    pub(super) elapsed: Duration,
-    pub(super) counted: Timestamp,
-    pub(super) stamp: PartitionTime,
-    pub(super) dates: Dates,
+    pub(super) clock: LeaderClock,
+    pub(super) dates: EpochTracker,
     pub(super) lease_until: Timestamp,
     /// A transfer was started in this term: its order to campaign may still be on its way, and votes in a transfer
     /// override vote guards. So this leader serves no more lease reads.
     pub(super) transferred: bool,
     pub(super) transfer_until: Option<Timestamp>,
-    pub(super) round: Option<Round>,
-    pub(super) waiting: VecDeque<Read>,
-    /// Waits by the key or lock that they watch.
-    pub(super) watchers: BTreeMap<Vec<u8>, Vec<(u64, Watch)>>,
+    pub(super) round: Option<ReadRound>,
+    /// Reads that wait for the next round.
+    pub(super) waiting: VecDeque<PendingRead>,
+    pub(super) watchers: KeyWatchers,
     /// Waits for a change of any key with a prefix, or of any key.
     pub(super) change_waits: Vec<ChangeWait>,
-    // Invariant: watcher_count == sum over watchers of waits.len() + change_waits.len().
-    pub(super) watcher_count: usize,
     /// Reads that wait for a transaction, each with the time until which it does.
-    pub(super) blocked: VecDeque<(Timestamp, Read)>,
+    pub(super) locked_reads: VecDeque<(Timestamp, PendingRead)>,
     /// Keys that refused a plain write because of a transaction, each with the time until which it has priority.
-    pub(super) wanted: BTreeMap<Vec<u8>, Timestamp>,
-    pub(super) turns: Turns,
-    pub(super) takers: Takers,
-    /// `None`: nobody watches a prefix, or listens to events.
-    pub(super) recent: Option<Recent>,
-    pub(super) readers: Readers,
-    pub(super) splitting: Splitting,
+    pub(super) priority_keys: BTreeMap<Vec<u8>, Timestamp>,
+    pub(super) turns: TurnQueues,
+    pub(super) blocked_clients: BlockedClients,
+    /// `None`: no client watches a prefix or listens to events.
+    pub(super) recent: Option<RecentChanges>,
+    pub(super) log_readers: LogReaders,
+    pub(super) splitting: SplitProgress,
+    /// An entry that advances the time or raises the level is not applied yet.
     pub(super) advancing: bool,
     /// The commit index when followers were last told.
-    pub(super) told: u64,
-    /// The part of it that all linked followers had: a follower cannot commit more than its log has.
-    pub(super) told_to_all: u64,
+    pub(super) commit_sent: u64,
+    /// The part of `commit_sent` that all linked followers had: a follower cannot commit more than its log has.
+    pub(super) commit_sent_to_all: u64,
     pub(super) joint_since: Option<Timestamp>,
+    /// Removed replicas, each with its node and the time until which the leader tells it so.
     pub(super) retired: BTreeMap<ReplicaId, (NodeId, Timestamp)>,
     /// Replicas whose nodes report that they have lost persisted data.
     pub(super) lost: BTreeSet<ReplicaId>,
@@ -75,79 +74,60 @@ pub(super) struct Lead {
     pub(super) memory_full: BTreeSet<ReplicaId>,
     /// Replicas that have received a snapshot and lack the entries after it.
     pub(super) catching_up: BTreeMap<ReplicaId, CatchingUp>,
-    /// Replicas that get these entries a part at a time, with the fewest that each has lacked: see `backlog`.
+    /// Replicas that get the entries after a snapshot a part at a time, each with its smallest lag: see `backlog`.
     pub(super) paced: BTreeMap<ReplicaId, u64>,
     /// Replicas whose nodes can never hold the state, each with the time when its node last reported that.
     pub(super) too_large_for: BTreeMap<ReplicaId, Timestamp>,
     /// Replicas that were offered the leadership in this round, because this node's disk is full.
     pub(super) offered: BTreeSet<ReplicaId>,
-    /// When the next round starts.
+    /// When the next round of offers starts.
     pub(super) next_offers_at: Timestamp,
 }
 
-impl Lead {
+impl LeaderState {
     pub(super) fn new(term: u64, now: Timestamp, time: PartitionTime) -> Self {
-        Self {
-            term,
-            since: now,
-            base: time,
-            elapsed: Duration::ZERO,
-            counted: now,
-            stamp: time,
-            dates: Dates::default(),
-            lease_until: Timestamp::ZERO,
-            transferred: false,
-            transfer_until: None,
-            round: None,
-            waiting: VecDeque::new(),
-            watchers: BTreeMap::new(),
-            change_waits: Vec::new(),
-            watcher_count: 0,
-            blocked: VecDeque::new(),
-            wanted: BTreeMap::new(),
-            turns: Turns::default(),
-            takers: Takers::default(),
-            recent: None,
-            readers: Readers::new(),
-            splitting: Splitting::default(),
-            advancing: false,
-            told: 0,
-            told_to_all: 0,
-            joint_since: None,
-            retired: BTreeMap::new(),
-            lost: BTreeSet::new(),
-            heard: BTreeMap::new(),
-            disks: BTreeMap::new(),
-            memory_full: BTreeSet::new(),
-            catching_up: BTreeMap::new(),
-            paced: BTreeMap::new(),
-            too_large_for: BTreeMap::new(),
-            offered: BTreeSet::new(),
-            next_offers_at: now,
-        }
+        Self { term, since: now, clock: LeaderClock::new(time, now), next_offers_at: now, ..Self::default() }
+    }
+
+    /// Number of waits for a change.
+    pub(super) fn watcher_count(&self) -> usize {
+        self.watchers.len() + self.change_waits.len()
+    }
+
+    /// Number of entries that [`LeaderState::check_invariants`] reads.
+    pub(super) fn table_entries(&self) -> usize {
+        let recent = self.recent.as_ref().map_or(0, RecentChanges::len);
+        self.watchers.len() + self.turns.len() + self.blocked_clients.len() + recent
+    }
+
+    pub(super) fn check_invariants(&self) -> Checked {
+        self.watchers.check_invariants()?;
+        self.turns.check_invariants()?;
+        self.blocked_clients.check_invariants()?;
+        self.recent.iter().try_for_each(RecentChanges::check_invariants)
     }
 }
 
 impl Group {
-    pub(super) fn lead_tick(&mut self, shared: &mut Shared) {
-        let now = shared.now;
-        self.observe(shared);
-        self.retry_round(shared);
-        self.refuse_blocked(shared);
-        self.propose_held(None, shared);
+    pub(super) fn lead_tick(&mut self, cx: &mut GroupContext) {
+        let now = cx.now;
+        self.follow_role(cx);
+        self.retry_round(cx);
+        self.refuse_locked_reads(cx);
+        self.propose_held(None, cx);
         if let Some(lead) = &mut self.lead {
-            begin_turns(lead.turns.expire(now), shared);
+            cx.wake(lead.turns.expire(now));
         }
-        self.end_promises(shared);
-        self.propose_advance(shared);
-        self.keep_date(shared);
+        self.end_promises(cx);
+        self.propose_advance(cx);
+        self.note_epoch(cx);
         let joint = !self.voting.outgoing.is_empty();
         let pending_conf = self.raw.raft.has_pending_conf();
         if self.lead.as_ref().is_some_and(|lead| lead.transfer_until.is_some_and(|until| now >= until)) {
             self.cancel_transfer();
         }
-        self.offer_leadership(shared);
-        self.watch_catching_up(shared);
+        self.offer_leadership(cx);
+        self.watch_catching_up(cx);
         self.pace_backlogs();
         let Some(lead) = &mut self.lead else {
             return;
@@ -156,7 +136,7 @@ impl Group {
         let stuck = lead.joint_since.is_some_and(|since| now.since(since) > JOINT_STUCK_AFTER);
         lead.retired.retain(|_, (_, until)| now < *until);
         for (id, (node, _)) in &lead.retired {
-            shared.send(*node, Self::message(self.partition, self.id, *id, Body::Retired));
+            cx.send(*node, Self::message(self.partition, self.id, *id, Body::Retired));
         }
         if stuck && !pending_conf {
             // The core normally leaves a joint configuration by itself, but not after every change of leaders.
@@ -166,19 +146,19 @@ impl Group {
     }
 
     /// The state machine's time advances only with log entries: when something is due, the leader proposes one.
-    fn propose_advance(&mut self, shared: &mut Shared) {
+    fn propose_advance(&mut self, cx: &mut GroupContext) {
         let due = self.machine.next_due();
-        let stamp = self.stamp(shared);
+        let stamp = self.stamp(cx);
         if due.is_some() && due <= stamp {
-            self.advance(shared);
+            self.advance(cx);
         }
     }
 
     /// Logs the partition's time, unless that is under way.
-    pub(super) fn advance(&mut self, shared: &mut Shared) {
+    pub(super) fn advance(&mut self, cx: &mut GroupContext) {
         let transferring = self.raw.raft.lead_transferee.is_some();
         if self.lead.as_ref().is_some_and(|lead| !lead.advancing && !transferring)
-            && self.enqueue(None, None, Operation::Advance, shared).is_ok()
+            && self.enqueue(None, None, Operation::Advance, cx).is_ok()
             && let Some(lead) = &mut self.lead
         {
             lead.advancing = true;

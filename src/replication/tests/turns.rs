@@ -11,16 +11,16 @@ use crate::state_machine::{
 
 /// Asks for a turn at the key, or ends it.
 fn ask(sim: &mut Sim, at: NodeId, turn: u32, is_over: bool) -> u64 {
-    let (tag, now) = (1 << 40 | sim.now.as_micros(), sim.now);
-    sim.driver(at).wait(P, tag, Watch::Turn { key: b"key".to_vec(), turn, is_over }, now);
+    let (request, now) = (1 << 40 | sim.now.as_micros(), sim.now);
+    sim.driver(at).wait(P, request, Watch::Turn { key: b"key".to_vec(), turn, is_over }, now);
     sim.settle(at);
     sim.run(ms(10));
-    tag
+    request
 }
 
 /// Changes the key, if it is at the version that the driver has.
 fn change(sim: &mut Sim, at: NodeId, turn: u32) -> Outcome {
-    let (tag, now) = (1 << 40 | sim.now.as_micros(), sim.now);
+    let (request, now) = (1 << 40 | sim.now.as_micros(), sim.now);
     let version = match sim.driver(at).state(P).unwrap().query(&Query::Get { key: b"key".to_vec() }) {
         Answer::Entry(entry) => entry.map_or(Condition::Absent, |entry| Condition::Version(entry.version)),
         other => panic!("{other:?}"),
@@ -28,11 +28,11 @@ fn change(sim: &mut Sim, at: NodeId, turn: u32) -> Outcome {
     let key = b"key".to_vec();
     let change = Change::Increment { by: 1 };
     let part = Part { conditions: vec![(key.clone().into(), version)], changes: vec![(key.into(), change)] };
-    let origin = Origin { session: SessionId(u128::from(tag)), sequence: 0, settled_below: 0 };
-    sim.driver(at).propose_in_turn(P, tag, Some(origin), turn, Operation::Transact { part }, now);
+    let origin = Origin { session: SessionId(u128::from(request)), sequence: 0, settled_below: 0 };
+    sim.driver(at).propose_in_turn(P, request, Some(origin), turn, Operation::Transact { part }, now);
     sim.settle(at);
     sim.run(ms(10));
-    sim.outcomes.remove(&tag).expect("answered")
+    sim.outcomes.remove(&request).expect("answered")
 }
 
 fn is_committed(outcome: &Outcome) -> bool {
@@ -43,8 +43,8 @@ fn is_refused(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Refused(Refusal::OthersTurn))
 }
 
-fn is_its_turn(sim: &Sim, tag: u64) -> bool {
-    matches!(sim.outcomes.get(&tag), Some(Outcome::Answer { answer: Answer::Turn, .. }))
+fn is_its_turn(sim: &Sim, request: u64) -> bool {
+    matches!(sim.outcomes.get(&request), Some(Outcome::Answer { answer: Answer::Turn, .. }))
 }
 
 #[test]
@@ -106,13 +106,13 @@ fn who_waits_for_a_turn_learns_that_the_leader_has_lost_its_place() {
 
 /// Proposes an operation without a turn, and returns its tag.
 fn write(sim: &mut Sim, at: NodeId, operation: Operation) -> u64 {
-    let (tag, now) = (1 << 40 | sim.now.as_micros(), sim.now);
-    let origin = Origin { session: SessionId(u128::from(tag)), sequence: 0, settled_below: 0 };
+    let (request, now) = (1 << 40 | sim.now.as_micros(), sim.now);
+    let origin = Origin { session: SessionId(u128::from(request)), sequence: 0, settled_below: 0 };
     let origin = (!operation.is_idempotent()).then_some(origin);
-    sim.driver(at).propose_in_turn(P, tag, origin, 0, operation, now);
+    sim.driver(at).propose_in_turn(P, request, origin, 0, operation, now);
     sim.settle(at);
     sim.run(ms(10));
-    tag
+    request
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn a_plain_write_waits_for_one_turn_and_not_for_long() {
     let leader = nodes[0];
     sim.run(ms(300));
     let increment = |key: &str| Operation::Increment { key: key.into(), by: 1 };
-    let sum = |sim: &Sim, tag| match sim.outcomes.get(&tag)? {
+    let sum = |sim: &Sim, request| match sim.outcomes.get(&request)? {
         Outcome::Reply(Reply::Incremented { value, .. }) => Some(*value),
         other => panic!("{other:?}"),
     };
@@ -147,8 +147,8 @@ fn transactions_give_way_to_a_write_that_has_met_a_lock_until_it_is_done() {
         sim.keep_outcomes = true;
         sim.run(ms(300));
         let mut reply = |operation| {
-            let tag = write(&mut sim, nodes[0], operation);
-            let Some(Outcome::Reply(reply)) = sim.outcomes.remove(&tag) else { panic!("no reply") };
+            let request = write(&mut sim, nodes[0], operation);
+            let Some(Outcome::Reply(reply)) = sim.outcomes.remove(&request) else { panic!("no reply") };
             reply
         };
         let id = |random| TransactionId { expiry: PartitionTime(10_000), home: P, generation: 0, random };

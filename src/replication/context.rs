@@ -7,19 +7,20 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use rand::rngs::StdRng;
 
 use super::durable::{LargeSnapshot, Write};
-use super::group::{Full, Group, Reading};
+use super::group::{FullDisk, Group, WallClock};
 use super::listings::Listings;
-use super::memory::Memory;
+use super::memory::NodeMemory;
 use super::message::GroupMessage;
-use super::snapshot::Transfers;
+use super::snapshot::TransferTotals;
 use super::{DriverConfig, Outcome, Output, Refusal};
 use crate::id::{KeyRule, NodeId, PartitionId, Version};
 use crate::ring::{Division, Span};
+use crate::state_machine::Answer;
 use crate::time::Timestamp;
 
 /// The context of all groups of a node.
 #[derive(Debug)]
-pub(super) struct Shared {
+pub(super) struct GroupContext {
     pub(super) me: NodeId,
     pub(super) config: DriverConfig,
     pub(super) now: Timestamp,
@@ -37,22 +38,22 @@ pub(super) struct Shared {
     pub(super) waits: BTreeMap<u64, PartitionId>,
     /// The partition of each snapshot that is being written beside the batches.
     pub(super) saving: BTreeMap<u64, PartitionId>,
-    pub(super) outgoing: Transfers,
-    pub(super) incoming: Transfers,
+    pub(super) outgoing: TransferTotals,
+    pub(super) incoming: TransferTotals,
     pub(super) listings: Listings,
     pub(super) dropped: u64,
     /// The minimum for the numbers of a new generation of a group: see `group::recovery`.
-    pub(super) date: u64,
+    pub(super) clock_floor: u64,
     /// The wall clocks of this node and of linked ones: see `group::dates`.
-    pub(super) dates: BTreeMap<NodeId, Reading>,
+    pub(super) wall_clocks: BTreeMap<NodeId, WallClock>,
     pub(super) ignores_time_off: bool,
     /// The highest version or token that is known from any partition: see `group::numbers`.
     pub(super) issued: Version,
     /// Whether the disk is full: see `group::disk_full`.
-    pub(super) full: Option<Full>,
+    pub(super) full_disk: Option<FullDisk>,
     /// The memory of all replicas.
-    pub(super) memory: Memory,
-    /// The writes of this turn, and the number of their batch.
+    pub(super) memory: NodeMemory,
+    /// The writes of this pass, and the number of their batch.
     writes: Vec<Write>,
     batch: u64,
     /// All batches up to this one are on the disk.
@@ -64,7 +65,7 @@ pub(super) struct Shared {
     pub(super) observed: super::Observed,
 }
 
-impl Shared {
+impl GroupContext {
     pub(super) fn new(me: NodeId, config: DriverConfig, rng: StdRng, now: Timestamp) -> Self {
         Self {
             me,
@@ -80,16 +81,16 @@ impl Shared {
             timers: BTreeSet::new(),
             waits: BTreeMap::new(),
             saving: BTreeMap::new(),
-            outgoing: Transfers::default(),
-            incoming: Transfers::default(),
+            outgoing: TransferTotals::default(),
+            incoming: TransferTotals::default(),
             listings: Listings::default(),
             dropped: 0,
-            date: 0,
-            dates: BTreeMap::new(),
+            clock_floor: 0,
+            wall_clocks: BTreeMap::new(),
             ignores_time_off: false,
             issued: Version(0),
-            full: None,
-            memory: Memory::new(),
+            full_disk: None,
+            memory: NodeMemory::new(),
             writes: Vec::new(),
             batch: 1,
             persisted: 0,
@@ -105,13 +106,23 @@ impl Shared {
         Some(self.division?.at(depth.checked_sub(1)?)?.with_id(partition)?.halves()?[1])
     }
 
-    /// Whether the disk is full.
-    pub(super) fn is_full(&self) -> bool {
-        self.full.is_some()
+    #[cfg_attr(
+        not(any(test, feature = "sim")),
+        expect(clippy::unused_self, reason = "only a simulator observes")
+    )]
+    pub(super) fn is_simulated(&self) -> bool {
+        #[cfg(any(test, feature = "sim"))]
+        return self.observed.on;
+        #[cfg(not(any(test, feature = "sim")))]
+        false
+    }
+
+    pub(super) fn is_disk_full(&self) -> bool {
+        self.full_disk.is_some()
     }
 
     /// Updates the memory count, and emits an output if the node reaches its limit or falls below it.
-    pub(super) fn weigh(&mut self, change: impl FnOnce(&mut Memory)) {
+    pub(super) fn update_memory(&mut self, change: impl FnOnce(&mut NodeMemory)) {
         let before = self.memory.is_full();
         change(&mut self.memory);
         if self.memory.is_full() != before {
@@ -122,13 +133,13 @@ impl Shared {
     pub(super) fn send(&mut self, to: NodeId, message: GroupMessage) {
         // Without a link the message would be lost anyway; Raft repeats what matters.
         if self.linked.contains(&to) {
-            // Enough for most turns, so that it does not grow.
+            // Enough for most passes, so that it does not grow.
             self.outbox.entry(to).or_insert_with(|| Vec::with_capacity(24)).push(message);
         }
     }
 
     /// Adds a write to the current batch, if the node is durable.
-    pub(super) fn keep(&mut self, write: Write) {
+    pub(super) fn persist(&mut self, write: Write) {
         if self.config.durable {
             self.writes.push(write);
         }
@@ -140,14 +151,14 @@ impl Shared {
         self.outputs.push_back(Output::Save(snapshot));
     }
 
-    /// A snapshot that was written beside the batches, or still is, will not be named.
+    /// Discards a snapshot that is written beside the batches: no batch will refer to it.
     pub(super) fn discard(&mut self, id: u64) {
         self.saving.remove(&id);
         self.outputs.push_back(Output::Discard(id));
     }
 
     /// Number of writes in the current batch.
-    pub(super) fn kept(&self) -> usize {
+    pub(super) fn write_count(&self) -> usize {
         self.writes.len()
     }
 
@@ -185,13 +196,23 @@ impl Shared {
         self.awaiting.clear();
     }
 
-    pub(super) fn outcome(&mut self, tag: u64, result: Outcome) {
-        self.waits.remove(&tag);
-        self.outputs.push_back(Output::Outcome { tag, result });
+    pub(super) fn outcome(&mut self, request: u64, result: Outcome) {
+        self.waits.remove(&request);
+        self.outputs.push_back(Output::Outcome { tag: request, result });
     }
 
-    pub(super) fn refuse(&mut self, tag: u64, refusal: Refusal) {
-        self.outcome(tag, Outcome::Refused(refusal));
+    /// Answers a linearizable read or a wait.
+    pub(super) fn answer(&mut self, request: u64, answer: Answer) {
+        self.outcome(request, Outcome::Answer { answer, stale: false });
+    }
+
+    /// Tells clients that wait for a turn or an element to go on.
+    pub(super) fn wake(&mut self, requests: impl IntoIterator<Item = u64>) {
+        requests.into_iter().for_each(|request| self.answer(request, Answer::Turn));
+    }
+
+    pub(super) fn refuse(&mut self, request: u64, refusal: Refusal) {
+        self.outcome(request, Outcome::Refused(refusal));
     }
 
     pub(super) fn next_id(&mut self) -> u64 {

@@ -1,0 +1,23 @@
+//! Checks the invariants of a replica's parts, as often as their size allows.
+
+use super::{Group, LeaderState};
+use crate::invariant::{CheckBudget, Checked, ENTRY_BYTES, ensure};
+
+#[derive(Debug, Default)]
+pub(super) struct CheckSchedule {
+    requests: CheckBudget,
+}
+
+impl Group {
+    /// Call it after a pass.
+    pub(in crate::replication) fn check_invariants(&mut self) -> Checked {
+        let committed = self.raw.raft.raft_log.committed;
+        ensure!(self.applied() <= committed, committed <= self.last_index());
+        let requests = self.proposals.len() + self.lead.as_ref().map_or(0, LeaderState::table_entries);
+        if self.checks.requests.allows(requests * ENTRY_BYTES) {
+            self.proposals.check_invariants()?;
+            self.lead.iter().try_for_each(LeaderState::check_invariants)?;
+        }
+        Ok(())
+    }
+}
