@@ -35,6 +35,18 @@ mod sort_file_e20d971;
 #[rustfmt::skip]
 #[path = "../released/e20d971/word_count.rs"]
 mod word_count_e20d971;
+#[rustfmt::skip]
+#[path = "../released/abab7b5/chat.rs"]
+mod chat_abab7b5;
+#[rustfmt::skip]
+#[path = "../released/abab7b5/embed.rs"]
+mod embed_abab7b5;
+#[rustfmt::skip]
+#[path = "../released/abab7b5/sort_file.rs"]
+mod sort_file_abab7b5;
+#[rustfmt::skip]
+#[path = "../released/abab7b5/word_count.rs"]
+mod word_count_abab7b5;
 
 async fn ship(builder: VisitorBuilder) -> Result<Option<PlaceView>, Box<dyn std::error::Error>> {
     let visitor: Visitor = builder.connect().await?;

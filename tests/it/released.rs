@@ -6,6 +6,7 @@ use std::io::Cursor;
 use std::path::{Path, PathBuf};
 
 use futures::TryStreamExt as _;
+use roundtable::Level;
 use roundtable::client::Error;
 use roundtable::id::{FencingToken, PartitionId};
 use roundtable::node::Node;
@@ -14,9 +15,15 @@ use roundtable::storage::{DataDir, Store, StoreConfig};
 use roundtable::wire::decode;
 
 use super::first_format::copy;
+use super::redis::{Redis, serve};
 use super::swarm::{client_of, machine, on, start};
 
-const RELEASED: [&str; 2] = ["898ac0d", "e20d971"];
+const RELEASED: [&str; 3] = ["898ac0d", "e20d971", "abab7b5"];
+/// The folders with a data directory, each with its level and its number of partitions.
+const DIRECTORIES: [(&str, u8, usize); 4] =
+    [("898ac0d", 1, 2), ("e20d971", 1, 2), ("abab7b5", 2, 2), ("abab7b5/grown", 2, 4)];
+/// How the entry of a collection begins.
+const ENVELOPE: [u8; 5] = [u8::MAX; 5];
 
 fn fixture(commit: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/released").join(commit)
@@ -29,9 +36,7 @@ fn snapshots(commit: &str) -> BTreeMap<PartitionId, (u64, Vec<u8>)> {
         let (partition, index) = path.file_name()?.to_str()?.strip_suffix(".state")?.split_once('-')?;
         Some((PartitionId(partition.parse().ok()?), (index.parse().ok()?, fs::read(&path).ok()?)))
     };
-    let snapshots: BTreeMap<_, _> = paths.filter_map(snapshot).collect();
-    assert_eq!(snapshots.len(), 2);
-    snapshots
+    paths.filter_map(snapshot).collect()
 }
 
 /// The state of a partition in a directory, after the entry at `last`.
@@ -59,7 +64,17 @@ async fn assert_has_the_keys(node: &Node, commit: &str) {
         expected.extend(entries.into_iter().map(|(key, entry)| (key.to_vec(), entry)));
     }
     let client = client_of(node);
-    let found: BTreeMap<_, _> = client.scan("").try_collect().await.unwrap();
+    let mut found = BTreeMap::new();
+    if commit.starts_with("abab7b5") {
+        // Only Redis clients read collections, so a scan fails. Their answers also count the keys.
+        assert_has_the_collections_and_databases(node).await;
+        expected.retain(|_, entry| !entry.value.starts_with(&ENVELOPE));
+        for key in expected.keys() {
+            found.extend(client.get(key.clone()).await.unwrap().map(|entry| (key.clone(), entry)));
+        }
+    } else {
+        found = client.scan("").try_collect().await.unwrap();
+    }
     assert!(found.keys().eq(expected.keys()), "{commit}: {found:?}");
     for ((key, found), expected) in found.iter().zip(expected.values()) {
         let shown =
@@ -73,9 +88,27 @@ async fn assert_has_the_keys(node: &Node, commit: &str) {
     assert_eq!(late, Err(Error::Fenced { current: FencingToken(20) }));
 }
 
+/// Checks that a Redis client gets the answers that abab7b5 gave.
+async fn assert_has_the_collections_and_databases(node: &Node) {
+    let server = serve(node).await;
+    let mut redis = Redis::connect(&server.address().to_string()).await;
+    redis.send(&(fs::read_to_string(fixture("reads.txt")).unwrap() + "QUIT\n")).await;
+    let mut answers = String::new();
+    while let Some(line) = redis.line().await {
+        answers += &(line + "\n");
+    }
+    assert_eq!(answers, fs::read_to_string(fixture("abab7b5/answers.txt")).unwrap());
+}
+
+fn assert_has_format(dir: &Path, level: u8) {
+    let format = fs::read_to_string(dir.join("format")).unwrap();
+    assert_eq!(format, format!("roundtable data directory, format {level}\n"));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_log_of_each_release_gives_the_whole_state_that_it_gave_then() {
-    for commit in RELEASED {
+    for (commit, level, partitions) in DIRECTORIES {
+        assert_eq!(snapshots(commit).len(), partitions);
         let machine = machine();
         let dir = machine.path().join("data");
         copy(&fixture(commit).join("data"), &dir);
@@ -88,7 +121,7 @@ async fn the_log_of_each_release_gives_the_whole_state_that_it_gave_then() {
                 assert!(commit == "898ac0d" || state.snapshot() == snapshot, "{commit} can't read it");
             }
         }
-        assert_eq!(fs::read(dir.join("format")).unwrap(), b"roundtable data directory, format 1\n");
+        assert_has_format(&dir, level);
     }
 }
 
@@ -105,7 +138,7 @@ async fn the_backup_of_each_release_is_restored_whole() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_directory_of_each_release_is_upgraded_and_keeps_its_keys() {
-    for commit in RELEASED {
+    for (commit, _, partitions) in DIRECTORIES {
         let machine = machine();
         let dir = machine.path().join("data");
         copy(&fixture(commit).join("data"), &dir);
@@ -122,6 +155,7 @@ async fn the_directory_of_each_release_is_upgraded_and_keeps_its_keys() {
         assert!(!client.upgrade_status().await.unwrap().is_finished());
         assert!(client.finish_upgrade().await.unwrap().is_finished());
         node.stop().await;
+        assert_has_format(&dir, Level::LATEST.get());
 
         let node = start(on(&machine).data_dir(&dir)).await;
         let client = client_of(&node);
@@ -129,6 +163,7 @@ async fn the_directory_of_each_release_is_upgraded_and_keeps_its_keys() {
         client.delete("new").await.unwrap();
         assert_has_the_keys(&node, commit).await;
         assert!(client.upgrade_status().await.unwrap().is_finished());
+        assert_eq!(client.view().await.unwrap().leaders.len(), partitions);
         node.stop().await;
     }
 }

@@ -1,5 +1,5 @@
-//! Writes a data directory and a backup with every operation of a released commit, and the state that this commit gets
-//! from that log. It is built as an example of that commit: see `../README.md`.
+//! Writes data directories and a backup with the operations of a released commit, and the state that this commit gets
+//! from their logs. It is built as an example of that commit: see `../README.md`.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,36 +8,30 @@ use std::time::Duration;
 use bytes::Bytes;
 use roundtable::dataset::{Format, Manifest};
 use roundtable::id::{DatasetId, FencingToken, NodeId, PartitionId, SessionId, SwarmId, Version};
-#[cfg(not(protocol_6))]
-use roundtable::net::Unhandled;
-use roundtable::net::{Identity, Inbound, LinkInfo, Net, NetConfig, Responder};
+use roundtable::net::{Identity, Inbound, LinkInfo, Net, NetConfig, Responder, Unhandled};
 use roundtable::node::Node;
-#[cfg(not(protocol_6))]
+use roundtable::redis::Listener;
 use roundtable::ring::{PartitionCount, RingPosition};
-#[cfg(protocol_6)]
-use roundtable::ring::{PartitionCount, Token as RingPosition};
+use roundtable::state_machine::logged::{Change, Condition, Kind};
 use roundtable::state_machine::*;
 use roundtable::storage::{DataDir, Store, StoreConfig};
 use roundtable::wire::{Request, Response, Rpc, decode};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 const SESSION: SessionId = SessionId(7);
-const HOUR: Option<u64> = Some(3_600_000);
+/// A century: keys age while their swarm is off.
+const LONG: Option<u64> = Some(100 * 365 * 24 * 3_600_000);
+/// Commands of a Redis client, one in each line.
+const WRITES: &str = include_str!("writes.txt");
+const READS: &str = include_str!("reads.txt");
 
 struct Deaf;
 
 impl Inbound for Deaf {
     fn link_up(&self, _: &LinkInfo) {}
     fn link_down(&self, _: NodeId, _: &str) {}
-    fn request(
-        &self,
-        _: NodeId,
-        #[cfg(protocol_6)] _: roundtable::net::Role,
-        _: Bytes,
-        _: Responder,
-        #[cfg(not(protocol_6))] _: Unhandled,
-    ) {
-    }
-    fn message(&self, _: NodeId, _: Bytes, #[cfg(not(protocol_6))] _: Unhandled) {}
+    fn request(&self, _: NodeId, _: Bytes, _: Responder, _: Unhandled) {}
+    fn message(&self, _: NodeId, _: Bytes, _: Unhandled) {}
 }
 
 /// Sends operations as a member, which may send all.
@@ -55,7 +49,6 @@ impl Writer {
             swarm: self.swarm,
             partition: PartitionId(partition),
             origin: Origin { session: SESSION, sequence: self.sequence, settled_below: self.sequence },
-            #[cfg(not(protocol_6))]
             turn: 0,
             operation,
             forwarded: false,
@@ -92,14 +85,27 @@ async fn seals_and_imports(writer: &mut Writer) {
     writer.send(Operation::Seal { into: SwarmId(1), attempt: 1, epoch: None }).await;
     writer.send(Operation::Dissolve { attempt: 2, epoch: Version(1) }).await;
     writer.send(Operation::Unseal { attempt: 1 }).await;
-    #[cfg(protocol_6)]
-    writer.send(Operation::Raise { above: Version(1000) }).await;
-    #[cfg(not(protocol_6))]
     writer.send(Operation::RaiseVersions { above: Version(1000) }).await;
+    let mut flat = Vec::new();
+    push_string(&mut flat, b"element");
     let items = vec![
-        Imported::Key { key: key("imported"), value: b"from a backup".to_vec(), ttl_ms: HOUR },
-        Imported::Fence { key: key("imported"), token: FencingToken(5) },
-        Imported::Fence { key: key("imported-deleted"), token: FencingToken(6) },
+        Imported::Key { key: key("imported"), value: b"from a backup".to_vec(), ttl_ms: LONG },
+        Imported::Fence { key: key("imported").into(), token: FencingToken(5) },
+        Imported::Fence { key: key("imported-deleted").into(), token: FencingToken(6) },
+        Imported::TypedKey {
+            key: key("imported-list").into(),
+            kind: Kind::List,
+            value: flat.clone(),
+            ttl_ms: None,
+        },
+        Imported::Piece {
+            key: key("imported-large").into(),
+            kind: Kind::List,
+            is_first: true,
+            flat: flat.clone(),
+        },
+        Imported::Piece { key: key("imported-large").into(), kind: Kind::List, is_first: false, flat },
+        Imported::Large { key: key("imported-large").into(), ttl_ms: LONG },
     ];
     writer.send(Operation::Import { backup: 9, number: 0, items }).await;
 }
@@ -108,12 +114,12 @@ async fn keys(writer: &mut Writer) {
     let version = writer.put("swapped", "first", None).await;
     for expected in [Some(version), Some(version), None] {
         let value = format!("after {expected:?}").into_bytes();
-        writer.send(Operation::CompareAndSwap { key: key("swapped"), expected, value, ttl_ms: HOUR }).await;
+        writer.send(Operation::CompareAndSwap { key: key("swapped"), expected, value, ttl_ms: LONG }).await;
     }
     writer.put("deleted", "", None).await;
     writer.send(Operation::Delete { key: key("deleted") }).await;
     for (name, before, after) in
-        [("persisted", HOUR, None), ("expiring", None, HOUR), ("expired", None, Some(1))]
+        [("persisted", LONG, None), ("expiring", None, LONG), ("expired", None, Some(1))]
     {
         writer.put(name, name, before).await;
         writer.send(Operation::Expire { key: key(name), ttl_ms: after }).await;
@@ -122,7 +128,7 @@ async fn keys(writer: &mut Writer) {
     tokio::time::sleep(Duration::from_secs(1)).await;
     for value in ["7", "007", "+5", "00", "-0", "-01", " 1", "text", "9223372036854775806"] {
         let name = format!("counter {value}");
-        writer.put(&name, value, HOUR).await;
+        writer.put(&name, value, LONG).await;
         for _ in 0..2 {
             writer.send(Operation::Increment { key: key(&name), by: 1 }).await;
         }
@@ -132,11 +138,6 @@ async fn keys(writer: &mut Writer) {
         let value = token.0.to_string().into_bytes();
         writer.send(Operation::PutFenced { key: key("fenced"), value, ttl_ms: None, token }).await;
         writer.send(Operation::DeleteFenced { key: key("fenced-deleted"), token }).await;
-    }
-    #[cfg(protocol_6)]
-    {
-        let (value, token) = (b"a time".to_vec(), FencingToken(1_700_000_000_000));
-        writer.send(Operation::PutFenced { key: key("outside"), value, ttl_ms: None, token }).await;
     }
 }
 
@@ -156,9 +157,6 @@ async fn locks_and_datasets(writer: &mut Writer) {
     // The same claim again, with another lease.
     writer.send(acquire("exclusive", 2, LockMode::Exclusive, 500_000)).await;
     let (name, claim, note) = (key("exclusive"), claim(2), b"another note".to_vec());
-    #[cfg(protocol_6)]
-    writer.send(Operation::Proclaim { name, claim, note }).await;
-    #[cfg(not(protocol_6))]
     writer.send(Operation::SetNote { name, claim, note }).await;
     for (name, id) in [("dataset", 1), ("removed", 2), ("dataset", 3)] {
         let manifest = Manifest { id: DatasetId(id), format: Format::Lines, blocks: Vec::new() };
@@ -168,11 +166,10 @@ async fn locks_and_datasets(writer: &mut Writer) {
 }
 
 /// Returns one more step, for a transaction that is open when the node stops.
-#[cfg(not(protocol_6))]
 async fn transactions(writer: &mut Writer) -> Operation {
     writer.to(1, Operation::Put { key: key_in(1, "cleared"), value: Vec::new(), ttl_ms: None }).await;
     writer.to(1, Operation::Clear { key: key_in(1, "cleared") }).await;
-    let expected = writer.put("replaced", "first", HOUR).await;
+    let expected = writer.put("replaced", "first", LONG).await;
     writer
         .send(Operation::CompareAndReplace { key: key("replaced"), expected, value: b"second".to_vec() })
         .await;
@@ -185,13 +182,13 @@ async fn transactions(writer: &mut Writer) -> Operation {
     push_string(&mut hash, b"field");
     push_string(&mut hash, b"value");
     let changes = [
-        Change::Put { value: b"put".to_vec(), ttl_ms: HOUR, token: Some(FencingToken(30)) },
+        Change::Put { value: b"put".to_vec(), ttl_ms: LONG, token: Some(FencingToken(30)) },
         Change::Delete { token: Some(FencingToken(31)) },
         Change::Increment { by: 4 },
         Change::Replace { value: b"replaced".to_vec() },
         Change::PutKind { kind: Kind::Hash, value: hash, ttl_ms: None, token: None },
         Change::Splice { at: 1, removed: 2, inserted: b"xyz".to_vec() },
-        Change::Expire { ttl_ms: HOUR },
+        Change::Expire { ttl_ms: LONG },
     ];
     let conditions = [
         ("t/5", Condition::Version(version)),
@@ -238,8 +235,29 @@ async fn transactions(writer: &mut Writer) -> Operation {
     prepare(5)
 }
 
-/// Replays the log, and writes each partition's state as `PARTITION-INDEX.state`.
-fn write_states(to: &Path, swarm: SwarmId) {
+/// Sends commands to a node as a Redis client, and returns the answers.
+async fn redis(node: &Node, commands: &str) -> String {
+    let server = Listener::bind("0".parse().unwrap(), None).await.unwrap().serve(&node.client());
+    let mut stream = tokio::net::TcpStream::connect(server.address()).await.unwrap();
+    stream.write_all(format!("{commands}QUIT\n").as_bytes()).await.unwrap();
+    let mut answers = String::new();
+    stream.read_to_string(&mut answers).await.unwrap();
+    assert!(!answers.contains("-ERR") && !answers.contains("-WRONG"), "{answers}");
+    server.stop().await;
+    answers.replace("\r\n", "\n")
+}
+
+async fn start(to: &Path) -> Node {
+    let node = Node::builder().open(true).partitions(2).port(0).data_dir(to.join("data"));
+    let node = node.without_runtime_directory().start().await.unwrap();
+    node.ready().await;
+    node
+}
+
+/// Stops the node, replays its log, and writes each partition's state as `PARTITION-INDEX.state`.
+async fn finish(node: Node, to: &Path) {
+    let swarm = node.swarm().unwrap();
+    node.stop().await;
     let dir = DataDir::open(&to.join("data")).unwrap();
     let (_, recovered) = Store::open(&dir, swarm, StoreConfig::default(), |_| {}).unwrap();
     for (partition, replica) in recovered.stored.replicas {
@@ -252,35 +270,6 @@ fn write_states(to: &Path, swarm: SwarmId) {
         std::fs::write(to.join(format!("{}-{}.state", partition.0, replica.last())), state.snapshot())
             .unwrap();
     }
-}
-
-#[tokio::main]
-async fn main() {
-    let to = PathBuf::from(std::env::args_os().nth(1).expect("a new directory"));
-    let node = Node::builder().open(true).partitions(2).port(0).data_dir(to.join("data"));
-    let node = node.runtime_directory(to.join("run")).start().await.unwrap();
-    node.ready().await;
-    let swarm = node.swarm().unwrap();
-    let (net, _events) =
-        Net::start(NetConfig::new(Identity::generate(), "default"), Arc::new(Deaf)).await.unwrap();
-    net.dial(&node.addresses()[0]).unwrap();
-    while !net.is_linked(node.id()) {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    let mut writer = Writer { net, node: node.id(), swarm, sequence: 0 };
-    seals_and_imports(&mut writer).await;
-    keys(&mut writer).await;
-    locks_and_datasets(&mut writer).await;
-    #[cfg(not(protocol_6))]
-    let open = transactions(&mut writer).await;
-    let mut backup = Vec::new();
-    node.client().backup(&mut backup, |_| {}).await.unwrap();
-    std::fs::write(to.join("backup"), backup).unwrap();
-    #[cfg(not(protocol_6))]
-    writer.to(1, open).await;
-    node.stop().await;
-    drop(node);
-    write_states(&to, swarm);
 
     // What need not be kept: the zeros after the log's last record, and what only a running node needs.
     for file in
@@ -288,10 +277,54 @@ async fn main() {
     {
         let bytes = std::fs::read(&file).unwrap();
         if file.extension().is_some_and(|extension| extension == "log") {
-            let end = bytes.iter().rposition(|byte| *byte != 0).unwrap();
+            let end = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
             std::fs::write(&file, &bytes[..bytes.len().min(end + 64)]).unwrap();
         }
     }
     std::fs::remove_file(to.join("data/lock")).unwrap();
-    std::fs::remove_dir_all(to.join("run")).unwrap();
+}
+
+#[tokio::main]
+async fn main() {
+    let to = PathBuf::from(std::env::args_os().nth(1).expect("a new directory"));
+    let node = start(&to).await;
+    let (net, _events) =
+        Net::start(NetConfig::new(Identity::generate(), "default"), Arc::new(Deaf)).await.unwrap();
+    net.dial(&node.addresses()[0]).unwrap();
+    while !net.is_linked(node.id()) {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    let mut writer = Writer { net, node: node.id(), swarm: node.swarm().unwrap(), sequence: 0 };
+    seals_and_imports(&mut writer).await;
+    keys(&mut writer).await;
+    locks_and_datasets(&mut writer).await;
+    let open = transactions(&mut writer).await;
+    redis(&node, WRITES).await;
+    let answers = redis(&node, READS).await;
+    std::fs::write(to.join("answers.txt"), &answers).unwrap();
+    let mut backup = Vec::new();
+    node.client().backup(&mut backup, |_| {}).await.unwrap();
+    std::fs::write(to.join("backup"), backup).unwrap();
+    writer.to(1, open).await;
+    finish(node, &to).await;
+
+    // The same swarm after a growth. The children get entries of their own, which cancel each other.
+    let grown = to.join("grown");
+    std::fs::create_dir(&grown).unwrap();
+    assert!(
+        std::process::Command::new("cp")
+            .arg("-r")
+            .arg(to.join("data"))
+            .arg(&grown)
+            .status()
+            .unwrap()
+            .success()
+    );
+    let node = start(&grown).await;
+    redis(&node, READS).await;
+    assert_eq!(node.client().grow().await.unwrap(), 4);
+    redis(&node, &(0..16).map(|key| format!("RPUSH after/{key} a\nLPOP after/{key}\n")).collect::<String>())
+        .await;
+    assert_eq!(redis(&node, READS).await, answers);
+    finish(node, &grown).await;
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use roundtable::Level;
 use serde_json::json;
 
 use super::super::judge::History;
@@ -17,6 +18,9 @@ const NODES: usize = 3;
 const SOME: usize = 200;
 /// The longest that an operation may take while nodes are replaced.
 const PAUSE_LIMIT: Duration = Duration::from_millis(500);
+
+/// The level of the program under test.
+const NEW: u64 = Level::LATEST.get() as u64;
 
 /// The program of a released commit.
 pub(super) fn released(commit: &str) -> Option<PathBuf> {
@@ -48,8 +52,8 @@ struct Upgrade {
 }
 
 impl Upgrade {
-    fn begin() -> Option<Self> {
-        let old = released("e20d971")?;
+    fn begin(commit: &str) -> Option<Self> {
+        let old = released(commit)?;
         let mut lab = Lab::bridge(NODES + 1)?;
         for node in 0..NODES {
             lab.programs.insert(node, old.clone());
@@ -97,7 +101,10 @@ impl Upgrade {
 
     fn finish(&mut self) {
         let said = self.lab.cli(0, &["upgrade", "finish"]);
-        assert!(said.code == Some(0) && said.out.ends_with("the swarm is at level 2\n"), "{said:?}");
+        assert!(
+            said.code == Some(0) && said.out.ends_with(&format!("the swarm is at level {NEW}\n")),
+            "{said:?}"
+        );
         self.load.goes_on(SOME);
     }
 
@@ -122,21 +129,42 @@ impl Upgrade {
 
 #[test]
 #[ignore = "slow"]
-fn nodes_are_replaced_put_back_replaced_and_finished_without_a_failed_operation() {
-    let Some(mut upgrade) = Upgrade::begin() else { return };
+fn from_level_1_nodes_are_replaced_put_back_replaced_and_finished_without_a_failed_operation() {
+    replace_put_back_replace_and_finish(
+        "e20d971",
+        1,
+        "it speaks protocol version 16, this program speaks version 15",
+    );
+}
+
+#[test]
+#[ignore = "slow"]
+fn from_level_2_nodes_are_replaced_put_back_replaced_and_finished_without_a_failed_operation() {
+    replace_put_back_replace_and_finish(
+        "abab7b5",
+        2,
+        &format!("one has level 2, and the other's swarm is at level {NEW}"),
+    );
+}
+
+/// The program of this commit has this level, and says `refusal` when the finished swarm keeps it out.
+fn replace_put_back_replace_and_finish(commit: &str, level: u64, refusal: &str) {
+    let Some(mut upgrade) = Upgrade::begin(commit) else { return };
     let begin = now();
     upgrade.replace(0, false);
-    upgrade.assert_levels(1, &[1, 1, 2]);
+    upgrade.assert_levels(level, &[level, level, NEW]);
     let early = upgrade.lab.cli(0, &["upgrade", "finish"]);
-    assert!(early.code == Some(1) && early.err.contains("nothing was changed: restart .."), "{early:?}");
+    let names_both =
+        early.err.contains("nothing was changed: restart ") && early.err.matches("..").count() == 2;
+    assert!(early.code == Some(1) && names_both, "{early:?}");
     for (node, is_old) in
         [(1, false), (2, false), (0, true), (1, true), (2, true), (0, false), (1, false), (2, false)]
     {
         upgrade.replace(node, is_old);
     }
-    upgrade.assert_levels(1, &[2, 2, 2]);
+    upgrade.assert_levels(level, &[NEW; 3]);
     upgrade.finish();
-    upgrade.assert_levels(2, &[2, 2, 2]);
+    upgrade.assert_levels(NEW, &[NEW; 3]);
 
     let backup = upgrade.lab.file("old.backup");
     let commands: [&[&str]; 5] = [
@@ -159,22 +187,32 @@ fn nodes_are_replaced_put_back_replaced_and_finished_without_a_failed_operation(
     lab.programs.insert(NODES, old.clone());
     let first = lab.addresses().remove(0);
     lab.up(NODES, &["--lan", "--open", "--join", &first]);
-    lab.says(NODES, "it speaks protocol version 16, this program speaks version 15");
+    lab.says(NODES, refusal);
     lab.says(0, "the versions of the two programs differ");
 
     lab.stop(2);
     let before = files(&lab.data_dir(2));
     lab.programs.insert(2, old);
     lab.up_durable(2);
-    lab.says(2, "has format 2, this version of Roundtable knows 1");
+    lab.says(2, &format!("has format {NEW}, this version of Roundtable knows {level}"));
     assert!(!lab.node(2).ended(LIMIT).success());
     assert!(files(&lab.data_dir(2)) == before, "the old program changed the directory");
 }
 
 #[test]
+#[ignore = "long"]
+fn from_level_1_an_upgrade_survives_killed_leaders_snapshots_in_both_directions_and_a_crash_in_the_finish() {
+    upgrade_with_faults("e20d971", 1);
+}
+
+#[test]
 #[ignore = "slow"]
-fn an_upgrade_survives_killed_leaders_snapshots_in_both_directions_and_a_crash_in_the_finish() {
-    let Some(mut upgrade) = Upgrade::begin() else { return };
+fn from_level_2_an_upgrade_survives_killed_leaders_snapshots_in_both_directions_and_a_crash_in_the_finish() {
+    upgrade_with_faults("abab7b5", 2);
+}
+
+fn upgrade_with_faults(commit: &str, level: u64) {
+    let Some(mut upgrade) = Upgrade::begin(commit) else { return };
     // A new node gets its replicas as snapshots: from old leaders, then from new ones, to an old program.
     upgrade.start(NODES, false);
     for node in 0..NODES {
@@ -184,7 +222,7 @@ fn an_upgrade_survives_killed_leaders_snapshots_in_both_directions_and_a_crash_i
     assert_eq!(upgrade.lab.cli(NODES, &["leave"]).code, Some(0));
     upgrade.lab.gone(NODES);
     upgrade.start(NODES, true);
-    upgrade.assert_levels(1, &[1, 2, 2, 2]);
+    upgrade.assert_levels(level, &[level, NEW, NEW, NEW]);
     upgrade.lab.kill(0);
     upgrade.start(0, true);
     for node in [0, NODES] {
@@ -194,7 +232,11 @@ fn an_upgrade_survives_killed_leaders_snapshots_in_both_directions_and_a_crash_i
 
     // The state after a crash of all nodes, when the first has saved the level and told nobody.
     upgrade.lab.kill_all();
-    std::fs::write(upgrade.lab.data_dir(1).join("format"), "roundtable data directory, format 2\n").unwrap();
+    std::fs::write(
+        upgrade.lab.data_dir(1).join("format"),
+        format!("roundtable data directory, format {NEW}\n"),
+    )
+    .unwrap();
     for node in 0..=NODES {
         upgrade.lab.up_durable(node);
     }
