@@ -5,7 +5,7 @@
 //! ```
 //!
 //! The first node creates a swarm; the others join it by its ticket, as they would from other machines. Every node
-//! reads what another one wrote, also after that one has left.
+//! reads what another one wrote, also after that one has crashed. For a test, `TestSwarm::start(3)` starts such a swarm.
 
 #![expect(clippy::print_stdout, reason = "an example prints its results")]
 
@@ -33,6 +33,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
         println!("node ..{} joined", node.id().short());
         others.push(node);
     }
+    // `ready` waits a moment for a node's own replicas. This waits for all, however long they take.
+    first.healthy().await;
+    println!("any one node may stop now");
 
     // A client routes each operation to the node that leads the key's partition; any node's client will do.
     let writer = first.client();
@@ -57,13 +60,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
         println!("  {} is at version {}", String::from_utf8_lossy(&key), entry.version);
     }
 
-    // A node that leaves first moves its data to the other nodes: nothing is lost.
-    first.leave().await;
+    // A drop is like a crash. The other two nodes are a majority, and have every key.
+    drop(first);
     let entry = reader.get("greeting").await?.ok_or("greeting is missing")?;
-    println!("the first node has left, and greeting is still: {}", String::from_utf8_lossy(&entry.value));
+    println!("the first node has crashed, and greeting is still: {}", String::from_utf8_lossy(&entry.value));
 
+    // The data ends with the last nodes. In a swarm that goes on, `leave` first moves it to the others.
     for node in others {
-        node.leave().await;
+        node.stop().await;
     }
     Ok(())
 }

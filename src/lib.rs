@@ -30,6 +30,7 @@
 //!
 //! - [`Node`] is a member of a swarm. [`NodeBuilder`] sets its port, secret, data
 //!   directory and limits.
+//! - [`TestSwarm`] gives a test a swarm of its own, in which it can crash and cut off nodes.
 //! - [`Client`] reads and writes keys. Every node has one, and `Client::connect` uses a swarm without
 //!   joining it.
 //! - [`Lock`], [`RwLock`], [`Semaphore`] and
@@ -218,7 +219,7 @@ pub use {
     net::{Net, Ticket, TicketError},
     node::{
         ConnectError, Connection, ConnectionBuilder, DataError, MemberChange, Node, NodeBuilder, NodeEvent,
-        NodeRpc, Reach, StartError,
+        NodeRpc, Reach, StartError, TestSwarm,
     },
     sort::{Key as SortKey, Order},
     state_machine::{MAX_KEY_BYTES, MAX_VALUE_BYTES, SealedDataset},

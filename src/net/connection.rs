@@ -15,7 +15,7 @@ use super::behaviour::Opened;
 use super::book::{Failure, Target};
 use super::cause::NO_PEER;
 use super::link::{self, Link, Rhythm};
-use super::{NetEvent, Role, Shared};
+use super::{BLOCKED, NetEvent, Role, Shared};
 use crate::access::{AccessList, Rights};
 use crate::id::NodeId;
 use crate::sync::lock;
@@ -72,6 +72,10 @@ pub(super) async fn serve(shared: Arc<Shared>, connection: Connection, opened: O
         let reason = "it was shut out while it connected";
         link.cut(reason);
         return shared.refuse(&connection, reason);
+    }
+    if lock(&shared.blocked).contains(&node) {
+        link.cut(BLOCKED);
+        return shared.not_linked(&connection, Failure::Unreachable, BLOCKED);
     }
     lock(&shared.book).link_up(node, peer.role == Role::Member, Instant::now());
     if peer.role == Role::Member && shared.us.role == Role::Member {

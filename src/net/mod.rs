@@ -94,6 +94,8 @@ pub(crate) const CLIENT_LINKS: usize = 4;
 const DIAL_LIMIT: Duration = Duration::from_secs(2);
 /// How long [`Net::cut_all`] waits for the links to end, which needs no I/O.
 const CUT_LIMIT: Duration = Duration::from_secs(1);
+/// Why [`Net::block`] ends a link.
+const BLOCKED: &str = "a test has cut it off";
 /// How long [`Net::shutdown`] waits for the tasks to end.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(3);
 
@@ -372,6 +374,8 @@ struct Shared {
     /// The lowest level of a member that this process links with.
     lowest: Mutex<Level>,
     access: Access,
+    /// The nodes that a test has cut off.
+    blocked: Mutex<BTreeSet<NodeId>>,
     inbound: Arc<dyn Inbound>,
     heartbeat: Heartbeat,
     registry: Arc<Registry>,
@@ -417,6 +421,7 @@ impl Net {
         let shared = Arc::new(Shared {
             lowest: Mutex::new(us.lowest),
             access: Access::new(&config),
+            blocked: Mutex::default(),
             inbound,
             heartbeat: config.heartbeat,
             registry: Registry::new(us.node, config.heartbeat, config.budget),
@@ -519,6 +524,15 @@ impl Net {
         };
         if tokio::time::timeout(CUT_LIMIT, all_ended).await.is_err() {
             tracing::warn!("a link does not end");
+        }
+    }
+
+    /// Cuts the links with these nodes, and makes none with them until the next call.
+    pub(crate) async fn block(&self, nodes: BTreeSet<NodeId>) {
+        lock(&self.shared.blocked).clone_from(&nodes);
+        for link in nodes.into_iter().filter_map(|node| self.link(node)) {
+            link.cut(BLOCKED);
+            drop(tokio::time::timeout(CUT_LIMIT, link.ended.cancelled()).await);
         }
     }
 
@@ -631,6 +645,11 @@ impl Net {
     /// Cuts everything immediately, as if the process had crashed.
     pub fn abort(&self) {
         self.shared.kill.cancel();
+    }
+
+    /// Its tasks. They hold its ports.
+    pub(crate) fn tasks(&self) -> TaskTracker {
+        self.shared.tasks.clone()
     }
 
     fn link(&self, node: NodeId) -> Option<Arc<Link>> {

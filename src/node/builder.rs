@@ -606,8 +606,9 @@ impl NodeBuilder {
         }
     }
 
-    /// Opens the data directory, if there is one.
+    /// Opens the data directory, if there is one. First waits for a dropped node that still has it, or the port.
     async fn open_data(&self, store: StoreConfig) -> Result<Option<OpenedData>, StartError> {
+        super::ending::released(self.data_dir.as_deref(), self.port).await;
         let Some(path) = self.data_dir.clone() else { return Ok(None) };
         let loading = self.loading.clone();
         let open = move || {

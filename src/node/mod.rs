@@ -11,6 +11,7 @@ mod core;
 mod counters;
 mod data;
 mod dissolve;
+mod ending;
 mod inbox;
 mod machine;
 mod neighbours;
@@ -19,10 +20,12 @@ mod pace;
 mod rendezvous;
 mod rpc;
 mod runtime;
+mod share;
 // On top of everything else, but a part of `node`, because it looks inside nodes.
 #[cfg(any(test, feature = "sim"))]
 #[path = "../sim/mod.rs"]
 pub mod sim;
+mod test_swarm;
 #[cfg(test)]
 mod tests;
 
@@ -32,6 +35,7 @@ use std::time::Duration;
 use tokio::sync::{broadcast, oneshot};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 pub use builder::{
     DEFAULT_PARTITIONS, DEFAULT_SWARM, MAX_SWARM_NAME_BYTES, NodeBuilder, REPLICAS, Reach, StartError,
@@ -44,6 +48,7 @@ pub use machine::MIN_MEMORY_LIMIT;
 pub(crate) use machine::id as machine_id;
 pub(crate) use rendezvous::{running_beside, running_here};
 pub use rpc::NodeRpc;
+pub use test_swarm::TestSwarm;
 
 use crate::blocks::{Fetcher, Repair, Scrub};
 use crate::client::Client;
@@ -56,18 +61,25 @@ use crate::net::Ticket;
 use crate::sync::lock;
 use crate::time::Clock;
 use crate::wire::Rpc;
+use data::Data;
+use ending::Holder;
 use inbox::Input;
 use neighbours::Neighbours;
 use runtime::{Runtime, Shared};
 
 /// The most time that a stopping node waits for other nodes to take over its leaderships.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(2);
+/// The most time that [`Node::ready`] waits for the node's replicas.
+const SHARE_LIMIT: Duration = Duration::from_secs(2);
 
 /// A member of a swarm, running in this process.
 ///
 /// Created by [`Node::builder`]. It ends with [`Node::leave`], which hands everything over first, or with
 /// [`Node::stop`]; dropping it is like a crash. Without a data directory, a node's data is gone when it ends, and
-/// lives on in the other replicas.
+/// lives on in the other replicas. The next node of this process can have its directory and port at once, even after
+/// a drop.
+///
+/// In tests, use a [`TestSwarm`]: a node with the default options joins the user's own swarm.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -92,6 +104,8 @@ pub struct Node {
     swarm: String,
     reach: Reach,
     tasks: Mutex<JoinSet<()>>,
+    /// The tasks that hold its data directory or its registration.
+    holding: TaskTracker,
     /// Ends the registration: at the latest when the node stops.
     unregister: CancellationToken,
     /// Receives events from before the start, until the first listener takes it.
@@ -125,7 +139,15 @@ impl Node {
         let first_events = parts.shared.events.subscribe();
         let unregister = parts.shared.stop.child_token();
         let mut tasks = JoinSet::new();
-        tasks.spawn(parts.runtime.run());
+        let holding = parts.runtime.data().map(Data::holding).unwrap_or_default();
+        let holder = Holder {
+            directory: parts.runtime.data().and_then(|data| data.path().canonicalize().ok()),
+            addresses: parts.rpc.net.listen_addresses(),
+            stop: parts.shared.stop.clone(),
+            tasks: [holding.clone(), parts.rpc.net.tasks()],
+        };
+        holder.note();
+        tasks.spawn(holding.track_future(parts.runtime.run()));
         let repair = Repair {
             me: parts.rpc.me,
             client: new_client(parts.rpc.clone()).into(),
@@ -157,6 +179,7 @@ impl Node {
             swarm: parts.swarm,
             reach: parts.reach,
             tasks: Mutex::new(tasks),
+            holding,
             unregister,
             first_events: Mutex::new(Some(first_events)),
         }
@@ -166,14 +189,14 @@ impl Node {
     fn keep_registered(&self, neighbours: Neighbours) {
         let run = neighbours.run(Arc::clone(&self.shared), self.rpc.inputs.clone());
         let (unregister, left) = (self.unregister.clone(), self.shared.left.clone());
-        self.tasks().spawn(async move {
+        self.tasks().spawn(self.holding.track_future(async move {
             tokio::select! {
                 biased;
                 () = unregister.cancelled() => {}
                 () = left.cancelled() => {}
                 () = run => {}
             }
-        });
+        }));
     }
 
     /// The node's id.
@@ -227,7 +250,19 @@ impl Node {
 
     /// Waits until the node has a swarm: at once, within the discovery window or, if it was told to join, as long as
     /// it takes. `None`: the node ended without one; [`NodeEvent::StorageFailed`] says why.
+    ///
+    /// Then it waits up to 2 s more for the node's share of the replicas: until it votes in each partition that the
+    /// ring gives it. A node that is alone, or holds no data, has its share at once. A large swarm may need longer to
+    /// copy its data, and goes on with that afterwards. This never waits for a quorum; [`Node::healthy`] does.
     pub async fn ready(&self) -> Option<SwarmId> {
+        let first = self.in_swarm().await?;
+        drop(tokio::time::timeout(SHARE_LIMIT, Box::pin(self.share())).await);
+        // An empty swarm may have dissolved into another one meanwhile.
+        self.swarm().or(Some(first))
+    }
+
+    /// Waits until the node has a swarm. `None`: it ended without one.
+    pub(crate) async fn in_swarm(&self) -> Option<SwarmId> {
         let mut swarm = self.shared.swarm.subscribe();
         tokio::select! {
             biased;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use roundtable::client::Error;
 use roundtable::id::{NodeId, PartitionId, Version};
 use roundtable::net::Secret;
-use roundtable::node::{Node, NodeBuilder, StartError};
+use roundtable::node::{Node, NodeBuilder};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -22,24 +22,8 @@ pub(super) fn durable(machine: &TempDir, name: &str) -> NodeBuilder {
     on(machine).data_dir(machine.path().join(name)).partitions(16).replace_after(Duration::from_secs(3))
 }
 
-/// Starts a node again, as soon as the crashed one has released its directory.
-pub(super) async fn start_again(machine: &TempDir, name: &str) -> Node {
-    let started = async {
-        loop {
-            match Box::pin(durable(machine, name).start()).await {
-                Ok(node) => break node,
-                Err(StartError::Data(_)) => tokio::time::sleep(Duration::from_millis(20)).await,
-                Err(error) => panic!("{error}"),
-            }
-        }
-    };
-    let node = within("the directory is free", started).await;
-    within("the node has a swarm", node.ready()).await;
-    node
-}
-
 /// The port on which a node listens.
-fn port(node: &Node) -> u16 {
+pub(super) fn port(node: &Node) -> u16 {
     let address = node.addresses().into_iter().next().unwrap();
     address.split('/').skip_while(|part| *part != "tcp").nth(1).unwrap().parse().unwrap()
 }
@@ -158,7 +142,7 @@ async fn a_swarm_that_is_switched_off_comes_back_as_it_was() {
         }
         let mut back: Vec<(usize, Node)> = Vec::new();
         for at in order {
-            let node = start_again(&machine, names[at]).await;
+            let node = start(durable(&machine, names[at])).await;
             // From its own disk, before another node could send it anything.
             assert_eq!((node.id(), holds(&node).await.into_keys().collect::<Vec<_>>()), before[at]);
             back.push((at, node));
@@ -247,7 +231,7 @@ async fn when_two_of_three_are_gone_for_good_the_third_goes_on() {
     read_all(&newcomer, 0..70).await;
 
     // A lost node comes back after all, with its old id, and takes over the present data.
-    let back = start_again(&machine, "b").await;
+    let back = start(durable(&machine, "b")).await;
     assert_eq!(back.id(), lost_id);
     settled(&[&survivor, &newcomer, &back], 3).await;
     read_all(&back, 0..70).await;
@@ -269,7 +253,7 @@ async fn damage_on_the_only_disk_loses_the_entries_after_it_once_the_user_agrees
     bytes[value] ^= 1;
     std::fs::write(&log, bytes).unwrap();
 
-    let node = start_again(&machine, "a").await;
+    let node = start(durable(&machine, "a")).await;
     assert_eq!(node.swarm(), Some(swarm));
     let refused = within("put", client_of(&node).put("key", "value")).await;
     assert!(matches!(refused, Err(Error::NoQuorum)), "{refused:?}");
@@ -285,7 +269,7 @@ async fn damage_on_the_only_disk_loses_the_entries_after_it_once_the_user_agrees
 
     // The last node leaves, and keeps the last copy.
     within("it ends", node.leave()).await;
-    let node = start_again(&machine, "a").await;
+    let node = start(durable(&machine, "a")).await;
     assert_eq!(node.swarm(), Some(swarm));
     read_all(&node, 0..100).await;
 }

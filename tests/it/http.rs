@@ -10,7 +10,7 @@ use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
-use super::swarm::{Process, client_of, machine, on, settled, start, within};
+use super::swarm::{Process, client_of, machine, on, private_swarm, settled, start, within};
 
 /// An answer, with its head as text.
 #[derive(Debug)]
@@ -326,12 +326,9 @@ async fn a_member_tells_whether_it_is_ready_and_what_it_has_counted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_quorum_a_write_is_refused_with_503() {
-    let machine = machine();
-    let nodes = [start(on(&machine)).await, start(on(&machine)).await];
-    settled(&nodes.iter().collect::<Vec<_>>(), 2).await;
-    let server = serve(&nodes[0]).await;
-    let [first, second] = nodes;
-    drop(second);
+    let mut swarm = private_swarm(2).await;
+    let server = serve(swarm.node(0)).await;
+    swarm.crash(1);
     let cut_off = async { while bare(&server, "GET /readyz", &[], "").await.status == 200 {} };
     within("the node knows that it is alone", cut_off).await;
     let refused = ask(&server, "PUT /v1/kv/k", &[], "v").await;
@@ -347,7 +344,6 @@ async fn without_a_quorum_a_write_is_refused_with_503() {
     };
     let seen = within("the page says so", seen).await;
     assert!(seen["sentence"].as_str().unwrap().contains("no quorum: start .."), "{}", seen["sentence"]);
-    drop(first);
 }
 
 #[tokio::test(flavor = "multi_thread")]

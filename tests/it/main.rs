@@ -18,6 +18,7 @@ mod contender;
 mod datasets;
 mod demo;
 mod durable;
+mod embedding;
 mod first_format;
 mod hasty;
 mod http;

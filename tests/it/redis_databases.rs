@@ -7,7 +7,7 @@ use roundtable::client::{KeyChange, MAX_DEADLINE};
 use roundtable::wire::{Refusal, Request, Response, Rpc};
 use roundtable::{Connection, Node, PartitionId, Rights};
 
-use super::durable::{durable, start_again};
+use super::durable::durable;
 use super::redis::{Redis, serve};
 use super::swarm::{client_of, machine, on, start, within};
 
@@ -69,7 +69,7 @@ async fn all_databases_survive_a_crash() {
     let node = start(durable(&machine, "data")).await;
     converse(&node, FILL).await;
     drop(node);
-    converse(&start_again(&machine, "data").await, FILLED).await;
+    converse(&start(durable(&machine, "data")).await, FILLED).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -14,7 +14,7 @@ use roundtable::node::Node;
 use roundtable::redis::Server;
 
 use super::checker::{Op, Recorder, Ret, Verdict};
-use super::durable::{durable, start_again};
+use super::durable::durable;
 use super::redis::{Redis, serve};
 use super::swarm::{machine, settled, start, within};
 
@@ -243,7 +243,7 @@ async fn judge(crashes: u32, seed: u64) {
                 shared.goes_on().await;
             }
             for victim in victims {
-                let node = start_again(&machine, NAMES[victim]).await;
+                let node = start(durable(&machine, NAMES[victim])).await;
                 servers.insert(victim, serve(&node).await);
                 nodes.insert(victim, node);
             }

@@ -4,17 +4,15 @@ use std::io::Cursor;
 
 use tempfile::TempDir;
 
-use super::durable::{durable, roundtable, start_again};
+use super::durable::{durable, roundtable};
 use super::redis::{Redis, serve};
 use super::redis_databases::{converse, strings};
-use super::swarm::{client_of, machine, on, settled, start};
+use super::swarm::{client_of, machine, on, private_swarm, start};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn workers_wait_through_a_crash_and_each_gets_one_job() {
-    let machine = machine();
-    let mut nodes = vec![start(on(&machine)).await, start(on(&machine)).await, start(on(&machine)).await];
-    settled(&nodes.iter().collect::<Vec<_>>(), 3).await;
-    let server = serve(&nodes[0]).await;
+    let mut swarm = private_swarm(3).await;
+    let server = serve(swarm.node(0)).await;
     let address = server.address().to_string();
     // So many queues that the last node leads some.
     let mut workers = Vec::new();
@@ -25,7 +23,7 @@ async fn workers_wait_through_a_crash_and_each_gets_one_job() {
     }
     let mut producer = Redis::connect(&address).await;
     assert_eq!(producer.ask(&["lpush", "jobs0", "first"]).await.unwrap(), ":1");
-    drop(nodes.pop());
+    swarm.crash(2);
     for number in 1..40 {
         let answer =
             producer.ask(&["lpush", &format!("jobs{}", number / 2), &number.to_string()]).await.unwrap();
@@ -71,7 +69,7 @@ async fn collections_survive_a_crash_a_backup_and_an_export() {
     assert_eq!(exported.matches(r#""continues":true"#).count(), 5);
 
     drop(node);
-    let node = start_again(&old, "data").await;
+    let node = start(durable(&old, "data")).await;
     assert!(run(&old, &["export"]).await == exported, "after a crash");
 
     let mut backup = Vec::new();

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use roundtable::client::Client;
 use roundtable::net::{Net, Secret};
-use roundtable::node::{Connection, Node, NodeBuilder, NodeEvent, NodeRpc};
+use roundtable::node::{Connection, Node, NodeBuilder, NodeEvent, NodeRpc, TestSwarm};
 use roundtable::state_machine::MAX_DEADLINE;
 use roundtable::wire::Rpc;
 use tempfile::TempDir;
@@ -63,10 +63,21 @@ pub(super) async fn within<T>(what: &str, future: impl Future<Output = T>) -> T 
     result.unwrap_or_else(|_| panic!("not within {LIMIT:?}: {what}"))
 }
 
+/// Starts a node, and waits until it has a swarm. Its replicas come meanwhile: [`settled`] waits for them.
 pub(super) async fn start(builder: NodeBuilder) -> Node {
     let node = builder.start().await.unwrap();
-    within("the node has a swarm", node.ready()).await;
+    let has_swarm = async {
+        while node.swarm().is_none() {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+    };
+    within("the node has a swarm", has_swarm).await;
     node
+}
+
+/// A swarm of its own, in which every node has its replicas.
+pub(super) async fn private_swarm(nodes: usize) -> TestSwarm {
+    within("all replicas are in place", TestSwarm::start(nodes)).await.unwrap()
 }
 
 /// Waits until every node sees exactly these nodes on the ring, and `replicas` voters in every partition.
@@ -280,16 +291,7 @@ async fn a_joiner_dials_the_address_again_after_the_node_there_was_replaced() {
     };
     within("the joiner is linked", linked).await;
     drop(waiting);
-    let replaced = async {
-        loop {
-            // As soon as the port is free.
-            match on(&one).secret(secret.clone()).port(port).start().await {
-                Ok(node) => break node,
-                Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
-            }
-        }
-    };
-    let again = Box::pin(within("another node listens there", replaced)).await;
+    let again = start(on(&one).secret(secret).port(port)).await;
     within("the joiner is in its swarm", joiner.ready()).await;
     assert_eq!(joiner.swarm(), again.swarm());
 }

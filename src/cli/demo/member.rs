@@ -87,7 +87,7 @@ async fn serve(target: &Target) -> Result<(), Failure> {
         node = node.runtime_directory(directory);
     }
     let node = node.start().await?;
-    node.ready().await;
+    node.in_swarm().await;
     write_line(&node.id().to_string())?;
     node.left().await;
     Err(Failure::other("the node ended unexpectedly"))

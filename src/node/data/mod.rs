@@ -25,6 +25,7 @@ use serde::{Deserialize, Serialize};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 pub(crate) use kept::KeptNode;
 pub(super) use kept::LastStart;
@@ -97,6 +98,8 @@ pub(super) struct Data {
     save_at: Option<Instant>,
     /// The probe that is under way, if any.
     probe: JoinSet<()>,
+    /// The tasks that keep the directory locked. A write of the swarm file may outlive this.
+    holding: TaskTracker,
 }
 
 type Owner = Arc<Mutex<Option<SwarmId>>>;
@@ -241,6 +244,7 @@ impl Data {
             access_saved: None,
             save_at: None,
             probe: JoinSet::new(),
+            holding: TaskTracker::new(),
         };
         let file = data.load_swarm()?;
         data.check_parts(file.as_ref().map(|file| file.swarm))?;
@@ -290,6 +294,15 @@ impl Data {
         *lock(&data.owner) = Some(file.swarm);
         data.swarm = Some(file);
         Ok(OpenedData { data, identity, swarm: Some(swarm) })
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        self.dir.path()
+    }
+
+    /// Tracks the tasks that keep the directory locked.
+    pub(super) fn holding(&self) -> TaskTracker {
+        self.holding.clone()
     }
 
     /// Checks that all parts of the current swarm exist. What a crash left of other swarms is removed or set aside.
@@ -542,9 +555,12 @@ impl Data {
         {
             self.unsaved = false;
             let (owner, id) = (Arc::clone(&self.owner), file.swarm);
-            let (dir, hosts, file) = (self.dir.clone(), encode(&(file.swarm, &self.hosts)), file.encode());
+            let (hosts, file) = (encode(&(file.swarm, &self.hosts)), file.encode());
+            // A tuple drops in order: the lock ends before the token does.
+            let held = (self.dir.clone(), self.holding.token());
             let growth = (self.growth > Growth::default()).then(|| encode(&(id, self.growth)));
             self.saving.spawn_blocking(move || {
+                let (dir, _token) = &held;
                 let owner = lock(&owner);
                 // The node may have entered another swarm meanwhile.
                 if *owner != Some(id) {

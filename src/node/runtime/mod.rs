@@ -174,6 +174,10 @@ impl Runtime {
         self
     }
 
+    pub(super) fn data(&self) -> Option<&Data> {
+        self.data.as_ref()
+    }
+
     /// Runs until told to stop, or until the disk fails. Before it ends, it writes everything to the disk that it
     /// can.
     pub(super) async fn run(mut self) {

@@ -1,0 +1,172 @@
+//! A private swarm for the tests of an application.
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use super::{Node, NodeBuilder, REPLICAS, Reach, StartError};
+use crate::id::NodeId;
+use crate::net::Secret;
+
+/// A swarm in this process for a test, which can stop, crash, restart and cut off its nodes.
+///
+/// It meets no other swarm, so tests can run in parallel and beside `roundtable up`: it has a secret of its own, listens
+/// on free ports of the loopback interface, and uses neither multicast nor the runtime directory. Its nodes are
+/// numbered from 0. They keep their data in a temporary directory, which a drop of the swarm removes.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let mut swarm = roundtable::TestSwarm::start(3).await?;
+/// let client = swarm.node(0).client();
+/// # let client = client.with_deadline(roundtable::MAX_DEADLINE);
+/// client.put("greeting", "hello").await?;
+///
+/// swarm.crash(1);
+/// assert!(client.get("greeting").await?.is_some());
+/// swarm.restart(1).await?;
+///
+/// swarm.cut_off(&[2]).await;
+/// assert!(swarm.node(2).client().put("greeting", "from the minority").await.is_err());
+/// swarm.heal().await;
+/// swarm.node(2).healthy().await;
+/// # Ok(())
+/// # }
+/// ```
+///
+/// # Panics
+/// Its methods panic if there is no node with the given number.
+#[derive(Debug)]
+pub struct TestSwarm {
+    builder: NodeBuilder,
+    directory: PathBuf,
+    members: Vec<TestMember>,
+}
+
+#[derive(Debug)]
+struct TestMember {
+    id: NodeId,
+    /// `None`: it has stopped or crashed.
+    node: Option<Node>,
+    /// It reaches only the members on the same side of all cuts.
+    side: usize,
+}
+
+impl TestSwarm {
+    /// Starts this many nodes, and waits until each has its replicas. With three or more, any one may then crash.
+    ///
+    /// # Errors
+    /// If a node cannot listen or write its directory. No node runs then.
+    pub async fn start(nodes: usize) -> Result<Self, StartError> {
+        Self::start_with(nodes, Node::builder()).await
+    }
+
+    /// [`TestSwarm::start`] with the options of a builder, such as programs and limits. The swarm replaces the options
+    /// for a node's directories and for finding other nodes.
+    ///
+    /// # Errors
+    /// As [`NodeBuilder::start`]. No node runs then.
+    pub async fn start_with(nodes: usize, builder: NodeBuilder) -> Result<Self, StartError> {
+        let builder = builder.reach(Reach::ThisMachine).port(0).mdns(false).without_runtime_directory();
+        let mut swarm = Self {
+            builder: builder.open(false).secret(Secret::random()).discovery_window(Duration::ZERO),
+            directory: std::env::temp_dir().join(format!("roundtable-test-{:032x}", rand::random::<u128>())),
+            members: Vec::new(),
+        };
+        for number in 0..nodes {
+            let node = swarm.start_node(number).await?;
+            node.in_swarm().await;
+            swarm.members.push(TestMember { id: node.id(), node: Some(node), side: 0 });
+        }
+        for node in swarm.nodes() {
+            node.share().await;
+        }
+        if nodes >= REPLICAS {
+            swarm.node(0).healthy().await;
+        }
+        Ok(swarm)
+    }
+
+    /// A node. Its [`ticket`](Node::ticket) lets other processes of the test connect.
+    ///
+    /// # Panics
+    /// If it doesn't run.
+    #[track_caller]
+    pub fn node(&self, number: usize) -> &Node {
+        let Some(node) = &self.members[number].node else { panic!("node {number} doesn't run") };
+        node
+    }
+
+    /// The nodes that run.
+    pub fn nodes(&self) -> impl Iterator<Item = &Node> {
+        self.members.iter().filter_map(|member| member.node.as_ref())
+    }
+
+    /// Stops a node in an orderly way, as [`Node::stop`] does.
+    pub async fn stop(&mut self, number: usize) {
+        if let Some(node) = self.members[number].node.take() {
+            node.stop().await;
+        }
+    }
+
+    /// Ends a node at once, as a crash of its process does.
+    pub fn crash(&mut self, number: usize) {
+        self.members[number].node = None;
+    }
+
+    /// Starts a node again, with its id and its data, on a new port; stops it first if it runs. Its earlier clients no
+    /// longer work. [`Node::healthy`] waits until the next node may stop.
+    ///
+    /// # Errors
+    /// As [`NodeBuilder::start`].
+    pub async fn restart(&mut self, number: usize) -> Result<(), StartError> {
+        self.stop(number).await;
+        let node = self.start_node(number).await?;
+        // A node that has left comes back as a new one.
+        self.members[number].id = node.id();
+        self.members[number].node = Some(node);
+        self.apply_cuts().await;
+        Ok(())
+    }
+
+    /// Cuts the links between these nodes and all other nodes, until [`heal`](Self::heal). Clients still reach them.
+    pub async fn cut_off(&mut self, numbers: &[usize]) {
+        let side = self.members.iter().map(|member| member.side + 1).max().unwrap_or(0);
+        for number in numbers {
+            self.members[*number].side = side;
+        }
+        self.apply_cuts().await;
+    }
+
+    /// Ends all cuts. The nodes need a moment to link again: [`Node::healthy`] waits for that.
+    pub async fn heal(&mut self) {
+        for member in &mut self.members {
+            member.side = 0;
+        }
+        self.apply_cuts().await;
+    }
+
+    async fn start_node(&self, number: usize) -> Result<Node, StartError> {
+        let tickets: Vec<String> = self.nodes().map(Node::ticket).collect();
+        let builder = self.builder.clone().join(tickets).data_dir(self.directory.join(number.to_string()));
+        Box::pin(builder.start()).await
+    }
+
+    async fn apply_cuts(&self) {
+        for member in &self.members {
+            let Some(node) = &member.node else { continue };
+            let beyond = self.members.iter().filter(|other| other.side != member.side);
+            let beyond = beyond.map(|other| other.id).collect();
+            node.rpc.net.block(beyond).await;
+        }
+    }
+}
+
+impl Drop for TestSwarm {
+    fn drop(&mut self) {
+        self.members.clear();
+        // The nodes may still be writing. Under another name, the directory gets no new files while it is removed.
+        let removed = self.directory.with_extension("removed");
+        drop(fs::rename(&self.directory, &removed).and_then(|()| fs::remove_dir_all(&removed)));
+    }
+}
