@@ -1,5 +1,6 @@
 //! `invite`: shows a short code that lets one other machine in, until it is used.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use clap::{ArgMatches, Args};
@@ -10,11 +11,14 @@ use super::command::Command;
 use super::connect::{Target, connect};
 use super::exit::{Code, Failure};
 use super::render::{Output, note};
-use super::view::plain_address;
+use super::spare::statuses;
+use super::units;
+use super::view::{missing_text, plain_address};
 use crate::client::Error;
 use crate::invite::Invitation;
+use crate::membership::MemberState;
 use crate::net::Ticket;
-use crate::wire::{InvitationState, JoinTicket};
+use crate::wire::{InvitationState, JoinTicket, NodeStatus, SwarmView};
 
 /// Addresses that are shown beside a code.
 const MAX_SHOWN: usize = 3;
@@ -53,6 +57,11 @@ impl Command for Invite {
                  that others reach",
             );
         }
+        if let Ok(view) = session.client.view().await
+            && let Some(warning) = cannot_serve(&view, &statuses(&session.client, &view).await)
+        {
+            note(&output.warning(&warning));
+        }
         let issued = self.terms.issue(&session.client).await?;
         let ticket = issued.as_ref().map_or(ticket, Ticket::to_string);
         let ended = follow(session.client.invite(node, ticket), &addresses, issued.is_none(), output).await;
@@ -64,6 +73,29 @@ impl Command for Invite {
         }
         ended
     }
+}
+
+/// A warning if partitions have no quorum while nodes are missing. Without missing nodes, an election is under way.
+fn cannot_serve(view: &SwarmView, statuses: &[NodeStatus]) -> Option<String> {
+    let replicas = || statuses.iter().flat_map(|status| &status.replicas);
+    let mut stopped = NodeStatus::partitions(view.partitions, statuses);
+    for replica in replicas().filter(|replica| replica.has_quorum) {
+        stopped.remove(&replica.partition);
+    }
+    let with_data =
+        view.members.iter().filter(|member| member.weight > 0 && member.state != MemberState::Left);
+    let voters = replicas().flat_map(|replica| replica.voters.iter().copied());
+    let mut missing: BTreeSet<_> = with_data.map(|member| member.node).chain(voters).collect();
+    missing.retain(|node| statuses.iter().all(|status| status.node != *node));
+    (!stopped.is_empty() && !missing.is_empty()).then(|| {
+        format!(
+            "WARNING: the swarm can't serve, and another machine won't help: it has no quorum in {}\n\
+             start the missing nodes again, with `roundtable up --lan` where they ran: {}\n\
+             to begin a new swarm instead, stop the nodes here and run `roundtable up --lan --new`",
+            units::partitions(stopped.len()),
+            units::first_few(missing.iter().map(|node| missing_text(*node, &view.members))).join(", ")
+        )
+    })
 }
 
 /// Shows what becomes of an invitation, until it ends.
@@ -152,4 +184,25 @@ fn far_addresses(ticket: &str) -> Vec<String> {
     let addresses = ticket.parse().map_or_else(|_| Vec::new(), |ticket: Ticket| ticket.addresses);
     let far = addresses.iter().filter(|address| !is_near(address));
     far.take(MAX_SHOWN).map(|address| plain_address(address)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cli::testing::{node, replica, status, view};
+    use crate::cli::view::name;
+    use crate::wire::PartitionStatus;
+
+    #[test]
+    fn only_a_swarm_that_waits_for_missing_nodes_gets_a_warning() {
+        let warning = |running: u8, has_quorum| {
+            let held = PartitionStatus { has_quorum, ..replica(0, &[1, 2, 3], (9, 1)) };
+            let statuses: Vec<_> = (1..=running).map(|number| status(number, vec![held.clone()])).collect();
+            cannot_serve(&SwarmView { partitions: 1, ..view(3) }, &statuses)
+        };
+        let text = warning(1, false).expect("a warning");
+        assert!(text.contains(&name(node(2))) && !text.contains(&name(node(1))), "{text}");
+        assert_eq!(warning(2, true), None);
+        assert_eq!(warning(3, false), None, "an election");
+    }
 }

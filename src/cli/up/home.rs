@@ -16,7 +16,7 @@ use crate::cli::exit::Failure;
 use crate::cli::state;
 use crate::hidden::Hidden;
 use crate::id::{NodeId, SwarmId};
-use crate::node::{DEFAULT_SWARM, DataError, KeptNode, NodeBuilder, StartError};
+use crate::node::{DEFAULT_SWARM, DataError, KeptNode, NodeBuilder, REPLICAS, StartError};
 use crate::storage::OpenError;
 use crate::time::Clock;
 
@@ -99,6 +99,8 @@ pub(super) struct Request {
     pub(super) running: Vec<NodeId>,
     /// The node is to have no secret.
     pub(super) open: bool,
+    /// The node is to listen on the network.
+    pub(super) lan: bool,
     /// This machine, if it has an id.
     pub(super) machine: Option<String>,
 }
@@ -122,14 +124,21 @@ pub(super) struct Home {
     /// The node that uses the directory tried before, if it has data.
     beside: Option<KeptNode>,
     tried: Option<KeptNode>,
+    /// The swarm of each fitting directory with data.
+    swarms: Vec<SwarmId>,
 }
 
 impl Request {
-    /// The command that starts a node for this swarm.
+    /// The command that starts another node like this one.
     pub(super) fn command(&self) -> String {
+        let lan = match (self.lan, self.open) {
+            (true, true) => " --lan --open",
+            (true, false) => " --lan",
+            (false, _) => "",
+        };
         match self.swarm.as_str() {
-            DEFAULT_SWARM => "roundtable up".to_owned(),
-            name => format!("roundtable up --swarm {name}"),
+            DEFAULT_SWARM => format!("roundtable up{lan}"),
+            name => format!("roundtable up --swarm {name}{lan}"),
         }
     }
 
@@ -205,7 +214,8 @@ impl Home {
         // The nodes that stopped last have the newest data.
         directories.sort_by_key(|directory| (directory.is_blank(), Reverse(directory.last_used)));
         let new = last.saturating_add(1)..last.saturating_add(MAX_TRIES);
-        Self { path, fitting: directories.into(), new, beside: None, tried: None }
+        let swarms = directories.iter().filter_map(Directory::swarm).collect();
+        Self { path, fitting: directories.into(), new, beside: None, tried: None, swarms }
     }
 
     /// Whether the node will begin with nothing.
@@ -230,6 +240,24 @@ impl Home {
     /// The swarm in the directory that was returned last.
     pub(super) fn swarm_in_last(&self) -> Option<&str> {
         self.tried.as_ref().map(|node| node.swarm_name.as_str())
+    }
+
+    /// What to tell the user at once if the directory that was returned last belongs to a swarm whose nodes all ran on this
+    /// machine, and too few of them run. For other swarms, only the running node finds out what is missing.
+    pub(super) fn missing_nodes(&self, request: &Request) -> Option<String> {
+        let node = self.tried.as_ref()?;
+        let (all, here) = (node.members.len() + 1, self.swarms.iter().filter(|it| Some(**it) == node.swarm));
+        let running = node.members.iter().filter(|member| request.running.contains(member)).count() + 1;
+        // Any one node of three or more may be missing. Of two, the one that stopped last may serve alone.
+        let to_start = all - running;
+        let up = request.command();
+        (all >= REPLICAS && here.count() >= all && to_start > 1).then(|| {
+            format!(
+                "this swarm had {all} nodes on this machine, and can't serve with {running}: run `{up}` in {to_start} more \
+                 terminals to continue with its data\n\
+                 to begin a new swarm instead, stop this node and run `{up} --new`"
+            )
+        })
     }
 
     /// Gives the node the secret of the node beside it in this swarm, which may still be starting and not be found yet.
@@ -372,6 +400,26 @@ mod tests {
         let beside = |running| Request { running: vec![node(running)], ..plain() };
         assert_eq!(tried(&beside(1), &found, 1), ["/3"]);
         assert_eq!(tried(&beside(9), &found, 1), ["/4"]);
+    }
+
+    #[test]
+    fn one_of_three_nodes_of_this_machine_says_how_to_start_the_others() {
+        let advice = |directories: u64, members: &[u8], request: &Request| {
+            let mut found: Vec<_> = (1..=directories).map(|number| directory(number, 7)).collect();
+            for directory in &mut found {
+                directory.node.as_mut().expect("readable").members =
+                    members.iter().copied().map(node).collect();
+            }
+            let mut home = Home::new(PathBuf::from("/"), 9, found, request);
+            home.next();
+            home.missing_nodes(request)
+        };
+        let text = advice(3, &[1, 2], &Request { lan: true, ..plain() }).expect("advice");
+        assert!(text.contains("run `roundtable up --lan` in 2 more"), "{text}");
+        assert!(text.ends_with("`roundtable up --lan --new`"), "{text}");
+        assert_eq!(advice(3, &[1, 2], &Request { running: vec![node(1)], ..plain() }), None, "a majority");
+        assert_eq!(advice(1, &[1, 2], &plain()), None, "the others may run elsewhere");
+        assert_eq!(advice(2, &[1], &plain()), None);
     }
 
     #[test]

@@ -494,7 +494,12 @@ impl Up {
                     sleep(POLL_INTERVAL).await;
                 }
                 Err(error) => return Err(home::failure(error, &request)),
-                Ok(node) => return Ok((node, Storage::Home { path: directory, up: request.command() })),
+                Ok(node) => {
+                    if let Some(advice) = home.missing_nodes(&request) {
+                        note(&advice);
+                    }
+                    return Ok((node, Storage::Home { path: directory, up: request.command() }));
+                }
             }
         }
     }
@@ -515,6 +520,7 @@ impl Up {
             join,
             running,
             open: self.open,
+            lan: self.lan,
             machine: machine_id(),
         })
     }

@@ -4,29 +4,31 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
-use super::{LIMIT, Lab, binary, within};
+use super::{Lab, binary};
 use crate::machine::has;
 
 const HTTP: &str = include_str!("../../../src/docs/http.md");
-const README: &str = include_str!("../../../README.md");
+pub(super) const README: &str = include_str!("../../../README.md");
 const MONITORING: &str = include_str!("../../../src/docs/monitoring.md");
 const USAGE: &str = include_str!("../../../src/docs/usage.md");
 
 /// A command, and the output that the text shows.
 type Example = (&'static str, &'static str);
 
+/// The commands of a `console` block.
+pub(super) fn examples(block: &'static str) -> Vec<Example> {
+    let commands = block.strip_prefix("$ ").expect("a command first").split("\n$ ");
+    commands.map(|command| command.split_once('\n').unwrap_or((command, ""))).collect()
+}
+
 /// The commands of each `console` block.
 fn blocks(text: &'static str) -> Vec<Vec<Example>> {
-    let block = |rest: &'static str| {
-        let block = rest.split("\n```").next().expect("a first piece");
-        let commands = block.strip_prefix("$ ").expect("a command first").split("\n$ ");
-        commands.map(|command| command.split_once('\n').unwrap_or((command, ""))).collect()
-    };
+    let block = |rest: &'static str| examples(rest.split("\n```").next().expect("a first piece"));
     text.split("```console\n").skip(1).map(block).collect()
 }
 
 /// The output without what differs each time: ids, versions, addresses, sizes, times, and how work was divided.
-fn masked(output: &str) -> Vec<String> {
+pub(super) fn masked(output: &str) -> Vec<String> {
     let differs = |word: &str| {
         let is_unit = ["B", "KiB", "MiB"].contains(&word.trim_end_matches([',', ':']));
         is_unit || word.contains("..") || word.contains(|c: char| c.is_ascii_digit())
@@ -39,11 +41,6 @@ fn masked(output: &str) -> Vec<String> {
         words.join(" ")
     };
     output.lines().map(line).collect()
-}
-
-/// The flags of a command that starts a node.
-fn flags(command: &str) -> Vec<&str> {
-    command.trim().strip_prefix("roundtable up ").expect("a command that starts a node").split(' ').collect()
 }
 
 /// The program and the files that the examples name.
@@ -97,23 +94,6 @@ fn the_quick_start_is_as_readme_says() {
     lab.follow(&home, &[], chat);
     lab.kill(0);
     lab.follow(&home, &[], after);
-}
-
-#[test]
-fn a_second_machine_joins_as_readme_says() {
-    let [_, _, up, _] = &blocks(README)[..] else { panic!("a new block: run it") };
-    let Some(mut lab) = Lab::bridge(2) else { return };
-    let (typed, shown) = up[0];
-    lab.up_with(0, &flags(typed));
-    lab.says(0, "run `roundtable invite` here");
-    let shown = masked(shown);
-    within(LIMIT, "the first node prints what README says", || {
-        masked(&lab.node(0).output()).starts_with(&shown).then_some(())
-    });
-    let mut inviter = lab.invite(0, "invite");
-    lab.up_with(1, &["--join", &inviter.code().to_string()]);
-    inviter.used();
-    lab.agreed(LIMIT);
 }
 
 #[test]

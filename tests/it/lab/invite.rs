@@ -18,7 +18,7 @@ const JOIN_LIMIT: Duration = Duration::from_secs(3);
 
 /// `roundtable invite` on a host.
 pub(super) struct Inviter {
-    process: Process,
+    pub(super) process: Process,
     output: PathBuf,
 }
 

@@ -37,6 +37,7 @@ mod network;
 mod output;
 mod page;
 mod process;
+mod readme;
 mod recovery;
 mod settings;
 mod start;

@@ -65,6 +65,12 @@ impl Process {
         kill_process(Pid::from_child(&self.child), signal).expect("a child of ours");
     }
 
+    /// Ends it at once, unless it has ended.
+    pub(super) fn kill(&mut self) {
+        drop(self.child.kill());
+        drop(self.child.wait());
+    }
+
     /// Whether it is paused.
     pub(super) fn is_stopped(&self) -> bool {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).expect("it runs");
@@ -111,8 +117,6 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It may have ended already.
-        drop(self.child.kill());
-        drop(self.child.wait());
+        self.kill();
     }
 }

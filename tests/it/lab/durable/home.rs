@@ -4,6 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use super::super::network::address;
+use super::super::process::Process;
 use super::super::start::secret_file;
 use super::disk::SmallDisk;
 use super::{LIMIT, Lab, within};
@@ -71,6 +72,41 @@ fn a_swarm_that_was_stopped_is_there_tomorrow() {
     }
     assert_eq!(lab.get(0, "greeting"), "hello");
     assert_eq!(lab.kept(0), ["1", "2", "3"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn one_of_three_nodes_that_is_opened_to_the_network_says_how_the_swarm_can_serve() {
+    let Some(mut lab) = Lab::bridge(2) else { return };
+    let start = |lab: &Lab, names: &[&str], flags: &[&str]| -> Vec<Process> {
+        let up = |name: &&str| {
+            let mut command = lab.roundtable(0);
+            command.args(["up", "--partitions", "4"]).args(flags);
+            Process::spawn(command, &lab.file(name))
+        };
+        names.iter().map(up).collect()
+    };
+    let mut quick_start = start(&lab, &["a", "b", "c"], &[]);
+    quick_start[0].says("any one node may stop now", LIMIT);
+    lab.put(0, "greeting", "hello");
+    drop(quick_start);
+
+    lab.up_with(0, &["--lan"]);
+    lab.says(0, " listens on ");
+    let said = lab.node(0).output();
+    assert!(said.contains("run `roundtable up --lan` in 2 more terminals"), "{said}");
+    assert!(said.contains("`roundtable up --lan --new`"), "{said}");
+    lab.ready(0);
+    let mut inviter = lab.invite(0, "invite");
+    let code = inviter.code().to_string();
+    inviter.process.says("the swarm can't serve", LIMIT);
+
+    let _others = start(&lab, &["d", "e"], &["--lan"]);
+    lab.says(0, "any one node may stop now");
+    lab.up_with(1, &["--join", &code]);
+    lab.ready(1);
+    lab.put(1, "invited", "yes");
+    assert_eq!(lab.get(1, "greeting"), "hello");
 }
 
 #[test]
