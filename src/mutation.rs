@@ -92,6 +92,10 @@ pub enum Mutation {
     StandstillNotNoted,
     /// A leader goes on counting a wait that was cancelled.
     CancelledWaitCounted,
+    /// A session that writes again stays in the index of idle sessions under its earlier time, too.
+    IdleSessionIndexedTwice,
+    /// The store does not notice that a record has lengthened its segment, and would overwrite it with zeros.
+    AllocationNotAdvanced,
 }
 
 /// Whether this fault is planted on this thread.

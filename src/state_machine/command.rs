@@ -1,9 +1,11 @@
 //! The commands in a partition's log, and their replies.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::collection::MAX_NAMED;
-use super::effect::{Step, Target, Write};
+use super::effect::{KeyWrite, Step, Target};
 use super::import::{ImportState, Imported, MAX_IMPORTED, MAX_IMPORTED_BYTES, check_items};
 use super::lock::{
     Claim, LockMode, MAX_HOLDERS, MAX_LEASE_MS, MAX_RENEWED, MIN_LEASE_MS, check_lease, check_note,
@@ -28,6 +30,12 @@ pub const MAX_VALUE_BYTES: usize = 1024 * 1024;
 /// Replicas only compare timestamps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub struct PartitionTime(pub u64);
+
+impl PartitionTime {
+    pub(super) fn plus(self, duration: Duration) -> Self {
+        Self(self.0.saturating_add(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)))
+    }
+}
 
 /// One entry of a partition's log.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -309,7 +317,8 @@ pub enum Operation {
         #[serde(with = "crate::codec::bytes")]
         value: Vec<u8>,
     },
-    /// Remove all keys of the first database from the partition. Locks, datasets and fencing tokens stay. Answered by [`Reply::Deleted`].
+    /// Remove all keys of the first database from the partition. Locks, datasets and fencing tokens stay. Answered by
+    /// [`Reply::Deleted`].
     Clear {
         /// Any of the keys: it selects the partition.
         #[serde(with = "crate::codec::bytes")]
@@ -359,7 +368,8 @@ pub enum Operation {
         /// The leader's term.
         term: u64,
     },
-    /// Drop that half: the new partition has it. Proposed by the leader. Answered by [`Reply::Advanced`].
+    /// Drop the half that [`Split`](Self::Split) moved aside: the new partition has it. Proposed by the leader.
+    /// Answered by [`Reply::Advanced`].
     ForgetHalf {
         /// No effect at another depth.
         depth: u8,
@@ -394,12 +404,12 @@ impl Operation {
             check_key(key)?;
         }
         match self.effect().target {
-            Target::Key { write: Write::Set { value, ttl_ms }, .. } => {
+            Target::Key { write: KeyWrite::Set { value, ttl_ms }, .. } => {
                 at_most("value", value.len(), MAX_VALUE_BYTES)?;
                 check_ttl(ttl_ms)
             }
-            Target::Key { write: Write::Expire { ttl_ms }, .. } => check_ttl(ttl_ms),
-            Target::Key { write: Write::Increment | Write::Delete, .. }
+            Target::Key { write: KeyWrite::Expire { ttl_ms }, .. } => check_ttl(ttl_ms),
+            Target::Key { write: KeyWrite::Increment | KeyWrite::Delete, .. }
             | Target::AllKeys(_)
             | Target::Held(_) => Ok(()),
             Target::Collection(_, edits) => edits.check(),
@@ -667,7 +677,7 @@ pub enum Reply {
     Transaction(Transacted),
     /// Nothing changed: a transaction that is being decided holds the key. The same write can be sent again.
     Locked,
-    /// What has come of [`Operation::Edit`].
+    /// The result of [`Operation::Edit`].
     Edited(Edited),
     /// Nothing changed, and no copy of the write will change anything: the partition has been split.
     Split,

@@ -20,7 +20,7 @@ fn put(key: Key) -> Operation {
 
 /// A partition with the key `k` in these databases.
 fn with(databases: &[u8]) -> Partition {
-    let mut partition = Partition { state: StateMachine::at(Level::TWO), index: 0 };
+    let mut partition = Partition::ticking(StateMachine::at(Level::TWO));
     for number in databases {
         partition.run(put(database(*number).key("k")));
     }

@@ -13,6 +13,7 @@ use super::command::Reply;
 use super::query::{Answer, KeyBytes};
 use crate::dataset::{BlockInfo, DatasetSummary, Manifest};
 use crate::id::{DatasetId, Version};
+use crate::invariant::{Checked, ensure};
 
 /// Maximum number of datasets whose names belong to one partition.
 pub const MAX_DATASETS: usize = 1024;
@@ -79,7 +80,7 @@ impl Datasets {
         self.sealed.insert(name, (version, manifest));
     }
 
-    /// Returns those of the upper half.
+    /// Removes and returns the datasets of the upper half.
     pub(super) fn split_off(&mut self, cut: Cut) -> Self {
         let mut upper = Self::default();
         for (name, (version, manifest)) in self.sealed.extract_if(.., |name, _| cut.moves(name)) {
@@ -112,6 +113,11 @@ impl Datasets {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Vec<u8>, Version, &Manifest)> {
         self.sealed.iter().map(|(name, (version, manifest))| (name, *version, manifest))
+    }
+
+    pub(super) fn check_invariants(&self) -> Checked {
+        ensure!(self.bytes == self.iter().map(|(name, _, manifest)| cost(name, manifest)).sum::<usize>());
+        Ok(())
     }
 
     pub(super) fn is_empty(&self) -> bool {

@@ -14,7 +14,7 @@ use crate::level::Level;
 /// What an operation does.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Effect<'a> {
-    /// The level that it came with.
+    /// The level that introduced it.
     level: Level,
     pub(crate) sender: Sender,
     pub(crate) target: Target<'a>,
@@ -25,7 +25,8 @@ pub(crate) struct Effect<'a> {
 pub(crate) enum Sender {
     /// A client with the rights to the target. Its session recognises a retry.
     Client,
-    /// The same, in a transaction over several partitions. The transaction's id recognises a retry.
+    /// A client with the rights to the target that runs a transaction over several partitions. The transaction's id
+    /// recognises a retry.
     Coordinator,
     /// A client with all rights. It may be repeated.
     Admin,
@@ -39,7 +40,7 @@ pub(crate) enum Sender {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Target<'a> {
     /// One key of the first database.
-    Key { key: &'a [u8], write: Write<'a>, token: Option<FencingToken> },
+    Key { key: &'a [u8], write: KeyWrite<'a>, token: Option<FencingToken> },
     /// The elements of one key.
     Collection(&'a Key, &'a Edits),
     /// All keys of one database or more. The one that is named selects the partition.
@@ -60,7 +61,7 @@ pub(crate) enum Target<'a> {
 
 /// What happens to a key.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Write<'a> {
+pub(crate) enum KeyWrite<'a> {
     Set { value: &'a [u8], ttl_ms: Option<u64> },
     Increment,
     Expire { ttl_ms: Option<u64> },
@@ -88,20 +89,22 @@ impl Operation {
         let on = |key, write, token| Target::Key { key, write, token };
         match self {
             Self::Put { key, value, ttl_ms } | Self::CompareAndSwap { key, value, ttl_ms, .. } => {
-                first(Client, on(key, Write::Set { value, ttl_ms: *ttl_ms }, None))
+                first(Client, on(key, KeyWrite::Set { value, ttl_ms: *ttl_ms }, None))
             }
             Self::CompareAndReplace { key, value, .. } => {
-                first(Client, on(key, Write::Set { value, ttl_ms: None }, None))
+                first(Client, on(key, KeyWrite::Set { value, ttl_ms: None }, None))
             }
             Self::PutFenced { key, value, ttl_ms, token } => {
-                first(Client, on(key, Write::Set { value, ttl_ms: *ttl_ms }, Some(*token)))
+                first(Client, on(key, KeyWrite::Set { value, ttl_ms: *ttl_ms }, Some(*token)))
             }
             Self::Delete { key } | Self::CompareAndDelete { key, .. } => {
-                first(Client, on(key, Write::Delete, None))
+                first(Client, on(key, KeyWrite::Delete, None))
             }
-            Self::DeleteFenced { key, token } => first(Client, on(key, Write::Delete, Some(*token))),
-            Self::Increment { key, .. } => first(Client, on(key, Write::Increment, None)),
-            Self::Expire { key, ttl_ms } => first(Client, on(key, Write::Expire { ttl_ms: *ttl_ms }, None)),
+            Self::DeleteFenced { key, token } => first(Client, on(key, KeyWrite::Delete, Some(*token))),
+            Self::Increment { key, .. } => first(Client, on(key, KeyWrite::Increment, None)),
+            Self::Expire { key, ttl_ms } => {
+                first(Client, on(key, KeyWrite::Expire { ttl_ms: *ttl_ms }, None))
+            }
             Self::Clear { key } => first(Client, Target::AllKeys(key)),
             Self::Edit { key, edits } => second(Client, Target::Collection(key, edits)),
             Self::Flush { key, .. } => second(Client, Target::AllKeys(key)),

@@ -15,9 +15,10 @@
 //! - *A lower token never passes after a higher one.* The higher one is in the key's entry, or is remembered here, or
 //!   was forgotten. In the last case the floor is at least as high, and so is the token of an entry that was created
 //!   since. None of these ever decreases.
-//! - *A token is refused only for a later one.* Refused wrongly is only the holder of a lock who writes a key that is
-//!   new, or was created without a token, after tens of thousands of keys were deleted under later tokens. The reply
-//!   says so: the holder has to acquire the lock again. Keys that exist are not affected, however old the token is.
+//! - *A token is refused only for a later one.* The partition wrongly refuses only the holder of a lock who writes a
+//!   key that is new, or was created without a token, after tens of thousands of keys were deleted under later tokens.
+//!   The reply says so: the holder has to acquire the lock again. Keys that exist are not affected, however old the
+//!   token is.
 //! - *Acquiring again helps*, even though tokens of locks in different partitions are counted separately: before a
 //!   partition grants a lock, it continues above the highest token that any partition has accepted (see `replication`).
 
@@ -27,6 +28,7 @@ use super::command::Reply;
 use super::memory::KEY_BYTES;
 use super::{Cut, Key};
 use crate::id::FencingToken;
+use crate::invariant::{Checked, ensure};
 
 /// Most memory for the tokens of deleted keys in one partition, in bytes: about 75,000 short keys.
 pub const MAX_DELETED_BYTES: usize = 8 * 1024 * 1024;
@@ -57,6 +59,12 @@ impl Fences {
             None if self.floor > token => Err(Reply::TokenTooOld { oldest: self.floor }),
             _ => Ok(()),
         }
+    }
+
+    pub(super) fn check_invariants(&self) -> Checked {
+        ensure!(self.deleted.values().all(|token| *token > self.floor));
+        ensure!(self.bytes == self.deleted.keys().map(cost).sum::<usize>(), self.bytes <= MAX_DELETED_BYTES);
+        Ok(())
     }
 
     /// A write with this token was accepted.
@@ -109,7 +117,7 @@ impl Fences {
         });
     }
 
-    /// Returns those of the upper half. Both halves keep the floor.
+    /// Removes and returns the tokens of the upper half. Both halves keep the floor.
     pub(super) fn split_off(&mut self, cut: Cut) -> Self {
         let deleted: BTreeMap<_, _> = self.deleted.extract_if(.., |key, _| cut.moves(&key.name)).collect();
         let bytes = deleted.keys().map(cost).sum();
@@ -132,7 +140,7 @@ impl Fences {
         self.deleted.len()
     }
 
-    /// Whether nothing was ever written with a token, or all of it exists.
+    /// Whether every key that was ever written with a token still exists.
     pub(super) fn is_empty(&self) -> bool {
         self.deleted.is_empty() && self.floor == FencingToken(0)
     }

@@ -41,7 +41,7 @@ fn is_written(reply: &Reply) -> bool {
 
 #[test]
 fn a_partition_has_any_number_of_keys_with_tokens() {
-    let mut partition = Partition::default();
+    let mut partition = Partition::ticking(StateMachine::default());
     for number in 0..100_000_u64 {
         assert!(is_written(&partition.put(&number.to_be_bytes(), number + 1)));
     }
@@ -54,7 +54,7 @@ fn a_key_keeps_its_token_when_it_is_written_without_one_and_when_it_expires() {
     let key = b"k".to_vec();
     let put = |ttl_ms| Operation::Put { key: b"k".to_vec(), value: b"1".to_vec(), ttl_ms };
     let fenced = Reply::Fenced { current: FencingToken(5) };
-    let mut partition = Partition::default();
+    let mut partition = Partition::ticking(StateMachine::default());
     assert!(is_written(&partition.put(&key, 5)));
     partition.run(put(None));
     partition.run(Operation::Increment { key: key.clone(), by: 1 });
@@ -74,7 +74,7 @@ fn a_key_keeps_its_token_when_it_is_written_without_one_and_when_it_expires() {
 
 #[test]
 fn after_many_deletes_a_late_write_is_refused_and_a_new_holder_is_not() {
-    let mut partition = Partition::default();
+    let mut partition = Partition::ticking(StateMachine::default());
     assert!(is_written(&partition.put(b"old", 1)));
     assert!(is_written(&partition.put(b"plain", 1)));
     for number in 0..MANY {
@@ -105,7 +105,7 @@ fn after_many_deletes_a_late_write_is_refused_and_a_new_holder_is_not() {
 #[ignore = "slow"]
 fn no_lower_token_passes_after_a_higher_one() {
     let mut rng = StdRng::seed_from_u64(1);
-    let mut partition = Partition::default();
+    let mut partition = Partition::ticking(StateMachine::default());
     let mut highest: BTreeMap<usize, u64> = BTreeMap::new();
     let (mut accepted, mut refused) = (0, 0);
     for step in 0..6 * MANY as u64 {

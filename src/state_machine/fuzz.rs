@@ -45,6 +45,7 @@ fn state() -> StateMachine {
 fn survives(bytes: &[u8]) {
     if let Ok(state) = StateMachine::restore(bytes) {
         // Whatever was accepted is a valid state.
+        assert_eq!(state.check_invariants(), Ok(()));
         let again = StateMachine::restore(&state.snapshot());
         assert_eq!(again.as_ref().ok(), Some(&state));
     }

@@ -65,7 +65,7 @@ mod tests {
 
     use super::*;
     use crate::id::Version;
-    use crate::state_machine::kv::Slot;
+    use crate::state_machine::kv::KeySlot;
     use crate::state_machine::{Database, StateMachine};
 
     #[test]
@@ -74,7 +74,7 @@ mod tests {
         let value = vec![7; 40_000];
         let fill = |state: &mut StateMachine| {
             for key in 0..MANY_CHUNKS {
-                state.keys.insert(&key.to_be_bytes().into(), Slot::new(&value, Version(1)));
+                state.keys.insert(&key.to_be_bytes().into(), KeySlot::new(&value, Version(1)));
             }
         };
         fill(&mut state);

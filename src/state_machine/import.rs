@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::collection::{Collection, PIECE_BYTES};
 use super::command::{LimitError, MAX_KEY_BYTES, MAX_VALUE_BYTES, Reply, at_most, check_key, check_ttl};
 use super::kind::Kind;
-use super::kv::Slot;
+use super::kv::KeySlot;
 use super::{Key, MAX_PART_BYTES, StateMachine};
 use crate::dataset::SCRIPT_PREFIX;
 use crate::id::{FencingToken, Version};
@@ -203,10 +203,10 @@ impl StateMachine {
                 match item {
                     Imported::Key { .. } | Imported::TypedKey { .. } if exists => state.kept += 1,
                     Imported::Key { key, value, ttl_ms } => {
-                        self.set(&key.into(), Slot::new(&value, version), ttl_ms);
+                        self.set(&key.into(), KeySlot::new(&value, version), ttl_ms);
                     }
                     Imported::TypedKey { key, kind, value, ttl_ms } => {
-                        self.set(&key, Slot { kind, ..Slot::new(&value, version) }, ttl_ms);
+                        self.set(&key, KeySlot { kind, ..KeySlot::new(&value, version) }, ttl_ms);
                     }
                     Imported::Piece { kind, is_first, flat, .. } => self.stage(kind, is_first, &flat),
                     Imported::Large { key, ttl_ms } => {
@@ -214,8 +214,11 @@ impl StateMachine {
                         if exists {
                             state.kept += 1;
                         } else if large.len() > 0 {
-                            let slot =
-                                Slot { kind: large.kind(), large: Some(&large), ..Slot::new(&[], version) };
+                            let slot = KeySlot {
+                                kind: large.kind(),
+                                large: Some(&large),
+                                ..KeySlot::new(&[], version)
+                            };
                             self.set(&key, slot, ttl_ms);
                         }
                     }
@@ -236,8 +239,12 @@ impl StateMachine {
         };
         self.fences.accepted(token);
         let (value, large) = (slot.value.to_vec(), slot.large.cloned());
-        let slot =
-            Slot { value: &value, large: large.as_ref(), token: slot.token.max(Some(token)), ..slot.bare() };
+        let slot = KeySlot {
+            value: &value,
+            large: large.as_ref(),
+            token: slot.token.max(Some(token)),
+            ..slot.bare()
+        };
         self.keys.insert(key, slot);
     }
 

@@ -5,23 +5,10 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::id::{FencingToken, SessionId};
-
-/// A partition and the next index of its log.
-#[derive(Default)]
-struct Partition {
-    state: StateMachine,
-    index: u64,
-    time: u64,
-}
+use crate::state_machine::testing::Partition;
 
 impl Partition {
-    fn run(&mut self, operation: Operation) -> Reply {
-        self.index += 1;
-        let command = Command { time: PartitionTime(self.time), origin: None, operation };
-        self.state.apply(self.index, command)
-    }
-
-    fn put(&mut self, key: &str, value: &str) -> Version {
+    fn put_text(&mut self, key: &str, value: &str) -> Version {
         match self.run(Operation::Put { key: key.into(), value: value.into(), ttl_ms: None }) {
             Reply::Written { version } => version,
             other => panic!("{other:?}"),
@@ -75,9 +62,9 @@ fn imported(backup: u128, next: u64, kept: u64) -> Reply {
 #[test]
 fn raised_versions_are_higher_and_never_lowered() {
     let mut partition = Partition::default();
-    assert_eq!(partition.put("k", "1"), Version(1));
+    assert_eq!(partition.put_text("k", "1"), Version(1));
     assert_eq!(partition.raise(1000), Version(1000));
-    assert!(partition.put("k", "2") > Version(1000));
+    assert!(partition.put_text("k", "2") > Version(1000));
     let before = partition.state.highest();
     partition.raise(0);
     partition.raise(1000);
@@ -85,7 +72,7 @@ fn raised_versions_are_higher_and_never_lowered() {
     // A state that lost its majority.
     let before = partition.state.highest();
     partition.state.raise_by(500).unwrap();
-    assert!(partition.put("k", "3").0 > before.0 + 500);
+    assert!(partition.put_text("k", "3").0 > before.0 + 500);
 }
 
 #[test]
@@ -109,7 +96,7 @@ fn the_version_floor_is_bounded() {
     assert_eq!(partition.raise(u64::MAX), Version(MAX_VERSION_FLOOR + 1));
     assert_eq!(partition.state.raise_by(1), Err(LimitError::VersionFloor));
     assert_eq!(partition.state.raise_by(u64::MAX), Err(LimitError::VersionFloor));
-    assert_eq!(partition.put("k", "v"), Version(MAX_VERSION_FLOOR + 2));
+    assert_eq!(partition.put_text("k", "v"), Version(MAX_VERSION_FLOOR + 2));
     assert_eq!(StateMachine::restore(&partition.state.snapshot()).unwrap(), partition.state);
 }
 
@@ -118,7 +105,7 @@ fn a_backup_is_restored_part_by_part_and_each_part_once() {
     let mut partition = Partition::default();
     assert_eq!(partition.import(7, 0, Vec::new()), imported(7, 1, 0));
     assert_eq!(partition.import(7, 1, vec![key("a", "1"), key("b", "1")]), imported(7, 2, 0));
-    partition.put("a", "newer");
+    partition.put_text("a", "newer");
     partition.run(Operation::Delete { key: b"b".to_vec() });
     // The restore starts again, and a copy of a part arrives late.
     assert_eq!(partition.import(7, 0, Vec::new()), imported(7, 2, 0));
@@ -129,7 +116,7 @@ fn a_backup_is_restored_part_by_part_and_each_part_once() {
     assert_eq!(partition.import(7, 3, vec![key("d", "1")]), imported(7, 2, 0));
     assert_eq!(partition.value("d"), None);
     // A key written in the meantime stays, and is counted.
-    partition.put("c", "newer");
+    partition.put_text("c", "newer");
     assert_eq!(partition.import(7, 2, vec![key("c", "1"), key("d", "1")]), imported(7, 3, 1));
     assert_eq!(partition.value("c").unwrap(), b"newer");
     assert_eq!(partition.value("d").unwrap(), b"1");
@@ -141,7 +128,7 @@ fn a_backup_is_restored_part_by_part_and_each_part_once() {
 #[test]
 fn a_restore_starts_only_in_an_empty_partition() {
     let mut partition = Partition::default();
-    let version = partition.put("k", "v");
+    let version = partition.put_text("k", "v");
     assert_eq!(partition.import(7, 0, Vec::new()), Reply::NotEmpty);
     partition.run(Operation::Delete { key: b"k".to_vec() });
     // A restore must start with part 0.
@@ -201,7 +188,7 @@ fn a_part_beyond_its_limits_is_refused() {
 #[test]
 fn a_backup_has_keys_with_their_remaining_ttl_and_fencing_tokens() {
     let mut partition = Partition { time: 1000, ..Partition::default() };
-    partition.put("a", "1");
+    partition.put_text("a", "1");
     partition.run(Operation::Put { key: b"b".to_vec(), value: b"2".to_vec(), ttl_ms: Some(500) });
     let token = partition.grant();
     partition.run(fenced("c", token));
@@ -245,7 +232,7 @@ proptest! {
         let mut highest = Version(0);
         for step in steps {
             let given = match step {
-                Step::Put => Some(partition.put("k", "v")),
+                Step::Put => Some(partition.put_text("k", "v")),
                 Step::Grant => Some(Version(partition.grant().0)),
                 Step::Raise(above) => {
                     let raised = partition.raise(above);

@@ -4,7 +4,8 @@
 //! requests that have a [`Key`] or a [`Database`] reach them. Partition, rights and limits follow from a key's name alone.
 //!
 //! **Encoding.** A key of the first database is its name, as at level 1. Any other key has [`ELSEWHERE`] in the place
-//! of the name's length, then its database and its name. No message is that long, so no older log or snapshot has this length.
+//! of the name's length, then its database and its name. No message is that long, so no older log or snapshot has this
+//! length.
 
 use std::fmt;
 
@@ -43,7 +44,7 @@ impl Database {
         self.0.into()
     }
 
-    /// The level that it came with.
+    /// The level that introduced it.
     pub(super) fn level(self) -> Level {
         if self == Self::FIRST { Level::ONE } else { Level::TWO }
     }

@@ -29,7 +29,7 @@ impl Kind {
     pub(super) const ALL: [Self; 6] =
         [Self::String, Self::Hash, Self::List, Self::Set, Self::SortedSet, Self::Stream];
 
-    /// The level that it came with.
+    /// The level that introduced it.
     pub(crate) fn level(self) -> Level {
         match self {
             Self::String | Self::Hash => Level::ONE,
@@ -89,7 +89,7 @@ pub enum Verb {
 }
 
 impl KeyEvent {
-    /// The level that it came with.
+    /// The level that introduced it.
     pub(crate) fn level(self) -> Level {
         match self {
             Self::Set(kind) => kind.level(),

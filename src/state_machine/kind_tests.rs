@@ -21,13 +21,13 @@ impl Partition {
     }
 
     fn with_hash(ttl_ms: Option<u64>) -> Self {
-        let mut partition = Self::default();
+        let mut partition = Self::ticking(StateMachine::default());
         let put = Change::PutKind { kind: logged::Kind::Hash, value: HASH.to_vec(), ttl_ms, token: None };
         assert_eq!(partition.transact(&[], "h", put), Transacted::Committed { results: vec![] });
         partition
     }
 
-    fn get(&self, key: &str) -> Entry {
+    fn entry(&self, key: &str) -> Entry {
         match self.state.query(&Query::Get { key: key.into() }) {
             Answer::Entry(Some(entry)) => entry,
             other => panic!("{other:?}"),
@@ -41,12 +41,12 @@ fn a_hash_stays_one_in_snapshots_and_backups() {
     partition.run(Operation::Put { key: b"s".to_vec(), value: HASH.to_vec(), ttl_ms: None });
     let restored = StateMachine::restore(&partition.state.snapshot()).unwrap();
     assert!(restored == partition.state);
-    let mut new = Partition::default();
+    let mut new = Partition::ticking(StateMachine::default());
     let items: Vec<_> = partition.state.imports().collect();
     assert!(items.iter().all(Imported::has_value));
     new.run(Operation::Import { backup: 1, number: 0, items });
     for (key, kind) in [("h", Kind::Hash), ("s", Kind::String)] {
-        assert_eq!((new.get(key).kind, new.get(key).value), (kind, HASH.to_vec()));
+        assert_eq!((new.entry(key).kind, new.entry(key).value), (kind, HASH.to_vec()));
     }
     // Versions that know only strings refuse the snapshot, until none of it is anything else.
     assert_eq!(partition.state.snapshot()[0], 6);
@@ -60,7 +60,7 @@ fn a_part_of_a_value_is_replaced_and_the_rest_stays() {
     let splice = |at, removed, inserted: &[u8]| Change::Splice { at, removed, inserted: inserted.to_vec() };
     let committed = Transacted::Committed { results: vec![] };
     assert_eq!(partition.transact(&[], "h", splice(6, 6, b"\x01x")), committed);
-    let entry = partition.get("h");
+    let entry = partition.entry("h");
     assert_eq!((&entry.value[..], entry.kind), (&b"\x05field\x01x"[..], Kind::Hash));
     assert!(entry.ttl_ms.is_some());
     let unfit = Transacted::Aborted(Abort::Unfit { number: 0 });
@@ -69,7 +69,7 @@ fn a_part_of_a_value_is_replaced_and_the_rest_stays() {
     assert_eq!(partition.transact(&[], "absent", splice(0, 0, b"new")), unfit);
     assert_eq!(partition.transact(&[], "h", splice(0, 0, &vec![0; MAX_VALUE_BYTES])), unfit);
     assert_eq!(partition.transact(&[], "h", splice(0, 8, b"")), committed);
-    assert_eq!(partition.get("h").value, b"");
+    assert_eq!(partition.entry("h").value, b"");
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn a_time_to_live_changes_without_the_value() {
         assert_eq!(partition.state.changed_by(&operation), [("h".into(), Some(event))]);
         let committed = Transacted::Committed { results: vec![] };
         assert_eq!(partition.transact(&[], "h", change), committed);
-        let entry = partition.get("h");
+        let entry = partition.entry("h");
         assert_eq!((&entry.value[..], entry.kind, entry.ttl_ms), (HASH, Kind::Hash, ttl_ms));
     }
     let unfit = Transacted::Aborted(Abort::Unfit { number: 0 });
@@ -103,14 +103,14 @@ fn a_hash_is_no_string() {
     assert!(matches!(refused, Transacted::Aborted(Abort::Condition { number: 0, .. })));
     // Its time to live changes, it stays a hash.
     partition.run(Operation::Expire { key: b"h".to_vec(), ttl_ms: Some(900) });
-    assert_eq!(partition.get("h").kind, Kind::Hash);
+    assert_eq!(partition.entry("h").kind, Kind::Hash);
     let keys = |kind| match partition.state.query(&Query::Keys { from: 0, limit: 10, kind }) {
         Answer::Keys { keys, .. } => keys.len(),
         other => panic!("{other:?}"),
     };
     assert_eq!((keys(None), keys(Some(logged::Kind::Hash)), keys(Some(logged::Kind::String))), (2, 2, 0));
     // A plain write replaces it by a string.
-    let expected = partition.get("h").version;
+    let expected = partition.entry("h").version;
     partition.run(Operation::CompareAndReplace { key: b"h".to_vec(), expected, value: b"v".to_vec() });
-    assert_eq!(partition.get("h").kind, Kind::String);
+    assert_eq!(partition.entry("h").kind, Kind::String);
 }

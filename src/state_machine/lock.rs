@@ -22,6 +22,7 @@ use super::Cut;
 use super::command::{LimitError, PartitionTime, Reply, at_most};
 use super::query::{Answer, KeyBytes};
 use crate::id::{FencingToken, SessionId, Version};
+use crate::invariant::{Checked, ensure};
 use crate::mutation::{Mutation, planted};
 
 /// Shortest lease, in milliseconds: with a shorter one, a single lost renewal could end the lock.
@@ -176,14 +177,14 @@ impl ClaimEntry {
 
 /// The holders and waiters of one name.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Lock {
+struct LockQueue {
     /// Version of the last change of the holders or their notes.
     changed: Version,
     holders: BTreeSet<(FencingToken, Claim)>,
     waiters: BTreeSet<(Version, Claim)>,
 }
 
-impl Lock {
+impl LockQueue {
     fn new(changed: Version) -> Self {
         Self { changed, holders: BTreeSet::new(), waiters: BTreeSet::new() }
     }
@@ -191,9 +192,9 @@ impl Lock {
 
 /// The locks of one partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Locks {
-    // Invariant: each lock has a holder; without one, the first waiter would get the lock.
-    by_name: BTreeMap<Vec<u8>, Lock>,
+pub(super) struct LockTable {
+    // Invariant: each lock has a holder, unless its first waiter asks for 0 permits, which only a forged entry can.
+    by_name: BTreeMap<Vec<u8>, LockQueue>,
     // Invariant: (t, c) is among the holders of by_name[n] exactly when claims[c] has the name n and the token t; (a,
     // c) is among the waiters exactly when claims[c] has the name n, the arrival a, and no token.
     claims: BTreeMap<Claim, ClaimEntry>,
@@ -205,7 +206,7 @@ pub(super) struct Locks {
     last_token: FencingToken,
 }
 
-impl Locks {
+impl LockTable {
     pub(super) fn is_empty(&self) -> bool {
         self.claims.is_empty()
     }
@@ -221,6 +222,28 @@ impl Locks {
 
     pub(super) fn last_token(&self) -> FencingToken {
         self.last_token
+    }
+
+    pub(super) fn check_invariants(&self) -> Checked {
+        let listed = self.by_name.values().map(|lock| lock.holders.len() + lock.waiters.len());
+        ensure!(self.claims.len() == listed.sum::<usize>(), self.claims.len() == self.due.len());
+        ensure!(self.bytes == self.claims.values().map(ClaimEntry::bytes).sum::<usize>());
+        for (claim, entry) in &self.claims {
+            let is_listed = |lock: &LockQueue| match entry.token {
+                Some(token) => lock.holders.contains(&(token, *claim)),
+                None => lock.waiters.contains(&(entry.arrival, *claim)),
+            };
+            ensure!(
+                self.by_name.get(&entry.name).is_some_and(is_listed),
+                self.due.contains(&(entry.expiry, *claim))
+            );
+        }
+        for lock in self.by_name.values().filter(|lock| lock.holders.is_empty()) {
+            ensure!(
+                lock.waiters.first().is_some_and(|(_, first)| !self.admits(lock, self.claims[first].mode))
+            );
+        }
+        Ok(())
     }
 
     /// When the next lease ends.
@@ -241,7 +264,7 @@ impl Locks {
                 // Its sender may have no right to that other lock.
                 return Reply::NotAcquired { ahead: 0 };
             }
-            // Asked again: from now on for as long as this request says.
+            // A repeated request sets the length of the lease anew.
             entry.lease_ms = lease_ms;
             let token = entry.token;
             self.renew(claim.session, &[claim.number], now);
@@ -264,8 +287,12 @@ impl Locks {
         let entry =
             ClaimEntry { name: name.clone(), mode, lease_ms, expiry, note, arrival: index, token: None };
         self.insert(claim, entry);
-        self.by_name.entry(name.clone()).or_insert_with(|| Lock::new(index)).waiters.insert((index, claim));
-        self.serve(&name, index, now);
+        self.by_name
+            .entry(name.clone())
+            .or_insert_with(|| LockQueue::new(index))
+            .waiters
+            .insert((index, claim));
+        self.grant_waiters(&name, index, now);
         match self.claims.get(&claim).and_then(|entry| entry.token) {
             Some(token) => Reply::Granted { token },
             None => Reply::Queued { ahead: self.ahead(claim) },
@@ -293,12 +320,12 @@ impl Locks {
             return Reply::NotHeld;
         }
         let held = self.remove(claim, index).is_some_and(|entry| entry.token.is_some());
-        self.serve(name, index, now);
+        self.grant_waiters(name, index, now);
         Reply::Released { held }
     }
 
     /// Changes the note of a holder.
-    pub(super) fn proclaim(&mut self, name: &[u8], claim: Claim, note: Vec<u8>, index: Version) -> Reply {
+    pub(super) fn set_note(&mut self, name: &[u8], claim: Claim, note: Vec<u8>, index: Version) -> Reply {
         let held = self.claims.get_mut(&claim).filter(|entry| entry.name == name);
         match held.map(|entry| (entry.token, entry)) {
             Some((Some(token), entry)) => {
@@ -329,7 +356,7 @@ impl Locks {
             };
         }
         for name in names {
-            self.serve(&name, index, now);
+            self.grant_waiters(&name, index, now);
         }
     }
 
@@ -358,7 +385,7 @@ impl Locks {
     }
 
     /// Grants a name to its waiters, from the front, as long as they are compatible.
-    fn serve(&mut self, name: &[u8], index: Version, now: PartitionTime) {
+    fn grant_waiters(&mut self, name: &[u8], index: Version, now: PartitionTime) {
         while let Some(lock) = self.by_name.get(name)
             && let Some((arrival, claim)) = lock.waiters.first().copied()
             && let Some(mode) = self.claims.get(&claim).map(|entry| entry.mode)
@@ -386,7 +413,7 @@ impl Locks {
     }
 
     /// Whether the lock can have one more holder, of this mode.
-    fn admits(&self, lock: &Lock, mode: LockMode) -> bool {
+    fn admits(&self, lock: &LockQueue, mode: LockMode) -> bool {
         let mut holders =
             lock.holders.iter().filter_map(|(_, claim)| self.claims.get(claim)).map(|entry| entry.mode);
         let held = lock.holders.len();
@@ -431,7 +458,7 @@ impl Locks {
         self.by_name.get(name).map(|lock| self.view_of(lock, now))
     }
 
-    fn view_of(&self, lock: &Lock, now: PartitionTime) -> LockView {
+    fn view_of(&self, lock: &LockQueue, now: PartitionTime) -> LockView {
         let view = |claim: &Claim| Some(self.claims.get(claim)?.view(*claim, now));
         LockView {
             version: lock.changed,
@@ -469,8 +496,6 @@ impl Locks {
         upper
     }
 
-    // -- snapshots --
-
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Claim, &ClaimEntry)> {
         self.claims.iter()
     }
@@ -485,7 +510,7 @@ impl Locks {
 
     /// Restores a lock from a snapshot, still without holders and waiters.
     pub(super) fn restore_lock(&mut self, name: Vec<u8>, changed: Version) {
-        self.by_name.insert(name, Lock::new(changed));
+        self.by_name.insert(name, LockQueue::new(changed));
     }
 
     /// Restores a holder or waiter from a snapshot. `false`: it contradicts the rest.

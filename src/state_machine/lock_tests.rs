@@ -7,26 +7,13 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::id::{FencingToken, SessionId};
+use crate::state_machine::testing::Partition;
 
 const LEASE: u64 = 1000;
 const MODES: [LockMode; 4] =
     [LockMode::Exclusive, LockMode::Shared, LockMode::Permit { of: 2 }, LockMode::Permit { of: 3 }];
 
-/// A partition and the next index of its log.
-#[derive(Default)]
-struct Partition {
-    state: StateMachine,
-    index: u64,
-    time: u64,
-}
-
 impl Partition {
-    fn run(&mut self, operation: Operation) -> Reply {
-        self.index += 1;
-        let command = Command { time: PartitionTime(self.time), origin: None, operation };
-        self.state.apply(self.index, command)
-    }
-
     fn acquire(&mut self, number: u64, mode: LockMode) -> Reply {
         self.run(acquire("lock", number, mode, LEASE, true))
     }

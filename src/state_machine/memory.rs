@@ -1,8 +1,8 @@
 //! The memory that a partition's state needs, and which operations need more of it.
 
 use super::command::Reply;
-use super::effect::{Target, Write};
-use super::kv::Keys;
+use super::effect::{KeyWrite, Target};
+use super::kv::KeyMap;
 use super::transaction::{Change, Part};
 use super::{Database, Operation, StateMachine};
 use crate::id::FencingToken;
@@ -23,7 +23,7 @@ impl StateMachine {
         self.own_bytes()
             + self.half().map_or(0, |half| half.state.memory())
             + self.keys.sum(|keys| keys.len() + keys.expiring()) * KEY_BYTES
-            + self.keys.sum(Keys::fenced) * size_of::<FencingToken>()
+            + self.keys.sum(KeyMap::fenced) * size_of::<FencingToken>()
             + self.locks.len() * CLAIM_BYTES
             + self.sessions.len() * SESSION_BYTES
             + self.sessions.remembered() * ANSWER_BYTES
@@ -34,16 +34,18 @@ impl StateMachine {
     /// holders. Nor does a delete: the memory for the tokens of deleted keys is limited.
     pub fn needs_memory(&self, operation: &Operation) -> bool {
         match operation.effect().target {
-            Target::Key { key, write: Write::Set { value, .. }, .. } => {
+            Target::Key { key, write: KeyWrite::Set { value, .. }, .. } => {
                 self.keys[Database::FIRST].get(key).is_none_or(|old| old.bytes() < value.len())
             }
             Target::Collection(_, edits) => edits.may_grow(),
-            Target::Key { key, write: Write::Increment, .. } => self.keys[Database::FIRST].get(key).is_none(),
+            Target::Key { key, write: KeyWrite::Increment, .. } => {
+                self.keys[Database::FIRST].get(key).is_none()
+            }
             // Locked keys and decisions are limited in number, and soon gone.
             Target::Part(part, _) => self.part_needs_memory(part),
             Target::Imported(_) => true,
             Target::Dataset { adds, .. } => adds,
-            Target::Key { write: Write::Expire { .. } | Write::Delete, .. }
+            Target::Key { write: KeyWrite::Expire { .. } | KeyWrite::Delete, .. }
             | Target::AllKeys(_)
             | Target::Held(_)
             | Target::Lock(_)

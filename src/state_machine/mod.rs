@@ -63,7 +63,7 @@ pub use command::{
     Command, LimitError, MAX_KEY_BYTES, MAX_VALUE_BYTES, Operation, Origin, PartitionTime, Reply,
 };
 pub use datasets::{MAX_DATASETS, MAX_LISTED_DATASETS, MAX_MANIFEST_BYTES, SealedDataset};
-pub(crate) use effect::{Sender, Step, Target, Write as KeyWrite};
+pub(crate) use effect::{KeyWrite, Sender, Step, Target};
 pub use fence::MAX_DELETED_BYTES;
 pub use import::{ImportState, Imported, MAX_IMPORTED, MAX_IMPORTED_BYTES};
 pub use key::{Database, Key};
@@ -99,13 +99,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::codec::DecodeError;
 use crate::id::{FencingToken, SwarmId, Version};
+use crate::invariant::{Checked, ensure};
 use crate::level::Level;
 use calendar::Calendar;
 use collection::Collection;
 use datasets::Datasets;
 use fence::Fences;
-use kv::{Databases, Keys, Slot};
-use lock::{LockRequest, Locks};
+use kv::{Databases, KeyMap, KeySlot};
+use lock::{LockRequest, LockTable};
 use session::Sessions;
 use transaction::{Decisions, KeyLocks};
 
@@ -123,11 +124,11 @@ pub const MAX_VERSION_FLOOR: u64 = 1 << 60;
 pub struct StateMachine {
     /// The highest level of the operations that its leader accepts. Never decreases.
     level: Level,
-    /// How often it was split, and the upper half of the last split: see `split`.
+    /// How often the partition was split, and the upper half of the last split: see `split`.
     depth: u8,
     half: Option<Box<Half>>,
     time: PartitionTime,
-    /// The expiries in `keys` are by the time that it gives.
+    /// Converts partition time to the time by which keys expire.
     calendar: Calendar,
     /// Index of the command applied last.
     applied: u64,
@@ -137,16 +138,16 @@ pub struct StateMachine {
     generation: u64,
     keys: Databases,
     fences: Fences,
-    locks: Locks,
+    locks: LockTable,
     datasets: Datasets,
     sessions: Sessions,
     key_locks: KeyLocks,
     decisions: Decisions,
     /// Progress of the last backup that was restored here, if any.
     import: Option<ImportState>,
-    /// A large collection of that backup, until it is whole and its key appears.
+    /// A large collection that a restore or a snapshot is bringing, until it is whole and its key appears.
     staged: Collection,
-    // Invariant: sealed.is_some() implies that the state is_empty() and that there are no sessions.
+    // Invariant: a sealed partition holds no key, lock, dataset or fencing token.
     sealed: Option<Seal>,
 }
 
@@ -179,10 +180,13 @@ impl StateMachine {
     /// Indexes must grow from call to call. Any command can be applied; the proposer checks its limits
     /// ([`Operation::check`]).
     pub fn apply(&mut self, index: u64, command: Command) -> Reply {
-        self.apply_with(index, command, |_, operation| operation)
+        let offset = self.version_offset;
+        let reply = self.apply_with(index, command, |_, operation| operation);
+        debug_assert!(self.version_offset >= offset);
+        reply
     }
 
-    /// The same, with a last word on the operation, if it is executed.
+    /// Applies a command. If its operation is executed, `replace` may first exchange it for another one.
     fn apply_with(
         &mut self,
         index: u64,
@@ -225,6 +229,24 @@ impl StateMachine {
             self.sessions.remember(origin, reply.clone());
         }
         reply
+    }
+
+    /// Reads the whole state: see `invariant`.
+    pub(crate) fn check_invariants(&self) -> Checked {
+        let is_empty = self.keys.len() == 0 && self.locks.is_empty() && self.datasets.is_empty();
+        ensure!(self.sealed.is_none() || (is_empty && self.fences.is_empty()));
+        ensure!(self.version_offset <= MAX_VERSION_FLOOR);
+        for (database, keys) in self.keys.each() {
+            keys.check_invariants(|name| self.key_locks.refuses_write(&database.key(name)))?;
+        }
+        self.staged.check_invariants()?;
+        self.fences.check_invariants()?;
+        self.locks.check_invariants()?;
+        self.datasets.check_invariants()?;
+        self.sessions.check_invariants()?;
+        self.key_locks.check_invariants()?;
+        self.decisions.check_invariants(self.time)?;
+        self.half().map_or(Ok(()), |half| half.state.check_invariants())
     }
 
     /// The only place where a log index becomes a version.
@@ -281,13 +303,13 @@ impl StateMachine {
     fn execute(&mut self, version: Version, operation: Operation) -> Reply {
         match operation {
             Operation::Put { key, value, ttl_ms } => {
-                self.set(&key.into(), Slot::new(&value, version), ttl_ms)
+                self.set(&key.into(), KeySlot::new(&value, version), ttl_ms)
             }
             Operation::Delete { key } => self.delete(&key.into()),
             Operation::CompareAndSwap { key, expected, value, ttl_ms } => {
                 let found = self.version(&key);
                 if found == expected {
-                    self.set(&key.into(), Slot::new(&value, version), ttl_ms)
+                    self.set(&key.into(), KeySlot::new(&value, version), ttl_ms)
                 } else {
                     Reply::Conflict { version: found }
                 }
@@ -298,8 +320,8 @@ impl StateMachine {
             },
             Operation::CompareAndReplace { key, expected, value } => {
                 match self.keys[Database::FIRST].get(&key) {
-                    Some(Slot { version: found, expiry, .. }) if found == expected => {
-                        self.insert(&key.into(), Slot { expiry, ..Slot::new(&value, version) })
+                    Some(KeySlot { version: found, expiry, .. }) if found == expected => {
+                        self.insert(&key.into(), KeySlot { expiry, ..KeySlot::new(&value, version) })
                     }
                     found => Reply::Conflict { version: found.map(|slot| slot.version) },
                 }
@@ -344,9 +366,10 @@ impl StateMachine {
             }
             Operation::Renew { session, numbers, .. } => self.locks.renew(session, &numbers, self.time),
             Operation::Release { name, claim } => self.locks.release(&name, claim, version, self.time),
-            Operation::SetNote { name, claim, note } => self.locks.proclaim(&name, claim, note, version),
+            Operation::SetNote { name, claim, note } => self.locks.set_note(&name, claim, note, version),
             Operation::PutFenced { key, value, ttl_ms, token } => {
-                let (key, slot) = (key.into(), Slot { token: Some(token), ..Slot::new(&value, version) });
+                let (key, slot) =
+                    (key.into(), KeySlot { token: Some(token), ..KeySlot::new(&value, version) });
                 self.check_token(&key, token).err().unwrap_or_else(|| self.set(&key, slot, ttl_ms))
             }
             Operation::DeleteFenced { key, token } => {
@@ -399,20 +422,20 @@ impl StateMachine {
         self.sealed.as_mut().filter(|seal| seal.attempt == attempt)
     }
 
-    /// Writes a key that expires after this time. It accepts the token, if there is one.
-    fn set(&mut self, key: &Key, slot: Slot<'_>, ttl_ms: Option<u64>) -> Reply {
+    /// Writes a key that expires after this time. The caller has checked its token, if there is one.
+    fn set(&mut self, key: &Key, slot: KeySlot<'_>, ttl_ms: Option<u64>) -> Reply {
         if let Some(token) = slot.token {
             self.fences.accepted(token);
         }
         let expiry = ttl_ms.map(|ttl| PartitionTime(self.calendar.for_keys(self.time).0.saturating_add(ttl)));
-        self.insert(key, Slot { expiry, ..slot })
+        self.insert(key, KeySlot { expiry, ..slot })
     }
 
     /// Sets the time to live of a key, and keeps its value.
     fn expire(&mut self, key: &Key, ttl_ms: Option<u64>, version: Version) -> Reply {
         let Some(slot) = self.keys.get(key) else { return Reply::NotFound };
         let (kind, value, large) = (slot.kind, slot.value.to_vec(), slot.large.cloned());
-        self.set(key, Slot { kind, large: large.as_ref(), ..Slot::new(&value, version) }, ttl_ms)
+        self.set(key, KeySlot { kind, large: large.as_ref(), ..KeySlot::new(&value, version) }, ttl_ms)
     }
 
     /// Removes a key with a token that it accepts.
@@ -423,7 +446,7 @@ impl StateMachine {
     }
 
     /// Writes a key. Without a token, it keeps the one that it had, even if it was deleted since.
-    fn insert(&mut self, key: &Key, slot: Slot<'_>) -> Reply {
+    fn insert(&mut self, key: &Key, slot: KeySlot<'_>) -> Reply {
         let mut known = None;
         if self.keys[key.database].fenced() > 0 || !self.fences.is_empty() {
             known = match self.keys.get(key) {
@@ -431,10 +454,12 @@ impl StateMachine {
                 None => self.fences.take(key),
             };
         }
-        let slot = Slot { token: slot.token.max(known), ..slot };
+        let slot = KeySlot { token: slot.token.max(known), ..slot };
         match self.enlarged(slot) {
-            Some(empty) if empty.len() == 0 => self.keys.insert(key, Slot { value: &empty.flat(), ..slot }),
-            Some(large) => self.keys.insert(key, Slot { large: Some(&large), ..slot.bare() }),
+            Some(empty) if empty.len() == 0 => {
+                self.keys.insert(key, KeySlot { value: &empty.flat(), ..slot });
+            }
+            Some(large) => self.keys.insert(key, KeySlot { large: Some(&large), ..slot.bare() }),
             None => self.keys.insert(key, slot),
         }
         Reply::Written { version: slot.version }
@@ -466,7 +491,7 @@ impl StateMachine {
     /// `Err`: a write with this token must not be applied; this is its reply.
     fn check_token(&self, key: &Key, token: FencingToken) -> Result<(), Reply> {
         match self.keys.get(key) {
-            Some(Slot { token: Some(current), .. }) if current > token => Err(Reply::Fenced { current }),
+            Some(KeySlot { token: Some(current), .. }) if current > token => Err(Reply::Fenced { current }),
             Some(_) => Ok(()),
             None => self.fences.check(key, token),
         }
@@ -480,7 +505,7 @@ impl StateMachine {
         let Some(value) = sum else {
             return Reply::NotAnInteger;
         };
-        self.insert(key, Slot { expiry, ..Slot::new(value.to_string().as_bytes(), version) });
+        self.insert(key, KeySlot { expiry, ..KeySlot::new(value.to_string().as_bytes(), version) });
         Reply::Incremented { value, version }
     }
 
@@ -489,8 +514,8 @@ impl StateMachine {
         self.query_at(query, self.time)
     }
 
-    /// Whether the answer to a query may depend on the time that has passed since the last command. Few keys expire, and
-    /// to read the others need not cost a look at the clock.
+    /// Whether the answer to a query may depend on the time that has passed since the last command. Few keys expire, so
+    /// most reads need no clock.
     pub fn shows_time(&self, query: &Query) -> bool {
         matches!(query, Query::HomeClock) || self.keys.next_due().is_some()
     }
@@ -501,7 +526,7 @@ impl StateMachine {
         match query {
             Query::Get { key } => Answer::Entry(plain.entry(key, self.calendar.for_keys(now))),
             Query::GetIn { key } => {
-                Answer::Entry(self.keys[key.database].outline(&key.name, self.calendar.for_keys(now)))
+                Answer::Entry(self.keys[key.database].brief_entry(&key.name, self.calendar.for_keys(now)))
             }
             Query::Try { key, version, before, each } => {
                 Answer::Tried(self.try_edits(key, *version, (before, each), self.calendar.for_keys(now)))
@@ -519,8 +544,10 @@ impl StateMachine {
                 Answer::Names { names, listing: more.then(|| listing.unwrap_or_default()) }
             }
             Query::Sizes => {
-                let size =
-                    |keys: &Keys| DatabaseSize { keys: keys.len() as u64, expiring: keys.expiring() as u64 };
+                let size = |keys: &KeyMap| DatabaseSize {
+                    keys: keys.len() as u64,
+                    expiring: keys.expiring() as u64,
+                };
                 Answer::Sizes {
                     level: self.level,
                     sizes: self.keys.each().map(|(_, keys)| size(keys)).collect(),
@@ -642,7 +669,7 @@ impl StateMachine {
     }
 
     fn own_bytes(&self) -> usize {
-        self.keys.sum(Keys::bytes)
+        self.keys.sum(KeyMap::bytes)
             + self.staged.bytes()
             + self.locks.bytes()
             + self.fences.bytes()
@@ -666,7 +693,7 @@ impl StateMachine {
         let used = self.keys.each().filter(|(_, keys)| keys.len() > 0).map(|(database, _)| database);
         let fenced = self.fences.iter().next_back().map(|(key, _)| key.database);
         let prepared = self.key_locks.iter().map(|(_, prepared)| prepared.part.level());
-        let newer = (self.keys.sum(Keys::newer) > 0 || !self.staged.is_absent()).then_some(Level::TWO);
+        let newer = (self.keys.sum(KeyMap::newer) > 0 || !self.staged.is_absent()).then_some(Level::TWO);
         used.chain(fenced).map(Database::level).chain(prepared).chain(newer).max().unwrap_or_default()
     }
 

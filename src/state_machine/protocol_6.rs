@@ -25,17 +25,17 @@ const MAX_FENCED: usize = 65_536;
 #[derive(Debug)]
 pub(crate) struct Translator {
     state: StateMachine,
-    fences: Fences,
+    fences: OldFences,
 }
 
 /// The highest token of each key, as protocol 6 remembered it.
 #[derive(Debug)]
-struct Fences(BTreeMap<Vec<u8>, FencingToken>);
+struct OldFences(BTreeMap<Vec<u8>, FencingToken>);
 
 impl Translator {
     /// Begins at a snapshot.
     pub(crate) fn new(snapshot: &[u8]) -> Result<Self, DecodeError> {
-        Ok(Self { state: StateMachine::restore(snapshot)?, fences: Fences(snapshot::fences(snapshot)?) })
+        Ok(Self { state: StateMachine::restore(snapshot)?, fences: OldFences(snapshot::fences(snapshot)?) })
     }
 
     /// Takes the next command, and returns its replacement if it needs one.
@@ -50,7 +50,7 @@ impl Translator {
     }
 }
 
-impl Fences {
+impl OldFences {
     /// What has the old effect of an operation in this state; `None`: the operation itself.
     fn replace(&mut self, state: &StateMachine, operation: &Operation) -> Option<Operation> {
         // The session still remembers an answer for it.

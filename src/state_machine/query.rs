@@ -145,7 +145,7 @@ pub enum Query {
     },
     /// How many keys each database has. Answered by [`Answer::Sizes`].
     Sizes,
-    /// What would come of actions on a collection. Nothing changes. Answered by [`Answer::Tried`].
+    /// The results that actions would have on a collection. Nothing changes. Answered by [`Answer::Tried`].
     Try {
         /// Its key.
         key: Key,
@@ -160,7 +160,7 @@ pub enum Query {
 }
 
 impl Query {
-    /// The level that it came with.
+    /// The level that introduced it.
     pub(crate) fn level(&self) -> Level {
         match self {
             Self::Get { .. }
@@ -345,16 +345,16 @@ pub enum Answer {
         #[serde(deserialize_with = "crate::codec::at_most::<_, _, { Database::COUNT as usize }>")]
         sizes: Vec<DatabaseSize>,
     },
-    /// To [`Query::Try`]: what has come of the first steps. Empty: the key is at another version, or its time is over.
+    /// To [`Query::Try`]: the results of the first steps. Empty: the key is at another version, or its time is over.
     Tried(#[serde(deserialize_with = "crate::codec::at_most::<_, _, MAX_TRIED>")] Vec<Edited>),
 }
 
 /// How many keys a database has in a partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatabaseSize {
-    /// All of them.
+    /// The number of keys.
     pub keys: u64,
-    /// Those with a time to live.
+    /// The number of keys with a time to live.
     pub expiring: u64,
 }
 
@@ -462,7 +462,7 @@ pub struct Position {
 }
 
 impl Watch {
-    /// The level that it came with.
+    /// The level that introduced it.
     pub(crate) fn level(&self) -> Level {
         match self {
             Self::Key { .. }

@@ -21,6 +21,8 @@ use std::time::Duration;
 
 use super::command::{Origin, PartitionTime, Reply};
 use crate::id::SessionId;
+use crate::invariant::{Checked, ensure};
+use crate::mutation::{Mutation, planted};
 
 /// A client may send a write, including retries, for this long after its first attempt.
 pub const MAX_DEADLINE: Duration = Duration::from_secs(60);
@@ -45,7 +47,7 @@ const RESULTS_PER_ANSWER: usize = 16;
 const SWEEP_MS: u64 = 10_000;
 
 /// A session may always keep space for this many answers.
-const SPARE_ANSWERS: usize = 16;
+const MIN_CAPACITY: usize = 16;
 
 const _: () = assert!(MAX_DEADLINE.as_secs() * 3 <= SESSION_GUARD.as_secs());
 const _: () = assert!(SESSION_GUARD.as_secs() < SESSION_TTL.as_secs());
@@ -78,12 +80,12 @@ impl Session {
     }
 
     /// Forgets the answers below the floor.
-    fn forget_settled(&mut self, remembered: &mut Remembered) {
+    fn forget_settled(&mut self, remembered: &mut AnswerTotals) {
         let settled = self.answers.iter().take_while(|(number, _)| *number < self.floor).count();
         self.answers.drain(..settled).for_each(|(_, reply)| remembered.remove(&reply));
         // Only answers are counted as memory, not the space that a burst has left.
-        if self.answers.capacity() > SPARE_ANSWERS + 4 * self.answers.len() {
-            self.answers.shrink_to(SPARE_ANSWERS);
+        if self.answers.capacity() > MIN_CAPACITY + 4 * self.answers.len() {
+            self.answers.shrink_to(MIN_CAPACITY);
         }
     }
 }
@@ -94,18 +96,18 @@ pub(super) struct Sessions {
     by_id: BTreeMap<SessionId, Session>,
     // Invariant: (t, s) is in `idle` exactly when by_id[s].seen == t.
     idle: BTreeSet<(PartitionTime, SessionId)>,
-    remembered: Remembered,
+    remembered: AnswerTotals,
 }
 
 /// The sums over all answers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Remembered {
+struct AnswerTotals {
     weight: usize,
-    /// Of the elements that they have taken from collections: no more than these had.
+    /// Bytes of the elements that the answers have taken from collections.
     bytes: usize,
 }
 
-impl Remembered {
+impl AnswerTotals {
     fn of(reply: &Reply) -> Self {
         match reply {
             Reply::Transaction(reply) => Self { weight: 1 + reply.results() / RESULTS_PER_ANSWER, bytes: 0 },
@@ -133,12 +135,27 @@ impl Sessions {
         self.by_id.len()
     }
 
+    pub(super) fn check_invariants(&self) -> Checked {
+        let mut totals = AnswerTotals::default();
+        ensure!(self.idle.len() == self.by_id.len());
+        for (id, Session { floor, seen, answers }) in &self.by_id {
+            ensure!(self.idle.contains(&(*seen, *id)), answers.len() <= MAX_REMEMBERED);
+            ensure!(answers.iter().is_sorted_by(|(one, _), (next, _)| one < next));
+            ensure!(answers.front().is_none_or(|(first, _)| first >= floor));
+            for (_, reply) in answers {
+                totals.add(AnswerTotals::of(reply));
+            }
+        }
+        ensure!(self.remembered == totals);
+        Ok(())
+    }
+
     /// Number of remembered answers of all sessions.
     pub(super) fn remembered(&self) -> usize {
         self.remembered.weight
     }
 
-    /// Bytes of the elements in these answers.
+    /// Bytes of the elements in all remembered answers.
     pub(super) fn elements_bytes(&self) -> usize {
         self.remembered.bytes
     }
@@ -157,7 +174,9 @@ impl Sessions {
             }
         };
         if session.seen != now {
-            self.idle.remove(&(session.seen, origin.session));
+            if !planted(Mutation::IdleSessionIndexedTwice) {
+                self.idle.remove(&(session.seen, origin.session));
+            }
             self.idle.insert((now, origin.session));
             session.seen = now;
         }
@@ -179,7 +198,7 @@ impl Sessions {
 
     /// Remembers the answer of an admitted write that was applied.
     pub(super) fn remember(&mut self, origin: Origin, reply: Reply) {
-        let size = Remembered::of(&reply);
+        let size = AnswerTotals::of(&reply);
         if let Some(session) = self.by_id.get_mut(&origin.session)
             && session.add(origin.sequence, reply)
         {
@@ -190,7 +209,7 @@ impl Sessions {
     /// Forgets the sessions that have been idle for [`SESSION_TTL`].
     pub(super) fn expire(&mut self, now: PartitionTime) {
         while let Some((seen, _)) = self.idle.first()
-            && after(*seen, SESSION_TTL) <= now
+            && seen.plus(SESSION_TTL) <= now
         {
             self.forget_idlest();
         }
@@ -199,7 +218,7 @@ impl Sessions {
     /// When the leader should next propose a command, so that [`Sessions::expire`] runs.
     pub(super) fn next_due(&self) -> Option<PartitionTime> {
         let (seen, _) = self.idle.first()?;
-        let due = after(*seen, SESSION_TTL).0;
+        let due = seen.plus(SESSION_TTL).0;
         Some(PartitionTime(due.checked_next_multiple_of(SWEEP_MS).unwrap_or(due)))
     }
 
@@ -218,14 +237,14 @@ impl Sessions {
         if sequence < session.floor || session.answers.len() >= MAX_REMEMBERED {
             return false;
         }
-        self.remembered.add(Remembered::of(&reply));
+        self.remembered.add(AnswerTotals::of(&reply));
         session.add(sequence, reply)
     }
 
     fn evict_idle(&mut self, now: PartitionTime) {
         while (self.by_id.len() >= MAX_SESSIONS || self.remembered.weight >= MAX_REMEMBERED_IN_ALL)
             && let Some((seen, _)) = self.idle.first()
-            && after(*seen, SESSION_GUARD) <= now
+            && seen.plus(SESSION_GUARD) <= now
         {
             self.forget_idlest();
         }
@@ -238,9 +257,4 @@ impl Sessions {
             session.answers.iter().for_each(|(_, reply)| self.remembered.remove(reply));
         }
     }
-}
-
-fn after(time: PartitionTime, duration: Duration) -> PartitionTime {
-    let ms = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    PartitionTime(time.0.saturating_add(ms))
 }

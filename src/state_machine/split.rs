@@ -81,7 +81,7 @@ impl StateMachine {
 
     /// Frees what [`StateMachine::prepare_split`] has made.
     pub(crate) fn postpone_split(&mut self) {
-        self.keys.each_mut().for_each(super::Keys::forget_halves);
+        self.keys.each_mut().for_each(super::KeyMap::forget_halves);
     }
 
     pub(super) fn split(&mut self, cut: Cut, term: u64) -> Reply {
@@ -97,7 +97,7 @@ impl StateMachine {
         Reply::Advanced
     }
 
-    /// Returns the upper half.
+    /// Removes and returns the upper half.
     fn cut_off(&mut self, cut: Cut) -> Self {
         self.depth = cut.depth;
         // A backup is cut into other parts for more partitions, so its restore cannot go on.
@@ -158,7 +158,7 @@ impl StateMachine {
         self
     }
 
-    /// For a recovery that finds a split of which nobody knows: the child begins as a new generation, too.
+    /// For a recovery that finds a split that no other node knows of: the child begins as a new generation, too.
     pub(crate) fn renew_half(&mut self, term: u64) {
         if let Some(half) = &mut self.half {
             half.term = term;

@@ -18,7 +18,7 @@ fn history() -> impl Strategy<Value = Vec<Operation>> {
 }
 
 fn after(history: Vec<Operation>) -> Partition {
-    let mut partition = Partition { state: StateMachine::at(Level::LATEST), index: 0 };
+    let mut partition = Partition::ticking(StateMachine::at(Level::LATEST));
     for operation in history {
         partition.run(operation);
     }
@@ -44,7 +44,7 @@ fn the_names_of_these_tests_are_in_both_halves() {
 
 #[test]
 fn a_split_has_no_effect_at_another_depth_or_level_or_before_the_last_half_is_forgotten() {
-    let mut older = Partition::default();
+    let mut older = Partition::ticking(StateMachine::default());
     older.run(split());
     assert_eq!(older.state.depth(), 0);
 
@@ -105,7 +105,7 @@ proptest! {
         whole.run(Operation::Advance);
         lower.run(split());
         let half = lower.state.half().unwrap().state.clone();
-        let mut halves = [lower, Partition { state: half, index: whole.index }];
+        let mut halves = [lower, Partition::ticking(half)];
         for operation in later {
             let side = usize::from(operation.key().is_some_and(|key| cut().moves(key)));
             halves[1 - side].run(Operation::Advance);

@@ -4,32 +4,15 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::id::{FencingToken, SessionId};
+use crate::mutation::{Mutation, finds};
+use crate::state_machine::testing::Partition;
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
-
-/// A partition and the next index of its log.
-#[derive(Default)]
-struct Partition {
-    state: StateMachine,
-    index: u64,
-    time: u64,
-}
 
 impl Partition {
     fn at(&mut self, time: u64) -> &mut Self {
         self.time = time;
         self
-    }
-
-    fn apply(&mut self, origin: impl Into<Option<Origin>>, operation: Operation) -> Reply {
-        let origin = origin.into();
-        self.index += 1;
-        let time = PartitionTime(self.time);
-        self.state.apply(self.index, Command { time, origin, operation })
-    }
-
-    fn run(&mut self, operation: Operation) -> Reply {
-        self.apply(None, operation)
     }
 
     fn get(&self, key: &str) -> Option<Entry> {
@@ -61,6 +44,15 @@ fn increment(key: &str, by: i64) -> Operation {
 
 fn origin(session: u128, sequence: u64, settled_below: u64) -> Origin {
     Origin { session: SessionId(session), sequence, settled_below }
+}
+
+#[test]
+fn the_check_of_invariants_finds_a_session_that_is_indexed_twice() {
+    finds(Mutation::IdleSessionIndexedTwice, || {
+        let mut partition = Partition::default();
+        partition.apply(origin(1, 0, 0), increment("n", 1));
+        partition.at(1).apply(origin(1, 1, 0), increment("n", 1));
+    });
 }
 
 #[test]
@@ -640,6 +632,7 @@ proptest! {
                 origin: None,
                 operation: Operation::Advance,
             };
+            assert_eq!(state.check_invariants(), Ok(()));
             state.apply(u64::MAX, advance);
             state.snapshot();
         }

@@ -34,11 +34,11 @@ const MAX_FILE_BYTES: u64 = 16 * 1024 * 1024;
 /// named by its id, which a [`Store`](super::Store) reads and writes.
 #[derive(Debug, Clone)]
 pub struct DataDir {
-    inner: Arc<Inner>,
+    inner: Arc<LockedDir>,
 }
 
 #[derive(Debug)]
-struct Inner {
+struct LockedDir {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     _lock: Box<dyn Lock>,
@@ -69,7 +69,7 @@ impl DataDir {
             .map_err(io)?
             .ok_or_else(|| OpenError::Locked { path: path.to_owned() })?;
         let names: BTreeSet<String> = disk.list(path).map_err(io)?.into_iter().collect();
-        let dir = Self { inner: Arc::new(Inner { disk, path: path.to_owned(), _lock: lock }) };
+        let dir = Self { inner: Arc::new(LockedDir { disk, path: path.to_owned(), _lock: lock }) };
         let has_format = names.contains(FORMAT_FILE);
         if has_format {
             check_format(&*dir.inner.disk, path)?;

@@ -102,12 +102,12 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
 
 /// Pause before a file is opened again if there are too many open ones.
 const FILES_PAUSE: Duration = Duration::from_millis(20);
-/// How often that is tried: for a minute. Then something holds the files for good.
+/// Attempts to open a file while too many are open: for a minute. After that, the files are unlikely to be closed.
 const FILES_TRIES: u32 = 3000;
 
 /// Opens a file or directory. If this process or the machine has too many open ones, waits until some are closed:
 /// nothing is wrong with the disk. To the node, it is slow meanwhile.
-fn patiently<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+fn retry_if_out_of_files<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     for tries in 0..FILES_TRIES {
         match open() {
             Err(error) if is_out_of_files(&error) => {
@@ -140,13 +140,13 @@ impl Disk for RealDisk {
         // The name of a directory is in the one above it.
         for above in path.ancestors().skip(1).take(missing) {
             let above = if above.as_os_str().is_empty() { Path::new(".") } else { above };
-            patiently(|| fs::File::open(above))?.sync_all()?;
+            retry_if_out_of_files(|| fs::File::open(above))?.sync_all()?;
         }
         Ok(())
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<String>> {
-        patiently(|| fs::read_dir(path))?
+        retry_if_out_of_files(|| fs::read_dir(path))?
             .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
             .collect()
     }
@@ -154,18 +154,18 @@ impl Disk for RealDisk {
     fn create(&self, path: &Path) -> io::Result<Box<dyn File>> {
         let mut options = fs::OpenOptions::new();
         options.read(true).write(true).create(true).truncate(true).mode(FILE_MODE);
-        Ok(Box::new(patiently(|| options.open(path))?))
+        Ok(Box::new(retry_if_out_of_files(|| options.open(path))?))
     }
 
     fn open(&self, path: &Path) -> io::Result<Box<dyn File>> {
-        Ok(Box::new(patiently(|| fs::OpenOptions::new().read(true).write(true).open(path))?))
+        Ok(Box::new(retry_if_out_of_files(|| fs::OpenOptions::new().read(true).write(true).open(path))?))
     }
 
     #[cfg(target_os = "linux")]
     fn open_durable(&self, path: &Path) -> Option<Box<dyn File>> {
         let flags = libc::O_DIRECT | libc::O_DSYNC;
         let open = || fs::OpenOptions::new().write(true).custom_flags(flags).open(path);
-        let file = patiently(open).ok()?;
+        let file = retry_if_out_of_files(open).ok()?;
         Some(Box::new(file))
     }
 
@@ -187,13 +187,13 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        patiently(|| fs::File::open(path))?.sync_all()
+        retry_if_out_of_files(|| fs::File::open(path))?.sync_all()
     }
 
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn Lock>>> {
         let mut options = fs::OpenOptions::new();
         options.read(true).write(true).create(true).truncate(false).mode(FILE_MODE);
-        let file = patiently(|| options.open(path))?;
+        let file = retry_if_out_of_files(|| options.open(path))?;
         match file.try_lock() {
             Ok(()) => Ok(Some(Box::new(HeldLock(file)))),
             Err(fs::TryLockError::WouldBlock) => Ok(None),
@@ -261,9 +261,9 @@ mod tests {
     fn too_many_open_files_are_no_failure_of_the_disk() {
         let full = || io::Error::from_raw_os_error(rustix::io::Errno::MFILE.raw_os_error());
         let mut answers = vec![Ok(7), Err(full()), Err(full())];
-        assert_eq!(patiently(|| answers.pop().expect("one more")).expect("a file"), 7);
+        assert_eq!(retry_if_out_of_files(|| answers.pop().expect("one more")).expect("a file"), 7);
         let mut tries = 0;
-        let missing = patiently::<()>(|| {
+        let missing = retry_if_out_of_files::<()>(|| {
             tries += 1;
             Err(io::ErrorKind::NotFound.into())
         });

@@ -1,11 +1,13 @@
 //! The file formats of a swarm's directory, described in [`docs::storage`](crate::docs::storage).
 
 use std::collections::BTreeMap;
+use std::io;
 
 use bincode::config::{self, Configuration, Limit, LittleEndian, Varint};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::segment::WriteError;
 use crate::id::{PartitionId, ReplicaId};
 use crate::replication::{HardState, LogEntry, Write};
 
@@ -25,7 +27,7 @@ const CONFIG: Configuration<LittleEndian, Varint, Limit<MAX_BODY_BYTES>> =
 
 /// Kind of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum RecordKind {
     /// The writes of one group commit. Has its own sequence number.
     Data = 1,
     /// Everything about the replicas except entries and snapshots. Has the sequence number of the next data record.
@@ -36,8 +38,8 @@ pub(super) enum Kind {
 
 /// A record in a segment.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Record<'a> {
-    pub(super) kind: Kind,
+pub(super) struct LogRecord<'a> {
+    pub(super) kind: RecordKind,
     pub(super) sequence: u64,
     pub(super) body: &'a [u8],
     /// End of the body. Zeros follow up to the next aligned offset.
@@ -54,22 +56,20 @@ pub(super) fn mark(log: u64, segment: u64) -> u64 {
     mixed ^ (mixed >> 31)
 }
 
-/// Replaces the contents of the buffer with a record.
+/// Replaces the contents of the buffer with a record. Fails if that is longer than [`MAX_BODY_BYTES`].
 pub(super) fn encode<T: Serialize>(
     buffer: &mut Vec<u8>,
     mark: u64,
     sequence: u64,
-    kind: Kind,
+    kind: RecordKind,
     body: &T,
-) -> Result<(), TooLong> {
+) -> Result<(), WriteError> {
+    let too_long = || WriteError::Failed(io::Error::other("a record of the log exceeds the maximum length"));
     buffer.clear();
     buffer.resize(HEAD_BYTES, 0);
-    bincode::serde::encode_into_std_write(body, buffer, config::standard()).map_err(|_| TooLong)?;
-    let length = buffer.len() - HEAD_BYTES;
-    if length > MAX_BODY_BYTES {
-        return Err(TooLong);
-    }
-    let length = u32::try_from(length).map_err(|_| TooLong)?;
+    bincode::serde::encode_into_std_write(body, buffer, config::standard()).map_err(|_| too_long())?;
+    let length = u32::try_from(buffer.len() - HEAD_BYTES).ok();
+    let length = length.filter(|length| *length as usize <= MAX_BODY_BYTES).ok_or_else(too_long)?;
     let (head, rest) = buffer.split_at_mut(HEAD_BYTES);
     head[..8].copy_from_slice(&mark.to_le_bytes());
     head[8..16].copy_from_slice(&sequence.to_le_bytes());
@@ -82,20 +82,16 @@ pub(super) fn encode<T: Serialize>(
     Ok(())
 }
 
-/// A record would be longer than [`MAX_BODY_BYTES`].
-#[derive(Debug)]
-pub(super) struct TooLong;
-
 /// The record at an offset, if it is valid.
-pub(super) fn record_at(segment: &[u8], at: usize, mark: u64) -> Option<Record<'_>> {
+pub(super) fn record_at(segment: &[u8], at: usize, mark: u64) -> Option<LogRecord<'_>> {
     let (head, rest) = segment.get(at..)?.split_first_chunk::<HEAD_BYTES>()?;
     if head[..8] != mark.to_le_bytes() || crc32c::crc32c(&head[..28]) != u32_at(head, 28) {
         return None;
     }
     let kind = match u32_at(head, 20) {
-        1 => Kind::Data,
-        2 => Kind::Summary,
-        3 => Kind::End,
+        1 => RecordKind::Data,
+        2 => RecordKind::Summary,
+        3 => RecordKind::End,
         _ => return None,
     };
     let length = u32_at(head, 16) as usize;
@@ -106,11 +102,11 @@ pub(super) fn record_at(segment: &[u8], at: usize, mark: u64) -> Option<Record<'
     }
     let sequence = u64::from_le_bytes(*head[8..].first_chunk()?);
     let end = at + HEAD_BYTES + length;
-    Some(Record { kind, sequence, body, end })
+    Some(LogRecord { kind, sequence, body, end })
 }
 
 /// Finds the next valid record from an offset on, and returns where it begins.
-pub(super) fn next_record(segment: &[u8], from: usize, mark: u64) -> Option<(usize, Record<'_>)> {
+pub(super) fn next_record(segment: &[u8], from: usize, mark: u64) -> Option<(usize, LogRecord<'_>)> {
     let wanted = mark.to_le_bytes();
     let mut at = from.next_multiple_of(ALIGN_BYTES);
     while let Some(word) = segment.get(at..at + ALIGN_BYTES) {
@@ -134,7 +130,7 @@ pub(super) fn decode<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Option<T> {
     (read == body.len()).then_some(value)
 }
 
-/// Body of [`Kind::Data`].
+/// Body of [`RecordKind::Data`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Data<'a> {
     /// How often a replica had been added or removed before this record.
@@ -145,18 +141,18 @@ pub(super) struct Data<'a> {
     pub(super) summary: Option<Summary>,
     /// The writes, in order.
     #[serde(borrow)]
-    pub(super) writes: Vec<Item<'a>>,
+    pub(super) writes: Vec<LoggedWrite<'a>>,
 }
 
 /// One write.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Item<'a> {
+pub(super) enum LoggedWrite<'a> {
     Append {
         partition: PartitionId,
         replica: ReplicaId,
         first: u64,
         #[serde(borrow)]
-        entries: Vec<Entry<'a>>,
+        entries: Vec<LoggedEntry<'a>>,
     },
     HardState {
         partition: PartitionId,
@@ -179,7 +175,7 @@ pub(super) enum Item<'a> {
 
 /// A log entry.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Entry<'a> {
+pub(super) struct LoggedEntry<'a> {
     term: u64,
     config: bool,
     #[serde(borrow, with = "serde_bytes")]
@@ -188,20 +184,20 @@ pub(super) struct Entry<'a> {
     context: &'a [u8],
 }
 
-impl<'a> From<&'a LogEntry> for Entry<'a> {
+impl<'a> From<&'a LogEntry> for LoggedEntry<'a> {
     fn from(entry: &'a LogEntry) -> Self {
         Self { term: entry.term, config: entry.config, data: &entry.data, context: &entry.context }
     }
 }
 
-impl Entry<'_> {
+impl LoggedEntry<'_> {
     /// Converts it to the driver's type; `keep` copies its bytes.
     pub(super) fn kept(&self, mut keep: impl FnMut(&[u8]) -> Bytes) -> LogEntry {
         LogEntry { term: self.term, config: self.config, data: keep(self.data), context: keep(self.context) }
     }
 }
 
-impl<'a> Item<'a> {
+impl<'a> LoggedWrite<'a> {
     /// The format of a write; `file` is the file of its snapshot. `None`: the write has a snapshot, but `file` is
     /// missing.
     pub(super) fn of(write: &'a Write, file: Option<SnapshotFile>) -> Option<Self> {
@@ -210,7 +206,7 @@ impl<'a> Item<'a> {
                 partition: *partition,
                 replica: *replica,
                 first: *first,
-                entries: entries.iter().map(Entry::from).collect(),
+                entries: entries.iter().map(LoggedEntry::from).collect(),
             },
             Write::HardState { partition, replica, state } => {
                 let HardState { term, vote, commit } = *state;
@@ -261,7 +257,7 @@ impl SnapshotFile {
     }
 }
 
-/// Body of [`Kind::Summary`]: everything about the replicas except entries and snapshots.
+/// Body of [`RecordKind::Summary`]: everything about the replicas except entries and snapshots.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Summary {
     /// The log's id, as in the file `log`.
@@ -272,12 +268,12 @@ pub(super) struct Summary {
     pub(super) counts: BTreeMap<PartitionId, u64>,
     /// For each partition, the highest destroyed replica.
     pub(super) destroyed: BTreeMap<PartitionId, ReplicaId>,
-    pub(super) replicas: BTreeMap<PartitionId, Outline>,
+    pub(super) replicas: BTreeMap<PartitionId, ReplicaOutline>,
 }
 
 /// A replica without its entries and its snapshot's data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Outline {
+pub(super) struct ReplicaOutline {
     pub(super) replica: ReplicaId,
     pub(super) term: u64,
     pub(super) vote: u64,
@@ -290,12 +286,12 @@ pub(super) struct Outline {
     pub(super) damaged: bool,
 }
 
-impl Outline {
+impl ReplicaOutline {
     pub(super) fn new(replica: ReplicaId) -> Self {
         Self { replica, term: 0, vote: 0, commit: 0, state: None, first: 1, last: 0, damaged: false }
     }
 
-    /// The same outline, also damaged if `damaged` is.
+    /// This outline, marked as damaged if `damaged` is true.
     pub(super) fn or_damaged(self, damaged: bool) -> Self {
         Self { damaged: self.damaged || damaged, ..self }
     }
@@ -305,7 +301,7 @@ impl Outline {
     }
 }
 
-/// Body of [`Kind::End`].
+/// Body of [`RecordKind::End`].
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) struct End {
     /// Number of the next segment.

@@ -3,15 +3,16 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::format::{Item, Outline, SnapshotFile, Summary};
+use super::format::{LoggedWrite, ReplicaOutline, SnapshotFile, Summary};
 use crate::id::{PartitionId, ReplicaId};
 
 /// The current index, updated with each write. It agrees with the result of
 /// [`Stored::apply`](crate::replication::Stored::apply) for the same writes.
 #[derive(Debug, Default)]
-pub(super) struct Index {
+pub(super) struct SegmentIndex {
     pub(super) summary: Summary,
-    /// For each replica, the segments of its entries. Index and segment both increase.
+    /// For each replica, the segments of its entries.
+    // Invariant: index and segment both increase.
     extents: BTreeMap<PartitionId, VecDeque<Extent>>,
     /// Snapshot files that are no longer referenced.
     obsolete: Vec<String>,
@@ -23,28 +24,28 @@ struct Extent {
     segment: u64,
 }
 
-impl Index {
+impl SegmentIndex {
     /// The number of writes to a partition.
     pub(super) fn count(&self, partition: PartitionId) -> u64 {
         self.summary.counts.get(&partition).copied().unwrap_or(0)
     }
 
     /// Applies a write that is in this segment.
-    pub(super) fn apply(&mut self, item: &Item<'_>, segment: u64) {
+    pub(super) fn apply(&mut self, item: &LoggedWrite<'_>, segment: u64) {
         let partition = item.partition();
         *self.summary.counts.entry(partition).or_default() += 1;
         match item {
-            Item::Append { replica, first, entries, .. } => {
+            LoggedWrite::Append { replica, first, entries, .. } => {
                 self.append(partition, *replica, *first, entries.len() as u64, segment);
             }
-            Item::HardState { replica, term, vote, commit, .. } => {
+            LoggedWrite::HardState { replica, term, vote, commit, .. } => {
                 let outline = self.outline(partition, *replica);
                 (outline.term, outline.vote, outline.commit) = (*term, *vote, *commit);
             }
-            Item::State { replica, replaces_log, file, .. } => {
+            LoggedWrite::State { replica, replaces_log, file, .. } => {
                 self.state(partition, *replica, *replaces_log, *file);
             }
-            Item::Destroy { replica, .. } => {
+            LoggedWrite::Destroy { replica, .. } => {
                 self.summary.table += 1;
                 if self.summary.replicas.get(&partition).is_some_and(|outline| outline.replica <= *replica) {
                     self.forget(partition);
@@ -69,6 +70,9 @@ impl Index {
         if entries > 0 && extents.back().is_none_or(|extent| extent.segment != segment) {
             extents.push_back(Extent { first, segment });
         }
+        debug_assert!(
+            extents.iter().is_sorted_by(|one, next| one.first < next.first && one.segment <= next.segment)
+        );
     }
 
     fn state(&mut self, partition: PartitionId, replica: ReplicaId, replaces_log: bool, file: SnapshotFile) {
@@ -100,12 +104,12 @@ impl Index {
     }
 
     /// The outline of this replica. It replaces one with another id.
-    fn outline(&mut self, partition: PartitionId, replica: ReplicaId) -> &mut Outline {
+    fn outline(&mut self, partition: PartitionId, replica: ReplicaId) -> &mut ReplicaOutline {
         if self.summary.replicas.get(&partition).is_none_or(|outline| outline.replica != replica) {
             self.summary.table += 1;
             self.forget(partition);
         }
-        self.summary.replicas.entry(partition).or_insert_with(|| Outline::new(replica))
+        self.summary.replicas.entry(partition).or_insert_with(|| ReplicaOutline::new(replica))
     }
 
     fn forget(&mut self, partition: PartitionId) {
@@ -123,7 +127,7 @@ impl Index {
     }
 
     /// Forgets which segments hold the entries of all other replicas.
-    pub(super) fn retain(&mut self, replicas: &BTreeMap<PartitionId, Outline>) {
+    pub(super) fn retain(&mut self, replicas: &BTreeMap<PartitionId, ReplicaOutline>) {
         self.extents.retain(|partition, _| replicas.contains_key(partition));
     }
 
@@ -140,7 +144,7 @@ impl Index {
 
     /// The names of all snapshot files in use.
     pub(super) fn state_files(&self) -> impl Iterator<Item = String> + '_ {
-        let named = |(partition, outline): (&PartitionId, &Outline)| {
+        let named = |(partition, outline): (&PartitionId, &ReplicaOutline)| {
             outline.state.map(|file| file.name(*partition, outline.replica))
         };
         self.summary.replicas.iter().filter_map(named)
@@ -151,10 +155,11 @@ impl Index {
         self.summary.replicas.values().filter_map(|outline| outline.state).map(|file| file.bytes).sum()
     }
 
-    /// The first segment with an entry that no snapshot covers. With `sparing`, it ignores damaged replicas, whose
-    /// entries only help a recovery.
-    pub(super) fn oldest_needed(&self, sparing: bool) -> Option<u64> {
-        let counts = |partition| !sparing || !self.summary.replicas.get(partition).is_none_or(|o| o.damaged);
+    /// The first segment with an entry that no snapshot covers. With `without_damaged`, it leaves out damaged replicas,
+    /// whose entries only help a recovery.
+    pub(super) fn oldest_needed(&self, without_damaged: bool) -> Option<u64> {
+        let counts =
+            |partition| !without_damaged || !self.summary.replicas.get(partition).is_none_or(|o| o.damaged);
         let extents = self.extents.iter().filter(|(partition, _)| counts(partition));
         extents.filter_map(|(_, extents)| extents.front()).map(|extent| extent.segment).min()
     }

@@ -10,8 +10,8 @@
 //! affected replicas as damaged, and all replicas that it cannot prove intact.
 //!
 //! **Method.** All replicas share one log, in segments. A thread takes all waiting batches, writes them as one record
-//! and syncs once. Snapshots have their own files; large ones are written by another thread. [`docs::storage`](crate::docs::storage) has the format, its
-//! assumptions and the measurements behind it.
+//! and syncs once. Snapshots have their own files; large ones are written by another thread.
+//! [`docs::storage`](crate::docs::storage) has the format, its assumptions and the measurements behind it.
 //!
 //! This is the only module that touches the disk for data.
 

@@ -16,7 +16,7 @@ pub(super) const STATE_SUFFIX: &str = ".state";
 const UNREADABLE_BYTES: usize = 4096;
 
 /// Reads files and reports progress.
-pub(super) struct Reader<'a> {
+pub(super) struct FileReader<'a> {
     disk: &'a dyn Disk,
     path: &'a Path,
     progress: &'a mut dyn FnMut(Progress),
@@ -25,7 +25,7 @@ pub(super) struct Reader<'a> {
     pub(super) buffer: Vec<u8>,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> FileReader<'a> {
     pub(super) fn new(disk: &'a dyn Disk, path: &'a Path, progress: &'a mut dyn FnMut(Progress)) -> Self {
         Self { disk, path, progress, done: Progress::default(), buffer: Vec::new() }
     }

@@ -21,8 +21,10 @@ use std::fmt;
 
 use bytes::{Bytes, BytesMut};
 
-use super::format::{self, ALIGN_BYTES, Data, End, Item, Kind, Outline, Record, Summary};
-use super::index::Index;
+use super::format::{
+    self, ALIGN_BYTES, Data, End, LogRecord, LoggedWrite, RecordKind, ReplicaOutline, Summary,
+};
+use super::index::SegmentIndex;
 use crate::id::PartitionId;
 use crate::replication::{LogEntry, Stored, StoredReplica, StoredSnapshot, Write};
 
@@ -114,7 +116,7 @@ impl fmt::Display for Finding {
 
 /// Whether the list of replicas is known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Table {
+enum ReplicaList {
     Known,
     /// Records were lost, perhaps with a replica added or removed.
     InDoubt,
@@ -126,11 +128,11 @@ enum Table {
 #[derive(Debug)]
 pub(super) struct Replay {
     pub(super) stored: Stored,
-    pub(super) index: Index,
+    pub(super) index: SegmentIndex,
     pub(super) findings: Vec<Finding>,
     /// Number of the next data record; `None` before the first record.
     expected: Option<u64>,
-    table: Table,
+    table: ReplicaList,
     /// Replicas that may have lost data.
     doubt: BTreeSet<PartitionId>,
     /// The segment that must follow.
@@ -165,23 +167,23 @@ impl Arena {
 
 /// The valid part of a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Read {
+pub(super) struct SegmentScan {
     /// End of its last valid record; `None`: there is none.
     pub(super) end: Option<u64>,
     /// Whether it says that another segment follows.
     pub(super) continued: bool,
     /// Whether it begins with a valid summary, so that it can be read without earlier segments.
-    pub(super) based: bool,
+    pub(super) has_summary: bool,
 }
 
 impl Replay {
     pub(super) fn new() -> Self {
         Self {
             stored: Stored::default(),
-            index: Index::default(),
+            index: SegmentIndex::default(),
             findings: Vec::new(),
             expected: None,
-            table: Table::InDoubt,
+            table: ReplicaList::InDoubt,
             doubt: BTreeSet::new(),
             next_segment: None,
             last_valid: None,
@@ -196,8 +198,8 @@ impl Replay {
     }
 
     /// Replays the next segment, in order.
-    pub(super) fn segment(&mut self, number: u64, mark: u64, bytes: &[u8]) -> Read {
-        let mut read = Read { end: None, continued: false, based: false };
+    pub(super) fn segment(&mut self, number: u64, mark: u64, bytes: &[u8]) -> SegmentScan {
+        let mut read = SegmentScan { end: None, continued: false, has_summary: false };
         // `at` is the end of the last valid record, `next` the end of its padding.
         let (mut at, mut next) = (0, 0);
         while !read.continued {
@@ -206,7 +208,7 @@ impl Replay {
             };
             if read.end.is_none() {
                 self.enter_segment(number);
-                read.based = found == 0 && record.kind == Kind::Summary;
+                read.has_summary = found == 0 && record.kind == RecordKind::Summary;
             }
             let lost = self.expected.map_or(0, |expected| record.sequence.saturating_sub(expected));
             self.record(&record, number);
@@ -216,7 +218,7 @@ impl Replay {
             } else if bytes[at..found].iter().any(|byte| *byte != 0) {
                 self.findings.push(Finding::Debris { segment: number, offset: at as u64 });
             }
-            read.continued = record.kind == Kind::End;
+            read.continued = record.kind == RecordKind::End;
             at = record.end;
             next = at.next_multiple_of(ALIGN_BYTES);
             read.end = Some(next as u64);
@@ -238,31 +240,31 @@ impl Replay {
         self.findings.pop_if(|finding| matches!(finding, Finding::Torn { .. }));
     }
 
-    fn record(&mut self, record: &Record<'_>, segment: u64) {
+    fn record(&mut self, record: &LogRecord<'_>, segment: u64) {
         if self.expected.is_some_and(|expected| record.sequence < expected) {
             // This version never writes such a record.
             return;
         }
         if self.expected != Some(record.sequence) {
             self.doubt = self.stored.replicas.keys().copied().collect();
-            if self.table == Table::Known {
-                self.table = Table::InDoubt;
+            if self.table == ReplicaList::Known {
+                self.table = ReplicaList::InDoubt;
             }
         }
         self.expected = Some(record.sequence);
         match record.kind {
-            Kind::Data => {
+            RecordKind::Data => {
                 if let Some(data) = format::decode::<Data<'_>>(record.body) {
                     self.expected = Some(record.sequence + 1);
                     self.data(&data, segment);
                 }
             }
-            Kind::Summary => {
+            RecordKind::Summary => {
                 if let Some(summary) = format::decode::<Summary>(record.body) {
                     self.summary(&summary);
                 }
             }
-            Kind::End => self.next_segment = format::decode::<End>(record.body).map(|end| end.next),
+            RecordKind::End => self.next_segment = format::decode::<End>(record.body).map(|end| end.next),
         }
     }
 
@@ -271,8 +273,10 @@ impl Replay {
             self.summary(summary);
         }
         self.table = match self.table {
-            Table::Known | Table::InDoubt if data.table == self.index.summary.table => Table::Known,
-            _ => Table::Lost,
+            ReplicaList::Known | ReplicaList::InDoubt if data.table == self.index.summary.table => {
+                ReplicaList::Known
+            }
+            _ => ReplicaList::Lost,
         };
         let mut lost = Vec::new();
         for (&partition, &count) in &data.counts {
@@ -290,7 +294,7 @@ impl Replay {
             self.index.apply(item, segment);
             if self.stored.replicas.get(&partition).map(|replica| replica.replica) != before {
                 self.unproven.remove(&partition);
-            } else if let Item::Append { first, .. } = item
+            } else if let LoggedWrite::Append { first, .. } = item
                 && let Some(unproven) = self.unproven.get_mut(&partition)
             {
                 *unproven = (*unproven).min(first.saturating_sub(1));
@@ -330,7 +334,7 @@ impl Replay {
         self.index.retain(&summary.replicas);
         self.index.summary = summary.clone();
         self.doubt.clear();
-        self.table = Table::Known;
+        self.table = ReplicaList::Known;
     }
 
     /// Finishes the log, and marks the replicas that cannot be proven intact.
@@ -342,7 +346,7 @@ impl Replay {
             self.findings.push(Finding::Missing { segment });
             return Err(Forgotten);
         }
-        if self.table != Table::Known {
+        if self.table != ReplicaList::Known {
             return Err(Forgotten);
         }
         for partition in std::mem::take(&mut self.doubt) {
@@ -388,7 +392,7 @@ fn is_placeholder(entry: &LogEntry) -> bool {
 }
 
 /// Restores a replica from a summary, with those of its entries that were already read.
-fn from_outline(outline: &Outline, read: Option<StoredReplica>) -> StoredReplica {
+fn from_outline(outline: &ReplicaOutline, read: Option<StoredReplica>) -> StoredReplica {
     let mut read = read.filter(|read| read.replica == outline.replica);
     let entry = |index: u64| {
         let read = read.as_mut()?;
@@ -413,25 +417,27 @@ fn unread(index: u64, term: u64) -> StoredSnapshot {
     StoredSnapshot { index, term, header: Vec::new(), data: Vec::new() }
 }
 
-fn to_write(item: &Item<'_>, arena: &mut Arena) -> Write {
+fn to_write(item: &LoggedWrite<'_>, arena: &mut Arena) -> Write {
     match item {
-        Item::Append { partition, replica, first, entries } => Write::Append {
+        LoggedWrite::Append { partition, replica, first, entries } => Write::Append {
             partition: *partition,
             replica: *replica,
             first: *first,
             entries: entries.iter().map(|entry| entry.kept(|bytes| arena.keep(bytes))).collect(),
         },
-        Item::HardState { partition, replica, term, vote, commit } => Write::HardState {
+        LoggedWrite::HardState { partition, replica, term, vote, commit } => Write::HardState {
             partition: *partition,
             replica: *replica,
             state: crate::replication::HardState { term: *term, vote: *vote, commit: *commit },
         },
-        Item::State { partition, replica, replaces_log, file } => Write::State {
+        LoggedWrite::State { partition, replica, replaces_log, file } => Write::State {
             partition: *partition,
             replica: *replica,
             replaces_log: *replaces_log,
             state: unread(file.index, file.term),
         },
-        Item::Destroy { partition, replica } => Write::Destroy { partition: *partition, replica: *replica },
+        LoggedWrite::Destroy { partition, replica } => {
+            Write::Destroy { partition: *partition, replica: *replica }
+        }
     }
 }

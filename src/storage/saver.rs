@@ -15,7 +15,7 @@ use super::disk::Disk;
 use super::format::{SnapshotFile, StateDescription};
 use super::segment::WriteError;
 use super::snapshot::write_snapshot;
-use super::store::Shared;
+use super::store::StoreCore;
 use crate::replication::LargeSnapshot;
 
 /// The longest pause between two attempts to write to a full disk: each may write a large part of the snapshot.
@@ -25,39 +25,39 @@ const PIECE_BYTES: usize = 256 * 1024;
 
 /// The snapshots that are written beside the log.
 #[derive(Debug, Default)]
-pub(super) struct Saves {
-    waiting: VecDeque<Work>,
+pub(super) struct SaveQueue {
+    waiting: VecDeque<SaveTask>,
     /// The snapshot that is being written; `None`: there is none, or it was discarded.
     current: Option<u64>,
-    /// Those that are on the disk, but that no record names yet.
+    /// The snapshots that are on the disk, but that no record names yet.
     done: BTreeMap<u64, (String, SnapshotFile)>,
     /// Whether the thread runs.
     runs: bool,
-    /// Whether it waits for free space.
+    /// Whether the thread waits for free space.
     pub(super) full: bool,
     pub(super) stats: StoreStats,
 }
 
 #[derive(Debug)]
-enum Work {
+enum SaveTask {
     Write(LargeSnapshot),
     /// Deletes a file that no record names.
     Delete(String),
 }
 
-impl Saves {
+impl SaveQueue {
     /// Adds a snapshot to write. Returns whether the thread must be started.
     pub(super) fn add(&mut self, snapshot: LargeSnapshot) -> bool {
-        self.waiting.push_back(Work::Write(snapshot));
+        self.waiting.push_back(SaveTask::Write(snapshot));
         !std::mem::replace(&mut self.runs, true)
     }
 
     /// The snapshot is not needed. Returns whether the thread must be started.
     pub(super) fn discard(&mut self, id: u64) -> bool {
-        self.waiting.retain(|work| !matches!(work, Work::Write(snapshot) if snapshot.id == id));
+        self.waiting.retain(|work| !matches!(work, SaveTask::Write(snapshot) if snapshot.id == id));
         self.current.take_if(|current| *current == id);
         let Some((name, _)) = self.done.remove(&id) else { return false };
-        self.waiting.push_back(Work::Delete(name));
+        self.waiting.push_back(SaveTask::Delete(name));
         !std::mem::replace(&mut self.runs, true)
     }
 
@@ -69,7 +69,7 @@ impl Saves {
 
 /// The state of the thread.
 pub(super) struct Saver {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<StoreCore>,
     pub(super) disk: Arc<dyn Disk>,
     /// The swarm's directory.
     pub(super) path: PathBuf,
@@ -92,8 +92,8 @@ impl Saver {
     pub(super) fn run(mut self) {
         while let Some(work) = self.next() {
             let result = match work {
-                Work::Write(snapshot) => self.save(&snapshot),
-                Work::Delete(name) => self.disk.remove(&self.path.join(name)),
+                SaveTask::Write(snapshot) => self.save(&snapshot),
+                SaveTask::Delete(name) => self.disk.remove(&self.path.join(name)),
             };
             if let Err(error) = result {
                 return self.shared.fail(error);
@@ -101,11 +101,11 @@ impl Saver {
         }
     }
 
-    fn next(&self) -> Option<Work> {
+    fn next(&self) -> Option<SaveTask> {
         let mut state = self.shared.state();
         let work = if state.is_open() { state.saves.waiting.pop_front() } else { None };
         state.saves.runs = work.is_some();
-        if let Some(Work::Write(snapshot)) = &work {
+        if let Some(SaveTask::Write(snapshot)) = &work {
             state.saves.current = Some(snapshot.id);
         }
         work
@@ -154,7 +154,7 @@ impl Saver {
             state.note_saved(id);
         } else {
             // It may be incomplete.
-            state.saves.waiting.push_front(Work::Delete(name));
+            state.saves.waiting.push_front(SaveTask::Delete(name));
         }
         drop(state);
         self.shared.notify_event();

@@ -5,7 +5,8 @@ use std::path::Path;
 
 use super::StoreStats;
 use super::disk::{Disk, File, is_full};
-use super::tail::Tail;
+use super::tail::DirectWriter;
+use crate::mutation::{Mutation, planted};
 
 pub(super) const SEGMENT_SUFFIX: &str = ".log";
 /// Size of one read or write of bulk data.
@@ -48,34 +49,34 @@ pub(super) struct Segment {
     /// Length of the file.
     pub(super) bytes: u64,
     /// Whether it begins with a valid summary.
-    pub(super) based: bool,
+    pub(super) has_summary: bool,
 }
 
 /// The segment that is being written.
 #[derive(Debug)]
-pub(super) struct Current {
+pub(super) struct OpenSegment {
     pub(super) number: u64,
     pub(super) file: Box<dyn File>,
     /// Offset of the next record.
     pub(super) offset: u64,
     /// Up to this offset, the file's blocks are allocated.
-    // Invariant: offset <= filled, except after an extraordinarily long record.
-    pub(super) filled: u64,
+    // Invariant: offset <= filled. Otherwise allocating would overwrite records with zeros.
+    pub(super) allocated: u64,
     /// Offset after the summary that begins the segment.
     pub(super) begin: u64,
     /// Whether it begins with a valid summary.
-    pub(super) based: bool,
+    pub(super) has_summary: bool,
     /// Writes past the page cache, if the file system can do that.
-    pub(super) tail: Option<Tail>,
+    pub(super) tail: Option<DirectWriter>,
 }
 
-impl Current {
+impl OpenSegment {
     /// Creates an empty segment.
     pub(super) fn empty(disk: &dyn Disk, dir: &Path, number: u64) -> io::Result<Self> {
         let path = dir.join(segment_name(number));
         let file = disk.create(&path)?;
-        let tail = Tail::open(disk, &path, &*file, 0);
-        Ok(Self { number, file, offset: 0, filled: 0, begin: 0, based: false, tail })
+        let tail = DirectWriter::open(disk, &path, &*file, 0);
+        Ok(Self { number, file, offset: 0, allocated: 0, begin: 0, has_summary: false, tail })
     }
 
     /// Continues the last segment after its last valid record.
@@ -100,9 +101,9 @@ impl Current {
         }
         stats.fsyncs += 1;
         stats.bytes_written += end;
-        let tail = Tail::open(disk, &path, &*file, end);
-        let Segment { number, bytes, based } = segment;
-        Ok(Self { number, file, offset: end, filled: bytes.max(end), begin: 0, based, tail })
+        let tail = DirectWriter::open(disk, &path, &*file, end);
+        let Segment { number, bytes, has_summary } = segment;
+        Ok(Self { number, file, offset: end, allocated: bytes.max(end), begin: 0, has_summary, tail })
     }
 
     /// Appends a record and waits until it is durable.
@@ -119,23 +120,27 @@ impl Current {
             }
         };
         self.offset = end;
-        self.filled = self.filled.max(written);
+        if !planted(Mutation::AllocationNotAdvanced) {
+            self.allocated = self.allocated.max(written);
+        }
+        debug_assert!(self.offset <= self.allocated);
         Ok(())
     }
 
     /// Truncates the file after a write to a full disk, which may have lengthened it.
     pub(super) fn trim(&self) -> Result<(), WriteError> {
-        if self.file.size().is_ok_and(|size| size > self.filled) {
-            self.file.set_size(self.filled).map_err(WriteError::Failed)?;
+        if self.file.size().is_ok_and(|size| size > self.allocated) {
+            self.file.set_size(self.allocated).map_err(WriteError::Failed)?;
         }
         Ok(())
     }
 
     /// Allocates up to `bytes` more, within the limit. Returns how many.
     pub(super) fn fill(&mut self, bytes: u64, limit: u64) -> io::Result<u64> {
-        let bytes = bytes.min(limit.saturating_sub(self.filled));
-        zeros(&*self.file, self.filled, bytes)?;
-        self.filled += bytes;
+        debug_assert!(self.offset <= self.allocated);
+        let bytes = bytes.min(limit.saturating_sub(self.allocated));
+        zeros(&*self.file, self.allocated, bytes)?;
+        self.allocated += bytes;
         Ok(bytes)
     }
 }

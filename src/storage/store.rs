@@ -9,9 +9,9 @@ use std::thread::JoinHandle;
 use tokio::sync::Notify;
 
 use super::format::SnapshotFile;
-use super::saver::{Saver, Saves};
+use super::saver::{SaveQueue, Saver};
 use super::segment::WriteError;
-use super::writer::{Batch, Opened, Writer};
+use super::writer::{Batch, LogWriter, OpenedLog};
 use super::{DataDir, Progress, Recovered, StoreConfig, StoreError, StoreStats};
 use crate::id::{PartitionId, SwarmId};
 use crate::replication::{LargeSnapshot, Write};
@@ -20,7 +20,7 @@ use crate::sync::lock;
 /// Batches of up to this many bytes in total become one record. A longer batch gets its own.
 const RECORD_BYTES: usize = 4 * 1024 * 1024;
 /// A longer batch is written as several records, each with all writes of its partitions: a record has a maximum length,
-/// but the writes of all groups in one turn don't.
+/// but the writes of all groups in one pass don't.
 const BATCH_BYTES: usize = 64 * 1024 * 1024;
 /// A large snapshot is written again after this many times the pause between other attempts to write to a full disk.
 const SAVE_RETRY_FACTOR: u32 = 10;
@@ -72,7 +72,7 @@ pub enum SubmitError {
 ///   block for one sync) and discards the queue, as a crash would.
 #[derive(Debug)]
 pub struct Store {
-    shared: Arc<Shared>,
+    shared: Arc<StoreCore>,
     config: StoreConfig,
     thread: Mutex<Option<JoinHandle<()>>>,
     /// The last thread that wrote large snapshots.
@@ -84,8 +84,8 @@ pub struct Store {
 }
 
 #[derive(Debug)]
-pub(super) struct Shared {
-    state: Mutex<State>,
+pub(super) struct StoreCore {
+    state: Mutex<StoreState>,
     /// Wakes the thread.
     work: Condvar,
     /// Wakes the thread that writes large snapshots.
@@ -97,8 +97,8 @@ pub(super) struct Shared {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct State {
-    phase: Phase,
+pub(super) struct StoreState {
+    phase: StorePhase,
     queue: VecDeque<Batch>,
     /// Batches and bytes that are submitted but not persisted, including those being written.
     waiting: usize,
@@ -107,12 +107,12 @@ pub(super) struct State {
     failed: Option<Arc<io::Error>>,
     stats: StoreStats,
     pending: PendingEvents,
-    pub(super) saves: Saves,
+    pub(super) saves: SaveQueue,
 }
 
 /// Lifecycle of a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-enum Phase {
+enum StorePhase {
     #[default]
     Open,
     /// Accepts no more batches, but writes the queue.
@@ -133,10 +133,10 @@ struct PendingEvents {
     requested: Vec<PartitionId>,
 }
 
-impl State {
+impl StoreState {
     /// Whether snapshots are still needed.
     pub(super) fn is_open(&self) -> bool {
-        self.phase == Phase::Open && self.failed.is_none()
+        self.phase == StorePhase::Open && self.failed.is_none()
     }
 
     /// Reports a snapshot that is on disk.
@@ -145,8 +145,8 @@ impl State {
     }
 }
 
-impl Shared {
-    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+impl StoreCore {
+    pub(super) fn state(&self) -> MutexGuard<'_, StoreState> {
         lock(&self.state)
     }
 
@@ -155,7 +155,7 @@ impl Shared {
     }
 
     /// Changes whether one of the threads finds the disk full, and reports it if that makes a difference.
-    pub(super) fn change_full(&self, change: impl FnOnce(&mut State)) {
+    pub(super) fn change_full(&self, change: impl FnOnce(&mut StoreState)) {
         let mut state = self.state();
         let before = state.full || state.saves.full;
         change(&mut state);
@@ -172,7 +172,7 @@ impl Shared {
         tracing::error!("the store has failed: {error}");
         let error = Arc::new(error);
         let mut state = self.state();
-        state.phase = state.phase.max(Phase::Abandoned);
+        state.phase = state.phase.max(StorePhase::Abandoned);
         state.failed = Some(Arc::clone(&error));
         state.pending.failed = Some(error);
         drop(state);
@@ -194,21 +194,21 @@ impl Store {
         mut progress: impl FnMut(Progress),
     ) -> Result<(Self, Recovered), StoreError> {
         let path = dir.swarm_path(swarm);
-        let Opened { writer, stored, findings, full } =
-            Writer::open(dir.disk(), &path, config.clone(), rand::random(), &mut progress)?;
-        let shared = Arc::new(Shared {
-            state: Mutex::new(State {
+        let OpenedLog { writer, stored, findings, full } =
+            LogWriter::open(dir.disk(), &path, config.clone(), rand::random(), &mut progress)?;
+        let shared = Arc::new(StoreCore {
+            state: Mutex::new(StoreState {
                 stats: writer.stats(),
                 full,
                 pending: PendingEvents { full: full.then_some(true), ..PendingEvents::default() },
-                ..State::default()
+                ..StoreState::default()
             }),
             work: Condvar::new(),
             work_of_saver: Condvar::new(),
             event: Notify::new(),
             ended: Notify::new(),
         });
-        let worker = Worker { shared: Arc::clone(&shared), writer, config: config.clone() };
+        let worker = WriterThread { shared: Arc::clone(&shared), writer, config: config.clone() };
         let thread = std::thread::Builder::new()
             .name("storage".to_owned())
             .spawn(move || worker.run())
@@ -224,7 +224,7 @@ impl Store {
     /// If [`can_accept`](Self::can_accept) returns false, or the store has failed or is closed.
     pub fn submit(&self, batch: u64, writes: Vec<Write>) -> Result<(), SubmitError> {
         let mut state = self.shared.state();
-        if state.phase > Phase::Open || state.failed.is_some() {
+        if state.phase > StorePhase::Open || state.failed.is_some() {
             return Err(SubmitError::Closed);
         }
         if !self.fits(&state) {
@@ -289,7 +289,7 @@ impl Store {
         self.fits(&self.shared.state())
     }
 
-    fn fits(&self, state: &State) -> bool {
+    fn fits(&self, state: &StoreState) -> bool {
         state.waiting < self.config.queue_batches && state.waiting_bytes < self.config.queue_bytes
     }
 
@@ -325,9 +325,9 @@ impl Store {
             let ended = self.shared.ended.notified();
             {
                 let mut state = self.shared.state();
-                state.phase = state.phase.max(Phase::Closing);
+                state.phase = state.phase.max(StorePhase::Closing);
                 self.shared.work.notify_one();
-                if state.phase == Phase::Ended {
+                if state.phase == StorePhase::Ended {
                     break;
                 }
             }
@@ -357,7 +357,7 @@ impl Drop for Store {
     fn drop(&mut self) {
         {
             let mut state = self.shared.state();
-            state.phase = state.phase.max(Phase::Abandoned);
+            state.phase = state.phase.max(StorePhase::Abandoned);
         }
         self.shared.work.notify_one();
         self.join();
@@ -415,19 +415,19 @@ fn weight(write: &Write) -> usize {
 }
 
 /// The state of the writing thread.
-struct Worker {
-    shared: Arc<Shared>,
-    writer: Writer,
+struct WriterThread {
+    shared: Arc<StoreCore>,
+    writer: LogWriter,
     config: StoreConfig,
 }
 
 /// Reports the end of the thread, even after a panic.
-struct Ended {
-    shared: Arc<Shared>,
+struct EndGuard {
+    shared: Arc<StoreCore>,
     failed: Option<io::Error>,
 }
 
-impl Drop for Ended {
+impl Drop for EndGuard {
     fn drop(&mut self) {
         let mut state = self.shared.state();
         if let Some(error) = self.failed.take() {
@@ -437,7 +437,7 @@ impl Drop for Ended {
             state.pending.failed = Some(error);
         }
         state.queue.clear();
-        state.phase = Phase::Ended;
+        state.phase = StorePhase::Ended;
         drop(state);
         self.shared.event.notify_one();
         self.shared.ended.notify_waiters();
@@ -445,16 +445,16 @@ impl Drop for Ended {
 }
 
 /// The thread's next step.
-enum Step {
+enum WriterStep {
     Write(Vec<Batch>),
     /// Nothing was submitted for a while.
     Idle,
     End,
 }
 
-impl Worker {
+impl WriterThread {
     fn run(mut self) {
-        let mut end = Ended {
+        let mut end = EndGuard {
             shared: Arc::clone(&self.shared),
             failed: Some(io::Error::other("the storage thread panicked")),
         };
@@ -469,9 +469,9 @@ impl Worker {
         let mut idle = false;
         loop {
             match self.next_step(idle) {
-                Step::End => return self.end(),
-                Step::Idle => idle = !self.work_while_idle()?,
-                Step::Write(batches) => {
+                WriterStep::End => return self.end(),
+                WriterStep::Idle => idle = !self.work_while_idle()?,
+                WriterStep::Write(batches) => {
                     idle = false;
                     if !self.write(&batches)? {
                         return Ok(());
@@ -483,11 +483,11 @@ impl Worker {
     }
 
     /// Waits for the next step. With `resting`, idle time needs no step.
-    fn next_step(&self, resting: bool) -> Step {
+    fn next_step(&self, resting: bool) -> WriterStep {
         let mut state = self.shared.state();
         loop {
-            if state.phase == Phase::Abandoned {
-                return Step::End;
+            if state.phase == StorePhase::Abandoned {
+                return WriterStep::End;
             }
             if !state.queue.is_empty() {
                 let mut batches = Vec::new();
@@ -499,10 +499,10 @@ impl Worker {
                         break;
                     }
                 }
-                return Step::Write(batches);
+                return WriterStep::Write(batches);
             }
-            if state.phase == Phase::Closing {
-                return Step::End;
+            if state.phase == StorePhase::Closing {
+                return WriterStep::End;
             }
             let wait = if state.full { self.config.retry_after } else { self.config.seal_after };
             if resting && !state.full {
@@ -512,8 +512,8 @@ impl Worker {
             let (after, timeout) =
                 self.shared.work.wait_timeout(state, wait).unwrap_or_else(PoisonError::into_inner);
             state = after;
-            if timeout.timed_out() && state.queue.is_empty() && state.phase == Phase::Open {
-                return Step::Idle;
+            if timeout.timed_out() && state.queue.is_empty() && state.phase == StorePhase::Open {
+                return WriterStep::Idle;
             }
         }
     }
@@ -548,15 +548,15 @@ impl Worker {
     fn wait_for_space(&self, error: &io::Error) -> io::Result<bool> {
         self.set_full(true);
         let state = self.shared.state();
-        if state.phase == Phase::Closing {
+        if state.phase == StorePhase::Closing {
             return Err(io::Error::new(error.kind(), "the disk is full"));
         }
         let (state, _) = self
             .shared
             .work
-            .wait_timeout_while(state, self.config.retry_after, |state| state.phase == Phase::Open)
+            .wait_timeout_while(state, self.config.retry_after, |state| state.phase == StorePhase::Open)
             .unwrap_or_else(PoisonError::into_inner);
-        Ok(state.phase != Phase::Abandoned)
+        Ok(state.phase != StorePhase::Abandoned)
     }
 
     fn set_full(&self, full: bool) {
@@ -583,7 +583,7 @@ impl Worker {
     /// Idle work: maintenance, and the proof that all records are on disk. Returns whether there is more.
     fn work_while_idle(&mut self) -> io::Result<bool> {
         let more = self.maintain()?;
-        match self.writer.seal() {
+        match self.writer.write_proof() {
             Err(WriteError::Failed(error)) => return Err(error),
             Err(WriteError::Full(_)) => self.set_full(true),
             Ok(()) => {}
@@ -593,10 +593,10 @@ impl Worker {
     }
 
     fn end(&mut self) -> io::Result<()> {
-        if self.shared.state().phase == Phase::Abandoned {
+        if self.shared.state().phase == StorePhase::Abandoned {
             return Ok(());
         }
-        match self.writer.seal() {
+        match self.writer.write_proof() {
             // All submitted batches are on disk; only the proof of it is missing.
             Ok(()) | Err(WriteError::Full(_)) => Ok(()),
             Err(WriteError::Failed(error)) => Err(error),

@@ -18,7 +18,7 @@ const KEPT_BYTES: usize = 256 * 1024;
 
 /// Appends durable records to a file.
 #[derive(Debug)]
-pub(super) struct Tail {
+pub(super) struct DirectWriter {
     file: Box<dyn File>,
     /// The file, written in whole blocks; `begin` is the offset of the next one.
     begin: u64,
@@ -28,7 +28,7 @@ pub(super) struct Tail {
     buffer: Vec<u8>,
 }
 
-impl Tail {
+impl DirectWriter {
     /// Appends to a file from `offset` on. `None`: not supported here, or the file cannot be read.
     pub(super) fn open(disk: &dyn Disk, path: &Path, cached: &dyn File, offset: u64) -> Option<Self> {
         let file = disk.open_durable(path)?;

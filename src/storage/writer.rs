@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use super::dir::{self, FileError, UNFINISHED};
 use super::disk::{BLOCK_BYTES, Disk, is_full};
-use super::format::{self, Data, End, Item, Kind, SnapshotFile, StateDescription, Summary, TooLong};
-use super::index::Index;
-use super::reader::{Reader, STATE_SUFFIX};
-use super::replay::{Finding, Forgotten, Read, Replay};
-use super::segment::{CHUNK_BYTES, Current, Segment, WriteError, segment_name, segment_number, zeros};
+use super::format::{self, Data, End, LoggedWrite, RecordKind, SnapshotFile, StateDescription, Summary};
+use super::index::SegmentIndex;
+use super::reader::{FileReader, STATE_SUFFIX};
+use super::replay::{Finding, Forgotten, Replay, SegmentScan};
+use super::segment::{CHUNK_BYTES, OpenSegment, Segment, WriteError, segment_name, segment_number, zeros};
 use super::snapshot::write_snapshot;
-use super::tail::Tail;
+use super::tail::DirectWriter;
 use super::{Progress, StoreConfig, StoreError, StoreStats};
 use crate::id::PartitionId;
 use crate::replication::{Stored, StoredSnapshot, Write};
@@ -22,8 +22,8 @@ use crate::replication::{Stored, StoredSnapshot, Write};
 /// The log's id, and whether the log has begun.
 const LOG_FILE: &str = "log";
 /// An old segment, kept for its allocated blocks.
-const SPARE_FILE: &str = "spare";
-/// After this many bytes of records, one includes a summary, which ends the doubts that earlier damage causes.
+const RECYCLED_FILE: &str = "spare";
+/// After this many bytes of records, one includes a summary, which shows whether earlier damage has lost anything.
 const SUMMARY_EVERY_BYTES: u64 = 1024 * 1024;
 /// Reserved at the end of a segment for the note that another one has begun.
 const END_BYTES: u64 = 64;
@@ -32,24 +32,24 @@ const STATES_AT_A_TIME: usize = 1;
 
 /// The log of one swarm, and the snapshots beside it.
 #[derive(Debug)]
-pub(super) struct Writer {
+pub(super) struct LogWriter {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     config: StoreConfig,
     log: u64,
-    index: Index,
+    index: SegmentIndex,
     /// The segments before the current one, in order.
     segments: VecDeque<Segment>,
-    current: Current,
-    /// Length of the spare segment, if there is one.
-    spare: Option<u64>,
+    current: OpenSegment,
+    /// Length of the recycled segment, if there is one.
+    recycled: Option<u64>,
     /// Number of the next data record.
     sequence: u64,
     buffer: Vec<u8>,
     /// Bytes of records since the last summary.
     since_summary: u64,
     /// The last record is a summary, which proves that all earlier ones were on disk.
-    sealed: bool,
+    has_proof: bool,
     requested: RequestedSnapshots,
     stats: StoreStats,
 }
@@ -63,7 +63,7 @@ struct RequestedSnapshots {
     asked: BTreeMap<PartitionId, u64>,
 }
 
-/// The writes of one turn.
+/// The writes of one pass of the driver.
 #[derive(Debug)]
 pub(super) struct Batch {
     pub(super) number: u64,
@@ -73,17 +73,17 @@ pub(super) struct Batch {
     pub(super) saved: BTreeMap<u64, SnapshotFile>,
 }
 
-/// The result of [`Writer::open`].
+/// The result of [`LogWriter::open`].
 #[derive(Debug)]
-pub(super) struct Opened {
-    pub(super) writer: Writer,
+pub(super) struct OpenedLog {
+    pub(super) writer: LogWriter,
     pub(super) stored: Stored,
     pub(super) findings: Vec<Finding>,
     /// The disk was too full for this process's first record.
     pub(super) full: bool,
 }
 
-impl Writer {
+impl LogWriter {
     /// Reads the existing log, makes its end durable, and continues it.
     pub(super) fn open(
         disk: &Arc<dyn Disk>,
@@ -91,7 +91,7 @@ impl Writer {
         config: StoreConfig,
         new_log: u64,
         progress: &mut dyn FnMut(Progress),
-    ) -> Result<Opened, StoreError> {
+    ) -> Result<OpenedLog, StoreError> {
         let io = |source| StoreError::Io { path: path.to_owned(), source };
         disk.make_dir(path).map_err(io)?;
         if let Some(parent) = path.parent() {
@@ -100,12 +100,12 @@ impl Writer {
         let names = disk.list(path).map_err(io)?;
         let mut numbers: Vec<u64> = names.iter().filter_map(|name| segment_number(name)).collect();
         numbers.sort_unstable();
-        let (log, begun) = identity(&**disk, path, &numbers, new_log)?;
+        let (log, begun) = log_id(&**disk, path, &numbers, new_log)?;
 
-        let mut reader = Reader::new(&**disk, path, progress);
+        let mut reader = FileReader::new(&**disk, path, progress);
         reader.measure(&names).map_err(io)?;
         let mut replay = Replay::new();
-        let mut last: Option<(Segment, Read)> = None;
+        let mut last: Option<(Segment, SegmentScan)> = None;
         let mut segments = VecDeque::new();
         for &number in &numbers {
             reader.read(&segment_name(number), &mut replay.findings).map_err(io)?;
@@ -113,7 +113,8 @@ impl Writer {
             // A segment without a valid record was unfinished when the process ended, or else the later segments show
             // what it lost.
             if read.end.is_some() {
-                let segment = Segment { number, bytes: reader.buffer.len() as u64, based: read.based };
+                let segment =
+                    Segment { number, bytes: reader.buffer.len() as u64, has_summary: read.has_summary };
                 segments.extend(last.replace((segment, read)).map(|(segment, _)| segment));
             }
         }
@@ -130,9 +131,9 @@ impl Writer {
         let current = match last {
             Some((segment, read)) => {
                 let end = read.end.unwrap_or(0);
-                Current::resume(&**disk, path, segment, end, &mut reader.buffer, &mut stats)
+                OpenSegment::resume(&**disk, path, segment, end, &mut reader.buffer, &mut stats)
             }
-            None => Current::empty(&**disk, path, numbers.last().map_or(1, |number| number + 1)),
+            None => OpenSegment::empty(&**disk, path, numbers.last().map_or(1, |number| number + 1)),
         };
         let mut writer = Self {
             current: current.map_err(io)?,
@@ -143,27 +144,27 @@ impl Writer {
             config,
             log,
             segments,
-            spare: None,
+            recycled: None,
             buffer: Vec::new(),
             since_summary: 0,
-            sealed: false,
+            has_proof: false,
             requested: RequestedSnapshots::default(),
             stats,
         };
-        let harmed = !replay.findings.iter().all(Finding::is_harmless);
-        let full = writer.begin(&names, begun, harmed).map_err(io)?;
-        Ok(Opened { writer, stored: replay.stored, findings: replay.findings, full })
+        let is_damaged = !replay.findings.iter().all(Finding::is_harmless);
+        let full = writer.begin(&names, begun, is_damaged).map_err(io)?;
+        Ok(OpenedLog { writer, stored: replay.stored, findings: replay.findings, full })
     }
 
     /// Writes the first records of this process and removes unused files. Returns whether the disk was too full for the
     /// records.
-    fn begin(&mut self, names: &[String], begun: bool, harmed: bool) -> io::Result<bool> {
+    fn begin(&mut self, names: &[String], begun: bool, is_damaged: bool) -> io::Result<bool> {
         self.index.take_obsolete();
         self.index.summary.log = self.log;
         let new = self.current.offset == 0;
-        let full = match self.seal() {
+        let full = match self.write_proof() {
             // The summary would add nothing, so a full disk does not prevent opening.
-            Err(WriteError::Full(_)) if begun && !harmed => true,
+            Err(WriteError::Full(_)) if begun && !is_damaged => true,
             result => {
                 result.map_err(WriteError::into_error)?;
                 false
@@ -171,12 +172,12 @@ impl Writer {
         };
         if new {
             self.current.begin = self.current.offset;
-            self.current.based = true;
+            self.current.has_summary = true;
         }
         self.disk.sync_dir(&self.path)?;
         if !begun {
-            let identity = format::wrap(&crate::codec::encode(&(self.log, true)));
-            dir::replace(&*self.disk, &self.path, LOG_FILE, &identity)?;
+            let log_id = format::wrap(&crate::codec::encode(&(self.log, true)));
+            dir::replace(&*self.disk, &self.path, LOG_FILE, &log_id)?;
         }
         let used: BTreeSet<String> = self.index.state_files().collect();
         let live: BTreeSet<u64> = self.segments.iter().map(|segment| segment.number).collect();
@@ -187,8 +188,8 @@ impl Writer {
                     .is_some_and(|number| number != self.current.number && !live.contains(&number));
             if unused {
                 self.disk.remove(&self.path.join(name))?;
-            } else if name == SPARE_FILE {
-                self.spare = Some(self.disk.open(&self.path.join(name))?.size()?);
+            } else if name == RECYCLED_FILE {
+                self.recycled = Some(self.disk.open(&self.path.join(name))?.size()?);
             }
         }
         Ok(full)
@@ -208,7 +209,7 @@ impl Writer {
         self.sequence += 1;
         let before = if data.summary.is_some() { 0 } else { self.since_summary };
         self.since_summary = before + self.buffer.len() as u64;
-        self.sealed = false;
+        self.has_proof = false;
         for item in &data.writes {
             self.index.apply(item, self.current.number);
         }
@@ -225,31 +226,35 @@ impl Writer {
     }
 
     /// The body of a record with these writes.
-    fn data<'a>(&self, writes: Vec<Item<'a>>) -> Data<'a> {
+    fn data<'a>(&self, writes: Vec<LoggedWrite<'a>>) -> Data<'a> {
         let summary = (self.since_summary >= SUMMARY_EVERY_BYTES).then(|| self.index.summary.clone());
-        let counts =
-            writes.iter().map(Item::partition).map(|partition| (partition, self.index.count(partition)));
+        let counts = writes
+            .iter()
+            .map(LoggedWrite::partition)
+            .map(|partition| (partition, self.index.count(partition)));
         Data { table: self.index.summary.table, counts: counts.collect(), summary, writes }
     }
 
     /// Encodes a record into the buffer.
     fn encode(&mut self, data: &Data<'_>) -> Result<(), WriteError> {
         let mark = format::mark(self.log, self.current.number);
-        format::encode(&mut self.buffer, mark, self.sequence, Kind::Data, data).map_err(|TooLong| {
-            WriteError::Failed(io::Error::other(
-                "the writes of one turn exceed the maximum length of a record",
-            ))
-        })
+        format::encode(&mut self.buffer, mark, self.sequence, RecordKind::Data, data)
+    }
+
+    /// Encodes a summary for this segment into the buffer.
+    fn encode_summary(&mut self, segment: u64) -> Result<(), WriteError> {
+        let mark = format::mark(self.log, segment);
+        format::encode(&mut self.buffer, mark, self.sequence, RecordKind::Summary, &self.index.summary)
     }
 
     /// Appends the buffered record and waits until it is on disk.
     fn write_record(&mut self) -> Result<(), WriteError> {
         let current = &mut self.current;
-        if let Err(trouble) = current.write(&self.buffer) {
-            if matches!(trouble, WriteError::Full(_)) {
+        if let Err(error) = current.write(&self.buffer) {
+            if matches!(error, WriteError::Full(_)) {
                 current.trim()?;
             }
-            return Err(trouble);
+            return Err(error);
         }
         self.stats.fsyncs += 1;
         self.stats.bytes_written += self.buffer.len() as u64;
@@ -301,8 +306,8 @@ impl Writer {
             Ok(next) => {
                 self.end_segment(number)?;
                 let before = std::mem::replace(&mut self.current, next);
-                let Current { number, filled, based, .. } = before;
-                self.segments.push_back(Segment { number, bytes: filled, based });
+                let OpenSegment { number, allocated, has_summary, .. } = before;
+                self.segments.push_back(Segment { number, bytes: allocated, has_summary });
                 self.since_summary = 0;
                 // Partitions that have not answered may be asked again.
                 self.requested.open.clear();
@@ -317,29 +322,25 @@ impl Writer {
                 }
                 Err(WriteError::Full(error))
             }
-            Err(trouble) => Err(trouble),
+            Err(error) => Err(error),
         }
     }
 
-    fn begin_segment(&mut self, number: u64, path: &Path) -> Result<Current, WriteError> {
-        let (file, filled) = if let Some(size) = self.spare.take() {
-            self.disk.rename(&self.path.join(SPARE_FILE), path).map_err(WriteError::of)?;
+    fn begin_segment(&mut self, number: u64, path: &Path) -> Result<OpenSegment, WriteError> {
+        let (file, allocated) = if let Some(size) = self.recycled.take() {
+            self.disk.rename(&self.path.join(RECYCLED_FILE), path).map_err(WriteError::of)?;
             (self.disk.open(path).map_err(WriteError::of)?, size)
         } else {
             (self.disk.create(path).map_err(WriteError::of)?, 0)
         };
-        let mark = format::mark(self.log, number);
-        format::encode(&mut self.buffer, mark, self.sequence, Kind::Summary, &self.index.summary).map_err(
-            |TooLong| {
-                WriteError::Failed(io::Error::other("a summary exceeds the maximum length of a record"))
-            },
-        )?;
+        self.encode_summary(number)?;
         file.write_all_at(&self.buffer, 0).map_err(WriteError::of)?;
         let begin = self.buffer.len() as u64;
-        let filled = filled.max(begin);
-        let mut current = Current { number, file, offset: begin, filled, begin, based: true, tail: None };
+        let allocated = allocated.max(begin);
+        let mut current =
+            OpenSegment { number, file, offset: begin, allocated, begin, has_summary: true, tail: None };
         let room = match current.fill(CHUNK_BYTES as u64, self.config.segment_bytes) {
-            // The spare segment's blocks are the reserve for this case.
+            // The recycled segment's blocks are the reserve for this case.
             Err(error) if is_full(&error) => {
                 current.trim()?;
                 0
@@ -350,15 +351,14 @@ impl Writer {
         self.stats.fsyncs += 1;
         self.stats.bytes_written += begin + room;
         self.sync_dir()?;
-        current.tail = Tail::open(&*self.disk, path, &*current.file, begin);
+        current.tail = DirectWriter::open(&*self.disk, path, &*current.file, begin);
         Ok(current)
     }
 
     /// Writes to the finished segment that another one has begun.
     fn end_segment(&mut self, next: u64) -> Result<(), WriteError> {
         let mark = format::mark(self.log, self.current.number);
-        format::encode(&mut self.buffer, mark, self.sequence, Kind::End, &End { next })
-            .map_err(|TooLong| WriteError::Failed(io::Error::other("a record is too long")))?;
+        format::encode(&mut self.buffer, mark, self.sequence, RecordKind::End, &End { next })?;
         match self.write_record() {
             // Without the note, only a missing next segment would go unnoticed.
             Err(WriteError::Full(_)) => Ok(()),
@@ -367,28 +367,23 @@ impl Writer {
     }
 
     /// Writes a summary, which proves that all earlier records were on disk. Call it when idle.
-    pub(super) fn seal(&mut self) -> Result<(), WriteError> {
-        if self.sealed {
+    pub(super) fn write_proof(&mut self) -> Result<(), WriteError> {
+        if self.has_proof {
             return Ok(());
         }
-        let mark = format::mark(self.log, self.current.number);
-        format::encode(&mut self.buffer, mark, self.sequence, Kind::Summary, &self.index.summary).map_err(
-            |TooLong| {
-                WriteError::Failed(io::Error::other("a summary exceeds the maximum length of a record"))
-            },
-        )?;
+        self.encode_summary(self.current.number)?;
         // Start in another block, so that damage to one block cannot hit both the last record and its proof.
         let at = self.current.offset.next_multiple_of(BLOCK_BYTES as u64);
         if !self.fits(at) {
             // The next segment begins with a summary.
             self.roll()?;
-            self.sealed = true;
+            self.has_proof = true;
             return Ok(());
         }
         let gap = usize::try_from(at - self.current.offset).unwrap_or(0);
         self.buffer.splice(0..0, std::iter::repeat_n(0, gap));
         self.write_record()?;
-        self.sealed = true;
+        self.has_proof = true;
         self.since_summary = 0;
         Ok(())
     }
@@ -396,7 +391,7 @@ impl Writer {
     /// One step of background work. Returns whether there may be more.
     pub(super) fn maintain(&mut self) -> Result<bool, WriteError> {
         self.remove_obsolete()?;
-        self.cut()?;
+        self.remove_old_segments()?;
         self.fill()
     }
 
@@ -411,22 +406,23 @@ impl Writer {
     }
 
     /// Deletes the oldest segments if no replica needs them.
-    fn cut(&mut self) -> Result<(), WriteError> {
+    fn remove_old_segments(&mut self) -> Result<(), WriteError> {
         let needed = self.index.oldest_needed(self.is_long()).unwrap_or(self.current.number);
         // The remaining log must begin with a summary.
-        let based = self.segments.iter().map(|segment| (segment.number, segment.based));
-        let keep_from = based
-            .chain([(self.current.number, self.current.based)])
-            .rfind(|(number, based)| *number <= needed && *based);
+        let has_summary = self.segments.iter().map(|segment| (segment.number, segment.has_summary));
+        let keep_from = has_summary
+            .chain([(self.current.number, self.current.has_summary)])
+            .rfind(|(number, has_summary)| *number <= needed && *has_summary);
         let Some((keep_from, _)) = keep_from else {
             return Ok(());
         };
         while let Some(oldest) = self.segments.front().filter(|segment| segment.number < keep_from).copied() {
             let path = self.path.join(segment_name(oldest.number));
-            if oldest.bytes == self.config.segment_bytes && self.spare.is_none_or(|size| size < oldest.bytes)
+            if oldest.bytes == self.config.segment_bytes
+                && self.recycled.is_none_or(|size| size < oldest.bytes)
             {
-                self.disk.rename(&path, &self.path.join(SPARE_FILE)).map_err(WriteError::of)?;
-                self.spare = Some(oldest.bytes);
+                self.disk.rename(&path, &self.path.join(RECYCLED_FILE)).map_err(WriteError::of)?;
+                self.recycled = Some(oldest.bytes);
             } else {
                 self.disk.remove(&path).map_err(WriteError::of)?;
             }
@@ -440,27 +436,27 @@ impl Writer {
     /// Allocates blocks ahead of the log's end, so that a sync only writes the record, and as a reserve for a full
     /// disk. Returns whether there is more to do.
     fn fill(&mut self) -> Result<bool, WriteError> {
-        let ahead = self.current.filled.saturating_sub(self.current.offset);
-        if ahead + self.spare.unwrap_or(0) >= self.config.reserve_bytes {
+        let ahead = self.current.allocated.saturating_sub(self.current.offset);
+        if ahead + self.recycled.unwrap_or(0) >= self.config.reserve_bytes {
             return Ok(false);
         }
-        let written = if self.current.filled < self.config.segment_bytes {
+        let written = if self.current.allocated < self.config.segment_bytes {
             let written =
                 self.current.fill(CHUNK_BYTES as u64, self.config.segment_bytes).map_err(WriteError::of)?;
             self.current.file.sync().map_err(WriteError::Failed)?;
             written
         } else {
-            let path = self.path.join(SPARE_FILE);
-            let (file, size) = match self.spare {
+            let path = self.path.join(RECYCLED_FILE);
+            let (file, size) = match self.recycled {
                 Some(size) => (self.disk.open(&path), size),
                 None => (self.disk.create(&path), 0),
             };
             let file = file.map_err(WriteError::of)?;
-            self.spare = Some(size);
+            self.recycled = Some(size);
             let written = (CHUNK_BYTES as u64).min(self.config.segment_bytes.saturating_sub(size));
             zeros(&*file, size, written).map_err(WriteError::of)?;
             file.sync().map_err(WriteError::Failed)?;
-            self.spare = Some(size + written);
+            self.recycled = Some(size + written);
             written
         };
         self.stats.fsyncs += 1;
@@ -507,15 +503,15 @@ impl Writer {
 }
 
 /// Converts the writes of all batches; `files` are the files of their snapshots, in order.
-fn items<'a>(batches: &'a [Batch], files: &'a [SnapshotFile]) -> impl Iterator<Item = Item<'a>> {
+fn items<'a>(batches: &'a [Batch], files: &'a [SnapshotFile]) -> impl Iterator<Item = LoggedWrite<'a>> {
     let mut files = files.iter();
     let writes = batches.iter().flat_map(|batch| &batch.writes);
     writes
         .filter_map(move |write| match write {
             Write::State { .. } | Write::Saved { .. } => {
-                files.next().map(|file| Item::of(write, Some(*file)))
+                files.next().map(|file| LoggedWrite::of(write, Some(*file)))
             }
-            _ => Some(Item::of(write, None)),
+            _ => Some(LoggedWrite::of(write, None)),
         })
         .flatten()
 }
@@ -532,12 +528,12 @@ fn report(findings: &[Finding]) {
 }
 
 /// The log's id, and whether the log has begun. If the file is lost, the id is read from the log.
-fn identity(disk: &dyn Disk, path: &Path, segments: &[u64], new: u64) -> Result<(u64, bool), StoreError> {
+fn log_id(disk: &dyn Disk, path: &Path, segments: &[u64], new: u64) -> Result<(u64, bool), StoreError> {
     let file = path.join(LOG_FILE);
     match dir::load(disk, &file) {
         Ok(Some(contents)) => {
-            if let Ok(identity) = crate::codec::decode(&contents) {
-                return Ok(identity);
+            if let Ok(log_id) = crate::codec::decode(&contents) {
+                return Ok(log_id);
             }
         }
         Ok(None) if segments.is_empty() => {

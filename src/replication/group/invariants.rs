@@ -6,6 +6,9 @@ use crate::invariant::{CheckBudget, Checked, ENTRY_BYTES, ensure};
 #[derive(Debug, Default)]
 pub(super) struct CheckSchedule {
     requests: CheckBudget,
+    state: CheckBudget,
+    /// The applied index at the last check of the state.
+    checked: u64,
 }
 
 impl Group {
@@ -17,6 +20,10 @@ impl Group {
         if self.checks.requests.allows(requests * ENTRY_BYTES) {
             self.proposals.check_invariants()?;
             self.lead.iter().try_for_each(LeaderState::check_invariants)?;
+        }
+        if self.checks.checked != self.applied() && self.checks.state.allows(self.machine.memory()) {
+            self.checks.checked = self.applied();
+            self.machine.check_invariants()?;
         }
         Ok(())
     }

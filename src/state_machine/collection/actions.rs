@@ -10,11 +10,11 @@ use super::{
 use crate::state_machine::integer;
 use crate::state_machine::kind::{Kind, joined, push_string, strings, strings_at};
 
-/// An element that is chosen by chance counts as at least this many bytes of a result, which bounds the work.
+/// An element that is chosen at random counts as at least this many bytes of a result, which bounds the work.
 const CHOSEN_BYTES: usize = 32;
 
 /// What an action returns, and whether it has changed something.
-type Change = Result<(Returned, bool), Fault>;
+type ActionResult = Result<(Returned, bool), Fault>;
 
 impl Collection {
     /// Runs actions until one fails, and returns what the first does. If that only reads, it is at most `most` bytes, or
@@ -33,7 +33,7 @@ impl Collection {
         Edited { result: first.unwrap_or(Err(Fault::WrongKind)), has_changed, exists: !self.is_absent() }
     }
 
-    fn run(&mut self, kind: Kind, action: Action<'_>, most: usize) -> Change {
+    fn run(&mut self, kind: Kind, action: Action<'_>, most: usize) -> ActionResult {
         if self.is_absent() && self.kind != kind {
             *self = Self::new(kind);
         }
@@ -45,7 +45,7 @@ impl Collection {
         if self.kind == kind { self.change(action, most) } else { Err(Fault::WrongKind) }
     }
 
-    fn change(&mut self, action: Action<'_>, most: usize) -> Change {
+    fn change(&mut self, action: Action<'_>, most: usize) -> ActionResult {
         match (action, self.kind) {
             (Action::Take { reverse, count }, _) => {
                 let ranks = part(0..self.len(), reverse, 0, count);
@@ -216,7 +216,7 @@ impl Collection {
             .map(move |(at, _)| if reverse { self.len() - 1 - at } else { at })
     }
 
-    /// Ranks by chance. Without repeats, they ascend.
+    /// Random ranks. Without repeats, they ascend.
     fn choose(&self, mut seed: u64, count: u64, repeats: bool, most: usize) -> Result<Vec<usize>, Fault> {
         let len = self.len();
         let count = if repeats && len > 0 { size(count) } else { size(count).min(len) };
@@ -271,7 +271,7 @@ impl Collection {
         self.whole(found.into_iter(), most)
     }
 
-    /// The ranks must ascend.
+    /// Removes the elements of these ranks, which must ascend. Returns their number.
     fn remove_each(&mut self, ranks: &[usize]) -> usize {
         if self.index.is_some() || ranks.len() <= self.len() / REBUILT {
             return ranks.iter().rev().map(|rank| self.remove(*rank..rank + 1)).sum();
@@ -291,7 +291,7 @@ impl Collection {
         self.remove(rank..rank + 1) > 0
     }
 
-    /// Returns whether it has written the element.
+    /// Adds or replaces an element. Returns whether it was written.
     fn put(&mut self, element: &[u8], when: When) -> bool {
         let mut record = match self.kind {
             Kind::Hash if strings(element).count() == 2 => self.next_number().with(&joined(strings(element))),
@@ -319,7 +319,7 @@ impl Collection {
         true
     }
 
-    fn add_score(&mut self, name: &[u8], by: f64, when: When) -> Change {
+    fn add_score(&mut self, name: &[u8], by: f64, when: When) -> ActionResult {
         let old = self.find(name).map(|(_, record)| record);
         let sum = old.map_or(0.0, |old| Score::split(old).0.number()) + by;
         if sum.is_nan() && when.exists.is_none_or(|exists| exists == old.is_some()) {
@@ -332,7 +332,7 @@ impl Collection {
         Ok((Returned { number: None, strings: joined([&element]) }, self.put(&element, when)))
     }
 
-    fn append(&mut self, id: NewId, fields: &[u8]) -> Change {
+    fn append(&mut self, id: NewId, fields: &[u8]) -> ActionResult {
         let next = self.head.last.checked_add(1).ok_or(Fault::NoMoreIds)?;
         let id = match id {
             NewId::From(ms) => next.max(u128::from(ms) << 64),
@@ -385,7 +385,7 @@ fn number(number: impl TryInto<i64>) -> Returned {
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "it is the result of an action")]
-fn removed(count: usize) -> Change {
+fn removed(count: usize) -> ActionResult {
     Ok((number(count), count > 0))
 }
 

@@ -1,4 +1,4 @@
-//! What can be done to a collection, and what comes of it. These types are in the log: they only grow at their ends.
+//! The actions on a collection, and their results. These types are in the log: they only grow at their ends.
 //!
 //! An *element* is one string. Of a list or a set, it is what the client gave. Of the others, it has parts:
 //!
@@ -49,7 +49,7 @@ impl Edits {
         std::iter::from_fn(move || next(&mut rest))
     }
 
-    /// The number of elements that they must search for.
+    /// The number of elements that the actions must search for.
     pub(in crate::state_machine) fn named(&self) -> usize {
         let named = |(_, action)| match action {
             Action::Find(names) | Action::Delete(names) | Action::Put { elements: names, .. } => {
@@ -60,12 +60,12 @@ impl Edits {
         self.iter().map(named).sum()
     }
 
-    /// Whether they may need more memory.
+    /// Whether the actions may need more memory.
     pub(crate) fn may_grow(&self) -> bool {
         self.iter().any(|(_, action)| action.added().is_some())
     }
 
-    /// What the first one is called among the events of a key. Changes of hashes have no names of their own.
+    /// What the first action is called among the events of a key. Changes of hashes have no names of their own.
     pub(in crate::state_machine) fn event(&self) -> Option<KeyEvent> {
         let (kind, action) = self.iter().next().filter(|(kind, _)| *kind != Kind::Hash)?;
         Some(KeyEvent::Edited(kind, action.verb()?))
@@ -233,7 +233,7 @@ impl<'a> Action<'a> {
         })
     }
 
-    /// What it may add.
+    /// The bytes that the action may add.
     fn added(&self) -> Option<&'a [u8]> {
         match *self {
             Self::Push { elements: added, .. }
@@ -280,9 +280,9 @@ pub(crate) struct When {
 /// The id of a new element of a stream: milliseconds in the upper half, a counter in the lower.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) enum NewId {
-    /// The next free one from these milliseconds on.
+    /// The next free id from this millisecond on.
     From(u64),
-    /// The next free one within them.
+    /// The next free id within this millisecond.
     Within(u64),
     Exactly(u128),
 }
@@ -347,7 +347,7 @@ pub(crate) fn split_id(element: &[u8]) -> (u128, &[u8]) {
     (u128::from_be_bytes(*id), fields)
 }
 
-/// What has come of an action.
+/// The result of an action.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Edited {
     pub(crate) result: Result<Returned, Fault>,
@@ -362,7 +362,7 @@ impl Edited {
     }
 }
 
-/// What an action returns. Each says which of the two it has.
+/// What an action returns. Each [`Action`] says which field it fills.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Returned {
     pub(crate) number: Option<i64>,

@@ -4,18 +4,18 @@ use super::{Collection, Edited, Edits, MAX_RESULT_BYTES};
 use crate::id::Version;
 use crate::level::Level;
 use crate::state_machine::kind::Kind;
-use crate::state_machine::kv::Slot;
+use crate::state_machine::kv::KeySlot;
 use crate::state_machine::{Key, MAX_VALUE_BYTES, PartitionTime, StateMachine};
 
-/// A flat collection with more bytes becomes a large one. That becomes flat again at a quarter of it.
+/// A flat collection with more bytes becomes a large one. A large one becomes flat again at a quarter of this size.
 const MAX_FLAT_BYTES: usize = 4096;
 
-/// What those who wait for elements need to know of a key.
+/// What blocked clients need to know of a key.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Outline {
     pub(crate) kind: Kind,
     pub(crate) length: usize,
-    /// Of a stream's last element.
+    /// The id of a stream's last element.
     pub(crate) last_id: Option<u128>,
 }
 
@@ -29,35 +29,38 @@ impl StateMachine {
     /// What a key holds, as a collection that the partition doesn't have to keep.
     fn collection(&self, key: &Key) -> Collection {
         match self.keys.get(key) {
-            Some(Slot { large: Some(large), .. }) => large.clone(),
-            Some(Slot { kind, value, .. }) => Collection::from_flat(kind, value),
+            Some(KeySlot { large: Some(large), .. }) => large.clone(),
+            Some(KeySlot { kind, value, .. }) => Collection::from_flat(kind, value),
             None => Collection::default(),
         }
     }
 
-    /// Runs actions on a key, which keeps its time to live. Returns what has come of the first.
+    /// Runs actions on a key, which keeps its time to live. Returns the result of the first.
     pub(in crate::state_machine) fn edit(&mut self, key: &Key, edits: &Edits, version: Version) -> Edited {
         let mut collection = self.collection(key);
         let old = self.keys.get(key).map(|slot| (slot.large.is_some(), slot.bare()));
-        let (was_large, old) = old.unwrap_or((false, Slot::new(&[], version)));
+        let (was_large, old) = old.unwrap_or((false, KeySlot::new(&[], version)));
         if was_large {
-            // Nodes that it still shared with the key would be copied.
+            // Drops the key's reference first: otherwise each change would copy the tree's nodes.
             self.keys.insert(key, old);
         }
         let edited = collection.run_all(edits, MAX_RESULT_BYTES);
         let has_changed = edited.has_changed;
-        let slot =
-            Slot { kind: collection.kind(), version: if has_changed { version } else { old.version }, ..old };
+        let slot = KeySlot {
+            kind: collection.kind(),
+            version: if has_changed { version } else { old.version },
+            ..old
+        };
         if !has_changed && !was_large {
             return edited;
         }
         if collection.is_absent() {
             self.delete(key);
         } else if collection.fits(if was_large { MAX_FLAT_BYTES / 4 } else { MAX_FLAT_BYTES }) {
-            self.insert(key, Slot { value: &collection.flat(), ..slot });
+            self.insert(key, KeySlot { value: &collection.flat(), ..slot });
         } else {
-            collection.indexed();
-            self.insert(key, Slot { large: Some(&collection), ..slot });
+            collection.build_index();
+            self.insert(key, KeySlot { large: Some(&collection), ..slot });
         }
         edited
     }
@@ -99,7 +102,7 @@ impl StateMachine {
     }
 
     /// The large collection that takes the place of a flat value, if that is too long.
-    pub(in crate::state_machine) fn enlarged(&self, slot: Slot<'_>) -> Option<Collection> {
+    pub(in crate::state_machine) fn enlarged(&self, slot: KeySlot<'_>) -> Option<Collection> {
         if slot.kind == Kind::String || slot.value.len() <= MAX_FLAT_BYTES || self.level < Level::TWO {
             return None;
         }
@@ -108,7 +111,7 @@ impl StateMachine {
         if slot.value.len() <= MAX_VALUE_BYTES && collection.fits(slot.value.len() - 1) {
             return None;
         }
-        collection.indexed();
+        collection.build_index();
         Some(collection)
     }
 
@@ -116,7 +119,7 @@ impl StateMachine {
     pub(in crate::state_machine) fn stage(&mut self, kind: Kind, is_first: bool, flat: &[u8]) {
         if is_first || self.staged.kind() != kind {
             self.staged = Collection::new(kind);
-            self.staged.indexed();
+            self.staged.build_index();
         }
         self.staged.extend(flat);
     }

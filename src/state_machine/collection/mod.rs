@@ -35,6 +35,7 @@ pub(crate) use text::{id_text, parse_id};
 
 use super::integer;
 use super::kind::{Kind, joined, push_string, strings};
+use crate::invariant::Checked;
 
 /// Up to this many elements, a scan returns all at once, and names are found without an index.
 const FEW: usize = 128;
@@ -47,7 +48,7 @@ pub(crate) const PIECE_BYTES: usize = 64 * 1024;
 #[derive(Clone)]
 pub(crate) struct Collection {
     kind: Kind,
-    /// The elements in their order. A set has that of [`order`]. In a hash, each begins with a number that only grows.
+    /// The elements in their order. A set is sorted by [`order`]. In a hash, each begins with a number that only grows.
     records: Sequence,
     /// Of a sorted set or a hash that is not small: the first 8 bytes of each record and its name, by [`order`].
     index: Option<Sequence>,
@@ -68,7 +69,7 @@ fn order(name: &[u8]) -> (u32, &[u8]) {
 }
 
 impl Collection {
-    /// An empty one. One of the kind `String` stands for a key that no action fits.
+    /// An empty collection. The kind `String` stands for a key that no action fits.
     pub(crate) fn new(kind: Kind) -> Self {
         Self { kind, records: Sequence::default(), index: None, head: Head::default() }
     }
@@ -92,9 +93,13 @@ impl Collection {
         self.kind != Kind::String && self.len() == 0 && self.head == Head::default()
     }
 
-    /// About its memory: a quarter is for nodes, and for what the allocator rounds up.
+    /// Its approximate memory. Adds a quarter for nodes, and for what the allocator rounds up.
     pub(crate) fn bytes(&self) -> usize {
         (self.records.bytes() + self.index.as_ref().map_or(0, Sequence::bytes)) * 5 / 4
+    }
+
+    pub(super) fn check_invariants(&self) -> Checked {
+        self.index.iter().chain([&self.records]).try_for_each(Sequence::check_invariants)
     }
 
     /// Whether dropping it frees nothing.
@@ -104,7 +109,7 @@ impl Collection {
 
     /// Whether its flat form has at most so many bytes.
     pub(crate) fn fits(&self, bytes: usize) -> bool {
-        // A record of a hash has a number, and a length of 1 or 5 bytes. The second kind is longer than 255 bytes.
+        // A record of a hash has a number, and a length of 1 or 5 bytes. Only records above 255 bytes need 5.
         let (all, len) = (self.records.bytes(), self.len());
         match self.kind {
             Kind::Hash if all - len * (Score::BYTES + 1) <= bytes => true,
@@ -190,12 +195,12 @@ impl Collection {
     /// Makes further searches fast.
     pub(crate) fn expect_more(&mut self) {
         if self.len() > FEW {
-            self.indexed();
+            self.build_index();
         }
     }
 
     /// Builds the index, if its kind has one.
-    pub(super) fn indexed(&mut self) {
+    pub(super) fn build_index(&mut self) {
         if self.index.is_none() && matches!(self.kind, Kind::Hash | Kind::SortedSet) {
             let mut all: Vec<_> =
                 self.records.iter().map(|it| (order(self.name(it)), Score::split(it).0)).collect();

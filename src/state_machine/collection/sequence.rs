@@ -8,6 +8,7 @@ use std::mem::take;
 use std::ops::Range;
 use std::sync::Arc;
 
+use crate::invariant::{Checked, ensure};
 use crate::state_machine::kind::{strings, strings_at};
 
 /// A leaf with more bytes is split, unless it has only one string.
@@ -23,17 +24,17 @@ pub(super) struct Sequence {
     // Invariant: the number of strings in all leaves, and their encoded length.
     len: usize,
     bytes: usize,
-    node: Node,
+    node: TreeNode,
 }
 
 #[derive(Clone)]
-enum Node {
+enum TreeNode {
     Leaf(Arc<[u8]>),
     // Invariant: not empty; no child is empty; all children have the same depth.
     Branch(Arc<Vec<Sequence>>),
 }
 
-impl Default for Node {
+impl Default for TreeNode {
     fn default() -> Self {
         Self::Leaf(Arc::default())
     }
@@ -49,9 +50,33 @@ impl Sequence {
         self.bytes
     }
 
+    pub(super) fn check_invariants(&self) -> Checked {
+        match &self.node {
+            TreeNode::Leaf(leaf) => {
+                ensure!((self.len, self.bytes) == (strings(leaf).count(), leaf.len()));
+                ensure!(self.len <= LEAF_STRINGS, self.len == 1 || self.bytes <= LEAF_BYTES);
+            }
+            TreeNode::Branch(children) => {
+                ensure!((1..=CHILDREN).contains(&children.len()));
+                ensure!(self.len == children.iter().map(Self::len).sum::<usize>());
+                ensure!(self.bytes == children.iter().map(Self::bytes).sum::<usize>());
+                ensure!(children.iter().all(|child| child.len > 0 && child.depth() == children[0].depth()));
+                children.iter().try_for_each(Self::check_invariants)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn depth(&self) -> usize {
+        match &self.node {
+            TreeNode::Leaf(_) => 0,
+            TreeNode::Branch(children) => 1 + children.first().map_or(0, Self::depth),
+        }
+    }
+
     /// Whether a clone has all the same nodes.
     pub(super) fn is_shared(&self) -> bool {
-        matches!(&self.node, Node::Branch(children) if Arc::strong_count(children) > 1)
+        matches!(&self.node, TreeNode::Branch(children) if Arc::strong_count(children) > 1)
     }
 
     pub(super) fn get(&self, rank: usize) -> Option<&[u8]> {
@@ -91,12 +116,12 @@ impl Sequence {
         let (mut node, mut rank) = (self, 0);
         loop {
             match &node.node {
-                Node::Leaf(leaf) => {
+                TreeNode::Leaf(leaf) => {
                     let mut all = Vec::with_capacity(node.len);
                     all.extend(strings(leaf));
                     return rank + all.partition_point(|string| before(string));
                 }
-                Node::Branch(children) => {
+                TreeNode::Branch(children) => {
                     let at = children[1..].partition_point(|child| child.get(0).is_some_and(&before));
                     rank += children[..at].iter().map(Self::len).sum::<usize>();
                     node = &children[at];
@@ -113,7 +138,7 @@ impl Sequence {
             parts = Self::branches(parts);
         }
         *self = parts.pop().unwrap_or_default();
-        while let Node::Branch(children) = &self.node
+        while let TreeNode::Branch(children) = &self.node
             && let [only] = children.as_slice()
         {
             *self = only.clone();
@@ -123,8 +148,8 @@ impl Sequence {
     /// The nodes that take this one's place.
     fn spliced(self, ranks: Range<usize>, new: &[u8]) -> Vec<Self> {
         let mut children = match self.node {
-            Node::Branch(children) => Arc::unwrap_or_clone(children),
-            Node::Leaf(leaf) => {
+            TreeNode::Branch(children) => Arc::unwrap_or_clone(children),
+            TreeNode::Leaf(leaf) => {
                 let from = if ranks.start == self.len { leaf.len() } else { strings_at(&leaf, ranks.start) };
                 let to = from + strings_at(&leaf[from..], ranks.len());
                 let len = self.len - ranks.len() + strings(new).count();
@@ -155,11 +180,13 @@ impl Sequence {
     fn merged(&self, right: &Self) -> Option<Self> {
         let (len, bytes) = (self.len + right.len, self.bytes + right.bytes);
         let node = match (&self.node, &right.node) {
-            (Node::Leaf(left), Node::Leaf(right)) if len <= LEAF_STRINGS / 2 && bytes <= LEAF_BYTES / 2 => {
-                Node::Leaf([&left[..], right].concat().into())
+            (TreeNode::Leaf(left), TreeNode::Leaf(right))
+                if len <= LEAF_STRINGS / 2 && bytes <= LEAF_BYTES / 2 =>
+            {
+                TreeNode::Leaf([&left[..], right].concat().into())
             }
-            (Node::Branch(left), Node::Branch(right)) if left.len() + right.len() <= CHILDREN / 2 => {
-                Node::Branch(Arc::new([&left[..], right].concat()))
+            (TreeNode::Branch(left), TreeNode::Branch(right)) if left.len() + right.len() <= CHILDREN / 2 => {
+                TreeNode::Branch(Arc::new([&left[..], right].concat()))
             }
             _ => return None,
         };
@@ -180,7 +207,7 @@ impl Sequence {
                 }
                 (count, bytes) = (count + 1, next);
             }
-            leaves.push(Self { len: count, bytes, node: Node::Leaf(rest[..bytes].into()) });
+            leaves.push(Self { len: count, bytes, node: TreeNode::Leaf(rest[..bytes].into()) });
             (rest, len) = (&rest[bytes..], len - count);
         }
         leaves
@@ -191,7 +218,7 @@ impl Sequence {
         let branch = |children: Vec<Self>| Self {
             len: children.iter().map(Self::len).sum(),
             bytes: children.iter().map(Self::bytes).sum(),
-            node: Node::Branch(Arc::new(children)),
+            node: TreeNode::Branch(Arc::new(children)),
         };
         match children.len().div_ceil(CHILDREN) {
             0 => Vec::new(),
@@ -207,8 +234,8 @@ impl Sequence {
         let (mut node, mut first) = (self, 0);
         loop {
             match &node.node {
-                Node::Leaf(leaf) => return (leaf, first..first + node.len),
-                Node::Branch(children) => {
+                TreeNode::Leaf(leaf) => return (leaf, first..first + node.len),
+                TreeNode::Branch(children) => {
                     let (at, before) = locate(children, rank - first);
                     (node, first) = (&children[at], first + before);
                 }
@@ -235,26 +262,6 @@ mod tests {
     use super::*;
     use crate::state_machine::kind::joined;
 
-    /// Checks the invariants. Returns the depth and the number of leaves.
-    fn check(sequence: &Sequence) -> (usize, usize) {
-        match &sequence.node {
-            Node::Leaf(leaf) => {
-                assert_eq!((sequence.len, sequence.bytes), (strings(leaf).count(), leaf.len()));
-                assert!(sequence.len <= LEAF_STRINGS && (sequence.len == 1 || leaf.len() <= LEAF_BYTES));
-                (0, 1)
-            }
-            Node::Branch(children) => {
-                assert!(
-                    (1..=CHILDREN).contains(&children.len()) && children.iter().all(|child| child.len > 0)
-                );
-                assert_eq!(sequence.len, children.iter().map(Sequence::len).sum::<usize>());
-                let below: Vec<_> = children.iter().map(check).collect();
-                assert!(below.iter().all(|(depth, _)| *depth == below[0].0));
-                (below[0].0 + 1, below.iter().map(|(_, leaves)| leaves).sum())
-            }
-        }
-    }
-
     #[test]
     fn it_behaves_as_a_vector_and_clones_stay_as_they_were() {
         for seed in 0..12 {
@@ -271,7 +278,7 @@ mod tests {
                     (0..count).map(|_| vec![rng.random(); rng.random_range(0..longest)]).collect();
                 sequence.splice(from..to, &joined(&new));
                 plain.splice(from..to, new);
-                check(&sequence);
+                assert_eq!(sequence.check_invariants(), Ok(()));
                 assert!(sequence.iter().eq(&plain) && clone.iter().eq(&before), "seed {seed}");
                 let ranks = from.min(plain.len())..plain.len();
                 assert!(sequence.range(ranks.clone(), true).eq(plain[ranks].iter().rev()));
@@ -290,6 +297,8 @@ mod tests {
         for kept in 1..=200 {
             sequence.splice(kept..kept + 99, &[]);
         }
-        assert!(sequence.len() == 200 && check(&sequence).1 <= 8, "{:?}", check(&sequence));
+        assert_eq!((sequence.len(), sequence.check_invariants()), (200, Ok(())));
+        let leaves = (0..200).filter(|rank| sequence.leaf(*rank).1.start == *rank).count();
+        assert!(leaves <= 8, "{leaves} leaves");
     }
 }

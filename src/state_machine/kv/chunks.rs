@@ -19,8 +19,9 @@ use std::iter;
 use std::mem;
 use std::sync::{Arc, OnceLock};
 
-use super::Slot;
-use super::item::Item;
+use super::KeySlot;
+use super::item::PackedItem;
+use crate::invariant::{Checked, ensure};
 use crate::sort::prefix;
 
 /// A chunk with this many items is split.
@@ -38,7 +39,7 @@ const MANY: usize = 1024;
 /// A sorted list of items. Clones share their chunks.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Chunks {
-    edges: Vec<Edge>,
+    edges: Vec<ChunkEdge>,
     // Invariant: the `first` of each edge but the first edge starts with `shared`, and its head follows that.
     shared: Box<[u8]>,
     /// The number of chunks when all heads were last rebuilt.
@@ -50,7 +51,7 @@ pub(super) struct Chunks {
 /// A chunk and where it begins. Whatever is before the second chunk belongs to the first one, so nothing reads the
 /// first edge's `head` and `first`.
 #[derive(Debug, Clone)]
-struct Edge {
+struct ChunkEdge {
     head: u64,
     // Invariant: above all keys of the chunk before this one, and at most the first key of this one.
     first: Box<[u8]>,
@@ -66,7 +67,7 @@ pub(in crate::state_machine) struct Chunk {
     // Invariant: for each item, the bytes of its key after the shared ones.
     heads: Vec<u64>,
     // Invariant: in the order of their keys.
-    items: Vec<Item>,
+    items: Vec<PackedItem>,
     // Invariant: all keys start with the same bytes, at least this many.
     shared: usize,
     // Invariant: bytes == sum over items of bytes().
@@ -91,12 +92,25 @@ impl Chunks {
         self.len
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = &Item> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &PackedItem> {
         self.edges.iter().flat_map(|edge| &edge.chunk.items)
     }
 
+    pub(super) fn check_invariants(&self) -> Checked {
+        ensure!(self.len == self.iter().count());
+        self.edges.iter().try_for_each(|edge| edge.chunk.check_invariants())?;
+        for (before, ChunkEdge { head, first, chunk }) in iter::zip(&self.edges, self.edges.iter().skip(1)) {
+            ensure!(first.strip_prefix(&*self.shared).map(prefix) == Some(*head));
+            ensure!(
+                before.chunk.items.last().map(PackedItem::key) < Some(first),
+                **first <= *chunk.items[0].key()
+            );
+        }
+        Ok(())
+    }
+
     /// The items from a key on, or after it.
-    pub(super) fn range(&self, from: &[u8], inclusive: bool) -> impl Iterator<Item = &Item> {
+    pub(super) fn range(&self, from: &[u8], inclusive: bool) -> impl Iterator<Item = &PackedItem> {
         let at = self.locate(from);
         let (first, later) = self.edges.get(at..).and_then(<[_]>::split_first).unzip();
         let items = first.map_or(&[][..], |edge| {
@@ -110,8 +124,8 @@ impl Chunks {
     }
 
     /// The items in the order of the checksums of their keys, from one checksum on.
-    pub(super) fn by_checksum(&self, from: u32) -> impl Iterator<Item = (u32, &Item)> {
-        let first = |(number, edge): (usize, &Edge)| {
+    pub(super) fn by_checksum(&self, from: u32) -> impl Iterator<Item = (u32, &PackedItem)> {
+        let first = |(number, edge): (usize, &ChunkEdge)| {
             let checksums = edge.chunk.checksums();
             let at = checksums.partition_point(|(checksum, _)| *checksum < from);
             Some(Reverse((checksums.get(at)?.0, number, at)))
@@ -125,7 +139,7 @@ impl Chunks {
         })
     }
 
-    pub(super) fn get(&self, key: &[u8]) -> Option<&Item> {
+    pub(super) fn get(&self, key: &[u8]) -> Option<&PackedItem> {
         let chunk = &self.edges.get(self.locate(key))?.chunk;
         chunk.items.get(chunk.search(key).ok()?)
     }
@@ -149,9 +163,9 @@ impl Chunks {
     }
 
     /// Inserts an item, and returns the one that it replaces.
-    pub(super) fn insert(&mut self, key: &[u8], slot: Slot<'_>) -> Option<Item> {
+    pub(super) fn insert(&mut self, key: &[u8], slot: KeySlot<'_>) -> Option<PackedItem> {
         if self.edges.is_empty() {
-            self.edges.push(Edge { head: 0, first: Box::default(), chunk: Arc::default() });
+            self.edges.push(ChunkEdge { head: 0, first: Box::default(), chunk: Arc::default() });
         }
         let at = self.locate(key);
         let chunk = Arc::make_mut(&mut self.edges[at].chunk);
@@ -166,7 +180,7 @@ impl Chunks {
         replaced
     }
 
-    pub(super) fn remove(&mut self, key: &[u8]) -> Option<Item> {
+    pub(super) fn remove(&mut self, key: &[u8]) -> Option<PackedItem> {
         let at = self.locate(key);
         let chunk = &mut self.edges.get_mut(at)?.chunk;
         // First, because a key that is absent needs no copy of the chunk.
@@ -185,6 +199,8 @@ impl Chunks {
     /// Splits a chunk before the item at `cut`. A long value may make more than one cut necessary.
     fn split(&mut self, at: usize, cut: usize) {
         let chunk = Arc::make_mut(&mut self.edges[at].chunk);
+        // The only check of a partition that is too large to be read as a whole.
+        debug_assert_eq!(chunk.check_invariants(), Ok(()));
         let right = Chunk::new(chunk.items.split_off(cut));
         *chunk = Chunk::new(mem::take(&mut chunk.items));
         // The shortest beginning of the first key that is above all keys before it.
@@ -218,7 +234,7 @@ impl Chunks {
             }
         }
         let head = prefix(&first[self.shared.len()..]);
-        self.edges.insert(at, Edge { head, first, chunk });
+        self.edges.insert(at, ChunkEdge { head, first, chunk });
     }
 
     /// Merges a small chunk with one beside it, if that one is small enough.
@@ -247,14 +263,27 @@ impl Default for Chunk {
 
 impl Chunk {
     /// A chunk with these items.
-    fn new(items: Vec<Item>) -> Self {
-        let bytes = items.iter().map(Item::bytes).sum();
+    fn new(items: Vec<PackedItem>) -> Self {
+        let bytes = items.iter().map(PackedItem::bytes).sum();
         let ends = items.first().zip(items.last());
         let shared = ends.map_or(0, |(first, last)| common(first.key(), last.key()));
         let mut chunk =
             Self { blocks: [0; _], heads: Vec::new(), items, shared, bytes, checksums: OnceLock::new() };
         chunk.rebuild_heads();
         chunk
+    }
+
+    fn check_invariants(&self) -> Checked {
+        let keys = || self.items.iter().map(PackedItem::key);
+        let shared = keys().next().and_then(|first| first.get(..self.shared));
+        ensure!(!self.items.is_empty(), keys().is_sorted_by(|one, next| one < next));
+        ensure!(
+            keys().map(|key| key.strip_prefix(shared?).map(prefix)).eq(self.heads.iter().copied().map(Some))
+        );
+        let firsts = self.heads.iter().step_by(BLOCK_ITEMS).chain(iter::repeat(&u64::MAX));
+        ensure!(self.blocks.iter().eq(firsts.take(self.blocks.len())));
+        ensure!(self.bytes == self.items.iter().map(PackedItem::bytes).sum::<usize>());
+        Ok(())
     }
 
     fn checksums(&self) -> &[(u32, u32)] {
@@ -284,8 +313,8 @@ impl Chunk {
     }
 
     /// The key and the slot of each item.
-    pub(in crate::state_machine) fn iter(&self) -> impl Iterator<Item = (&[u8], Slot<'_>)> {
-        self.items.iter().map(Item::parts)
+    pub(in crate::state_machine) fn iter(&self) -> impl Iterator<Item = (&[u8], KeySlot<'_>)> {
+        self.items.iter().map(PackedItem::parts)
     }
 
     /// The position of a key (`Ok`), or the one where it belongs (`Err`).
@@ -296,14 +325,14 @@ impl Chunk {
         let block = below(&self.blocks).saturating_sub(1) * BLOCK_ITEMS;
         // One item of each cache line: they arrive from memory together with the heads, and not after them.
         black_box(
-            self.items[block..].iter().take(BLOCK_ITEMS + 1).step_by(4).map(Item::bytes).sum::<usize>(),
+            self.items[block..].iter().take(BLOCK_ITEMS + 1).step_by(4).map(PackedItem::bytes).sum::<usize>(),
         );
         let heads = &self.heads[block..];
         let from = block + below(&heads[..heads.len().min(BLOCK_ITEMS)]);
         let same = self.heads[from..].iter().take_while(|other| **other == head).count();
         let found = self.items[from..from + same].binary_search_by(|item| item.key().cmp(key));
         let found = found.map(|at| from + at).map_err(|at| from + at);
-        let Some(first) = self.items.first().filter(|_| found.is_err()).map(Item::key) else {
+        let Some(first) = self.items.first().filter(|_| found.is_err()).map(PackedItem::key) else {
             return found;
         };
         if key.starts_with(&first[..self.shared]) {
@@ -313,8 +342,8 @@ impl Chunk {
         Err(if first < key { self.items.len() } else { 0 })
     }
 
-    fn insert(&mut self, key: &[u8], slot: Slot<'_>) -> Option<Item> {
-        let item = Item::new(key, slot);
+    fn insert(&mut self, key: &[u8], slot: KeySlot<'_>) -> Option<PackedItem> {
+        let item = PackedItem::new(key, slot);
         self.bytes += item.bytes();
         match self.search(key) {
             Ok(at) => {
@@ -323,7 +352,7 @@ impl Chunk {
                 Some(old)
             }
             Err(at) => {
-                self.admit(key);
+                self.shorten_prefix(key);
                 self.checksums.take();
                 self.heads.insert(at, prefix(&key[self.shared..]));
                 self.items.insert(at, item);
@@ -333,7 +362,7 @@ impl Chunk {
         }
     }
 
-    fn remove(&mut self, at: usize) -> Item {
+    fn remove(&mut self, at: usize) -> PackedItem {
         let item = self.items.remove(at);
         self.bytes -= item.bytes();
         self.heads.remove(at);
@@ -343,7 +372,7 @@ impl Chunk {
     }
 
     /// Shortens the shared prefix to what this key has of it.
-    fn admit(&mut self, key: &[u8]) {
+    fn shorten_prefix(&mut self, key: &[u8]) {
         let Some(first) = self.items.first() else {
             self.shared = key.len();
             return;
@@ -385,21 +414,13 @@ mod tests {
     use super::*;
     use crate::id::Version;
 
-    fn slot(value: &[u8]) -> Slot<'_> {
-        Slot::new(value, Version(1))
+    fn slot(value: &[u8]) -> KeySlot<'_> {
+        KeySlot::new(value, Version(1))
     }
 
     fn check(chunks: &Chunks) {
-        assert_eq!(chunks.len(), chunks.iter().count());
-        assert!(chunks.iter().map(Item::key).is_sorted_by(|one, next| one < next));
-        for Edge { chunk, .. } in &chunks.edges {
-            assert!(!chunk.items.is_empty() && !chunk.is_full());
-            assert_eq!(chunk.bytes, chunk.items.iter().map(Item::bytes).sum::<usize>());
-        }
-        for pair in chunks.edges.windows(2) {
-            assert!(*pair[0].chunk.items.last().unwrap().key() < *pair[1].first);
-            assert!(*pair[1].first <= *pair[1].chunk.items[0].key());
-        }
+        assert_eq!(chunks.check_invariants(), Ok(()));
+        assert!(!chunks.edges.iter().any(|edge| edge.chunk.is_full()));
     }
 
     #[test]

@@ -3,13 +3,13 @@
 use std::ops::{Index, IndexMut};
 use std::sync::LazyLock;
 
-use super::{Keys, Slot};
+use super::{KeyMap, KeySlot};
 use crate::id::FencingToken;
 use crate::state_machine::{Database, Key, PartitionTime};
 
 /// The databases up to the last that was used.
 #[derive(Debug, Clone, Default)]
-pub(in crate::state_machine) struct Databases(Vec<Keys>);
+pub(in crate::state_machine) struct Databases(Vec<KeyMap>);
 
 impl PartialEq for Databases {
     fn eq(&self, other: &Self) -> bool {
@@ -20,18 +20,18 @@ impl PartialEq for Databases {
 impl Eq for Databases {}
 
 impl Index<Database> for Databases {
-    type Output = Keys;
+    type Output = KeyMap;
 
-    fn index(&self, database: Database) -> &Keys {
-        static UNUSED: LazyLock<Keys> = LazyLock::new(Keys::default);
+    fn index(&self, database: Database) -> &KeyMap {
+        static UNUSED: LazyLock<KeyMap> = LazyLock::new(KeyMap::default);
         self.0.get(database.index()).unwrap_or_else(|| &UNUSED)
     }
 }
 
 impl IndexMut<Database> for Databases {
-    fn index_mut(&mut self, database: Database) -> &mut Keys {
+    fn index_mut(&mut self, database: Database) -> &mut KeyMap {
         if self.0.len() <= database.index() {
-            self.0.resize_with(database.index() + 1, Keys::default);
+            self.0.resize_with(database.index() + 1, KeyMap::default);
         }
         &mut self.0[database.index()]
     }
@@ -39,27 +39,27 @@ impl IndexMut<Database> for Databases {
 
 impl Databases {
     /// In order. Those after the last are empty.
-    pub(in crate::state_machine) fn each(&self) -> impl Iterator<Item = (Database, &Keys)> {
+    pub(in crate::state_machine) fn each(&self) -> impl Iterator<Item = (Database, &KeyMap)> {
         Database::all().zip(&self.0)
     }
 
-    pub(in crate::state_machine) fn each_mut(&mut self) -> impl Iterator<Item = &mut Keys> {
+    pub(in crate::state_machine) fn each_mut(&mut self) -> impl Iterator<Item = &mut KeyMap> {
         self.0.iter_mut()
     }
 
-    pub(in crate::state_machine) fn sum(&self, of: impl Fn(&Keys) -> usize) -> usize {
+    pub(in crate::state_machine) fn sum(&self, of: impl Fn(&KeyMap) -> usize) -> usize {
         self.0.iter().map(of).sum()
     }
 
     pub(in crate::state_machine) fn len(&self) -> usize {
-        self.sum(Keys::len)
+        self.sum(KeyMap::len)
     }
 
-    pub(in crate::state_machine) fn get(&self, key: &Key) -> Option<Slot<'_>> {
+    pub(in crate::state_machine) fn get(&self, key: &Key) -> Option<KeySlot<'_>> {
         self[key.database].get(&key.name)
     }
 
-    pub(in crate::state_machine) fn insert(&mut self, key: &Key, slot: Slot<'_>) {
+    pub(in crate::state_machine) fn insert(&mut self, key: &Key, slot: KeySlot<'_>) {
         self[key.database].insert(&key.name, slot);
     }
 
@@ -67,7 +67,7 @@ impl Databases {
         self[key.database].remove(&key.name)
     }
 
-    /// See [`Keys::pop_due`].
+    /// See [`KeyMap::pop_due`].
     pub(in crate::state_machine) fn pop_due(
         &mut self,
         now: PartitionTime,
@@ -79,6 +79,6 @@ impl Databases {
 
     /// When the next key expires.
     pub(in crate::state_machine) fn next_due(&self) -> Option<PartitionTime> {
-        self.0.iter().filter_map(Keys::next_due).min()
+        self.0.iter().filter_map(KeyMap::next_due).min()
     }
 }

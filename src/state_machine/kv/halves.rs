@@ -6,7 +6,7 @@
 
 use std::mem;
 
-use super::{Keys, Slot};
+use super::{KeyMap, KeySlot};
 use crate::state_machine::Cut;
 
 /// Copying this many bytes takes as long as another key.
@@ -14,22 +14,22 @@ const BYTES_PER_KEY: usize = 512;
 
 /// The keys up to some key, in two maps.
 #[derive(Debug, Clone)]
-pub(super) struct Halves {
+pub(super) struct SplitCopies {
     cut: Cut,
-    /// The lower one, and the upper one.
-    sides: [Keys; 2],
+    /// The lower half, and the upper half.
+    sides: [KeyMap; 2],
     /// The last key that is copied; `None`: all are.
     until: Option<Vec<u8>>,
 }
 
-impl Halves {
-    fn side(&mut self, key: &[u8]) -> &mut Keys {
+impl SplitCopies {
+    fn side(&mut self, key: &[u8]) -> &mut KeyMap {
         &mut self.sides[usize::from(self.cut.moves(key))]
     }
 
     /// A key has a new slot, or none.
     #[cold]
-    pub(super) fn note(&mut self, key: &[u8], slot: Option<Slot<'_>>) {
+    pub(super) fn note(&mut self, key: &[u8], slot: Option<KeySlot<'_>>) {
         match slot {
             _ if self.until.as_ref().is_some_and(|until| key > &until[..]) => {}
             Some(slot) => self.side(key).insert(key, slot),
@@ -38,15 +38,15 @@ impl Halves {
     }
 }
 
-impl Keys {
+impl KeyMap {
     /// Copies more keys, and takes them from the budget. Returns whether all are copied.
     pub(in crate::state_machine) fn divide(&mut self, cut: Cut, budget: &mut usize) -> bool {
         self.halves.take_if(|halves| halves.cut != cut);
-        let begin = || Box::new(Halves { cut, sides: Default::default(), until: Some(Vec::new()) });
+        let begin = || Box::new(SplitCopies { cut, sides: Default::default(), until: Some(Vec::new()) });
         let halves = self.halves.get_or_insert_with(begin);
         let Some(until) = halves.until.take() else { return true };
         let mut last = &until[..];
-        for (key, slot) in self.items.range(&until, false).map(super::Item::parts) {
+        for (key, slot) in self.items.range(&until, false).map(super::PackedItem::parts) {
             if *budget == 0 {
                 halves.until = Some(last.to_vec());
                 return false;

@@ -1,6 +1,6 @@
 //! A key and its slot in one allocation: a partition may hold millions of small keys.
 
-use super::Slot;
+use super::KeySlot;
 use crate::id::{FencingToken, Version};
 use crate::state_machine::collection::Collection;
 use crate::state_machine::command::PartitionTime;
@@ -17,16 +17,16 @@ const FLAG_BITS: u32 = 6;
 
 /// Version, length of the key and flags, expiry and fencing token if it has them, key, value.
 #[derive(Debug, Clone)]
-pub(super) enum Item {
+pub(super) enum PackedItem {
     Flat(Box<[u8]>),
-    /// The same bytes, without a value.
+    /// The bytes of a flat item without a value, and the collection.
     Large(Box<(Box<[u8]>, Collection)>),
 }
 
-const _: () = assert!(size_of::<Item>() == size_of::<Box<[u8]>>());
+const _: () = assert!(size_of::<PackedItem>() == size_of::<Box<[u8]>>());
 
-impl Item {
-    pub(super) fn new(key: &[u8], slot: Slot<'_>) -> Self {
+impl PackedItem {
+    pub(super) fn new(key: &[u8], slot: KeySlot<'_>) -> Self {
         let optional = [slot.expiry.map(|expiry| expiry.0), slot.token.map(|token| token.0)];
         let flags = optional.iter().zip([HAS_EXPIRY, HAS_TOKEN]).filter(|(number, _)| number.is_some());
         // Every key is far shorter: it is part of a message.
@@ -64,11 +64,11 @@ impl Item {
         self.parts().0
     }
 
-    pub(super) fn slot(&self) -> Slot<'_> {
+    pub(super) fn slot(&self) -> KeySlot<'_> {
         self.parts().1
     }
 
-    pub(super) fn parts(&self) -> (&[u8], Slot<'_>) {
+    pub(super) fn parts(&self) -> (&[u8], KeySlot<'_>) {
         let (bytes, large) = self.split();
         let (version, rest) = number(bytes);
         let (length, rest) = rest.split_first_chunk().unwrap_or((&[0; 4], rest));
@@ -86,11 +86,11 @@ impl Item {
         let (expiry, token) = (expiry.map(PartitionTime), token.map(FencingToken));
         let kind =
             Kind::ALL.get((length as usize % (1 << FLAG_BITS)) >> KIND_SHIFT).copied().unwrap_or_default();
-        (key, Slot { value, large, kind, version: Version(version), expiry, token })
+        (key, KeySlot { value, large, kind, version: Version(version), expiry, token })
     }
 }
 
-/// Reads the next number. The fallback is never used: [`Item::new`] wrote all the bytes that are read.
+/// Reads the next number. The fallback is never used: [`PackedItem::new`] wrote all the bytes that are read.
 fn number(bytes: &[u8]) -> (u64, &[u8]) {
     let (number, rest) = bytes.split_first_chunk().unwrap_or((&[0; 8], bytes));
     (u64::from_le_bytes(*number), rest)

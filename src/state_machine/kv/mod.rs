@@ -2,8 +2,8 @@
 //!
 //! - [`Databases`]: one such map for each database;
 //! - [`Chunks`]: the keys in order; clones share them;
-//! - [`Item`](item::Item): a key with its value and metadata;
-//! - [`Halves`]: copies of the keys, for a split.
+//! - [`PackedItem`](item::Item): a key with its value and metadata;
+//! - [`SplitCopies`]: copies of the keys, for a split.
 
 mod chunks;
 mod databases;
@@ -21,12 +21,13 @@ use super::logged::Kind;
 use super::query::{Answer, Entry, KeyBytes, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, Stamp};
 use super::{garbage, integer};
 use crate::id::{FencingToken, Version};
+use crate::invariant::{Checked, ensure};
 use crate::level::Level;
 pub(super) use chunks::Chunk;
 use chunks::{Chunks, MAX_ITEMS};
 pub(super) use databases::Databases;
-use halves::Halves;
-use item::Item;
+use halves::SplitCopies;
+use item::PackedItem;
 
 /// Counters of created keys, per partition. With fewer, absent keys would more often seem to have changed.
 const CREATION_COUNTERS: usize = 512;
@@ -38,8 +39,8 @@ const MANY_BYTES: usize = 16 * 1024 * 1024;
 
 /// The value of a key and its metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Slot<'a> {
-    /// Empty if it is `large`.
+pub(super) struct KeySlot<'a> {
+    /// Empty if the value is a `large` collection.
     pub(super) value: &'a [u8],
     pub(super) large: Option<&'a Collection>,
     pub(super) kind: Kind,
@@ -50,7 +51,7 @@ pub(super) struct Slot<'a> {
     pub(super) token: Option<FencingToken>,
 }
 
-impl<'a> Slot<'a> {
+impl<'a> KeySlot<'a> {
     /// A string that stays until it is deleted.
     pub(super) fn new(value: &'a [u8], version: Version) -> Self {
         Self { value, large: None, kind: Kind::String, version, expiry: None, token: None }
@@ -61,9 +62,9 @@ impl<'a> Slot<'a> {
         integer(self.value).filter(|_| self.kind == Kind::String)
     }
 
-    /// The same without its value.
-    pub(super) fn bare(&self) -> Slot<'static> {
-        Slot {
+    /// This slot without its value.
+    pub(super) fn bare(&self) -> KeySlot<'static> {
+        KeySlot {
             value: &[],
             large: None,
             kind: self.kind,
@@ -89,7 +90,7 @@ impl<'a> Slot<'a> {
         self.value.len() + self.large.map_or(0, Collection::bytes)
     }
 
-    /// Of a large collection it has the first megabyte, if it `shows_large`.
+    /// The entry for a client. With `shows_large`, it has the first megabyte of a large collection.
     fn entry(&self, shows_large: bool, now: PartitionTime) -> Entry {
         let (value, length) = match self.large {
             None => (self.value.to_vec(), None),
@@ -109,14 +110,14 @@ impl<'a> Slot<'a> {
 
 /// A map that knows its next expiry and its size.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Keys {
+pub(super) struct KeyMap {
     items: Chunks,
     // Invariant: (t, k) is in `due` exactly when the item of k expires at t, and its expiry is not suspended.
     due: BTreeSet<(PartitionTime, Box<[u8]>)>,
     // Invariant: bytes == sum over items of key.len() + slot.bytes().
     bytes: usize,
     /// Number of keys with an expiry, suspended or not.
-    mortal: usize,
+    with_expiry: usize,
     /// Number of keys with a fencing token.
     fenced: usize,
     /// Number of keys whose value is no string.
@@ -125,19 +126,19 @@ pub(super) struct Keys {
     newer: usize,
     /// How many keys were created, by their checksums; empty: none. Not replicated: it counts from the last snapshot on.
     created: Vec<u32>,
-    /// While a split is prepared. Not replicated either.
-    halves: Option<Box<Halves>>,
+    /// Copies of the keys while a split is prepared. Not replicated.
+    halves: Option<Box<SplitCopies>>,
 }
 
-impl PartialEq for Keys {
+impl PartialEq for KeyMap {
     fn eq(&self, other: &Self) -> bool {
         self.iter().eq(other.iter()) && self.due == other.due && self.bytes == other.bytes
     }
 }
 
-impl Eq for Keys {}
+impl Eq for KeyMap {}
 
-impl Drop for Keys {
+impl Drop for KeyMap {
     fn drop(&mut self) {
         if self.items.chunks() >= garbage::MANY_CHUNKS || (self.typed > 0 && self.bytes >= MANY_BYTES) {
             let due = mem::take(&mut self.due).into_iter().step_by(MAX_ITEMS);
@@ -146,9 +147,9 @@ impl Drop for Keys {
     }
 }
 
-impl Keys {
-    pub(super) fn get(&self, key: &[u8]) -> Option<Slot<'_>> {
-        self.items.get(key).map(Item::slot)
+impl KeyMap {
+    pub(super) fn get(&self, key: &[u8]) -> Option<KeySlot<'_>> {
+        self.items.get(key).map(PackedItem::slot)
     }
 
     /// The keys with a prefix, and some beside them, as they are now, whatever happens to them later.
@@ -156,12 +157,25 @@ impl Keys {
         self.items.share(prefix)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&[u8], Slot<'_>)> {
-        self.items.iter().map(Item::parts)
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&[u8], KeySlot<'_>)> {
+        self.items.iter().map(PackedItem::parts)
     }
 
     pub(super) fn len(&self) -> usize {
         self.items.len()
+    }
+
+    pub(super) fn check_invariants(&self, is_suspended: impl Fn(&[u8]) -> bool) -> Checked {
+        self.items.check_invariants()?;
+        let (mut bytes, mut due) = (0, Vec::new());
+        for (key, slot) in self.iter() {
+            bytes += key.len() + slot.bytes();
+            due.extend(slot.expiry.filter(|_| !is_suspended(key)).map(|expiry| (expiry, key)));
+            slot.large.map_or(Ok(()), Collection::check_invariants)?;
+        }
+        due.sort_unstable();
+        ensure!(self.bytes == bytes, self.due.iter().map(|(expiry, key)| (*expiry, &**key)).eq(due));
+        Ok(())
     }
 
     /// Number of keys that expire.
@@ -188,13 +202,13 @@ impl Keys {
         self.bytes
     }
 
-    pub(super) fn insert(&mut self, key: &[u8], slot: Slot<'_>) {
+    pub(super) fn insert(&mut self, key: &[u8], slot: KeySlot<'_>) {
         if let Some(halves) = &mut self.halves {
             halves.note(key, Some(slot));
         }
         self.bytes += key.len() + slot.bytes();
         self.newer += usize::from(slot.level() > Level::ONE);
-        self.mortal += usize::from(slot.expiry.is_some());
+        self.with_expiry += usize::from(slot.expiry.is_some());
         self.fenced += usize::from(slot.token.is_some());
         self.typed += usize::from(slot.kind != Kind::String);
         if let Some(old) = self.items.insert(key, slot) {
@@ -236,11 +250,11 @@ impl Keys {
     }
 
     /// Updates index and totals: this item is no longer there.
-    fn forget(&mut self, key: &[u8], item: Item) {
+    fn forget(&mut self, key: &[u8], item: PackedItem) {
         let old = item.slot();
         self.bytes -= key.len() + old.bytes();
         self.newer -= usize::from(old.level() > Level::ONE);
-        self.mortal -= usize::from(old.expiry.is_some());
+        self.with_expiry -= usize::from(old.expiry.is_some());
         self.fenced -= usize::from(old.token.is_some());
         self.typed -= usize::from(old.kind != Kind::String);
         if let Some(expiry) = old.expiry {
@@ -261,10 +275,10 @@ impl Keys {
     }
 
     fn expiry(&self, key: &[u8]) -> Option<PartitionTime> {
-        if self.mortal == 0 { None } else { self.get(key)?.expiry }
+        if self.with_expiry == 0 { None } else { self.get(key)?.expiry }
     }
 
-    /// Keeps a key, should it be due, until [`Keys::resume_expiry`].
+    /// Keeps a key, should it be due, until [`KeyMap::resume_expiry`].
     pub(super) fn suspend_expiry(&mut self, key: &[u8]) {
         if let Some(expiry) = self.expiry(key) {
             self.due.remove(&(expiry, key.into()));
@@ -291,8 +305,8 @@ impl Keys {
         self.get(key).map(|slot| slot.entry(true, now))
     }
 
-    /// The same without the elements of a large collection.
-    pub(super) fn outline(&self, key: &[u8], now: PartitionTime) -> Option<Entry> {
+    /// Like [`KeyMap::entry`], but without the elements of a large collection.
+    pub(super) fn brief_entry(&self, key: &[u8], now: PartitionTime) -> Option<Entry> {
         self.get(key).map(|slot| slot.entry(false, now))
     }
 
@@ -311,7 +325,7 @@ impl Keys {
         let mut rest = self
             .items
             .range(from, beginning)
-            .map(Item::parts)
+            .map(PackedItem::parts)
             .take_while(|(key, _)| key.starts_with(prefix) && until.is_none_or(|until| *key < until))
             .peekable();
         let mut entries = Vec::new();
@@ -366,8 +380,8 @@ mod tests {
         (beginning, rest).prop_map(|(beginning, rest)| [beginning.as_bytes(), &rest].concat())
     }
 
-    fn slot(value: &[u8], version: u64) -> Slot<'_> {
-        Slot::new(value, Version(version))
+    fn slot(value: &[u8], version: u64) -> KeySlot<'_> {
+        KeySlot::new(value, Version(version))
     }
 
     #[test]
@@ -376,8 +390,8 @@ mod tests {
             for token in [None, Some(FencingToken(0)), Some(FencingToken(u64::MAX))] {
                 for kind in [Kind::String, Kind::Hash] {
                     let slot =
-                        Slot { value: b"value", large: None, kind, version: Version(7), expiry, token };
-                    let mut keys = Keys::default();
+                        KeySlot { value: b"value", large: None, kind, version: Version(7), expiry, token };
+                    let mut keys = KeyMap::default();
                     keys.insert(b"key", slot);
                     assert_eq!(keys.get(b"key"), Some(slot));
                     let expected =
@@ -392,8 +406,8 @@ mod tests {
 
     #[test]
     fn an_absent_key_has_another_stamp_when_it_has_existed_meanwhile() {
-        let mut keys = Keys::default();
-        let stamp = |keys: &Keys| keys.stamp(b"key", PartitionTime(0));
+        let mut keys = KeyMap::default();
+        let stamp = |keys: &KeyMap| keys.stamp(b"key", PartitionTime(0));
         let first = stamp(&keys);
         keys.insert(b"key", slot(b"", 1));
         assert_eq!(stamp(&keys), Stamp::At(Version(1)));
@@ -411,7 +425,7 @@ mod tests {
         ) {
             // So long that a chunk has few items.
             let value = vec![7; 20_000];
-            let mut keys = Keys::default();
+            let mut keys = KeyMap::default();
             let mut plain = BTreeMap::new();
             for (number, (step, key, prefix)) in (1..).zip(steps) {
                 if step == 0 {

@@ -23,7 +23,7 @@ use super::command::{PartitionTime, Reply};
 use super::import::ImportState;
 use super::kind::Kind;
 use super::lock::{Claim, LockMode};
-use super::transaction::{Record as DecisionRecord, TransactionId};
+use super::transaction::{DecisionRecord, TransactionId};
 use super::{Database, Seal};
 use crate::codec::DecodeError;
 use crate::id::{FencingToken, SessionId, Version};
@@ -37,9 +37,9 @@ pub(super) use write::write;
 const FORMAT: u8 = 3;
 /// First byte of a snapshot with datasets: versions that do not know datasets must refuse it.
 const FORMAT_WITH_DATASETS: u8 = 4;
-/// First byte of a snapshot with transactions, for the same reason.
+/// First byte of a snapshot with transactions, which older versions must refuse.
 const FORMAT_WITH_TRANSACTIONS: u8 = 5;
-/// First byte of a snapshot with values that are no strings, for the same reason.
+/// First byte of a snapshot with values that are no strings, which older versions must refuse.
 const FORMAT_WITH_KINDS: u8 = 6;
 /// First byte of the snapshot of a partition of level 2, whatever it holds.
 const FORMAT_OF_LEVEL_TWO: u8 = 7;
@@ -113,9 +113,9 @@ enum Record<'a> {
         #[serde(borrow, with = "serde_bytes")]
         manifest: &'a [u8],
     },
-    /// At most one, after all datasets: none if all of it is 0.
+    /// At most one, after all datasets: none if all its fields are 0.
     Transactions { generation: u64, prepared: u64, decisions: u64 },
-    /// In the order of ids, after that record. The part is encoded separately, like a manifest.
+    /// In the order of ids, after [`Record::Transactions`]. The part is encoded separately, like a manifest.
     Prepared {
         id: TransactionId,
         lock: Version,
@@ -162,7 +162,7 @@ enum Record<'a> {
         expiry: Option<PartitionTime>,
         token: Option<FencingToken>,
     },
-    /// The same for [`Record::Fence`].
+    /// Like [`Record::Fence`], of a key in any database but the first.
     FenceIn {
         database: Database,
         #[serde(borrow, with = "serde_bytes")]

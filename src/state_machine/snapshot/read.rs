@@ -15,7 +15,7 @@ use crate::dataset::Manifest;
 use crate::id::{FencingToken, SessionId, Version};
 use crate::level::Level;
 use crate::state_machine::collection::Collection;
-use crate::state_machine::kv::Slot;
+use crate::state_machine::kv::KeySlot;
 use crate::state_machine::lock::{Claim, ClaimEntry};
 use crate::state_machine::transaction::{Part, Prepared, TransactionId};
 use crate::state_machine::{Database, Half, MAX_SESSIONS, MAX_VERSION_FLOOR, Reply, StateMachine};
@@ -33,26 +33,26 @@ pub struct Restoring {
     state: StateMachine,
     /// 0: not known yet.
     format: u8,
-    /// What the header claims; `None`: it has not arrived.
-    claimed: Option<Claimed>,
+    /// What the header announces; `None`: it has not arrived.
+    counts: Option<HeaderCounts>,
     fences_found: u64,
     /// Keys that were read, and that [`Verifying`] has dropped.
     keys_dropped: usize,
     /// The last record.
-    last: Option<Rank<Vec<u8>>>,
+    last: Option<RecordOrder<Vec<u8>>>,
     /// What arrived and is not read yet: the beginning of a record, and what may be the checksum.
     rest: Vec<u8>,
     /// The checksum of what was read.
     hash: Sha1,
     /// The half of a split, with its term.
     half: Option<Box<(u64, Self)>>,
-    /// Whether this is such a half, which has none of its own.
+    /// Whether this is the half of a split, which has no half of its own.
     is_half: bool,
 }
 
-/// How much of everything there is, by the records that are read first.
+/// The numbers of records that the header and [`Record::Transactions`] announce.
 #[derive(Debug, Default)]
-struct Claimed {
+struct HeaderCounts {
     keys: u64,
     fences: u64,
     claims: u64,
@@ -107,13 +107,13 @@ impl Restoring {
         if self.hash.finalize()[..] != self.rest {
             return Err(malformed("snapshot has a wrong checksum"));
         }
-        let Some(claimed) = self.claimed else {
+        let Some(counts) = self.counts else {
             return Err(malformed("snapshot has no header"));
         };
-        if self.fences_found != claimed.fences {
+        if self.fences_found != counts.fences {
             return Err(malformed("snapshot lacks fencing tokens"));
         }
-        check(&self.state, self.keys_dropped, &claimed)?;
+        check(&self.state, self.keys_dropped, &counts)?;
         if let Some(half) = self.half {
             let (term, state) = (half.0, half.1.finish()?);
             if state.depth != self.state.depth || state.depth == 0 {
@@ -142,22 +142,22 @@ impl Restoring {
             }
         }
         let before = self.last.take();
-        let mut last = before.as_ref().map(|rank| rank.map(Vec::as_slice));
+        let mut last = before.as_ref().map(|order| order.map(Vec::as_slice));
         while let Some(record) = next(&mut records)? {
-            if self.claimed.is_none() {
+            if self.counts.is_none() {
                 self.begin(&record)?;
                 continue;
             }
-            let rank = rank(&record, last);
-            if rank.is_none() || last >= rank {
+            let order = order_of(&record, last);
+            if order.is_none() || last >= order {
                 return Err(malformed("snapshot has records out of order"));
             }
-            last = rank;
-            if !self.add(record, rank)? {
+            last = order;
+            if !self.add(record, order)? {
                 return Err(malformed("snapshot has contradictory records"));
             }
         }
-        self.last = last.map(|rank| rank.map(|bytes| bytes.to_vec()));
+        self.last = last.map(|order| order.map(|bytes| bytes.to_vec()));
         Ok(bytes.len() - records.len())
     }
 
@@ -188,33 +188,34 @@ impl Restoring {
         self.state =
             StateMachine { time, applied, version_offset, import, sealed, ..StateMachine::at(level) };
         self.state.locks.restore_last_token(last_token);
-        self.claimed = Some(Claimed { keys, fences, claims, sessions, ..Claimed::default() });
+        self.counts = Some(HeaderCounts { keys, fences, claims, sessions, ..HeaderCounts::default() });
         Ok(())
     }
 
     /// Adds a record to the state. Returns whether it fits to the others.
-    fn add(&mut self, record: Record<'_>, rank: Option<Rank<&[u8]>>) -> Result<bool, DecodeError> {
+    fn add(&mut self, record: Record<'_>, order: Option<RecordOrder<&[u8]>>) -> Result<bool, DecodeError> {
         let state = &mut self.state;
         Ok(match record {
             Record::Header { .. } => false,
             Record::Key { key, value, version, expiry } => {
-                state.keys[Database::FIRST].insert(key, Slot { expiry, ..Slot::new(value, version) });
+                state.keys[Database::FIRST].insert(key, KeySlot { expiry, ..KeySlot::new(value, version) });
                 true
             }
             Record::FencedKey { key, value, version, expiry, token } => {
                 state.keys[Database::FIRST]
-                    .insert(key, Slot { expiry, token: Some(token), ..Slot::new(value, version) });
+                    .insert(key, KeySlot { expiry, token: Some(token), ..KeySlot::new(value, version) });
                 state.fences.accepted(token);
                 true
             }
             Record::TypedKey { key, kind, value, version, expiry, token } => {
                 state.keys[Database::FIRST]
-                    .insert(key, Slot { value, large: None, kind, version, expiry, token });
+                    .insert(key, KeySlot { value, large: None, kind, version, expiry, token });
                 state.fences.accepted(token.unwrap_or_default());
                 self.format >= FORMAT_WITH_KINDS
             }
             Record::KeyIn { database, key, kind, value, version, expiry, token } => {
-                state.keys[database].insert(key, Slot { value, large: None, kind, version, expiry, token });
+                state.keys[database]
+                    .insert(key, KeySlot { value, large: None, kind, version, expiry, token });
                 state.fences.accepted(token.unwrap_or_default());
                 self.format >= FORMAT_OF_LEVEL_TWO
             }
@@ -225,7 +226,7 @@ impl Restoring {
             Record::Large { database, key, kind, version, expiry, token } => {
                 let large = mem::take(&mut state.staged);
                 state.keys[database]
-                    .insert(key, Slot { value: &[], large: Some(&large), kind, version, expiry, token });
+                    .insert(key, KeySlot { value: &[], large: Some(&large), kind, version, expiry, token });
                 state.fences.accepted(token.unwrap_or_default());
                 self.format >= FORMAT_OF_LEVEL_TWO && large.kind() == kind
             }
@@ -266,7 +267,7 @@ impl Restoring {
                 state.sessions.len() < MAX_SESSIONS && state.sessions.restore(id, floor, seen)
             }
             Record::Answer { sequence, reply } => {
-                matches!(rank, Some(Rank::Session(id, _)) if state.sessions.restore_answer(id, sequence, reply))
+                matches!(order, Some(RecordOrder::Session(id, _)) if state.sessions.restore_answer(id, sequence, reply))
             }
             Record::Dataset { name, version, manifest } => {
                 let manifest: Manifest = decode(manifest)?;
@@ -276,7 +277,7 @@ impl Restoring {
             }
             Record::Transactions { generation, prepared, decisions } => {
                 state.generation = generation;
-                self.claimed = self.claimed.take().map(|claimed| Claimed { prepared, decisions, ..claimed });
+                self.counts = self.counts.take().map(|counts| HeaderCounts { prepared, decisions, ..counts });
                 self.format >= FORMAT_WITH_TRANSACTIONS
             }
             Record::Prepared { id, lock, part, results } => {
@@ -327,18 +328,18 @@ impl Verifying {
 }
 
 /// Checks that a state has as much of everything as its snapshot claims.
-fn check(state: &StateMachine, keys_dropped: usize, claimed: &Claimed) -> Result<(), DecodeError> {
+fn check(state: &StateMachine, keys_dropped: usize, counts: &HeaderCounts) -> Result<(), DecodeError> {
     let found = [
-        (state.keys.len() + keys_dropped, claimed.keys),
-        (state.locks.len(), claimed.claims),
-        (state.sessions.len(), claimed.sessions),
-        (state.key_locks.len(), claimed.prepared),
-        (state.decisions.len(), claimed.decisions),
+        (state.keys.len() + keys_dropped, counts.keys),
+        (state.locks.len(), counts.claims),
+        (state.sessions.len(), counts.sessions),
+        (state.key_locks.len(), counts.prepared),
+        (state.decisions.len(), counts.decisions),
     ];
-    if found.iter().any(|(count, claimed)| *count as u64 != *claimed) || !state.locks.is_whole() {
+    if found.iter().any(|(count, counts)| *count as u64 != *counts) || !state.locks.is_whole() {
         return Err(malformed("snapshot lacks records"));
     }
-    if state.sealed.is_some() && (claimed.keys > 0 || !state.is_empty()) {
+    if state.sealed.is_some() && (counts.keys > 0 || !state.is_empty()) {
         return Err(malformed("snapshot is sealed and holds keys"));
     }
     Ok(())
@@ -346,7 +347,7 @@ fn check(state: &StateMachine, keys_dropped: usize, claimed: &Claimed) -> Result
 
 /// The position of a record in the fixed order. `B`: a key or name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Rank<B> {
+enum RecordOrder<B> {
     Calendar,
     Depth,
     /// The pieces of its value, then the key itself.
@@ -365,54 +366,54 @@ enum Rank<B> {
     Half(u64),
 }
 
-impl<B> Rank<B> {
-    fn map<'a, C>(&'a self, convert: impl FnOnce(&'a B) -> C) -> Rank<C> {
+impl<B> RecordOrder<B> {
+    fn map<'a, C>(&'a self, convert: impl FnOnce(&'a B) -> C) -> RecordOrder<C> {
         match self {
-            Self::Key(database, key, from) => Rank::Key(*database, convert(key), *from),
-            Self::Staged(from) => Rank::Staged(*from),
-            Self::Calendar => Rank::Calendar,
-            Self::Depth => Rank::Depth,
-            Self::Half(offset) => Rank::Half(*offset),
-            Self::Forgotten => Rank::Forgotten,
-            Self::Fence(database, key) => Rank::Fence(*database, convert(key)),
-            Self::Lock(name) => Rank::Lock(convert(name)),
-            Self::ClaimEntry(claim) => Rank::ClaimEntry(*claim),
-            Self::Session(id, sequence) => Rank::Session(*id, *sequence),
-            Self::Dataset(name) => Rank::Dataset(convert(name)),
-            Self::Transactions => Rank::Transactions,
-            Self::Prepared(id) => Rank::Prepared(*id),
-            Self::Decision(id) => Rank::Decision(*id),
+            Self::Key(database, key, from) => RecordOrder::Key(*database, convert(key), *from),
+            Self::Staged(from) => RecordOrder::Staged(*from),
+            Self::Calendar => RecordOrder::Calendar,
+            Self::Depth => RecordOrder::Depth,
+            Self::Half(offset) => RecordOrder::Half(*offset),
+            Self::Forgotten => RecordOrder::Forgotten,
+            Self::Fence(database, key) => RecordOrder::Fence(*database, convert(key)),
+            Self::Lock(name) => RecordOrder::Lock(convert(name)),
+            Self::ClaimEntry(claim) => RecordOrder::ClaimEntry(*claim),
+            Self::Session(id, sequence) => RecordOrder::Session(*id, *sequence),
+            Self::Dataset(name) => RecordOrder::Dataset(convert(name)),
+            Self::Transactions => RecordOrder::Transactions,
+            Self::Prepared(id) => RecordOrder::Prepared(*id),
+            Self::Decision(id) => RecordOrder::Decision(*id),
         }
     }
 }
 
 /// `None`: the record cannot follow `last`.
-fn rank<'a>(record: &Record<'a>, last: Option<Rank<&[u8]>>) -> Option<Rank<&'a [u8]>> {
+fn order_of<'a>(record: &Record<'a>, last: Option<RecordOrder<&[u8]>>) -> Option<RecordOrder<&'a [u8]>> {
     match (record, last) {
         (Record::Key { key, .. } | Record::FencedKey { key, .. } | Record::TypedKey { key, .. }, _) => {
-            Some(Rank::Key(Database::FIRST, key, u64::MAX))
+            Some(RecordOrder::Key(Database::FIRST, key, u64::MAX))
         }
         (Record::KeyIn { database, key, .. } | Record::Large { database, key, .. }, _) => {
-            Some(Rank::Key(*database, key, u64::MAX))
+            Some(RecordOrder::Key(*database, key, u64::MAX))
         }
-        (Record::Piece { key: [], from, .. }, _) => Some(Rank::Staged(*from)),
-        (Record::Piece { database, key, from, .. }, _) => Some(Rank::Key(*database, key, *from)),
-        (Record::Calendar(_), _) => Some(Rank::Calendar),
-        (Record::Depth { .. }, _) => Some(Rank::Depth),
-        (Record::Half { offset, .. }, _) => Some(Rank::Half(*offset)),
-        (Record::Forgotten { .. }, _) => Some(Rank::Forgotten),
-        (Record::Fence { key, .. }, _) => Some(Rank::Fence(Database::FIRST, key)),
-        (Record::FenceIn { database, key, .. }, _) => Some(Rank::Fence(*database, key)),
-        (Record::Lock { name, .. }, _) => Some(Rank::Lock(name)),
-        (Record::ClaimEntry { claim, .. }, _) => Some(Rank::ClaimEntry(*claim)),
-        (Record::Session { id, .. }, _) => Some(Rank::Session(*id, None)),
-        (Record::Answer { sequence, .. }, Some(Rank::Session(id, _))) => {
-            Some(Rank::Session(id, Some(*sequence)))
+        (Record::Piece { key: [], from, .. }, _) => Some(RecordOrder::Staged(*from)),
+        (Record::Piece { database, key, from, .. }, _) => Some(RecordOrder::Key(*database, key, *from)),
+        (Record::Calendar(_), _) => Some(RecordOrder::Calendar),
+        (Record::Depth { .. }, _) => Some(RecordOrder::Depth),
+        (Record::Half { offset, .. }, _) => Some(RecordOrder::Half(*offset)),
+        (Record::Forgotten { .. }, _) => Some(RecordOrder::Forgotten),
+        (Record::Fence { key, .. }, _) => Some(RecordOrder::Fence(Database::FIRST, key)),
+        (Record::FenceIn { database, key, .. }, _) => Some(RecordOrder::Fence(*database, key)),
+        (Record::Lock { name, .. }, _) => Some(RecordOrder::Lock(name)),
+        (Record::ClaimEntry { claim, .. }, _) => Some(RecordOrder::ClaimEntry(*claim)),
+        (Record::Session { id, .. }, _) => Some(RecordOrder::Session(*id, None)),
+        (Record::Answer { sequence, .. }, Some(RecordOrder::Session(id, _))) => {
+            Some(RecordOrder::Session(id, Some(*sequence)))
         }
-        (Record::Dataset { name, .. }, _) => Some(Rank::Dataset(name)),
-        (Record::Transactions { .. }, _) => Some(Rank::Transactions),
-        (Record::Prepared { id, .. }, _) => Some(Rank::Prepared(*id)),
-        (Record::Decision { id, .. }, _) => Some(Rank::Decision(*id)),
+        (Record::Dataset { name, .. }, _) => Some(RecordOrder::Dataset(name)),
+        (Record::Transactions { .. }, _) => Some(RecordOrder::Transactions),
+        (Record::Prepared { id, .. }, _) => Some(RecordOrder::Prepared(*id)),
+        (Record::Decision { id, .. }, _) => Some(RecordOrder::Decision(*id)),
         (Record::Header { .. } | Record::Answer { .. }, _) => None,
     }
 }

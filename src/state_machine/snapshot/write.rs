@@ -17,7 +17,7 @@ use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::state_machine::calendar::Calendar;
 use crate::state_machine::collection::{Collection, PIECE_BYTES};
-use crate::state_machine::kv::{Chunk, Keys, Slot};
+use crate::state_machine::kv::{Chunk, KeyMap, KeySlot};
 use crate::state_machine::lock::ClaimEntry;
 use crate::state_machine::logged::Kind;
 use crate::state_machine::transaction::Prepared;
@@ -42,11 +42,11 @@ pub struct Frozen {
     staged: Option<Box<Collection>>,
     /// A snapshot of level 1 has every hash in its flat form.
     level: Level,
-    /// A snapshot of level 1 has no calendar: this one converts its expiries to partition time.
+    /// A snapshot of level 1 has no calendar: this calendar converts its expiries to partition time.
     left_out: Calendar,
     /// The records after the keys.
     others: Vec<u8>,
-    /// How much of them was encoded.
+    /// Bytes of `others` that are encoded.
     others_read: usize,
     /// The half of a split, until it is encoded: its term, and how many bytes of it are.
     half: Option<Box<(u64, u64, Self)>>,
@@ -74,7 +74,7 @@ impl Frozen {
         self.hash = Some(Box::new(Sha1::new_with_prefix(&self.buffer)));
     }
 
-    /// The contents of a state, without a word of splits.
+    /// The contents of a state, without its depth and its half.
     pub(in crate::state_machine) fn new(state: &StateMachine, level: Level) -> Self {
         let mut buffer = Vec::new();
         buffer.push(match state.datasets.is_empty() {
@@ -104,7 +104,7 @@ impl Frozen {
         }
         let hash = Some(Box::new(Sha1::new_with_prefix(&buffer)));
         let shared =
-            |(database, keys): (_, &Keys)| keys.share(&[]).into_iter().map(move |chunk| (database, chunk));
+            |(database, keys): (_, &KeyMap)| keys.share(&[]).into_iter().map(move |chunk| (database, chunk));
         let chunks = state.keys.each().flat_map(shared).collect::<Vec<_>>().into_iter();
         let staged = (!state.staged.is_absent()).then(|| Box::new(state.staged.clone()));
         Self {
@@ -175,10 +175,15 @@ impl Frozen {
         let Some((database, chunk)) = self.chunks.as_slice().first() else { return };
         for (key, slot) in chunk.iter().skip(self.done.0) {
             let expiry = slot.expiry.map(|expiry| self.left_out.for_partition(expiry));
-            let slot = Slot { expiry, ..slot };
+            let slot = KeySlot { expiry, ..slot };
             match slot.large {
                 Some(large) if self.level < Level::TWO => {
-                    push_key(&mut self.buffer, *database, key, Slot { value: &large.flat(), ..slot.bare() });
+                    push_key(
+                        &mut self.buffer,
+                        *database,
+                        key,
+                        KeySlot { value: &large.flat(), ..slot.bare() },
+                    );
                     self.done.0 += 1;
                     return;
                 }
@@ -218,13 +223,13 @@ impl Eq for Frozen {}
 
 /// The whole snapshot.
 pub(in crate::state_machine) fn write(state: &StateMachine) -> Vec<u8> {
-    state.freeze().into_bytes(state.keys.sum(Keys::bytes) + (1 + state.keys.len()) * KEY_RECORD_BYTES)
+    state.freeze().into_bytes(state.keys.sum(KeyMap::bytes) + (1 + state.keys.len()) * KEY_RECORD_BYTES)
 }
 
 /// Whether a value is no string, or could become one by a transaction that is not decided.
 fn has_kinds(state: &StateMachine) -> bool {
     let changes = || state.key_locks.iter().flat_map(|(_, prepared)| &prepared.part.changes);
-    state.keys.sum(Keys::typed) > 0 || changes().any(|(_, change)| change.needs_kinds())
+    state.keys.sum(KeyMap::typed) > 0 || changes().any(|(_, change)| change.needs_kinds())
 }
 
 fn has_transactions(state: &StateMachine) -> bool {
@@ -238,8 +243,8 @@ fn push_piece(out: &mut Vec<u8>, database: Database, key: &[u8], large: &Collect
     next
 }
 
-fn push_key(out: &mut Vec<u8>, database: Database, key: &[u8], slot: Slot<'_>) {
-    let Slot { value, large, kind, version, expiry, token } = slot;
+fn push_key(out: &mut Vec<u8>, database: Database, key: &[u8], slot: KeySlot<'_>) {
+    let KeySlot { value, large, kind, version, expiry, token } = slot;
     let record = match (kind, token) {
         _ if large.is_some() => Record::Large { database, key, kind, version, expiry, token },
         _ if database != Database::FIRST => {

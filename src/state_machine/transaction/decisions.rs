@@ -1,17 +1,17 @@
 //! What a partition has decided as the home of transactions.
 //!
-//! **Rule.** A decision is remembered while anybody may still need it. A commit, until every participant has confirmed
-//! it, and until it expires: a late copy of the request must find it, or it would be done twice. An abort, until it
-//! expires: a late copy must find that it was refused.
+//! **Rule.** A decision is remembered while a client or a participant may still need it. A commit stays until every
+//! participant has confirmed it, and until it expires: a late copy of the request must find it, or it would be done
+//! twice. An abort stays until it expires: a late copy must find that it was refused.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::{Abort, Transacted, TransactionId, Verdict};
 use crate::id::{PartitionId, Version};
+use crate::invariant::{Checked, ensure};
 use crate::mutation::{Mutation, planted};
 use crate::state_machine::command::PartitionTime;
 
@@ -22,7 +22,7 @@ const GRACE: Duration = Duration::from_secs(5);
 const MAX_AHEAD: Duration = Duration::from_secs(10 * 60);
 /// Maximum number of remembered decisions.
 const MAX_DECISIONS: usize = 65_536;
-/// Maximum number of those that expire further ahead than [`MAX_AHEAD`]: they may stay for ever.
+/// Maximum number of decisions that expire further ahead than [`MAX_AHEAD`]: they may stay for ever.
 const MAX_EARLY: usize = 1024;
 /// Bytes of a decision in addition to its results.
 const DECISION_BYTES: usize = 320;
@@ -31,7 +31,7 @@ const SWEEP_MS: u64 = 10_000;
 
 /// A decision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::state_machine) enum Record {
+pub(in crate::state_machine) enum DecisionRecord {
     Committed {
         /// Version of the entry that decided.
         version: Version,
@@ -43,7 +43,7 @@ pub(in crate::state_machine) enum Record {
     Aborted(Abort),
 }
 
-impl Record {
+impl DecisionRecord {
     /// The reply to a commit that arrives again.
     pub(super) fn reply(&self) -> Transacted {
         match self {
@@ -57,7 +57,7 @@ impl Record {
         match self {
             Self::Committed { open, .. } => {
                 let lock = open.iter().find(|(partition, _)| *partition == participant);
-                // It has confirmed: its changes were made.
+                // Without a lock, the participant has confirmed: its changes were made.
                 Verdict::Commit { lock: lock.map_or(Version(0), |(_, lock)| *lock) }
             }
             Self::Aborted(_) => Verdict::Abort,
@@ -80,7 +80,7 @@ impl Record {
 
 /// When a commit arrives, relative to the expiry of its transaction.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Arrival {
+pub(super) enum CommitTiming {
     /// It expires so far ahead that the home does not decide it yet. Time passes, so it may still commit.
     Early,
     InTime,
@@ -93,11 +93,11 @@ pub(super) enum Arrival {
 /// All remembered decisions of a partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(in crate::state_machine) struct Decisions {
-    records: BTreeMap<TransactionId, Record>,
+    records: BTreeMap<TransactionId, DecisionRecord>,
     // Invariant: the remembered transactions that expired less than GRACE ago, or have not expired.
-    young: BTreeSet<TransactionId>,
+    unexpired: BTreeSet<TransactionId>,
     // Invariant: the commits that lack a confirmation, by their versions.
-    open: BTreeMap<Version, TransactionId>,
+    open: BTreeSet<(Version, TransactionId)>,
     // Invariant: bytes == sum over `records` of bytes().
     bytes: usize,
 }
@@ -115,14 +115,21 @@ impl Decisions {
     pub(super) fn has_room_for_early(&self, now: PartitionTime) -> bool {
         !self.is_full()
             && self
-                .young
+                .unexpired
                 .iter()
                 .nth_back(MAX_EARLY - 1)
-                .is_none_or(|id| Self::arrival(id, now) != Arrival::Early)
+                .is_none_or(|id| Self::timing(id, now) != CommitTiming::Early)
     }
 
     pub(in crate::state_machine) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    pub(in crate::state_machine) fn check_invariants(&self, now: PartitionTime) -> Checked {
+        let mut rebuilt = Self::default();
+        self.iter().for_each(|(id, record)| rebuilt.record(*id, record.clone(), now));
+        ensure!(self.unexpired == rebuilt.unexpired, self.open == rebuilt.open, self.bytes == rebuilt.bytes);
+        Ok(())
     }
 
     /// Whether every participant has confirmed every commit.
@@ -130,11 +137,11 @@ impl Decisions {
         self.open.is_empty()
     }
 
-    pub(in crate::state_machine) fn iter(&self) -> impl Iterator<Item = (&TransactionId, &Record)> {
+    pub(in crate::state_machine) fn iter(&self) -> impl Iterator<Item = (&TransactionId, &DecisionRecord)> {
         self.records.iter()
     }
 
-    pub(super) fn get(&self, id: &TransactionId) -> Option<&Record> {
+    pub(super) fn get(&self, id: &TransactionId) -> Option<&DecisionRecord> {
         self.records.get(id)
     }
 
@@ -143,35 +150,40 @@ impl Decisions {
         &self,
         version: Version,
     ) -> impl Iterator<Item = (Version, TransactionId, &[(PartitionId, Version)])> {
-        self.open.range((Bound::Excluded(version), Bound::Unbounded)).filter_map(|(version, id)| {
-            match self.records.get(id) {
-                Some(Record::Committed { open, .. }) => Some((*version, *id, open.as_slice())),
-                _ => None,
-            }
+        let later =
+            self.open.range((version, TransactionId::MIN)..).filter(move |(other, _)| *other > version);
+        later.filter_map(|(version, id)| match self.records.get(id) {
+            Some(DecisionRecord::Committed { open, .. }) => Some((*version, *id, open.as_slice())),
+            _ => None,
         })
     }
 
-    pub(super) fn arrival(id: &TransactionId, now: PartitionTime) -> Arrival {
-        if id.expiry > after(now, MAX_AHEAD) {
-            Arrival::Early
-        } else if after(id.expiry, GRACE) <= now {
-            Arrival::Unknown
+    pub(super) fn timing(id: &TransactionId, now: PartitionTime) -> CommitTiming {
+        if id.expiry > now.plus(MAX_AHEAD) {
+            CommitTiming::Early
+        } else if id.expiry.plus(GRACE) <= now {
+            CommitTiming::Unknown
         } else if id.expiry <= now {
-            Arrival::Late
+            CommitTiming::Late
         } else {
-            Arrival::InTime
+            CommitTiming::InTime
         }
     }
 
-    pub(in crate::state_machine) fn record(&mut self, id: TransactionId, record: Record, now: PartitionTime) {
+    pub(in crate::state_machine) fn record(
+        &mut self,
+        id: TransactionId,
+        record: DecisionRecord,
+        now: PartitionTime,
+    ) {
         self.bytes += record.bytes();
-        if let Record::Committed { version, .. } = record
+        if let DecisionRecord::Committed { version, .. } = record
             && record.is_open()
         {
-            self.open.insert(version, id);
+            self.open.insert((version, id));
         }
-        if after(id.expiry, GRACE) > now {
-            self.young.insert(id);
+        if id.expiry.plus(GRACE) > now {
+            self.unexpired.insert(id);
         }
         self.records.insert(id, record);
     }
@@ -180,32 +192,32 @@ impl Decisions {
     pub(super) fn confirm(&mut self, id: &TransactionId, participant: PartitionId) {
         let Some(record) = self.records.get_mut(id) else { return };
         let before = record.bytes();
-        let Record::Committed { version, open, .. } = record else { return };
+        let DecisionRecord::Committed { version, open, .. } = record else { return };
         open.retain(|(partition, _)| *partition != participant);
         let (version, is_settled) = (*version, open.is_empty());
         self.bytes = self.bytes - before + record.bytes();
         if is_settled {
-            self.open.remove(&version);
-            if !self.young.contains(id) || planted(Mutation::CommitForgottenEarly) {
+            self.open.remove(&(version, *id));
+            if !self.unexpired.contains(id) || planted(Mutation::CommitForgottenEarly) {
                 self.forget(id);
             }
         }
     }
 
-    /// Forgets what nobody needs any more.
+    /// Forgets the decisions that have expired and lack no confirmation.
     pub(in crate::state_machine) fn expire(&mut self, now: PartitionTime) {
-        while let Some(oldest) = self.young.first()
-            && after(oldest.expiry, GRACE) <= now
-            && let Some(id) = self.young.pop_first()
+        while let Some(oldest) = self.unexpired.first()
+            && oldest.expiry.plus(GRACE) <= now
+            && let Some(id) = self.unexpired.pop_first()
         {
-            if !self.records.get(&id).is_some_and(Record::is_open) {
+            if !self.records.get(&id).is_some_and(DecisionRecord::is_open) {
                 self.forget(&id);
             }
         }
     }
 
     fn forget(&mut self, id: &TransactionId) {
-        self.young.remove(id);
+        self.unexpired.remove(id);
         if let Some(record) = self.records.remove(id) {
             self.bytes -= record.bytes();
         }
@@ -213,12 +225,7 @@ impl Decisions {
 
     /// When the leader should next propose a command, so that [`Decisions::expire`] runs.
     pub(in crate::state_machine) fn next_due(&self) -> Option<PartitionTime> {
-        let due = after(self.young.first()?.expiry, GRACE).0;
+        let due = self.unexpired.first()?.expiry.plus(GRACE).0;
         Some(PartitionTime(due.checked_next_multiple_of(SWEEP_MS).unwrap_or(due)))
     }
-}
-
-fn after(time: PartitionTime, duration: Duration) -> PartitionTime {
-    let ms = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    PartitionTime(time.0.saturating_add(ms))
 }

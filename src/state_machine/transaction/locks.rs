@@ -3,11 +3,12 @@
 //! A key that a transaction changes is locked for others: reads wait, writes are refused. A key that it only has a
 //! condition on may be read, also by other transactions, but not written.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use super::{Change, Condition, Part, TransactionId};
 use crate::id::Version;
+use crate::invariant::{Checked, ensure};
 use crate::mutation::{Mutation, planted};
 use crate::state_machine::Key;
 
@@ -50,7 +51,7 @@ pub(in crate::state_machine) struct KeyLocks {
     // Invariant: exactly the keys of all prepared parts.
     keys: BTreeMap<Key, KeyLock>,
     // Invariant: exactly the locks of all prepared parts.
-    by_lock: BTreeMap<Version, TransactionId>,
+    by_lock: BTreeSet<(Version, TransactionId)>,
     // Invariant: bytes == sum over `prepared` of bytes().
     bytes: usize,
 }
@@ -80,9 +81,16 @@ impl KeyLocks {
         self.prepared.get(id)
     }
 
+    pub(in crate::state_machine) fn check_invariants(&self) -> Checked {
+        let mut rebuilt = Self::default();
+        self.iter().for_each(|(id, prepared)| rebuilt.lock(*id, prepared.clone(), |_| {}));
+        ensure!(self.keys == rebuilt.keys, self.by_lock == rebuilt.by_lock, self.bytes == rebuilt.bytes);
+        Ok(())
+    }
+
     /// All locks with their transactions, oldest first.
     pub(in crate::state_machine) fn by_age(&self) -> impl Iterator<Item = (Version, TransactionId)> {
-        self.by_lock.iter().map(|(lock, id)| (*lock, *id))
+        self.by_lock.iter().copied()
     }
 
     /// Whether a plain write of this key must wait.
@@ -109,7 +117,7 @@ impl KeyLocks {
                 || part.conditions.iter().any(|(key, _)| self.refuses_read(key)))
     }
 
-    /// Locks the keys of a transaction. Tells those that were free before.
+    /// Locks the keys of a transaction. Calls `locked` for each key that was free before.
     pub(in crate::state_machine) fn lock(
         &mut self,
         id: TransactionId,
@@ -132,14 +140,14 @@ impl KeyLocks {
             }
         }
         self.bytes += prepared.bytes();
-        self.by_lock.insert(prepared.lock, id);
+        self.by_lock.insert((prepared.lock, id));
         self.prepared.insert(id, prepared);
     }
 
-    /// Releases the keys of a transaction. Returns it, and tells the keys that are free now.
+    /// Releases the keys of a transaction. Returns its part, and calls `free` for each key that is free now.
     pub(super) fn release(&mut self, id: &TransactionId, mut free: impl FnMut(&Key)) -> Option<Prepared> {
         let prepared = self.prepared.remove(id)?;
-        self.by_lock.remove(&prepared.lock);
+        self.by_lock.remove(&(prepared.lock, *id));
         self.bytes -= prepared.bytes();
         for (key, _) in &prepared.part.changes {
             self.keys.remove(key);

@@ -23,7 +23,7 @@ mod tests;
 
 use serde::{Deserialize, Serialize};
 
-pub(super) use decisions::{Decisions, Record};
+pub(super) use decisions::{DecisionRecord, Decisions};
 pub(super) use locks::{KeyLocks, Prepared};
 
 use super::Edits;
@@ -31,7 +31,7 @@ use super::collection::MAX_NAMED;
 use super::command::{LimitError, MAX_VALUE_BYTES, PartitionTime, at_most, check_key, check_ttl};
 use super::key::Key;
 use super::kind::{KeyEvent, Kind};
-use super::kv::Slot;
+use super::kv::KeySlot;
 use crate::codec::at_most as at_most_elements;
 use crate::id::{FencingToken, PartitionId, Version};
 use crate::level::Level;
@@ -54,6 +54,10 @@ pub struct TransactionId {
     pub generation: u64,
     /// A random number.
     pub random: u64,
+}
+
+impl TransactionId {
+    const MIN: Self = Self { expiry: PartitionTime(0), home: PartitionId(0), generation: 0, random: 0 };
 }
 
 /// What a client needs of a partition to begin a transaction whose home it is.
@@ -90,7 +94,7 @@ pub enum Condition {
 }
 
 impl Condition {
-    fn holds(&self, slot: Option<Slot<'_>>) -> bool {
+    fn holds(&self, slot: Option<KeySlot<'_>>) -> bool {
         match (self, slot) {
             (Self::Exists, slot) => slot.is_some(),
             (Self::Absent, slot) => slot.is_none(),

@@ -2,16 +2,18 @@
 
 use std::ops::Bound;
 
-use super::decisions::Arrival;
-use super::{Abort, Change, Decision, Decisions, Part, Prepared, Record, Transacted, TransactionId, Verdict};
+use super::decisions::CommitTiming;
+use super::{
+    Abort, Change, Decision, DecisionRecord, Decisions, Part, Prepared, Transacted, TransactionId, Verdict,
+};
 use crate::id::{PartitionId, Version};
 use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::state_machine::command::{MAX_VALUE_BYTES, Operation, PartitionTime, Reply};
-use crate::state_machine::effect::{Step, Target, Write};
+use crate::state_machine::effect::{KeyWrite, Step, Target};
 use crate::state_machine::import::Imported;
 use crate::state_machine::kind::KeyEvent;
-use crate::state_machine::kv::Slot;
+use crate::state_machine::kv::KeySlot;
 use crate::state_machine::query::{Answer, Query};
 use crate::state_machine::{Database, Key, StateMachine};
 
@@ -40,7 +42,7 @@ impl StateMachine {
 
     /// All of a transaction whose keys are in this partition.
     pub(in crate::state_machine) fn transact(&mut self, part: &Part, version: Version) -> Transacted {
-        match self.examine(part) {
+        match self.validate(part) {
             Ok(results) => {
                 self.change(part, version);
                 Transacted::Committed { results }
@@ -65,7 +67,7 @@ impl StateMachine {
         if self.key_locks.refuses(&part) {
             return Transacted::Aborted(Abort::Locked);
         }
-        match self.examine(&part) {
+        match self.validate(&part) {
             Ok(results) => {
                 self.hold(id, Prepared { lock: version, part, results: results.clone() });
                 Transacted::Prepared { lock: version, results }
@@ -96,16 +98,16 @@ impl StateMachine {
             return reply;
         }
         let is_locked = self.key_locks.refuses(part) && !planted(Mutation::HomeIgnoresLocks);
-        let examined = if is_locked { Err(Abort::Locked) } else { self.examine(part) };
+        let examined = if is_locked { Err(Abort::Locked) } else { self.validate(part) };
         let record = match examined {
             Ok(results) => {
                 self.change(part, version);
-                Record::Committed { version, results, open: participants }
+                DecisionRecord::Committed { version, results, open: participants }
             }
             Err(abort) if planted(Mutation::RefusalNotRecorded) => {
                 return Reply::Transaction(Transacted::Aborted(abort));
             }
-            Err(abort) => Record::Aborted(abort),
+            Err(abort) => DecisionRecord::Aborted(abort),
         };
         let reply = record.reply();
         self.decisions.record(id, record, self.time);
@@ -117,7 +119,7 @@ impl StateMachine {
         if let Some(reply) = self.decided(&id) {
             return reply;
         }
-        self.decisions.record(id, Record::Aborted(Abort::Locked), self.time);
+        self.decisions.record(id, DecisionRecord::Aborted(Abort::Locked), self.time);
         Reply::Transaction(Transacted::Aborted(Abort::Locked))
     }
 
@@ -126,13 +128,13 @@ impl StateMachine {
         if let Some(record) = self.decisions.get(id) {
             return Some(Reply::Transaction(record.reply()));
         }
-        match Decisions::arrival(id, self.time) {
+        match Decisions::timing(id, self.time) {
             _ if id.generation != self.generation => Some(Reply::Transaction(Transacted::Forgotten)),
-            Arrival::Early | Arrival::Unknown => Some(Reply::Transaction(Transacted::Forgotten)),
-            Arrival::Late => Some(Reply::Transaction(Transacted::Aborted(Abort::TooLate))),
+            CommitTiming::Early | CommitTiming::Unknown => Some(Reply::Transaction(Transacted::Forgotten)),
+            CommitTiming::Late => Some(Reply::Transaction(Transacted::Aborted(Abort::TooLate))),
             // The client asks again. Without a record, a late copy of the request could still commit.
-            Arrival::InTime if self.decisions.is_full() => Some(Reply::TooManySessions),
-            Arrival::InTime => None,
+            CommitTiming::InTime if self.decisions.is_full() => Some(Reply::TooManySessions),
+            CommitTiming::InTime => None,
         }
     }
 
@@ -143,20 +145,22 @@ impl StateMachine {
         if let Some(record) = self.decisions.get(&id) {
             return record.verdict(from);
         }
-        match Decisions::arrival(&id, self.time) {
+        match Decisions::timing(&id, self.time) {
             // This partition was recovered without its newest entries. It may have committed the transaction, but then it
             // has lost its own part of it, and it will never commit it again.
             _ if id.generation != self.generation => Verdict::Abort,
             // It cannot commit any more, or its participants have all confirmed.
-            Arrival::Late | Arrival::Unknown => Verdict::Abort,
-            Arrival::Early if planted(Mutation::AbortNotRecorded) => Verdict::Abort,
+            CommitTiming::Late | CommitTiming::Unknown => Verdict::Abort,
+            CommitTiming::Early if planted(Mutation::AbortNotRecorded) => Verdict::Abort,
             // Programs of level 1 record nothing here, and all replicas must do the same.
-            Arrival::Early if self.level < Level::TWO || !self.decisions.has_room_for_early(self.time) => {
+            CommitTiming::Early
+                if self.level < Level::TWO || !self.decisions.has_room_for_early(self.time) =>
+            {
                 Verdict::Later
             }
-            Arrival::InTime if self.decisions.is_full() => Verdict::Later,
-            Arrival::Early | Arrival::InTime => {
-                self.decisions.record(id, Record::Aborted(Abort::TooLate), self.time);
+            CommitTiming::InTime if self.decisions.is_full() => Verdict::Later,
+            CommitTiming::Early | CommitTiming::InTime => {
+                self.decisions.record(id, DecisionRecord::Aborted(Abort::TooLate), self.time);
                 Verdict::Abort
             }
         }
@@ -186,7 +190,7 @@ impl StateMachine {
     }
 
     /// Checks a part against the present state. Returns the results that its changes will have.
-    fn examine(&self, part: &Part) -> Result<Vec<i64>, Abort> {
+    fn validate(&self, part: &Part) -> Result<Vec<i64>, Abort> {
         for (number, (key, condition)) in (0..).zip(&part.conditions) {
             let slot = self.keys.get(key);
             if !condition.holds(slot) {
@@ -238,10 +242,10 @@ impl StateMachine {
         for (key, change) in &part.changes {
             match change {
                 Change::Put { value, ttl_ms, token } => {
-                    self.set(key, Slot { token: *token, ..Slot::new(value, version) }, *ttl_ms);
+                    self.set(key, KeySlot { token: *token, ..KeySlot::new(value, version) }, *ttl_ms);
                 }
                 Change::PutKind { kind, value, ttl_ms, token } => {
-                    let slot = Slot { kind: *kind, token: *token, ..Slot::new(value, version) };
+                    let slot = KeySlot { kind: *kind, token: *token, ..KeySlot::new(value, version) };
                     self.set(key, slot, *ttl_ms);
                 }
                 Change::Splice { at, removed, inserted } => {
@@ -251,7 +255,7 @@ impl StateMachine {
                     let after = rest.get(*removed as usize..).unwrap_or_default();
                     let value = [before, inserted, after].concat();
                     let (kind, expiry) = (slot.kind, slot.expiry);
-                    self.insert(key, Slot { kind, expiry, ..Slot::new(&value, version) });
+                    self.insert(key, KeySlot { kind, expiry, ..KeySlot::new(&value, version) });
                 }
                 Change::Edit { edits, sets_ttl, ttl_ms } => {
                     self.edit(key, edits, version);
@@ -265,7 +269,7 @@ impl StateMachine {
                 Change::Increment { by } => drop(self.increment(key, *by, version)),
                 Change::Replace { value } => {
                     let expiry = self.keys.get(key).and_then(|slot| slot.expiry);
-                    self.insert(key, Slot { expiry, ..Slot::new(value, version) });
+                    self.insert(key, KeySlot { expiry, ..KeySlot::new(value, version) });
                 }
             }
         }
@@ -280,9 +284,9 @@ impl StateMachine {
         match operation.effect().target {
             Target::Key { key, write, .. } => {
                 let event = match write {
-                    Write::Increment => Some(KeyEvent::Incremented),
-                    Write::Expire { ttl_ms } => Some(KeyEvent::of_ttl(ttl_ms)),
-                    Write::Set { .. } | Write::Delete => None,
+                    KeyWrite::Increment => Some(KeyEvent::Incremented),
+                    KeyWrite::Expire { ttl_ms } => Some(KeyEvent::of_ttl(ttl_ms)),
+                    KeyWrite::Set { .. } | KeyWrite::Delete => None,
                 };
                 vec![(key.into(), event)]
             }

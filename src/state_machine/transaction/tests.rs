@@ -1,26 +1,13 @@
 use super::*;
 use crate::id::SessionId;
+use crate::state_machine::testing::Partition;
 use crate::state_machine::{Answer, Command, Operation, Origin, Query, Reply, StateMachine};
 
 const HOME: PartitionId = PartitionId(0);
 const OTHER: PartitionId = PartitionId(1);
 const SECOND: u64 = 1000;
 
-/// A partition and the next index of its log.
-#[derive(Default)]
-struct Partition {
-    state: StateMachine,
-    index: u64,
-    time: u64,
-}
-
 impl Partition {
-    fn run(&mut self, operation: Operation) -> Reply {
-        self.index += 1;
-        let command = Command { time: PartitionTime(self.time), origin: None, operation };
-        self.state.apply(self.index, command)
-    }
-
     fn step(&mut self, operation: Operation) -> Transacted {
         match self.run(operation) {
             Reply::Transaction(reply) => reply,
@@ -52,7 +39,7 @@ impl Partition {
         assert_eq!(decided, Transacted::Done);
     }
 
-    fn value(&self, key: &str) -> Option<String> {
+    fn text(&self, key: &str) -> Option<String> {
         match self.state.query(&Query::Get { key: key.into() }) {
             Answer::Entry(entry) => entry.map(|entry| String::from_utf8(entry.value).unwrap()),
             other => panic!("{other:?}"),
@@ -102,7 +89,7 @@ fn in_one_partition_all_changes_happen_or_none() {
     assert_eq!(part.check(), Ok(()));
     let committed = partition.step(Operation::Transact { part: part.clone() });
     assert_eq!(committed, Transacted::Committed { results: vec![1, 7] });
-    assert_eq!([partition.value("gone"), partition.value("n")], [None, Some("7".to_owned())]);
+    assert_eq!([partition.text("gone"), partition.text("n")], [None, Some("7".to_owned())]);
     let before = partition.state.version(b"n");
     let aborted = partition.step(Operation::Transact { part });
     assert_eq!(aborted, Transacted::Aborted(Abort::Condition { number: 0, found: before }));
@@ -110,7 +97,7 @@ fn in_one_partition_all_changes_happen_or_none() {
     partition.run(plain_put("new2", "text"));
     let aborted = partition.step(Operation::Transact { part: bad });
     assert_eq!(aborted, Transacted::Aborted(Abort::NotAnInteger { number: 1 }));
-    assert_eq!(partition.value("a"), None);
+    assert_eq!(partition.text("a"), None);
 }
 
 #[test]
@@ -121,12 +108,12 @@ fn a_replaced_value_expires_when_the_old_one_would_have() {
     let replace = |key: &str| (key.as_bytes().to_vec().into(), Change::Replace { value: b"new".into() });
     partition.step(Operation::Transact { part: changes([replace("k"), replace("other")]) });
     assert_eq!(
-        [partition.value("k"), partition.value("other")],
+        [partition.text("k"), partition.text("other")],
         [Some("new".to_owned()), Some("new".to_owned())]
     );
     partition.time = SECOND;
     partition.run(Operation::Advance);
-    assert_eq!([partition.value("k"), partition.value("other")], [None, Some("new".to_owned())]);
+    assert_eq!([partition.text("k"), partition.text("other")], [None, Some("new".to_owned())]);
 }
 
 #[test]
@@ -145,7 +132,7 @@ fn a_key_that_is_changing_is_neither_read_nor_written() {
     assert_eq!(partition.step(reads("a")), Transacted::Aborted(Abort::Locked));
     assert!(matches!(partition.step(reads("b")), Transacted::Prepared { .. }));
     partition.decide(id(1), Verdict::Commit { lock });
-    assert_eq!(partition.value("a").as_deref(), Some("new"));
+    assert_eq!(partition.text("a").as_deref(), Some("new"));
     assert!(!partition.is_unreadable("a"));
     assert_eq!(partition.run(plain_put("b", "2")), Reply::Locked);
     partition.decide(id(2), Verdict::Abort);
@@ -200,7 +187,7 @@ fn a_late_copy_of_a_prepared_transaction_does_not_change_anything_again() {
     partition.run(plain_put("a", "2"));
     assert!(partition.prepare(id(1), &part) > lock);
     partition.decide(id(1), Verdict::Commit { lock });
-    assert_eq!(partition.value("a").as_deref(), Some("2"));
+    assert_eq!(partition.text("a").as_deref(), Some("2"));
     assert!(!partition.is_unreadable("a"));
 }
 
@@ -212,7 +199,7 @@ fn a_home_answers_a_repeated_commit_from_memory_until_all_have_confirmed_and_it_
     let committed = Transacted::Committed { results: vec![1] };
     assert_eq!(home.commit(id(1), &part, Version(7)), committed);
     assert_eq!(home.commit(id(1), &part, Version(7)), committed);
-    assert_eq!(home.value("n").as_deref(), Some("1"));
+    assert_eq!(home.text("n").as_deref(), Some("1"));
     // The other partition has not confirmed: the decision stays, however late it is.
     home.time = 100 * SECOND;
     assert_eq!(home.inquire(id(1)), Verdict::Commit { lock: Version(7) });
@@ -220,7 +207,7 @@ fn a_home_answers_a_repeated_commit_from_memory_until_all_have_confirmed_and_it_
     assert_eq!(home.state.decisions.len(), 0);
     // Now nobody can know, and the home does not guess.
     assert_eq!(home.commit(id(1), &part, Version(7)), Transacted::Forgotten);
-    assert_eq!(home.value("n").as_deref(), Some("1"));
+    assert_eq!(home.text("n").as_deref(), Some("1"));
     // In time, it is remembered although all have confirmed.
     let mut home = Partition::default();
     home.commit(id(1), &part, Version(7));
@@ -329,13 +316,13 @@ fn a_key_does_not_expire_while_it_is_locked() {
     partition.prepare(id(2), &requires("a", Condition::Exists));
     partition.time = 2 * SECOND;
     partition.run(Operation::Advance);
-    assert_eq!([partition.value("a"), partition.value("b")], [Some(String::new()), None]);
+    assert_eq!([partition.text("a"), partition.text("b")], [Some(String::new()), None]);
     partition.decide(id(1), Verdict::Abort);
     partition.run(Operation::Advance);
-    assert!(partition.value("a").is_some());
+    assert!(partition.text("a").is_some());
     partition.decide(id(2), Verdict::Abort);
     partition.run(Operation::Advance);
-    assert_eq!(partition.value("a"), None);
+    assert_eq!(partition.text("a"), None);
 }
 
 #[test]
@@ -353,7 +340,7 @@ fn snapshots_have_locks_and_decisions() {
     partition.state = restored;
     assert!(partition.is_unreadable("a"));
     partition.decide(id(1), Verdict::Commit { lock });
-    assert_eq!(partition.value("a").as_deref(), Some("new"));
+    assert_eq!(partition.text("a").as_deref(), Some("new"));
     assert_eq!(partition.inquire(id(2)), Verdict::Commit { lock: Version(7) });
     assert_eq!(partition.inquire(id(3)), Verdict::Abort);
 }

@@ -37,9 +37,9 @@ const NAME_FILE: &str = "name";
 const UNFINISHED: &str = ".tmp";
 /// Prefix of the directories of nodes that keep nothing.
 const TEMPORARY: &str = "roundtable-blocks-";
-/// A file in such a directory, locked while its node runs.
+/// A file in a temporary directory, locked while its node runs.
 const LOCK_FILE: &str = "lock";
-/// Number of attempts to find a name for such a directory.
+/// Number of attempts to find a name for a temporary directory.
 const TRIES: u32 = 8;
 
 /// Where a node stores its blocks.
@@ -56,30 +56,30 @@ pub enum BlockLocation {
 pub struct BlockStore {
     location: BlockLocation,
     budget: u64,
-    state: Mutex<State>,
+    state: Mutex<BlockIndex>,
     blocks: AtomicUsize,
     /// Makes the names of unfinished files unique.
     writes: AtomicU64,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct BlockIndex {
     /// The blocks' directory. A temporary one is created with the first block.
-    root: Option<Arc<Root>>,
+    root: Option<Arc<BlockDir>>,
     swarm: Option<SwarmId>,
-    datasets: BTreeMap<DatasetId, Held>,
+    datasets: BTreeMap<DatasetId, DatasetBlocks>,
     /// Size of all blocks, including those being written.
     used: u64,
 }
 
 /// A directory. If it is temporary, dropping its last user removes it.
 #[derive(Debug)]
-struct Root {
+struct BlockDir {
     path: PathBuf,
     temporary: Option<File>,
 }
 
-impl Drop for Root {
+impl Drop for BlockDir {
     fn drop(&mut self) {
         if self.temporary.is_some() {
             // The next node that starts here removes the rest.
@@ -90,7 +90,7 @@ impl Drop for Root {
 
 /// The blocks of a dataset.
 #[derive(Debug, Clone, Default)]
-struct Held {
+struct DatasetBlocks {
     name: Vec<u8>,
     /// Length and checksum by number.
     blocks: BTreeMap<u32, (u32, u32)>,
@@ -195,7 +195,7 @@ impl BlockStore {
         Ok(())
     }
 
-    fn scan(&self, state: &mut State, swarm: &Path) -> io::Result<()> {
+    fn scan(&self, state: &mut BlockIndex, swarm: &Path) -> io::Result<()> {
         for entry in fs::read_dir(swarm)? {
             let path = entry?.path();
             let id = path.file_name().and_then(|name| name.to_str()?.parse::<DatasetId>().ok());
@@ -215,7 +215,7 @@ impl BlockStore {
                     continue;
                 }
             };
-            let mut held = Held { name, blocks: BTreeMap::new() };
+            let mut held = DatasetBlocks { name, blocks: BTreeMap::new() };
             for entry in fs::read_dir(&path)? {
                 let path = entry?.path();
                 if !path.is_file() {
@@ -420,7 +420,7 @@ impl BlockStore {
         self.remove_dataset_if(dataset, |_| true);
     }
 
-    fn remove_dataset_if(&self, dataset: DatasetId, condition: impl Fn(&Held) -> bool) {
+    fn remove_dataset_if(&self, dataset: DatasetId, condition: impl Fn(&DatasetBlocks) -> bool) {
         let mut state = self.state();
         if !state.datasets.get(&dataset).is_some_and(condition) {
             return;
@@ -435,18 +435,18 @@ impl BlockStore {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, BlockIndex> {
         lock(&self.state)
     }
 
-    fn root(&self, state: &mut State) -> io::Result<Arc<Root>> {
+    fn root(&self, state: &mut BlockIndex) -> io::Result<Arc<BlockDir>> {
         if let Some(root) = &state.root {
             return Ok(Arc::clone(root));
         }
         let root = Arc::new(match &self.location {
             BlockLocation::Kept(path) => {
                 private::make_directory(path)?;
-                Root { path: path.clone(), temporary: None }
+                BlockDir { path: path.clone(), temporary: None }
             }
             BlockLocation::Temporary(parent) => temporary(parent)?,
         });
@@ -484,7 +484,7 @@ impl BlockStore {
     }
 }
 
-fn path_of(state: &State, location: &BlockLocation, block: BlockId) -> Option<PathBuf> {
+fn path_of(state: &BlockIndex, location: &BlockLocation, block: BlockId) -> Option<PathBuf> {
     let root = match (&state.root, location) {
         (Some(root), _) => &root.path,
         (None, BlockLocation::Kept(path)) => path,
@@ -495,7 +495,7 @@ fn path_of(state: &State, location: &BlockLocation, block: BlockId) -> Option<Pa
 }
 
 /// Creates a directory for this store alone, and removes those of killed nodes.
-fn temporary(parent: &Path) -> io::Result<Root> {
+fn temporary(parent: &Path) -> io::Result<BlockDir> {
     for entry in fs::read_dir(parent)? {
         let path = entry?.path();
         let is_one =
@@ -516,7 +516,7 @@ fn temporary(parent: &Path) -> io::Result<Root> {
         let lock = File::create(path.join(LOCK_FILE))?;
         // Another node may just have removed it as abandoned.
         if lock.try_lock().is_ok() {
-            return Ok(Root { path, temporary: Some(lock) });
+            return Ok(BlockDir { path, temporary: Some(lock) });
         }
     }
     Err(io::Error::other("no directory for blocks can be made"))

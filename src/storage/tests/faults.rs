@@ -14,7 +14,7 @@ use crate::replication::{HardState, LogEntry, Stored, StoredSnapshot, Write};
 use crate::seeds::seeds;
 use crate::storage::disk::Disk;
 use crate::storage::segment::WriteError;
-use crate::storage::writer::{Batch, Opened, Writer};
+use crate::storage::writer::{Batch, LogWriter, OpenedLog};
 use crate::storage::{Finding, StoreConfig, StoreError};
 
 /// The default.
@@ -105,7 +105,7 @@ impl Workload {
 
     /// Writes for a while, perhaps until the power fails. Returns the result of the interrupted write, which may also
     /// be on disk.
-    fn work(&mut self, writer: &mut Writer, commits: usize) -> Option<Stored> {
+    fn work(&mut self, writer: &mut LogWriter, commits: usize) -> Option<Stored> {
         for _ in 0..commits {
             let (batches, after) = self.batches();
             if writer.commit(&batches).is_err() {
@@ -114,7 +114,7 @@ impl Workload {
             self.kept = after;
             writer.request_snapshots();
             let rested = match self.rng.random_range(0..10) {
-                0 if !self.plain => writer.seal(),
+                0 if !self.plain => writer.write_proof(),
                 1..8 => writer.maintain().map(|_| ()),
                 _ => Ok(()),
             };
@@ -148,13 +148,13 @@ fn state(rng: &mut StdRng, index: u64) -> StoredSnapshot {
     StoredSnapshot { index, term: rng.random_range(1..99), header: vec![2; 10], data }
 }
 
-fn open(disk: &MemoryDisk) -> Result<Opened, StoreError> {
+fn open(disk: &MemoryDisk) -> Result<OpenedLog, StoreError> {
     open_with(disk, small())
 }
 
-fn open_with(disk: &MemoryDisk, config: StoreConfig) -> Result<Opened, StoreError> {
+fn open_with(disk: &MemoryDisk, config: StoreConfig) -> Result<OpenedLog, StoreError> {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());
-    Writer::open(&disk, &home(), config, LOG, &mut |_| {})
+    LogWriter::open(&disk, &home(), config, LOG, &mut |_| {})
 }
 
 /// After any number of power cuts, the store has everything that was reported, perhaps the interrupted write, and
@@ -177,7 +177,7 @@ fn a_power_cut_loses_nothing_persisted() {
             disk.cut_power_in(workload.rng.random_range(1..longest));
             // With only a log, no other sync hides a forgotten one.
             workload.plain = seed % 3 == 0 && !workload.kept.replicas.is_empty();
-            if let Ok(Opened { mut writer, stored, findings, .. }) = open(&disk) {
+            if let Ok(OpenedLog { mut writer, stored, findings, .. }) = open(&disk) {
                 assert!(findings.iter().all(Finding::is_harmless), "{findings:?}");
                 assert!(stored == workload.kept || Some(&stored) == perhaps.as_ref(), "seed {seed}");
                 workload.kept = stored;
@@ -264,7 +264,7 @@ fn a_changed_byte_is_detected() {
             workload.work(&mut writer, 1);
         }
         if sealed {
-            writer.seal().unwrap();
+            writer.write_proof().unwrap();
         }
         drop(writer);
 
@@ -324,7 +324,7 @@ fn the_log_continues_in_the_reserve_when_a_segment_ends_on_a_full_disk() {
     let mut writer = open_with(&disk, config.clone()).unwrap().writer;
     let mut kept = Stored::default();
     let mut index = 0;
-    let mut commit = |writer: &mut Writer| {
+    let mut commit = |writer: &mut LogWriter| {
         index += 1;
         let data = vec![7; 50_000].into();
         let entry = LogEntry { term: 1, config: false, data, context: Vec::new().into() };
@@ -402,16 +402,16 @@ fn check(found: &Stored, truth: &Stored, findings: &[Finding]) -> Result<u64, St
 }
 
 /// Destroys and rebuilds the damaged replicas; then the store continues as before.
-fn rebuild_damaged(disk: &MemoryDisk, opened: Opened) {
+fn rebuild_damaged(disk: &MemoryDisk, opened: OpenedLog) {
     drop(opened.writer);
-    let Opened { mut writer, stored, .. } = open(disk).unwrap();
+    let OpenedLog { mut writer, stored, .. } = open(disk).unwrap();
     assert!(stored == opened.stored, "not the same when it is read again");
     let mut workload = Workload::new(7);
     workload.ids = (0..PARTITIONS).map(|partition| (partition, 1_000)).collect();
     workload.kept = stored.clone();
     // Neither other replicas' writes nor another copy of its snapshot repair a damaged replica.
     let mut number = 0;
-    let mut commit = |writer: &mut Writer, kept: &mut Stored, write: Write| {
+    let mut commit = |writer: &mut LogWriter, kept: &mut Stored, write: Write| {
         number += 1;
         kept.apply(write.clone()).unwrap();
         writer.commit(&[Batch { number, writes: vec![write], bytes: 0, saved: BTreeMap::new() }]).unwrap();
@@ -424,7 +424,7 @@ fn rebuild_damaged(disk: &MemoryDisk, opened: Opened) {
         }
     }
     drop(writer);
-    let Opened { mut writer, stored, .. } = open(disk).unwrap();
+    let OpenedLog { mut writer, stored, .. } = open(disk).unwrap();
     assert!(stored == workload.kept, "healed by itself");
     for (&partition, damaged) in stored.replicas.iter().filter(|(_, replica)| replica.damaged) {
         commit(&mut writer, &mut workload.kept, Write::Destroy { partition, replica: damaged.replica });

@@ -19,6 +19,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::id::{PartitionId, ReplicaId, SwarmId};
+use crate::mutation::{Mutation, finds};
 use crate::replication::{HardState, LogEntry, Stored, StoredSnapshot, Write};
 
 const SWARM: SwarmId = SwarmId(0x5ca1_ab1e);
@@ -154,6 +155,15 @@ async fn a_file_system_without_direct_writes_uses_the_page_cache() {
         let (_store, recovered) = open(&dir);
         assert_eq!(recovered.stored, expect(&writes));
     }
+}
+
+#[test]
+fn the_check_of_invariants_finds_a_record_beyond_the_allocated_blocks() {
+    finds(Mutation::AllocationNotAdvanced, || {
+        let (_disk, dir) = in_memory();
+        // Not a whole store: a fault is planted on one thread. Opening writes a summary.
+        writer::LogWriter::open(dir.disk(), &dir.swarm_path(SWARM), small(), 1, &mut |_| {}).unwrap();
+    });
 }
 
 #[tokio::test]
