@@ -103,7 +103,7 @@ impl Format {
     }
 
     /// The records of a block whose writer counted `count`. Programs of level 1 let any quote begin a quoted text; only
-    /// the count tells such a block.
+    /// the count shows that such a program wrote the block.
     pub(crate) fn counted(self, block: &[u8], count: impl Into<u64>) -> Records<'_> {
         let any_quote_opens = self == Self::Csv && self.records(block).count() as u64 != count.into();
         Records { any_quote_opens, ..self.records(block) }
@@ -142,7 +142,7 @@ pub(super) struct Search {
     at: usize,
     /// The position is within double quotes.
     quoted: bool,
-    /// The position after the last closing quote: a quote there is the second of two.
+    /// The position after the last closing quote: a quote there is an escaped one (`""`).
     closed: usize,
     any_quote_opens: bool,
 }

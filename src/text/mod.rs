@@ -19,7 +19,7 @@ use utf16::Utf16;
 
 /// Bytes read at once.
 const READ_BYTES: usize = 8 * 1024;
-/// Bytes that tell the form of a text.
+/// The number of first bytes that show the encoding or compression of a text.
 const MARK_BYTES: usize = 4;
 const GZIP: &[u8] = b"\x1f\x8b\x08";
 /// The first bytes of files that users may take for text, and what to do with them.
@@ -125,7 +125,7 @@ impl<'a> Reader<'a> {
         utf8(line).map(Some)
     }
 
-    /// All the rest.
+    /// The rest of the text.
     ///
     /// # Errors
     /// If the source fails, or the text has more than `limit` bytes.
@@ -152,7 +152,7 @@ pub(crate) fn from_file(path: &Path, limit: usize) -> io::Result<String> {
     utf8(Reader::new(File::open(path)?)?.bytes(limit)?)
 }
 
-/// The first line of a source that others go on to read.
+/// Reads the first line of a source, and leaves the rest for the caller.
 ///
 /// # Errors
 /// As [`Reader::line`].
@@ -166,8 +166,8 @@ pub(crate) fn first_line(source: &mut impl BufRead, limit: usize) -> io::Result<
     Ok(Reader::new(line.as_slice())?.line(limit)?.unwrap_or_default())
 }
 
-/// A character as an English keyboard types it: Chinese and Japanese ones have wide letters, digits and spaces, and
-/// word processors have dashes.
+/// Converts a character to what an English keyboard types: Chinese and Japanese keyboards have wide letters, digits and
+/// spaces, and word processors have dashes.
 pub(crate) fn narrow(character: char) -> char {
     match character {
         '\u{ff01}'..='\u{ff5e}' => char::from_u32(u32::from(character) - 0xfee0).unwrap_or(character),
@@ -178,7 +178,7 @@ pub(crate) fn narrow(character: char) -> char {
     }
 }
 
-/// At least [`MARK_BYTES`], unless the text or a line ends before.
+/// Reads at least [`MARK_BYTES`], unless the text or a line ends before.
 fn first_bytes(source: &mut impl Read) -> io::Result<Vec<u8>> {
     let (mut head, mut length) = (vec![0; READ_BYTES], 0);
     while length < MARK_BYTES && !head[..length].contains(&b'\n') {
@@ -193,7 +193,7 @@ fn first_bytes(source: &mut impl Read) -> io::Result<Vec<u8>> {
     Ok(head)
 }
 
-/// Says that an error is one of gzip.
+/// A gzip decoder whose errors say that they come from gzip.
 struct Unpacked<R>(MultiGzDecoder<R>);
 
 impl<R: Read> Read for Unpacked<R> {

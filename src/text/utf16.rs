@@ -4,8 +4,8 @@ use std::io::{self, Cursor, Read};
 
 use super::{Encoding, READ_BYTES, invalid};
 
-/// The first unit of a character that has two.
-const LEADING: std::ops::Range<u16> = 0xd800..0xdc00;
+/// High surrogates: the first code unit of a character that has two.
+const HIGH_SURROGATES: std::ops::Range<u16> = 0xd800..0xdc00;
 
 pub(super) struct Utf16<R> {
     source: R,
@@ -36,7 +36,7 @@ impl<R: Read> Read for Utf16<R> {
                 count => self.waiting.extend_from_slice(&more[..count]),
             }
             let mut units: Vec<u16> = self.waiting.as_chunks().0.iter().copied().map(self.unit).collect();
-            units.pop_if(|last| LEADING.contains(last));
+            units.pop_if(|last| HIGH_SURROGATES.contains(last));
             self.waiting.drain(..2 * units.len());
             self.decoded = Cursor::new(String::from_utf16(&units).map_err(|_| damaged())?);
         }

@@ -5,11 +5,11 @@
 //!
 //! **Method.** On a new link, each side sends its own entry and a [`Fingerprint`] of what it knows of all others. If
 //! the fingerprints differ, the node that knows fewer members offers its list to the other one and gets that one's
-//! list, but it makes only [`MAX_OFFERS`] offers in each announce period. After a few of them it knows what most others
-//! know, and the next comparison with those finds no difference. A lost message delays this by one period.
+//! list, but it makes only [`MAX_OFFERS`] offers in each announce period. After a few exchanges it knows what most
+//! other nodes know, and the next comparison with them finds no difference. A lost message delays this by one period.
 //!
 //! Two things need no list, because each neighbour's own entry shows them at once: which neighbours are alive, and that
-//! a node believes itself alive that is known as dead.
+//! a node which is listed as dead is running.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,15 +20,15 @@ use crate::membership::MembershipError;
 use crate::membership::identity::{Entry, Fingerprint, Gossip, Identity, MAX_ENTRIES_PER_EXCHANGE, Standing};
 use crate::time::Timestamp;
 
-/// Number of nodes to which a node offers its list in each announce period. Those that it learns from make it equal to
-/// most others.
+/// Number of nodes to which a node offers its list in each announce period. After that many exchanges, its list equals
+/// those of most other nodes.
 pub(super) const MAX_OFFERS: usize = 3;
 
 /// How often a node compares its list with that of a new neighbour, once in each announce period, until they are equal.
 pub(super) const MAX_COMPARISONS: u8 = 5;
 
-/// A more recent departure is spread as gossip; an older one only in exchanges.
-const FRESH: Duration = Duration::from_secs(60);
+/// A departure up to this age is spread as gossip, an older one only in exchanges.
+const GOSSIP_DEPARTURES_FOR: Duration = Duration::from_secs(60);
 
 impl Membership {
     /// Introduces this node to `node`, and lets it compare what both know of all others.
@@ -89,7 +89,7 @@ impl Membership {
         Ok(())
     }
 
-    /// Takes over what is new in the entries. `false`: this node has left, and reminded the sender of it.
+    /// Applies the entries that are new. `false`: this node has left, and reminded the sender of it.
     fn learn(&mut self, from: NodeId, entries: &[Entry], now: Timestamp) -> Result<bool, MembershipError> {
         let named: Vec<Identity> = entries.iter().map(|entry| entry.identity.clone()).collect();
         self.check_member_limit(&named)?;
@@ -116,9 +116,9 @@ impl Membership {
             .filter(down)
             .map(|entry| (entry.identity.node, now + remember(entry)))
             .collect();
-        let worth_telling = self.config.remember_departed.saturating_sub(FRESH);
+        let min_remembered = self.config.remember_departed.saturating_sub(GOSSIP_DEPARTURES_FOR);
         let (old, news): (Vec<&Entry>, Vec<&Entry>) =
-            entries.into_iter().partition(|entry| down(entry) && remember(entry) < worth_telling);
+            entries.into_iter().partition(|entry| down(entry) && remember(entry) < min_remembered);
         let news = news.into_iter().map(Entry::to_update);
         let result = self.foca.apply_many(news, self.sparse.is_none(), &mut self.effects);
         log_refused("exchange", result);
@@ -129,8 +129,8 @@ impl Membership {
         Ok(true)
     }
 
-    /// If `from` says that it is alive, but is accused here, or uses an incarnation that we know with other data: tell it.
-    /// Only that node can resolve this, by taking a higher incarnation.
+    /// If `from` says that it is alive, but is accused here, or uses an incarnation that this node knows with other
+    /// data, tells it so. Only that node can resolve this, by taking a higher incarnation.
     fn contradict(&mut self, from: NodeId, entries: &[Entry], now: Timestamp) {
         let own = |entry: &&Entry| entry.identity.node == from && entry.standing != Standing::Down;
         let Some(said) = entries.iter().find(own).map(|entry| &entry.identity) else {
@@ -157,7 +157,7 @@ impl Membership {
     pub(super) fn entry_of_me(&self) -> Entry {
         Entry {
             identity: self.foca.identity().clone(),
-            // The lowest value, since foca doesn't expose the current one; every packet has that.
+            // foca doesn't expose the current value, so send the lowest. Each of foca's packets has the current one.
             refutation: 0,
             standing: if self.has_left() { Standing::Down } else { Standing::Alive },
             remember_ms: as_millis(self.config.remember_departed),

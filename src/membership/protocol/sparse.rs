@@ -2,13 +2,13 @@
 //!
 //! **Problem.** SWIM probes and gossips at random, so it needs a link with every member.
 //!
-//! **Method.** As in Rapid (L. Suresh et al., "Stable and Consistent Membership at Scale with Rapid", 2018), the members
-//! stand in several circles, each in another order. A member's *neighbours* stand next to it. That relation is mutual, a
-//! join changes few of its pairs, and any two members are a few steps apart. Neighbours keep a link, whose heartbeats
-//! take the place of probes. Each member passes every change on to its neighbours, once.
+//! **Method.** As in Rapid (L. Suresh et al., "Stable and Consistent Membership at Scale with Rapid", 2018), the
+//! members form several cycles, each in another order. A member's *neighbours* are next to it in a cycle. That relation
+//! is mutual, a join changes few of its pairs, and any two members are a few steps apart. Neighbours keep a link, whose
+//! heartbeats take the place of probes. Each member passes every change on to its neighbours, once.
 //!
-//! Only a neighbour without a link is accused, so other links may close at any time. A node that runs late accuses
-//! nobody for a while: the others have probably closed their links because of its own silence.
+//! Only a neighbour without a link is accused, so other links may close at any time. A node that runs late accuses no
+//! member for a while: the others have probably closed their links because of its own silence.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,8 +21,8 @@ use crate::time::Timestamp;
 
 /// Up to this many present members, each is linked with all others.
 pub(crate) const SMALL_SWARM: usize = 16;
-/// The number of circles. Each orders the members by another quarter of their public keys.
-const CIRCLES: usize = 4;
+/// The number of cycles. Each orders the members by another quarter of their public keys.
+const CYCLES: usize = 4;
 /// Least time between two messages with changes.
 const NEWS_INTERVAL: Duration = Duration::from_millis(100);
 /// Time to restore the link with a neighbour.
@@ -31,12 +31,12 @@ const RELINK_LIMIT: Duration = Duration::from_millis(1500);
 const LINK_LIMIT: Duration = Duration::from_secs(10);
 /// A neighbour that lives but cannot be linked is accused at growing intervals, up to this one.
 const MAX_ACCUSATION_INTERVAL: Duration = Duration::from_secs(600);
-/// A node that handles a deadline so much later is short of CPU.
+/// A node that handles a deadline this late is short of CPU.
 const LATE: Duration = Duration::from_millis(250);
-/// Then it accuses nobody for so long.
-const RESTRAINT: Duration = Duration::from_secs(5);
+/// A node that is short of CPU accuses no member for this long.
+const ACCUSATION_PAUSE: Duration = Duration::from_secs(5);
 /// A node that is always late postpones an accusation by this much at most.
-const MAX_RESTRAINT: Duration = Duration::from_secs(30);
+const MAX_ACCUSATION_PAUSE: Duration = Duration::from_secs(30);
 
 /// The state of gossip in a large swarm.
 #[derive(Debug, Default)]
@@ -69,14 +69,14 @@ impl Sparse {
     }
 }
 
-/// The members that stand next to `node` in a circle.
+/// The members that are next to `node` in a cycle.
 pub(crate) fn neighbours(node: NodeId, members: impl Iterator<Item = NodeId>) -> BTreeSet<NodeId> {
-    let places = |node: NodeId| -> [u64; CIRCLES] {
+    let places = |node: NodeId| -> [u64; CYCLES] {
         let key = node.public_key();
-        std::array::from_fn(|circle| u64::from_be_bytes(key.as_chunks().0[circle]))
+        std::array::from_fn(|cycle| u64::from_be_bytes(key.as_chunks().0[cycle]))
     };
     let own = places(node);
-    let mut nearest = [[None; 2]; CIRCLES];
+    let mut nearest = [[None; 2]; CYCLES];
     for member in members.filter(|member| *member != node) {
         for ((place, own), nearest) in places(member).into_iter().zip(own).zip(&mut nearest) {
             for (distance, best) in
@@ -92,13 +92,13 @@ pub(crate) fn neighbours(node: NodeId, members: impl Iterator<Item = NodeId>) ->
 }
 
 impl Membership {
-    /// All members know how a large swarm gossips.
+    /// Allows sparse gossip. Call it once the programs of all members support that.
     pub(crate) fn allow_sparse(&mut self, now: Timestamp) {
         self.may_be_sparse = true;
         self.choose_neighbours(now);
     }
 
-    /// The members whose links this node watches. `None`: the swarm is small, and those are all.
+    /// The members whose links this node watches. `None`: the swarm is small, so it watches all members.
     pub(crate) fn neighbours(&self) -> Option<impl Iterator<Item = NodeId>> {
         Some(self.sparse.as_ref()?.neighbours.keys().copied())
     }
@@ -106,12 +106,12 @@ impl Membership {
     /// The linked nodes that get this node's news: its neighbours, and others in place of those without a link.
     pub(crate) fn listeners(&self) -> Vec<NodeId> {
         let Some(sparse) = &self.sparse else { return Vec::new() };
-        let (near, far): (Vec<_>, Vec<_>) =
+        let (near, others): (Vec<_>, Vec<_>) =
             self.links.iter().partition(|node| sparse.neighbours.contains_key(node));
-        near.into_iter().chain(far).take(sparse.neighbours.len()).collect()
+        near.into_iter().chain(others).take(sparse.neighbours.len()).collect()
     }
 
-    /// Call it when members have changed.
+    /// Chooses the neighbours anew. Call it when members have changed.
     pub(super) fn choose_neighbours(&mut self, now: Timestamp) {
         if !self.may_be_sparse || self.others_present().count() < SMALL_SWARM {
             if self.sparse.is_some() {
@@ -136,12 +136,12 @@ impl Membership {
     /// Postpones all accusations if this node runs late.
     pub(super) fn notice_lateness(&mut self, now: Timestamp) {
         if self.sparse.is_some() && now.since(self.next_deadline()) >= LATE {
-            let limit = self.next_accusation().min(now) + MAX_RESTRAINT;
-            self.accuses_from = limit.min(now + RESTRAINT);
+            let limit = self.next_accusation().min(now) + MAX_ACCUSATION_PAUSE;
+            self.accuses_from = limit.min(now + ACCUSATION_PAUSE);
         }
     }
 
-    /// Passes changes on, unless it just did.
+    /// Passes changes on, at most once per [`NEWS_INTERVAL`].
     pub(super) fn tell_news_if_due(&mut self, now: Timestamp) {
         if self.sparse.as_ref().is_some_and(|sparse| sparse.next_deadline() <= now) {
             self.tell_news(now);
@@ -159,8 +159,8 @@ impl Membership {
         }
     }
 
-    /// Repeats the suspicions that should have ended long ago. Their end is told once, so that message was lost. A
-    /// neighbour that knows better answers with [`Self::correct`].
+    /// Repeats the suspicions that should have ended long ago. The end of a suspicion is sent only once, so that
+    /// message was probably lost. A neighbour that knows better answers with [`Self::correct`].
     pub(super) fn repeat_overdue_suspicions(&mut self, now: Timestamp) {
         let Some(sparse) = &mut self.sparse else { return };
         for Member { node, state, since, .. } in self.records.values().map(|record| &record.member) {
@@ -227,7 +227,7 @@ mod tests {
         let of: BTreeMap<_, _> =
             members.iter().map(|node| (*node, neighbours(*node, members.iter().copied()))).collect();
         for (node, near) in &of {
-            assert!((2..=2 * CIRCLES).contains(&near.len()));
+            assert!((2..=2 * CYCLES).contains(&near.len()));
             assert!(near.iter().all(|other| of[other].contains(node)));
         }
         let mut reached = BTreeSet::from([members[0]]);
