@@ -90,7 +90,7 @@ pub(super) async fn connect(target: &Target) -> Result<Session, Failure> {
         note(&format!("no node runs on this machine: using the swarm `{name}` of `roundtable login`"));
     }
     let connection = connection.connect().await?;
-    let client = connection.client().erased().with_deadline(target.timeout).of_all_kinds();
+    let client = connection.client().erased().with_deadline(target.timeout);
     if let Some(ticket) = login {
         login::refresh(&ticket, &client).await;
     }

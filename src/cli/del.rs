@@ -47,7 +47,7 @@ impl Command for Del {
         let session = connect(target).await?;
         let (client, key) = (&session.client, self.key.0);
         if self.prefix {
-            let count = delete_all(client, key).await?;
+            let count = delete_all(client, &key).await?;
             output.answer(
                 || format!("deleted {}", counted(count, "key")),
                 || json!({"deleted": count > 0, "count": count}),
@@ -71,10 +71,10 @@ impl Command for Del {
 }
 
 /// Returns how many keys it removed. After a failure it begins no further removal, and waits for those under way.
-async fn delete_all(client: &Client, prefix: Vec<u8>) -> Result<u64, Failure> {
+async fn delete_all(client: &Client, prefix: &[u8]) -> Result<u64, Failure> {
     let bar = counting("deleted", None);
     let has_failed = Cell::new(false);
-    let entries = client.scan(prefix).take_while(|_| std::future::ready(!has_failed.get()));
+    let entries = client.scan_any(prefix, &[]).take_while(|_| std::future::ready(!has_failed.get()));
     let removals = entries.map(|entry| {
         let key = entry.map(|(key, _)| key);
         async move { client.delete(key?).await }

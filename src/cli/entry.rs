@@ -6,7 +6,7 @@ use super::exit::{Code, Failure};
 use super::render::{Output, printable};
 use crate::id::Version;
 pub(super) use crate::report::json::{entry_json, readable};
-use crate::state_machine::Entry;
+use crate::state_machine::collection::AnyEntry;
 
 /// Prints the key's new version after a write.
 pub(super) fn written(version: Version, output: Output) -> Result<(), Failure> {
@@ -20,18 +20,19 @@ pub(super) fn not_found(key: &[u8]) -> Failure {
 }
 
 /// An entry as a line of `scan`.
-pub(super) fn entry_line(key: &[u8], entry: &Entry) -> String {
+pub(super) fn entry_line(key: &[u8], entry: &AnyEntry) -> String {
     format!("{}\t{}\t{}", printable(key), entry.version, printable(&readable(entry)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::Kind;
+    use crate::state_machine::logged::Kind;
 
     #[test]
     fn an_entry_is_one_line_whatever_it_holds() {
-        let entry = Entry {
+        let entry = AnyEntry {
+            length: None,
             value: b"two\nlines\tand \xff".to_vec(),
             kind: Kind::String,
             version: Version(12),

@@ -8,7 +8,6 @@ use super::entry::{entry_json, not_found, readable};
 use super::exit::Failure;
 use super::input::Key;
 use super::render::{Output, note, printable, write_line};
-use crate::report::json::kind_of;
 use crate::state_machine::logged::Kind;
 
 /// Print a key's value
@@ -31,14 +30,14 @@ impl Command for Get {
         let session = connect(target).await?;
         let client = if self.stale { session.client.stale() } else { session.client.clone() };
         let key = self.key.0;
-        let Some(entry) = client.get(key.as_slice()).await? else {
+        let Some(entry) = client.get_any(&key).await? else {
             return Err(not_found(&key));
         };
         if output.json() {
             write_line(&entry_json(&key, &entry).to_string())?;
         } else {
-            if kind_of(&entry) != Kind::String {
-                note(&format!("`{}` is a {} of a Redis client", printable(&key), kind_of(&entry).name()));
+            if entry.kind != Kind::String {
+                note(&format!("`{}` is a {} of a Redis client", printable(&key), entry.kind.name()));
             }
             output.raw(&readable(&entry))?;
         }

@@ -41,7 +41,7 @@ impl Command for Scan {
         let session = connect(target).await?;
         let client = if self.stale { session.client.stale() } else { session.client.clone() };
         let limit = self.limit.map_or(usize::MAX, NonZeroUsize::get);
-        let mut entries = client.scan(self.prefix.into_encoded_bytes()).take(limit);
+        let mut entries = client.scan_any(self.prefix.as_encoded_bytes(), &[]).take(limit);
         if self.count {
             let count = entries.try_fold(0_u64, async |count, _| Ok(count + 1)).await?;
             return Ok(output.answer(|| count.to_string(), || json!({"count": count}))?);

@@ -58,7 +58,7 @@ impl Command for Txn {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let steps = parse(std::io::stdin()).map_err(|mistake| Failure::new(Code::Usage, mistake))?;
         let session = connect(target).await?;
-        let mut transaction = session.client.transaction();
+        let mut transaction = session.client.of_all_kinds().transaction();
         for step in steps.clone() {
             transaction = match step {
                 Step::If(key, condition) => transaction.require(key, condition),
@@ -100,8 +100,8 @@ fn failure(error: &TransactionError, steps: &[Step]) -> Failure {
 fn as_text(steps: &[Step], committed: &Committed) -> String {
     let mut lines = vec!["committed".to_owned()];
     lines.extend(steps.iter().filter_map(|step| match step {
-        Step::Get(key) => Some(match committed.entry(key) {
-            Some(entry) => entry_line(key, entry),
+        Step::Get(key) => Some(match committed.any_entry(key) {
+            Some(entry) => entry_line(key, &entry),
             None => format!("{}\tabsent", printable(key)),
         }),
         Step::Change(key, Change::Increment { .. }) => {
@@ -118,7 +118,7 @@ fn as_text(steps: &[Step], committed: &Committed) -> String {
 fn as_json(steps: &[Step], committed: &Committed) -> Value {
     let results = steps.iter().filter_map(|step| match step {
         Step::If(..) => None,
-        Step::Get(key) => Some(committed.entry(key).map_or(Value::Null, |entry| entry_json(key, entry))),
+        Step::Get(key) => Some(committed.any_entry(key).map_or(Value::Null, |entry| entry_json(key, &entry))),
         Step::Change(key, change) => {
             let mut object = Map::new();
             json_bytes(&mut object, "key", key);

@@ -12,7 +12,7 @@ use super::entry::{entry_json, entry_line, readable};
 use super::exit::Failure;
 use super::input::Key;
 use super::render::{Output, json_bytes, note, printable};
-use crate::client::KeyChange;
+use crate::client::AnyChange;
 
 /// Print a key's value each time it changes
 #[derive(Debug, Args)]
@@ -44,7 +44,7 @@ impl Command for Watch {
         let mut left = self.count.map(NonZeroUsize::get);
         while left != Some(0) {
             // `None`: nothing changed before the deadline.
-            let Some(entry) = session.client.wait_for_change(key.as_slice(), seen).await? else {
+            let Some(entry) = session.client.wait_for_any(&key, seen).await? else {
                 continue;
             };
             output.answer(
@@ -65,19 +65,19 @@ async fn watch_all(
     count: Option<NonZeroUsize>,
     output: Output,
 ) -> Result<(), Failure> {
-    let mut changes = client.watch(prefix);
+    let mut changes = client.watch_any(prefix, false);
     let mut left = count.map_or(usize::MAX, NonZeroUsize::get);
     while left > 0
         && let Some(change) = changes.try_next().await?
     {
         match change {
-            KeyChange::Put { key, entry } => {
+            AnyChange::Put { key, entry } => {
                 output.answer(|| entry_line(&key, &entry), || entry_json(&key, &entry))?;
             }
-            KeyChange::Deleted { key, .. } => {
+            AnyChange::Deleted { key, .. } => {
                 output.answer(|| format!("{}\tdeleted", printable(&key)), || deleted_json(&key))?;
             }
-            KeyChange::Listed => {
+            AnyChange::Listed => {
                 if output.terminal {
                     note("waiting for changes; Ctrl-C ends this");
                 }

@@ -9,11 +9,6 @@ use crate::state_machine::{Answer, Edited, Edits, Key, Operation, Query, Reply, 
 use crate::sync::lock;
 
 impl Client {
-    /// A clone whose entries may be envelopes: make a [`Found`](crate::state_machine::collection::Found) of each.
-    pub(crate) fn of_all_kinds(&self) -> Self {
-        self.with(|options| options.takes_envelopes = true)
-    }
-
     /// Changes a collection, exactly once.
     pub(crate) async fn edit(&self, key: Key, edits: Edits) -> Result<Edited, Error> {
         match self.write(Operation::Edit { key, edits }).await? {

@@ -8,6 +8,7 @@
 //! recognises a retry.
 
 mod access;
+mod any_kind;
 mod any_rpc;
 pub(crate) mod backup;
 mod call;
@@ -46,6 +47,7 @@ pub use crate::state_machine::{
 };
 pub use access::AccessChanged;
 pub(crate) use access::Bearer;
+pub(crate) use any_kind::AnyChange;
 pub use any_rpc::AnyRpc;
 pub use backup::{
     BackupError, BackupProgress, BackupSummary, FileError, RESTORE_LEAP, RestoreError, RestoreProgress,

@@ -82,7 +82,7 @@ impl Client {
 }
 
 /// Watches the keys with a prefix, or only the key that `is_key`.
-fn changes(client: Client, prefix: Vec<u8>, is_key: bool) -> Changes {
+pub(super) fn changes(client: Client, prefix: Vec<u8>, is_key: bool) -> Changes {
     stream::once(begin(client, prefix, is_key)).try_flatten().boxed()
 }
 

@@ -10,12 +10,13 @@ use serde_json::{Value, json};
 
 use super::request::{Parameters, Tag, body, tag};
 use super::response::{Answer, Problem, json_answer, tagged, whole};
-use crate::client::{Client, Entry, Kind};
+use crate::client::Client;
 use crate::id::{FencingToken, Version};
 use crate::report::json::{entry_json, json_bytes, readable};
 use crate::report::layout::Layout;
 use crate::report::location::KeyLocation;
 use crate::state_machine::MAX_VALUE_BYTES;
+use crate::state_machine::logged::Kind;
 use crate::wire::hexadecimal;
 
 /// Keys in a page, if the request does not say how many.
@@ -38,16 +39,16 @@ pub(super) async fn get(
     parameters.finish()?;
     let known = tag(headers, &IF_NONE_MATCH)?;
     let client = if stale { client.stale() } else { client.clone() };
-    let Some(entry) = client.get(key).await? else {
+    let Some(entry) = client.get_any(&key).await? else {
         return Err(Problem::new(StatusCode::NOT_FOUND, "there is no such key"));
     };
-    let Entry { version, ttl_ms, .. } = entry;
+    let (version, ttl_ms) = (entry.version, entry.ttl_ms);
     if known.is_some_and(|known| known == Tag::Any || known == Tag::Version(version)) {
         return Ok(tagged(whole(StatusCode::NOT_MODIFIED, "application/octet-stream", ""), version));
     }
     let answer = match entry.kind {
         Kind::String => whole(StatusCode::OK, "application/octet-stream", entry.value),
-        Kind::Hash => whole(StatusCode::OK, "application/json", readable(&entry).into_owned()),
+        _ => whole(StatusCode::OK, "application/json", readable(&entry).into_owned()),
     };
     let mut answer = tagged(answer, version);
     answer
@@ -153,7 +154,7 @@ pub(super) async fn list(client: &Client, mut parameters: Parameters) -> Result<
     };
     let limit = parameters.number("limit")?.unwrap_or(DEFAULT_PAGE).clamp(1, MAX_PAGE);
     parameters.finish()?;
-    let mut scan = client.scan_after(prefix, after);
+    let mut scan = client.scan_any(&prefix, &after);
     let (mut entries, mut bytes, mut last) = (Vec::new(), 0, Vec::new());
     let mut more = false;
     while let Some(found) = scan.next().await {
@@ -190,7 +191,7 @@ pub(super) async fn location(client: &Client, key: &[u8], parameters: Parameters
         .ok_or_else(|| Problem::new(StatusCode::BAD_GATEWAY, "the node's view of the swarm is damaged"))?;
     let mut json = location.json();
     // Where a key is can be said without its partition's quorum.
-    match client.get(key).await {
+    match client.get_any(key).await {
         Ok(entry) => {
             json["version"] = json!(entry.as_ref().map(|entry| entry.version.0));
             if let (Some(entry), Value::Object(json)) = (entry, &mut json) {

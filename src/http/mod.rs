@@ -115,7 +115,7 @@ impl Listener {
         let stop = CancellationToken::new();
         let link = link(address, &access.token);
         let site = Site {
-            client: client.of_all_kinds(),
+            client: client.clone(),
             access,
             feed: Feed::new(client.clone()),
             prefixes: Arc::new(Semaphore::new(MAX_PREFIX_WATCHES)),

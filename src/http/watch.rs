@@ -15,7 +15,7 @@ use super::connections::{Connection, Lasting};
 use super::request::Parameters;
 use super::response::{Answer, Problem, event, events};
 use crate::access::Need;
-use crate::client::{Bearer, Error, KeyChange};
+use crate::client::{AnyChange, Bearer, Error};
 use crate::report::json::{entry_json, json_bytes};
 
 /// Without an event for this long, a comment tells the client (and every proxy on the way) that the connection works.
@@ -38,25 +38,25 @@ pub(super) fn follow(
         bearer.check(Need::Read(key.as_deref().or(prefix.as_deref()).unwrap_or_default()))?;
     }
     let changes = if let Some(key) = key {
-        site.client.watch_key(key)
+        site.client.watch_any(key, true)
     } else {
         let permit = permit(&site.prefixes)?;
-        holding(permit, site.client.watch(prefix.unwrap_or_default()))
+        holding(permit, site.client.watch_any(prefix.unwrap_or_default(), false))
     };
     Ok(stream_of(site, connection.lasting()?, changes.map(|change| told(&change)).boxed()))
 }
 
 /// A change as an event.
-fn told(change: &Result<KeyChange, Error>) -> Bytes {
+fn told(change: &Result<AnyChange, Error>) -> Bytes {
     match change {
-        Ok(KeyChange::Put { key, entry }) => event("put", &entry_json(key, entry)),
-        Ok(KeyChange::Deleted { key, version }) => {
+        Ok(AnyChange::Put { key, entry }) => event("put", &entry_json(key, entry)),
+        Ok(AnyChange::Deleted { key, version }) => {
             let mut object = Map::new();
             json_bytes(&mut object, "key", key);
             object.insert("version".to_owned(), json!(version.0));
             event("deleted", &Value::Object(object))
         }
-        Ok(KeyChange::Listed) => event("listed", &json!({})),
+        Ok(AnyChange::Listed) => event("listed", &json!({})),
         Err(error) => event("error", &json!({"error": error.to_string()})),
     }
 }
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn a_change_is_one_event() {
-        let deleted = KeyChange::Deleted { key: b"a\n".to_vec(), version: Version(9) };
+        let deleted = AnyChange::Deleted { key: b"a\n".to_vec(), version: Version(9) };
         let text = told(&Ok(deleted));
         assert_eq!(
             text,

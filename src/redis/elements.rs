@@ -16,7 +16,7 @@ use super::store::{Failure, PARALLEL_KEYS, Store};
 use super::update::Single;
 use crate::client::{Error, LimitError};
 use crate::id::Version;
-use crate::state_machine::collection::{Action, Collection, Fault, Found};
+use crate::state_machine::collection::{Action, AnyEntry, Collection, Fault};
 use crate::state_machine::logged::Kind;
 use crate::state_machine::{Edited, Edits, Key, MAX_TRIED};
 
@@ -36,12 +36,12 @@ type Tried = Arc<Vec<Arc<(Edits, Edited)>>>;
 /// A key that was read for a transaction.
 #[derive(Debug, Clone)]
 pub(super) struct Fetched {
-    pub(super) found: Found,
+    pub(super) found: AnyEntry,
     tried: Option<Tried>,
 }
 
-impl From<Found> for Fetched {
-    fn from(found: Found) -> Self {
+impl From<AnyEntry> for Fetched {
+    fn from(found: AnyEntry) -> Self {
         Self { tried: found.length.map(|_| Tried::default()), found }
     }
 }

@@ -5,7 +5,7 @@ use std::cell::Cell;
 use super::elements::{Far, Fetched, Steps, answer_to};
 use super::reply::Reply;
 use crate::id::{FencingToken, Version};
-use crate::state_machine::collection::{Action, Collection, Fault, Found, Returned};
+use crate::state_machine::collection::{Action, AnyEntry, Collection, Fault, Returned};
 use crate::state_machine::logged::{self, Kind};
 use crate::state_machine::{Condition, Edits, Key, MAX_VALUE_BYTES, Operation, Part, strings};
 
@@ -62,7 +62,8 @@ impl Slot {
     /// A key that was read.
     pub(super) fn read(fetched: Option<Fetched>) -> Self {
         let Some(fetched) = fetched else { return Self { known: Known::Absent, ..Self::default() } };
-        let (far, Found { value, kind, version, ttl_ms, .. }) = (fetched.far().map(Box::new), fetched.found);
+        let (far, AnyEntry { value, kind, version, ttl_ms, .. }) =
+            (fetched.far().map(Box::new), fetched.found);
         Self { value: Some(value), kind, far, ttl_ms, known: Known::At(version), ..Self::default() }
     }
 

@@ -21,7 +21,7 @@ use super::slot::Slot;
 use super::transaction::{Effects, Read, Transaction, Watched};
 use super::update::{Update, answer_of};
 use crate::client::{Client, Error, LimitError, Outcome, TransactionError, failure, unexpected};
-use crate::state_machine::collection::Found;
+use crate::state_machine::collection::AnyEntry;
 use crate::state_machine::{
     self, Abort, Answer, Entry, Key, MAX_PART_BYTES, MAX_TRANSACTION_KEYS, Operation, Query, Transacted,
 };
@@ -297,7 +297,7 @@ impl<'a> Store<'a> {
     }
 
     fn fetched(&self, entry: Option<Entry>) -> Result<Option<Fetched>, Error> {
-        let found = entry.map(Found::from);
+        let found = entry.map(AnyEntry::from);
         self.count(found.as_ref().map_or(0, |found| found.value.len()))?;
         Ok(found.map(Fetched::from))
     }

@@ -5,9 +5,9 @@ use std::borrow::Cow;
 use data_encoding::BASE64;
 use serde_json::{Map, Value, json};
 
-use crate::client::{ClaimView, Entry, LockMode, LockView};
+use crate::client::{ClaimView, LockMode, LockView};
 use crate::dataset::DatasetSummary;
-use crate::state_machine::collection::{Found, Score, id_text, split_id};
+use crate::state_machine::collection::{AnyEntry, Score, id_text, split_id};
 use crate::state_machine::logged::Kind;
 use crate::state_machine::strings;
 
@@ -24,22 +24,17 @@ pub(crate) fn json_bytes(object: &mut Map<String, Value>, name: &str, bytes: &[u
 /// The longest that a value can be, in relation to its length in memory: `\u0000` is one byte.
 pub(crate) const MAX_READABLE_TIMES: usize = 6;
 
-/// The kind of an entry's value.
-pub(crate) fn kind_of(entry: &Entry) -> Kind {
-    Found::kind_of(entry)
-}
-
 /// A value as people can read it: a string as it is, a hash as a JSON object, any other collection as an array. If some of
 /// it is not UTF-8, an object with one member `base64` has it all in Base64. Of a collection that is too long, an object
 /// has the `length` and the `first` elements.
-pub(crate) fn readable(entry: &Entry) -> Cow<'_, [u8]> {
-    if kind_of(entry) == Kind::String {
+pub(crate) fn readable(entry: &AnyEntry) -> Cow<'_, [u8]> {
+    if entry.kind == Kind::String {
         return Cow::Borrowed(&entry.value);
     }
-    let Found { kind, value, length, .. } = entry.clone().into();
+    let AnyEntry { kind, ref value, length, .. } = *entry;
     let text = |string: &[u8]| std::str::from_utf8(string).ok().map(str::to_owned);
-    let json = elements(kind, &value, text)
-        .unwrap_or_else(|| json!({"base64": elements(kind, &value, |string| Some(BASE64.encode(string)))}));
+    let json = elements(kind, value, text)
+        .unwrap_or_else(|| json!({"base64": elements(kind, value, |string| Some(BASE64.encode(string)))}));
     let json = if let Some(length) = length { json!({"length": length, "first": json}) } else { json };
     Cow::Owned(json.to_string().into_bytes())
 }
@@ -77,12 +72,12 @@ fn object(hash: &[u8], text: impl Fn(&[u8]) -> Option<String>) -> Option<Value> 
 }
 
 /// An entry as JSON. Most are strings, so only another kind is named.
-pub(crate) fn entry_json(key: &[u8], entry: &Entry) -> Value {
+pub(crate) fn entry_json(key: &[u8], entry: &AnyEntry) -> Value {
     let mut object = Map::new();
     json_bytes(&mut object, "key", key);
     json_bytes(&mut object, "value", &readable(entry));
-    if kind_of(entry) != Kind::String {
-        object.insert("kind".to_owned(), json!(kind_of(entry).name()));
+    if entry.kind != Kind::String {
+        object.insert("kind".to_owned(), json!(entry.kind.name()));
     }
     object.insert("version".to_owned(), json!(entry.version.0));
     object.insert("ttl_ms".to_owned(), json!(entry.ttl_ms));
@@ -125,7 +120,6 @@ pub(crate) fn summary_json(summary: &DatasetSummary) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::Kind;
     use crate::id::Version;
     use crate::state_machine::push_string;
 
@@ -135,7 +129,7 @@ mod tests {
         for string in ["name", "Ada", "quote", "\""] {
             push_string(&mut value, string.as_bytes());
         }
-        let hash = Entry { value, kind: Kind::Hash, version: Version(7), ttl_ms: None };
+        let hash = AnyEntry { value, length: None, kind: Kind::Hash, version: Version(7), ttl_ms: None };
         let json = entry_json(b"k", &hash);
         assert_eq!(json["kind"], "hash");
         assert_eq!(json["value"], r#"{"name":"Ada","quote":"\""}"#);
@@ -144,7 +138,7 @@ mod tests {
         push_string(&mut binary.value, b"\xfe");
         let json = entry_json(b"k", &binary);
         assert_eq!(json["value"], r#"{"base64":{"/w==":"/g==","bmFtZQ==":"QWRh","cXVvdGU=":"Ig=="}}"#);
-        let string = Entry { kind: Kind::String, ..hash };
+        let string = AnyEntry { kind: Kind::String, ..hash };
         assert_eq!(entry_json(b"k", &string)["kind"], Value::Null);
     }
 

@@ -216,7 +216,7 @@ impl Talk {
             }
             Line::Incr { key, by } => client.increment(key, by).await?.to_string(),
             Line::Get { key } => {
-                let entry = client.get(key.as_str()).await?.ok_or_else(|| not_found(key.as_bytes()))?;
+                let entry = client.get_any(key.as_bytes()).await?.ok_or_else(|| not_found(key.as_bytes()))?;
                 let left =
                     entry.ttl_ms.map(|ms| format!(", {} left", units::duration(Duration::from_millis(ms))));
                 format!(
@@ -374,14 +374,14 @@ async fn stay(room: Room, nick: watch::Receiver<String>, from: u64) {
 async fn scan(client: &Client, prefix: String) -> Result<String, Error> {
     let own = room::PREFIX.as_bytes();
     let mut skips_own = !prefix.starts_with(room::PREFIX);
-    let mut entries = client.scan(prefix.as_str());
+    let mut entries = client.scan_any(prefix.as_bytes(), &[]);
     let mut lines = Vec::new();
     while lines.len() <= MAX_SHOWN
         && let Some((key, entry)) = entries.try_next().await?
     {
         if skips_own && key.starts_with(own) {
             // Rooms have names in UTF-8, which never has this byte.
-            entries = client.scan_after(prefix.as_str(), [own, b"\xff"].concat());
+            entries = client.scan_any(prefix.as_bytes(), &[own, b"\xff"].concat());
             skips_own = false;
         } else {
             lines.push(format!("{}\t{}\t{}", visible(&key), entry.version, visible(&readable(&entry))));

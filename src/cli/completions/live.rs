@@ -37,7 +37,7 @@ async fn collect(
     let connection = connect::connection(&target).ok()?.connect().await.ok()?;
     let client = &connection.client().erased().with_deadline(target.timeout);
     match kind {
-        Live::Keys => take(typed, client.of_all_kinds().scan(typed), names).await,
+        Live::Keys => take(typed, client.scan_any(typed.as_bytes(), &[]), names).await,
         Live::Locks => take(typed, client.locks(), names).await,
         Live::Datasets => take(typed, client.datasets(), names).await,
         Live::Members => members(typed, client, names).await,

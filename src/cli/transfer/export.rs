@@ -13,7 +13,7 @@ use crate::cli::exit::Failure;
 use crate::cli::progress::counting;
 use crate::cli::render::{Output, printable};
 use crate::report::plural::counted;
-use crate::state_machine::collection::{Action, Found, Head, MAX_NAMED, Span};
+use crate::state_machine::collection::{Action, AnyEntry, Head, MAX_NAMED, Span};
 use crate::state_machine::logged::Kind;
 use crate::state_machine::{Edits, strings};
 
@@ -34,7 +34,7 @@ pub(in crate::cli) struct Export {
 impl Command for Export {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
-        let mut entries = session.client.scan(self.prefix.into_encoded_bytes());
+        let mut entries = session.client.scan_any(self.prefix.as_encoded_bytes(), &[]);
         let mut lines = io::BufWriter::new(io::stdout().lock());
         let bar = if output.terminal { indicatif::ProgressBar::hidden() } else { counting("exported", None) };
         let incomplete = |Failure { code, message, .. }, keys| {
@@ -44,8 +44,10 @@ impl Command for Export {
             entries.try_next().await.map_err(|error| incomplete(error.into(), bar.position()))?
         {
             let mut print = |shown: Shown<'_>| writeln!(lines, "{}", record::line(&key, shown)?);
-            match Found::from(entry) {
-                Found { kind, value, ttl_ms, length: None, .. } => print(Shown::whole(kind, &value, ttl_ms))?,
+            match entry {
+                AnyEntry { kind, value, ttl_ms, length: None, .. } => {
+                    print(Shown::whole(kind, &value, ttl_ms))?;
+                }
                 _ => large(&session.client, &key, print)
                     .await
                     .map_err(|failure| incomplete(failure, bar.position()))?,
@@ -62,8 +64,8 @@ async fn large(
     key: &[u8],
     mut print: impl FnMut(Shown<'_>) -> io::Result<()>,
 ) -> Result<(), Failure> {
-    let Some(found) = client.get(key).await?.map(Found::from) else { return Ok(()) };
-    let Found { kind, version, ttl_ms, .. } = found;
+    let Some(found) = client.get_any(key).await? else { return Ok(()) };
+    let AnyEntry { kind, version, ttl_ms, .. } = found;
     let Some(length) = found.length else { return Ok(print(Shown::whole(kind, &found.value, ttl_ms))?) };
     let ask = async |action| {
         let each = vec![Edits::of(kind, action)];

@@ -362,7 +362,7 @@ mod tests {
     fn a_line_of_scan_is_read() {
         let entry =
             Entry { value: vec![0xff], kind: crate::client::Kind::String, version: Version(7), ttl_ms: None };
-        let line = crate::cli::entry::entry_json(b"k", &entry).to_string();
+        let line = crate::cli::entry::entry_json(b"k", &entry.into()).to_string();
         assert_eq!(parse(line.as_bytes()).unwrap().value, [0xff]);
     }
 

@@ -23,6 +23,7 @@ use super::{AnyRpc, Client, Entry, Error, PartitionRef, ttl_ms};
 use crate::id::{FencingToken, PartitionId, SwarmId, Version};
 use crate::mutation::{Mutation, planted};
 use crate::ring::Span;
+use crate::state_machine::collection::AnyEntry;
 use crate::state_machine::{
     Abort, Answer, Change, Condition, HomeClock, Key, MAX_TRANSACTION_KEYS, Operation, PartitionTime, Query,
     Reply, Transacted, TransactionId, logged,
@@ -102,6 +103,10 @@ impl Committed {
     /// The entry of a key that the transaction read; `None`: it was absent.
     pub fn entry(&self, key: impl AsRef<[u8]>) -> Option<&Entry> {
         self.reads.get(key.as_ref())?.as_ref()
+    }
+
+    pub(crate) fn any_entry(&self, key: &[u8]) -> Option<AnyEntry> {
+        self.entry(key).cloned().map(AnyEntry::from)
     }
 
     /// Whether a key existed that the transaction deleted.

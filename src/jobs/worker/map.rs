@@ -118,12 +118,12 @@ async fn map_blocks(
 
 /// Sends entries as records. Those of hashes can be much longer, so they may need several pages.
 async fn send_records(
-    entries: &[(Vec<u8>, Entry)],
+    entries: Vec<(Vec<u8>, Entry)>,
     pages: &mpsc::Sender<Vec<Vec<u8>>>,
 ) -> Result<(), SendError<Vec<Vec<u8>>>> {
     let (mut records, mut bytes) = (Vec::new(), 0);
     for (key, entry) in entries {
-        let record = [key, &b"\t"[..], &readable(entry)].concat();
+        let record = [&key, &b"\t"[..], &readable(&entry.into())].concat();
         bytes += record.len();
         records.push(record);
         if bytes > MAX_SCAN_BYTES {
@@ -166,7 +166,7 @@ async fn map_keys(
             let (entries, more) = page.map_err(not_read)?;
             after = entries.last().map(|(key, _)| key.clone()).unwrap_or_default();
             // The receiver is gone if the program has failed.
-            if send_records(&entries, &sender).await.is_err() || !more {
+            if send_records(entries, &sender).await.is_err() || !more {
                 drop(sender);
                 return Ok(());
             }

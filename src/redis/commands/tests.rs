@@ -7,7 +7,7 @@ use crate::redis::slot::Slot;
 use crate::redis::store::Store;
 use crate::redis::tests::{answers, converse, session};
 use crate::state_machine::Operation;
-use crate::state_machine::collection::Found;
+use crate::state_machine::collection::AnyEntry;
 use crate::state_machine::logged::{Change, Kind};
 
 #[tokio::test(start_paused = true)]
@@ -435,7 +435,7 @@ async fn a_shortcut_answers_as_the_function_of_its_command() {
             assert!(update.shortcut().is_some());
             let entry = value.map(|value| {
                 let kind = Kind::String;
-                Found { value: value.into(), kind, length: None, version: Version(1), ttl_ms: None }.into()
+                AnyEntry { value: value.into(), kind, length: None, version: Version(1), ttl_ms: None }.into()
             });
             let expected = update.run(&mut [Slot::read(entry)]);
             assert_eq!(
@@ -459,7 +459,7 @@ fn a_command_that_changes_only_the_time_to_live_writes_no_value() {
         let Ok(Plan::Update(update)) = plan(&mut session(None), words, 0) else { panic!("{command}") };
         let (value, kind, version) = (b"v".to_vec(), Kind::String, Version(1));
         let mut slot =
-            Slot::read(Some(Found { value, kind, length: None, version, ttl_ms: Some(100) }.into()));
+            Slot::read(Some(AnyEntry { value, kind, length: None, version, ttl_ms: Some(100) }.into()));
         update.run(std::slice::from_mut(&mut slot));
         assert_eq!(slot.clone().into_change(), Some(Change::Expire { ttl_ms }), "{command}");
         assert!(matches!(slot.into_operation("k".into()), Some(Operation::Transact { .. })));

@@ -1,8 +1,9 @@
-//! How a key of any kind appears among entries.
+//! A key of any kind, and its form in messages.
 //!
-//! [`Entry`] was released with two kinds, and a whole value. Any other value travels in an *envelope*: an entry of the kind
-//! `Hash` that begins as no hash can. So reads, scans and watches need no second form. An envelope never reaches a program
-//! that doesn't know it: a node refuses a client of level 1, and a [`Client`](crate::client::Client) its caller.
+//! Messages carry an [`Entry`], which was released with two kinds and a whole value. Any other value travels in an
+//! *envelope*: an entry of the kind `Hash` that begins as no hash can. Only this file knows that form. A partition
+//! converts an [`AnyEntry`] when it answers, and a client converts it back (`client/any_kind.rs`). A node refuses a client
+//! of level 1 such an answer, and so do the public methods of a [`Client`](crate::client::Client).
 
 use crate::id::Version;
 use crate::state_machine::kind::Kind;
@@ -14,7 +15,7 @@ const KINDS: [Kind; 5] = [Kind::Hash, Kind::List, Kind::Set, Kind::SortedSet, Ki
 
 /// A key of any kind.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Found {
+pub(crate) struct AnyEntry {
     pub(crate) kind: Kind,
     /// A string, or the flat form of a collection, or its beginning.
     pub(crate) value: Vec<u8>,
@@ -32,13 +33,7 @@ fn open(entry: &Entry) -> Option<(Kind, Option<u64>, &[u8])> {
     Some((*KINDS.get(usize::from(*kind))?, u64::from_le_bytes(*length).checked_sub(1), value))
 }
 
-impl Found {
-    pub(crate) fn kind_of(entry: &Entry) -> Kind {
-        open(entry).map_or(entry.kind.into(), |(kind, ..)| kind)
-    }
-}
-
-impl From<Entry> for Found {
+impl From<Entry> for AnyEntry {
     fn from(entry: Entry) -> Self {
         let (version, ttl_ms) = (entry.version, entry.ttl_ms);
         match open(&entry) {
@@ -48,8 +43,8 @@ impl From<Entry> for Found {
     }
 }
 
-impl From<Found> for Entry {
-    fn from(Found { kind, value, length, version, ttl_ms }: Found) -> Self {
+impl From<AnyEntry> for Entry {
+    fn from(AnyEntry { kind, value, length, version, ttl_ms }: AnyEntry) -> Self {
         let Some(number) = (0..).zip(KINDS).find_map(|(number, it)| (it == kind).then_some(number)) else {
             return Self { value, kind: released::Kind::String, version, ttl_ms };
         };

@@ -9,12 +9,12 @@
 //! - `edit`: the actions, as the log has them;
 //! - `actions`: what each does;
 //! - `keys`: how a partition keeps and changes collections;
-//! - `found`: how they appear among entries;
+//! - `any_entry`: a key of any kind, and its form in messages;
 //! - `text`: scores and ids as people write them.
 
 mod actions;
+mod any_entry;
 mod edit;
-mod found;
 mod keys;
 mod sequence;
 #[cfg(test)]
@@ -24,11 +24,11 @@ mod text;
 use std::fmt;
 use std::ops::Range;
 
+pub(crate) use any_entry::AnyEntry;
 pub(crate) use edit::{
     Action, Fault, Head, MAX_NAMED, MAX_RESULT_BYTES, NewId, Returned, Score, Span, When, split_id,
 };
 pub use edit::{Edited, Edits};
-pub(crate) use found::Found;
 pub(crate) use keys::Outline;
 use sequence::Sequence;
 pub(crate) use text::{id_text, parse_id};

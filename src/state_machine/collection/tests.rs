@@ -187,8 +187,8 @@ fn programs_of_level_1_read_change_and_back_up_a_hash_until_it_has_more_than_a_m
     assert_eq!(state.level_of_contents(), Level::TWO);
     let Answer::Entry(Some(entry)) = get(&state, "h") else { panic!("absent") };
     assert!(matches!(
-        Found::from(entry),
-        Found { kind: Kind::Hash, length: Some(110), version: Version(111), .. }
+        AnyEntry::from(entry),
+        AnyEntry { kind: Kind::Hash, length: Some(110), version: Version(111), .. }
     ));
 }
 

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::mem;
 use std::sync::Arc;
 
-use super::collection::{Collection, Found};
+use super::collection::{AnyEntry, Collection};
 use super::command::{MAX_VALUE_BYTES, PartitionTime};
 use super::logged::Kind;
 use super::query::{Answer, Entry, KeyBytes, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, Stamp};
@@ -104,7 +104,7 @@ impl<'a> KeySlot<'a> {
             }
         };
         let ttl_ms = self.expiry.map(|expiry| expiry.0.saturating_sub(now.0));
-        Found { kind: self.kind, value, length, version: self.version, ttl_ms }.into()
+        AnyEntry { kind: self.kind, value, length, version: self.version, ttl_ms }.into()
     }
 }
 
