@@ -321,9 +321,10 @@ fn foreign_directories_and_newer_formats_are_refused() {
 
     let path = home.path().join("node");
     drop(DataDir::open(&path).unwrap());
-    std::fs::write(path.join("format"), "roundtable data directory, format 3\n").unwrap();
+    let newer = format!("format {}", FORMAT + 1);
+    std::fs::write(path.join("format"), format!("roundtable data directory, {newer}\n")).unwrap();
     let error = DataDir::open(&path).unwrap_err().to_string();
-    assert!(error.contains("format 3") && error.contains("newer version"), "{error}");
+    assert!(error.contains(&newer) && error.contains("newer version"), "{error}");
     std::fs::write(path.join("format"), "roundtable data directory, format ?\n").unwrap();
     assert!(matches!(DataDir::open(&path), Err(OpenError::Unreadable { .. })));
 }
