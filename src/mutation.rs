@@ -127,7 +127,7 @@ mod planting {
 
     impl Mutation {
         /// The faults that the simulator finds. Tests that name them find the others.
-        pub const ALL: [Self; 24] = [
+        pub const ALL: [Self; 25] = [
             Self::AckBeforeMajority,
             Self::StaleLease,
             Self::ExpiryByOwnClock,
@@ -152,6 +152,7 @@ mod planting {
             Self::WriteBehindSplit,
             Self::ChildCountsAnew,
             Self::LocksStayBehind,
+            Self::IdleSessionIndexedTwice,
         ];
     }
 }

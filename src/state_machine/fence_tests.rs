@@ -61,7 +61,7 @@ fn a_key_keeps_its_token_when_it_is_written_without_one_and_when_it_expires() {
     partition.run(Operation::Expire { key: key.clone(), ttl_ms: Some(10) });
     partition.restart();
     assert_eq!(partition.put(&key, 4), fenced);
-    partition.index += 100;
+    partition.time += 100;
     partition.run(Operation::Advance);
     assert_eq!(partition.state.version(&key), None);
     assert_eq!(partition.put(&key, 4), fenced);

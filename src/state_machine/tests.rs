@@ -3,7 +3,7 @@ use proptest::option;
 use proptest::prelude::*;
 
 use super::*;
-use crate::id::{FencingToken, SessionId};
+use crate::id::{FencingToken, PartitionId, SessionId};
 use crate::mutation::{Mutation, finds};
 use crate::state_machine::testing::Partition;
 
@@ -44,6 +44,30 @@ fn increment(key: &str, by: i64) -> Operation {
 
 fn origin(session: u128, sequence: u64, settled_below: u64) -> Origin {
     Origin { session: SessionId(session), sequence, settled_below }
+}
+
+#[test]
+fn forged_entries_break_no_invariant() {
+    let mut partition = Partition::default();
+    let id = |random| TransactionId { expiry: PartitionTime(1), home: PartitionId(0), generation: 0, random };
+    partition.run(Operation::Seal { into: SwarmId(1), attempt: 1, epoch: None });
+    // Parts without keys pass the seal. They get one version, as after a forged snapshot.
+    for random in [1, 2] {
+        partition.index = 5;
+        partition.apply(origin(1, random, 0), Operation::Prepare { id: id(random), part: Part::default() });
+    }
+    assert_eq!(partition.state.undecided().count(), 2);
+    partition.run(Operation::Unseal { attempt: 1 });
+    let (claim, mode) = (Claim { session: SessionId(1), number: 1 }, LockMode::Permit { of: 0 });
+    partition.run(Operation::Acquire {
+        name: vec![1],
+        claim,
+        mode,
+        lease_ms: 1000,
+        wait: true,
+        note: vec![],
+    });
+    assert_eq!((partition.state.claims(), partition.state.check_invariants()), (1, Ok(())));
 }
 
 #[test]
@@ -410,9 +434,7 @@ impl Model {
         self.time = self.time.max(time);
         let now = self.time;
         self.keys.retain(|(.., due)| due.is_none_or(|due| due > now));
-        let Some(key) = operation.key() else {
-            return Reply::Advanced;
-        };
+        let Some(key) = operation.key() else { return Reply::Advanced };
         let at = self.keys.iter().position(|(found, ..)| found == key);
         let old = at.map(|at| self.keys[at].clone());
         let version = Version(index);
