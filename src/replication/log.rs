@@ -84,9 +84,7 @@ impl ReplicaLog {
 
     /// Adds entries, replacing those from the first one's index on.
     pub(super) fn append(&mut self, entries: Vec<Entry>) {
-        let Some(first) = entries.first() else {
-            return;
-        };
+        let Some(first) = entries.first() else { return };
         while self.entries.back().is_some_and(|last| last.index >= first.index) {
             if let Some(entry) = self.entries.pop_back() {
                 self.bytes -= bytes_of(&entry);

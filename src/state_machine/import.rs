@@ -234,9 +234,7 @@ impl StateMachine {
 
     /// Sets the token of a key, which may exist. If it has a higher one by now, it keeps that.
     pub(super) fn restore_token(&mut self, key: &Key, token: FencingToken) {
-        let Some(slot) = self.keys.get(key) else {
-            return self.fences.remember(key, token);
-        };
+        let Some(slot) = self.keys.get(key) else { return self.fences.remember(key, token) };
         self.fences.accepted(token);
         let (value, large) = (slot.value.to_vec(), slot.large.cloned());
         let slot = KeySlot {

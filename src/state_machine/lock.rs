@@ -431,12 +431,8 @@ impl LockTable {
 
     /// Holders and waiters before this claim.
     fn ahead(&self, claim: Claim) -> u32 {
-        let Some(entry) = self.claims.get(&claim) else {
-            return 0;
-        };
-        let Some(lock) = self.by_name.get(&entry.name) else {
-            return 0;
-        };
+        let Some(entry) = self.claims.get(&claim) else { return 0 };
+        let Some(lock) = self.by_name.get(&entry.name) else { return 0 };
         let waiting = lock.waiters.range(..(entry.arrival, claim)).count();
         count(lock.holders.len() + waiting)
     }
@@ -520,9 +516,7 @@ impl LockTable {
         {
             return false;
         }
-        let Some(lock) = self.by_name.get_mut(&entry.name) else {
-            return false;
-        };
+        let Some(lock) = self.by_name.get_mut(&entry.name) else { return false };
         match entry.token {
             Some(token) => lock.holders.insert((token, claim)),
             None => lock.waiters.insert((entry.arrival, claim)),

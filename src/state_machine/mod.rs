@@ -502,9 +502,7 @@ impl StateMachine {
             Some(slot) => (slot.integer().and_then(|value| value.checked_add(by)), slot.expiry),
             None => (Some(by), None),
         };
-        let Some(value) = sum else {
-            return Reply::NotAnInteger;
-        };
+        let Some(value) = sum else { return Reply::NotAnInteger };
         self.insert(key, KeySlot { expiry, ..KeySlot::new(value.to_string().as_bytes(), version) });
         Reply::Incremented { value, version }
     }

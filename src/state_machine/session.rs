@@ -231,9 +231,7 @@ impl Sessions {
 
     /// Restores an answer from a snapshot. `false`: it contradicts the rest.
     pub(super) fn restore_answer(&mut self, id: SessionId, sequence: u64, reply: Reply) -> bool {
-        let Some(session) = self.by_id.get_mut(&id) else {
-            return false;
-        };
+        let Some(session) = self.by_id.get_mut(&id) else { return false };
         if sequence < session.floor || session.answers.len() >= MAX_REMEMBERED {
             return false;
         }

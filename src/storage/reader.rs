@@ -77,9 +77,7 @@ impl<'a> FileReader<'a> {
         for (partition, outline) in outlines {
             // A new buffer: it becomes the snapshot's data, and a segment's buffer would be far too long.
             self.buffer = Vec::new();
-            let Some(expected) = outline.state else {
-                continue;
-            };
+            let Some(expected) = outline.state else { continue };
             let name = expected.name(partition, outline.replica);
             let state = match self.read(&name, &mut replay.findings) {
                 Ok(()) => read_state(std::mem::take(&mut self.buffer), &expected, partition, outline.replica),

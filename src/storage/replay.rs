@@ -203,9 +203,7 @@ impl Replay {
         // `at` is the end of the last valid record, `next` the end of its padding.
         let (mut at, mut next) = (0, 0);
         while !read.continued {
-            let Some((found, record)) = format::next_record(bytes, at, mark) else {
-                break;
-            };
+            let Some((found, record)) = format::next_record(bytes, at, mark) else { break };
             if read.end.is_none() {
                 self.enter_segment(number);
                 read.has_summary = found == 0 && record.kind == RecordKind::Summary;

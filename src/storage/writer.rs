@@ -413,9 +413,7 @@ impl LogWriter {
         let keep_from = has_summary
             .chain([(self.current.number, self.current.has_summary)])
             .rfind(|(number, has_summary)| *number <= needed && *has_summary);
-        let Some((keep_from, _)) = keep_from else {
-            return Ok(());
-        };
+        let Some((keep_from, _)) = keep_from else { return Ok(()) };
         while let Some(oldest) = self.segments.front().filter(|segment| segment.number < keep_from).copied() {
             let path = self.path.join(segment_name(oldest.number));
             if oldest.bytes == self.config.segment_bytes

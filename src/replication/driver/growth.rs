@@ -162,9 +162,7 @@ impl Driver {
 
     /// Whether this node is about to found a replica. If it began empty instead, it would have no vote for a while.
     pub(super) fn will_found(&self, child: PartitionId, replica: ReplicaId) -> bool {
-        let Some(born) = self.cx.division.and_then(|division| division.newborn(child)) else {
-            return false;
-        };
+        let Some(born) = self.cx.division.and_then(|division| division.newborn(child)) else { return false };
         let parent = born.depth().checked_sub(1).and_then(|depth| self.groups.get(born.before(depth).id()));
         let is_due = |parent: &Group| {
             parent.id() == replica && parent.machine().is_some_and(|state| state.depth() < born.depth())

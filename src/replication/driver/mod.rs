@@ -351,9 +351,7 @@ impl Driver {
     }
 
     fn destroy(&mut self, partition: PartitionId) {
-        let Some(mut group) = self.groups.remove(partition) else {
-            return;
-        };
+        let Some(mut group) = self.groups.remove(partition) else { return };
         group.close(&mut self.cx);
         self.cx.update_memory(|memory| memory.forget(partition));
         self.touched.remove(partition);
@@ -710,9 +708,7 @@ impl Driver {
             return Some(output);
         }
         while let Some(partition) = self.next_touched() {
-            let Some(group) = self.groups.get_mut(partition) else {
-                continue;
-            };
+            let Some(group) = self.groups.get_mut(partition) else { continue };
             group.run_pass(&mut self.cx);
             self.unchecked.insert(partition);
             let size = group.size(&self.cx);

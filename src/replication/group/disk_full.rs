@@ -143,9 +143,7 @@ impl Group {
 
     /// Whether another replica is likely to take over soon, because this node's disk is full.
     fn expects_successor(&self, cx: &GroupContext) -> bool {
-        let Some((full, lead)) = cx.full_disk.zip(self.lead.as_ref()) else {
-            return false;
-        };
+        let Some((full, lead)) = cx.full_disk.zip(self.lead.as_ref()) else { return false };
         cx.now.since(full.since.max(lead.since)) < SUCCESSOR_WITHIN && self.others_have_space(cx)
     }
 
@@ -154,9 +152,7 @@ impl Group {
         if !self.may_offer_leadership(cx) || self.raw.raft.lead_transferee.is_some() {
             return;
         }
-        let Some(lead) = &self.lead else {
-            return;
-        };
+        let Some(lead) = &self.lead else { return };
         let candidates = self.voting.voters.iter().map(|id| ReplicaId(*id));
         let candidates = candidates.filter(|id| *id != self.id && self.may_lead(*id, cx));
         let (offered, mut left): (Vec<_>, Vec<_>) = candidates.partition(|id| lead.offered.contains(id));

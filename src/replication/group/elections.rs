@@ -71,9 +71,7 @@ impl Group {
 
     pub(in crate::replication) fn link_changed(&mut self, node: NodeId, up: bool, cx: &mut GroupContext) {
         self.relink(cx);
-        let Some(id) = self.roster.replica_on(node) else {
-            return;
-        };
+        let Some(id) = self.roster.replica_on(node) else { return };
         if up {
             return;
         }
@@ -146,9 +144,7 @@ impl Group {
 
     pub(in crate::replication) fn on_timer(&mut self, cx: &mut GroupContext) {
         let now = cx.now;
-        let Some(at) = self.election.campaign_at else {
-            return;
-        };
+        let Some(at) = self.election.campaign_at else { return };
         if self.is_leader() || now < self.election.vote_guard_until {
             if !self.is_leader() {
                 cx.timers.insert((self.election.vote_guard_until, self.partition));

@@ -129,9 +129,7 @@ impl Group {
         self.offer_leadership(cx);
         self.watch_catching_up(cx);
         self.pace_backlogs();
-        let Some(lead) = &mut self.lead else {
-            return;
-        };
+        let Some(lead) = &mut self.lead else { return };
         lead.joint_since = joint.then(|| lead.joint_since.unwrap_or(now));
         let stuck = lead.joint_since.is_some_and(|since| now.since(since) > JOINT_STUCK_AFTER);
         lead.retired.retain(|_, (_, until)| now < *until);

@@ -358,9 +358,7 @@ impl Group {
             || self.proposals.needs_tick()
             || self.election.plans_campaign()
             || self.snapshots.is_active();
-        let Some(lead) = &self.lead else {
-            return waits || self.raw.raft.leader_id == 0;
-        };
+        let Some(lead) = &self.lead else { return waits || self.raw.raft.leader_id == 0 };
         let beat = u64::try_from(cx.config.heartbeat.as_millis()).unwrap_or(u64::MAX);
         let soon = lead.clock.stamp.0.saturating_add(beat);
         waits

@@ -208,9 +208,7 @@ impl Group {
     ) -> Result<(), Refusal> {
         // This node may have become the leader after its last pass.
         self.follow_role(cx);
-        let Some(time) = self.stamp(cx) else {
-            return Err(Refusal::NotLeader { leader: None });
-        };
+        let Some(time) = self.stamp(cx) else { return Err(Refusal::NotLeader { leader: None }) };
         if !matches!(operation, Operation::SetDate { .. }) {
             self.note_standstill(cx);
         }

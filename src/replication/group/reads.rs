@@ -123,9 +123,7 @@ impl Group {
 
     /// Cancels a wait.
     pub(in crate::replication) fn cancel(&mut self, request: u64) {
-        let Some(lead) = &mut self.lead else {
-            return;
-        };
+        let Some(lead) = &mut self.lead else { return };
         lead.waiting.retain(|read| read.request != request);
         lead.locked_reads.retain(|(_, read)| read.request != request);
         lead.turns.cancel(request);
@@ -185,9 +183,7 @@ impl Group {
         if !self.is_leader() || !self.raw.raft.commit_to_current_term() {
             return;
         }
-        let Some(lead) = &mut self.lead else {
-            return;
-        };
+        let Some(lead) = &mut self.lead else { return };
         if lead.round.is_some() {
             return;
         }
@@ -202,9 +198,7 @@ impl Group {
 
     /// Repeats the round if its messages may be lost.
     pub(super) fn retry_round(&mut self, cx: &mut GroupContext) {
-        let Some(round) = self.lead.as_mut().and_then(|lead| lead.round.as_mut()) else {
-            return;
-        };
+        let Some(round) = self.lead.as_mut().and_then(|lead| lead.round.as_mut()) else { return };
         let last = round.attempts.back().map_or(Timestamp::ZERO, |(_, asked)| *asked);
         if round.confirmed.is_some() || cx.now.since(last) < ROUND_RETRY {
             return;
@@ -219,18 +213,10 @@ impl Group {
 
     pub(super) fn confirm_round(&mut self, context: &[u8], index: u64, cx: &GroupContext) {
         let lease = cx.config.lease.mul_f64(LEASE_SHARE);
-        let Ok(context) = context.try_into().map(u64::from_be_bytes) else {
-            return;
-        };
-        let Some(lead) = &mut self.lead else {
-            return;
-        };
-        let Some(round) = &mut lead.round else {
-            return;
-        };
-        let Some((_, asked)) = round.attempts.iter().find(|(attempt, _)| *attempt == context) else {
-            return;
-        };
+        let Ok(context) = context.try_into().map(u64::from_be_bytes) else { return };
+        let Some(lead) = &mut self.lead else { return };
+        let Some(round) = &mut lead.round else { return };
+        let Some((_, asked)) = round.attempts.iter().find(|(attempt, _)| *attempt == context) else { return };
         lead.lease_until = lead.lease_until.max(*asked + lease);
         round.confirmed = Some(round.confirmed.map_or(index, |earlier| earlier.max(index)));
     }
@@ -238,9 +224,7 @@ impl Group {
     /// Answers the reads whose round is confirmed and whose index is applied. Returns whether it started a new round.
     pub(super) fn finish_round(&mut self, cx: &mut GroupContext) -> bool {
         let (applied, waits) = (self.applied(), self.awaits_time_off(cx.now));
-        let Some(lead) = self.lead.as_mut().filter(|_| !waits) else {
-            return false;
-        };
+        let Some(lead) = self.lead.as_mut().filter(|_| !waits) else { return false };
         let confirmed = lead.round.as_ref().and_then(|round| round.confirmed);
         if confirmed.is_some_and(|index| index <= applied) {
             let reads = lead.round.take().map(|round| round.reads).unwrap_or_default();
@@ -412,9 +396,7 @@ impl Group {
     }
 
     pub(super) fn refuse_reads(&mut self, refusal: Refusal, cx: &mut GroupContext) {
-        let Some(lead) = &mut self.lead else {
-            return;
-        };
+        let Some(lead) = &mut self.lead else { return };
         let round = lead.round.take().map(|round| round.reads).unwrap_or_default();
         let waiting = std::mem::take(&mut lead.waiting);
         let locked_reads = std::mem::take(&mut lead.locked_reads).into_iter().map(|(_, read)| read);

@@ -102,9 +102,7 @@ impl Chaos {
 
     fn client(&mut self) {
         let partition = self.partition();
-        let Some(at) = self.server(partition) else {
-            return;
-        };
+        let Some(at) = self.server(partition) else { return };
         if self.sessions && self.sim.rng.random_bool(0.5) {
             return self.session_client(at, partition);
         }
@@ -204,9 +202,7 @@ impl Chaos {
             .filter_map(|(id, node)| Some((*id, node.driver.group(partition)?)))
             .filter(|(_, status)| status.role == Role::Leader)
             .collect();
-        let Some((leader, status)) = leaders.into_iter().choose(&mut self.sim.rng) else {
-            return;
-        };
+        let Some((leader, status)) = leaders.into_iter().choose(&mut self.sim.rng) else { return };
         let alive: Vec<_> = self.sim.ids();
         let size = target_size.min(alive.len());
         let mut target: BTreeSet<NodeId> =
@@ -266,9 +262,7 @@ impl Chaos {
         }
         self.sim.nodes.values().all(|node| {
             (0..self.sim.partitions).map(PartitionId).all(|partition| {
-                let Some(status) = node.driver.group(partition) else {
-                    return true;
-                };
+                let Some(status) = node.driver.group(partition) else { return true };
                 let dead = |node: &NodeId| *node == gone || !self.sim.nodes.contains_key(node);
                 let lost = status.voters.iter().filter(|node| dead(node)).count();
                 !status.changing && lost * 2 < status.voters.len() && lost <= 1 && {
@@ -356,9 +350,7 @@ impl Chaos {
             2 | 3 => {
                 // A leader is paused; the others notice at once, late, or not at all.
                 let partition = self.partition();
-                let Some(victim) = self.server(partition) else {
-                    return;
-                };
+                let Some(victim) = self.server(partition) else { return };
                 let length = ms(self.sim.rng.random_range(50..4000));
                 let until = self.sim.now + length;
                 self.sim.nodes.get_mut(&victim).unwrap().paused_until = until;
@@ -448,9 +440,7 @@ impl Chaos {
         for partition in (0..self.sim.partitions).map(PartitionId) {
             let left = ms(10_000).saturating_sub(self.sim.now.since(healed));
             self.sim.run_while(left, |sim| {
-                let Some(leader) = sim.leader(partition) else {
-                    return true;
-                };
+                let Some(leader) = sim.leader(partition) else { return true };
                 sim.keep_outcomes = true;
                 let request = sim.put(leader, partition, b"peace", b"yes");
                 sim.run(ms(20));

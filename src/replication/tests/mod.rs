@@ -128,9 +128,7 @@ fn survivors_take_over_at_once_when_the_leader_is_gone() {
         let crashed = sim.now;
         for partition in (0..8).map(PartitionId) {
             sim.run_while(ms(200), |sim| {
-                let Some(leader) = sim.leader(partition) else {
-                    return true;
-                };
+                let Some(leader) = sim.leader(partition) else { return true };
                 let request = sim.put(leader, partition, b"key", b"value");
                 sim.run(ms(4));
                 !is_written(sim.outcomes.get(&request))
@@ -621,9 +619,7 @@ fn survivors_take_over_at_once_even_after_restarts() {
             let crashed = sim.now;
             for partition in (0..8).map(PartitionId) {
                 sim.run_while(ms(3000), |sim| {
-                    let Some(leader) = sim.leader(partition) else {
-                        return true;
-                    };
+                    let Some(leader) = sim.leader(partition) else { return true };
                     let request = sim.put(leader, partition, b"key", b"value");
                     sim.run(ms(10));
                     !is_written(sim.outcomes.get(&request))

@@ -356,9 +356,7 @@ impl Sim {
 
     /// Handles all outputs of a node.
     pub(super) fn settle(&mut self, id: NodeId) {
-        let Some(node) = self.nodes.get_mut(&id) else {
-            return;
-        };
+        let Some(node) = self.nodes.get_mut(&id) else { return };
         let mut outputs = Vec::new();
         while let Some(output) = node.driver.poll_output() {
             outputs.push(output);
@@ -437,9 +435,7 @@ impl Sim {
         if self.keep_outcomes {
             self.outcomes.insert(request, result.clone());
         }
-        let Some(call) = self.calls.remove(&request) else {
-            return;
-        };
+        let Some(call) = self.calls.remove(&request) else { return };
         match (call, result) {
             (Call::Put { partition, key, value, floor }, Outcome::Reply(Reply::Written { version })) => {
                 assert!(version.0 > floor, "a write of {partition:?} went back in time");
@@ -584,9 +580,7 @@ impl Sim {
                 && entry.key().0 <= at
             {
                 let (to, event) = entry.remove();
-                let Some(node) = self.nodes.get_mut(&to) else {
-                    continue;
-                };
+                let Some(node) = self.nodes.get_mut(&to) else { continue };
                 if node.paused_until > at {
                     let until = node.paused_until;
                     self.sequence += 1;

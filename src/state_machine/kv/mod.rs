@@ -239,9 +239,7 @@ impl KeyMap {
     }
 
     pub(super) fn remove(&mut self, key: &[u8]) -> bool {
-        let Some(old) = self.items.remove(key) else {
-            return false;
-        };
+        let Some(old) = self.items.remove(key) else { return false };
         if let Some(halves) = &mut self.halves {
             halves.note(key, None);
         }

@@ -107,9 +107,7 @@ impl Restoring {
         if self.hash.finalize()[..] != self.rest {
             return Err(malformed("snapshot has a wrong checksum"));
         }
-        let Some(counts) = self.counts else {
-            return Err(malformed("snapshot has no header"));
-        };
+        let Some(counts) = self.counts else { return Err(malformed("snapshot has no header")) };
         if self.fences_found != counts.fences {
             return Err(malformed("snapshot lacks fencing tokens"));
         }
@@ -420,16 +418,12 @@ fn order_of<'a>(record: &Record<'a>, last: Option<RecordOrder<&[u8]>>) -> Option
 
 /// Splits the next record off `rest`; `None`: there is no complete one.
 fn next<'a>(rest: &mut &'a [u8]) -> Result<Option<Record<'a>>, DecodeError> {
-    let Some((length, after)) = rest.split_first_chunk::<LENGTH_BYTES>() else {
-        return Ok(None);
-    };
+    let Some((length, after)) = rest.split_first_chunk::<LENGTH_BYTES>() else { return Ok(None) };
     let length = u32::from_le_bytes(*length) as usize;
     if length > MAX_RECORD_BYTES {
         return Err(malformed("snapshot has a record above the maximum length"));
     }
-    let Some((body, after)) = after.split_at_checked(length) else {
-        return Ok(None);
-    };
+    let Some((body, after)) = after.split_at_checked(length) else { return Ok(None) };
     *rest = after;
     // Needs no limit: the record borrows from `body`.
     let decoded = bincode::serde::borrow_decode_from_slice(body, config::standard());
