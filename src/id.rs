@@ -112,6 +112,12 @@ impl SwarmId {
         Self((random & !(u32::MAX as u128)) | Self::TAG as u128)
     }
 
+    /// The id of a new swarm whose first node has no disk. It is among the highest: of two empty swarms, the one with
+    /// the higher id gives way, and that should never be the one on disks.
+    pub(crate) const fn in_memory(random: u128) -> Self {
+        Self::new(random | 0xfff << (u128::BITS - 12))
+    }
+
     /// The rule for its keys.
     pub const fn key_rule(self) -> KeyRule {
         if self.0 & u32::MAX as u128 == Self::TAG as u128 { KeyRule::Tag } else { KeyRule::WholeKey }

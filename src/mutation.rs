@@ -96,6 +96,10 @@ pub enum Mutation {
     IdleSessionIndexedTwice,
     /// The store does not notice that a record has lengthened its segment, and would overwrite it with zeros.
     AllocationNotAdvanced,
+    /// A program's node in memory becomes a voter in a swarm on disks.
+    ProgramTakesData,
+    /// A node accepts any replica that is smaller than its whole memory limit.
+    ReplicaIgnoresRoom,
 }
 
 /// Whether this fault is planted on this thread.

@@ -9,9 +9,10 @@ use std::fmt;
 
 use crate::dataset::BlockId;
 use crate::id::{NodeId, SwarmId};
+use crate::membership::MemberState;
 use crate::report::layout::Layout;
 use crate::ring::{DEFAULT_REPLICAS, Hosts, PartitionCount, Ring};
-use crate::wire::SwarmView;
+use crate::wire::{MemberView, SwarmView};
 
 /// The arcs of the ring of blocks. Part of level 2.
 const ARCS: u32 = 1024;
@@ -25,6 +26,7 @@ pub struct Placement {
     earlier: Option<Ring>,
     addresses: BTreeMap<NodeId, Vec<String>>,
     draining: Vec<NodeId>,
+    workers: Vec<NodeId>,
 }
 
 impl Placement {
@@ -45,7 +47,11 @@ impl Placement {
         } else {
             (plain, None)
         };
+        let is_worker = |it: &&MemberView| {
+            it.on_ring || !it.holds_data() && it.state == MemberState::Alive && !it.draining
+        };
         Some(Self {
+            workers: view.members.iter().filter(is_worker).map(|member| member.node).collect(),
             swarm: view.swarm,
             ring,
             earlier,
@@ -67,6 +73,11 @@ impl Placement {
     /// The members that store blocks, in ascending order.
     pub fn members(&self) -> &[NodeId] {
         self.ring.members()
+    }
+
+    /// The members that run tasks of jobs: those that store blocks, and the living ones without data.
+    pub(crate) fn workers(&self) -> &[NodeId] {
+        &self.workers
     }
 
     pub(super) fn ring(&self) -> &Ring {

@@ -3,7 +3,7 @@
 //! **Guarantee.** At most once, as in Redis. Those who listen get the messages of one publisher in order. A message is lost
 //! for them if its node crashes, if their link with it breaks, or if they take too long.
 //!
-//! **Method.** A message stays at the member to which its publisher is connected. Each listener has a *mailbox* at
+//! **Method.** A message stays at the member with data to which its publisher is connected. Each listener has a *mailbox* at
 //! every member ([`Mailboxes`]), and asks for its messages; the answer comes as soon as there is one ([`receive_all`]). So
 //! publishing costs one request, and nothing moves without a listener. All mailboxes get all messages, and those who
 //! listen choose by channel: as in a Redis Cluster, which also sends every message to every node.
@@ -54,7 +54,8 @@ impl Client {
     async fn ask_about_channels(&self, request: ChannelRequest) -> Result<ChannelResponse, Error> {
         let view = self.known_view().await?;
         let rpc = self.rpc();
-        let is_member = |node: &_| view.members.iter().any(|member| member.node == *node);
+        let is_member =
+            |node: &_| view.members.iter().any(|member| member.node == *node && member.holds_data());
         // Always the same one, if possible: messages on two ways may overtake each other.
         let mut nodes: Vec<_> = rpc.linked().into_iter().filter(is_member).collect();
         nodes.sort_unstable_by_key(|node| (rpc.home() != Some(*node), *node));

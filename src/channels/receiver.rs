@@ -75,7 +75,7 @@ pub(crate) async fn receive_all(
 
 /// The members that can have publishers.
 fn alive(view: &SwarmView) -> BTreeMap<NodeId, Vec<String>> {
-    let alive = view.members.iter().filter(|member| member.state == MemberState::Alive);
+    let alive = view.holders().filter(|member| member.state == MemberState::Alive);
     alive.map(|member| (member.node, member.addresses.clone())).collect()
 }
 

@@ -79,7 +79,7 @@ impl Topics {
                 (state.revision, Vec::from_iter(std::mem::take(&mut state.changes)))
             };
             let members =
-                view.iter().flat_map(|view| &view.members).filter(|it| it.state == MemberState::Alive);
+                view.iter().flat_map(|view| view.holders()).filter(|it| it.state == MemberState::Alive);
             let nodes: Vec<_> = members.map(|member| member.node).collect();
             let told =
                 nodes.iter().map(|node| self.tell(client.rpc(), *node, in_step.contains(node), &changes));

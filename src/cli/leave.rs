@@ -15,6 +15,8 @@ use super::view::{missing_text, name};
 use crate::client::Error;
 use crate::id::NodeId;
 use crate::membership::MemberState;
+use crate::report::layout::Layout;
+use crate::report::missing;
 use crate::report::plural::counted;
 use crate::wire::{MemberView, NodeStatus};
 
@@ -105,8 +107,9 @@ impl Leave {
                 "not left: {why}; start another node that can take it over, or delete it with --discard-data"
             ))),
             Err(Error::NoQuorum) => {
-                let members = client.view_of(node).await.map(|view| view.members).unwrap_or_default();
-                Err(Failure::new(Code::NoQuorum, without_quorum(&client.status(node).await?, &members)))
+                let (status, view) = (client.status(node).await?, client.view_of(node).await?);
+                let layout = Layout::look(client, &view).await;
+                Err(Failure::new(Code::NoQuorum, without_quorum(&status, &view.members, &layout)))
             }
             Err(error) => Err(error.into()),
         }
@@ -114,7 +117,7 @@ impl Leave {
 }
 
 /// Explains why a node does not leave while its partitions have no quorum.
-fn without_quorum(status: &NodeStatus, members: &[MemberView]) -> String {
+fn without_quorum(status: &NodeStatus, members: &[MemberView], layout: &Layout) -> String {
     let stuck = status.replicas.iter().filter(|replica| !replica.has_quorum);
     let keys: u64 = stuck.clone().map(|replica| replica.keys).sum();
     let keys = match keys {
@@ -122,16 +125,14 @@ fn without_quorum(status: &NodeStatus, members: &[MemberView]) -> String {
         1 => " with 1 key".to_owned(),
         keys => format!(" with {} keys", units::count(keys)),
     };
-    let mut missing: Vec<NodeId> = stuck.clone().flat_map(|replica| replica.voters.iter().copied()).collect();
-    missing.retain(|node| *node != status.node && !status.links.contains(node));
-    missing.sort_unstable();
-    missing.dedup();
+    let missing = missing::voters(status);
+    let advice = missing::advice(&missing, layout);
     let missing: Vec<String> = missing.iter().map(|node| missing_text(*node, members)).collect();
     let missing =
         if missing.is_empty() { String::new() } else { format!(", missing {}", missing.join(", ")) };
     format!(
-        "not left: no quorum in {}{missing}; this node has a copy of them{keys}: bring the missing nodes back first, \
-         or delete this copy with --discard-data",
+        "not left: no quorum in {}{missing}; this node has a copy of them{keys}: {advice}; \
+         --discard-data deletes this copy",
         units::partitions(stuck.count()),
     )
 }

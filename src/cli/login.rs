@@ -143,10 +143,10 @@ fn path() -> Option<PathBuf> {
     Some(state::directory()?.join(FILE))
 }
 
-/// A ticket with the addresses of all members: the inviter's node may leave. If there is no room, the last address goes
+/// A ticket with the addresses of all members with data: the inviter's node may leave. If there is no room, the last address goes
 /// that is no member's and no name.
 pub(super) fn with_members(mut ticket: Ticket, view: &SwarmView) -> Ticket {
-    let alive = view.members.iter().filter(|member| member.state == MemberState::Alive);
+    let alive = view.holders().filter(|member| member.state == MemberState::Alive);
     let best = alive.filter_map(|member| {
         let known = Ticket::of_node(&ticket.name, None, None, &member.addresses);
         known.addresses.into_iter().next()

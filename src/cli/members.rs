@@ -73,7 +73,7 @@ fn listing(
             member.addresses.first().map_or_else(|| "-".to_owned(), |address| plain_address(address)),
             member.weight.to_string(),
             leads.get(&member.node).copied().unwrap_or(0).to_string(),
-            memory.map_or_else(|| "-".to_owned(), memory_text),
+            memory.map_or_else(|| if member.holds_data() { "-" } else { "no data" }.to_owned(), memory_text),
         ];
         table.row(cells.into_iter().chain(upgrade.map(|upgrade| program_text(upgrade, member.node))));
     }
@@ -92,7 +92,7 @@ fn listing(
 /// The pairs of living members that lack a link, as far as one of the two has answered.
 fn unlinked(view: &SwarmView, statuses: &[NodeStatus]) -> BTreeSet<[NodeId; 2]> {
     let alive: Vec<NodeId> =
-        view.members.iter().filter(|it| it.state == MemberState::Alive).map(|member| member.node).collect();
+        view.holders().filter(|it| it.state == MemberState::Alive).map(|member| member.node).collect();
     let mut pairs = BTreeSet::new();
     for status @ NodeStatus { node, links, .. } in
         statuses.iter().filter(|status| alive.contains(&status.node))
@@ -118,13 +118,13 @@ fn unlinked_text(view: &SwarmView, statuses: &[NodeStatus]) -> String {
     )
 }
 
-/// The partitions that the swarm should grow to, if it has more members than half its partitions.
+/// The partitions that the swarm should grow to, if it has more members with data than half its partitions.
 fn due_partitions(view: &SwarmView) -> Option<u32> {
-    let mut enough = view.partitions;
-    while (enough as usize) < 2 * alive(view) && 2 * enough <= MAX_PARTITIONS {
+    let (mut enough, holders) = (view.partitions, view.holders().count());
+    while (enough as usize) < 2 * holders && 2 * enough <= MAX_PARTITIONS {
         enough *= 2;
     }
-    (enough > view.partitions && alive(view) > DEFAULT_REPLICAS).then_some(enough)
+    (enough > view.partitions && holders > DEFAULT_REPLICAS).then_some(enough)
 }
 
 /// A line about that.
@@ -132,7 +132,7 @@ fn crowded_text(view: &SwarmView) -> String {
     due_partitions(view).map_or_else(String::new, |enough| {
         format!(
             "\ntoo few partitions to spread evenly over {} members: run `roundtable grow --to {enough}`",
-            alive(view)
+            view.holders().count()
         )
     })
 }

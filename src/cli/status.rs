@@ -17,8 +17,8 @@ use super::view::{memory_json, memory_text, missing_json, missing_text, name};
 use crate::id::{NodeId, PartitionId};
 use crate::report::health::Health;
 use crate::report::layout::Layout;
-use crate::report::names;
 use crate::report::plural::{counted, some_of};
+use crate::report::{missing, names};
 use crate::wire::{MemberView, NodeStatus, StorageStatus, SwarmState};
 
 /// Show the state of a node
@@ -44,13 +44,16 @@ impl Command for Status {
         };
         let status = client.status(node).await?;
         let Ok(view) = client.view_of(node).await else {
-            output.answer(|| status_text(&status, &[], false), || status_json(&status, &[], false))?;
+            output.answer(
+                || status_text(&status, &[], &Layout::default()),
+                || status_json(&status, &[], false),
+            )?;
             return verdict(&status);
         };
         let (statuses, layout) = tokio::join!(statuses(client, &view), Layout::look(client, &view));
         let health = Health::judge(&view, &statuses, &layout);
         output.answer(
-            || format!("{}\n{}", status_text(&status, &view.members, layout.disk_hangs), health.text()),
+            || format!("{}\n{}", status_text(&status, &view.members, &layout), health.text()),
             || health.beside(status_json(&status, &view.members, layout.disk_hangs)),
         )?;
         verdict(&status)
@@ -181,7 +184,7 @@ fn storage_json(storage: &StorageStatus, hangs: bool) -> Value {
     })
 }
 
-fn status_text(status: &NodeStatus, members: &[MemberView], disk_hangs: bool) -> String {
+fn status_text(status: &NodeStatus, members: &[MemberView], layout: &Layout) -> String {
     let totals = totals(status);
     let serving = match verdict(status) {
         Ok(()) if status.leaving => "leaving".to_owned(),
@@ -222,7 +225,7 @@ fn status_text(status: &NodeStatus, members: &[MemberView], disk_hangs: bool) ->
             "disk",
             status.storage.as_ref().map_or_else(
                 || "none: data is in memory only".to_owned(),
-                |disk| storage_text(disk, disk_hangs),
+                |disk| storage_text(disk, layout.disk_hangs),
             ),
         ),
         ("memory", memory_text(&status.memory)),
@@ -235,10 +238,7 @@ fn status_text(status: &NodeStatus, members: &[MemberView], disk_hangs: bool) ->
     if !groups.is_empty() {
         lines.push("without quorum:".to_owned());
         lines.extend(groups.iter().map(|group| group.text(members)));
-        lines.push(
-            "bring the missing nodes back; if they are gone for good, `roundtable recover` shows what is left"
-                .to_owned(),
-        );
+        lines.push(missing::advice(&missing::voters(status), layout));
     }
     lines.join("\n")
 }
@@ -328,11 +328,11 @@ mod tests {
         assert_eq!(verdict(&status).expect_err("no swarm").code, Code::Unreachable);
         status.state = SwarmState::Created { swarm: SwarmId(7), partitions: 64 };
         assert_eq!(verdict(&status), Ok(()));
-        let text = status_text(&status, &[], false);
+        let text = status_text(&status, &[], &Layout::default());
         assert!(text.contains("serving") && text.contains("memory only"), "{text}");
         status.replicas.push(PartitionStatus { keys: 3, ..replica(0, &[1, 2], (9, 1)) });
         assert_eq!(verdict(&status).expect_err("no quorum").code, Code::NoQuorum);
-        assert!(status_text(&status, &[], false).contains("1 of 1 replica has no quorum"));
+        assert!(status_text(&status, &[], &Layout::default()).contains("1 of 1 replica has no quorum"));
         assert_eq!(status_json(&status, &[], false)["keys"], 3);
     }
 
@@ -361,7 +361,7 @@ mod tests {
         members[0].since_ms = Some(182_000);
         members[1].state = MemberState::Dead;
         members[1].since_ms = None;
-        let text = status_text(&status, &members, false);
+        let text = status_text(&status, &members, &Layout::default());
         let line = |start: &str| text.lines().find(|line| line.trim_start().starts_with(start)).expect(start);
         let both = line("partitions 0-2:");
         assert!(both.contains(&format!("{} at 10.0.0.2:7400 (dead for 3m 2s)", name(node(2)))), "{both}");
@@ -383,7 +383,7 @@ mod tests {
 
         status.replicas.clear();
         status.storage = None;
-        let text = status_text(&status, &members, false);
+        let text = status_text(&status, &members, &Layout::default());
         assert!(!text.contains("recover"), "{text}");
         assert_eq!(status_json(&status, &members, false)["storage"], Value::Null);
     }

@@ -80,11 +80,12 @@ impl Client {
         view.division().at(depth).ok_or(GrowError::TooMany)?;
         if !view.is_growing() {
             let nodes = self.ready_to_grow(&view).await?;
+            let asked = nodes.iter().copied().min_by_key(|node| *node != view.node).unwrap_or(view.node);
             if spares_older_clients {
                 self.refuse_older_clients(nodes).await?;
             }
             // It tells the others.
-            self.ask(view.node, Grow { swarm: view.swarm, depth }).await.map_err(|error| match error {
+            self.ask(asked, Grow { swarm: view.swarm, depth }).await.map_err(|error| match error {
                 Error::Unknown => GrowError::Interrupted(error),
                 error => error.into(),
             })?;
@@ -109,12 +110,22 @@ impl Client {
             if !cramped.is_empty() {
                 return Err(GrowError::NoRoom(cramped));
             }
-            if status.away().next().is_none() && status.without_quorum.is_empty() {
-                let can_split = status.level >= Level::TWO;
-                return can_split.then(|| status.nodes.into_keys().collect()).ok_or(GrowError::Unfinished);
+            // A learner that has stopped holds up no split.
+            let votes = |node: &NodeId| {
+                statuses.iter().flat_map(|it| &it.replicas).any(|it| it.voters.contains(node))
+            };
+            let is_needed = |node: &NodeId| {
+                status.level < Level::THREE
+                    || votes(node)
+                    || view.holders().any(|it| it.node == *node && it.on_ring)
+            };
+            let away: Vec<NodeId> = status.away().filter(is_needed).collect();
+            if away.is_empty() && status.without_quorum.is_empty() {
+                let nodes = status.nodes.iter().filter_map(|(node, program)| program.as_ref().map(|_| *node));
+                return (status.level >= Level::TWO).then(|| nodes.collect()).ok_or(GrowError::Unfinished);
             }
             if self.now() >= until {
-                return Err(GrowError::NotReady(status.away().collect()));
+                return Err(GrowError::NotReady(away));
             }
             tokio::time::sleep(LOOK_INTERVAL).await;
         }
@@ -133,9 +144,13 @@ impl Client {
     }
 }
 
-/// The nodes that have a full disk, or have refused a partition as too large.
+/// The nodes that have a full disk, lack the memory for the half of a partition, or have refused a replica.
 fn without_room(statuses: &[NodeStatus]) -> Vec<NodeId> {
-    let is_full = |status: &&NodeStatus| status.storage.as_ref().is_some_and(|disk| disk.full);
+    let is_full = |status: &&NodeStatus| {
+        let largest = status.replicas.iter().map(|replica| replica.bytes).max().unwrap_or(0);
+        status.memory.used.saturating_add(largest) > status.memory.limit && status.memory.used > 0
+            || status.storage.as_ref().is_some_and(|disk| disk.full)
+    };
     let full = statuses.iter().filter(is_full).map(|status| &status.node);
     let small =
         statuses.iter().flat_map(|status| &status.replicas).flat_map(|replica| &replica.too_large_for);

@@ -23,7 +23,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 pub struct UpgradeStatus {
     /// The level that all partitions have reached.
     pub level: Level,
-    /// The nodes that a finish needs: the members, and all that have a replica. `None`: the node didn't answer.
+    /// The nodes that a finish needs: the members with data, and all that have a replica. `None`: the node didn't answer.
     pub nodes: BTreeMap<NodeId, Option<NodeProgram>>,
     /// The partitions below the level of this program, or of which no replica answered.
     pub behind: Vec<PartitionId>,
@@ -92,7 +92,7 @@ impl UpgradeStatus {
 
     /// Combines the answers of the members. Programs of level 1 give no description.
     fn of(view: &SwarmView, answers: &[(&NodeStatus, Option<Description>)]) -> Self {
-        let members = view.members.iter().filter(|member| member.on_ring || member.state.is_present());
+        let members = view.members.iter().filter(|member| member.on_ring).chain(view.holders());
         let mut nodes: BTreeMap<_, _> = members.map(|member| (member.node, None)).collect();
         let (mut levels, mut serving) = (BTreeMap::new(), BTreeSet::new());
         for (status, description) in answers {
@@ -173,11 +173,10 @@ impl Client {
         Ok((view.swarm, self.upgrade_of(&view, &statuses).await))
     }
 
-    /// The statuses of all present members that answer within `limit`.
+    /// The statuses of all present members with data that answer within `limit`.
     pub(crate) async fn statuses(&self, view: &SwarmView, limit: Duration) -> Vec<NodeStatus> {
         let client = &self.with_deadline(limit);
-        let there = view.members.iter().filter(|member| member.state.is_present());
-        futures::stream::iter(there.map(|member| member.node).collect::<Vec<_>>())
+        futures::stream::iter(view.holders().map(|member| member.node).collect::<Vec<_>>())
             .map(|node| async move { client.status(node).await.ok() })
             .buffer_unordered(ASKED_AT_ONCE)
             .filter_map(std::future::ready)

@@ -206,7 +206,7 @@ async fn counted(site: &Site) -> Result<Answer, Problem> {
 /// Whether the node of this view asks all members for its metrics. In a large swarm, only the three with the smallest ids
 /// do: otherwise each scrape would link every member with every other.
 fn reports_health(view: &SwarmView) -> bool {
-    let before = view.members.iter().filter(|member| member.state.is_present() && member.node < view.node);
+    let before = view.holders().filter(|member| member.node < view.node);
     is_small(view) || before.count() < 3
 }
 

@@ -138,14 +138,14 @@ pub(super) async fn carry_out<W: Work>(
 /// Requests links with all members, and returns those that are linked: all of them, or those within a time limit.
 pub(super) async fn link_all(client: &Client, placement: &Placement) -> Vec<NodeId> {
     let rpc = client.rpc();
-    for node in placement.members() {
+    for node in placement.workers() {
         rpc.request_link(*node, placement.addresses(*node));
     }
     let until = client.now() + LINK_LIMIT;
     loop {
         let mut linked = rpc.linked();
-        linked.retain(|node| placement.members().contains(node));
-        if linked.len() == placement.members().len() || client.now() >= until {
+        linked.retain(|node| placement.workers().contains(node));
+        if linked.len() == placement.workers().len() || client.now() >= until {
             return linked;
         }
         tokio::time::sleep(LINK_PAUSE).await;
@@ -195,11 +195,11 @@ impl JobWorkers {
         let rpc = client.rpc();
         let linked = rpc.linked();
         // Also those that are linked: a client closes links that it doesn't use.
-        for node in placement.members() {
+        for node in placement.workers() {
             rpc.request_link(*node, placement.addresses(*node));
         }
         let linked: Vec<NodeId> =
-            placement.members().iter().copied().filter(|node| linked.contains(node)).collect();
+            placement.workers().iter().copied().filter(|node| linked.contains(node)).collect();
         self.all_without = !linked.is_empty() && linked.iter().all(|node| self.without.contains(node));
         let mut given = Vec::new();
         let mut reached = false;

@@ -129,6 +129,10 @@ impl Fingerprint {
         Self { members: 1, sum: u64::from_le_bytes(*first) }
     }
 
+    pub(super) fn count(self) -> usize {
+        self.members as usize
+    }
+
     pub(super) fn add(&mut self, other: Self) {
         self.members = self.members.wrapping_add(other.members);
         self.sum = self.sum.wrapping_add(other.sum);

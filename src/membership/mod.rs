@@ -24,7 +24,9 @@
 //!   what members say about *others* until that is refuted: members know the swarm's secret and are trusted, so a lying
 //!   one can make others look dead.
 //! - *Memory*: a node remembers departed members for an hour, so that late gossip cannot revive them, and at most 1024
-//!   of them. The remaining time is part of the gossip; otherwise nodes would remind each other for ever.
+//!   of them. The remaining time is part of the gossip; otherwise nodes would remind each other for ever. A member without
+//!   data is forgotten after 20 s.
+//! - *Listening*: a node can learn the members without becoming one (`listening`).
 
 mod identity;
 mod protocol;
@@ -72,7 +74,7 @@ pub struct Member {
     pub incarnation: u64,
     /// The multiaddresses on which it listens. At most [`MAX_ADDRESSES`] of [`MAX_ADDRESS_BYTES`].
     pub addresses: Vec<String>,
-    /// Its share of the ring, relative to the others.
+    /// Its share of the ring, relative to the others. With 0, it holds no data.
     pub weight: u32,
     /// Whether it is moving its replicas to other nodes in order to leave.
     pub draining: bool,

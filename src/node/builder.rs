@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::core::{Core, CoreConfig, Creation};
+use super::core::{Core, CoreConfig, Creation, TakesData};
 use super::data::{BLOCKS, Data, DataError, LastStart, OpenedData, PreviousSwarm};
 use super::inbox::{Inlet, inlet};
 use super::machine::{self, MIN_MEMORY_LIMIT, Machine, Shares};
@@ -32,7 +32,7 @@ use crate::net::{
     TicketError, canonical,
 };
 use crate::replication::DriverConfig;
-use crate::ring::{DomainName, MAX_WEIGHT, MIN_WEIGHT, PartitionCount, PartitionCountError, ZoneError};
+use crate::ring::{DomainName, MAX_WEIGHT, PartitionCount, PartitionCountError, ZoneError};
 use crate::storage::{BlockLocation, BlockStore, DEFAULT_BLOCK_BUDGET, Progress, StoreConfig};
 use crate::time::Clock;
 use crate::wire::NodeName;
@@ -222,8 +222,15 @@ impl NodeBuilder {
         self
     }
 
-    /// This node's share of the ring relative to the others, 1 to [`MAX_WEIGHT`]. The default follows the
-    /// [`memory_limit`](Self::memory_limit): 1 for 16 MiB, twice that for twice the memory, rounded to powers of two.
+    /// This node's share of the data relative to the others, 0 to [`MAX_WEIGHT`].
+    ///
+    /// With 0, the node holds no data. It still routes requests and runs jobs, and it may end at any time: no key and no
+    /// quorum depends on it. It never creates a swarm.
+    ///
+    /// The default is 0 for a node without a [`data_dir`](Self::data_dir) that joins a swarm in which at least half of the
+    /// members with data have one; [`NodeEvent::WithoutData`](super::NodeEvent::WithoutData) reports that. Otherwise the
+    /// default follows the [`memory_limit`](Self::memory_limit): 1 for 16 MiB, twice that for twice the memory, rounded
+    /// to powers of two.
     pub fn weight(mut self, weight: u32) -> Self {
         self.weight = Some(weight);
         self
@@ -342,8 +349,7 @@ impl NodeBuilder {
         let machine = Machine::this();
         let shares = machine.shares();
         let (memory_limit, store) = self.memory(shares);
-        let found = self.open_data(store).await?;
-        let (data, identity, kept) = match found {
+        let (data, identity, kept) = match self.open_data(store).await? {
             Some(OpenedData { data, identity, swarm }) => (Some(data), identity, swarm),
             None => (None, Identity::generate(), None),
         };
@@ -369,11 +375,10 @@ impl NodeBuilder {
         let (work, assignments) = WorkQueue::new();
         let (inlet, inbox) = inlet(blocks, work, memory_limit);
         inlet.invitations.set_swarm(&swarm, kept_swarm);
-        let guests: Arc<dyn Guests> = Arc::clone(&inlet.invitations) as _;
         let config = NetConfig {
             secret: secret.clone(),
             access: kept.as_ref().and_then(|kept| Some(kept.access.clone()?.resume(secret.as_ref()?))),
-            guests: Some(guests),
+            guests: Some(Arc::clone(&inlet.invitations) as Arc<dyn Guests>),
             listen: listen(&reach, &seeds),
             ..self.net_config(identity, &swarm, &reach, memory_limit)
         };
@@ -396,7 +401,9 @@ impl NodeBuilder {
             replicas: REPLICAS,
             // Not by what else runs in the control group at this moment: a restart moves no replicas.
             weight: self.weight.unwrap_or_else(|| machine::weight(self.memory_limit.unwrap_or(shares.kept))),
+            takes_data: self.takes_data(),
             memory_limit,
+            container_limit: shares.container,
             creation: self.creation(&tickets, registered.is_some()),
             discovery_window: self.window(&reach, registered.is_some()),
             replace_after: self.replace_after,
@@ -437,6 +444,14 @@ impl NodeBuilder {
         Ok(node)
     }
 
+    fn takes_data(&self) -> TakesData {
+        match self.owns_process {
+            _ if self.weight.is_some() || self.data_dir.is_some() => TakesData::Always,
+            true => TakesData::UnlessOnThreeDisks,
+            false => TakesData::UnlessOnDisks,
+        }
+    }
+
     /// Whether the node may create the swarm.
     fn creation(&self, tickets: &[Ticket], is_registered: bool) -> Creation {
         if let Some(nodes) = self.expect.filter(|_| tickets.iter().all(|ticket| ticket.swarm.is_none())) {
@@ -451,7 +466,7 @@ impl NodeBuilder {
 
     /// Whether the node creates the swarm if no other node of this machine does.
     fn creates(&self) -> bool {
-        self.join.is_empty() && self.expect.is_none()
+        self.join.is_empty() && self.expect.is_none() && self.weight != Some(0)
     }
 
     /// The addresses to dial. Without any, the names of the last start count: all members may have moved meanwhile.
@@ -572,6 +587,7 @@ impl NodeBuilder {
             secret: secret.as_ref().map(|secret| Hidden(secret.to_text())),
             stage: stage.unwrap_or(Stage::Looking),
             is_invited,
+            is_transient: self.weight == Some(0) || self.data_dir.is_none() && !self.owns_process,
         };
         let beside: Vec<_> = others.into_iter().filter(|other| other.is_beside(&registration)).collect();
         if stage.is_none() && self.creates() && matches!(lock, Ok(Some(_))) && may_create(&beside) {
@@ -619,6 +635,11 @@ impl NodeBuilder {
             })
         };
         match tokio::task::spawn_blocking(open).await {
+            Ok(Ok(OpenedData { swarm: Some(kept), .. }))
+                if self.weight == Some(0) && !kept.resume.stored.replicas.is_empty() =>
+            {
+                Err(StartError::HoldsData)
+            }
             Ok(found) => Ok(Some(found?)),
             Err(error) => std::panic::resume_unwind(error.into_panic()),
         }
@@ -631,7 +652,7 @@ impl NodeBuilder {
         if self.open && self.secret.is_some() {
             return Err(StartError::OpenWithSecret);
         }
-        if let Some(weight) = self.weight.filter(|weight| !(MIN_WEIGHT..=MAX_WEIGHT).contains(weight)) {
+        if let Some(weight) = self.weight.filter(|weight| *weight > MAX_WEIGHT) {
             return Err(StartError::Weight(weight));
         }
         PartitionCount::new(self.partitions)?;
@@ -734,7 +755,7 @@ pub enum StartError {
     #[error("an open swarm has no secret")]
     OpenWithSecret,
     /// A weight out of range.
-    #[error("a weight of {0} is out of range: 1 to {MAX_WEIGHT} are allowed")]
+    #[error("a weight of {0} is out of range: 0 to {MAX_WEIGHT} are allowed")]
     Weight(u32),
     /// A number of partitions out of range.
     #[error(transparent)]
@@ -776,12 +797,19 @@ pub enum StartError {
     /// An invalid name of a zone.
     #[error(transparent)]
     Zone(#[from] ZoneError),
+    /// The weight is 0, but the data directory has replicas.
+    #[error(
+        "the weight 0 is for a node without data, but this directory holds replicas: start it with another weight and \
+         let it leave first, or use another directory"
+    )]
+    HoldsData,
 }
 
 fn shared(core: &Core) -> Shared {
     Shared {
         events: broadcast::channel(EVENT_QUEUE).0,
         swarm: watch::channel(core.swarm_id()).0,
+        without_data: false.into(),
         left: CancellationToken::new(),
         stop: CancellationToken::new(),
     }
@@ -800,6 +828,7 @@ mod tests {
             secret: secret.map(|secret| Hidden(secret.to_text())),
             stage,
             is_invited: false,
+            is_transient: false,
         }
     }
 

@@ -58,6 +58,8 @@ pub(super) enum Input {
     AttemptEnded { from: SwarmId, into: SwarmId, result: AttemptResult },
     /// Whether this node may create the swarm.
     MayCreate(bool),
+    /// A member has said whether it has a data directory.
+    HasDisk { node: NodeId, is_durable: bool },
     /// Leave the swarm.
     Leave,
     /// Hand over leaderships, and report when that is done.

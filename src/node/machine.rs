@@ -37,6 +37,8 @@ pub(super) struct Shares {
     pub(super) kept: u64,
     /// The same, if the process does nothing but run this node.
     pub(super) kept_alone: u64,
+    /// The most that its control groups leave for keys and values, whatever limit is configured.
+    pub(super) container: u64,
     /// For jobs.
     pub(super) jobs: u64,
     /// For dataset blocks in files that are in memory.
@@ -55,14 +57,19 @@ struct Limit {
 fn shares(machine: Option<u64>, limits: &[Limit]) -> Shares {
     let machine = machine.unwrap_or(UNKNOWN_MACHINE);
     let total = limits.iter().map(|limit| limit.bytes).fold(machine, u64::min);
+    // Under load, data takes a quarter more than is counted.
+    let fitting = |bytes: u64| (bytes.saturating_sub(BESIDE_DATA) / 5 * 4).max(bytes / KEPT);
     let alone = limits.iter().map(|Limit { bytes, is_shared }| {
-        // Under load, data takes a quarter more than is counted.
-        let fitting = if *is_shared { 0 } else { bytes.saturating_sub(BESIDE_DATA) / 5 * 4 };
-        fitting.clamp(bytes / KEPT, bytes / KEPT * 2)
+        fitting(*bytes).min(if *is_shared { bytes / KEPT } else { bytes / KEPT * 2 })
     });
     Shares {
         kept: (total / KEPT).max(MIN_MEMORY_LIMIT),
         kept_alone: alone.fold(machine / KEPT, u64::min).max(MIN_MEMORY_LIMIT),
+        container: limits
+            .iter()
+            .map(|limit| fitting(limit.bytes))
+            .fold(u64::MAX, u64::min)
+            .max(MIN_MEMORY_LIMIT),
         jobs: (total / JOBS).clamp(MIN_JOB_MEMORY, DEFAULT_JOB_MEMORY),
         blocks: total / JOBS,
     }
@@ -255,9 +262,10 @@ mod tests {
     fn the_smaller_of_the_machine_and_its_control_group_counts() {
         let small = shares(Some(150 * MIB), &[]);
         assert_eq!(small.kept, 30 * MIB);
-        assert_eq!(shares(Some(16 * GIB), &[shared(150 * MIB)]), small);
-        assert_eq!(shares(None, &[shared(150 * MIB)]), small);
-        assert_eq!(shares(Some(150 * MIB), &[shared(u64::MAX)]), small);
+        let contained = Shares { container: (150 * MIB - BESIDE_DATA) / 5 * 4, ..small };
+        assert_eq!(shares(Some(16 * GIB), &[shared(150 * MIB)]), contained);
+        assert_eq!(shares(None, &[shared(150 * MIB)]), contained);
+        assert_eq!(Shares { container: u64::MAX, ..shares(Some(150 * MIB), &[shared(u64::MAX)]) }, small);
         assert_eq!(shares(Some(1), &[]).kept, MIN_MEMORY_LIMIT);
         assert_eq!(shares(None, &[]), shares(Some(UNKNOWN_MACHINE), &[]));
     }

@@ -46,7 +46,7 @@ pub use data::DataError;
 pub(crate) use data::KeptNode;
 pub use machine::MIN_MEMORY_LIMIT;
 pub(crate) use machine::id as machine_id;
-pub(crate) use rendezvous::{running_beside, running_here};
+pub(crate) use rendezvous::{running_beside, running_here, swarms_here};
 pub use rpc::NodeRpc;
 pub use test_swarm::TestSwarm;
 
@@ -67,7 +67,7 @@ use inbox::Input;
 use neighbours::Neighbours;
 use runtime::{Runtime, Shared};
 
-/// The most time that a stopping node waits for other nodes to take over its leaderships.
+/// The most time that a stopping node waits for other nodes to take over its leaderships and votes.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(2);
 /// The most time that [`Node::ready`] waits for the node's replicas.
 const SHARE_LIMIT: Duration = Duration::from_secs(2);
@@ -293,19 +293,25 @@ impl Node {
         self.end().await;
     }
 
-    /// Hands over leaderships and stops, without handing over data: the other nodes continue with their replicas.
-    /// With fewer than three members, data may be lost.
+    /// Hands over leaderships and stops, without handing over data: the other nodes continue with their replicas. Of
+    /// two members, the other one goes on alone until this one is back. The last node in memory loses its data.
     pub async fn stop(&self) {
+        self.hand_over().await;
+        self.end().await;
+    }
+
+    /// The first step of [`Node::stop`].
+    pub(crate) async fn hand_over(&self) {
         self.unregister.cancel();
         let (done, handed_over) = oneshot::channel();
         if self.rpc.inputs.send(Input::HandOver(done)).await.is_ok() {
             // Other nodes take over the remaining leaderships, as after a crash.
             drop(tokio::time::timeout(HAND_OVER_LIMIT, handed_over).await);
         }
-        self.end().await;
     }
 
-    async fn end(&self) {
+    /// Closes the links and the data directory.
+    pub(crate) async fn end(&self) {
         self.unregister.cancel();
         // Close the links first, so that what is queued on them is still sent.
         self.rpc.net.shutdown().await;

@@ -7,6 +7,7 @@
 //! one of the swarms dissolves.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use rand::seq::IndexedRandom;
@@ -76,6 +77,7 @@ impl Neighbours {
                 let others = self.others();
                 self.ask_for_links(&others);
                 if joined.is_none() {
+                    self.creates &= !shared.without_data.load(Ordering::Relaxed);
                     self.decide(others).await;
                     // The node may only now be ready to listen, so tell it each time.
                     if inputs.send(Input::MayCreate(self.stage() == Stage::Creating)).await.is_err() {

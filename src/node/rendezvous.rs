@@ -29,18 +29,28 @@ const MAX_REGISTRATIONS: usize = 256;
 /// How often a file is opened again that its node has replaced meanwhile.
 const MAX_REPLACED: usize = 16;
 
-/// The nodes of a swarm that this user runs on this machine.
+/// The nodes of a swarm that this user runs on this machine, except transient ones.
 pub(crate) fn running_here(directory: Option<&Path>, swarm: &str) -> Vec<NodeId> {
-    // Without a runtime directory no node is known, as when none runs.
-    let Ok(rendezvous) = Rendezvous::open(directory.map(Path::to_owned)) else { return Vec::new() };
-    rendezvous.nodes(swarm).iter().filter_map(|registration| registration.node.parse().ok()).collect()
+    let nodes = registered(directory, swarm).into_iter().filter(|node| !node.is_transient);
+    nodes.filter_map(|registration| registration.node.parse().ok()).collect()
+}
+
+/// The swarms of this name in which this user has any member on this machine.
+pub(crate) fn swarms_here(directory: Option<&Path>, swarm: &str) -> Vec<SwarmId> {
+    let swarm_of =
+        |node: Registration| if let Stage::Member(swarm) = node.stage { Some(swarm) } else { None };
+    registered(directory, swarm).into_iter().filter_map(swarm_of).collect()
+}
+
+/// Without a runtime directory no node is known, as when none runs.
+fn registered(directory: Option<&Path>, swarm: &str) -> Vec<Registration> {
+    Rendezvous::open(directory.map(Path::to_owned)).map(|it| it.nodes(swarm)).unwrap_or_default()
 }
 
 /// The nodes that this user runs on this machine in other swarms of this name than that of `node`, if commands don't use
 /// those.
 pub(crate) fn running_beside(directory: Option<&Path>, swarm: &str, node: NodeId) -> Vec<NodeId> {
-    let Ok(rendezvous) = Rendezvous::open(directory.map(Path::to_owned)) else { return Vec::new() };
-    let nodes = rendezvous.nodes(swarm);
+    let nodes = registered(directory, swarm);
     let Ok(ours) = meant(&nodes) else { return Vec::new() };
     if !ours.iter().any(|one| one.node == node.to_string()) {
         return Vec::new();
@@ -50,7 +60,7 @@ pub(crate) fn running_beside(directory: Option<&Path>, swarm: &str, node: NodeId
 }
 
 /// The nodes that a command means, if it names only their swarm's name. They may be in several swarms: then it means the
-/// one that a node was told to join.
+/// one that a node was told to join, else the one that has more than transient nodes.
 ///
 /// # Errors
 /// If there is not exactly one such swarm. Has a node of each.
@@ -67,9 +77,14 @@ pub(super) fn meant(nodes: &[Registration]) -> Result<Vec<Registration>, Vec<Reg
         nodes.iter().filter(counts).any(|node| node.is_invited && one.may_be_with(node))
     };
     let invited: Vec<_> = swarms.iter().copied().filter(is_invited).collect();
-    match (&swarms[..], &invited[..]) {
-        ([], _) => Ok(nodes.to_vec()),
-        ([one], _) | (_, [one]) => Ok(nodes.iter().filter(|node| one.may_be_with(node)).cloned().collect()),
+    let is_lasting =
+        |one: &&Registration| nodes.iter().any(|node| !node.is_transient && one.may_be_with(node));
+    let lasting: Vec<_> = swarms.iter().copied().filter(is_lasting).collect();
+    match (&swarms[..], &invited[..], &lasting[..]) {
+        ([], ..) => Ok(nodes.to_vec()),
+        ([one], ..) | (_, [one], _) | (_, [], [one]) => {
+            Ok(nodes.iter().filter(|node| one.may_be_with(node)).cloned().collect())
+        }
         _ => Err(swarms.into_iter().cloned().collect()),
     }
 }
@@ -97,6 +112,9 @@ pub(super) struct Registration {
     /// Whether it was told to join its swarm, at this start or an earlier one.
     #[serde(default)]
     pub(super) is_invited: bool,
+    /// Whether it has the weight 0, or is a program's node in memory. `up` doesn't choose its swarm by such a node.
+    #[serde(default)]
+    pub(super) is_transient: bool,
 }
 
 /// How far a node is.
@@ -247,7 +265,7 @@ impl Rendezvous {
     }
 
     /// The live nodes of a swarm on this machine; members first, then a node that creates the swarm. Among members,
-    /// those that were told to join come first, so that a new node takes their secret.
+    /// those that were told to join come first and transient ones last, so that a new node takes the right secret.
     pub(super) fn nodes(&self, swarm: &str) -> Vec<Registration> {
         let Ok(files) = fs::read_dir(&self.directory) else { return Vec::new() };
         let mut nodes: Vec<_> = files
@@ -257,7 +275,7 @@ impl Rendezvous {
             .filter_map(|path| read_live(File::open(&path).ok()?, &path))
             .filter(|registration| registration.swarm == swarm)
             .collect();
-        nodes.sort_by_key(|registration| (registration.stage.order(), !registration.is_invited));
+        nodes.sort_by_key(|node| (node.stage.order(), !node.is_invited, node.is_transient));
         nodes.truncate(MAX_REGISTRATIONS);
         nodes
     }
@@ -366,7 +384,15 @@ mod tests {
 
     fn registration(swarm: &str, node: &str) -> Registration {
         let (swarm, node, stage) = (swarm.to_owned(), node.to_owned(), Stage::Looking);
-        Registration { swarm, node, addresses: vec![], secret: None, stage, is_invited: false }
+        Registration {
+            swarm,
+            node,
+            addresses: vec![],
+            secret: None,
+            stage,
+            is_invited: false,
+            is_transient: false,
+        }
     }
 
     fn rendezvous() -> (tempfile::TempDir, Rendezvous) {

@@ -147,8 +147,7 @@ impl Store<'_> {
     async fn replicas(&self) -> Result<usize, Error> {
         let client = self.client()?;
         let view = client.view().await?;
-        let present = view.members.iter().filter(|member| member.state.is_present());
-        let mut present: Vec<_> = present.map(|member| member.node).collect();
+        let mut present: Vec<_> = view.holders().map(|member| member.node).collect();
         if !is_small(&view) {
             present.retain(|node| view.leaders.contains(&Some(*node)));
         }

@@ -4,6 +4,9 @@
 //! Everything else continues: the log is replicated, snapshots are sent and received, keys are read, deleted and
 //! expire, locks are held and granted.
 //!
+//! **Replicas fit.** A node takes a new replica only if all its replicas then leave room for writes: a rebuild that filled
+//! it would stop the writes of all its partitions. A replica that it already has may grow by a snapshot up to the limit.
+//!
 //! **Counted, not measured.** The memory of a process depends on its allocator, hardly shrinks when keys are deleted,
 //! and is shared by all nodes in the process. So this module adds up the sizes of states and logs as they change.
 //!
@@ -15,6 +18,7 @@
 use super::partitions::PartitionMap;
 use crate::id::PartitionId;
 use crate::invariant::{Checked, ensure};
+use crate::mutation::{Mutation, planted};
 
 /// Copies of the largest state to count: one that is received, and what others keep while they are sent, exported or
 /// saved.
@@ -25,6 +29,15 @@ const COPIES_SHARE: usize = 16;
 /// A full node accepts writes again when it needs less than this many sixteenths of its limit. Otherwise it would
 /// switch between full and not full with every other write.
 const RESUME_SIXTEENTHS: usize = 15;
+
+/// A snapshot may add this many bytes to a replica even at the limit, as entries in the log would.
+const SMALL_GROWTH: usize = 64 * 1024;
+
+/// How much of a memory limit new replicas may fill. A node that `is_light`, that is, has a lower weight than another
+/// one, keeps more for writes: once it is full, the room of the larger nodes is of no use.
+pub(crate) const fn room_for_replicas(limit: usize, is_light: bool) -> usize {
+    if is_light { limit / 4 * 3 } else { limit / 16 * RESUME_SIXTEENTHS }
+}
 
 /// The memory of one replica, in bytes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -37,6 +50,10 @@ pub(super) struct ReplicaSize {
 #[derive(Debug)]
 pub(super) struct NodeMemory {
     limit: usize,
+    /// What the node's container can hold. It limits only the snapshots that the node accepts.
+    pub(super) container_limit: usize,
+    /// See [`room_for_replicas`].
+    pub(super) is_light: bool,
     replicas: PartitionMap<ReplicaSize>,
     // Invariant: total == sum over replicas of state + log.
     total: usize,
@@ -59,7 +76,15 @@ pub struct MemoryUse {
 impl NodeMemory {
     /// No limit.
     pub(super) fn new() -> Self {
-        Self { limit: usize::MAX, replicas: PartitionMap::default(), total: 0, largest: 0, full: false }
+        Self {
+            limit: usize::MAX,
+            container_limit: usize::MAX,
+            is_light: false,
+            replicas: PartitionMap::default(),
+            total: 0,
+            largest: 0,
+            full: false,
+        }
     }
 
     pub(super) fn set_limit(&mut self, bytes: usize) {
@@ -90,6 +115,19 @@ impl NodeMemory {
         ensure!(self.total == self.replicas.values().map(|size| size.state + size.log).sum::<usize>());
         ensure!(self.largest == self.replicas.values().map(|size| size.state).max().unwrap_or(0));
         Ok(())
+    }
+
+    /// Whether a state of `bytes` fits, in place of one of `held` bytes or as a new replica, and beside `arriving`
+    /// bytes of other states.
+    pub(super) fn has_room(&self, held: Option<usize>, bytes: usize, arriving: usize) -> bool {
+        let (limit, growth) = (self.limit.min(self.container_limit), bytes.saturating_sub(held.unwrap_or(0)));
+        let copies = self.largest.max(bytes).saturating_mul(COPIES);
+        let after = [growth, arriving, copies].into_iter().fold(self.total, usize::saturating_add);
+        match held {
+            _ if planted(Mutation::ReplicaIgnoresRoom) => bytes <= limit,
+            Some(_) => growth <= SMALL_GROWTH || after < limit,
+            None => after <= room_for_replicas(limit, self.is_light),
+        }
     }
 
     /// Sets the size of a replica.

@@ -48,6 +48,7 @@ pub use durable::{Gap, HardState, LargeSnapshot, Stored, StoredReplica, StoredSn
 #[cfg(test)]
 pub(crate) use group::{BlockedClients, TurnQueues};
 pub use memory::MemoryUse;
+pub(crate) use memory::room_for_replicas;
 pub use message::{
     Body, GroupMessage, LogEntry, MAX_FRAME_MESSAGES, MAX_MESSAGE_ENTRIES, RaftKind, RaftMessage,
     SnapshotAck, SnapshotChunk, SnapshotState,

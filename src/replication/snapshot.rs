@@ -46,6 +46,10 @@ impl TransferTotals {
         self.count == 0 || (self.count < max_count && self.bytes.saturating_add(bytes) <= max_bytes)
     }
 
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub(super) fn begin(&mut self, bytes: usize) {
         self.count += 1;
         self.bytes += bytes;

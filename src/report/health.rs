@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use super::layout::Layout;
 use super::spare::{Spare, statuses};
-use super::units;
 use super::view::name;
+use super::{room, units};
 use crate::client::Client;
 use crate::id::{NodeId, PartitionId};
 use crate::ring::{Domain, DomainName};
@@ -22,6 +22,8 @@ pub(crate) struct Health {
     pub(crate) machine: Verdict,
     /// `None`: no member names a zone.
     pub(crate) zone: Option<Verdict>,
+    /// A warning if the others lack the memory to rebuild a node that is lost.
+    pub(crate) no_room: Option<String>,
 }
 
 /// Whether any one machine, or any one zone, may stop.
@@ -48,19 +50,22 @@ impl Health {
         let has_zones = reports.present().any(|node| Domain::Zone.of(node, &layout.hosts).is_some());
         let (machine, zone) =
             (reports.verdict(Domain::Machine), has_zones.then(|| reports.verdict(Domain::Zone)));
-        Self { node, machine, zone }
+        let no_room = room::warning(statuses).filter(|_| node == Spare::Any);
+        Self { node, machine, zone, no_room }
     }
 
     /// Lines of text; the last is about nodes. If a node is needed, that says it all.
     pub(crate) fn text(&self) -> String {
         let domains = self.zone.iter().chain([&self.machine]).filter(|_| self.node == Spare::Any);
-        domains.flat_map(|verdict| [verdict.text.as_str(), "\n"]).collect::<String>() + &self.node.text()
+        let lines = self.no_room.iter().chain(domains.map(|verdict| &verdict.text));
+        lines.flat_map(|line| [line.as_str(), "\n"]).collect::<String>() + &self.node.text()
     }
 
     /// Adds the answers to a JSON report.
     pub(crate) fn beside(&self, mut report: Value) -> Value {
         let json = |verdict: &Verdict| json!({"may_stop": verdict.may_stop, "reason": verdict.text});
         report["any_one_node"] = self.node.json();
+        report["no_room_to_rebuild"] = json!(self.no_room);
         report["any_one_machine"] = json(&self.machine);
         report["any_one_zone"] = self.zone.as_ref().map_or(Value::Null, json);
         report
@@ -76,7 +81,7 @@ struct Reports<'a> {
 
 impl Reports<'_> {
     fn present(&self) -> impl Iterator<Item = NodeId> {
-        self.view.members.iter().filter(|member| member.state.is_present()).map(|member| member.node)
+        self.view.holders().map(|member| member.node)
     }
 
     fn verdict(&self, kind: Domain) -> Verdict {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::client::Client;
+use crate::id::NodeId;
 use crate::level::Level;
 use crate::ring::{DEFAULT_REPLICAS, Hosts, PartitionCount, Ring};
 use crate::wire::{Describe, Description, SwarmView};
@@ -30,6 +31,11 @@ impl Layout {
     /// Asks the node whose view this is.
     pub(crate) async fn look(client: &Client, view: &SwarmView) -> Self {
         client.with_deadline(ANSWER_LIMIT).ask(view.node, Describe).await.map(Self::from).unwrap_or_default()
+    }
+
+    /// Whether a node that is away can come back after a crash, as far as known.
+    pub(crate) fn may_return(&self, node: NodeId) -> bool {
+        self.hosts.get(&node).is_none_or(|host| host.durable)
     }
 
     /// The ring of a view; `None` if the view has an invalid number of partitions.

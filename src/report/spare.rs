@@ -14,6 +14,7 @@ use super::units;
 use super::view::{is_small, missing_text, name};
 use crate::client::Client;
 use crate::id::{NodeId, PartitionId};
+use crate::ring::DEFAULT_REPLICAS;
 use crate::wire::{NodeStatus, PartitionStatus, SwarmState, SwarmView};
 
 /// How long a member has to answer.
@@ -47,13 +48,15 @@ pub(crate) enum Why {
     Unlinked(String),
     /// This many partitions have fewer replicas than there are nodes to hold them.
     Copying(usize),
-    /// So have this many, and these nodes (as text) have not enough memory for them.
+    /// This many partitions lack a replica, and these nodes (as text) have no room for it.
     TooLarge(usize, String),
+    /// The only voter goes on without these nodes (as text), which have stopped.
+    OneDisk(String),
     /// There are only this many nodes.
     Few(usize),
 }
 
-/// The statuses of all present members that answer.
+/// The statuses of all present members with data that answer.
 pub(crate) async fn statuses(client: &Client, view: &SwarmView) -> Vec<NodeStatus> {
     client.statuses(view, ANSWER_LIMIT).await
 }
@@ -81,12 +84,7 @@ impl Spare {
         let is_member = |status: &&NodeStatus| matches!(status.state, SwarmState::Created { swarm, .. } if swarm == view.swarm);
         let statuses: BTreeMap<NodeId, &NodeStatus> =
             statuses.iter().filter(is_member).map(|status| (status.node, status)).collect();
-        let there: BTreeSet<NodeId> = view
-            .members
-            .iter()
-            .filter(|member| member.state.is_present())
-            .map(|member| member.node)
-            .collect();
+        let there: BTreeSet<NodeId> = view.holders().map(|member| member.node).collect();
         let silent: Vec<NodeId> = there.iter().copied().filter(|node| !statuses.contains_key(node)).collect();
         let named = |nodes: &[NodeId]| {
             let text = |node: &NodeId| {
@@ -94,6 +92,9 @@ impl Spare {
             };
             units::first_few(nodes.iter().map(text)).join(", ")
         };
+        if let Some(stopped) = statuses.values().find_map(|status| stopped_beside(status, view)) {
+            return Self::Needed(Why::OneDisk(named(stopped)));
+        }
         if !silent.is_empty() {
             return Self::Unknown(named(&silent));
         }
@@ -126,7 +127,10 @@ impl Spare {
             let mut pairs = present.iter().flat_map(|one| present.iter().map(move |other| [*one, *other]));
             let is_apart = |[one, other]: &[NodeId; 2]| one != other && !statuses[one].links.contains(other);
             unlinked = unlinked.or_else(|| pairs.find(is_apart));
-            if !absent.is_empty() {
+            if (!absent.is_empty() || present.len() < DEFAULT_REPLICAS) && !latest.too_large_for.is_empty() {
+                too_large += 1;
+                too_small.extend(&latest.too_large_for);
+            } else if !absent.is_empty() {
                 short += 1;
                 missing.extend(absent);
             } else if present.iter().any(|node| needs_snapshot(replicas[node], latest)) {
@@ -134,22 +138,19 @@ impl Spare {
             } else if present.len() > present.len() / 2 + 1 {
                 // A majority remains without any one of them.
             } else if latest.voters.len() < there.len() {
-                let refused: Vec<_> = replicas.values().flat_map(|replica| &replica.too_large_for).collect();
-                copying += usize::from(refused.is_empty());
-                too_large += usize::from(!refused.is_empty());
-                too_small.extend(refused);
+                copying += 1;
             } else {
                 few += 1;
             }
         }
         if without_quorum > 0 {
             Self::Needed(Why::NoQuorum(without_quorum))
+        } else if too_large > 0 {
+            Self::Needed(Why::TooLarge(too_large, named(&too_small.into_iter().collect::<Vec<_>>())))
         } else if short > 0 {
             Self::Needed(Why::Missing(short, named(&missing.into_iter().collect::<Vec<_>>())))
         } else if let Some([one, other]) = unlinked {
             Self::Needed(Why::Unlinked(format!("{} and {}", name(one), name(other))))
-        } else if too_large > 0 {
-            Self::Needed(Why::TooLarge(too_large, named(&too_small.into_iter().collect::<Vec<_>>())))
         } else if copying > 0 {
             Self::Needed(Why::Copying(copying))
         } else if few > 0 {
@@ -161,7 +162,7 @@ impl Spare {
 
     /// Whether the answer stays the same until the membership changes.
     fn is_settled(&self) -> bool {
-        matches!(self, Self::Any | Self::Unasked | Self::Needed(Why::Few(_)))
+        matches!(self, Self::Any | Self::Unasked | Self::Needed(Why::Few(_) | Why::OneDisk(_)))
     }
 
     /// Whether both differ at most in numbers and times.
@@ -194,8 +195,9 @@ impl Spare {
             }
             Self::Needed(Why::Copying(count)) => format!("{} still to be copied", units::partitions(*count)),
             Self::Needed(Why::TooLarge(count, _)) => {
-                format!("{} need more memory than a node may use", units::partitions(*count))
+                format!("no room for a replica of {}", units::partitions(*count))
             }
+            Self::Needed(Why::OneDisk(_)) => "writes are on one disk until the other is back".to_owned(),
             Self::Needed(Why::Unlinked(_)) => "two nodes have no link with each other".to_owned(),
             Self::Needed(why @ Why::Few(_)) => why.text(),
             Self::Unknown(_) => "not every node answers".to_owned(),
@@ -212,6 +214,15 @@ impl Spare {
         };
         json!({"may_stop": may_stop, "reason": self.text()})
     }
+}
+
+/// The learners that a node waits for, if it serves all partitions as their only voter.
+fn stopped_beside<'a>(status: &'a NodeStatus, view: &SwarmView) -> Option<&'a [NodeId]> {
+    let is_alone = |replica: &&PartitionStatus| replica.has_quorum && replica.voters == [status.node];
+    let learners = &status.replicas.first()?.learners;
+    let are_away = !learners.is_empty() && learners.iter().all(|node| !status.links.contains(node));
+    let serves_all = status.replicas.iter().filter(is_alone).count() >= view.partitions as usize;
+    (are_away && serves_all && status.storage.is_some()).then_some(learners)
 }
 
 /// Whether a replica lacks more than its leader's log has. Both must say so: they were asked at different moments, and
@@ -237,10 +248,11 @@ impl Why {
                 format!("{} not copied to enough nodes yet; wait until they are", units::partitions(*count))
             }
             Self::TooLarge(count, nodes) => format!(
-                "{} not copied to enough nodes, because that needs more memory than {nodes} may use; start with a \
-                 higher --memory-limit there",
+                "{} not copied to enough nodes, because there is no room on {nodes}; raise --memory-limit there, or \
+                 start another node",
                 units::partitions(*count)
             ),
+            Self::OneDisk(nodes) => format!("writes are on one disk until {nodes} is back"),
             Self::Few(1) => "there is only one; with 3, any one may stop".to_owned(),
             Self::Few(count) => format!("there are only {count}; with 3, any one may stop"),
         }
@@ -340,6 +352,22 @@ mod tests {
         let spare = judge(&swarm);
         assert!(matches!(spare, Spare::Needed(Why::TooLarge(2, _))), "{spare:?}");
         assert!(spare.text().contains("--memory-limit"), "{}", spare.text());
+    }
+
+    #[test]
+    fn a_dead_voter_that_finds_no_room_elsewhere_is_reported_with_the_cure() {
+        let mut swarm = swarm(&[1, 2, 3, 4], [&[1, 2, 3], &[1, 2, 4]]);
+        swarm.0.members[2].state = MemberState::Dead;
+        swarm.1.remove(2);
+        swarm.1[0].replicas[0].too_large_for.push(node(4));
+        assert_eq!(judge(&swarm), Spare::Needed(Why::TooLarge(1, name(node(4)))));
+    }
+
+    #[test]
+    fn members_without_data_count_for_nothing() {
+        let mut swarm = swarm(&[1, 2], [&[1, 2], &[1, 2]]);
+        swarm.0.members.push(crate::wire::MemberView { weight: 0, on_ring: false, ..member(3) });
+        assert_eq!(judge(&swarm), Spare::Needed(Why::Few(2)));
     }
 
     #[test]

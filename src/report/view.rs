@@ -72,15 +72,15 @@ pub(crate) fn alive(view: &SwarmView) -> usize {
     view.members.iter().filter(counts).count()
 }
 
-/// Whether each member is linked with all others, and may ask them all.
+/// Whether each member may ask all that hold data.
 pub(crate) fn is_small(view: &SwarmView) -> bool {
-    alive(view) <= SMALL_SWARM
+    view.holders().count() <= SMALL_SWARM
 }
 
 /// Whether a node should be linked with another member. In a large swarm, that is known only of those that share a
 /// partition with it.
 pub(crate) fn needs_link(view: &SwarmView, status: &NodeStatus) -> impl Fn(NodeId) -> bool {
-    let is_small = is_small(view);
+    let is_small = alive(view) <= SMALL_SWARM;
     move |other| is_small || status.replicas.iter().any(|replica| replica.voters.contains(&other))
 }
 

@@ -158,8 +158,12 @@ impl Calls {
         let Some(open) = self.open.get_mut(&call) else { return };
         open.attempt += 1;
         let id = CallId { call, attempt: open.attempt };
-        let reached: Vec<NodeId> =
-            world.up().into_iter().filter(|node| world.reaches(open.anchor, *node)).collect();
+        let reached: Vec<NodeId> = world
+            .up()
+            .into_iter()
+            .chain(world.visitors())
+            .filter(|node| world.reaches(open.anchor, *node))
+            .collect();
         let leader = self.leaders.get(&open.span.id()).copied();
         // Sometimes ignore the known leader, so that nodes have requests to forward.
         let known = leader.filter(|leader| reached.contains(leader) && world.rng.random_bool(0.9));

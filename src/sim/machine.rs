@@ -9,7 +9,7 @@ use super::network::Transmission;
 use super::world::Event;
 use crate::id::NodeId;
 use crate::level::Level;
-use crate::node::core::Core;
+use crate::node::core::{Core, TakesData};
 use crate::node::pace::DiskPace;
 use crate::time::Timestamp;
 
@@ -29,6 +29,20 @@ pub(in crate::node) struct Spot {
     pub(in crate::node) machine: u8,
 }
 
+/// How much data a node takes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::node) struct Size {
+    pub(in crate::node) weight: u32,
+    pub(in crate::node) takes_data: TakesData,
+    pub(in crate::node) memory_limit: u64,
+}
+
+impl Default for Size {
+    fn default() -> Self {
+        Self { weight: 1, takes_data: TakesData::Always, memory_limit: u64::MAX }
+    }
+}
+
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a fact of its own")]
 pub(in crate::node) struct Machine {
@@ -36,6 +50,9 @@ pub(in crate::node) struct Machine {
     pub(in crate::node) core: Option<Core>,
     pub(in crate::node) clock: MachineClock,
     pub(in crate::node) spot: Spot,
+    pub(in crate::node) size: Size,
+    /// It must never hold data, and may end at any time.
+    pub(in crate::node) is_visitor: bool,
     /// The level of the program that it runs, or starts next.
     pub(in crate::node) program: Level,
     /// The lowest level of a peer that it links with.
@@ -77,6 +94,8 @@ impl Machine {
             core: None,
             clock,
             spot: Spot::default(),
+            size: Size::default(),
+            is_visitor: false,
             program,
             lowest: Level::ONE,
             disk,

@@ -17,7 +17,8 @@
 //!   `clock`: its parts;
 //! - `storm`: which faults strike when; `disaster`: loss of majorities, after all other checks; `upgrade`:
 //!   machines change their programs meanwhile, in every fourth run; `idle`: stretches without clients;
-//! - `outages`: whole machines and zones stop, whenever the health report allows it;
+//! - `outages`: whole machines and zones stop, whenever the health report allows it; `unequal`: small machines beside large
+//!   ones; `visitors`: members without data come and go;
 //! - `calls`, `clients`, `contenders`, `transactors`, `workers`, `backups`: the users of the swarm;
 //! - `invariants`: one property per file; `checker`: whether operations were linearizable, transactions strictly
 //!   serializable, locks exclusive and fair, and a set and a queue lost nothing.
@@ -42,7 +43,9 @@ mod storm;
 #[cfg(test)]
 mod tests;
 mod transactors;
+mod unequal;
 mod upgrade;
+mod visitors;
 mod workers;
 pub(super) mod world;
 

@@ -14,7 +14,7 @@ use super::calls::{Ask, Done};
 use super::invariants::Violation;
 use super::machine::Spot;
 use super::run::{CONVERGED, Failure, Simulation};
-use crate::id::{NodeId, PartitionId, SessionId};
+use crate::id::{NodeId, SessionId};
 use crate::report::health::{Health, Verdict};
 use crate::report::layout::Layout;
 use crate::report::spare::Spare;
@@ -216,11 +216,12 @@ impl Simulation {
     }
 
     /// Checks that every partition accepts a write, and answers a read with it.
-    fn goes_on(&mut self, without: &str) -> Result<(), Failure> {
+    pub(super) fn goes_on(&mut self, without: &str) -> Result<(), Failure> {
         let session = SessionId(self.world.rng.random());
         let (origin, value) =
             (Origin { session, sequence: 0, settled_below: 0 }, format!("{session:?}").into_bytes());
-        let partitions = (0..self.world.setting.partitions).map(PartitionId);
+        self.world.learn_splits();
+        let partitions = self.world.known_ids().into_iter();
         let keys: Vec<_> =
             partitions.map(|partition| (partition, self.world.key_in(partition, "outage"))).collect();
         let put = |key: &Vec<u8>| Operation::Put { key: key.clone(), value: value.clone(), ttl_ms: None };

@@ -22,6 +22,7 @@ use super::invariants::{
 use super::storm::{Durability, Storm};
 use super::transactors::Transactors;
 use super::upgrade::FINISHED;
+use super::visitors::VISITED;
 use super::workers::Workers;
 use super::world::{Alarm, MAX_GAIN_PPM, Setting, StepOutcome, World};
 use crate::id::{PartitionId, SessionId};
@@ -43,6 +44,11 @@ const LONGEST_STORM: Duration = Duration::from_secs(180);
 
 /// Seeds with these bits have so many nodes that they link on need, or soon will.
 pub(super) const LARGE_SWARM: u64 = 0b100_0010;
+
+/// Seeds with this bit upgrade from level 2 instead of 1, if they upgrade.
+pub(super) const FROM_LEVEL_TWO: u64 = 1 << 7;
+/// Seeds with these bits begin with two durable nodes, which often stop.
+pub(super) const PAIR: u64 = 1 << 9 | 1 << 2;
 
 /// The options of a run.
 #[derive(Debug, Clone)]
@@ -250,12 +256,15 @@ impl Simulation {
         self.heal()?;
         self.judge()?;
         self.lose_majorities()?;
-        // In a swarm of its own.
+        self.apart("outages", Self::outages)?;
+        self.apart("unequal machines", Self::unequal_machines)
+    }
+
+    /// Runs a part in a swarm of its own, and takes over the counts that begin with its name.
+    fn apart(&mut self, name: &str, part: fn(&mut Self) -> Result<(), Failure>) -> Result<(), Failure> {
         let mut other = Self::new(self.seed, &self.options);
-        let result = other.outages();
-        self.world
-            .counts
-            .extend(other.world.counts.into_iter().filter(|(what, _)| what.starts_with("outages")));
+        let result = part(&mut other);
+        self.world.counts.extend(other.world.counts.into_iter().filter(|(what, _)| what.starts_with(name)));
         self.world.trace.lines.append(&mut other.world.trace.lines);
         result
     }
@@ -266,13 +275,15 @@ impl Simulation {
         self.world.setting.partitions >>= if grows { DEPTH } else { 0 };
         let durable =
             [Durability::None, Durability::All, Durability::Some][self.world.rng.random_range(0..3)];
-        let durable = if self.upgrades() { Durability::All } else { durable };
+        let is_pair = self.seed & PAIR == PAIR;
+        let durable = if self.upgrades() || is_pair { Durability::All } else { durable };
         if self.upgrades() {
-            self.world.released = if self.seed & 16 == 0 { Level::ONE } else { Level::TWO };
+            self.world.released = if self.seed & FROM_LEVEL_TWO == 0 { Level::ONE } else { Level::TWO };
             self.world.program = self.world.released;
         }
-        let is_large = self.seed & LARGE_SWARM == LARGE_SWARM;
+        let is_large = self.seed & LARGE_SWARM == LARGE_SWARM && !is_pair;
         let count = self.world.rng.random_range(if is_large { 16..=24 } else { 3..=6 });
+        let count = if is_pair { 2 } else { count };
         for _ in 0..count {
             let durable = durable.draw(&mut self.world);
             self.world.start(durable, false);
@@ -292,7 +303,17 @@ impl Simulation {
         self.transactors = Some(Transactors::new(&mut self.world, &nodes));
         // Half of all seeds have a queue.
         self.workers = (self.seed & 32 != 0).then(|| Workers::new(&mut self.world, &nodes));
-        self.storm = Some(Storm::new(&mut self.world, durable, (count + 2).max(8)));
+        let storm = self.storm.insert(Storm::new(
+            &mut self.world,
+            durable,
+            if is_pair { 3 } else { (count + 2).max(8) },
+        ));
+        if is_pair {
+            storm.stop_often();
+        }
+        if self.seed & VISITED != 0 {
+            self.world.alarm(Duration::ZERO, Alarm::Visit);
+        }
         if self.upgrades() {
             self.world.alarm(Duration::from_secs(2), Alarm::Upgrade);
         }
@@ -313,6 +334,7 @@ impl Simulation {
         if let Some(rest) = idle::rest(self.seed, &mut self.world) {
             let before = self.world.ms(3_000, 10_000);
             self.run_for(before)?;
+            self.world.end_visits();
             self.rests_until = self.world.now + rest;
             self.run_for(rest)?;
             began = began + rest;
@@ -546,6 +568,11 @@ impl Simulation {
             StepOutcome::Alarm(Alarm::Grow) => {
                 if self.storm.as_ref().is_some_and(|storm| !storm.is_over) {
                     world.grow();
+                }
+            }
+            StepOutcome::Alarm(Alarm::Visit) => {
+                if self.storm.as_ref().is_some_and(|storm| !storm.is_over) {
+                    world.visit();
                 }
             }
             StepOutcome::Alarm(Alarm::Fault) => {

@@ -166,6 +166,11 @@ impl Storm {
         Self { kinds, pace_ms, durable, max_nodes, lasting: BTreeMap::new(), next: 0, is_over: false }
     }
 
+    /// Lets nodes stop often, as in a swarm of two that is upgraded again and again.
+    pub(super) fn stop_often(&mut self) {
+        self.kinds.extend([Fault::Stop; 4]);
+    }
+
     /// The next fault strikes.
     pub(super) fn strike(&mut self, world: &mut World) {
         if self.is_over {
@@ -304,9 +309,8 @@ impl Storm {
     }
 
     fn join(&mut self, world: &mut World) {
-        if world.machines.values().filter(|machine| !machine.is_gone && !machine.is_leaving).count()
-            < self.max_nodes
-        {
+        let stays = |machine: &&Machine| !machine.is_gone && !machine.is_leaving && !machine.is_visitor;
+        if world.machines.values().filter(stays).count() < self.max_nodes {
             world.count("joins");
             let durable = self.durable.draw(world);
             world.start(durable, true);
@@ -443,6 +447,7 @@ impl Storm {
                 world.crash(node, false);
             }
         }
+        world.end_visits();
         world.network.conditions = LinkConditions::fair();
         world.heal();
         world.expel_gone();
@@ -512,8 +517,8 @@ fn blackout(world: &mut World) {
 }
 
 fn leave(world: &mut World, node: NodeId) {
-    let is_there = |machine: &&Machine| machine.is_up() && !machine.is_paused && !machine.is_leaving;
-    let staying = world.machines.values().filter(is_there).count();
+    let is_there = |machine: &&Machine| !machine.is_paused && !machine.is_leaving;
+    let staying = world.up().iter().map(|node| &world.machines[node]).filter(is_there).count();
     if staying > MIN_NODES && !world.machines[&node].is_leaving && !world.machines[&node].is_paused {
         world.count("leaves");
         world.leave(node);

@@ -104,3 +104,28 @@ fn whatever_the_health_report_allows_to_stop_stops_nothing_else() {
         assert_eq!(result, Ok(()), "seed {seed} (ROUNDTABLE_SEED={seed})");
     }
 }
+
+#[test]
+#[ignore = "slow"]
+fn nothing_is_violated_by_visitors_nor_in_a_swarm_of_two() {
+    use super::run::{FROM_LEVEL_TWO, PAIR};
+    use super::visitors::VISITED;
+    let options = Options { operations: 400, ..Options::default() };
+    for (bits, count) in [(VISITED | FROM_LEVEL_TWO | 3, "visitors"), (PAIR, "stops")] {
+        for seed in seeds(1).map(|seed| seed | bits) {
+            let report = simulate(seed, &options);
+            assert_eq!(report.failure, None, "seed {seed} (ROUNDTABLE_SEED={seed})");
+            assert!(report.counts.contains_key(count), "{report:?}");
+        }
+    }
+}
+
+#[test]
+fn small_machines_stay_within_their_memory() {
+    crate::mutation::finds(crate::mutation::Mutation::ReplicaIgnoresRoom, || {
+        for seed in seeds(2) {
+            let result = super::run::Simulation::new(seed, &Options::default()).unequal_machines();
+            assert_eq!(result, Ok(()), "seed {seed} (ROUNDTABLE_SEED={seed})");
+        }
+    });
+}

@@ -13,7 +13,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::clock::MachineClock;
 use super::disk::Disk;
-use super::invariants::{Judge, Violation, within_level};
+use super::invariants::{Judge, Violation, within_level, within_memory, without_data};
 use super::machine::{Forwarded, Machine, Spot};
 use super::network::{Lane, Network, SILENCE_MS, Transmission};
 use crate::codec::encoded_bytes;
@@ -99,6 +99,8 @@ pub(in crate::node) enum Alarm {
     Upgrade,
     /// The operator lets the swarm grow.
     Grow,
+    /// Members without data come or go.
+    Visit,
     /// The next fault.
     Fault,
     /// A lasting fault ends.
@@ -268,15 +270,27 @@ impl World {
 
     /// The same in a chosen spot.
     pub(in crate::node) fn start_at(&mut self, spot: Option<Spot>, durable: bool, joining: bool) -> NodeId {
+        let (node, machine) = self.new_machine(spot, durable);
+        self.add(node, machine, joining)
+    }
+
+    /// A machine that has not started yet.
+    pub(in crate::node) fn new_machine(&mut self, spot: Option<Spot>, durable: bool) -> (NodeId, Machine) {
         let me = NodeId::from_public_key(self.rng.random());
         let spot = spot.unwrap_or(Spot { zone: None, machine: me.public_key()[0] % self.physical });
         let most = self.setting.gain_ppm;
         let clock = MachineClock::new(self.rng.random_range(0..1 << 36), self.rng.random_range(-most..=most));
-        let disk = durable.then(Disk::new);
-        self.machines
-            .insert(me, Machine { spot, joins: self.joins, ..Machine::new(clock, disk, self.program) });
-        self.boot(me, joining);
-        me
+        (
+            me,
+            Machine { spot, joins: self.joins, ..Machine::new(clock, durable.then(Disk::new), self.program) },
+        )
+    }
+
+    /// Starts such a machine.
+    pub(in crate::node) fn add(&mut self, node: NodeId, machine: Machine, joining: bool) -> NodeId {
+        self.machines.insert(node, machine);
+        self.boot(node, joining);
+        node
     }
 
     fn boot(&mut self, me: NodeId, joining: bool) {
@@ -288,8 +302,10 @@ impl World {
             node_name: None,
             partitions,
             replicas: 3,
-            weight: 1,
-            memory_limit: u64::MAX,
+            weight: machine.size.weight,
+            takes_data: machine.size.takes_data,
+            memory_limit: machine.size.memory_limit,
+            container_limit: u64::MAX,
             creation: if joining { Creation::Never } else { Creation::Free },
             discovery_window: Duration::from_secs(2),
             replace_after: self.setting.replace_after,
@@ -435,9 +451,13 @@ impl World {
         self.machines.get(&node)?.core.as_ref()
     }
 
-    /// The machines that are up.
+    /// The machines that are up, except visitors.
     pub(in crate::node) fn up(&self) -> Vec<NodeId> {
-        self.machines.iter().filter(|(_, machine)| machine.is_up()).map(|(node, _)| *node).collect()
+        self.machines
+            .iter()
+            .filter(|(_, machine)| machine.is_up() && !machine.is_visitor)
+            .map(|(node, _)| *node)
+            .collect()
     }
 
     pub(in crate::node) fn swarms(&self) -> BTreeSet<Option<SwarmId>> {
@@ -460,7 +480,12 @@ impl World {
         let spreading =
             up.iter().filter(|node| self.core(**node).is_some_and(|core| core.level() >= Level::TWO));
         let hosts = spreading.map(|node| (*node, host(self.machines[node].spot))).collect();
-        Ring::spread(up.iter().map(|node| (*node, 1)), &hosts, self.division().count(), 3)
+        Ring::spread(
+            up.iter().map(|node| (*node, self.machines[node].size.weight)),
+            &hosts,
+            self.division().count(),
+            3,
+        )
     }
 
     /// What a client beside this node learns of the swarm: the node's view, and the statuses of all nodes that answer.
@@ -761,6 +786,14 @@ impl World {
                 }
                 Output::Require(level) => self.require(node, level),
                 Output::SaveLevel(level) => self.save_level(node, level),
+                Output::AskForDisk { node: member } => {
+                    let is_durable = self.machines[&member].is_durable();
+                    let asking =
+                        self.machines.get_mut(&node).and_then(|machine| machine.core.as_mut()?.serving());
+                    if let Some(swarm) = asking {
+                        swarm.note_disk_of(member, is_durable);
+                    }
+                }
                 Output::Keep { node: peer, .. } => self.keep_link(node, peer, Some(true)),
                 Output::Spare { node: peer, .. } => self.keep_link(node, peer, Some(false)),
                 Output::Forget { node: peer } => self.keep_link(node, peer, None),
@@ -782,9 +815,10 @@ impl World {
         }
         let Some(machine) = self.machines.get_mut(&node) else { return };
         machine.note_due(now);
-        if let Some(core) = &mut machine.core
-            && let Err(violation) = self.judge.look(node, core, now)
-        {
+        let Some(core) = &mut machine.core else { return };
+        let looked = self.judge.look(node, core, now);
+        let looked = looked.and_then(|()| within_memory::check(node, core, machine.size.memory_limit));
+        if let Err(violation) = looked.and_then(|()| without_data::check(node, &mut self.machines)) {
             self.violate(violation);
         }
     }

@@ -7,7 +7,7 @@ use super::access::{AccessRequest, AccessResponse};
 use super::blocks::{BlockRequest, BlockResponse};
 use super::channels::{ChannelRequest, ChannelResponse};
 use super::invite::{InvitationView, InviteRequest};
-use super::node::{Facts, MAX_SHOWN_MEMBERS, NodeName, NodeRequest, NodeResponse};
+use super::node::{Facts, MAX_SHOWN_MEMBERS, MemberView, NodeName, NodeRequest, NodeResponse};
 use super::work::{WorkRequest, WorkResponse};
 use crate::access::Rights;
 use crate::codec::at_most;
@@ -364,7 +364,13 @@ pub enum Response {
 
 impl Response {
     /// The response for a caller of this level: a refusal in place of values that it would misread.
-    pub(crate) fn at(self, level: Level) -> Self {
+    pub(crate) fn at(mut self, level: Level) -> Self {
+        if let Self::Node(NodeResponse::View(view) | NodeResponse::Routes((view, _))) = &mut self
+            && level < Level::THREE
+        {
+            // It would take the weight 0 for 1, and wait for members that nothing depends on.
+            view.members.retain(MemberView::holds_data);
+        }
         match &self {
             Self::Answer { answer, .. } if level < Level::TWO => {
                 answer.unreadable().map_or(self, |why| Self::Refused(Refusal::BadRequest(why)))
@@ -560,6 +566,11 @@ pub enum Message {
         /// The member that should dial it.
         called: NodeId,
     },
+    /// The answer to [`Message::Stopping`] from the other one of two voters: it needs the receiver's vote no more.
+    GoesOn {
+        /// Members of other swarms ignore the message.
+        swarm: SwarmId,
+    },
 }
 
 /// Sums up what a member knows. Equal if two know the same, otherwise different but for chance.
@@ -620,7 +631,7 @@ pub enum SwarmState {
         /// The number of partitions.
         partitions: u32,
     },
-    /// The process is only a client.
+    /// The process is only a client. In a hello: a node that looks for a swarm, and will hold no data.
     Client,
 }
 
@@ -678,6 +689,7 @@ impl Message {
             | Self::Compare { .. }
             | Self::Spare { .. }
             | Self::CallBack { .. } => Level::TWO,
+            Self::GoesOn { .. } => Level::THREE,
         }
     }
 
@@ -696,7 +708,8 @@ impl Message {
             | Self::Facts { .. }
             | Self::Compare { .. }
             | Self::Spare { .. }
-            | Self::CallBack { .. } => 0,
+            | Self::CallBack { .. }
+            | Self::GoesOn { .. } => 0,
         }
     }
 }

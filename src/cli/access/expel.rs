@@ -73,7 +73,7 @@ impl Expel {
     /// Goes by what the other members say.
     async fn check_quorum(&self, client: &Client, node: NodeId) -> Result<(), Failure> {
         let view = client.view().await?;
-        let others = view.members.iter().filter(|member| member.node != node && member.state.is_present());
+        let others = view.holders().filter(|member| member.node != node);
         let statuses = join_all(others.map(|member| client.status(member.node))).await;
         let statuses: Vec<_> = statuses.into_iter().flatten().collect();
         if statuses.is_empty() {

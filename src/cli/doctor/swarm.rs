@@ -91,8 +91,7 @@ fn fix_for(reason: &str) -> &'static str {
 async fn read(connection: &Connection, target: &Target) -> Result<Reading, Error> {
     let client = connection.client().erased().with_deadline(target.timeout);
     let (view, secret) = (named_view(&client).await?, connection.secret());
-    let present = view.members.iter().filter(|member| member.state.is_present());
-    let dials = present.take(MAX_DIALLED).map(|member| async {
+    let dials = view.holders().take(MAX_DIALLED).map(|member| async {
         let ticket = Ticket::of_node(&view.name, Some(view.swarm), secret.as_ref(), &member.addresses);
         (member.node, dial(member, ticket, target).await)
     });
@@ -149,8 +148,7 @@ fn reach(Reading { dialled, misleading, .. }: &Reading) -> Finding {
 fn links(Reading { view, statuses, here, misleading, .. }: &Reading) -> Finding {
     let status = |node: NodeId| statuses.iter().find(|status| status.node == node);
     let links = |from: NodeId, to: NodeId| status(from).is_some_and(|status| status.links.contains(&to));
-    let present = view.members.iter().filter(|member| member.state.is_present());
-    let (ours, others): (Vec<_>, Vec<_>) = present.partition(|member| here.contains(&member.node));
+    let (ours, others): (Vec<_>, Vec<_>) = view.holders().partition(|member| here.contains(&member.node));
     if ours.is_empty() {
         let fix = "to check the way back, run `roundtable doctor` where a node runs";
         return Finding::note("links", "no node of this swarm runs on this machine", fix);

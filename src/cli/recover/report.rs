@@ -72,6 +72,9 @@ impl Survey {
                     if survivor.damaged {
                         line += ", damaged: its disk has lost a part";
                     }
+                    if !rest.voters.contains(&survivor.node) {
+                        line += ", without a vote: the voters may have gone on without it";
+                    }
                     line += if rank == 0 { "; the freshest: it would be kept" } else { "; would be rebuilt" };
                     lines.push(line);
                 }

@@ -62,7 +62,7 @@ pub(super) struct Survivor {
 #[derive(Debug)]
 pub(super) struct Survey {
     pub(super) view: SwarmView,
-    /// Every member that at least one of them knows.
+    /// Every member with data that at least one of them knows.
     pub(super) members: Vec<MemberView>,
     pub(super) statuses: BTreeMap<NodeId, NodeStatus>,
 }
@@ -82,6 +82,7 @@ impl Survey {
         let mut news = view.members.clone();
         // The members that answer may know others.
         while !news.is_empty() {
+            news.retain(MemberView::holds_data);
             learn(&mut members, std::mem::take(&mut news));
             let is_new =
                 |member: &&MemberView| member.state != MemberState::Left && !asked.contains(&member.node);

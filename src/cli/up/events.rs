@@ -92,11 +92,22 @@ impl EventPrinter {
             }
             NodeEvent::MemoryNotFull => "memory no longer full: writes continue".to_owned(),
             NodeEvent::TooLarge { partition, node, bytes } => format!(
-                "partition {partition} lacks a replica: {} keys and values need more memory than {} may use; start that \
-                 node with a higher --memory-limit",
-                units::bytes(*bytes),
-                name(*node)
+                "no room on {} for a replica of partition {partition} ({}); `roundtable members` says whether another \
+                 node has taken it, or a higher --memory-limit is needed",
+                name(*node),
+                units::bytes(*bytes)
             ),
+            NodeEvent::WithoutData => {
+                "this node holds no data, and may end at any time; with --weight 1 or more it takes a share".to_owned()
+            }
+            NodeEvent::DependsOnMemory { nodes } => format!(
+                "WARNING: the data here has a quorum only with {}, in memory: if such a node ends without leaving, the \
+                 swarm stops; start more nodes with disks, or let those leave and join again",
+                units::first_few(nodes.iter().map(|node| name(*node))).join(", ")
+            ),
+            NodeEvent::OnOneDisk { until } => {
+                format!("{} has stopped: this node goes on alone, and writes are on one disk until it is back", name(*until))
+            }
             NodeEvent::StorageFailed { reason } => format!("the disk failed: {reason}"),
             NodeEvent::SecretChanged => "the swarm has a new secret".to_owned(),
             NodeEvent::Expelled => "the other members have shut this node out".to_owned(),
@@ -177,6 +188,11 @@ impl EventPrinter {
                 "node": node.to_string(),
                 "bytes": bytes,
             }),
+            NodeEvent::WithoutData => json!({"event": "without_data"}),
+            NodeEvent::DependsOnMemory { nodes } => {
+                json!({"event": "depends_on_memory", "nodes": nodes.iter().map(ToString::to_string).collect::<Vec<_>>()})
+            }
+            NodeEvent::OnOneDisk { until } => json!({"event": "one_disk", "until": until.to_string()}),
             NodeEvent::StorageFailed { reason } => json!({"event": "storage_failed", "reason": reason}),
             NodeEvent::SecretChanged => json!({"event": "secret_changed"}),
             NodeEvent::Expelled => json!({"event": "expelled"}),

@@ -97,6 +97,8 @@ pub(super) struct Request {
     pub(super) invited_to: Vec<SwarmId>,
     /// The nodes that run on this machine in a swarm of this name.
     pub(super) running: Vec<NodeId>,
+    /// The swarms of these, and of programs' nodes beside them. A directory doesn't remember members without data.
+    pub(super) running_in: Vec<SwarmId>,
     /// The node is to have no secret.
     pub(super) open: bool,
     /// The node is to listen on the network.
@@ -160,7 +162,10 @@ impl Request {
         }
         let is_running = |node: &NodeId| self.running.contains(node);
         let is_named = node.name == self.swarm || node.swarm_name == self.swarm;
-        is_named && (self.running.is_empty() || node.members.iter().any(is_running))
+        is_named
+            && (self.running.is_empty()
+                || self.running_in.contains(&swarm)
+                || node.members.iter().any(is_running))
     }
 }
 

@@ -39,7 +39,7 @@ use crate::hidden::Hidden;
 use crate::net::{AddressError, Ticket, canonical};
 use crate::node::{
     DataError, KeptNode, MIN_JOB_MEMORY, MIN_MEMORY_LIMIT, Node, NodeBuilder, NodeEvent, Reach, StartError,
-    machine_id, running_beside, running_here,
+    machine_id, running_beside, running_here, swarms_here,
 };
 use crate::ring::{DomainName, ZoneError};
 use crate::storage::DataDir;
@@ -140,9 +140,10 @@ pub(super) struct Up {
     /// container, at most 1GiB
     #[arg(long, value_name = "SIZE", env = "ROUNDTABLE_JOB_MEMORY", hide_env_values = true, value_parser = parse_job_memory)]
     job_memory: Option<u64>,
-    /// This node's share of the data, relative to other nodes; by default it follows from the memory limit
+    /// This node's share of the data, relative to other nodes; by default it follows from the memory limit. With 0 it
+    /// holds none, as does a node --in-memory beside three with disks
     #[arg(long, value_name = "N", env = "ROUNDTABLE_WEIGHT", hide_env_values = true)]
-    weight: Option<NonZeroU32>,
+    weight: Option<u32>,
     /// The rack or availability zone of this machine: if all nodes name one, replicas go to different zones
     #[arg(long, value_name = "NAME", env = "ROUNDTABLE_ZONE", hide_env_values = true, value_parser = parse_zone)]
     zone: Option<DomainName>,
@@ -244,6 +245,9 @@ impl Command for Up {
             ));
         }
         introduce(&node, &storage, output)?;
+        if self.weight == Some(0) && node.swarm().is_none() {
+            note("with --weight 0 this node creates no swarm: it waits for a node that holds data");
+        }
         if let [other, ..] = running_beside(target.runtime_dir.as_deref(), node.swarm_name(), node.id())[..] {
             note(&format!(
                 "{} runs on this machine in another swarm `{}`: from now on, commands use the swarm of this node",
@@ -264,11 +268,16 @@ impl Command for Up {
         loop {
             tokio::select! {
                             spare = screen.next() => {
-                                let to_start = match spare {
-                                    Spare::Needed(Why::NoQuorum(_)) => quorum::nodes_to_start(&node).await,
-                                    _ => 0,
+                                let cure = match spare {
+                                    Spare::Needed(Why::NoQuorum(_)) => quorum::cure(&node).await,
+                                    _ => quorum::Cure::default(),
                                 };
-                                let text = || storage.advice(to_start).unwrap_or_else(|| spare.text());
+                                let to_start = cure.to_start;
+                                let text = || match (storage.advice(to_start), &cure.text) {
+                                    (Some(advice), Some(cure)) => format!("{advice}\nwhich nodes: {cure}"),
+                                    (None, Some(cure)) => format!("no quorum: {cure}"),
+                                    (advice, None) => advice.unwrap_or_else(|| spare.text()),
+                                };
                                 output.answer(text, || {
                                     let mut json = spare.json();
                                     json["event"] = json!("any_one_node");
@@ -289,8 +298,7 @@ impl Command for Up {
             | NodeEvent::Member { .. } => screen.note_change(),
                                         NodeEvent::Left | NodeEvent::Stopping => {
                                             stop(redis.take(), http.take()).await;
-                                            node.stop().await;
-                                            storage.note_stop();
+                                            stop_node(&node, &storage).await;
                                             return Ok(());
                                         }
                                         NodeEvent::Expelled => return Err(Failure::other(EXPELLED)),
@@ -318,13 +326,19 @@ impl Command for Up {
             return leave(&node, events, &printer, &mut signals, output).await;
         }
         note(&format!("stopping: the data stays here; {}", storage.how_to_continue()));
-        if let Some(loss) = quorum::loss_without(&node).await {
-            note(&loss);
-        }
-        node.stop().await;
-        storage.note_stop();
+        stop_node(&node, &storage).await;
         Ok(())
     }
+}
+
+/// Stops a node that keeps its data, and says so if the others can't go on without it.
+async fn stop_node(node: &Node, storage: &Storage) {
+    node.hand_over().await;
+    if let Some(loss) = quorum::loss_without(node).await {
+        note(&loss);
+    }
+    node.end().await;
+    storage.note_stop();
 }
 
 /// Lets the clients of a port have the answers that they wait for, while the node can still give them.
@@ -421,7 +435,8 @@ impl Up {
             None if self.in_memory || self.new => true,
             None => Home::open(&self.request(target)?)?.is_new(),
         };
-        Ok(is_new && running_here(target.runtime_dir.as_deref(), &target.swarm).is_empty())
+        let (directory, swarm) = (target.runtime_dir.as_deref(), &target.swarm);
+        Ok(is_new && running_here(directory, swarm).is_empty() && swarms_here(directory, swarm).is_empty())
     }
 
     /// Where the node listens; `None`: as at its last start.
@@ -450,7 +465,7 @@ impl Up {
     /// Starts the node in the first of its own directories that no other node uses.
     async fn start_at_home(&self, node: NodeBuilder, target: &Target) -> Result<(Node, Storage), Failure> {
         let request = self.request(target)?;
-        if self.new && !request.running.is_empty() {
+        if self.new && !(request.running.is_empty() && request.running_in.is_empty()) {
             return Err(Failure::other(format!(
                 "not started: a node of the swarm `{}` runs on this machine; to begin with nothing, stop it first \
                  (`roundtable stop`); to add a node, leave --new out",
@@ -509,16 +524,18 @@ impl Up {
         let tickets = join.iter().filter(|Hidden(text)| Ticket::looks_like(text));
         let tickets: Vec<Ticket> =
             tickets.map(|Hidden(text)| text.parse()).collect::<Result<_, _>>().map_err(StartError::from)?;
-        let running = if join.is_empty() {
-            running_here(target.runtime_dir.as_deref(), &target.swarm)
+        let (directory, swarm) = (target.runtime_dir.as_deref(), &target.swarm);
+        let (running, running_in) = if join.is_empty() {
+            (running_here(directory, swarm), swarms_here(directory, swarm))
         } else {
-            Vec::new()
+            (Vec::new(), Vec::new())
         };
         Ok(home::Request {
             swarm: target.swarm.clone(),
             invited_to: tickets.iter().filter_map(|ticket| ticket.swarm).collect(),
             join,
             running,
+            running_in,
             open: self.open,
             lan: self.lan,
             machine: machine_id(),
@@ -554,7 +571,7 @@ impl Up {
             node = node.name(name);
         }
         if let Some(weight) = self.weight {
-            node = node.weight(weight.get());
+            node = node.weight(weight);
         }
         if let Some(zone) = &self.zone {
             node = node.zone(zone.to_string());

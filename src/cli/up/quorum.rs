@@ -7,12 +7,28 @@ use crate::cli::units;
 use crate::cli::view::is_small;
 use crate::id::{NodeId, PartitionId};
 use crate::node::Node;
+use crate::report::layout::Layout;
+use crate::report::missing;
+use crate::report::names::named_view;
 use crate::wire::{NodeStatus, PartitionStatus};
 
-/// How many of the missing nodes to start, whichever they are, so that every partition has a quorum. 0: the running
-/// ones are enough.
-pub(super) async fn nodes_to_start(node: &Node) -> usize {
-    missing(&ask(node).await)
+/// What brings the quorum back.
+#[derive(Debug, Default)]
+pub(super) struct Cure {
+    /// How many of the missing nodes to start, whichever they are. 0: the running ones are enough, or none can return.
+    pub(super) to_start: usize,
+    /// Which nodes are missing, and what to do if they can't return.
+    pub(super) text: Option<String>,
+}
+
+pub(super) async fn cure(node: &Node) -> Cure {
+    let (client, statuses) = (node.client().erased(), ask(node).await);
+    let Ok(view) = named_view(&client).await else { return Cure::default() };
+    let layout = Layout::look(&client, &view).await;
+    let absent: BTreeSet<NodeId> = statuses.iter().flat_map(missing::voters).collect();
+    let returning = absent.iter().filter(|node| layout.may_return(**node)).count();
+    let text = (!absent.is_empty()).then(|| missing::advice(&absent, &layout));
+    Cure { to_start: Some(missing(&statuses)).filter(|count| *count <= returning).unwrap_or(0), text }
 }
 
 /// What the other nodes can't do while this one is stopped; `None`: they have a quorum without it.

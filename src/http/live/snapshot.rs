@@ -36,7 +36,7 @@ pub(super) fn snapshot(
     history.note_leaders(leaders.collect(), now_ms);
     history.note_requests(metrics, now_ms);
     let health = Health::judge(view, &statuses, layout);
-    let (level, sentence) = sentence(&health, &statuses, &groups);
+    let (level, sentence) = sentence(&health, layout, &statuses, &groups);
     health.beside(json!({
         "at": now_ms,
         "swarm": {"name": view.name, "id": view.swarm.to_string(), "partitions": view.partitions},
@@ -97,19 +97,25 @@ fn groups(view: &SwarmView, statuses: &[NodeStatus]) -> BTreeMap<PartitionId, Gr
 /// The one question, answered: `good`, `care` or `bad`, and what to do.
 fn sentence(
     health: &Health,
+    layout: &Layout,
     statuses: &[NodeStatus],
     groups: &BTreeMap<PartitionId, Group>,
 ) -> (&'static str, String) {
     let answering: BTreeSet<NodeId> = statuses.iter().map(|status| status.node).collect();
     let voters = groups.values().flat_map(|group| &group.voters).copied();
     let missing: BTreeSet<NodeId> = voters.filter(|node| !answering.contains(node)).collect();
+    let returning: BTreeSet<NodeId> =
+        missing.iter().copied().filter(|node| layout.may_return(*node)).collect();
     let missing = (!missing.is_empty()).then(|| named(&missing));
     match health.node.clone() {
         Spare::Any => healthy(health),
         Spare::Needed(Why::NoQuorum(count)) => {
             let verb = if count == 1 { "has" } else { "have" };
             let advice = match missing {
-                Some(missing) => format!("start {missing} again"),
+                Some(missing) if returning.is_empty() => {
+                    format!("{missing} kept the data in memory; `roundtable recover` shows what is left")
+                }
+                Some(_) => format!("start {} again", named(&returning)),
                 None => "a new leader is being elected".to_owned(),
             };
             ("bad", format!("{} {verb} no quorum: {advice}", partitions(count)))
@@ -127,7 +133,10 @@ fn sentence(
             ("care", format!("Working, but do not stop a node yet: {} still to be copied", partitions(count)))
         }
         Spare::Needed(Why::TooLarge(count, nodes)) => {
-            ("care", format!("Working, but {} need more memory than {nodes} may use", partitions(count)))
+            ("care", format!("Working, but {nodes} has no room for a replica of {}", partitions(count)))
+        }
+        Spare::Needed(Why::OneDisk(nodes)) => {
+            ("care", format!("Working, but writes are on one disk until {nodes} is back"))
         }
         // Without a missing node, a disk is full or damaged.
         Spare::Needed(Why::Missing(_, nodes)) => {
@@ -154,7 +163,10 @@ fn healthy(health: &Health) -> (&'static str, String) {
             None => {}
         }
     }
-    ("good", format!("Healthy: any one {may_stop} may stop now"))
+    match &health.no_room {
+        Some(warning) => ("care", format!("Any one {may_stop} may stop, but there is {warning}")),
+        None => ("good", format!("Healthy: any one {may_stop} may stop now")),
+    }
 }
 
 /// Nodes by their names. Their cards on the page say more.

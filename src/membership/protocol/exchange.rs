@@ -33,6 +33,7 @@ const GOSSIP_DEPARTURES_FOR: Duration = Duration::from_secs(60);
 impl Membership {
     /// Introduces this node to `node`, and lets it compare what both know of all others.
     pub(super) fn compare(&mut self, node: NodeId, reply: bool) {
+        self.ask_for_first_list(node);
         let others = self.fingerprint_without(node);
         self.send(node, &Gossip::Comparison { sender: self.entry_of_me(), others, reply });
     }
@@ -53,8 +54,10 @@ impl Membership {
         reply: bool,
         now: Timestamp,
     ) -> Result<(), MembershipError> {
-        if self.learn(from, entries, now)? && reply {
-            self.send_exchange(from, &self.all_entries(now), false);
+        match self.learn(from, entries, now)? && reply {
+            true if self.is_listening() => self.pass_list_on(from, now),
+            true => self.send_exchange(from, &self.all_entries(now), false),
+            false => {}
         }
         Ok(())
     }
@@ -77,7 +80,9 @@ impl Membership {
             return Ok(());
         }
         let ours = self.fingerprint_without(from);
-        if ours == theirs {
+        if self.is_listening() {
+            self.overhear(from, theirs, ours != theirs);
+        } else if ours == theirs {
             self.differing.remove(&from);
         } else if (ours, self.me) < (theirs, from) && self.offers > 0 {
             self.offers -= 1;
@@ -108,7 +113,7 @@ impl Membership {
             return Ok(true);
         }
         let remember =
-            |entry: &Entry| Duration::from_millis(entry.remember_ms).min(self.config.remember_departed);
+            |entry: &Entry| Duration::from_millis(entry.remember_ms).min(self.remembers(&entry.identity));
         let down = |entry: &&Entry| entry.standing == Standing::Down;
         let forget_at: BTreeMap<NodeId, Timestamp> = entries
             .iter()

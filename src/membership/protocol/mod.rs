@@ -1,6 +1,7 @@
 //! The membership state machine.
 
 mod exchange;
+mod listening;
 mod sparse;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -20,6 +21,7 @@ use crate::id::NodeId;
 use crate::mutation::{Mutation, planted};
 use crate::time::Timestamp;
 use exchange::{MAX_COMPARISONS, MAX_OFFERS};
+use listening::Listening;
 use sparse::Sparse;
 pub(crate) use sparse::{SMALL_SWARM, neighbours};
 
@@ -31,6 +33,10 @@ pub const MAX_MEMBERS: usize = 8192;
 
 /// Maximum number of remembered dead and left members. Beyond it, those next to expire are forgotten first.
 pub const MAX_DEPARTED: usize = 1024;
+
+/// A member without data is forgotten this soon: a test suite starts thousands, and if late gossip revives one, no replica
+/// moves.
+const REMEMBER_WITHOUT_DATA: Duration = Duration::from_secs(20);
 
 /// First byte of every gossip message.
 const GOSSIP_VERSION: u8 = 1;
@@ -78,6 +84,8 @@ pub struct Membership {
     may_be_sparse: bool,
     /// `None`: the swarm is small.
     sparse: Option<Sparse>,
+    /// `None`: the node is a member.
+    listening: Option<Listening>,
     /// Before this time, the node neither suspects a member for its link nor declares it dead.
     accuses_from: Timestamp,
     /// Before this time, it starts no probe.
@@ -135,6 +143,7 @@ impl Membership {
             next_exchange: now + config.exchange_period,
             may_be_sparse: false,
             sparse: None,
+            listening: None,
             accuses_from: now,
             probes_from: now,
             outputs: VecDeque::new(),
@@ -188,6 +197,7 @@ impl Membership {
     /// When a timer of foca runs that is set for `at`. Those that choose members at random need links with all.
     fn due(&self, at: Timestamp, timer: &Timer<Identity>) -> Timestamp {
         match timer {
+            _ if self.is_listening() => Timestamp::NEVER,
             Timer::ProbeRandomMember(_) | Timer::PeriodicGossip(_) if self.sparse.is_some() => {
                 Timestamp::NEVER
             }
@@ -451,6 +461,12 @@ impl Membership {
     }
 
     fn send(&mut self, to: NodeId, gossip: &Gossip) {
+        if !self.is_listening() {
+            self.transmit(to, gossip);
+        }
+    }
+
+    fn transmit(&mut self, to: NodeId, gossip: &Gossip) {
         let mut bytes = vec![GOSSIP_VERSION];
         bytes.extend(codec::encode(gossip));
         debug_assert!(bytes.len() <= MAX_GOSSIP_BYTES);
@@ -563,12 +579,12 @@ impl Membership {
             let forget_at = match self.records.get(&identity.node) {
                 _ if state.is_present() => Timestamp::NEVER,
                 Some(record) if was_departed => record.forget_at,
-                _ => forget_at.get(&identity.node).copied().unwrap_or(now + self.config.remember_departed),
+                _ => forget_at.get(&identity.node).copied().unwrap_or(now + self.remembers(identity)),
             };
             // For a member that departed before we heard of it, `forget_at` tells when that was.
             let member = match before {
                 None if !state.is_present() => {
-                    Member { since: forget_at - self.config.remember_departed, ..member }
+                    Member { since: forget_at - self.remembers(identity), ..member }
                 }
                 _ => member,
             };
@@ -584,6 +600,12 @@ impl Membership {
             }
             self.records.insert(identity.node, Record { member, forget_at });
         }
+    }
+
+    /// How long a member is remembered after it has died or left.
+    fn remembers(&self, member: &Identity) -> Duration {
+        let most = if member.weight == 0 { REMEMBER_WITHOUT_DATA } else { Duration::MAX };
+        self.config.remember_departed.min(most)
     }
 
     /// Forgets departed members that have expired, and the next ones if there are too many.

@@ -135,7 +135,7 @@ impl Membership {
 
     /// Postpones all accusations if this node runs late.
     pub(super) fn notice_lateness(&mut self, now: Timestamp) {
-        if self.sparse.is_some() && now.since(self.next_deadline()) >= LATE {
+        if self.sparse.is_some() && !self.is_listening() && now.since(self.next_deadline()) >= LATE {
             let limit = self.next_accusation().min(now) + MAX_ACCUSATION_PAUSE;
             self.accuses_from = limit.min(now + ACCUSATION_PAUSE);
         }

@@ -52,8 +52,8 @@ pub enum NodeEvent {
     MemoryFull,
     /// The node's memory use is below its limit again.
     MemoryNotFull,
-    /// A partition that this node leads cannot have a replica on another node, because it needs more memory than that
-    /// node may use.
+    /// Another node has no room in its memory for a replica of a partition that this node leads. A third one takes the
+    /// replica, if any has room.
     TooLarge {
         /// The partition.
         partition: PartitionId,
@@ -144,6 +144,20 @@ pub enum NodeEvent {
     StorageHangs,
     /// The disk finishes writes again.
     StorageAnswers,
+    /// The node holds no data in its swarm: see [`NodeBuilder::weight`](crate::node::NodeBuilder::weight). It may end at
+    /// any time.
+    WithoutData,
+    /// At least half of the members with data keep it in memory. If they end without leaving, the data on this node's
+    /// disk has no quorum.
+    DependsOnMemory {
+        /// Those members.
+        nodes: Vec<NodeId>,
+    },
+    /// The other one of two nodes has stopped. This node goes on alone, and new writes are only on its disk.
+    OnOneDisk {
+        /// The other node, which gets the writes when it is back.
+        until: NodeId,
+    },
 }
 
 /// How a member's state changed.

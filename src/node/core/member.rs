@@ -16,8 +16,8 @@ use crate::wire::{
 impl Member for Core {
     fn view(&self, now: Timestamp) -> Result<SwarmView, Refusal> {
         match &self.stage {
-            Stage::Serving(swarm) => Ok(swarm.view(now)),
-            Stage::Searching(_) | Stage::Left => Err(Refusal::NotServing),
+            Stage::Serving(swarm) if !swarm.is_undecided() => Ok(swarm.view(now)),
+            _ => Err(Refusal::NotServing),
         }
     }
 
@@ -30,7 +30,8 @@ impl Member for Core {
                 Stage::Serving(swarm) => {
                     SwarmState::Created { swarm: swarm.id(), partitions: swarm.partitions() }
                 }
-                Stage::Searching(_) | Stage::Left => self.hello().state,
+                Stage::Searching(search) => SwarmState::Searching { joining: !search.may_create() },
+                Stage::Left => self.hello().state,
             },
             addresses: self.config.addresses.clone(),
             uptime_ms: u64::try_from(now.since(self.started).as_millis()).unwrap_or(u64::MAX),
@@ -151,6 +152,8 @@ impl Member for Core {
 
     fn grow(&mut self, swarm: SwarmId, depth: u8, now: Timestamp) -> Result<(), Refusal> {
         match &mut self.stage {
+            // It could not tell the members.
+            Stage::Serving(ours) if ours.is_listening() => Err(Refusal::NotServing),
             Stage::Serving(ours) if ours.id() == swarm => ours.grow(depth, now),
             Stage::Serving(_) => Err(Refusal::OtherSwarm),
             Stage::Searching(_) | Stage::Left => Err(Refusal::NotServing),
@@ -163,6 +166,7 @@ impl Member for Core {
             return Err(Refusal::BadRequest(format!("{node} runs a program below level {level}")));
         }
         match &mut self.stage {
+            Stage::Serving(ours) if ours.is_listening() => return Err(Refusal::NotServing),
             Stage::Serving(ours) if ours.id() == swarm => ours.finish(level),
             Stage::Serving(_) => return Err(Refusal::OtherSwarm),
             Stage::Searching(_) | Stage::Left => return Err(Refusal::NotServing),

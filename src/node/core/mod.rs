@@ -21,7 +21,7 @@ use rand::{Rng, RngExt, SeedableRng};
 pub use event::{MemberChange, NodeEvent};
 pub(super) use other_swarms::Purpose;
 pub(super) use search::Creation;
-pub(super) use swarm::Remembered;
+pub(super) use swarm::{Remembered, TakesData};
 pub(super) use warnings::WarningLimiter;
 
 use crate::hidden::Hidden;
@@ -57,10 +57,14 @@ pub(super) struct CoreConfig {
     pub(super) partitions: PartitionCount,
     /// Replicas of each partition.
     pub(super) replicas: usize,
-    /// This node's share of the ring relative to others.
+    /// This node's share of the ring relative to others; 0: it holds no data, and creates no swarm.
     pub(super) weight: u32,
+    /// In which swarms it takes that share.
+    pub(super) takes_data: TakesData,
     /// Bytes of memory that its replicas may use.
     pub(super) memory_limit: u64,
+    /// Bytes of replicas that its container can hold, whatever that limit says.
+    pub(super) container_limit: u64,
     /// Whether the node creates a swarm if it finds none.
     pub(super) creation: Creation,
     /// How long to look for a swarm before creating one.
@@ -144,6 +148,8 @@ pub(super) enum Output {
     Forward { tag: u64, to: NodeId, request: Box<Request> },
     /// Renew the claims of a client of level 1 in all parts of this partition, and answer with what they say together.
     Renew { tag: u64, span: Span, request: Box<Request> },
+    /// Ask a linked member for its status, and report with [`Swarm::note_disk_of`] whether it has a data directory.
+    AskForDisk { node: NodeId },
     /// Keep a link to this member.
     Keep { node: NodeId, addresses: Vec<String> },
     /// Keep no link to this member, but dial it for a request.
@@ -214,11 +220,14 @@ impl Core {
     /// A node that looks for a swarm or, with `resume`, returns to its previous one.
     pub(super) fn new(
         me: NodeId,
-        config: CoreConfig,
+        mut config: CoreConfig,
         resume: Option<Resume>,
         seed: u64,
         now: Timestamp,
     ) -> Self {
+        if config.weight == 0 {
+            config.creation = Creation::Never;
+        }
         let search = SwarmSearch::by_rule(me, config.creation, config.discovery_window, now);
         let mut core = Self {
             me,
@@ -258,6 +267,7 @@ impl Core {
             self.outputs.push_back(Output::Event(NodeEvent::StorageFinding { finding }));
         }
         swarm.resume_hosts(hosts);
+        swarm.choose_weight(TakesData::Always, self.config.weight, now);
         swarm.resume(members, growth, stored, now);
         self.outputs.push_back(Output::Event(NodeEvent::Resumed(id)));
         self.serve(swarm, now);
@@ -345,7 +355,9 @@ impl Core {
         }
         match message {
             Message::Gossip { swarm: id, bytes } if id == swarm.id() => swarm.gossip(from, &bytes, now),
-            Message::Groups { swarm: id, messages } if id == swarm.id() => swarm.groups(from, messages, now),
+            Message::Groups { swarm: id, messages } if id == swarm.id() => {
+                swarm.receive_groups(from, messages, now);
+            }
             Message::Leading { swarm: id, leads } if id == swarm.id() => swarm.leading(from, &leads),
             Message::Transactions { swarm: id, notices, forwarded } if id == swarm.id() => {
                 swarm.transaction_notices(notices, forwarded, now);
@@ -360,7 +372,8 @@ impl Core {
             Message::CallBack { swarm: id, caller, called } if id == swarm.id() => {
                 swarm.call_back(from, caller, called, now);
             }
-            Message::Stopping { swarm: id } if id == swarm.id() => swarm.other_stopping(from),
+            Message::Stopping { swarm: id } if id == swarm.id() => swarm.other_stopping(from, now),
+            Message::GoesOn { swarm: id } if id == swarm.id() => swarm.released_by(from),
             _ => {}
         }
     }
@@ -483,7 +496,7 @@ impl Core {
         }
     }
 
-    /// Whether this node leads no partition that another node could lead.
+    /// Whether this node has no leadership and no vote that another node could take over.
     pub(super) fn has_handed_over(&self) -> bool {
         match &self.stage {
             Stage::Serving(swarm) => swarm.has_handed_over(),
@@ -585,6 +598,14 @@ impl Core {
         }
     }
 
+    /// The id of the node's swarm, once the node has also chosen its weight there.
+    pub(super) fn joined_swarm(&self) -> Option<SwarmId> {
+        match &self.stage {
+            Stage::Serving(swarm) if !swarm.is_undecided() => Some(swarm.id()),
+            _ => None,
+        }
+    }
+
     /// The replicas that this node holds.
     pub(super) fn replicas(&self) -> Vec<PartitionStatus> {
         match &self.stage {
@@ -630,7 +651,7 @@ impl Core {
     }
 
     fn create(&mut self, now: Timestamp) {
-        let id = SwarmId::new(self.rng.random());
+        let id = if self.config.durable { SwarmId::new } else { SwarmId::in_memory }(self.rng.random());
         let level = self.common_level();
         let mut swarm = self.new_swarm(id, self.config.partitions, level, now);
         swarm.create(now);
@@ -653,7 +674,8 @@ impl Core {
 
     fn join(&mut self, id: SwarmId, partitions: PartitionCount, now: Timestamp) {
         // The members tell their level next.
-        let swarm = self.new_swarm(id, partitions, Level::ONE, now);
+        let mut swarm = self.new_swarm(id, partitions, Level::ONE, now);
+        swarm.choose_weight(self.config.takes_data, self.config.weight, now);
         self.begin(id, partitions, Level::ONE);
         self.outputs.push_back(Output::Event(NodeEvent::Joined(id)));
         self.serve(swarm, now);
@@ -728,6 +750,10 @@ impl Core {
         let Stage::Serving(swarm) = &self.stage else { return };
         let deserted = swarm.is_deserted();
         if std::mem::replace(&mut self.deserted, deserted) && deserted {
+            if !swarm.takes_data() && !swarm.is_undecided() {
+                // Its program expects the data of others, not a new and empty swarm.
+                self.config.creation = Creation::Never;
+            }
             self.search(HeldData::Nothing, now);
             self.outputs.push_back(Output::Event(NodeEvent::Looking));
         }
@@ -762,6 +788,7 @@ impl Core {
 
     fn hello(&self) -> Hello {
         let state = match &self.stage {
+            Stage::Searching(_) if self.config.weight == 0 => SwarmState::Client,
             Stage::Searching(search) => SwarmState::Searching { joining: !search.may_create() },
             // Other nodes must not wait for this node to create a swarm.
             Stage::Left => SwarmState::Searching { joining: true },

@@ -41,7 +41,7 @@ pub(in crate::node) enum Creation {
     Never,
     /// Only if [`Core::set_may_create`](super::Core::set_may_create) says so: of the nodes on one machine, one does.
     WhenAllowed,
-    /// Once it has met this many nodes without a swarm, itself included.
+    /// Once it has met this many nodes without a swarm, itself included. Those that will hold no data don't count.
     Expecting(usize),
     /// Yes.
     Free,
@@ -110,7 +110,7 @@ impl SwarmSearch {
     pub(super) fn count(&mut self, now: Timestamp) -> Option<(usize, usize)> {
         let (expected, before) = self.expected?;
         let hellos = self.peers.values().filter_map(|(_, hello)| hello.as_ref());
-        let met = 1 + hellos.filter(|hello| hello.swarm().is_none()).count();
+        let met = 1 + hellos.filter(|hello| matches!(hello.state, SwarmState::Searching { .. })).count();
         if met == before {
             return None;
         }

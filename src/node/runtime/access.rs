@@ -16,7 +16,8 @@ use crate::node::NodeEvent;
 use crate::node::inbox::Respond;
 use crate::time::Clock;
 use crate::wire::{
-    AccessChange, AccessRequest, AccessResponse, MAX_WAIT_MS, Member, Refusal, Request, Response, Rpc,
+    AccessChange, AccessRequest, AccessResponse, MAX_WAIT_MS, Member, MemberView, Refusal, Request, Response,
+    Rpc,
 };
 
 /// The most requests that wait for the disk or for other members.
@@ -88,10 +89,12 @@ impl Runtime {
         }
     }
 
-    /// Also those that are away.
+    /// Also those with data that are away.
     fn members(&self) -> Result<BTreeSet<NodeId>, Refusal> {
         let known = self.core.view(self.clock.now())?.members.into_iter();
-        Ok(known.filter(|member| member.state != MemberState::Left).map(|member| member.node).collect())
+        let counts =
+            |it: &MemberView| it.state.is_present() || it.state == MemberState::Dead && it.holds_data();
+        Ok(known.filter(counts).map(|member| member.node).collect())
     }
 
     /// Changes a list, and returns the members that need it.

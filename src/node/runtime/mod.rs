@@ -17,6 +17,7 @@ mod renewals;
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::stream::{self, BoxStream, SelectAll, StreamExt};
@@ -41,7 +42,9 @@ use crate::state_machine::Operation;
 use crate::storage;
 use crate::tags::TagMap;
 use crate::time::{Clock, Timestamp};
-use crate::wire::{MAX_RENEWALS, MAX_WAIT_MS, NodeRequest, Refusal, Request, Response, RpcError};
+use crate::wire::{
+    Listed, MAX_RENEWALS, MAX_WAIT_MS, NodeRequest, Refusal, Request, Response, RpcError, Status,
+};
 use access::AccessTasks;
 
 /// The longest pause between two turns of the task. If far more time has passed, the machine was suspended.
@@ -63,6 +66,8 @@ pub(super) struct Shared {
     pub(super) events: broadcast::Sender<NodeEvent>,
     /// The swarm, once there is one.
     pub(super) swarm: watch::Sender<Option<SwarmId>>,
+    /// Set once the node has been a member without data: from then on it creates no swarm.
+    pub(super) without_data: AtomicBool,
     /// Set when the node has left its swarm.
     pub(super) left: CancellationToken,
     /// Set to end the task, and when it has ended by itself.
@@ -375,6 +380,11 @@ impl Runtime {
                 AttemptResult::Failed => self.core.attempt_ended(from, into, false, now),
             },
             Input::MayCreate(may_create) => self.core.set_may_create(may_create),
+            Input::HasDisk { node, is_durable } => {
+                if let Some(swarm) = self.core.serving() {
+                    swarm.note_disk_of(node, is_durable);
+                }
+            }
             Input::Leave => self.core.leave(now),
             Input::HandOver(done) => {
                 self.core.hand_over(now);
@@ -468,6 +478,7 @@ impl Runtime {
                 }
                 Output::Forward { tag, to, request } => self.forward(tag, to, request),
                 Output::Renew { tag, span, request } => self.renew(tag, span, *request),
+                Output::AskForDisk { node } => self.ask_for_disk(node),
                 Output::Keep { node, addresses } => self.net.keep(node, addresses),
                 Output::Spare { node, addresses } => self.net.spare(node, &addresses),
                 Output::Dial { node } => self.net.request_link(node, Vec::new()),
@@ -513,7 +524,7 @@ impl Runtime {
                 let _ = done.send(());
             }
         }
-        let swarm = self.core.swarm_id();
+        let swarm = self.core.joined_swarm();
         if std::mem::replace(&mut self.swarm, swarm) != swarm {
             self.shared.swarm.send_replace(swarm);
             // An attempt that began for one swarm must not continue in another.
@@ -526,6 +537,7 @@ impl Runtime {
 
     fn event(&self, event: NodeEvent) {
         tracing::debug!(?event);
+        self.shared.without_data.fetch_or(event == NodeEvent::WithoutData, Ordering::Relaxed);
         // There may be no listener.
         drop(self.shared.events.send(event));
     }
@@ -556,6 +568,17 @@ impl Runtime {
                 Err(_) => Response::Refused(Refusal::NotLeader { leader: None }),
             };
             respond.send(response);
+        });
+    }
+
+    fn ask_for_disk(&mut self, node: NodeId) {
+        let (net, inputs) = (self.net.clone(), self.rpc.inputs.clone());
+        self.forwards.spawn(async move {
+            let answer = net.ask(node, &Status.into(), (FORWARD_TIMEOUT, FORWARD_TIMEOUT), None).await;
+            if let Some(status) = answer.ok().and_then(Status::answer_in) {
+                // The node may have ended.
+                drop(inputs.send(Input::HasDisk { node, is_durable: status.storage.is_some() }).await);
+            }
         });
     }
 

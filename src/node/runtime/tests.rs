@@ -35,6 +35,8 @@ fn config_of_a_node() -> CoreConfig {
         partitions: PartitionCount::new(8).unwrap(),
         replicas: 3,
         weight: 1,
+        takes_data: crate::node::core::TakesData::Always,
+        container_limit: u64::MAX,
         memory_limit: u64::MAX,
         creation: Creation::Never,
         discovery_window: Duration::ZERO,
@@ -54,6 +56,7 @@ fn config_of_a_node() -> CoreConfig {
 fn runtime(inbox: Inbox, rpc: NodeRpc, net_events: mpsc::Receiver<NetEvent>) -> Runtime {
     let core = Core::new(rpc.me, config_of_a_node(), None, 0, Clock.now());
     let shared = Arc::new(Shared {
+        without_data: false.into(),
         events: broadcast::channel(8).0,
         swarm: watch::channel(None).0,
         left: CancellationToken::new(),

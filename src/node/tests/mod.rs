@@ -10,6 +10,7 @@ mod large;
 mod machines;
 mod networks;
 mod one_of_three;
+mod peers;
 mod secrets;
 mod starts;
 mod upgrades;

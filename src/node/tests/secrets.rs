@@ -28,6 +28,7 @@ fn debug_shows_no_secret() {
         addresses: Vec::new(),
         secret: Some(Hidden(SECRET.to_text())),
         stage: Stage::Looking,
+        is_transient: false,
         is_invited: false,
     });
 }

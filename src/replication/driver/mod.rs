@@ -182,6 +182,16 @@ impl Driver {
         self.cx.update_memory(|memory| memory.set_limit(bytes));
     }
 
+    /// Sets how many bytes of replicas the node's container can hold.
+    pub(crate) fn set_container_limit(&mut self, bytes: usize) {
+        self.cx.memory.container_limit = bytes;
+    }
+
+    /// Sets whether another member has a higher weight than this node.
+    pub(crate) fn set_light(&mut self, is_light: bool) {
+        self.cx.memory.is_light = is_light;
+    }
+
     /// How much memory the replicas of this node use.
     pub fn memory(&self) -> MemoryUse {
         self.cx.memory.usage()

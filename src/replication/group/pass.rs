@@ -252,7 +252,8 @@ impl Group {
             }
             self.tell_time(&mut raft);
             Self::tell_date(&mut raft, cx);
-            raft.set_memory_full(cx.memory.is_full());
+            // A replica without state takes no writes, and must not stop them.
+            raft.set_memory_full(self.initialised && cx.memory.is_full());
             self.send(node, to, Body::Raft(raft), cx);
         }
     }

@@ -15,6 +15,7 @@ use raft::eraftpb::EntryType;
 use super::{Group, GroupContext};
 use crate::codec;
 use crate::id::{PartitionId, ReplicaId};
+use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::replication::durable::HardState;
 use crate::replication::log::ReplicaLog;
@@ -145,7 +146,11 @@ impl Group {
         if !self.machine.prepare_split(cut, keys) || cx.is_disk_full() {
             return;
         }
-        let is_idle = !self.is_changing() && self.voting.learners.is_empty() && !self.is_splitting();
+        // A learner that is away or has no room is not being filled, and may stay so for days.
+        let is_waiting = |id: ReplicaId| !self.is_linked(id, cx) || self.is_too_large_for(id);
+        let is_filled = |id: &u64| self.machine.level() < Level::THREE || !is_waiting(ReplicaId(*id));
+        let is_idle =
+            !self.is_changing() && !self.voting.learners.iter().any(is_filled) && !self.is_splitting();
         if !self.agree(Growth::towards(self.machine.depth() + 1), Self::is_live, cx) || !is_idle {
             return;
         }

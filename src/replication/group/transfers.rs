@@ -10,7 +10,7 @@
 //! **No size is too large.** Neither side holds more than a few pieces. The leader keeps the log entries after the
 //! snapshot until the replica has caught up, however many there are, as long as they are fewer bytes than the state
 //! (see `pass`): otherwise, a replica of a large partition that is written to would need one snapshot after the other.
-//! Only a state that exceeds the memory limit of the receiving node by itself is refused, and reported.
+//! A state is refused, and that is reported, only if the receiving node has no room for it (see `memory`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,15 +32,13 @@ use crate::time::Timestamp;
 
 /// A node that had not enough memory for a state is asked again after this time.
 const ASK_AGAIN: Duration = Duration::from_secs(10);
-/// A node accepts a state of this size whatever its memory limit is.
-const SMALL_BYTES: usize = 1024 * 1024;
 
 /// Whether a transfer was accepted.
 enum TransferStart {
     Accepted,
     /// Not now, or the chunk is not the first.
     Refused,
-    /// This node can never hold the state.
+    /// This node has no room for the state.
     TooLarge,
     /// No correct replica sends such a first chunk.
     Invalid,
@@ -192,13 +190,13 @@ impl Group {
         self.lead.as_ref().is_some_and(|lead| lead.too_large_for.contains_key(&id))
     }
 
-    /// Whether the replica's node has reported that it can never hold this state.
+    /// Whether the replica's node has lately reported that it has no room for this state.
     fn refused_lately(&self, id: ReplicaId, now: Timestamp) -> bool {
         let refused = self.lead.as_ref().and_then(|lead| lead.too_large_for.get(&id));
         refused.is_some_and(|at| now.since(*at) < ASK_AGAIN)
     }
 
-    /// The replica's node can never hold this state. Reports it once per leadership.
+    /// The replica's node has no room for this state. Reports it once per leadership.
     fn note_too_large(&mut self, id: ReplicaId, node: NodeId, cx: &mut GroupContext) {
         let Some(lead) = &mut self.lead else { return };
         if lead.too_large_for.insert(id, cx.now).is_none() {
@@ -359,11 +357,14 @@ impl Group {
         }
         self.snapshots.drop_incoming(cx);
         let incoming = IncomingSnapshot::new(sender, chunk.transfer, header, cx.now);
-        if incoming.bytes > cx.memory.usage().limit.max(SMALL_BYTES) {
+        let held = self.initialised.then(|| self.machine.memory());
+        if !cx.memory.has_room(held, incoming.bytes, 0) {
             return TransferStart::TooLarge;
         }
         let limit = cx.memory.limit_for_copies();
-        if !cx.incoming.has_capacity(incoming.bytes, snapshot::MAX_INCOMING, limit) {
+        if !cx.incoming.has_capacity(incoming.bytes, snapshot::MAX_INCOMING, limit)
+            || !cx.memory.has_room(held, incoming.bytes, cx.incoming.bytes())
+        {
             return TransferStart::Refused;
         }
         cx.incoming.begin(incoming.bytes);
@@ -403,6 +404,9 @@ impl Group {
         if let Some(id) = self.snapshots.arrived.take().and_then(|refused| refused.saved_as) {
             cx.discard(id);
         }
+        // The next snapshot may begin before the driver counts this one.
+        let size = self.size(cx);
+        cx.update_memory(|memory| memory.count(self.partition, size));
         if self.applied() < index {
             return SnapshotState::Refused;
         }

@@ -82,29 +82,58 @@ fn a_crashed_replica_at_its_memory_limit_blocks_no_writes() {
 }
 
 #[test]
-fn a_node_at_its_memory_limit_accepts_a_new_replica() {
+fn a_node_takes_only_the_replicas_that_leave_room_for_writes() {
     const PARTITIONS: u32 = 6;
-    let (mut sim, nodes) = cluster(1, PARTITIONS, 3);
-    let partitions = || (0..PARTITIONS).map(PartitionId);
-    for partition in partitions() {
-        for key in 0..50 {
-            sim.put(nodes[0], partition, &[key], &[0; 10_000]);
+    // Each partition has half a megabyte, and two copies of the largest are counted.
+    for (limit, container, is_light, taken) in [
+        (5_000_000, usize::MAX, false, 6),
+        (3_000_000, usize::MAX, false, 3),
+        (3_000_000, usize::MAX, true, 2),
+        (usize::MAX, 3_000_000, false, 3),
+        (0, usize::MAX, false, 0),
+    ] {
+        let (mut sim, nodes) = cluster(1, PARTITIONS, 3);
+        let partitions = || (0..PARTITIONS).map(PartitionId);
+        for partition in partitions() {
+            for key in 0..50 {
+                sim.put(nodes[0], partition, &[key], &[0; 10_000]);
+            }
         }
+        sim.run(ms(500));
+        let late = sim.start(4);
+        sim.driver(late).set_memory_limit(limit);
+        sim.driver(late).set_container_limit(container);
+        sim.driver(late).set_light(is_light);
+        // All at once: transfers above the limit for copies wait for the others.
+        for partition in partitions() {
+            let (config, now) = (sim.status(nodes[0], partition).unwrap().config, sim.now);
+            sim.driver(nodes[0]).change(partition, config, &Change::AddLearners(vec![late]), now).unwrap();
+        }
+        sim.settle(nodes[0]);
+        sim.run(ms(8_000));
+        let held = |partition: &PartitionId| {
+            sim.nodes[&late].driver.state(*partition).map(StateMachine::len) == Some(50)
+        };
+        assert_eq!(partitions().filter(held).count(), taken, "{limit} bytes, light: {is_light}");
+        sim.keep_outcomes = true;
+        assert!(is_written(Some(&put(&mut sim, b"new", b"value"))), "{limit} bytes");
     }
-    sim.run(ms(500));
-    let late = sim.start(4);
-    sim.driver(late).set_memory_limit(0);
-    sim.driver(nodes[0]).set_memory_limit(0);
-    // All at once: transfers above the limit for copies wait for the others.
-    for partition in partitions() {
-        let (config, now) = (sim.status(nodes[0], partition).unwrap().config, sim.now);
-        sim.driver(nodes[0]).change(partition, config, &Change::AddLearners(vec![late]), now).unwrap();
+}
+
+#[test]
+fn a_voter_that_returns_to_more_data_than_it_can_hold_stops_no_writes() {
+    let (mut sim, nodes) = cluster_with(1, 1, 3, DriverConfig { durable: true, ..DriverConfig::default() });
+    sim.crash(nodes[2]);
+    for key in 0..40 {
+        sim.put(nodes[0], P, &[key], &vec![0; 100_000]);
+        sim.run(ms(100));
     }
-    sim.settle(nodes[0]);
-    sim.run_while(ms(30_000), |sim| {
-        let held = |partition| sim.nodes[&late].driver.state(partition).map_or(0, StateMachine::len);
-        partitions().any(|partition| held(partition) < 50)
-    });
+    sim.restart(nodes[2]);
+    sim.driver(nodes[2]).set_memory_limit(5_000_000);
+    sim.run(ms(5_000));
+    assert!(sim.driver(nodes[2]).memory().used < 5_000_000);
+    sim.keep_outcomes = true;
+    assert!(is_written(Some(&put(&mut sim, b"new", b"value"))));
 }
 
 /// It would be killed, start again, and be killed again.
@@ -128,7 +157,7 @@ fn a_node_refuses_a_replica_that_alone_exceeds_its_memory_limit_and_the_leader_s
     };
     assert_eq!((refused(&sim), sim.counts["too large"]), (vec![late], 1));
     assert!(sim.driver(late).state(P).is_none());
-    sim.driver(late).set_memory_limit(4_100_000);
+    sim.driver(late).set_memory_limit(13_000_000);
     sim.run_while(ms(15_000), |sim| sim.nodes[&late].driver.state(P).is_none());
     sim.run(ms(1_000));
     assert_eq!(refused(&sim), []);

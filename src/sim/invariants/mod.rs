@@ -1,7 +1,8 @@
 //! The invariants, one property per file.
 //!
 //! After every step, the node that took it is checked ([`Judge::look`]): [`one_leader`], [`committed_stays`],
-//! [`quorums_intersect`], [`one_holder`], [`fields_agree`]; and the disks: [`disk_stops_nothing`], [`within_level`]. Before the faults:
+//! [`quorums_intersect`], [`one_holder`], [`fields_agree`], [`within_memory`], [`without_data`]; and the disks:
+//! [`disk_stops_nothing`], [`within_level`]. Before the faults:
 //! [`nobody_suspected`]. After the heal: [`available`], [`rings_agree`],
 //! [`no_removed_voter`], [`replicas_agree`], [`leaders_known`], [`transactions_end`].
 
@@ -19,6 +20,8 @@ pub(in crate::node) mod replicas_agree;
 pub(in crate::node) mod rings_agree;
 pub(in crate::node) mod transactions_end;
 pub(in crate::node) mod within_level;
+pub(in crate::node) mod within_memory;
+pub(in crate::node) mod without_data;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

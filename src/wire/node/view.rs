@@ -53,7 +53,7 @@ pub struct MemberView {
     /// The multiaddresses on which it listens. At most [`MAX_ADDRESSES`].
     #[serde(deserialize_with = "at_most::<_, _, MAX_ADDRESSES>")]
     pub addresses: Vec<String>,
-    /// Its share of the ring, relative to the others.
+    /// Its share of the ring, relative to the others. With 0, it holds no data.
     pub weight: u32,
     /// `alive`, `suspect`, `dead` or `left`.
     pub state: MemberState,
@@ -64,4 +64,18 @@ pub struct MemberView {
     pub draining: bool,
     /// Whether it counts for placement now.
     pub on_ring: bool,
+}
+
+impl MemberView {
+    /// Whether it takes a share of the data. No key and no quorum depends on a member that doesn't.
+    pub fn holds_data(&self) -> bool {
+        self.weight > 0
+    }
+}
+
+impl SwarmView {
+    /// The members that hold data, and are alive or suspect.
+    pub(crate) fn holders(&self) -> impl Iterator<Item = &MemberView> {
+        self.members.iter().filter(|member| member.holds_data() && member.state.is_present())
+    }
 }

@@ -1,7 +1,7 @@
 //! Members that are away, and which of them the groups wait for.
 //!
-//! Gossip forgets a dead member after an hour. As long as that member votes in a group of this node, the node keeps
-//! dialling it, remembers it across a restart, and names it to clients.
+//! Gossip forgets a dead member after an hour. As long as that member has a replica in a group of this node, the node
+//! keeps dialling it, remembers it across a restart, and names it to clients. No group waits for a member without data.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ impl Swarm {
     /// Gossip has news of a member.
     pub(super) fn note_presence(&mut self, member: &Member) {
         self.remembered.remove(&member.node);
-        if member.state == MemberState::Dead {
+        if member.state == MemberState::Dead && member.weight > 0 {
             self.dead.insert(member.node, member.clone());
         } else {
             self.dead.remove(&member.node);
@@ -37,14 +37,15 @@ impl Swarm {
         }
     }
 
-    /// Forgets the members that gossip has forgotten, unless they vote.
+    /// Forgets the members that gossip has forgotten, unless they have a replica.
     pub(super) fn forget_replaced(&mut self) {
         let mut replaced: BTreeSet<NodeId> = self.forgotten().map(|member| member.node).collect();
-        if replaced.is_empty() {
+        // A node without data can't tell which of them its swarm needs, as long as none is there.
+        if replaced.is_empty() || self.ring.is_empty() && !self.takes_data() {
             return;
         }
-        for group in self.partition_ids().filter_map(|partition| self.driver.group(partition)) {
-            replaced.retain(|node| !group.voters.contains(node));
+        for group in self.groups() {
+            replaced.retain(|node| !group.voters.contains(node) && !group.learners.contains(node));
         }
         for node in replaced {
             self.dead.remove(&node);

@@ -74,6 +74,7 @@ impl Swarm {
 
     pub(super) fn about_hosts(&self, nodes: impl Iterator<Item = NodeId>) -> Message {
         let known = |node| self.host_of(node).map(|(host, name)| (node, host.clone(), name.cloned()));
+        let nodes = nodes.filter(|node| *node != self.me || !self.is_listening());
         Message::Hosts { swarm: self.id, hosts: nodes.filter_map(known).take(MAX_SHOWN_MEMBERS).collect() }
     }
 
@@ -123,9 +124,16 @@ impl Swarm {
         hosts
     }
 
-    /// The hosts that count for placement; `None` before the upgrade is finished.
+    /// The hosts that count for placement; `None` below level 2.
     pub(super) fn placing_hosts(&self) -> Option<Hosts> {
-        (self.level() >= Level::TWO).then(|| self.current_hosts())
+        (self.level() >= Level::TWO).then(|| self.of_holders(self.current_hosts()))
+    }
+
+    /// Only the hosts of members with data, and this node's: the others come and go without changing the ring or the disk.
+    pub(super) fn of_holders(&self, mut hosts: Hosts) -> Hosts {
+        let holders: BTreeSet<NodeId> = self.staying().filter(|node| !self.is_without_data(*node)).collect();
+        hosts.retain(|node, _| holders.contains(node) || *node == self.me);
+        hosts
     }
 
     /// The nodes that should hold a partition with these voters, the owner first.

@@ -1,15 +1,11 @@
-//! Hands over a node's data and leaderships before it leaves its swarm or stops.
+//! Hands over a node's data before it leaves its swarm.
 
 use std::fmt;
 
 use super::Swarm;
-use super::placement::STEP_INTERVAL;
-use crate::id::NodeId;
 use crate::node::core::{NodeEvent, Output};
-use crate::replication::{ReplicaProgress, Role};
 use crate::state_machine::StateMachine;
 use crate::time::Timestamp;
-use crate::wire::Message;
 
 /// What a leaving node does with data that no other node takes over. Of several requests to leave, the greatest
 /// counts: a process that ends must not wait because a client asked as well.
@@ -135,44 +131,12 @@ impl Swarm {
 
     /// Whether another member could take over data.
     fn has_successor(&self) -> bool {
-        self.membership
-            .members()
-            .any(|member| member.state.is_present() && !member.draining && self.linked.contains(&member.node))
-    }
-
-    /// Hands over leaderships, because this node is about to stop.
-    pub(crate) fn hand_over(&mut self, now: Timestamp) {
-        if !self.stopping {
-            self.stopping = true;
-            for node in self.linked.clone() {
-                self.tell_stopping(node);
-            }
-        }
-        self.driver.hand_over(&self.others_stopping, now);
-        self.reconcile_soon(now + STEP_INTERVAL);
-    }
-
-    /// Whether this node leads no partition that another node could lead.
-    pub(crate) fn has_handed_over(&self) -> bool {
-        let could_lead = |replica: &ReplicaProgress| {
-            replica.voter && replica.live && !self.others_stopping.contains(&replica.node)
-        };
-        !self
-            .partition_ids()
-            .filter_map(|partition| self.driver.group(partition))
-            .any(|group| group.role == Role::Leader && group.progress.iter().any(could_lead))
-    }
-
-    pub(super) fn tell_stopping(&mut self, to: NodeId) {
-        let message = Message::Stopping { swarm: self.id };
-        self.outputs.push_back(Output::Send { to, message });
-    }
-
-    /// A linked member is about to stop.
-    pub(crate) fn other_stopping(&mut self, node: NodeId) {
-        if self.linked.contains(&node) {
-            self.others_stopping.insert(node);
-        }
+        self.membership.members().any(|member| {
+            member.weight > 0
+                && member.state.is_present()
+                && !member.draining
+                && self.linked.contains(&member.node)
+        })
     }
 
     /// Reports progress. Ends the leave when there is nothing left to hand over, or no node takes it.
@@ -211,7 +175,7 @@ impl Swarm {
 
     /// Whether nothing could be handed over for as long as a dead member keeps its position on the ring.
     fn is_stuck_for_long(&mut self, leaving: Leaving, now: Timestamp) -> bool {
-        let mut held = self.partition_ids().filter_map(|partition| self.driver.group(partition)).peekable();
+        let mut held = self.groups().peekable();
         let moves = self.has_successor() && (held.peek().is_none() || held.any(|group| group.has_quorum));
         drop(held);
         let stuck_since = if moves { None } else { leaving.stuck_since.or(Some(now)) };

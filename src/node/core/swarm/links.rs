@@ -69,6 +69,8 @@ impl Swarm {
         let known = known.or_else(|| Some((MemberState::Dead, &self.remembered.get(&node)?.addresses)));
         let output = match known {
             _ if node == self.me => return,
+            // If it lives, it dials.
+            Some((MemberState::Dead, _)) if self.is_without_data(node) => Output::Forget { node },
             Some((state, addresses)) if state != MemberState::Left && self.is_needed(node) => {
                 Output::Keep { node, addresses: addresses.clone() }
             }
@@ -116,7 +118,7 @@ impl Swarm {
         for partition in self.partition_ids() {
             let wanted = self.placed_for(partition);
             if let Some(group) = self.driver.group(partition) {
-                fellows.extend(self.targets(partition, &group.voters));
+                fellows.extend(self.with_room(self.targets(partition, &group.voters), &group));
                 fellows.extend(group.voters.iter().chain(&group.outgoing).chain(&group.learners));
             } else if wanted.contains(&self.me) {
                 fellows.extend(wanted);

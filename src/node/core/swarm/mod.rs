@@ -2,7 +2,8 @@
 //!
 //! [`Membership`] tracks the members, and each change produces a new [`Ring`]. The leaders among this node's replicas
 //! move their groups towards the ring's replica sets (`placement`, [`reconcile`]). `requests` answers requests or
-//! forwards them to a node that can; `transactions` ends those over several partitions; `leaving` hands everything over.
+//! forwards them to a node that can; `transactions` ends those over several partitions; `leaving` and `stopping` hand
+//! over what the node holds. `weight` decides whether it holds any data, and `room` what happens if a member has no room.
 //! In a large swarm, `links` chooses the few links to keep, and `news` travel over those. `growth` doubles the partitions.
 
 mod absent;
@@ -17,8 +18,11 @@ mod older;
 mod placement;
 mod reconcile;
 mod requests;
+mod room;
+mod stopping;
 mod transactions;
 mod upgrade;
+mod weight;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -29,12 +33,13 @@ use rand::{Rng, SeedableRng};
 pub(super) use leaving::{Progress, Rest};
 pub(super) use older::Translated;
 pub(crate) use placement::Remembered;
+pub(in crate::node) use weight::TakesData;
 
 use super::{CoreConfig, HeldData, NodeEvent, Output, WarningLimiter};
 use crate::id::{NodeId, PartitionId, SwarmId, Version};
 use crate::level::Level;
 use crate::membership::{Me, Member, MemberState, Membership, MembershipConfig};
-use crate::replication::{self, Driver, DriverConfig, GroupMessage, MemoryUse, Role, Stored};
+use crate::replication::{self, Driver, DriverConfig, GroupMessage, GroupStatus, MemoryUse, Role, Stored};
 use crate::ring::{Division, DomainName, Growth, Host, Hosts, PartitionCount, Ring};
 use crate::time::Timestamp;
 use crate::wire::{Facts, MemoryStatus, Message, NodeName, Response};
@@ -45,7 +50,9 @@ use links::Links;
 use news::News;
 use placement::{SETTLE, STEP_INTERVAL};
 use requests::Waits;
+use stopping::Stops;
 use transactions::Transactions;
+use weight::Undecided;
 
 /// Exports may use this fraction (1/16) of the node's memory limit.
 const EXPORTS_SHARE: usize = 16;
@@ -109,11 +116,11 @@ pub(crate) struct Swarm {
     elections: u64,
     exports: Exports,
     transactions: Transactions,
-    /// Whether this node is about to stop: it hands over its leaderships, and takes no part in placement.
-    stopping: bool,
-    /// Linked members that are about to stop.
-    // Invariant: all of them are linked.
-    others_stopping: BTreeSet<NodeId>,
+    stops: Stops,
+    /// `None`: this node has chosen its weight.
+    undecided: Option<Undecided>,
+    /// Whether it has reported that its data depends on members in memory.
+    depends_on_memory: bool,
     /// Whether the members on the ring may have changed since it was built.
     stale_ring: bool,
     /// In a large swarm, it is not built again before this time.
@@ -158,6 +165,7 @@ impl Swarm {
         driver.join(partitions.get());
         driver.set_key_rule(id.key_rule());
         driver.set_memory_limit(memory_limit);
+        driver.set_container_limit(usize::try_from(config.container_limit).unwrap_or(usize::MAX));
         if config.ignores_time_off {
             driver.ignore_time_off();
         }
@@ -212,8 +220,9 @@ impl Swarm {
             elections: 0,
             exports,
             transactions: Transactions::default(),
-            stopping: false,
-            others_stopping: BTreeSet::new(),
+            stops: Stops::default(),
+            undecided: None,
+            depends_on_memory: false,
             stale_ring: false,
             next_ring: now,
             grace_ends: Timestamp::NEVER,
@@ -312,16 +321,14 @@ impl Swarm {
             let message = Message::Leading { swarm: self.id, leads };
             self.outputs.push_back(Output::Send { to: node, message });
         }
-        if self.stopping {
-            self.tell_stopping(node);
-        }
+        self.stops_link_up(node);
         self.reconcile_soon(now + STEP_INTERVAL);
     }
 
     pub(crate) fn link_down(&mut self, node: NodeId, now: Timestamp) {
         self.linked.remove(&node);
         self.announced.retain(|_, leader| *leader != node);
-        self.others_stopping.remove(&node);
+        self.stops_link_down(node, now);
         self.membership.link_down(node, now);
         self.driver.link_down(node, now);
     }
@@ -334,7 +341,11 @@ impl Swarm {
         }
     }
 
-    pub(crate) fn groups(&mut self, from: NodeId, messages: Vec<GroupMessage>, now: Timestamp) {
+    pub(crate) fn receive_groups(&mut self, from: NodeId, messages: Vec<GroupMessage>, now: Timestamp) {
+        if !self.takes_data() {
+            // A leader may know this node by the weight of an earlier start.
+            return;
+        }
         let odd = self.driver.dropped();
         self.driver.receive(from, messages, now);
         if self.driver.dropped() > odd
@@ -386,6 +397,7 @@ impl Swarm {
         let driver = self.driver.next_deadline();
         let due = self.waits.next_due().min(self.exports.next_due());
         let due = due.min(self.transactions.next_due()).min(self.news.next_due());
+        let due = self.undecided.as_ref().and_then(|it| it.waits_until).map_or(due, |until| due.min(until));
         let due = if self.stale_ring && self.is_sparse() { due.min(self.next_ring) } else { due };
         self.membership.next_deadline().min(driver).min(self.reconcile_at).min(due)
     }
@@ -393,6 +405,7 @@ impl Swarm {
     /// Collects the outputs, and returns the progress of a leave.
     pub(crate) fn poll(&mut self, outputs: &mut VecDeque<Output>, now: Timestamp) -> Progress {
         self.drain_membership(now);
+        self.stop_listening(now);
         self.drain_driver(now);
         while self.advance_transactions(now) {
             self.drain_driver(now);
@@ -402,6 +415,7 @@ impl Swarm {
         self.tell_news(now);
         let progress = self.leaving.map_or(Progress::Member, |leaving| self.try_to_go(leaving, now));
         outputs.append(&mut self.outputs);
+        debug_assert_eq!(self.stops.check_invariants(&self.linked), Ok(()));
         progress
     }
 
@@ -435,12 +449,12 @@ impl Swarm {
         self.driver.replicas().find_map(|partition| self.driver.state(partition)?.sealed())
     }
 
-    /// Whether all other members left without handing over data to this node: the swarm no longer exists.
+    /// Whether all other members with data left without handing over data to this node: the swarm no longer exists.
     pub(crate) fn is_deserted(&self) -> bool {
         let unknown = |node: &NodeId| self.membership.member(*node).is_none();
         self.replicas_held() == 0
             && !self.remembered.keys().any(unknown)
-            && self.members().all(|member| member.node == self.me || member.state == MemberState::Left)
+            && self.members().all(|it| it.node == self.me || it.state == MemberState::Left || it.weight == 0)
     }
 
     /// Replicas on this node, including damaged ones: the rest of one may be the last copy.
@@ -576,6 +590,11 @@ impl Swarm {
             let group = self.driver.group(partition)?;
             (group.role == Role::Leader).then_some((partition, group.term))
         })
+    }
+
+    /// This node's replicas.
+    fn groups(&self) -> impl Iterator<Item = GroupStatus> {
+        self.partition_ids().filter_map(|partition| self.driver.group(partition))
     }
 
     /// While the swarm grows, with the children that don't exist yet.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Swarm;
 use super::reconcile::{GroupView, Step, next_step};
+use super::room::without_room;
 use crate::id::{NodeId, PartitionId};
 use crate::membership::{self, Change, MemberState};
 use crate::node::core::{MemberChange, NodeEvent, Output};
@@ -67,14 +68,15 @@ impl Swarm {
             self.choose_links_again();
             if self.durable {
                 let members = self.to_remember();
-                self.outputs.push_back(Output::Remember { members, hosts: self.told_hosts() });
+                self.outputs
+                    .push_back(Output::Remember { members, hosts: self.of_holders(self.told_hosts()) });
             }
         }
     }
 
-    /// The members to look for after a restart: all that have not left, including unknown ones.
+    /// The members to look for after a restart: all with data that have not left, including unknown ones.
     fn to_remember(&self) -> Vec<Remembered> {
-        let others = self.members().filter(|member| member.node != self.me);
+        let others = self.members().filter(|member| member.node != self.me && member.weight > 0);
         let known = others.filter(|member| member.state != MemberState::Left).map(|member| Remembered {
             node: member.node,
             weight: member.weight,
@@ -146,7 +148,7 @@ impl Swarm {
                     }
                     MemberState::Dead | MemberState::Left => false,
                 };
-                counts && !member.draining
+                counts && !member.draining && member.weight > 0
             })
             .map(|member| (member.node, member.weight))
             .collect();
@@ -155,6 +157,10 @@ impl Swarm {
             members.push((member.node, member.weight));
         }
         members.sort_unstable();
+        if members.len() == 2 {
+            // Otherwise blocks of datasets would need both.
+            members.retain(|(node, _)| self.stops.partner != Some(*node));
+        }
         let hosts = self.placing_hosts();
         // A member tells its host within moments. A guess would move replicas twice.
         members.retain(|(node, _)| hosts.as_ref().is_none_or(|hosts| hosts.contains_key(node)));
@@ -166,6 +172,9 @@ impl Swarm {
             self.ring = Ring::shared(members.clone(), hosts.clone(), partitions, self.replicas);
             (self.placed, self.placed_on) = (members, hosts);
             self.reconcile_at = now + SETTLE;
+            let weight = self.membership.member(self.me).map_or(0, |member| member.weight);
+            self.driver.set_light(self.placed.iter().any(|(_, other)| *other > weight));
+            self.report_dependence();
         }
     }
 
@@ -175,7 +184,7 @@ impl Swarm {
 
     /// Takes one step for each group that this node leads and that differs from the ring.
     pub(super) fn reconcile(&mut self, now: Timestamp) {
-        if self.stopping {
+        if self.stops.is_stopping {
             self.hand_over(now);
             self.reconcile_at = now + STEP_INTERVAL;
             return;
@@ -191,24 +200,9 @@ impl Swarm {
                 continue;
             }
             unsettled |= self.raise(partition, &group, now);
-            let view = self.group_view(&group);
-            moving += usize::from(!view.learners.is_empty());
-            // A node that lost its replica gets another one, once the lost one is removed.
-            let is_lost =
-                |node: &NodeId| group.progress.iter().any(|replica| replica.lost && replica.node == *node);
-            let mut targets = self.targets(partition, &group.voters);
-            targets.retain(|node| !is_lost(node));
-            // A node with a full disk can store nothing, and must not lead.
-            let is_full =
-                |node: NodeId| group.progress.iter().any(|replica| replica.full && replica.node == node);
-            let stays = |node| {
-                self.linked.contains(&node)
-                    && !self.others_stopping.contains(&node)
-                    && !is_full(node)
-                    && self.has_level(node)
-            };
-            let step = next_step(self.me, &view, &targets, stays);
-            unsettled |= step.is_some() || !view.learners.is_empty();
+            let (step, is_filling) = self.next_step(partition, &group);
+            moving += usize::from(is_filling);
+            unsettled |= step.is_some() || is_filling;
             let base = group.config;
             match step {
                 Some(Step::AddLearners(nodes)) if moving < MAX_MOVES => {
@@ -222,8 +216,36 @@ impl Swarm {
                 Some(Step::AddLearners(_)) | None => {}
             }
         }
+        self.follow_stops();
         self.reconcile_at = now + if unsettled { STEP_INTERVAL } else { LOOK_INTERVAL };
         self.place_again(now);
+    }
+
+    /// The next step of a group that this node leads, and whether a learner of it is on its way to a vote.
+    fn next_step(&self, partition: PartitionId, group: &GroupStatus) -> (Option<Step>, bool) {
+        if let Some(node) = self.stepping_down(group) {
+            return (Some(Step::Replace { promote: Vec::new(), remove: vec![node] }), false);
+        }
+        let progress = |node: NodeId| group.progress.iter().find(|replica| replica.node == node);
+        let wanted = self.targets(partition, &group.voters);
+        let mut kept = self.awaited_learners(group);
+        if Self::is_displaced(&wanted, group) {
+            kept.extend(without_room(group).filter(|node| self.ring.members().contains(node)));
+        }
+        let mut targets = self.with_room(wanted, group);
+        // A node that lost its replica gets another one, once the lost one is removed.
+        let is_lost = |node: &NodeId| progress(*node).is_some_and(|replica| replica.lost);
+        targets.retain(|node| !is_lost(node));
+        kept.retain(|node| !is_lost(node));
+        let stays = |node| {
+            self.linked.contains(&node)
+                && !self.stops.others.contains(&node)
+                // A node with a full disk can store nothing, and must not lead.
+                && progress(node).is_none_or(|replica| !replica.full && !replica.too_large)
+                && self.has_level(node)
+        };
+        let is_filling = group.learners.iter().any(|node| stays(*node));
+        (next_step(self.me, &self.group_view(group, kept), &targets, stays), is_filling)
     }
 
     fn change(&mut self, partition: PartitionId, change: &replication::Change, base: u64, now: Timestamp) {
@@ -240,7 +262,7 @@ impl Swarm {
         }
     }
 
-    fn group_view(&self, group: &GroupStatus) -> GroupView {
+    fn group_view(&self, group: &GroupStatus, kept: Vec<NodeId>) -> GroupView {
         let caught_up =
             |node: NodeId| group.progress.iter().any(|replica| replica.node == node && replica.caught_up);
         GroupView {
@@ -253,6 +275,7 @@ impl Swarm {
                 .filter(|node| self.fail_together(self.me, *node))
                 .collect(),
             away: group.voters.iter().copied().filter(|node| self.is_away(*node)).collect(),
+            kept,
         }
     }
 }

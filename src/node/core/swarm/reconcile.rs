@@ -24,6 +24,8 @@ pub(super) struct GroupView {
     pub(super) away: Vec<NodeId>,
     /// The learners on the leader's machine, or in its zone.
     pub(super) beside: Vec<NodeId>,
+    /// The learners that stay, even if they are no targets.
+    pub(super) kept: Vec<NodeId>,
 }
 
 /// The next step of one group.
@@ -94,8 +96,11 @@ fn replacement(
         .filter(|(node, caught_up)| *caught_up && targets.contains(node) && linked(*node))
         .map(|(node, _)| *node)
         .collect();
-    let unwanted_learners =
-        group.learners.iter().map(|(node, _)| *node).filter(|node| !targets.contains(node));
+    let unwanted_learners = group
+        .learners
+        .iter()
+        .map(|(node, _)| *node)
+        .filter(|node| !targets.contains(node) && !group.kept.contains(node));
     let mut unwanted_voters: Vec<NodeId> =
         group.voters.iter().copied().filter(|node| *node != me && !targets.contains(node)).collect();
     // Remove unreachable voters first: they weigh on the quorum.

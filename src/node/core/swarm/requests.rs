@@ -163,6 +163,9 @@ impl Swarm {
         empty: bool,
         now: Timestamp,
     ) -> Result<(), Refusal> {
+        if !self.takes_data() {
+            return Err(Refusal::BadRequest("this node holds no data: recover on another one".to_owned()));
+        }
         let Some(partition) = self.id_of(number, depth) else {
             return Err(Refusal::BadRequest(format!("there is no partition {number}")));
         };

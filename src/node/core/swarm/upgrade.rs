@@ -70,8 +70,10 @@ impl Swarm {
     }
 
     pub(super) fn tell_facts(&mut self, to: NodeId) {
-        let message = Message::Facts { swarm: self.id, facts: self.facts.clone() };
-        self.outputs.push_back(Output::Send { to, message });
+        if !self.is_listening() {
+            let message = Message::Facts { swarm: self.id, facts: self.facts.clone() };
+            self.outputs.push_back(Output::Send { to, message });
+        }
     }
 
     /// Whether a member is known to have this node's level on its disk.

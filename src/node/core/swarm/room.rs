@@ -1,0 +1,51 @@
+//! Places replicas around members that have no room for them.
+//!
+//! The ring follows weights, not loads, so it may give a member more than its memory holds. That member refuses the
+//! snapshot (`replication`), and stays a learner without data, which the leader asks again from time to time. Meanwhile
+//! another member stands in: one that votes already, else the heaviest. If none has room, the group keeps the voters that
+//! it has, dead ones too.
+
+use std::cmp::Reverse;
+
+use super::Swarm;
+use crate::id::NodeId;
+use crate::membership::MemberState;
+use crate::replication::GroupStatus;
+
+/// After this many refusals, a group tries no further member.
+const MAX_REFUSALS: usize = 6;
+
+/// The nodes that have refused the group's state; known only to its leader.
+pub(super) fn without_room(group: &GroupStatus) -> impl Iterator<Item = NodeId> + Clone {
+    group.progress.iter().filter(|replica| replica.too_large).map(|replica| replica.node)
+}
+
+impl Swarm {
+    /// Replaces each target that has no room by another member, if there is one. Those come last: none is the owner.
+    pub(super) fn with_room(&self, mut targets: Vec<NodeId>, group: &GroupStatus) -> Vec<NodeId> {
+        let refused: Vec<NodeId> = without_room(group).collect();
+        for node in refused.iter().filter(|node| targets.contains(node)).collect::<Vec<_>>() {
+            targets.retain(|target| target != node);
+            let may_stand_in = |other: NodeId| {
+                let is_alive = self.membership.member(other).is_some_and(|it| it.state == MemberState::Alive);
+                let is_apart = || !targets.iter().any(|target| self.fail_together(*target, other));
+                let may_be_asked = refused.len() < MAX_REFUSALS || group.learners.contains(&other);
+                group.voters.contains(&other) || is_alive && may_be_asked && is_apart()
+            };
+            let others = self.placed.iter().filter(|(other, _)| {
+                !targets.contains(other) && !refused.contains(other) && may_stand_in(*other)
+            });
+            let best = others.min_by_key(|(other, weight)| {
+                (!group.voters.contains(other), !group.learners.contains(other), Reverse(*weight))
+            });
+            targets.push(best.map_or(*node, |(other, _)| *other));
+        }
+        targets
+    }
+
+    /// Whether the ring wants a group on a member that has no room. Then the group keeps all learners that have refused
+    /// it: otherwise it would forget that, and add them again.
+    pub(super) fn is_displaced(wanted: &[NodeId], group: &GroupStatus) -> bool {
+        without_room(group).any(|node| wanted.contains(&node))
+    }
+}

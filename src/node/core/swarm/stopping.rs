@@ -1,0 +1,168 @@
+//! An orderly stop: the node keeps its replicas, and will return with them.
+//!
+//! It hands over its leaderships first. **Of two voters, it also gives up its vote**: two need each other, so the other one
+//! would stop with it. The leader demotes it to a learner, and promotes it again when it is back. A crash gets no such
+//! help, because the survivor can't tell it from a cut.
+//!
+//! Three voters stay three. If they shrank with each stop, only the node that stopped last could start the swarm again.
+
+use std::collections::BTreeSet;
+
+use super::Swarm;
+use super::placement::STEP_INTERVAL;
+use crate::id::NodeId;
+use crate::invariant::{Checked, ensure};
+use crate::level::Level;
+use crate::membership::MemberState;
+use crate::node::core::{NodeEvent, Output};
+use crate::replication::{GroupStatus, ReplicaProgress, Role};
+use crate::time::Timestamp;
+use crate::wire::Message;
+
+/// Which nodes are about to stop, or have.
+#[derive(Debug, Default)]
+pub(super) struct Stops {
+    /// This node hands over its leaderships, and takes no part in placement.
+    pub(super) is_stopping: bool,
+    /// Members that are about to stop.
+    // Invariant: all of them are linked.
+    pub(super) others: BTreeSet<NodeId>,
+    /// Members that have said that they go on without this node's vote.
+    // Invariant: all of them are linked.
+    released_by: BTreeSet<NodeId>,
+    /// The member that stopped and left this node as the only voter.
+    // Invariant: it is not linked.
+    pub(super) partner: Option<NodeId>,
+}
+
+impl Stops {
+    pub(super) fn check_invariants(&self, linked: &BTreeSet<NodeId>) -> Checked {
+        ensure!(self.others.is_subset(linked), self.released_by.is_subset(linked));
+        ensure!(self.partner.is_none_or(|partner| !linked.contains(&partner)));
+        Ok(())
+    }
+}
+
+impl Swarm {
+    /// Hands over leaderships, because this node is about to stop.
+    pub(crate) fn hand_over(&mut self, now: Timestamp) {
+        if !std::mem::replace(&mut self.stops.is_stopping, true) {
+            for node in self.linked.clone() {
+                self.tell_stopping(node);
+            }
+        }
+        self.driver.hand_over(&self.stops.others, now);
+        self.reconcile_soon(now + STEP_INTERVAL);
+    }
+
+    /// Whether this node has no leadership and no vote that another node could take over.
+    pub(crate) fn has_handed_over(&self) -> bool {
+        let could_lead = |replica: &ReplicaProgress| {
+            replica.voter && replica.live && !self.stops.others.contains(&replica.node)
+        };
+        let goes_on = |node: NodeId| {
+            self.linked.contains(&node) && !self.stops.others.contains(&node) && self.may_go_on(node, self.me)
+        };
+        let is_held_up = |group: GroupStatus| match group.voters[..] {
+            _ if group.role == Role::Leader && group.progress.iter().any(could_lead) => true,
+            // The other one may be promoting this node just now.
+            [other] => goes_on(other) && !self.stops.released_by.contains(&other),
+            _ => self.other_of_two(&group).is_some_and(goes_on),
+        };
+        !self.groups().filter(|group| !group.damaged).any(is_held_up)
+    }
+
+    fn tell_stopping(&mut self, to: NodeId) {
+        let message = Message::Stopping { swarm: self.id };
+        self.outputs.push_back(Output::Send { to, message });
+    }
+
+    /// A linked member is about to stop.
+    pub(crate) fn other_stopping(&mut self, node: NodeId, now: Timestamp) {
+        if self.linked.contains(&node) {
+            self.stops.others.insert(node);
+            self.reconcile_soon(now + STEP_INTERVAL);
+        }
+    }
+
+    /// A linked member goes on without this node's vote.
+    pub(crate) fn released_by(&mut self, node: NodeId) {
+        if self.linked.contains(&node) {
+            self.stops.released_by.insert(node);
+        }
+    }
+
+    pub(super) fn stops_link_up(&mut self, node: NodeId) {
+        if self.stops.is_stopping {
+            self.tell_stopping(node);
+        }
+        self.stale_ring |= self.stops.partner.take_if(|partner| *partner == node).is_some();
+    }
+
+    pub(super) fn stops_link_down(&mut self, node: NodeId, now: Timestamp) {
+        self.stops.released_by.remove(&node);
+        if self.stops.others.remove(&node) {
+            self.reconcile_soon(now);
+        }
+    }
+
+    /// The voter that the leader of this group should demote, because it is about to stop.
+    pub(super) fn stepping_down(&self, group: &GroupStatus) -> Option<NodeId> {
+        self.other_of_two(group)
+            .filter(|node| self.stops.others.contains(node) && self.may_go_on(self.me, *node))
+    }
+
+    /// The other voter, if this node is one of exactly two.
+    fn other_of_two(&self, group: &GroupStatus) -> Option<NodeId> {
+        let [one, other] = group.voters[..] else { return None };
+        [(one, other), (other, one)].into_iter().find_map(|(me, other)| (me == self.me).then_some(other))
+    }
+
+    /// Whether `staying` may be the only voter while `stopping` is away. Writes that were on a disk must stay on one.
+    fn may_go_on(&self, staying: NodeId, stopping: NodeId) -> bool {
+        self.level() >= Level::THREE
+            && self.membership.member(staying).is_some_and(|member| !member.draining)
+            && (self.is_durable(staying) || !self.is_durable(stopping))
+    }
+
+    fn is_durable(&self, node: NodeId) -> bool {
+        self.host_of(node).is_some_and(|(host, _)| host.durable)
+    }
+
+    /// The learners that the only voter of a group keeps even if they are not on the ring: they have the second copy,
+    /// and will return with it.
+    pub(super) fn awaited_learners(&self, group: &GroupStatus) -> Vec<NodeId> {
+        let may_return = |replica: &&ReplicaProgress| {
+            let has_gone = self.members().any(|member| {
+                member.node == replica.node
+                    && (member.state == MemberState::Left || member.draining || member.weight == 0)
+            });
+            self.is_durable(replica.node)
+                && !replica.lost
+                && !has_gone
+                && !self.expelled.contains(&replica.node)
+        };
+        let is_alone = group.voters == [self.me] && self.level() >= Level::THREE;
+        group.progress.iter().filter(|_| is_alone).filter(may_return).map(|replica| replica.node).collect()
+    }
+
+    /// Lets a member stop once no group needs its vote, and reports it when this node is left as the only voter.
+    pub(super) fn follow_stops(&mut self) {
+        let groups: Vec<GroupStatus> = self.groups().filter(|group| group.voters.len() <= 2).collect();
+        for node in &self.stops.others {
+            let mut shared =
+                groups.iter().filter(|it| it.voters.contains(node) || it.learners.contains(node));
+            let is_settled = |group: &GroupStatus| !group.changing && !group.voters.contains(node);
+            if shared.clone().next().is_some() && shared.all(is_settled) {
+                self.outputs
+                    .push_back(Output::Send { to: *node, message: Message::GoesOn { swarm: self.id } });
+            }
+        }
+        let mut awaited = groups.iter().flat_map(|group| self.awaited_learners(group));
+        let partner = awaited.find(|node| !self.linked.contains(node));
+        if std::mem::replace(&mut self.stops.partner, partner) != partner {
+            self.stale_ring = true;
+            self.outputs.extend(partner.map(|node| Output::Event(NodeEvent::OnOneDisk { until: node })));
+        }
+    }
+}

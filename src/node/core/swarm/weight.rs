@@ -1,0 +1,166 @@
+//! Whether this node holds data.
+//!
+//! A member of weight 0 gossips, routes, serves ports and runs jobs, but is not on the ring. So it may vanish at any time.
+//! A program that runs for seconds must be such a member: as a voter, it would take a quorum with it.
+//!
+//! **The joiner decides, once, before any member knows it**, so no agreement is needed. It listens until it knows the
+//! members and which of them have disks. Without data it keeps listening until the swarm has level 3, because older
+//! programs take the weight 0 for 1.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::Swarm;
+use crate::id::NodeId;
+use crate::level::Level;
+use crate::mutation::{Mutation, planted};
+use crate::node::core::{NodeEvent, Output};
+use crate::time::Timestamp;
+
+/// How long a joiner waits to learn whether a member has a disk. Then it goes by the other members, and asks again.
+const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+
+/// When a node that joins a swarm takes its share of the data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::node) enum TakesData {
+    /// In any swarm, by its weight.
+    Always,
+    /// Unless at least half of the members with data have disks: for a program's node in memory.
+    UnlessOnDisks,
+    /// Unless those are also at least three, and the swarm has level 3: beside two disks, `up --in-memory` is a useful
+    /// third voter.
+    UnlessOnThreeDisks,
+}
+
+/// A joiner that has not chosen its weight yet.
+#[derive(Debug)]
+pub(super) struct Undecided {
+    rule: TakesData,
+    /// Its weight if it takes data.
+    weight: u32,
+    /// The members that it has asked whether they have a disk, and their answers. Programs of level 1 tell no host.
+    asked: BTreeMap<NodeId, Option<bool>>,
+    /// When it stops waiting for answers; `None`: it doesn't know the members yet.
+    pub(super) waits_until: Option<Timestamp>,
+}
+
+impl Swarm {
+    /// This node joins the swarm, or returns to it.
+    pub(in crate::node) fn choose_weight(&mut self, rule: TakesData, weight: u32, now: Timestamp) {
+        if weight == 0 {
+            self.outputs.push_back(Output::Event(NodeEvent::WithoutData));
+        } else if rule == TakesData::Always {
+            return;
+        } else {
+            self.undecided = Some(Undecided { rule, weight, asked: BTreeMap::new(), waits_until: None });
+        }
+        self.membership.listen(now);
+        self.place(now);
+    }
+
+    /// Whether this node has yet to choose its weight.
+    pub(crate) fn is_undecided(&self) -> bool {
+        self.undecided.is_some()
+    }
+
+    /// Whether the members don't know this node.
+    pub(crate) fn is_listening(&self) -> bool {
+        self.membership.is_listening()
+    }
+
+    /// Whether this node may hold replicas.
+    pub(crate) fn takes_data(&self) -> bool {
+        !self.is_without_data(self.me)
+    }
+
+    /// Whether gossip knows this node as a member of weight 0.
+    pub(super) fn is_without_data(&self, node: NodeId) -> bool {
+        self.membership.member(node).is_some_and(|member| member.weight == 0)
+    }
+
+    /// The answer to an [`Output::AskForDisk`].
+    pub(crate) fn note_disk_of(&mut self, node: NodeId, is_durable: bool) {
+        if let Some(answer) = self.undecided.as_mut().and_then(|undecided| undecided.asked.get_mut(&node)) {
+            *answer = Some(is_durable);
+        }
+    }
+
+    /// Becomes a member as soon as the weight is chosen and the swarm can take it.
+    pub(super) fn stop_listening(&mut self, now: Timestamp) {
+        if !self.is_listening() {
+            return;
+        }
+        let mut weight = 0;
+        if let Some(mut undecided) = self.undecided.take() {
+            match self.should_take_data(&mut undecided, now) {
+                None => return self.undecided = Some(undecided),
+                Some(true) => weight = undecided.weight,
+                Some(false) => self.outputs.push_back(Output::Event(NodeEvent::WithoutData)),
+            }
+        }
+        if weight > 0 || self.level() >= Level::THREE {
+            self.membership.announce(weight, now);
+            self.repeat_facts();
+            self.drain_membership(now);
+        }
+    }
+
+    /// `None`: too little is known yet.
+    fn should_take_data(&mut self, undecided: &mut Undecided, now: Timestamp) -> Option<bool> {
+        if !self.membership.has_heard_all() {
+            undecided.waits_until = None;
+            return None;
+        }
+        let is_late = *undecided.waits_until.get_or_insert(now + ANSWER_LIMIT) <= now;
+        if is_late {
+            undecided.waits_until = Some(now + ANSWER_LIMIT);
+            undecided.asked.retain(|_, answer| answer.is_some());
+        }
+        // One that is leaving counts: this node may be its only successor.
+        let holders = self.membership.members().filter(|member| {
+            member.weight > 0 && (member.state.is_present() || self.ring.members().contains(&member.node))
+        });
+        let (mut on_disks, mut in_memory, mut awaited) = (0, 0, 0);
+        for member in holders {
+            let told = self.hosts.get(&member.node).map(|host| host.durable);
+            match told.or_else(|| *undecided.asked.get(&member.node)?) {
+                Some(true) => on_disks += 1,
+                Some(false) => in_memory += 1,
+                None if member.state.is_present() => {
+                    awaited += 1;
+                    if self.linked.contains(&member.node)
+                        && undecided.asked.insert(member.node, None).is_none()
+                    {
+                        self.outputs.push_back(Output::AskForDisk { node: member.node });
+                    }
+                }
+                None => {}
+            }
+        }
+        if awaited > 0 && (!is_late || on_disks + in_memory == 0) {
+            return None;
+        }
+        if on_disks + in_memory == 0 {
+            // The members with data are away, or have all left. In the second case, the node soon searches again.
+            return (!self.is_deserted()).then_some(false);
+        }
+        let is_on_disks = on_disks >= in_memory && !planted(Mutation::ProgramTakesData);
+        let is_finished = self.told.values().any(|facts| facts.level >= Level::THREE);
+        Some(match undecided.rule {
+            TakesData::Always => true,
+            TakesData::UnlessOnDisks => !is_on_disks,
+            TakesData::UnlessOnThreeDisks => !(is_on_disks && on_disks >= 3 && is_finished),
+        })
+    }
+
+    /// Reports it when the data on this node's disk has come to need members that keep theirs in memory.
+    pub(super) fn report_dependence(&mut self) {
+        let members = self.ring.members();
+        let is_in_memory = |node: &&NodeId| self.placed_on.get(*node).is_some_and(|host| !host.durable);
+        let in_memory: Vec<NodeId> = members.iter().filter(is_in_memory).copied().collect();
+        let depends = self.durable && self.takes_data() && 2 * in_memory.len() >= members.len().max(1);
+        if !std::mem::replace(&mut self.depends_on_memory, depends) && depends {
+            self.outputs.push_back(Output::Event(NodeEvent::DependsOnMemory { nodes: in_memory }));
+        }
+    }
+}

@@ -1,0 +1,272 @@
+//! Peers that come and go: members without data, and a swarm of two.
+
+use super::*;
+use crate::level::Level;
+use crate::mutation::{Mutation, finds};
+use crate::node::core::TakesData;
+use crate::wire::{Member as _, MemberView};
+
+const SOON: Duration = Duration::from_secs(10);
+const SECOND: Duration = Duration::from_secs(1);
+
+impl Scenario {
+    fn on_disks(&mut self, count: usize) -> Vec<NodeId> {
+        let nodes = (0..count).map(|_| self.start_durable()).collect();
+        self.settle();
+        nodes
+    }
+
+    /// Starts a node in memory that follows this rule, and waits until it has chosen its weight.
+    fn start_by(&mut self, takes_data: TakesData) -> NodeId {
+        let (node, mut machine) = self.world.new_machine(None, false);
+        (machine.size.takes_data, machine.program) = (takes_data, Level::LATEST);
+        self.world.add(node, machine, true);
+        self.run_until(SOON, "it has joined", |it| it.core(node).joined_swarm().is_some());
+        node
+    }
+
+    fn visit(&mut self) -> NodeId {
+        let node = self.world.start_visitor();
+        self.run_until(SOON, "it has joined", |it| it.core(node).joined_swarm().is_some());
+        node
+    }
+
+    fn has_said(&self, node: NodeId, event: &NodeEvent) -> bool {
+        self.world.events[&node].contains(event)
+    }
+
+    fn members_known_to(&self, node: NodeId) -> Vec<MemberView> {
+        self.core(node).view(self.world.machines[&node].clock.show(self.now())).unwrap().members
+    }
+
+    /// Stops a node as Ctrl-C does.
+    fn stop(&mut self, node: NodeId) {
+        self.world.with(node, Core::hand_over);
+        self.run_until(2 * SECOND, "it has handed over", |it| it.core(node).has_handed_over());
+        self.close(node);
+    }
+
+    /// Ends a process after its disk has written everything.
+    fn close(&mut self, node: NodeId) {
+        self.run(Duration::from_millis(20));
+        self.world.crash(node, false);
+    }
+
+    fn resume(&mut self, node: NodeId) {
+        self.world.restart_in(node, Duration::ZERO);
+        self.run(Duration::from_millis(1));
+    }
+
+    fn write_keys(&mut self, via: &[NodeId], value: &str) {
+        for key in keys(24) {
+            self.put(via, &key, value);
+        }
+    }
+
+    fn read_keys(&mut self, via: &[NodeId], value: &str) {
+        for key in keys(24) {
+            assert_eq!(self.get(via, &key).as_deref(), Some(value), "seed {}", self.seed);
+        }
+    }
+}
+
+#[test]
+fn programs_beside_nodes_on_disks_hold_nothing_and_take_nothing_with_them() {
+    finds(Mutation::ProgramTakesData, || {
+        for (level, nodes, programs) in
+            [(Level::THREE, 1, 1), (Level::THREE, 3, 4), (Level::TWO, 3, 4), (Level::ONE, 1, 3)]
+        {
+            let mut scenario = Scenario::new(0);
+            scenario.world.program = level;
+            let nodes = scenario.on_disks(nodes);
+            let programs: Vec<NodeId> = (0..programs).map(|_| scenario.world.start_visitor()).collect();
+            scenario.run(3 * SECOND);
+            scenario.write_keys(&programs, "value");
+            let known = scenario.members_known_to(nodes[0]).len() - nodes.len();
+            assert_eq!(known, if level == Level::THREE { programs.len() } else { 0 }, "level {level}");
+            for program in programs {
+                assert!(scenario.has_said(program, &NodeEvent::WithoutData), "level {level}");
+                scenario.kill(program);
+            }
+            scenario.read_keys(&nodes, "value");
+        }
+    });
+}
+
+#[test]
+fn a_program_becomes_a_member_when_the_upgrade_is_finished() {
+    let mut scenario = Scenario::new(1);
+    scenario.world.program = Level::TWO;
+    let node = scenario.on_disks(1)[0];
+    let program = scenario.visit();
+    scenario.world.replace(node, Level::LATEST);
+    scenario.run(3 * SECOND);
+    assert_eq!(scenario.members_known_to(node).len(), 1);
+    scenario.world.finish(node);
+    scenario.run_until(SOON, "it is known", |it| it.members_known_to(node).len() == 2);
+    scenario.write_keys(&[program], "value");
+}
+
+#[test]
+fn a_joiner_takes_data_by_the_disks_that_it_finds() {
+    use TakesData::{UnlessOnDisks, UnlessOnThreeDisks};
+    for (level, on_disks, in_memory, rule, takes_data) in [
+        (Level::THREE, 0, 2, UnlessOnDisks, true),
+        (Level::ONE, 0, 2, UnlessOnDisks, true),
+        (Level::THREE, 1, 2, UnlessOnDisks, true),
+        (Level::THREE, 1, 1, UnlessOnDisks, false),
+        (Level::THREE, 2, 0, UnlessOnThreeDisks, true),
+        (Level::THREE, 3, 0, UnlessOnThreeDisks, false),
+        (Level::TWO, 3, 0, UnlessOnThreeDisks, true),
+    ] {
+        let mut scenario = Scenario::new(2);
+        scenario.world.program = level;
+        for number in 0..on_disks + in_memory {
+            scenario.world.start(number < on_disks, false);
+        }
+        scenario.settle();
+        let joiner = scenario.start_by(rule);
+        scenario.run(3 * SECOND);
+        let case = format!("level {level}, {on_disks} on disks, {in_memory} in memory, {rule:?}");
+        assert_eq!(!scenario.replicas(joiner).is_empty(), takes_data, "{case}");
+        assert_eq!(scenario.has_said(joiner, &NodeEvent::WithoutData), !takes_data, "{case}");
+    }
+}
+
+#[test]
+fn many_short_lived_members_leave_no_trace() {
+    let mut scenario = Scenario::new(3);
+    let nodes = scenario.on_disks(3);
+    scenario.write_keys(&nodes, "value");
+    let elections =
+        |it: &Scenario| nodes.iter().map(|node| it.core(*node).metrics(it.now()).elections).sum::<u64>();
+    let before = elections(&scenario);
+    for batch in [1, 2, 15, 1, 3] {
+        let programs: Vec<NodeId> = (0..batch).map(|_| scenario.visit()).collect();
+        scenario.read_keys(&programs, "value");
+        for program in programs {
+            scenario.world.end_visit(program);
+        }
+    }
+    scenario.run(60 * SECOND);
+    for node in &nodes {
+        assert_eq!(scenario.members_known_to(*node).len(), 3);
+        assert_eq!(scenario.world.machines[node].links.len(), 2);
+    }
+    assert_eq!(elections(&scenario), before);
+}
+
+#[test]
+fn a_member_without_data_waits_for_the_others_and_never_creates_a_swarm() {
+    let mut scenario = Scenario::new(4);
+    let node = scenario.on_disks(1)[0];
+    let (program, mut machine) = scenario.world.new_machine(None, false);
+    (machine.size.takes_data, machine.is_visitor) = (TakesData::UnlessOnDisks, true);
+    scenario.world.add(program, machine, false);
+    scenario.write_keys(&[program], "value");
+    scenario.stop(node);
+    scenario.run(2 * 3600 * SECOND);
+    scenario.resume(node);
+    scenario.read_keys(&[program], "value");
+
+    scenario.call(node, Discard);
+    scenario.run(60 * SECOND);
+    assert_eq!(scenario.core(program).swarm_id(), None);
+}
+
+#[test]
+fn a_node_on_disk_says_that_it_depends_on_a_program_that_was_first() {
+    let mut scenario = Scenario::new(5);
+    let program = scenario.swarm(1)[0];
+    let node = scenario.start_durable();
+    scenario.settle();
+    assert!(scenario.has_said(node, &NodeEvent::DependsOnMemory { nodes: vec![program] }));
+    // Writes must not go to memory alone.
+    scenario.stop(node);
+    scenario.run(3 * SECOND);
+    assert!(scenario.core(program).replicas().iter().all(|it| it.voters.len() == 2 && !it.has_quorum));
+}
+
+#[test]
+fn of_two_nodes_either_may_stop_for_any_time() {
+    for_seeds(|scenario| {
+        let nodes = scenario.on_disks(2);
+        for (stopping, staying, away) in [(nodes[0], nodes[1], SECOND), (nodes[1], nodes[0], 4000 * SECOND)] {
+            scenario.stop(stopping);
+            scenario.write_keys(&[staying], &format!("{away:?}"));
+            scenario.run(away);
+            assert!(scenario.has_said(staying, &NodeEvent::OnOneDisk { until: stopping }));
+            assert!(scenario.core(staying).replicas().iter().all(|it| it.learners == [stopping]));
+            scenario.resume(stopping);
+            scenario.settle();
+            scenario.read_keys(&[stopping], &format!("{away:?}"));
+        }
+    });
+}
+
+#[test]
+fn two_nodes_that_stop_together_start_again_together() {
+    for (seed, gap_ms) in (0..).zip([0, 10, 60, 120, 500]) {
+        let mut scenario = Scenario::new(seed);
+        let nodes = scenario.on_disks(2);
+        scenario.write_keys(&nodes, "value");
+        scenario.world.with(nodes[0], Core::hand_over);
+        scenario.run(Duration::from_millis(gap_ms));
+        scenario.stop(nodes[1]);
+        scenario.stop(nodes[0]);
+        scenario.resume(nodes[0]);
+        scenario.resume(nodes[1]);
+        scenario.read_keys(&nodes, "value");
+        scenario.settle();
+    }
+}
+
+#[test]
+fn a_node_that_stops_just_after_its_return_takes_no_quorum_with_it() {
+    for (seed, back_ms) in (0..).zip((0..400).step_by(40)) {
+        let mut scenario = Scenario::new(seed);
+        let nodes = scenario.on_disks(2);
+        scenario.stop(nodes[0]);
+        scenario.run(SECOND);
+        scenario.resume(nodes[0]);
+        scenario.run(Duration::from_millis(back_ms));
+        scenario.stop(nodes[0]);
+        scenario.write_keys(&nodes[1..], "value");
+    }
+}
+
+#[test]
+fn the_node_that_stopped_first_does_not_serve_alone_and_can_be_recovered() {
+    let mut scenario = Scenario::new(6);
+    let nodes = scenario.on_disks(2);
+    scenario.write_keys(&nodes, "before");
+    scenario.stop(nodes[0]);
+    scenario.write_keys(&nodes[1..], "after");
+    scenario.kill(nodes[1]);
+    scenario.resume(nodes[0]);
+    scenario.run(SOON);
+    assert!(scenario.core(nodes[0]).replicas().iter().all(|it| !it.has_quorum && it.voters == nodes[1..]));
+    let swarm = scenario.swarm_of(nodes[0]);
+    for partition in (0..PARTITIONS).map(PartitionId) {
+        scenario.world.with(nodes[0], |core, now| core.recover(swarm, partition, false, now).unwrap());
+    }
+    scenario.read_keys(&nodes[..1], "before");
+}
+
+#[test]
+fn a_stopped_node_holds_up_neither_a_growth_nor_a_successor() {
+    let mut scenario = Scenario::new(7);
+    let nodes = scenario.on_disks(2);
+    scenario.stop(nodes[0]);
+    let swarm = scenario.swarm_of(nodes[1]);
+    scenario.world.with(nodes[1], |core, now| core.grow(swarm, 1, now).unwrap());
+    scenario.run_until(SOON, "it has grown", |it| it.world.growth().depth() == 1);
+    scenario.resume(nodes[0]);
+    scenario.settle();
+
+    scenario.stop(nodes[0]);
+    scenario.start_durable();
+    scenario.run(40 * SECOND);
+    scenario.settle();
+    assert!(scenario.core(nodes[1]).replicas().iter().all(|it| it.learners.is_empty()));
+}
