@@ -3,12 +3,35 @@
 //! Gossip forgets a dead member after an hour. As long as that member has a replica in a group of this node, the node
 //! keeps dialling it, remembers it across a restart, and names it to clients. No group waits for a member without data.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::Swarm;
+use super::{Remembered, Swarm};
 use crate::id::NodeId;
+use crate::invariant::{Checked, ensure};
 use crate::membership::{Member, MemberState};
 use crate::node::core::Output;
+use crate::time::Timestamp;
+
+/// The members that gossip doesn't know as present, and that may return.
+#[derive(Debug, Default)]
+pub(super) struct AbsentMembers {
+    /// Members that this node knew before it restarted. Until it hears from them, they keep their positions on the
+    /// ring, for as long as a dead member does.
+    pub(super) remembered: BTreeMap<NodeId, Remembered>,
+    pub(super) remembered_until: Timestamp,
+    /// The dead members with data, including those that gossip has forgotten.
+    // Invariant: none of them is in `remembered`.
+    pub(super) dead: BTreeMap<NodeId, Member>,
+    /// The nodes that are shut out for good.
+    pub(super) expelled: BTreeSet<NodeId>,
+}
+
+impl AbsentMembers {
+    pub(super) fn check_invariants(&self) -> Checked {
+        ensure!(self.remembered.keys().all(|node| !self.dead.contains_key(node)));
+        Ok(())
+    }
+}
 
 impl Swarm {
     /// The members that gossip knows, and the dead voters that it has forgotten.
@@ -17,22 +40,22 @@ impl Swarm {
     }
 
     fn forgotten(&self) -> impl Iterator<Item = &Member> {
-        self.dead.values().filter(|member| self.membership.member(member.node).is_none())
+        self.absent.dead.values().filter(|member| self.membership.member(member.node).is_none())
     }
 
     /// Gossip has news of a member.
     pub(super) fn note_presence(&mut self, member: &Member) {
-        self.remembered.remove(&member.node);
+        self.absent.remembered.remove(&member.node);
         if member.state == MemberState::Dead && member.weight > 0 {
-            self.dead.insert(member.node, member.clone());
+            self.absent.dead.insert(member.node, member.clone());
         } else {
-            self.dead.remove(&member.node);
+            self.absent.dead.remove(&member.node);
         }
     }
 
     /// Gossip has forgotten a member.
     pub(super) fn note_forgotten(&mut self, node: NodeId) {
-        if !self.dead.contains_key(&node) {
+        if !self.absent.dead.contains_key(&node) {
             self.outputs.push_back(Output::Forget { node });
         }
     }
@@ -41,29 +64,29 @@ impl Swarm {
     pub(super) fn forget_replaced(&mut self) {
         let mut replaced: BTreeSet<NodeId> = self.forgotten().map(|member| member.node).collect();
         // A node without data can't tell which of them its swarm needs, as long as none is there.
-        if replaced.is_empty() || self.ring.is_empty() && !self.takes_data() {
+        if replaced.is_empty() || self.placement.ring.is_empty() && !self.takes_data() {
             return;
         }
         for group in self.groups() {
             replaced.retain(|node| !group.voters.contains(node) && !group.learners.contains(node));
         }
         for node in replaced {
-            self.dead.remove(&node);
+            self.absent.dead.remove(&node);
             self.outputs.push_back(Output::Forget { node });
-            self.stale_ring = true;
+            self.placement.is_stale = true;
         }
     }
 
     /// These nodes are shut out for good.
     pub(crate) fn set_expelled(&mut self, expelled: BTreeSet<NodeId>) {
-        self.expelled = expelled;
+        self.absent.expelled = expelled;
     }
 
     /// Whether a node cannot be reached now, and may return.
     pub(super) fn is_away(&self, node: NodeId) -> bool {
         node != self.me
             && !self.linked.contains(&node)
-            && !self.expelled.contains(&node)
+            && !self.absent.expelled.contains(&node)
             && self.membership.member(node).is_none_or(|member| member.state != MemberState::Left)
     }
 }

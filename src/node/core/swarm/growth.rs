@@ -43,7 +43,7 @@ impl Swarm {
         let Some((division, target)) = divisions.filter(|_| growth > self.growth()) else { return };
         self.facts.growth = growth;
         self.driver.grow(growth);
-        self.leaders.resize(target.count().get() as usize, None);
+        self.leaders.resize(target.count().get());
         if std::mem::replace(&mut self.division, division) != division {
             tracing::info!("the swarm has {} partitions now", division.count());
             self.place(now);
@@ -56,7 +56,7 @@ impl Swarm {
 
     /// Ends the growth if all children have had a leader.
     pub(super) fn finish_growth(&mut self, now: Timestamp) {
-        let children = || &self.leaders[self.partitions() as usize..];
+        let children = || &self.leaders.all()[self.partitions() as usize..];
         if self.growth().is_under_way() && children().iter().all(Option::is_some) {
             self.hear_growth(Growth::at(self.growth().target()), now);
         }
@@ -69,7 +69,7 @@ impl Swarm {
 
     /// The members that the ring has for a group, the owner first.
     pub(super) fn placed_for(&self, id: PartitionId) -> &[NodeId] {
-        self.on_ring(id).map_or(&[], |span| self.ring.replicas(span.number()))
+        self.on_ring(id).map_or(&[], |span| self.placement.ring.replicas(span.number()))
     }
 
     /// The number by which users know a group. While the swarm grows, that of a child is its parent's, plus the number of
@@ -84,6 +84,6 @@ impl Swarm {
         let division: Division = self.division.at(depth)?;
         let count = division.count().get();
         let id = division.numbered(PartitionId(number.0 % count))?.id().0 + (number.0 - number.0 % count);
-        (number.0 < 2 * count && (id as usize) < self.leaders.len()).then_some(PartitionId(id))
+        (number.0 < 2 * count && (id as usize) < self.leaders.all().len()).then_some(PartitionId(id))
     }
 }

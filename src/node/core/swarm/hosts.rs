@@ -17,6 +17,15 @@ use crate::node::core::Output;
 use crate::ring::{Domain, Host, Hosts};
 use crate::wire::{MAX_SHOWN_MEMBERS, Message, NodeName};
 
+/// Where the other members run, and their names.
+#[derive(Debug, Default)]
+pub(super) struct KnownHosts {
+    pub(super) of: Hosts,
+    pub(super) names: BTreeMap<NodeId, NodeName>,
+    /// The member that this node last compared them with.
+    told_to: Option<NodeId>,
+}
+
 impl Swarm {
     /// Continues with the hosts that this node knew before it restarted.
     pub(crate) fn resume_hosts(&mut self, mut hosts: Hosts) {
@@ -25,27 +34,27 @@ impl Swarm {
             host.previous_machine =
                 if before.machine == host.machine { before.previous_machine } else { before.machine };
         }
-        self.hosts = hosts;
-        self.stale_ring = true;
+        self.hosts.of = hosts;
+        self.placement.is_stale = true;
     }
 
     /// Notes where a member runs, and its name.
     pub(super) fn note_host(&mut self, node: NodeId, host: Host, name: Option<NodeName>) {
-        let has_room = self.hosts.len() < MAX_SHOWN_MEMBERS || self.hosts.contains_key(&node);
+        let has_room = self.hosts.of.len() < MAX_SHOWN_MEMBERS || self.hosts.of.contains_key(&node);
         if node == self.me || !has_room || self.host_of(node) == Some((&host, name.as_ref())) {
             return;
         }
-        self.stale_ring |= self.hosts.get(&node) != Some(&host);
-        self.hosts.insert(node, host);
+        self.placement.is_stale |= self.hosts.of.get(&node) != Some(&host);
+        self.hosts.of.insert(node, host);
         match name {
-            Some(name) => self.names.insert(node, name),
-            None => self.names.remove(&node),
+            Some(name) => self.hosts.names.insert(node, name),
+            None => self.hosts.names.remove(&node),
         };
         self.pass_host_on(node);
     }
 
     pub(super) fn pass_host_on(&mut self, node: NodeId) {
-        if self.is_sparse() && self.hosts.contains_key(&node) {
+        if self.is_sparse() && self.hosts.of.contains_key(&node) {
             self.news.hosts.insert(node);
         }
     }
@@ -55,7 +64,7 @@ impl Swarm {
         if node == self.me {
             return Some((&self.facts.host, self.facts.name.as_ref()));
         }
-        Some((self.hosts.get(&node)?, self.names.get(&node)))
+        Some((self.hosts.of.get(&node)?, self.hosts.names.get(&node)))
     }
 
     /// A member has passed on what it knows.
@@ -79,7 +88,7 @@ impl Swarm {
     }
 
     pub(super) fn tell_hosts(&mut self, to: NodeId) {
-        let message = self.about_hosts(std::iter::once(self.me).chain(self.hosts.keys().copied()));
+        let message = self.about_hosts(std::iter::once(self.me).chain(self.hosts.of.keys().copied()));
         self.outputs.push_back(Output::Send { to, message });
     }
 
@@ -91,22 +100,25 @@ impl Swarm {
     /// Forgets the hosts of nodes that are no members, and compares the rest with the next linked member in turn.
     pub(crate) fn repeat_hosts(&mut self) {
         let members: BTreeSet<NodeId> = self.staying().collect();
-        self.hosts.retain(|node, _| members.contains(node) || self.linked.contains(node));
-        self.names.retain(|node, _| self.hosts.contains_key(node) || self.membership.member(*node).is_some());
-        let mut later = self.linked.iter().skip_while(|node| **node <= self.hosts_told_to);
+        self.hosts.of.retain(|node, _| members.contains(node) || self.linked.contains(node));
+        self.hosts
+            .names
+            .retain(|node, _| self.hosts.of.contains_key(node) || self.membership.member(*node).is_some());
+        let mut later = self.linked.iter().skip_while(|node| **node <= self.hosts.told_to.unwrap_or(self.me));
         if let Some(to) = later.next().or(self.linked.first()).copied() {
-            self.hosts_told_to = to;
+            self.hosts.told_to = Some(to);
             self.compare_hosts(to);
         }
     }
 
     /// The hosts as the members have told them, this node's included.
     pub(super) fn told_hosts(&self) -> Hosts {
-        let others = self.hosts.iter().take(MAX_SHOWN_MEMBERS - 1).map(|(node, host)| (*node, host.clone()));
+        let others =
+            self.hosts.of.iter().take(MAX_SHOWN_MEMBERS - 1).map(|(node, host)| (*node, host.clone()));
         others.chain([(self.me, self.facts.host.clone())]).collect()
     }
 
-    /// The same, with the present names of machines: members that are not back since a reboot have the old one.
+    /// The hosts with the present names of their machines: members that are not back since a reboot have the old one.
     pub(super) fn current_hosts(&self) -> Hosts {
         let mut hosts = self.told_hosts();
         let is_here = |node: &NodeId| match self.membership.member(*node) {
@@ -151,7 +163,7 @@ impl Swarm {
         wanted: &[NodeId],
         voters: &[NodeId],
     ) -> Option<Vec<NodeId>> {
-        let (hosts, members) = (&self.placed_on, self.ring.members());
+        let (hosts, members) = (&self.placement.hosts, self.placement.ring.members());
         let (staying, absent): (Vec<NodeId>, Vec<NodeId>) =
             voters.iter().partition(|node| members.binary_search(node).is_ok());
         let may_return =
@@ -171,11 +183,11 @@ impl Swarm {
     /// Whether two nodes may fail together, while the rest of the swarm goes on.
     pub(super) fn fail_together(&self, one: NodeId, other: NodeId) -> bool {
         Domain::ALL.into_iter().any(|kind| {
-            let domain = |node: &NodeId| kind.of(*node, &self.placed_on);
+            let domain = |node: &NodeId| kind.of(*node, &self.placement.hosts);
             let ours = domain(&one);
             ours.is_some()
                 && ours == domain(&other)
-                && self.ring.members().iter().any(|node| domain(node) != ours)
+                && self.placement.ring.members().iter().any(|node| domain(node) != ours)
         })
     }
 }

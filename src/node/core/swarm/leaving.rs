@@ -142,7 +142,7 @@ impl Swarm {
     /// Reports progress. Ends the leave when there is nothing left to hand over, or no node takes it.
     pub(super) fn try_to_go(&mut self, leaving: Leaving, now: Timestamp) -> Progress {
         let held = self.replicas_held() + self.blocks;
-        let others = self.ring.members().iter().any(|node| *node != self.me);
+        let others = self.placement.ring.members().iter().any(|node| *node != self.me);
         if held > 0 && others && !self.is_stuck_for_long(leaving, now) {
             if leaving.reported != held {
                 self.leaving = self.leaving.map(|leaving| Leaving { reported: held, ..leaving });

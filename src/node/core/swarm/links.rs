@@ -64,9 +64,10 @@ impl Swarm {
 
     /// Says whether to keep a link with a member, and where it is.
     pub(super) fn tell_link(&mut self, node: NodeId) {
-        let member = self.membership.member(node).or_else(|| self.dead.get(&node));
+        let member = self.membership.member(node).or_else(|| self.absent.dead.get(&node));
         let known = member.map(|member| (member.state, &member.addresses));
-        let known = known.or_else(|| Some((MemberState::Dead, &self.remembered.get(&node)?.addresses)));
+        let known =
+            known.or_else(|| Some((MemberState::Dead, &self.absent.remembered.get(&node)?.addresses)));
         let output = match known {
             _ if node == self.me => return,
             // If it lives, it dials.

@@ -1,6 +1,6 @@
 //! One node's part in a swarm: membership, placement and partitions.
 //!
-//! [`Membership`] tracks the members, and each change produces a new [`Ring`]. The leaders among this node's replicas
+//! [`Membership`] tracks the members, and each change produces a new ring. The leaders among this node's replicas
 //! move their groups towards the ring's replica sets (`placement`, [`reconcile`]). `requests` answers requests or
 //! forwards them to a node that can; `transactions` ends those over several partitions; `leaving` and `stopping` hand
 //! over what the node holds. `weight` decides whether it holds any data, and `room` what happens if a member has no room.
@@ -11,6 +11,7 @@ mod disk;
 mod export;
 mod growth;
 mod hosts;
+mod leaders;
 mod leaving;
 mod links;
 mod news;
@@ -37,18 +38,22 @@ pub(in crate::node) use weight::TakesData;
 
 use super::{CoreConfig, HeldData, NodeEvent, Output, WarningLimiter};
 use crate::id::{NodeId, PartitionId, SwarmId, Version};
+use crate::invariant::Checked;
 use crate::level::Level;
-use crate::membership::{Me, Member, MemberState, Membership, MembershipConfig};
-use crate::replication::{self, Driver, DriverConfig, GroupMessage, GroupStatus, MemoryUse, Role, Stored};
-use crate::ring::{Division, DomainName, Growth, Host, Hosts, PartitionCount, Ring};
+use crate::membership::{Me, MemberState, Membership, MembershipConfig};
+use crate::replication::{self, Driver, DriverConfig, GroupMessage, GroupStatus, MemoryUse, Stored};
+use crate::ring::{Division, DomainName, Growth, Host, PartitionCount};
 use crate::time::Timestamp;
-use crate::wire::{Facts, MemoryStatus, Message, NodeName, Response};
+use crate::wire::{Facts, MemoryStatus, Message, Response};
+use absent::AbsentMembers;
 use disk::Disk;
 use export::Exports;
+use hosts::KnownHosts;
+use leaders::KnownLeaders;
 use leaving::Leaving;
 use links::Links;
 use news::News;
-use placement::{SETTLE, STEP_INTERVAL};
+use placement::{ReplicaPlacement, SETTLE, STEP_INTERVAL};
 use requests::Waits;
 use stopping::Stops;
 use transactions::Transactions;
@@ -74,24 +79,9 @@ pub(crate) struct Swarm {
     facts: Facts,
     told: BTreeMap<NodeId, Facts>,
     membership: Membership,
-    ring: Ring,
-    /// The members and weights that the ring was built from.
-    placed: Vec<(NodeId, u32)>,
-    /// The hosts that it was built with.
-    placed_on: Hosts,
-    /// Where the other members run, and which of them was last told so: see `hosts`.
-    hosts: Hosts,
-    hosts_told_to: NodeId,
-    /// The names of other members.
-    names: BTreeMap<NodeId, NodeName>,
-    /// Members that this node knew before it restarted. Until it hears from them, they keep their positions on the
-    /// ring, for as long as a dead member does.
-    remembered: BTreeMap<NodeId, Remembered>,
-    remembered_until: Timestamp,
-    /// The dead members, including voters that gossip has forgotten: see `absent`.
-    dead: BTreeMap<NodeId, Member>,
-    /// The nodes that are shut out for good.
-    expelled: BTreeSet<NodeId>,
+    placement: ReplicaPlacement,
+    hosts: KnownHosts,
+    absent: AbsentMembers,
     /// Whether the node keeps its data across a restart.
     durable: bool,
     disk: Disk,
@@ -101,32 +91,13 @@ pub(crate) struct Swarm {
     links: Links,
     news: News,
     rng: StdRng,
-    /// By the id of each partition: its leader and its term, as far as known.
-    leaders: Vec<Option<(u64, NodeId)>>,
-    /// The leaders that have said so themselves, on a link that is still up.
-    announced: BTreeMap<PartitionId, NodeId>,
-    /// Partitions that this node has come to lead since its last announcement.
-    new_leads: BTreeSet<PartitionId>,
-    /// When to check the groups next.
-    reconcile_at: Timestamp,
-    /// When this node last transferred the leadership of each group.
-    transferred: BTreeMap<PartitionId, Timestamp>,
+    leaders: KnownLeaders,
     waits: Waits,
-    /// How often this node became the leader of a partition.
-    elections: u64,
     exports: Exports,
     transactions: Transactions,
     stops: Stops,
     /// `None`: this node has chosen its weight.
     undecided: Option<Undecided>,
-    /// Whether it has reported that its data depends on members in memory.
-    depends_on_memory: bool,
-    /// Whether the members on the ring may have changed since it was built.
-    stale_ring: bool,
-    /// In a large swarm, it is not built again before this time.
-    next_ring: Timestamp,
-    /// When the next member that is away loses its position.
-    grace_ends: Timestamp,
     /// The number of dataset blocks on this node.
     blocks: usize,
     /// See `older`.
@@ -169,6 +140,8 @@ impl Swarm {
         if config.ignores_time_off {
             driver.ignore_time_off();
         }
+        let mut leaders = KnownLeaders::default();
+        leaders.resize(partitions.get());
         let host = Host {
             machine: config.boot.as_ref().map(|boot| DomainName::of_machine(id, boot)),
             previous_machine: None,
@@ -194,16 +167,9 @@ impl Swarm {
             },
             told: BTreeMap::new(),
             membership,
-            ring: Ring::new([(me, config.weight)], partitions, config.replicas),
-            placed: vec![(me, config.weight)],
-            placed_on: Hosts::new(),
-            hosts: Hosts::new(),
-            hosts_told_to: me,
-            names: BTreeMap::new(),
-            remembered: BTreeMap::new(),
-            remembered_until: Timestamp::ZERO,
-            dead: BTreeMap::new(),
-            expelled: BTreeSet::new(),
+            placement: ReplicaPlacement::alone(me, partitions, config, now),
+            hosts: KnownHosts::default(),
+            absent: AbsentMembers::default(),
             durable: config.durable,
             disk: Disk::default(),
             driver,
@@ -211,21 +177,12 @@ impl Swarm {
             links: Links::default(),
             news: News::default(),
             rng: StdRng::seed_from_u64(!seed),
-            leaders: vec![None; partitions.get() as usize],
-            announced: BTreeMap::new(),
-            new_leads: BTreeSet::new(),
-            reconcile_at: now,
-            transferred: BTreeMap::new(),
+            leaders,
             waits: Waits::default(),
-            elections: 0,
             exports,
             transactions: Transactions::default(),
             stops: Stops::default(),
             undecided: None,
-            depends_on_memory: false,
-            stale_ring: false,
-            next_ring: now,
-            grace_ends: Timestamp::NEVER,
             blocks: 0,
             older_clients_until: Timestamp::ZERO,
             warnings: WarningLimiter::default(),
@@ -251,8 +208,8 @@ impl Swarm {
             let (node, addresses) = (member.node, member.addresses.clone());
             self.outputs.push_back(Output::Keep { node, addresses });
         }
-        self.remembered = members.into_iter().map(|member| (member.node, member)).collect();
-        self.remembered_until = now + self.replace_after;
+        self.absent.remembered = members.into_iter().map(|member| (member.node, member)).collect();
+        self.absent.remembered_until = now + self.replace_after;
         self.driver.restore(self.base(), stored, now);
         self.hear_growth(growth, now);
         let damaged: Vec<_> = self.driver.damaged().map(|id| self.number_of(id)).collect();
@@ -261,7 +218,7 @@ impl Swarm {
         }
         self.note_issued(self.issued());
         self.place(now);
-        self.reconcile_at = now + SETTLE;
+        self.placement.reconcile_at = now + SETTLE;
     }
 
     /// All batches up to this one are on the disk.
@@ -327,7 +284,7 @@ impl Swarm {
 
     pub(crate) fn link_down(&mut self, node: NodeId, now: Timestamp) {
         self.linked.remove(&node);
-        self.announced.retain(|_, leader| *leader != node);
+        self.leaders.link_down(node);
         self.stops_link_down(node, now);
         self.membership.link_down(node, now);
         self.driver.link_down(node, now);
@@ -355,15 +312,6 @@ impl Swarm {
         }
     }
 
-    pub(crate) fn leading(&mut self, from: NodeId, leads: &[(PartitionId, u64)]) {
-        for (partition, term) in leads {
-            self.heard_leader(*partition, *term, from);
-            if self.leaders.get(partition.0 as usize) == Some(&Some((*term, from))) {
-                self.announced.insert(*partition, from);
-            }
-        }
-    }
-
     pub(crate) fn set_addresses(&mut self, addresses: Vec<String>, now: Timestamp) {
         self.addresses = addresses;
         self.membership.update_me(self.addresses.clone(), self.leaving.is_some(), now);
@@ -377,7 +325,7 @@ impl Swarm {
             self.respond(tag, Response::Unchanged);
         }
         self.exports.expire(now);
-        if self.reconcile_at <= now {
+        if self.placement.reconcile_at <= now {
             self.forget_replaced();
             self.place_again(now);
             self.reconcile(now);
@@ -398,8 +346,12 @@ impl Swarm {
         let due = self.waits.next_due().min(self.exports.next_due());
         let due = due.min(self.transactions.next_due()).min(self.news.next_due());
         let due = self.undecided.as_ref().and_then(|it| it.waits_until).map_or(due, |until| due.min(until));
-        let due = if self.stale_ring && self.is_sparse() { due.min(self.next_ring) } else { due };
-        self.membership.next_deadline().min(driver).min(self.reconcile_at).min(due)
+        let due = if self.placement.is_stale && self.is_sparse() {
+            due.min(self.placement.next_build)
+        } else {
+            due
+        };
+        self.membership.next_deadline().min(driver).min(self.placement.reconcile_at).min(due)
     }
 
     /// Collects the outputs, and returns the progress of a leave.
@@ -415,8 +367,15 @@ impl Swarm {
         self.tell_news(now);
         let progress = self.leaving.map_or(Progress::Member, |leaving| self.try_to_go(leaving, now));
         outputs.append(&mut self.outputs);
-        debug_assert_eq!(self.stops.check_invariants(&self.linked), Ok(()));
+        debug_assert_eq!(self.check_invariants(), Ok(()));
         progress
+    }
+
+    fn check_invariants(&self) -> Checked {
+        self.leaders.check_invariants(&self.linked)?;
+        self.stops.check_invariants(&self.linked)?;
+        self.placement.check_invariants()?;
+        self.absent.check_invariants()
     }
 
     pub(crate) fn id(&self) -> SwarmId {
@@ -432,7 +391,7 @@ impl Swarm {
     /// The members and weights that this node's ring was built from.
     #[cfg(any(test, feature = "sim"))]
     pub(crate) fn placed(&self) -> &[(NodeId, u32)] {
-        &self.placed
+        &self.placement.members
     }
 
     pub(crate) fn partitions(&self) -> u32 {
@@ -453,7 +412,7 @@ impl Swarm {
     pub(crate) fn is_deserted(&self) -> bool {
         let unknown = |node: &NodeId| self.membership.member(*node).is_none();
         self.replicas_held() == 0
-            && !self.remembered.keys().any(unknown)
+            && !self.absent.remembered.keys().any(unknown)
             && self.members().all(|it| it.node == self.me || it.state == MemberState::Left || it.weight == 0)
     }
 
@@ -541,57 +500,6 @@ impl Swarm {
         }
     }
 
-    fn leader_changed(&mut self, partition: PartitionId, leader: Option<NodeId>, now: Timestamp) {
-        if let (Some(leader), Some(group)) = (leader, self.driver.group(partition)) {
-            let term = group.term;
-            self.heard_leader(partition, term, leader);
-            if leader == self.me {
-                self.elections += 1;
-                self.new_leads.insert(partition);
-                self.transactions.changed(partition);
-                self.reconcile_soon(now + STEP_INTERVAL);
-            }
-        }
-    }
-
-    fn heard_leader(&mut self, partition: PartitionId, term: u64, leader: NodeId) {
-        let Some(known) = self.leaders.get_mut(partition.0 as usize) else { return };
-        self.driver.note_led(partition);
-        let known_term = known.map(|(term, _)| term);
-        if known_term <= Some(term) {
-            *known = Some((term, leader));
-        }
-        if known_term < Some(term) && self.is_sparse() {
-            self.news.leaders.insert(partition);
-        }
-    }
-
-    /// Announces again which partitions this node leads: a single message may be lost, and members without a replica
-    /// learn it in no other way.
-    pub(crate) fn repeat_leads(&mut self) {
-        self.new_leads = self.my_leads().map(|(partition, _)| partition).collect();
-    }
-
-    /// Announces to all linked members which partitions this node has come to lead.
-    fn tell_leads(&mut self) {
-        if self.new_leads.is_empty() {
-            return;
-        }
-        let told = std::mem::take(&mut self.new_leads);
-        let leads: Vec<_> = self.my_leads().filter(|(partition, _)| told.contains(partition)).collect();
-        for node in &self.linked {
-            let message = Message::Leading { swarm: self.id, leads: leads.clone() };
-            self.outputs.push_back(Output::Send { to: *node, message });
-        }
-    }
-
-    fn my_leads(&self) -> impl Iterator<Item = (PartitionId, u64)> {
-        self.partition_ids().filter_map(|partition| {
-            let group = self.driver.group(partition)?;
-            (group.role == Role::Leader).then_some((partition, group.term))
-        })
-    }
-
     /// This node's replicas.
     fn groups(&self) -> impl Iterator<Item = GroupStatus> {
         self.partition_ids().filter_map(|partition| self.driver.group(partition))
@@ -599,6 +507,6 @@ impl Swarm {
 
     /// While the swarm grows, with the children that don't exist yet.
     fn partition_ids(&self) -> impl Iterator<Item = PartitionId> + use<> {
-        (0..).map(PartitionId).take(self.leaders.len())
+        (0..).map(PartitionId).take(self.leaders.all().len())
     }
 }

@@ -56,7 +56,7 @@ impl Swarm {
 
     fn about_leaders(&self, partitions: impl Iterator<Item = PartitionId>) -> Message {
         let known = |partition: PartitionId| {
-            self.leaders[partition.0 as usize].map(|(term, leader)| (partition, term, leader))
+            self.leaders.get(partition).map(|(term, leader)| (partition, term, leader))
         };
         Message::Leaders { swarm: self.id, leaders: partitions.filter_map(known).collect() }
     }
@@ -64,8 +64,7 @@ impl Swarm {
     /// A member has passed on who leads.
     pub(crate) fn hear_leaders(&mut self, leaders: Vec<(PartitionId, u64, NodeId)>) {
         for (partition, term, leader) in leaders {
-            let known = self.leaders.get(partition.0 as usize).copied().flatten();
-            if known.is_none_or(|(known, _)| known < term) {
+            if self.leaders.get(partition).is_none_or(|(known, _)| known < term) {
                 self.heard_leader(partition, term, leader);
             }
         }
@@ -73,7 +72,7 @@ impl Swarm {
 
     fn checksums(&self) -> Checksums {
         let add = |sum, number: u64| crc32c::crc32c_append(sum, &number.to_be_bytes());
-        let leaders = self.leaders.iter().map(|known| known.map_or(0, |(term, _)| term)).fold(0, add);
+        let leaders = self.leaders.all().iter().map(|known| known.map_or(0, |(term, _)| term)).fold(0, add);
         let staying = self.membership.members().filter(|member| member.state != MemberState::Left);
         let hosts = staying.filter_map(|member| Some((member.node, self.host_of(member.node)?)));
         let hosts = hosts.fold(0, |sum, (node, (host, name))| {

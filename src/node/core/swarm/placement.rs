@@ -1,6 +1,7 @@
 //! Places partitions on members: each change of the members produces a new ring, and the groups that this node leads
 //! move towards it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -9,10 +10,11 @@ use super::Swarm;
 use super::reconcile::{GroupView, Step, next_step};
 use super::room::without_room;
 use crate::id::{NodeId, PartitionId};
+use crate::invariant::{Checked, ensure};
 use crate::membership::{self, Change, MemberState};
-use crate::node::core::{MemberChange, NodeEvent, Output};
+use crate::node::core::{CoreConfig, MemberChange, NodeEvent, Output};
 use crate::replication::{self, GroupStatus, Role};
-use crate::ring::Ring;
+use crate::ring::{Hosts, PartitionCount, Ring};
 use crate::time::Timestamp;
 use crate::wire::Message;
 
@@ -39,6 +41,51 @@ pub(crate) struct Remembered {
     pub(crate) addresses: Vec<String>,
 }
 
+/// The ring, what it was built from, and when to look at it again.
+#[derive(Debug)]
+pub(super) struct ReplicaPlacement {
+    pub(super) ring: Ring,
+    // Invariant: the ring has exactly these members, and none has the weight 0.
+    pub(super) members: Vec<(NodeId, u32)>,
+    pub(super) hosts: Hosts,
+    /// Whether members or hosts may have changed since the ring was built.
+    pub(super) is_stale: bool,
+    /// In a large swarm, the ring is not built again before this time.
+    pub(super) next_build: Timestamp,
+    /// When the next member that is away loses its position.
+    grace_ends: Timestamp,
+    /// When to compare the groups with the ring next.
+    pub(super) reconcile_at: Timestamp,
+    /// When this node last transferred the leadership of each group.
+    transferred: BTreeMap<PartitionId, Timestamp>,
+    /// Whether the node has reported that its data depends on members in memory.
+    pub(super) depends_on_memory: bool,
+}
+
+impl ReplicaPlacement {
+    /// Before this node knows another member.
+    pub(super) fn alone(me: NodeId, partitions: PartitionCount, config: &CoreConfig, now: Timestamp) -> Self {
+        let members = Vec::from_iter((config.weight > 0).then_some((me, config.weight)));
+        Self {
+            ring: Ring::new(members.clone(), partitions, config.replicas),
+            members,
+            hosts: Hosts::new(),
+            is_stale: false,
+            next_build: now,
+            grace_ends: Timestamp::NEVER,
+            reconcile_at: now,
+            transferred: BTreeMap::new(),
+            depends_on_memory: false,
+        }
+    }
+
+    pub(super) fn check_invariants(&self) -> Checked {
+        let holders = self.members.iter().filter(|(_, weight)| *weight > 0).map(|(node, _)| node);
+        ensure!(holders.eq(self.ring.members()));
+        Ok(())
+    }
+}
+
 impl Swarm {
     pub(super) fn drain_membership(&mut self, now: Timestamp) {
         let mut changed = Vec::new();
@@ -61,10 +108,11 @@ impl Swarm {
         for node in changed {
             self.tell_link(node);
         }
-        if self.stale_ring && (!self.is_sparse() || self.next_ring <= now) {
-            self.stale_ring = false;
+        if self.placement.is_stale && (!self.is_sparse() || self.placement.next_build <= now) {
+            self.placement.is_stale = false;
             self.place(now);
-            self.next_ring = now + RING_PAUSE * u32::try_from(self.placed.len()).unwrap_or(u32::MAX);
+            self.placement.next_build =
+                now + RING_PAUSE * u32::try_from(self.placement.members.len()).unwrap_or(u32::MAX);
             self.choose_links_again();
             if self.durable {
                 let members = self.to_remember();
@@ -87,7 +135,7 @@ impl Swarm {
 
     /// Members that this node knew before it restarted and has not heard from since.
     pub(super) fn unknown_members(&self) -> impl Iterator<Item = &Remembered> {
-        self.remembered.values().filter(|member| self.membership.member(member.node).is_none())
+        self.absent.remembered.values().filter(|member| self.membership.member(member.node).is_none())
     }
 
     fn member_changed(&mut self, change: &Change) {
@@ -102,7 +150,7 @@ impl Swarm {
         {
             self.outputs.push_back(Output::Event(event));
         }
-        self.stale_ring = true;
+        self.placement.is_stale = true;
     }
 
     fn member_event(&self, change: &Change) -> Option<NodeEvent> {
@@ -127,10 +175,10 @@ impl Swarm {
 
     /// Rebuilds the ring if time or links may have changed it. In a large swarm, links don't.
     pub(super) fn place_again(&mut self, now: Timestamp) {
-        if !self.is_sparse() || self.grace_ends <= now {
+        if !self.is_sparse() || self.placement.grace_ends <= now {
             self.place(now);
         }
-        self.reconcile_soon(self.grace_ends);
+        self.reconcile_soon(self.placement.grace_ends);
     }
 
     /// Rebuilds the ring if its members have changed.
@@ -152,8 +200,8 @@ impl Swarm {
             })
             .map(|member| (member.node, member.weight))
             .collect();
-        for member in self.unknown_members().filter(|_| now < self.remembered_until) {
-            grace_ends = grace_ends.min(self.remembered_until);
+        for member in self.unknown_members().filter(|_| now < self.absent.remembered_until) {
+            grace_ends = grace_ends.min(self.absent.remembered_until);
             members.push((member.node, member.weight));
         }
         members.sort_unstable();
@@ -165,28 +213,31 @@ impl Swarm {
         // A member tells its host within moments. A guess would move replicas twice.
         members.retain(|(node, _)| hosts.as_ref().is_none_or(|hosts| hosts.contains_key(node)));
         let hosts = hosts.unwrap_or_default();
-        self.grace_ends = grace_ends;
+        self.placement.grace_ends = grace_ends;
         self.reconcile_soon(grace_ends);
         let partitions = self.division.count();
-        if self.placed != members || self.placed_on != hosts || self.ring.partitions() != partitions {
-            self.ring = Ring::shared(members.clone(), hosts.clone(), partitions, self.replicas);
-            (self.placed, self.placed_on) = (members, hosts);
-            self.reconcile_at = now + SETTLE;
+        if self.placement.members != members
+            || self.placement.hosts != hosts
+            || self.placement.ring.partitions() != partitions
+        {
+            self.placement.ring = Ring::shared(members.clone(), hosts.clone(), partitions, self.replicas);
+            (self.placement.members, self.placement.hosts) = (members, hosts);
+            self.placement.reconcile_at = now + SETTLE;
             let weight = self.membership.member(self.me).map_or(0, |member| member.weight);
-            self.driver.set_light(self.placed.iter().any(|(_, other)| *other > weight));
+            self.driver.set_light(self.placement.members.iter().any(|(_, other)| *other > weight));
             self.report_dependence();
         }
     }
 
     pub(super) fn reconcile_soon(&mut self, at: Timestamp) {
-        self.reconcile_at = self.reconcile_at.min(at);
+        self.placement.reconcile_at = self.placement.reconcile_at.min(at);
     }
 
     /// Takes one step for each group that this node leads and that differs from the ring.
     pub(super) fn reconcile(&mut self, now: Timestamp) {
         if self.stops.is_stopping {
             self.hand_over(now);
-            self.reconcile_at = now + STEP_INTERVAL;
+            self.placement.reconcile_at = now + STEP_INTERVAL;
             return;
         }
         let mut moving = 0;
@@ -217,7 +268,7 @@ impl Swarm {
             }
         }
         self.follow_stops();
-        self.reconcile_at = now + if unsettled { STEP_INTERVAL } else { LOOK_INTERVAL };
+        self.placement.reconcile_at = now + if unsettled { STEP_INTERVAL } else { LOOK_INTERVAL };
         self.place_again(now);
     }
 
@@ -230,7 +281,7 @@ impl Swarm {
         let wanted = self.targets(partition, &group.voters);
         let mut kept = self.awaited_learners(group);
         if Self::is_displaced(&wanted, group) {
-            kept.extend(without_room(group).filter(|node| self.ring.members().contains(node)));
+            kept.extend(without_room(group).filter(|node| self.placement.ring.members().contains(node)));
         }
         let mut targets = self.with_room(wanted, group);
         // A node that lost its replica gets another one, once the lost one is removed.
@@ -255,10 +306,10 @@ impl Swarm {
     }
 
     fn transfer(&mut self, partition: PartitionId, to: NodeId, now: Timestamp) {
-        let last = self.transferred.get(&partition).copied();
+        let last = self.placement.transferred.get(&partition).copied();
         if last.is_none_or(|last| now >= last + TRANSFER_INTERVAL) && self.driver.transfer(partition, to, now)
         {
-            self.transferred.insert(partition, now);
+            self.placement.transferred.insert(partition, now);
         }
     }
 

@@ -177,7 +177,7 @@ impl Swarm {
             return Err(Refusal::BadRequest(why));
         }
         let result = if empty {
-            let term = self.leaders[partition.0 as usize].map_or(0, |(term, _)| term);
+            let term = self.leaders.get(partition).map_or(0, |(term, _)| term);
             self.driver.recover_empty(partition, term, now)
         } else {
             self.driver.recover(partition, now)
@@ -191,11 +191,10 @@ impl Swarm {
     /// [`Driver::kept_by_others`](replication::Driver::kept_by_others), unless they have a leader. One that is linked must
     /// say so itself: it may have come back without its replica.
     fn kept_by_others(&self) -> impl Iterator<Item = (PartitionId, PartitionId, GroupStatus)> {
-        let is_far = |node: NodeId| !self.linked.contains(&node) && self.is_spare(node);
-        let leader = |id: &PartitionId| Some(self.leaders.get(id.0 as usize).copied()??.1);
-        self.driver
-            .kept_by_others()
-            .filter(move |(id, ..)| !self.announced.contains_key(id) && !leader(id).is_some_and(is_far))
+        let is_unlinked_spare = |node: NodeId| !self.linked.contains(&node) && self.is_spare(node);
+        self.driver.kept_by_others().filter(move |(id, ..)| {
+            !self.leaders.is_announced(*id) && !self.leaders.of(*id).is_some_and(is_unlinked_spare)
+        })
     }
 
     /// Serves a request if the partition has the depth that it names. The driver keeps that so until it is answered.
@@ -355,7 +354,7 @@ impl Swarm {
     fn route(&self, partition: PartitionId, stale: bool, may_forward: bool) -> Route {
         let holds = self.driver.state(partition).is_some();
         let leader = match self.driver.leader(partition) {
-            None if !holds => self.leaders[partition.0 as usize].map(|(_, leader)| leader),
+            None if !holds => self.leaders.of(partition),
             known => known,
         };
         if holds && (stale || leader == Some(self.me)) {
@@ -422,7 +421,7 @@ impl Swarm {
     }
 
     pub(crate) fn view(&self, now: Timestamp) -> SwarmView {
-        let on_ring = |node: NodeId| self.ring.members().contains(&node);
+        let on_ring = |node: NodeId| self.placement.ring.members().contains(&node);
         let known = self.members().map(|member| MemberView {
             node: member.node,
             addresses: member.addresses.clone(),
@@ -452,7 +451,7 @@ impl Swarm {
             .spans()
             .map(Span::id)
             .map(|partition| {
-                let known = || self.leaders[partition.0 as usize].map(|(_, leader)| leader).filter(may_lead);
+                let known = || self.leaders.of(partition).filter(may_lead);
                 self.driver.leader(partition).or_else(known)
             })
             .collect();
@@ -468,7 +467,7 @@ impl Swarm {
 
     /// How often this node became the leader of a partition.
     pub(crate) fn elections(&self) -> u64 {
-        self.elections
+        self.leaders.elections
     }
 
     /// Holders and waiters of locks, in the partitions that this node leads.

@@ -32,7 +32,7 @@ impl Swarm {
                 let may_be_asked = refused.len() < MAX_REFUSALS || group.learners.contains(&other);
                 group.voters.contains(&other) || is_alive && may_be_asked && is_apart()
             };
-            let others = self.placed.iter().filter(|(other, _)| {
+            let others = self.placement.members.iter().filter(|(other, _)| {
                 !targets.contains(other) && !refused.contains(other) && may_stand_in(*other)
             });
             let best = others.min_by_key(|(other, weight)| {

@@ -96,7 +96,7 @@ impl Swarm {
         if self.stops.is_stopping {
             self.tell_stopping(node);
         }
-        self.stale_ring |= self.stops.partner.take_if(|partner| *partner == node).is_some();
+        self.placement.is_stale |= self.stops.partner.take_if(|partner| *partner == node).is_some();
     }
 
     pub(super) fn stops_link_down(&mut self, node: NodeId, now: Timestamp) {
@@ -140,7 +140,7 @@ impl Swarm {
             self.is_durable(replica.node)
                 && !replica.lost
                 && !has_gone
-                && !self.expelled.contains(&replica.node)
+                && !self.absent.expelled.contains(&replica.node)
         };
         let is_alone = group.voters == [self.me] && self.level() >= Level::THREE;
         group.progress.iter().filter(|_| is_alone).filter(may_return).map(|replica| replica.node).collect()
@@ -161,7 +161,7 @@ impl Swarm {
         let mut awaited = groups.iter().flat_map(|group| self.awaited_learners(group));
         let partner = awaited.find(|node| !self.linked.contains(node));
         if std::mem::replace(&mut self.stops.partner, partner) != partner {
-            self.stale_ring = true;
+            self.placement.is_stale = true;
             self.outputs.extend(partner.map(|node| Output::Event(NodeEvent::OnOneDisk { until: node })));
         }
     }

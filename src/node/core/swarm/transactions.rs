@@ -201,7 +201,7 @@ impl Swarm {
     fn send_notices(&mut self, notices: Vec<TransactionNotice>, forwarded: bool, now: Timestamp) {
         let mut by_node: BTreeMap<NodeId, Vec<TransactionNotice>> = BTreeMap::new();
         for notice in notices {
-            let known = self.leaders.get(notice.to().0 as usize).copied().flatten().map(|(_, leader)| leader);
+            let known = self.leaders.of(notice.to());
             let Some(leader) = self.driver.leader(notice.to()).or(known) else { continue };
             if leader == self.me {
                 self.note_transaction(notice, now);

@@ -36,7 +36,7 @@ impl Swarm {
         if self.level() < level {
             self.facts.level = level;
             self.membership.allow_sparse(now);
-            self.stale_ring = true;
+            self.placement.is_stale = true;
             self.repeat_facts();
             self.reconcile_soon(now);
         }
@@ -95,7 +95,7 @@ impl Swarm {
     /// This node and the others that have told a name.
     pub(crate) fn names(&self) -> Vec<(NodeId, NodeName)> {
         let own = self.facts.name.iter().map(|name| (&self.me, name));
-        own.chain(&self.names).map(|(node, name)| (*node, name.clone())).collect()
+        own.chain(&self.hosts.names).map(|(node, name)| (*node, name.clone())).collect()
     }
 
     pub(crate) fn describe(&self, now: Timestamp) -> Description {

@@ -118,11 +118,12 @@ impl Swarm {
         }
         // One that is leaving counts: this node may be its only successor.
         let holders = self.membership.members().filter(|member| {
-            member.weight > 0 && (member.state.is_present() || self.ring.members().contains(&member.node))
+            member.weight > 0
+                && (member.state.is_present() || self.placement.ring.members().contains(&member.node))
         });
         let (mut on_disks, mut in_memory, mut awaited) = (0, 0, 0);
         for member in holders {
-            let told = self.hosts.get(&member.node).map(|host| host.durable);
+            let told = self.hosts.of.get(&member.node).map(|host| host.durable);
             match told.or_else(|| *undecided.asked.get(&member.node)?) {
                 Some(true) => on_disks += 1,
                 Some(false) => in_memory += 1,
@@ -155,11 +156,11 @@ impl Swarm {
 
     /// Reports it when the data on this node's disk has come to need members that keep theirs in memory.
     pub(super) fn report_dependence(&mut self) {
-        let members = self.ring.members();
-        let is_in_memory = |node: &&NodeId| self.placed_on.get(*node).is_some_and(|host| !host.durable);
+        let members = self.placement.ring.members();
+        let is_in_memory = |node: &&NodeId| self.placement.hosts.get(*node).is_some_and(|host| !host.durable);
         let in_memory: Vec<NodeId> = members.iter().filter(is_in_memory).copied().collect();
         let depends = self.durable && self.takes_data() && 2 * in_memory.len() >= members.len().max(1);
-        if !std::mem::replace(&mut self.depends_on_memory, depends) && depends {
+        if !std::mem::replace(&mut self.placement.depends_on_memory, depends) && depends {
             self.outputs.push_back(Output::Event(NodeEvent::DependsOnMemory { nodes: in_memory }));
         }
     }
