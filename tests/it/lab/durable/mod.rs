@@ -9,6 +9,7 @@ mod home;
 mod loss;
 mod many;
 mod one_of_three;
+mod peers;
 mod restart;
 mod slow;
 mod upgrade;
