@@ -10,14 +10,15 @@ use super::access::Terms;
 use super::command::Command;
 use super::connect::{Target, connect};
 use super::exit::{Code, Failure};
+use super::may_stop::statuses;
 use super::render::{Output, note};
-use super::spare::statuses;
 use super::units;
 use super::view::{missing_text, plain_address};
 use crate::client::Error;
 use crate::invite::Invitation;
 use crate::membership::MemberState;
 use crate::net::Ticket;
+use crate::report::layout::Layout;
 use crate::wire::{InvitationState, JoinTicket, NodeStatus, SwarmView};
 
 /// Addresses that are shown beside a code.
@@ -58,7 +59,11 @@ impl Command for Invite {
             );
         }
         if let Ok(view) = session.client.view().await
-            && let Some(warning) = cannot_serve(&view, &statuses(&session.client, &view).await)
+            && let Some(warning) = cannot_serve(
+                &view,
+                &statuses(&session.client, &view).await,
+                &Layout::look(&session.client, &view).await,
+            )
         {
             note(&output.warning(&warning));
         }
@@ -76,24 +81,30 @@ impl Command for Invite {
 }
 
 /// A warning if partitions have no quorum while nodes are missing. Without missing nodes, an election is under way.
-fn cannot_serve(view: &SwarmView, statuses: &[NodeStatus]) -> Option<String> {
+fn cannot_serve(view: &SwarmView, statuses: &[NodeStatus], layout: &Layout) -> Option<String> {
     let replicas = || statuses.iter().flat_map(|status| &status.replicas);
     let mut stopped = NodeStatus::partitions(view.partitions, statuses);
     for replica in replicas().filter(|replica| replica.has_quorum) {
         stopped.remove(&replica.partition);
     }
     let with_data =
-        view.members.iter().filter(|member| member.weight > 0 && member.state != MemberState::Left);
+        view.members.iter().filter(|member| member.holds_data() && member.state != MemberState::Left);
     let voters = replicas().flat_map(|replica| replica.voters.iter().copied());
     let mut missing: BTreeSet<_> = with_data.map(|member| member.node).chain(voters).collect();
     missing.retain(|node| statuses.iter().all(|status| status.node != *node));
     (!stopped.is_empty() && !missing.is_empty()).then(|| {
+        let returning: Vec<_> = missing.iter().filter(|node| layout.may_return(**node)).collect();
+        let cure = match &units::first_few(returning.iter().map(|node| missing_text(**node, &view.members)))[..] {
+            [] => crate::report::missing::advice(&missing, layout),
+            nodes => format!(
+                "start the missing nodes again, with `roundtable up --lan` where they ran: {}",
+                nodes.join(", ")
+            ),
+        };
         format!(
-            "WARNING: the swarm can't serve, and another machine won't help: it has no quorum in {}\n\
-             start the missing nodes again, with `roundtable up --lan` where they ran: {}\n\
+            "WARNING: the swarm can't serve, and another machine won't help: it has no quorum in {}\n{cure}\n\
              to begin a new swarm instead, stop the nodes here and run `roundtable up --lan --new`",
             units::partitions(stopped.len()),
-            units::first_few(missing.iter().map(|node| missing_text(*node, &view.members))).join(", ")
         )
     })
 }
@@ -198,7 +209,7 @@ mod tests {
         let warning = |running: u8, has_quorum| {
             let held = PartitionStatus { has_quorum, ..replica(0, &[1, 2, 3], (9, 1)) };
             let statuses: Vec<_> = (1..=running).map(|number| status(number, vec![held.clone()])).collect();
-            cannot_serve(&SwarmView { partitions: 1, ..view(3) }, &statuses)
+            cannot_serve(&SwarmView { partitions: 1, ..view(3) }, &statuses, &Layout::default())
         };
         let text = warning(1, false).expect("a warning");
         assert!(text.contains(&name(node(2))) && !text.contains(&name(node(1))), "{text}");

@@ -152,14 +152,14 @@ pub(super) fn with_members(mut ticket: Ticket, view: &SwarmView) -> Ticket {
         known.addresses.into_iter().next()
     });
     let best: Vec<String> = best.collect();
-    let is_spare = |address: &String| !best.contains(address) && !address.starts_with("/dns");
+    let may_go = |address: &String| !best.contains(address) && !address.starts_with("/dns");
     for address in &best {
         if ticket.addresses.contains(address) {
             continue;
         }
         if ticket.addresses.len() >= MAX_ADDRESSES {
-            let Some(spare) = ticket.addresses.iter().rposition(is_spare) else { break };
-            ticket.addresses.remove(spare);
+            let Some(at) = ticket.addresses.iter().rposition(may_go) else { break };
+            ticket.addresses.remove(at);
         }
         ticket.addresses.push(address.clone());
     }

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use super::command::Command;
 use super::connect::{Target, connect};
 use super::exit::Failure;
+use super::may_stop::statuses;
 use super::render::{Output, Table};
-use super::spare::statuses;
 use super::upgrade::{level_text, program_json, program_text};
 use super::view::{
     alive, confirm_leaders, leads, memory_json, memory_text, name, needs_link, plain_address, standing,
@@ -54,7 +54,7 @@ pub(super) fn members_text(view: &SwarmView, statuses: &[NodeStatus], output: Ou
     listing(view, statuses, None, output)
 }
 
-/// The same, with programs and the level if they are known.
+/// The table of members, with programs and the level if they are known.
 fn listing(
     view: &SwarmView,
     statuses: &[NodeStatus],

@@ -86,7 +86,7 @@ use tracing_subscriber::filter::LevelFilter;
 // The commands find them here.
 #[cfg(test)]
 use crate::report::testing;
-use crate::report::{spare, units, view};
+use crate::report::{may_stop, units, view};
 
 /// How long the tasks of a finished command may take to end: a blocked read of standard input never does.
 const SHUTDOWN: Duration = Duration::from_millis(200);

@@ -14,10 +14,10 @@ use tokio_util::sync::CancellationToken;
 use super::core::{Core, CoreConfig, Creation, TakesData};
 use super::data::{BLOCKS, Data, DataError, LastStart, OpenedData, PreviousSwarm};
 use super::inbox::{Inlet, inlet};
+use super::local_nodes::LocalNodes;
 use super::machine::{self, MIN_MEMORY_LIMIT, Machine, Shares};
-use super::neighbours::Neighbours;
-use super::rendezvous::{Registered, Registration, Rendezvous, Stage, may_create};
-use super::runtime::{Runtime, Shared};
+use super::rendezvous::{Registered, RegisteredStage, Registration, Rendezvous, may_create};
+use super::runtime::{NodeSignals, Runtime};
 use super::{Node, Parts};
 use crate::access::{AccessList, Rights};
 use crate::blocks::Blocks;
@@ -363,7 +363,7 @@ impl NodeBuilder {
         let me = identity.node_id();
         let choose = |others: &[Registration]| self.choose_secret(kept.as_ref(), &tickets, others);
         let (registered, secret) = if let Some(rendezvous) = self.rendezvous() {
-            let stage = kept_swarm.map(Stage::Member);
+            let stage = kept_swarm.map(RegisteredStage::Member);
             let (registered, secret) =
                 self.register(&rendezvous, me, &swarm, (stage, is_invited), choose).await;
             (registered.map(|registered| (rendezvous, registered)), secret)
@@ -419,18 +419,19 @@ impl NodeBuilder {
         };
         let mut core =
             Core::new(me, core_config, kept.map(|kept| kept.resume), rand::rng().random(), Clock.now());
-        let neighbours = registered.map(|(rendezvous, registered)| {
-            core.set_may_create(registered.registration().stage == Stage::Creating);
-            let neighbours = Neighbours { rendezvous, registered, net: net.clone(), creates: self.creates() };
-            neighbours.listening_at(listening)
+        let local_nodes = registered.map(|(rendezvous, registered)| {
+            core.set_may_create(registered.registration().stage == RegisteredStage::Creating);
+            let local_nodes =
+                LocalNodes { rendezvous, registered, net: net.clone(), creates: self.creates() };
+            local_nodes.listening_at(listening)
         });
         let rpc = inlet.rpc(net);
-        let shared = Arc::new(shared(&core));
-        let runtime = Runtime::new(core, swarm.clone(), inbox, rpc.clone(), net_events, Arc::clone(&shared))
+        let signals = Arc::new(signals(&core));
+        let runtime = Runtime::new(core, swarm.clone(), inbox, rpc.clone(), net_events, Arc::clone(&signals))
             .with_data(data);
         let node = Node::assemble(Parts {
             rpc,
-            shared,
+            signals,
             swarm,
             reach,
             runtime,
@@ -438,8 +439,8 @@ impl NodeBuilder {
             programs,
             job_memory: self.job_memory.unwrap_or(shares.jobs),
         });
-        if let Some(neighbours) = neighbours {
-            node.keep_registered(neighbours);
+        if let Some(local_nodes) = local_nodes {
+            node.keep_registered(local_nodes);
         }
         Ok(node)
     }
@@ -574,7 +575,7 @@ impl NodeBuilder {
         rendezvous: &Rendezvous,
         me: NodeId,
         swarm: &str,
-        (stage, is_invited): (Option<Stage>, bool),
+        (stage, is_invited): (Option<RegisteredStage>, bool),
         choose_secret: impl FnOnce(&[Registration]) -> Option<Secret>,
     ) -> (Option<Registered>, Option<Secret>) {
         let lock = rendezvous.lock(swarm, LOCK_TIMEOUT).await;
@@ -585,13 +586,13 @@ impl NodeBuilder {
             node: me.to_string(),
             addresses: Vec::new(),
             secret: secret.as_ref().map(|secret| Hidden(secret.to_text())),
-            stage: stage.unwrap_or(Stage::Looking),
+            stage: stage.unwrap_or(RegisteredStage::Looking),
             is_invited,
             is_transient: self.weight == Some(0) || self.data_dir.is_none() && !self.owns_process,
         };
         let beside: Vec<_> = others.into_iter().filter(|other| other.is_beside(&registration)).collect();
         if stage.is_none() && self.creates() && matches!(lock, Ok(Some(_))) && may_create(&beside) {
-            registration.stage = Stage::Creating;
+            registration.stage = RegisteredStage::Creating;
         }
         let registered = rendezvous.register(registration);
         let registered = registered
@@ -682,7 +683,7 @@ impl NodeBuilder {
         &self,
         kept: Option<&PreviousSwarm>,
         tickets: &[Ticket],
-        neighbours: &[Registration],
+        local_nodes: &[Registration],
     ) -> Option<Secret> {
         if self.open {
             return None;
@@ -702,9 +703,9 @@ impl NodeBuilder {
             return kept.secret.clone();
         }
         // A node that was told to join an address has no secret and doesn't know whether the swarm there has one.
-        let knows = |node: &&Registration| node.secret.is_some() || node.stage != Stage::Looking;
-        if let Some(neighbour) = neighbours.iter().find(knows) {
-            return neighbour.secret();
+        let knows = |node: &&Registration| node.secret.is_some() || node.stage != RegisteredStage::Looking;
+        if let Some(local_node) = local_nodes.iter().find(knows) {
+            return local_node.secret();
         }
         // Without a secret, an address alone only leads into an open swarm.
         self.join.is_empty().then(Secret::random)
@@ -805,8 +806,8 @@ pub enum StartError {
     HoldsData,
 }
 
-fn shared(core: &Core) -> Shared {
-    Shared {
+fn signals(core: &Core) -> NodeSignals {
+    NodeSignals {
         events: broadcast::channel(EVENT_QUEUE).0,
         swarm: watch::channel(core.swarm_id()).0,
         without_data: false.into(),
@@ -820,7 +821,7 @@ mod tests {
     use super::*;
     use crate::id::SwarmId;
 
-    fn neighbour(stage: Stage, secret: Option<&Secret>) -> Registration {
+    fn local_node(stage: RegisteredStage, secret: Option<&Secret>) -> Registration {
         Registration {
             swarm: DEFAULT_SWARM.to_owned(),
             node: String::new(),
@@ -834,14 +835,14 @@ mod tests {
 
     #[test]
     fn a_node_that_still_looks_for_its_swarm_makes_no_other_one_open() {
-        let choose = |neighbours: &[Registration]| {
-            NodeBuilder::default().choose_secret(None, &[], neighbours).map(|secret| secret.to_text())
+        let choose = |local_nodes: &[Registration]| {
+            NodeBuilder::default().choose_secret(None, &[], local_nodes).map(|secret| secret.to_text())
         };
         // It was started with `--join` and an address.
-        let waiting = neighbour(Stage::Looking, None);
+        let waiting = local_node(RegisteredStage::Looking, None);
         assert!(choose(std::slice::from_ref(&waiting)).is_some());
         let secret = Secret::random();
-        let member = |secret| neighbour(Stage::Member(SwarmId(1)), secret);
+        let member = |secret| local_node(RegisteredStage::Member(SwarmId(1)), secret);
         assert_eq!(choose(&[member(None)]), None, "an open swarm");
         assert_eq!(choose(&[waiting, member(Some(&secret))]), Some(secret.to_text()));
     }

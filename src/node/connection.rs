@@ -10,7 +10,7 @@ use tokio::sync::{Notify, mpsc};
 
 use super::builder::{DEFAULT_SWARM, StartError, addresses_in, split};
 use super::new_client;
-use super::rendezvous::{LocalSecret, Registration, Rendezvous, Stage, meant};
+use super::rendezvous::{LocalSecret, RegisteredStage, Registration, Rendezvous, meant};
 use crate::client::Client;
 use crate::hidden::Hidden;
 use crate::id::NodeId;
@@ -180,9 +180,11 @@ fn neighbours(
 fn described(node: &Registration) -> String {
     let address = node.addresses.last().map(|address| plain_address(address)).unwrap_or_default();
     match node.stage {
-        Stage::Member(swarm) => format!("{swarm} at {address}"),
-        Stage::Protocol6 => format!("one of protocol 6 at {address}"),
-        Stage::Looking | Stage::Creating => format!("one that is being joined at {address}"),
+        RegisteredStage::Member(swarm) => format!("{swarm} at {address}"),
+        RegisteredStage::Protocol6 => format!("one of protocol 6 at {address}"),
+        RegisteredStage::Looking | RegisteredStage::Creating => {
+            format!("one that is being joined at {address}")
+        }
     }
 }
 

@@ -33,10 +33,10 @@ use crate::wire::{Message, Refusal, Renewed, Request, Response};
 const MAX_QUEUED_INPUTS: usize = 16 * 1024;
 /// The most bytes of peers' encoded requests queued for the core, per node. Beyond it, requests are refused.
 pub(super) const MAX_QUEUED_REQUEST_BYTES: usize = 32 << 20;
-/// The same for messages, which are dropped beyond it. A separate limit, so that a flood of requests does not stop
+/// The most bytes of queued messages, which are dropped beyond it. A separate limit, so that a flood of requests does not stop
 /// consensus.
 pub(super) const MAX_QUEUED_MESSAGE_BYTES: usize = 32 << 20;
-/// The same for requests from within this process, which wait beyond it. With the two limits above, one turn takes
+/// The most bytes of queued requests from within this process, which wait beyond it. With the two limits above, one iteration takes
 /// less than one record of the log may hold.
 pub(super) const MAX_QUEUED_LOCAL_BYTES: u32 = 32 << 20;
 /// Peers' requests and messages may each use this fraction (1/8) of the node's memory limit.
@@ -177,7 +177,7 @@ pub(super) struct Inlet {
     request_bytes: Arc<Semaphore>,
     message_bytes: Arc<Semaphore>,
     local_bytes: Arc<Semaphore>,
-    last_turn: Arc<LastTurn>,
+    last_iteration: Arc<LastIteration>,
     older_work: Arc<OlderWork>,
     blocks: Arc<Blocks>,
     work: WorkQueue,
@@ -192,15 +192,15 @@ pub(super) struct Inbox {
     pub(super) inputs: mpsc::Receiver<Input>,
     pub(super) links: Arc<LinkChanges>,
     pub(super) wake: Arc<Notify>,
-    pub(super) last_turn: Arc<LastTurn>,
+    pub(super) last_iteration: Arc<LastIteration>,
     pub(super) older_work: Arc<OlderWork>,
 }
 
 /// When the node's task last ran, in microseconds of a clock that counts suspended time.
 #[derive(Debug)]
-pub(super) struct LastTurn(AtomicU64);
+pub(super) struct LastIteration(AtomicU64);
 
-impl LastTurn {
+impl LastIteration {
     pub(super) fn set(&self, now: Timestamp) {
         self.0.store(now.as_micros(), Ordering::Release);
     }
@@ -217,7 +217,7 @@ pub(super) fn inlet(blocks: Arc<Blocks>, work: WorkQueue, memory_limit: u64) -> 
     let (sender, receiver) = mpsc::channel(MAX_QUEUED_INPUTS);
     let links = Arc::new(LinkChanges::default());
     let wake = Arc::new(Notify::new());
-    let last_turn = Arc::new(LastTurn(AtomicU64::new(Clock.now().as_micros())));
+    let last_iteration = Arc::new(LastIteration(AtomicU64::new(Clock.now().as_micros())));
     let older_work = Arc::default();
     let inlet = Inlet {
         inputs: sender,
@@ -226,7 +226,7 @@ pub(super) fn inlet(blocks: Arc<Blocks>, work: WorkQueue, memory_limit: u64) -> 
         request_bytes: Arc::new(Semaphore::new(share.min(MAX_QUEUED_REQUEST_BYTES))),
         message_bytes: Arc::new(Semaphore::new(share.min(MAX_QUEUED_MESSAGE_BYTES))),
         local_bytes: Arc::new(Semaphore::new(MAX_QUEUED_LOCAL_BYTES as usize)),
-        last_turn: Arc::clone(&last_turn),
+        last_iteration: Arc::clone(&last_iteration),
         older_work: Arc::clone(&older_work),
         blocks,
         work,
@@ -234,7 +234,7 @@ pub(super) fn inlet(blocks: Arc<Blocks>, work: WorkQueue, memory_limit: u64) -> 
         invitations: Arc::default(),
         warnings: Arc::default(),
     };
-    (inlet, Inbox { inputs: receiver, links, wake, last_turn, older_work })
+    (inlet, Inbox { inputs: receiver, links, wake, last_iteration, older_work })
 }
 
 impl Inlet {
@@ -268,7 +268,7 @@ impl Inlet {
     ) {
         let arrived = Clock.now();
         let Some(mut bytes) =
-            take_share(&self.request_bytes, body.len()).filter(|_| !self.last_turn.is_long_ago(arrived))
+            take_share(&self.request_bytes, body.len()).filter(|_| !self.last_iteration.is_long_ago(arrived))
         else {
             return respond.send(Response::Refused(Refusal::Overloaded));
         };

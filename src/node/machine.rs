@@ -35,7 +35,7 @@ const JOBS: u64 = 20;
 pub(super) struct Shares {
     /// For keys and values with their overhead.
     pub(super) kept: u64,
-    /// The same, if the process does nothing but run this node.
+    /// For keys and values, if the process does nothing but run this node.
     pub(super) kept_alone: u64,
     /// The most that its control groups leave for keys and values, whatever limit is configured.
     pub(super) container: u64,

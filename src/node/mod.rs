@@ -2,7 +2,7 @@
 //!
 //! `Core` is the whole node without I/O. `runtime` drives it with a clock, randomness, a disk (`data`) and the inputs
 //! from links (`inbox`). `builder` creates both from the user's options, with the help of the machine's runtime
-//! directory (`rendezvous`, `neighbours`). A member's work for datasets and jobs runs beside them: [`blocks`](crate::blocks),
+//! directory (`rendezvous`, `local_nodes`). A member's work for datasets and jobs runs beside them: [`blocks`](crate::blocks),
 //! [`jobs`](crate::jobs).
 
 mod builder;
@@ -13,8 +13,8 @@ mod data;
 mod dissolve;
 mod ending;
 mod inbox;
+mod local_nodes;
 mod machine;
-mod neighbours;
 mod older_work;
 mod pace;
 mod rendezvous;
@@ -64,8 +64,8 @@ use crate::wire::Rpc;
 use data::Data;
 use ending::Holder;
 use inbox::Input;
-use neighbours::Neighbours;
-use runtime::{Runtime, Shared};
+use local_nodes::LocalNodes;
+use runtime::{NodeSignals, Runtime};
 
 /// The most time that a stopping node waits for other nodes to take over its leaderships and votes.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(2);
@@ -100,7 +100,7 @@ const SHARE_LIMIT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct Node {
     rpc: NodeRpc,
-    shared: Arc<Shared>,
+    signals: Arc<NodeSignals>,
     swarm: String,
     reach: Reach,
     tasks: Mutex<JoinSet<()>>,
@@ -120,7 +120,7 @@ fn new_client<R: Rpc>(rpc: R) -> Client<R> {
 /// The parts of a node.
 struct Parts {
     rpc: NodeRpc,
-    shared: Arc<Shared>,
+    signals: Arc<NodeSignals>,
     swarm: String,
     reach: Reach,
     runtime: Runtime,
@@ -136,14 +136,14 @@ impl Node {
     }
 
     fn assemble(parts: Parts) -> Self {
-        let first_events = parts.shared.events.subscribe();
-        let unregister = parts.shared.stop.child_token();
+        let first_events = parts.signals.events.subscribe();
+        let unregister = parts.signals.stop.child_token();
         let mut tasks = JoinSet::new();
         let holding = parts.runtime.data().map(Data::holding).unwrap_or_default();
         let holder = Holder {
             directory: parts.runtime.data().and_then(|data| data.path().canonicalize().ok()),
             addresses: parts.rpc.net.listen_addresses(),
-            stop: parts.shared.stop.clone(),
+            stop: parts.signals.stop.clone(),
             tasks: [holding.clone(), parts.rpc.net.tasks()],
         };
         holder.note();
@@ -152,15 +152,15 @@ impl Node {
             me: parts.rpc.me,
             client: new_client(parts.rpc.clone()).into(),
             blocks: Arc::clone(&parts.rpc.blocks),
-            stop: parts.shared.stop.clone(),
+            stop: parts.signals.stop.clone(),
         };
         tasks.spawn(repair.run());
-        let scrub = Scrub { blocks: Arc::clone(&parts.rpc.blocks), stop: parts.shared.stop.clone() };
+        let scrub = Scrub { blocks: Arc::clone(&parts.rpc.blocks), stop: parts.signals.stop.clone() };
         tasks.spawn(scrub.run());
         let fetcher = Fetcher {
             client: new_client(parts.rpc.clone()).into(),
             blocks: Arc::clone(&parts.rpc.blocks),
-            stop: parts.shared.stop.clone(),
+            stop: parts.signals.stop.clone(),
         };
         tasks.spawn(fetcher.run());
         let worker = Worker {
@@ -170,12 +170,12 @@ impl Node {
             programs: parts.programs,
             memory: parts.job_memory,
             assignments: parts.assignments,
-            stop: parts.shared.stop.clone(),
+            stop: parts.signals.stop.clone(),
         };
         tasks.spawn(worker.run());
         Self {
             rpc: parts.rpc,
-            shared: parts.shared,
+            signals: parts.signals,
             swarm: parts.swarm,
             reach: parts.reach,
             tasks: Mutex::new(tasks),
@@ -186,9 +186,9 @@ impl Node {
     }
 
     /// Keeps the node registered until it stops or has left, so that other processes of this user find it.
-    fn keep_registered(&self, neighbours: Neighbours) {
-        let run = neighbours.run(Arc::clone(&self.shared), self.rpc.inputs.clone());
-        let (unregister, left) = (self.unregister.clone(), self.shared.left.clone());
+    fn keep_registered(&self, local_nodes: LocalNodes) {
+        let run = local_nodes.run(Arc::clone(&self.signals), self.rpc.inputs.clone());
+        let (unregister, left) = (self.unregister.clone(), self.signals.left.clone());
         self.tasks().spawn(self.holding.track_future(async move {
             tokio::select! {
                 biased;
@@ -211,7 +211,7 @@ impl Node {
 
     /// The id of its swarm, once it has one.
     pub fn swarm(&self) -> Option<SwarmId> {
-        *self.shared.swarm.borrow()
+        *self.signals.swarm.borrow()
     }
 
     /// The multiaddresses that it listens on, the most useful first.
@@ -245,7 +245,7 @@ impl Node {
     /// ones. A listener that is too slow misses the oldest events.
     pub fn events(&self) -> broadcast::Receiver<NodeEvent> {
         let first = lock(&self.first_events).take();
-        first.unwrap_or_else(|| self.shared.events.subscribe())
+        first.unwrap_or_else(|| self.signals.events.subscribe())
     }
 
     /// Waits until the node has a swarm: at once, within the discovery window or, if it was told to join, as long as
@@ -263,11 +263,11 @@ impl Node {
 
     /// Waits until the node has a swarm. `None`: it ended without one.
     pub(crate) async fn in_swarm(&self) -> Option<SwarmId> {
-        let mut swarm = self.shared.swarm.subscribe();
+        let mut swarm = self.signals.swarm.subscribe();
         tokio::select! {
             biased;
             known = swarm.wait_for(Option::is_some) => known.ok().and_then(|known| *known),
-            () = self.shared.stop.cancelled() => None,
+            () = self.signals.stop.cancelled() => None,
         }
     }
 
@@ -275,8 +275,8 @@ impl Node {
     /// otherwise.
     pub async fn left(&self) {
         tokio::select! {
-            () = self.shared.left.cancelled() => {}
-            () = self.shared.stop.cancelled() => {}
+            () = self.signals.left.cancelled() => {}
+            () = self.signals.stop.cancelled() => {}
         }
     }
 
@@ -315,7 +315,7 @@ impl Node {
         self.unregister.cancel();
         // Close the links first, so that what is queued on them is still sent.
         self.rpc.net.shutdown().await;
-        self.shared.stop.cancel();
+        self.signals.stop.cancel();
         let tasks = std::mem::take(&mut *self.tasks());
         tasks.join_all().await;
     }
@@ -328,7 +328,7 @@ impl Node {
 impl Drop for Node {
     /// Like a crash: clients that outlive the node lose their links as well.
     fn drop(&mut self) {
-        self.shared.stop.cancel();
+        self.signals.stop.cancel();
         self.rpc.net.abort();
     }
 }

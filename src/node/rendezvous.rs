@@ -38,7 +38,7 @@ pub(crate) fn running_here(directory: Option<&Path>, swarm: &str) -> Vec<NodeId>
 /// The swarms of this name in which this user has any member on this machine.
 pub(crate) fn swarms_here(directory: Option<&Path>, swarm: &str) -> Vec<SwarmId> {
     let swarm_of =
-        |node: Registration| if let Stage::Member(swarm) = node.stage { Some(swarm) } else { None };
+        |node: Registration| if let RegisteredStage::Member(swarm) = node.stage { Some(swarm) } else { None };
     registered(directory, swarm).into_iter().filter_map(swarm_of).collect()
 }
 
@@ -108,7 +108,7 @@ pub(super) struct Registration {
     pub(super) secret: Option<Hidden<String>>,
     /// Whether the node is in the swarm.
     #[serde(default)]
-    pub(super) stage: Stage,
+    pub(super) stage: RegisteredStage,
     /// Whether it was told to join its swarm, at this start or an earlier one.
     #[serde(default)]
     pub(super) is_invited: bool,
@@ -119,7 +119,7 @@ pub(super) struct Registration {
 
 /// How far a node is.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Stage {
+pub(super) enum RegisteredStage {
     /// It looks for the swarm, and doesn't create it.
     Looking,
     /// It creates the swarm unless it finds one elsewhere.
@@ -131,7 +131,7 @@ pub(super) enum Stage {
     Protocol6,
 }
 
-impl Stage {
+impl RegisteredStage {
     /// Members come first, then a node that creates the swarm.
     fn order(self) -> u8 {
         match self {
@@ -144,7 +144,7 @@ impl Stage {
 
 impl Registration {
     pub(super) fn is_member(&self) -> bool {
-        matches!(self.stage, Stage::Member(_))
+        matches!(self.stage, RegisteredStage::Member(_))
     }
 
     /// Whether both nodes look for the same swarm or are in it.
@@ -187,7 +187,7 @@ impl SecretSource for LocalSecret {
 
 /// Whether a node may create a swarm beside these other nodes.
 pub(super) fn may_create(others: &[Registration]) -> bool {
-    others.iter().all(|other| other.stage == Stage::Looking)
+    others.iter().all(|other| other.stage == RegisteredStage::Looking)
 }
 
 /// A node's registration. Removed when dropped.
@@ -383,7 +383,7 @@ mod tests {
     use super::*;
 
     fn registration(swarm: &str, node: &str) -> Registration {
-        let (swarm, node, stage) = (swarm.to_owned(), node.to_owned(), Stage::Looking);
+        let (swarm, node, stage) = (swarm.to_owned(), node.to_owned(), RegisteredStage::Looking);
         Registration {
             swarm,
             node,
@@ -415,13 +415,13 @@ mod tests {
     #[test]
     fn of_two_swarms_a_command_means_the_one_that_was_joined() {
         let member = |node, swarm| Registration {
-            stage: Stage::Member(SwarmId(swarm)),
+            stage: RegisteredStage::Member(SwarmId(swarm)),
             secret: Some(Hidden(Secret::random().to_text())),
             ..registration("default", node)
         };
         let (own, other) = (member("n1", 1), member("n2", 2));
         let joined = Registration { is_invited: true, ..other.clone() };
-        let joining = Registration { stage: Stage::Looking, ..joined.clone() };
+        let joining = Registration { stage: RegisteredStage::Looking, ..joined.clone() };
         let lost = Registration { secret: None, ..joining.clone() };
         let apart = Registration { secret: own.secret.clone(), ..other.clone() };
         for (second, expected) in [(&joined, &joined), (&joining, &joining), (&lost, &own)] {
@@ -447,9 +447,9 @@ mod tests {
         let mut first = rendezvous.register(registration("default", "n1")).unwrap();
         let others = || rendezvous.nodes("default");
         assert!(may_create(&others()));
-        first.update(|first| first.stage = Stage::Creating).unwrap();
+        first.update(|first| first.stage = RegisteredStage::Creating).unwrap();
         assert!(!may_create(&others()));
-        first.update(|first| first.stage = Stage::Member(SwarmId(7))).unwrap();
+        first.update(|first| first.stage = RegisteredStage::Member(SwarmId(7))).unwrap();
         assert!(!may_create(&others()));
         // It has left or crashed.
         drop(first);
@@ -461,7 +461,7 @@ mod tests {
         let (_directory, rendezvous) = rendezvous();
         let mut registered = rendezvous.register(registration("default", "n1")).unwrap();
         let opened = File::open(&registered.path).unwrap();
-        for stage in [Stage::Creating, Stage::Member(SwarmId(7))] {
+        for stage in [RegisteredStage::Creating, RegisteredStage::Member(SwarmId(7))] {
             registered.update(|node| node.stage = stage).unwrap();
         }
         assert_eq!(read_live(opened, &registered.path).as_ref(), Some(registered.registration()));
@@ -487,7 +487,7 @@ mod tests {
         let mut nodes: Vec<_> = (0..MAX_REGISTRATIONS + 50)
             .map(|node| rendezvous.register(registration("default", &format!("n{node}"))).unwrap())
             .collect();
-        for (node, stage) in [(7, Stage::Creating), (300, Stage::Member(SwarmId(7)))] {
+        for (node, stage) in [(7, RegisteredStage::Creating), (300, RegisteredStage::Member(SwarmId(7)))] {
             nodes[node].update(|node| node.stage = stage).unwrap();
         }
         let found = rendezvous.nodes("default");
@@ -522,7 +522,7 @@ mod tests {
     fn no_swarm_is_created_beside_a_node_of_protocol_6() {
         let file = r#"{"swarm":"default","node":"a","addresses":["/ip4/127.0.0.1/tcp/7400"],"secret":null}"#;
         let old = [serde_json::from_str::<Registration>(file).unwrap()];
-        assert_eq!(old[0].stage, Stage::Protocol6);
+        assert_eq!(old[0].stage, RegisteredStage::Protocol6);
         assert!(!may_create(&old));
         assert_eq!(meant(&old).unwrap(), old);
     }

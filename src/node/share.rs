@@ -1,4 +1,4 @@
-//! Waits until a node has its replicas, and until its swarm can spare any one node.
+//! Waits until a node has its replicas, and until any one node of its swarm may stop.
 //!
 //! Both look through the node's own client, as `roundtable members` does: the core knows nothing of them.
 
@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use super::Node;
 use crate::report::layout::Layout;
-use crate::report::spare::Spare;
+use crate::report::may_stop::MayStop;
 use crate::ring::Ring;
 use crate::wire::{NodeStatus, SwarmView};
 
@@ -27,7 +27,7 @@ impl Node {
         let client = self.client().erased();
         self.until(|| async {
             let Ok(view) = client.view().await else { return false };
-            Spare::look(&client, &view).await == Spare::Any
+            MayStop::look(&client, &view).await == MayStop::Any
         })
         .await
     }

@@ -1,13 +1,13 @@
 //! Tells whether any one node, machine or zone may stop now.
 //!
-//! A machine or zone may stop if any one node may ([`Spare`]), and no partition has two voters there.
+//! A machine or zone may stop if any one node may ([`MayStop`]), and no partition has two voters there.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
 use super::layout::Layout;
-use super::spare::{Spare, statuses};
+use super::may_stop::{MayStop, statuses};
 use super::view::name;
 use super::{room, units};
 use crate::client::Client;
@@ -18,17 +18,17 @@ use crate::wire::{NodeStatus, SwarmView};
 /// What may stop now.
 #[derive(Debug, Clone)]
 pub(crate) struct Health {
-    pub(crate) node: Spare,
-    pub(crate) machine: Verdict,
+    pub(crate) node: MayStop,
+    pub(crate) machine: DomainVerdict,
     /// `None`: no member names a zone.
-    pub(crate) zone: Option<Verdict>,
+    pub(crate) zone: Option<DomainVerdict>,
     /// A warning if the others lack the memory to rebuild a node that is lost.
     pub(crate) no_room: Option<String>,
 }
 
 /// Whether any one machine, or any one zone, may stop.
 #[derive(Debug, Clone)]
-pub(crate) struct Verdict {
+pub(crate) struct DomainVerdict {
     /// `None`: not known.
     pub(crate) may_stop: Option<bool>,
     pub(crate) text: String,
@@ -45,25 +45,25 @@ impl Health {
 
     /// Combines what a node knows of the swarm with the statuses of its members.
     pub(crate) fn judge(view: &SwarmView, statuses: &[NodeStatus], layout: &Layout) -> Self {
-        let node = Spare::judge(view, statuses);
+        let node = MayStop::judge(view, statuses);
         let reports = Reports { view, statuses, layout, node: &node };
         let has_zones = reports.present().any(|node| Domain::Zone.of(node, &layout.hosts).is_some());
         let (machine, zone) =
             (reports.verdict(Domain::Machine), has_zones.then(|| reports.verdict(Domain::Zone)));
-        let no_room = room::warning(statuses).filter(|_| node == Spare::Any);
+        let no_room = room::warning(statuses).filter(|_| node == MayStop::Any);
         Self { node, machine, zone, no_room }
     }
 
     /// Lines of text; the last is about nodes. If a node is needed, that says it all.
     pub(crate) fn text(&self) -> String {
-        let domains = self.zone.iter().chain([&self.machine]).filter(|_| self.node == Spare::Any);
+        let domains = self.zone.iter().chain([&self.machine]).filter(|_| self.node == MayStop::Any);
         let lines = self.no_room.iter().chain(domains.map(|verdict| &verdict.text));
         lines.flat_map(|line| [line.as_str(), "\n"]).collect::<String>() + &self.node.text()
     }
 
     /// Adds the answers to a JSON report.
     pub(crate) fn beside(&self, mut report: Value) -> Value {
-        let json = |verdict: &Verdict| json!({"may_stop": verdict.may_stop, "reason": verdict.text});
+        let json = |verdict: &DomainVerdict| json!({"may_stop": verdict.may_stop, "reason": verdict.text});
         report["any_one_node"] = self.node.json();
         report["no_room_to_rebuild"] = json!(self.no_room);
         report["any_one_machine"] = json(&self.machine);
@@ -76,7 +76,7 @@ struct Reports<'a> {
     view: &'a SwarmView,
     statuses: &'a [NodeStatus],
     layout: &'a Layout,
-    node: &'a Spare,
+    node: &'a MayStop,
 }
 
 impl Reports<'_> {
@@ -84,16 +84,16 @@ impl Reports<'_> {
         self.view.holders().map(|member| member.node)
     }
 
-    fn verdict(&self, kind: Domain) -> Verdict {
+    fn verdict(&self, kind: Domain) -> DomainVerdict {
         let (word, hosts) = (kind.word(), &self.layout.hosts);
         let count = self.present().filter_map(|node| kind.of(node, hosts)).collect::<BTreeSet<_>>().len();
-        let refusal = |may_stop, why: &str| Verdict {
+        let refusal = |may_stop, why: &str| DomainVerdict {
             may_stop,
             text: format!("do not stop a {word} now: {why}"),
             count,
         };
-        if *self.node != Spare::Any {
-            let may_stop = matches!(self.node, Spare::Needed(_)).then_some(false);
+        if *self.node != MayStop::Any {
+            let may_stop = matches!(self.node, MayStop::Needed(_)).then_some(false);
             return refusal(may_stop, "not even any one node may stop");
         }
         if let Some(node) = self.present().find(|node| kind.of(*node, hosts).is_none()) {
@@ -114,7 +114,11 @@ impl Reports<'_> {
             .map(|replica| replica.partition)
             .collect();
         if crowded.is_empty() {
-            return Verdict { may_stop: Some(true), text: format!("any one {word} may stop now"), count };
+            return DomainVerdict {
+                may_stop: Some(true),
+                text: format!("any one {word} may stop now"),
+                count,
+            };
         }
         let why = match count {
             1 => format!("there is only one; with 3 {word}s, any one may stop"),

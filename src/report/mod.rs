@@ -4,11 +4,11 @@ pub(crate) mod health;
 pub(crate) mod json;
 pub(crate) mod layout;
 pub(crate) mod location;
+pub(crate) mod may_stop;
 pub(crate) mod missing;
 pub(crate) mod names;
 pub(crate) mod plural;
 mod room;
-pub(crate) mod spare;
 #[cfg(test)]
 pub(crate) mod testing;
 pub(crate) mod units;

@@ -119,7 +119,7 @@ pub(crate) fn memory_text(memory: &MemoryStatus) -> String {
     format!("{} of {}{full}", units::bytes(memory.used), units::bytes(memory.limit))
 }
 
-/// The same as JSON.
+/// A node's memory as JSON.
 pub(crate) fn memory_json(memory: &MemoryStatus) -> Value {
     json!({"used": memory.used, "limit": memory.limit, "full": memory.full})
 }

@@ -55,7 +55,7 @@ impl Ring {
         Self::spread(members, &Hosts::new(), partitions, replicas)
     }
 
-    /// The same, with the replicas of each partition in different zones or on different machines, as far as that is
+    /// A ring with the replicas of each partition in different zones or on different machines, as far as that is
     /// possible: see `spread`. A member's share is then its part of its domain's.
     pub(crate) fn spread(
         members: impl IntoIterator<Item = (NodeId, u32)>,

@@ -86,7 +86,7 @@ impl Calls {
         self.begin_in(world, world.span_with(partition), ask, anchor)
     }
 
-    /// The same for a partition at a given depth.
+    /// Starts a call to a partition at a given depth.
     pub(super) fn begin_in(
         &mut self,
         world: &mut World,
@@ -101,7 +101,7 @@ impl Calls {
         self.begin_at(world, span, ask, anchor, None)
     }
 
-    /// The same for a client of level 1.
+    /// Starts a call of a client of level 1.
     pub(super) fn begin_older(
         &mut self,
         world: &mut World,
@@ -113,7 +113,7 @@ impl Calls {
         self.begin_at(world, span, ask, anchor, None)
     }
 
-    /// The same for a client that tries the node beside it first.
+    /// Starts a call of a client that tries the node beside it first.
     pub(super) fn begin_beside(
         &mut self,
         world: &mut World,

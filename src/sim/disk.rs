@@ -15,7 +15,7 @@ use super::invariants::{disk_stops_nothing, within_level};
 use super::world::{Event, World};
 use crate::id::{NodeId, PartitionId, SwarmId};
 use crate::level::Level;
-use crate::node::core::{Output, Remembered, Resume};
+use crate::node::core::{Output, RememberedMember, Resume};
 use crate::replication::{HardState, LargeSnapshot, Stored, StoredSnapshot, Write};
 use crate::ring::{Growth, Hosts, PartitionCount};
 use crate::time::Timestamp;
@@ -72,9 +72,9 @@ pub(super) struct Disk {
 struct SwarmFile {
     id: SwarmId,
     partitions: PartitionCount,
-    members: Vec<Remembered>,
+    members: Vec<RememberedMember>,
     /// The members as written before: a crash may bring them back.
-    members_before: Vec<Remembered>,
+    members_before: Vec<RememberedMember>,
 }
 
 impl Disk {
@@ -98,7 +98,7 @@ impl Disk {
         self.saved.clear();
     }
 
-    pub(super) fn remember(&mut self, members: Vec<Remembered>) {
+    pub(super) fn remember(&mut self, members: Vec<RememberedMember>) {
         if let Some(swarm) = &mut self.swarm {
             swarm.members_before = std::mem::replace(&mut swarm.members, members);
         }

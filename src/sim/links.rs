@@ -54,11 +54,15 @@ impl World {
         }
         machine.links.remove(&peer);
         let lost = |sent: &Forwarded| sent.to == peer && sent.epoch == epoch;
-        let tags: Vec<u64> =
-            machine.forwarded.iter().filter(|(_, sent)| lost(sent)).map(|(tag, _)| *tag).collect();
+        let request_ids: Vec<u64> = machine
+            .forwarded
+            .iter()
+            .filter(|(_, sent)| lost(sent))
+            .map(|(request_id, _)| *request_id)
+            .collect();
         self.with(at, |core, now| core.link_down(peer, now));
-        for tag in tags {
-            self.forward_lost(at, tag);
+        for request_id in request_ids {
+            self.forward_lost(at, request_id);
         }
     }
 

@@ -42,14 +42,14 @@ impl Lane {
 #[derive(Debug, Clone)]
 pub(in crate::node) enum Transmission {
     Message(Message),
-    /// A forwarded request, with the tag of the node that forwarded it.
+    /// A forwarded request, with the request id of the node that forwarded it.
     Request {
-        tag: u64,
+        request_id: u64,
         request: Request,
     },
     /// The response to it.
     Response {
-        tag: u64,
+        request_id: u64,
         response: Response,
     },
 }

@@ -15,9 +15,9 @@ use super::invariants::Violation;
 use super::machine::Spot;
 use super::run::{CONVERGED, Failure, Simulation};
 use crate::id::{NodeId, SessionId};
-use crate::report::health::{Health, Verdict};
+use crate::report::health::{DomainVerdict, Health};
 use crate::report::layout::Layout;
-use crate::report::spare::Spare;
+use crate::report::may_stop::MayStop;
 use crate::ring::Domain;
 use crate::state_machine::{Answer, Operation, Origin, Query, Reply};
 use crate::wire::Member as _;
@@ -80,9 +80,9 @@ impl Simulation {
     fn check_promise(&mut self, machines: usize) -> Result<(), Failure> {
         let health = self.health();
         let is_kept =
-            |verdict: &Verdict| verdict.may_stop == Some(true) || verdict.text.contains("very unequal");
+            |verdict: &DomainVerdict| verdict.may_stop == Some(true) || verdict.text.contains("very unequal");
         let is_right = |health: &Health| {
-            health.node == Spare::Any
+            health.node == MayStop::Any
                 && is_kept(&health.machine) == (machines >= 3)
                 && health.zone.iter().all(is_kept)
         };
@@ -137,7 +137,7 @@ impl Simulation {
 
     /// Stops something that may stop, the larger the more likely.
     fn take_at_its_word(&mut self, durable: bool) -> Result<(), Failure> {
-        let Some(health) = self.health().filter(|health| health.node == Spare::Any) else {
+        let Some(health) = self.health().filter(|health| health.node == MayStop::Any) else {
             self.world.count("outages refused");
             return Ok(());
         };

@@ -45,7 +45,7 @@ pub(in crate::node) enum Event {
     Silence { at: NodeId, peer: NodeId, epoch: u64 },
     /// The two nodes try to link.
     Connect { a: NodeId, b: NodeId },
-    /// A node dials a spare member once, perhaps to forward a request with this tag.
+    /// A node dials a spare member once, perhaps to forward a request with this request id.
     Dial { node: NodeId, life: u64, to: NodeId, forwards: Option<(u64, Request)> },
     /// Something may be due on a lane.
     Look { from: NodeId, to: NodeId, lane: Lane },
@@ -60,7 +60,7 @@ pub(in crate::node) enum Event {
     /// The disk has written a large snapshot.
     Saved { node: NodeId, life: u64, id: u64 },
     /// A forwarded request has timed out.
-    ForwardTimeout { node: NodeId, life: u64, tag: u64 },
+    ForwardTimeout { node: NodeId, life: u64, request_id: u64 },
     /// Check whether a disk keeps up.
     LookAtDisk { node: NodeId, life: u64 },
     /// A machine's pause ends.
@@ -122,7 +122,7 @@ pub(in crate::node) enum StepOutcome {
 #[derive(Debug, Clone, Copy)]
 enum Asker {
     Client(CallId),
-    Node { node: NodeId, tag: u64 },
+    Node { node: NodeId, request_id: u64 },
 }
 
 /// The configuration of all nodes in a world.
@@ -192,7 +192,7 @@ pub(in crate::node) struct World {
     pub(in crate::node) machines: BTreeMap<NodeId, Machine>,
     pub(in crate::node) network: Network,
     asked: BTreeMap<(NodeId, u64), Asker>,
-    next_tag: u64,
+    next_request_id: u64,
     pub(in crate::node) judge: Judge,
     pub(in crate::node) violation: Option<Violation>,
     /// A leader that is currently cut off, and a key that it led.
@@ -224,7 +224,7 @@ impl World {
             machines: BTreeMap::new(),
             network: Network::new(),
             asked: BTreeMap::new(),
-            next_tag: 0,
+            next_request_id: 0,
             judge: Judge::default(),
             violation: None,
             deposed: None,
@@ -268,7 +268,7 @@ impl World {
         self.start_at(None, durable, joining)
     }
 
-    /// The same in a chosen spot.
+    /// Starts a new machine in a chosen spot.
     pub(in crate::node) fn start_at(&mut self, spot: Option<Spot>, durable: bool, joining: bool) -> NodeId {
         let (node, machine) = self.new_machine(spot, durable);
         self.add(node, machine, joining)
@@ -659,12 +659,12 @@ impl World {
             Event::LookAtDisk { node, life } if self.lives(node, life) => self.let_in(node),
             Event::Dial { node, life, to, forwards } if self.lives(node, life) => {
                 self.dial_once(node, to);
-                if let Some((tag, request)) = forwards {
-                    self.forward_if_linked(node, tag, to, request);
+                if let Some((request_id, request)) = forwards {
+                    self.forward_if_linked(node, request_id, to, request);
                 }
             }
-            Event::ForwardTimeout { node, life, tag } if self.lives(node, life) => {
-                self.forward_lost(node, tag);
+            Event::ForwardTimeout { node, life, request_id } if self.lives(node, life) => {
+                self.forward_lost(node, request_id);
             }
             _ => {}
         }
@@ -683,44 +683,44 @@ impl World {
                     Err(violation) => self.violate(violation),
                 }
             }
-            Transmission::Request { tag, request } => {
-                self.request(to, Asker::Node { node: from, tag }, request);
+            Transmission::Request { request_id, request } => {
+                self.request(to, Asker::Node { node: from, request_id }, request);
             }
-            Transmission::Response { tag, response } => {
+            Transmission::Response { request_id, response } => {
                 let Some(machine) = self.machines.get_mut(&to) else { return };
-                if machine.forwarded.remove(&tag).is_some() {
-                    self.respond(to, tag, response);
+                if machine.forwarded.remove(&request_id).is_some() {
+                    self.respond(to, request_id, response);
                 }
             }
         }
     }
 
     fn request(&mut self, node: NodeId, asker: Asker, request: Request) {
-        let tag = self.next_tag;
-        self.next_tag += 1;
-        self.asked.insert((node, tag), asker);
+        let request_id = self.next_request_id;
+        self.next_request_id += 1;
+        self.asked.insert((node, request_id), asker);
         let is_older = matches!(asker, Asker::Client(id) if self.older_calls.contains(&id.call));
         let ask = if is_older { Core::request_of_older } else { Core::request };
-        self.with(node, |core, now| ask(core, tag, Box::new(request), now));
+        self.with(node, |core, now| ask(core, request_id, Box::new(request), now));
     }
 
     /// A forwarded request will get no response.
-    pub(super) fn forward_lost(&mut self, node: NodeId, tag: u64) {
+    pub(super) fn forward_lost(&mut self, node: NodeId, request_id: u64) {
         let Some(machine) = self.machines.get_mut(&node) else { return };
-        if let Some(sent) = machine.forwarded.remove(&tag) {
+        if let Some(sent) = machine.forwarded.remove(&request_id) {
             let refused = Response::Refused(Refusal::NotLeader { leader: None });
-            self.respond(node, tag, if sent.is_write { Response::Unknown } else { refused });
+            self.respond(node, request_id, if sent.is_write { Response::Unknown } else { refused });
         }
     }
 
-    fn respond(&mut self, node: NodeId, tag: u64, response: Response) {
-        match self.asked.remove(&(node, tag)) {
+    fn respond(&mut self, node: NodeId, request_id: u64, response: Response) {
+        match self.asked.remove(&(node, request_id)) {
             Some(Asker::Client(call)) => {
                 let after = self.trip();
                 self.schedule(after, Event::Answer { call, response: Some(response) });
             }
-            Some(Asker::Node { node: first, tag }) => {
-                self.send(node, first, Transmission::Response { tag, response });
+            Some(Asker::Node { node: first, request_id }) => {
+                self.send(node, first, Transmission::Response { request_id, response });
             }
             None => {}
         }
@@ -732,16 +732,16 @@ impl World {
         }
     }
 
-    fn forward(&mut self, node: NodeId, tag: u64, to: NodeId, request: Request) {
+    fn forward(&mut self, node: NodeId, request_id: u64, to: NodeId, request: Request) {
         let Some(machine) = self.machines.get(&node) else { return };
         if machine.keeps.get(&to) == Some(&false) && !machine.links.contains_key(&to) {
             let life = machine.life;
-            return self.link_soon(Event::Dial { node, life, to, forwards: Some((tag, request)) });
+            return self.link_soon(Event::Dial { node, life, to, forwards: Some((request_id, request)) });
         }
-        self.forward_if_linked(node, tag, to, request);
+        self.forward_if_linked(node, request_id, to, request);
     }
 
-    fn forward_if_linked(&mut self, node: NodeId, tag: u64, to: NodeId, request: Request) {
+    fn forward_if_linked(&mut self, node: NodeId, request_id: u64, to: NodeId, request: Request) {
         let Some(machine) = self.machines.get_mut(&node) else { return };
         let link =
             machine.links.get(&to).copied().filter(|epoch| self.network.link(node, to) == Some(*epoch));
@@ -749,13 +749,13 @@ impl World {
         let is_write = matches!(request, Request::Write { .. });
         let Some(epoch) = link else {
             let refused = Response::Refused(Refusal::NotLeader { leader: None });
-            return self.respond(node, tag, refused);
+            return self.respond(node, request_id, refused);
         };
         machine.used.insert(to, self.now);
-        machine.forwarded.insert(tag, Forwarded { to, epoch, is_write });
+        machine.forwarded.insert(request_id, Forwarded { to, epoch, is_write });
         let wait = if matches!(request, Request::Wait { .. }) { MAX_WAIT } else { Duration::ZERO };
-        self.send(node, to, Transmission::Request { tag, request });
-        self.schedule(FORWARD_TIMEOUT + wait, Event::ForwardTimeout { node, life, tag });
+        self.send(node, to, Transmission::Request { request_id, request });
+        self.schedule(FORWARD_TIMEOUT + wait, Event::ForwardTimeout { node, life, request_id });
     }
 
     /// Carries out a core's outputs, then checks the node.
@@ -768,8 +768,8 @@ impl World {
             self.trace.note(now, &(node, &output));
             match output {
                 Output::Send { to, message } => self.send_message(node, to, message),
-                Output::Respond { tag, response } => self.respond(node, tag, response),
-                Output::Forward { tag, to, request } => self.forward(node, tag, to, *request),
+                Output::Respond { request_id, response } => self.respond(node, request_id, response),
+                Output::Forward { request_id, to, request } => self.forward(node, request_id, to, *request),
                 Output::Renew { .. } => unreachable!("no simulated client of level 1 has a lock"),
                 Output::Event(event) => {
                     machine.is_leaving &= !matches!(event, NodeEvent::NotLeft { .. });

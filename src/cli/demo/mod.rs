@@ -17,9 +17,9 @@ use tokio::time::{Instant, sleep, timeout};
 use super::command::Command;
 use super::connect::{Client, Session, Target, connect};
 use super::exit::Failure;
+use super::may_stop::MayStop;
 use super::render::{Output, note, write_line};
 use super::signals::Signals;
-use super::spare::Spare;
 use super::units::duration;
 use super::view::leads;
 use crate::client::{Lock, LockError, MAX_DEADLINE};
@@ -189,7 +189,7 @@ async fn copied(client: &Client) -> Result<SwarmView, Failure> {
         loop {
             let view = client.view().await?;
             let all_led = view.leaders.iter().all(Option::is_some);
-            if all_led && Spare::look(client, &view).await == Spare::Any {
+            if all_led && MayStop::look(client, &view).await == MayStop::Any {
                 return Ok(view);
             }
             sleep(POLL_INTERVAL).await;

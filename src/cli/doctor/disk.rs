@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::Finding;
 use crate::cli::connect::{Target, connection};
-use crate::cli::spare::statuses;
+use crate::cli::may_stop::statuses;
 use crate::cli::{state, units};
 use crate::time::Clock;
 

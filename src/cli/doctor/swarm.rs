@@ -7,7 +7,7 @@ use futures::StreamExt as _;
 
 use super::Finding;
 use crate::cli::connect::{Target, connection};
-use crate::cli::spare::statuses;
+use crate::cli::may_stop::statuses;
 use crate::cli::view::{name, plain_address};
 use crate::client::Error;
 use crate::id::NodeId;

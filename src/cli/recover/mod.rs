@@ -29,7 +29,7 @@ use crate::id::{NodeId, PartitionId};
 use crate::report::plural::some_of;
 use crate::ring::Span;
 use crate::wire::SwarmView;
-use survey::{ANSWER_LIMIT, Condition, Findings, Survey};
+use survey::{ANSWER_LIMIT, Findings, Outage, Survey};
 
 /// How long a partition must have been without quorum: longer than any failover, and longer than a node refuses to
 /// recover a replica after it heard from a leader.
@@ -107,11 +107,11 @@ impl Command for Recover {
 impl Recover {
     /// The actions for these findings.
     fn actions(&self, findings: &Findings) -> Vec<Action> {
-        let action = |(partition, condition): (&PartitionId, &Condition)| match condition {
-            Condition::NoMajority(rest) => {
+        let action = |(partition, condition): (&PartitionId, &Outage)| match condition {
+            Outage::NoMajority(rest) => {
                 Some(Action { partition: *partition, node: rest.survivors.first()?.node, empty: false })
             }
-            Condition::Lost { heir: Some(heir) } if self.abandon_lost => {
+            Outage::Lost { heir: Some(heir) } if self.abandon_lost => {
                 Some(Action { partition: *partition, node: *heir, empty: true })
             }
             _ => None,
@@ -121,8 +121,8 @@ impl Recover {
 
     /// What the user can do next if nothing was recovered.
     fn what_next(&self, findings: &Findings) -> String {
-        let no_majority = findings.values().any(|condition| matches!(condition, Condition::NoMajority(_)));
-        let lost = findings.values().any(|condition| matches!(condition, Condition::Lost { .. }));
+        let no_majority = findings.values().any(|condition| matches!(condition, Outage::NoMajority(_)));
+        let lost = findings.values().any(|condition| matches!(condition, Outage::Lost { .. }));
         let what = format!("{} cannot serve: nothing was changed", units::partitions(findings.len()));
         match (no_majority, lost) {
             (true, _) if !self.force => format!("{what}; if the missing members are gone for good: --force"),
@@ -164,7 +164,7 @@ async fn watch(
         if begun.elapsed() >= WATCHED {
             for (partition, condition) in &mut findings {
                 if !throughout.contains(partition) {
-                    *condition = Condition::Electing;
+                    *condition = Outage::Electing;
                 }
             }
             return Ok((survey, findings));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::survey::{Condition, Findings, Survey};
+use super::survey::{Findings, Outage, Survey};
 use crate::cli::units;
 use crate::cli::view::{missing_json, missing_text, name};
 use crate::id::{NodeId, PartitionId};
@@ -33,24 +33,21 @@ impl Survey {
             lines.push(String::new());
             lines.extend(self.group_text(condition, partitions));
         }
-        if groups
-            .keys()
-            .any(|condition| matches!(condition, Condition::NoMajority(_) | Condition::Lost { .. }))
-        {
+        if groups.keys().any(|condition| matches!(condition, Outage::NoMajority(_) | Outage::Lost { .. })) {
             lines.push(String::new());
             lines.push(CONSEQUENCES.to_owned());
         }
         lines.join("\n")
     }
 
-    fn group_text(&self, condition: &Condition, partitions: &[PartitionId]) -> Vec<String> {
+    fn group_text(&self, condition: &Outage, partitions: &[PartitionId]) -> Vec<String> {
         let which = match partitions {
             [partition] => format!("partition {partition}"),
             several => format!("partitions {} ({})", units::ranges(several), several.len()),
         };
         let names = |nodes: &[NodeId]| nodes.iter().map(|node| name(*node)).collect::<Vec<_>>().join(", ");
         match condition {
-            Condition::NoMajority(rest) => {
+            Outage::NoMajority(rest) => {
                 let mut lines = vec![format!("{which}: no quorum, voters {}", names(&rest.voters))];
                 for node in &rest.missing {
                     lines.push(format!("  missing   {}", missing_text(*node, &self.members)));
@@ -85,7 +82,7 @@ impl Survey {
                 });
                 lines
             }
-            Condition::Lost { heir } => {
+            Outage::Lost { heir } => {
                 let heir = heir.map_or_else(|| "no node".to_owned(), name);
                 let mut lines = vec![format!("{which}: no member that answers has a copy")];
                 for node in self.missing() {
@@ -99,11 +96,11 @@ impl Survey {
                 ));
                 lines
             }
-            Condition::Electing => vec![format!(
+            Outage::Electing => vec![format!(
                 "{which}: not touched, because a majority of the voters answers: a leader is being elected, or the voters \
                  cannot reach each other"
             )],
-            Condition::Doubtful(nodes) => vec![format!(
+            Outage::Doubtful(nodes) => vec![format!(
                 "{which}: not touched, because {} does not answer here but is linked with other members: run this where it \
                  can be reached",
                 names(nodes)
@@ -138,11 +135,11 @@ impl Survey {
         })
     }
 
-    fn group_json(&self, condition: &Condition, partitions: &[PartitionId]) -> Value {
+    fn group_json(&self, condition: &Outage, partitions: &[PartitionId]) -> Value {
         let ids = |nodes: &[NodeId]| nodes.iter().map(ToString::to_string).collect::<Vec<_>>();
         let numbers: Vec<u32> = partitions.iter().map(|partition| partition.0).collect();
         match condition {
-            Condition::NoMajority(rest) => {
+            Outage::NoMajority(rest) => {
                 let survivors: Vec<Value> = rest
                     .survivors
                     .iter()
@@ -157,14 +154,14 @@ impl Survey {
                 json!({"partitions": numbers, "condition": "no_quorum", "voters": ids(&rest.voters),
                     "missing": missing, "survivors": survivors, "lossless": rest.lossless})
             }
-            Condition::Lost { heir } => {
+            Outage::Lost { heir } => {
                 let missing: Vec<Value> =
                     self.missing().map(|node| missing_json(node, &self.members)).collect();
                 json!({"partitions": numbers, "condition": "lost", "heir": heir.map(|heir| heir.to_string()),
                     "missing": missing})
             }
-            Condition::Electing => json!({"partitions": numbers, "condition": "electing"}),
-            Condition::Doubtful(nodes) => {
+            Outage::Electing => json!({"partitions": numbers, "condition": "electing"}),
+            Outage::Doubtful(nodes) => {
                 json!({"partitions": numbers, "condition": "doubtful", "unseen": ids(nodes)})
             }
         }
@@ -181,8 +178,8 @@ majority of the voters each partition continues by itself, with all its data. If
   - cannot be undone.";
 
 /// Groups the partitions by their condition.
-fn grouped(findings: &Findings) -> BTreeMap<&Condition, Vec<PartitionId>> {
-    let mut groups: BTreeMap<&Condition, Vec<PartitionId>> = BTreeMap::new();
+fn grouped(findings: &Findings) -> BTreeMap<&Outage, Vec<PartitionId>> {
+    let mut groups: BTreeMap<&Outage, Vec<PartitionId>> = BTreeMap::new();
     for (partition, condition) in findings {
         groups.entry(condition).or_default().push(*partition);
     }

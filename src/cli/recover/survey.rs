@@ -22,11 +22,11 @@ const ASKED_AT_ONCE: usize = 64;
 pub(super) const HAS_GROWN: &str = "the swarm has grown meanwhile; run `roundtable recover` again";
 
 /// Partitions that do not serve, and why.
-pub(super) type Findings = BTreeMap<PartitionId, Condition>;
+pub(super) type Findings = BTreeMap<PartitionId, Outage>;
 
 /// Why a partition does not serve.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Condition {
+pub(super) enum Outage {
     /// Its majority is missing, and copies of it are left.
     NoMajority(Remains),
     /// No copy is left.
@@ -134,11 +134,7 @@ impl Survey {
     }
 
     /// Why a partition with these replicas does not serve; `None`: it serves.
-    fn condition(
-        &self,
-        partition: PartitionId,
-        replicas: &[(NodeId, &PartitionStatus)],
-    ) -> Option<Condition> {
+    fn condition(&self, partition: PartitionId, replicas: &[(NodeId, &PartitionStatus)]) -> Option<Outage> {
         if replicas.iter().any(|(_, replica)| replica.has_quorum) {
             return None;
         }
@@ -154,9 +150,9 @@ impl Survey {
             let is_member = |node: &NodeId| self.members.iter().any(|member| member.node == *node);
             let holders: Vec<NodeId> = unseen.into_iter().filter(is_member).collect();
             return Some(if holders.is_empty() {
-                Condition::Lost { heir: self.heir(partition) }
+                Outage::Lost { heir: self.heir(partition) }
             } else {
-                Condition::Doubtful(holders)
+                Outage::Doubtful(holders)
             });
         };
         // The voters in a damaged copy may be outdated.
@@ -168,16 +164,16 @@ impl Survey {
         let present = voters.iter().filter(|voter| has_sound_copy(voter)).count();
         let majority = voters.len() / 2 + 1;
         if present >= majority {
-            return Some(Condition::Electing);
+            return Some(Outage::Electing);
         }
         let doubtful: Vec<NodeId> = voters.iter().copied().filter(|node| unseen.contains(node)).collect();
         if !doubtful.is_empty() {
-            return Some(Condition::Doubtful(doubtful));
+            return Some(Outage::Doubtful(doubtful));
         }
         // Every majority contains a present voter; but entries that are not applied may change the voters.
         let lossless =
             present + majority > voters.len() && !freshest.damaged && freshest.applied == freshest.last.0;
-        Some(Condition::NoMajority(Remains {
+        Some(Outage::NoMajority(Remains {
             survivors: copies
                 .iter()
                 .map(|(node, replica)| Survivor { node: *node, damaged: replica.damaged })

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::json;
 
-use super::survey::{Condition, Findings, Remains, Survey, learn};
+use super::survey::{Findings, Outage, Remains, Survey, learn};
 use super::{Action, Recover};
 use crate::cli::testing::{self, node, replica};
 use crate::cli::view::name;
@@ -48,7 +48,7 @@ fn find(survey: &Survey) -> Findings {
 
 fn remains(findings: &Findings, partition: u32) -> &Remains {
     match &findings[&PartitionId(partition)] {
-        Condition::NoMajority(remains) => remains,
+        Outage::NoMajority(remains) => remains,
         other => panic!("{other:?}"),
     }
 }
@@ -97,19 +97,19 @@ fn a_majority_that_answers_is_left_alone() {
         ),
         (2, vec![replica(0, &[1, 2, 3], (50, 3)), replica(1, &[1, 2, 3], (0, 0)), third((9, 1))]),
     ]));
-    assert_eq!(findings.get(&PartitionId(0)), Some(&Condition::Electing));
+    assert_eq!(findings.get(&PartitionId(0)), Some(&Outage::Electing));
     // An empty replica does not count towards the majority.
     assert_eq!(remains(&findings, 1).survivors.len(), 1);
     assert_eq!(findings.get(&PartitionId(2)), None);
     // No replica of the last partition was found.
-    assert!(matches!(findings[&PartitionId(3)], Condition::Lost { heir: Some(_) }));
+    assert!(matches!(findings[&PartitionId(3)], Outage::Lost { heir: Some(_) }));
 }
 
 #[test]
 fn members_that_may_have_the_last_copy_are_named() {
     let survey = survey(vec![(1, Vec::new()), (2, Vec::new())]);
     let findings = find(&survey);
-    assert!(matches!(findings[&PartitionId(0)], Condition::Lost { .. }));
+    assert!(matches!(findings[&PartitionId(0)], Outage::Lost { .. }));
     let text = survey.text(&findings);
     for number in [3, 4] {
         let missing = format!("missing   {} at 10.0.0.{number}:7400 (dead for 3m 2s)", name(node(number)));
@@ -125,10 +125,10 @@ fn a_voter_that_others_see_is_not_missing() {
         survey(vec![(1, vec![replica(0, &[1, 2, 3], (50, 3)), replica(1, &[1, 3, 4], (50, 3))])]);
     survey.statuses.get_mut(&node(1)).expect("it answers").links.push(node(2));
     let findings = find(&survey);
-    assert_eq!(findings[&PartitionId(0)], Condition::Doubtful(vec![node(2)]));
-    assert!(matches!(findings[&PartitionId(1)], Condition::NoMajority(_)));
+    assert_eq!(findings[&PartitionId(0)], Outage::Doubtful(vec![node(2)]));
+    assert!(matches!(findings[&PartitionId(1)], Outage::NoMajority(_)));
     // A node that this process cannot see may have the copies that seem lost.
-    assert_eq!(findings[&PartitionId(2)], Condition::Doubtful(vec![node(2)]));
+    assert_eq!(findings[&PartitionId(2)], Outage::Doubtful(vec![node(2)]));
 }
 
 #[test]

@@ -15,7 +15,7 @@ use crate::report::plural::counted;
 pub(super) struct EventPrinter {
     pub(super) swarm: String,
     /// Whether other machines can join.
-    pub(super) is_far: bool,
+    pub(super) is_on_network: bool,
 }
 
 impl EventPrinter {
@@ -123,7 +123,7 @@ impl EventPrinter {
     fn invitation(&self) -> String {
         let swarm =
             if self.swarm == DEFAULT_SWARM { String::new() } else { format!(" --swarm {}", self.swarm) };
-        if self.is_far {
+        if self.is_on_network {
             format!("\nto let another machine in, run `roundtable invite{swarm}` here")
         } else {
             String::new()
@@ -233,8 +233,8 @@ mod tests {
     use super::*;
     use crate::id::{NodeId, SwarmId};
 
-    fn printer(is_far: bool) -> EventPrinter {
-        EventPrinter { swarm: "default".to_owned(), is_far }
+    fn printer(is_on_network: bool) -> EventPrinter {
+        EventPrinter { swarm: "default".to_owned(), is_on_network }
     }
 
     fn member(change: MemberChange, alive: usize) -> NodeEvent {
@@ -266,7 +266,7 @@ mod tests {
         let created = NodeEvent::Created(SwarmId(7));
         assert!(!printer(false).text(&created).contains("invite"));
         assert!(printer(true).text(&created).ends_with("run `roundtable invite` here"));
-        let printer = EventPrinter { swarm: "prod".to_owned(), is_far: true };
+        let printer = EventPrinter { swarm: "prod".to_owned(), is_on_network: true };
         assert!(printer.text(&created).ends_with("run `roundtable invite --swarm prod` here"));
     }
 

@@ -1,6 +1,6 @@
 //! Where a node keeps its data by default: in its own directory below the user's state directory.
 //!
-//! [`Request::fits`] decides which of the existing directories the node may continue with, and [`Home::next`] orders
+//! [`HomeRequest::fits`] decides which of the existing directories the node may continue with, and [`Home::next`] orders
 //! them. Both are pure. The lock of a directory decides which node gets it, so nodes that start at the same time take
 //! different ones.
 
@@ -88,7 +88,7 @@ impl Storage {
 
 /// What the node is to do.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Request {
+pub(super) struct HomeRequest {
     /// The name of the swarm.
     pub(super) swarm: String,
     /// The addresses and tickets to join.
@@ -130,7 +130,7 @@ pub(super) struct Home {
     swarms: Vec<SwarmId>,
 }
 
-impl Request {
+impl HomeRequest {
     /// The command that starts another node like this one.
     pub(super) fn command(&self) -> String {
         let lan = match (self.lan, self.open) {
@@ -182,7 +182,7 @@ impl Directory {
 
 impl Home {
     /// Reads the user's directories.
-    pub(super) fn open(request: &Request) -> Result<Self, Failure> {
+    pub(super) fn open(request: &HomeRequest) -> Result<Self, Failure> {
         let path = state::directory().ok_or_else(|| {
             Failure::other(format!("not started: XDG_STATE_HOME and HOME are not set{ELSEWHERE}"))
         })?;
@@ -191,7 +191,7 @@ impl Home {
         })
     }
 
-    fn read(path: PathBuf, request: &Request) -> io::Result<Self> {
+    fn read(path: PathBuf, request: &HomeRequest) -> io::Result<Self> {
         let entries = match fs::read_dir(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Ok(Self::new(path, 0, Vec::new(), request));
@@ -214,7 +214,7 @@ impl Home {
     }
 
     /// `last` is the highest number in use.
-    fn new(path: PathBuf, last: u32, mut directories: Vec<Directory>, request: &Request) -> Self {
+    fn new(path: PathBuf, last: u32, mut directories: Vec<Directory>, request: &HomeRequest) -> Self {
         directories.retain(|directory| request.fits(directory));
         // The nodes that stopped last have the newest data.
         directories.sort_by_key(|directory| (directory.is_blank(), Reverse(directory.last_used)));
@@ -249,7 +249,7 @@ impl Home {
 
     /// What to tell the user at once if the directory that was returned last belongs to a swarm whose nodes all ran on this
     /// machine, and too few of them run. For other swarms, only the running node finds out what is missing.
-    pub(super) fn missing_nodes(&self, request: &Request) -> Option<String> {
+    pub(super) fn missing_nodes(&self, request: &HomeRequest) -> Option<String> {
         let node = self.tried.as_ref()?;
         let (all, here) = (node.members.len() + 1, self.swarms.iter().filter(|it| Some(**it) == node.swarm));
         let running = node.members.iter().filter(|member| request.running.contains(member)).count() + 1;
@@ -289,7 +289,7 @@ impl Home {
 }
 
 /// Why a node did not start in one of these directories, and what to do.
-pub(super) fn failure(error: StartError, request: &Request) -> Failure {
+pub(super) fn failure(error: StartError, request: &HomeRequest) -> Failure {
     let advice = match &error {
         StartError::Data(
             DataError::Full { .. } | DataError::Open(OpenError::Io { .. } | OpenError::NotADirectory { .. }),
@@ -379,12 +379,12 @@ mod tests {
         directory
     }
 
-    fn plain() -> Request {
-        Request { swarm: "default".to_owned(), ..Request::default() }
+    fn plain() -> HomeRequest {
+        HomeRequest { swarm: "default".to_owned(), ..HomeRequest::default() }
     }
 
     /// The directories that are tried first, if other nodes use all but the last.
-    fn tried(request: &Request, directories: &[Directory], count: usize) -> Vec<String> {
+    fn tried(request: &HomeRequest, directories: &[Directory], count: usize) -> Vec<String> {
         let last = u32::try_from(directories.len()).expect("few");
         let mut home = Home::new(PathBuf::from("/"), last, directories.to_vec(), request);
         (0..count).map(|_| home.next().expect("one more").display().to_string()).collect()
@@ -402,14 +402,14 @@ mod tests {
         // Even if the first node is still starting, and not registered yet.
         let found = [directory(1, 7), directory(2, 8), directory(3, 7)];
         assert_eq!(tried(&plain(), &found, 3), ["/3", "/1", "/4"]);
-        let beside = |running| Request { running: vec![node(running)], ..plain() };
+        let beside = |running| HomeRequest { running: vec![node(running)], ..plain() };
         assert_eq!(tried(&beside(1), &found, 1), ["/3"]);
         assert_eq!(tried(&beside(9), &found, 1), ["/4"]);
     }
 
     #[test]
     fn one_of_three_nodes_of_this_machine_says_how_to_start_the_others() {
-        let advice = |directories: u64, members: &[u8], request: &Request| {
+        let advice = |directories: u64, members: &[u8], request: &HomeRequest| {
             let mut found: Vec<_> = (1..=directories).map(|number| directory(number, 7)).collect();
             for directory in &mut found {
                 directory.node.as_mut().expect("readable").members =
@@ -419,17 +419,21 @@ mod tests {
             home.next();
             home.missing_nodes(request)
         };
-        let text = advice(3, &[1, 2], &Request { lan: true, ..plain() }).expect("advice");
+        let text = advice(3, &[1, 2], &HomeRequest { lan: true, ..plain() }).expect("advice");
         assert!(text.contains("run `roundtable up --lan` in 2 more"), "{text}");
         assert!(text.ends_with("`roundtable up --lan --new`"), "{text}");
-        assert_eq!(advice(3, &[1, 2], &Request { running: vec![node(1)], ..plain() }), None, "a majority");
+        assert_eq!(
+            advice(3, &[1, 2], &HomeRequest { running: vec![node(1)], ..plain() }),
+            None,
+            "a majority"
+        );
         assert_eq!(advice(1, &[1, 2], &plain()), None, "the others may run elsewhere");
         assert_eq!(advice(2, &[1], &plain()), None);
     }
 
     #[test]
     fn a_swarm_of_another_name_is_left_alone() {
-        let other = Request { swarm: "other".to_owned(), ..Request::default() };
+        let other = HomeRequest { swarm: "other".to_owned(), ..HomeRequest::default() };
         assert_eq!(tried(&other, &[directory(1, 7)], 1), ["/2"]);
     }
 
@@ -437,7 +441,7 @@ mod tests {
     fn a_swarm_entered_by_its_ticket_is_found_by_its_own_name_too() {
         let mut joined = directory(1, 7);
         joined.node.as_mut().expect("readable").swarm_name = "prod".to_owned();
-        let prod = Request { swarm: "prod".to_owned(), ..Request::default() };
+        let prod = HomeRequest { swarm: "prod".to_owned(), ..HomeRequest::default() };
         assert_eq!(tried(&prod, &[joined.clone()], 1), ["/1"]);
         assert_eq!(tried(&plain(), &[joined], 1), ["/1"]);
     }
@@ -446,7 +450,7 @@ mod tests {
     fn data_with_a_secret_is_not_shown_to_everyone() {
         let mut private = directory(1, 7);
         private.node.as_mut().expect("readable").secret = Some(crate::net::Secret::random());
-        assert_eq!(tried(&Request { open: true, ..plain() }, &[private.clone()], 1), ["/2"]);
+        assert_eq!(tried(&HomeRequest { open: true, ..plain() }, &[private.clone()], 1), ["/2"]);
         assert_eq!(tried(&plain(), &[private], 1), ["/1"]);
     }
 
@@ -454,7 +458,7 @@ mod tests {
     fn machines_that_share_a_home_directory_keep_their_own_nodes() {
         let mut theirs = directory(1, 7);
         theirs.node.as_mut().expect("readable").machine = Some("a".to_owned());
-        let on = |machine: &str| Request { machine: Some(machine.to_owned()), ..plain() };
+        let on = |machine: &str| HomeRequest { machine: Some(machine.to_owned()), ..plain() };
         assert_eq!(tried(&on("b"), &[theirs.clone()], 1), ["/2"]);
         assert_eq!(tried(&on("a"), &[theirs], 1), ["/1"]);
     }
@@ -462,7 +466,7 @@ mod tests {
     #[test]
     fn joining_takes_a_directory_of_that_swarm_or_a_new_one() {
         let found = [directory(1, 7), directory(2, 8), joined(3, 9, "db1:7400")];
-        let join = |to: &str, swarm: &[u128]| Request {
+        let join = |to: &str, swarm: &[u128]| HomeRequest {
             join: vec![to.to_owned().into()],
             invited_to: swarm.iter().copied().map(SwarmId).collect(),
             ..plain()

@@ -27,12 +27,12 @@ use super::connect::{Target, secret};
 use super::exit::{Code, Failure};
 use super::given::given;
 use super::http::{Http, introduce as introduce_http};
+use super::may_stop::{MayStop, Obstacle};
 use super::outlet::{Stream, draw};
 use super::progress::bar;
 use super::redis::{Redis, introduce as introduce_redis};
 use super::render::{Output, note};
 use super::signals::Signals;
-use super::spare::{Spare, Why};
 use super::units::{parse_bytes, parse_duration};
 use super::view::{name, plain_address};
 use crate::hidden::Hidden;
@@ -239,7 +239,7 @@ impl Command for Up {
         let has_new_token = self.http.guard.has_new_token();
         let (node, storage) = self.start(target, reach).await?;
         let mut events = node.events();
-        if is_far(&node) && node.is_open() {
+        if is_on_network(&node) && node.is_open() {
             note(&output.warning(
                 "WARNING: no secret: everyone who reaches this machine can join, read and write everything",
             ));
@@ -263,23 +263,24 @@ impl Command for Up {
         if let Some(server) = &http {
             introduce_http(server, has_new_token, output)?;
         }
-        let printer = EventPrinter { swarm: node.swarm_name().to_owned(), is_far: is_far(&node) };
+        let printer =
+            EventPrinter { swarm: node.swarm_name().to_owned(), is_on_network: is_on_network(&node) };
         let mut screen = Screen::new(node.client().erased(), output);
         loop {
             tokio::select! {
-                            spare = screen.next() => {
-                                let cure = match spare {
-                                    Spare::Needed(Why::NoQuorum(_)) => quorum::cure(&node).await,
+                            verdict = screen.next() => {
+                                let cure = match verdict {
+                                    MayStop::Needed(Obstacle::NoQuorum(_)) => quorum::cure(&node).await,
                                     _ => quorum::Cure::default(),
                                 };
                                 let to_start = cure.to_start;
                                 let text = || match (storage.advice(to_start), &cure.text) {
                                     (Some(advice), Some(cure)) => format!("{advice}\nwhich nodes: {cure}"),
                                     (None, Some(cure)) => format!("no quorum: {cure}"),
-                                    (advice, None) => advice.unwrap_or_else(|| spare.text()),
+                                    (advice, None) => advice.unwrap_or_else(|| verdict.text()),
                                 };
                                 output.answer(text, || {
-                                    let mut json = spare.json();
+                                    let mut json = verdict.json();
                                     json["event"] = json!("any_one_node");
                                     json["nodes_to_start"] = json!(to_start);
                                     json
@@ -403,11 +404,11 @@ impl Up {
         // The other machine has shown the code of an open swarm: nobody has to confirm that.
         self.open |= by_code && !with_secret;
         let reach = self.reach(&addresses);
-        let far = reach.as_ref().is_some_and(|reach| *reach != Reach::ThisMachine);
-        if far && !self.join.is_empty() && !self.open && !with_secret && secret(target)?.is_none() {
+        let on_network = reach.as_ref().is_some_and(|reach| *reach != Reach::ThisMachine);
+        if on_network && !self.join.is_empty() && !self.open && !with_secret && secret(target)?.is_none() {
             return Err(mistyped(&self.join).unwrap_or_else(|| Failure::new(Code::Usage, NEEDS_SECRET)));
         }
-        if self.open && !far {
+        if self.open && !on_network {
             return Err(Failure::new(Code::Usage, OPEN_TO_NOBODY));
         }
         Ok(reach)
@@ -519,7 +520,7 @@ impl Up {
         }
     }
 
-    fn request(&self, target: &Target) -> Result<home::Request, Failure> {
+    fn request(&self, target: &Target) -> Result<home::HomeRequest, Failure> {
         let join = self.join.clone();
         let tickets = join.iter().filter(|Hidden(text)| Ticket::looks_like(text));
         let tickets: Vec<Ticket> =
@@ -530,7 +531,7 @@ impl Up {
         } else {
             (Vec::new(), Vec::new())
         };
-        Ok(home::Request {
+        Ok(home::HomeRequest {
             swarm: target.swarm.clone(),
             invited_to: tickets.iter().filter_map(|ticket| ticket.swarm).collect(),
             join,
@@ -618,7 +619,7 @@ async fn start_in(node: NodeBuilder, directory: &Path) -> Result<Node, StartErro
 }
 
 /// Whether other machines can reach a node.
-fn is_far(node: &Node) -> bool {
+fn is_on_network(node: &Node) -> bool {
     *node.reach() != Reach::ThisMachine
 }
 
@@ -709,8 +710,8 @@ mod tests {
         for near in ["/ip4/127.0.0.1/tcp/7400", "127.0.0.1:7400", "/ip6/::1/tcp/7400", "localhost:7400"] {
             assert_eq!(reach(near), Reach::ThisMachine, "{near}");
         }
-        for far in ["/ip4/192.168.1.7/tcp/7400", "192.168.1.7:7400", "/dns4/host/tcp/7400"] {
-            assert_eq!(reach(far), Reach::Lan, "{far}");
+        for on_network in ["/ip4/192.168.1.7/tcp/7400", "192.168.1.7:7400", "/dns4/host/tcp/7400"] {
+            assert_eq!(reach(on_network), Reach::Lan, "{on_network}");
         }
     }
 }

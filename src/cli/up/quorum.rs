@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::cli::spare::statuses;
+use crate::cli::may_stop::statuses;
 use crate::cli::units;
 use crate::cli::view::is_small;
 use crate::id::{NodeId, PartitionId};
@@ -86,8 +86,8 @@ fn missing(statuses: &[NodeStatus]) -> usize {
     let all_absent: BTreeSet<NodeId> = latest.values().flat_map(|replica| absent(&replica.voters)).collect();
     let needed = latest.values().filter_map(|replica| {
         // The partition has a quorum while at most this many voters are missing.
-        let spare = replica.voters.len() - majority(&replica.voters).min(replica.voters.len());
-        (absent(&replica.voters).len() > spare).then(|| all_absent.len() - spare)
+        let tolerated = replica.voters.len() - majority(&replica.voters).min(replica.voters.len());
+        (absent(&replica.voters).len() > tolerated).then(|| all_absent.len() - tolerated)
     });
     needed.max().unwrap_or(0)
 }

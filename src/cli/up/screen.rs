@@ -6,9 +6,9 @@ use std::time::Duration;
 use indicatif::ProgressDrawTarget;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
+use crate::cli::may_stop::{MayStop, MayStopWatch, Obstacle};
 use crate::cli::progress::Live;
 use crate::cli::render::Output;
-use crate::cli::spare::{Spare, Watch, Why};
 use crate::cli::view::{alive, name, plain_address, standing};
 use crate::client::Client;
 use crate::id::NodeId;
@@ -24,7 +24,7 @@ const MAX_SHOWN: usize = 10;
 /// Shows whether a node may stop: on a terminal in the live view, otherwise as lines.
 #[derive(Debug)]
 pub(super) struct Screen {
-    watch: Watch,
+    watch: MayStopWatch,
     /// `None`: the output is not a terminal. It disappears when this is dropped.
     view: Option<View>,
 }
@@ -33,7 +33,7 @@ impl Screen {
     pub(super) fn new(client: Client, output: Output) -> Self {
         let is_seen = output.terminal && !output.json();
         let view = is_seen.then(|| View::new(client.clone(), output));
-        Self { watch: Watch::new(client), view }
+        Self { watch: MayStopWatch::new(client), view }
     }
 
     /// A member has come or gone.
@@ -45,20 +45,20 @@ impl Screen {
     }
 
     /// Keeps the view up to date until there is something to print. Nothing is lost if this is dropped.
-    pub(super) async fn next(&mut self) -> Spare {
+    pub(super) async fn next(&mut self) -> MayStop {
         let Self { watch, view } = self;
         let Some(view) = view else { return watch.next().await };
         let advice = async {
             loop {
-                let spare = watch.next().await;
+                let verdict = watch.next().await;
                 // The view does not say what to do then.
-                if matches!(spare, Spare::Needed(Why::NoQuorum(_))) {
-                    return spare;
+                if matches!(verdict, MayStop::Needed(Obstacle::NoQuorum(_))) {
+                    return verdict;
                 }
             }
         };
         tokio::select! {
-            spare = advice => spare,
+            verdict = advice => verdict,
             never = view.keep() => match never {},
         }
     }
@@ -100,8 +100,8 @@ impl View {
             self.live.show(text(&view, "checking whether a node may stop now", self.output));
             self.members = members;
         }
-        let spare = Spare::glance(&self.client, &view).await;
-        self.live.show(text(&view, &spare.short(), self.output));
+        let verdict = MayStop::look_briefly(&self.client, &view).await;
+        self.live.show(text(&view, &verdict.short(), self.output));
     }
 }
 

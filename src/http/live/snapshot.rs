@@ -8,7 +8,7 @@ use super::history::History;
 use crate::id::{NodeId, PartitionId};
 use crate::report::health::Health;
 use crate::report::layout::Layout;
-use crate::report::spare::{Spare, Why};
+use crate::report::may_stop::{MayStop, Obstacle};
 use crate::report::units::{self, partitions};
 use crate::report::view::{memory_json, name, plain_address, standing};
 use crate::wire::{NodeMetrics, NodeStatus, PartitionStatus, SwarmView};
@@ -108,8 +108,8 @@ fn sentence(
         missing.iter().copied().filter(|node| layout.may_return(*node)).collect();
     let missing = (!missing.is_empty()).then(|| named(&missing));
     match health.node.clone() {
-        Spare::Any => healthy(health),
-        Spare::Needed(Why::NoQuorum(count)) => {
+        MayStop::Any => healthy(health),
+        MayStop::Needed(Obstacle::NoQuorum(count)) => {
             let verb = if count == 1 { "has" } else { "have" };
             let advice = match missing {
                 Some(missing) if returning.is_empty() => {
@@ -120,32 +120,32 @@ fn sentence(
             };
             ("bad", format!("{} {verb} no quorum: {advice}", partitions(count)))
         }
-        Spare::Needed(Why::Few(1)) => {
+        MayStop::Needed(Obstacle::Few(1)) => {
             ("care", "Working, but there is only one node: with three, any one may stop".to_owned())
         }
-        Spare::Needed(Why::Few(count)) => {
+        MayStop::Needed(Obstacle::Few(count)) => {
             ("care", format!("Working, but there are only {count} nodes: with three, any one may stop"))
         }
-        Spare::Needed(Why::Unlinked(nodes)) => {
+        MayStop::Needed(Obstacle::Unlinked(nodes)) => {
             ("care", format!("Working, but do not stop a node: {nodes} have no link with each other"))
         }
-        Spare::Needed(Why::Copying(count)) => {
+        MayStop::Needed(Obstacle::Copying(count)) => {
             ("care", format!("Working, but do not stop a node yet: {} still to be copied", partitions(count)))
         }
-        Spare::Needed(Why::TooLarge(count, nodes)) => {
+        MayStop::Needed(Obstacle::TooLarge(count, nodes)) => {
             ("care", format!("Working, but {nodes} has no room for a replica of {}", partitions(count)))
         }
-        Spare::Needed(Why::OneDisk(nodes)) => {
+        MayStop::Needed(Obstacle::OneDisk(nodes)) => {
             ("care", format!("Working, but writes are on one disk until {nodes} is back"))
         }
         // Without a missing node, a disk is full or damaged.
-        Spare::Needed(Why::Missing(_, nodes)) => {
+        MayStop::Needed(Obstacle::Missing(_, nodes)) => {
             let why =
                 missing.map_or_else(|| format!("see {nodes}"), |missing| format!("{missing} is missing"));
             ("care", format!("Working, but do not stop another node: {why}"))
         }
-        Spare::Unasked => ("care", Spare::Unasked.text()),
-        Spare::Unknown(nodes) => {
+        MayStop::Unasked => ("care", MayStop::Unasked.text()),
+        MayStop::Unknown(nodes) => {
             let missing = missing.unwrap_or(nodes);
             ("care", format!("Do not stop a node now: {missing} does not answer"))
         }

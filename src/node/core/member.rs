@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use super::{Core, NodeEvent, Output, Rest, Stage};
+use super::{Core, LastCopies, NodeEvent, Output, Stage};
 use crate::hidden::Hidden;
 use crate::id::{NodeId, PartitionId, SwarmId};
 use crate::level::Level;
@@ -88,7 +88,7 @@ impl Member for Core {
                 return Err(Refusal::BadRequest(stuck.to_string()));
             }
         }
-        self.leave_with(if discard { Rest::Discard } else { Rest::Keep }, now);
+        self.leave_with(if discard { LastCopies::Discard } else { LastCopies::Keep }, now);
         Ok(())
     }
 

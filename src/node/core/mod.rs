@@ -1,7 +1,7 @@
 //! The whole node without I/O: links, messages, requests and time go in; messages, responses and events come out.
 //!
 //! [`Core`] knows the linked peers and the node's stage: searching for a swarm ([`SwarmSearch`]), serving in one
-//! ([`Swarm`]), or gone. The `runtime` task and the simulator drive it the same way: they call an input method, then
+//! ([`JoinedSwarm`]), or gone. The `runtime` task and the simulator drive it the same way: they call an input method, then
 //! [`Core::poll_output`] until it returns `None`, and [`Core::handle_deadline`] at [`Core::next_deadline`].
 
 mod event;
@@ -19,9 +19,9 @@ use rand::rngs::StdRng;
 use rand::{Rng, RngExt, SeedableRng};
 
 pub use event::{MemberChange, NodeEvent};
-pub(super) use other_swarms::Purpose;
+pub(super) use other_swarms::SealPurpose;
 pub(super) use search::Creation;
-pub(super) use swarm::{Remembered, TakesData};
+pub(super) use swarm::{RememberedMember, TakesData};
 pub(super) use warnings::WarningLimiter;
 
 use crate::hidden::Hidden;
@@ -34,8 +34,8 @@ use crate::wire::{
     Hello, JobMetrics, Message, PartitionStatus, Refusal, Request, RequestMetrics, Response, StorageStatus,
     SwarmState,
 };
-use search::{Decision, SwarmSearch};
-use swarm::{Progress, Rest, Swarm};
+use search::{SearchDecision, SwarmSearch};
+use swarm::{JoinedSwarm, LastCopies, LeaveProgress};
 
 /// Interval between hellos. A hello may be lost in a full queue, and a peer without it ignores this node's messages.
 /// They also carry the highest number that any partition has issued.
@@ -101,7 +101,7 @@ pub(super) struct Resume {
     pub(super) level: Level,
     /// Higher than any before the restart.
     pub(super) incarnation: u64,
-    pub(super) members: Vec<Remembered>,
+    pub(super) members: Vec<RememberedMember>,
     pub(super) hosts: Hosts,
     pub(super) stored: Stored,
     /// Problems found on the disk, as text.
@@ -133,7 +133,7 @@ pub(super) enum Output {
     /// Persist that the node is no longer in the swarm. If it `left`, drop its identity as well.
     Abandon { left: bool, holds: HeldData },
     /// Persist these members, to look for them after a restart.
-    Remember { members: Vec<Remembered>, hosts: Hosts },
+    Remember { members: Vec<RememberedMember>, hosts: Hosts },
     /// Persist how far the swarm has grown. Nothing waits for that: the replicas and the other members know it, too.
     Grown(Growth),
     /// Persist these writes; report with [`Core::persisted`].
@@ -143,12 +143,12 @@ pub(super) enum Output {
     /// This snapshot is not needed any more.
     Discard(u64),
     /// Answer a request.
-    Respond { tag: u64, response: Response },
+    Respond { request_id: u64, response: Response },
     /// Forward a request, and answer with its response. A spare member is dialled first.
-    Forward { tag: u64, to: NodeId, request: Box<Request> },
+    Forward { request_id: u64, to: NodeId, request: Box<Request> },
     /// Renew the claims of a client of level 1 in all parts of this partition, and answer with what they say together.
-    Renew { tag: u64, span: Span, request: Box<Request> },
-    /// Ask a linked member for its status, and report with [`Swarm::note_disk_of`] whether it has a data directory.
+    Renew { request_id: u64, span: Span, request: Box<Request> },
+    /// Ask a linked member for its status, and report with [`JoinedSwarm::note_disk_of`] whether it has a data directory.
     AskForDisk { node: NodeId },
     /// Keep a link to this member.
     Keep { node: NodeId, addresses: Vec<String> },
@@ -166,7 +166,7 @@ pub(super) enum Output {
     Event(NodeEvent),
     /// Seal all partitions of this swarm, either to dissolve it into another or, unless it has dissolved already, to
     /// break all seals; report with [`Core::attempt_ended`].
-    Seal { from: SwarmId, partitions: u32, into: SwarmId, attempt: u128, purpose: Purpose },
+    Seal { from: SwarmId, partitions: u32, into: SwarmId, attempt: u128, purpose: SealPurpose },
     /// The node has left its swarm, or stops and keeps what is on its disk. This is the last output.
     Left,
 }
@@ -175,7 +175,7 @@ pub(super) enum Output {
 #[derive(Debug)]
 enum Stage {
     Searching(SwarmSearch),
-    Serving(Box<Swarm>),
+    Serving(Box<JoinedSwarm>),
     Left,
 }
 
@@ -190,7 +190,7 @@ pub(super) struct Core {
     peers: BTreeMap<NodeId, Option<Hello>>,
     /// The level of the link with each of them.
     link_levels: BTreeMap<NodeId, Level>,
-    /// No peer is in another swarm than this one, so turns need not look for one. `None`: not known.
+    /// No peer is in another swarm than this one, so iterations need not look for one. `None`: not known.
     only_swarm: Option<SwarmId>,
     stage: Stage,
     /// Whether the swarm is not known to hold a key; see `other_swarms`.
@@ -378,26 +378,26 @@ impl Core {
         }
     }
 
-    /// A request; [`Output::Respond`] (or [`Output::Forward`]) with the same tag follows.
-    pub(super) fn request(&mut self, tag: u64, request: Box<Request>, now: Timestamp) {
+    /// A request; [`Output::Respond`] (or [`Output::Forward`]) with the same request id follows.
+    pub(super) fn request(&mut self, request_id: u64, request: Box<Request>, now: Timestamp) {
         let response = match *request {
             Request::Node(request) => request.answer(self, now),
             _ => match &mut self.stage {
-                Stage::Serving(swarm) => return swarm.request(tag, request, now),
+                Stage::Serving(swarm) => return swarm.request(request_id, request, now),
                 Stage::Searching(_) | Stage::Left => Response::Refused(Refusal::NotServing),
             },
         };
-        self.outputs.push_back(Output::Respond { tag, response });
+        self.outputs.push_back(Output::Respond { request_id, response });
     }
 
     /// Hands over everything and leaves, because the process ends. [`Output::Left`] follows when that is done.
     pub(super) fn leave(&mut self, now: Timestamp) {
-        self.leave_with(Rest::End, now);
+        self.leave_with(LastCopies::End, now);
     }
 
-    fn leave_with(&mut self, rest: Rest, now: Timestamp) {
+    fn leave_with(&mut self, last_copies: LastCopies, now: Timestamp) {
         match &mut self.stage {
-            Stage::Serving(swarm) => swarm.leave(rest, now),
+            Stage::Serving(swarm) => swarm.leave(last_copies, now),
             Stage::Searching(_) => self.left(HeldData::Nothing),
             Stage::Left => {}
         }
@@ -563,8 +563,8 @@ impl Core {
     pub(super) fn next_deadline(&self, now: Timestamp) -> Timestamp {
         match &self.stage {
             Stage::Searching(search) => match search.decide(now) {
-                Decision::Wait(until) => until.min(self.next_hello),
-                Decision::Create | Decision::Join { .. } => now,
+                SearchDecision::Wait(until) => until.min(self.next_hello),
+                SearchDecision::Create | SearchDecision::Join { .. } => now,
             },
             Stage::Serving(swarm) => {
                 let attempt = self.swarm_to_give_way_to().map_or(Timestamp::NEVER, |_| self.next_attempt);
@@ -615,7 +615,7 @@ impl Core {
     }
 
     /// The swarm that this node serves in.
-    pub(super) fn serving(&mut self) -> Option<&mut Swarm> {
+    pub(super) fn serving(&mut self) -> Option<&mut JoinedSwarm> {
         match &mut self.stage {
             Stage::Serving(swarm) => Some(swarm),
             Stage::Searching(_) | Stage::Left => None,
@@ -631,17 +631,17 @@ impl Core {
         }
         match &mut self.stage {
             Stage::Searching(search) => match search.decide(now) {
-                Decision::Wait(_) => {}
-                Decision::Create => self.create(now),
-                Decision::Join { swarm, partitions } => self.join(swarm, partitions, now),
+                SearchDecision::Wait(_) => {}
+                SearchDecision::Create => self.create(now),
+                SearchDecision::Join { swarm, partitions } => self.join(swarm, partitions, now),
             },
             Stage::Serving(swarm) => match swarm.poll(&mut self.outputs, now) {
-                Progress::Member => self.consider_dissolving(now),
-                Progress::Left => {
+                LeaveProgress::Member => self.consider_dissolving(now),
+                LeaveProgress::Left => {
                     let holds = swarm.holds();
                     self.left(holds);
                 }
-                Progress::Ended => {
+                LeaveProgress::Ended => {
                     self.stage = Stage::Left;
                     self.outputs.push_back(Output::Left);
                 }
@@ -687,11 +687,11 @@ impl Core {
         partitions: PartitionCount,
         level: Level,
         now: Timestamp,
-    ) -> Box<Swarm> {
-        Box::new(Swarm::new(self.me, id, partitions, level, &self.config, self.rng.next_u64(), now))
+    ) -> Box<JoinedSwarm> {
+        Box::new(JoinedSwarm::new(self.me, id, partitions, level, &self.config, self.rng.next_u64(), now))
     }
 
-    fn serve(&mut self, mut swarm: Box<Swarm>, now: Timestamp) {
+    fn serve(&mut self, mut swarm: Box<JoinedSwarm>, now: Timestamp) {
         swarm.set_expelled(self.expelled.clone());
         let id = swarm.id();
         self.stage = Stage::Serving(swarm);

@@ -4,7 +4,7 @@
 //! must still dissolve into theirs while it is empty. So such a peer gets a link at first, and hears of no swarm to join.
 //! If its hello shows no swarm to give way to, older members are refused from then on, and told that the versions differ.
 
-use super::swarm::Translated;
+use super::swarm::Translation;
 use super::{Core, Output, Stage};
 use crate::id::NodeId;
 use crate::level::Level;
@@ -45,15 +45,17 @@ impl Core {
     }
 
     /// [`Core::request`] over a link of level 1: see `swarm::older`.
-    pub(crate) fn request_of_older(&mut self, tag: u64, mut request: Box<Request>, now: Timestamp) {
-        let Stage::Serving(swarm) = &mut self.stage else { return self.request(tag, request, now) };
+    pub(crate) fn request_of_older(&mut self, request_id: u64, mut request: Box<Request>, now: Timestamp) {
+        let Stage::Serving(swarm) = &mut self.stage else { return self.request(request_id, request, now) };
         let (id, translated) = (swarm.older_id(), swarm.translate(&mut request, now));
         let mut response = match translated {
-            Translated::Renew(span) => return self.outputs.push_back(Output::Renew { tag, span, request }),
-            Translated::Answer(response) => response,
-            Translated::Ask => match *request {
+            Translation::Renew(span) => {
+                return self.outputs.push_back(Output::Renew { request_id, span, request });
+            }
+            Translation::Answer(response) => response,
+            Translation::Ask => match *request {
                 Request::Node(request) => request.answer(self, now),
-                _ => return self.request(tag, request, now),
+                _ => return self.request(request_id, request, now),
             },
         };
         let state = match &mut response {
@@ -68,7 +70,7 @@ impl Core {
         if let Some(SwarmState::Created { swarm, .. }) = state {
             *swarm = id;
         }
-        self.outputs.push_back(Output::Respond { tag, response });
+        self.outputs.push_back(Output::Respond { request_id, response });
     }
 
     /// Refuses older members from now on, if one has said hello and has no swarm to give way to.

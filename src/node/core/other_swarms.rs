@@ -22,7 +22,7 @@ const MAX_OTHER_SWARMS: usize = 64;
 
 /// Why a swarm is sealed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum SealPurpose {
     /// To dissolve it into another.
     Dissolve,
     /// To break the seals of an unfinished attempt: once sealed again, they are all this node's to break.
@@ -95,7 +95,7 @@ impl Core {
         {
             self.next_attempt = now + ATTEMPT_TIMEOUT;
             let attempt = self.rng.random();
-            let purpose = Purpose::Dissolve;
+            let purpose = SealPurpose::Dissolve;
             self.outputs.push_back(Output::Seal { from: ours, partitions, into, attempt, purpose });
         }
     }
@@ -111,7 +111,7 @@ impl Core {
             let (from, partitions) = (swarm.id(), swarm.base());
             self.next_attempt = now + ATTEMPT_TIMEOUT;
             let attempt = self.rng.random();
-            let purpose = Purpose::Break;
+            let purpose = SealPurpose::Break;
             self.outputs.push_back(Output::Seal { from, partitions, into, attempt, purpose });
         }
     }

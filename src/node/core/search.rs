@@ -73,7 +73,7 @@ pub(super) struct SwarmSearch {
 
 /// What to do now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Decision {
+pub(super) enum SearchDecision {
     /// Wait until this time, or until a peer sends something.
     Wait(Timestamp),
     /// Create a swarm.
@@ -174,17 +174,17 @@ impl SwarmSearch {
         self.peers.insert(node, (since, Some(hello)));
     }
 
-    pub(super) fn decide(&self, now: Timestamp) -> Decision {
+    pub(super) fn decide(&self, now: Timestamp) -> SearchDecision {
         if let Some((swarm, partitions)) = self.swarm_to_join() {
-            return Decision::Join { swarm, partitions };
+            return SearchDecision::Join { swarm, partitions };
         }
         if !self.may_create {
-            return Decision::Wait(Timestamp::NEVER);
+            return SearchDecision::Wait(Timestamp::NEVER);
         }
         let others = self.busy.values().chain(self.answered.values());
         let quiet_from = others.copied().fold(self.listen_until, Timestamp::max);
         if now < quiet_from {
-            return Decision::Wait(quiet_from);
+            return SearchDecision::Wait(quiet_from);
         }
         let silent_until = self
             .peers
@@ -194,12 +194,12 @@ impl SwarmSearch {
             .max()
             .unwrap_or(now);
         if now < silent_until {
-            return Decision::Wait(silent_until);
+            return SearchDecision::Wait(silent_until);
         }
         if self.creators().all(|peer| self.me < peer) {
-            Decision::Create
+            SearchDecision::Create
         } else {
-            Decision::Wait(Timestamp::NEVER)
+            SearchDecision::Wait(Timestamp::NEVER)
         }
     }
 
@@ -258,8 +258,8 @@ mod tests {
     #[test]
     fn a_lone_node_creates_a_swarm_after_the_window() {
         let search = SwarmSearch::new(node(1), true, WINDOW, Timestamp::ZERO);
-        assert_eq!(search.decide(Timestamp::ZERO), Decision::Wait(after(WINDOW)));
-        assert_eq!(search.decide(after(WINDOW)), Decision::Create);
+        assert_eq!(search.decide(Timestamp::ZERO), SearchDecision::Wait(after(WINDOW)));
+        assert_eq!(search.decide(after(WINDOW)), SearchDecision::Create);
     }
 
     #[test]
@@ -271,7 +271,7 @@ mod tests {
                 let state = SwarmState::Searching { joining: false };
                 search.hello(node(other), hello(state, true), Timestamp::ZERO);
             }
-            assert_eq!(search.decide(after(WINDOW)) == Decision::Create, me == 1);
+            assert_eq!(search.decide(after(WINDOW)) == SearchDecision::Create, me == 1);
         }
     }
 
@@ -279,21 +279,24 @@ mod tests {
     fn if_the_smallest_id_dies_the_next_creates_a_swarm() {
         let mut search = SwarmSearch::new(node(2), true, WINDOW, Timestamp::ZERO);
         search.hello(node(1), hello(SwarmState::Searching { joining: false }, true), Timestamp::ZERO);
-        assert_eq!(search.decide(after(WINDOW)), Decision::Wait(Timestamp::NEVER));
+        assert_eq!(search.decide(after(WINDOW)), SearchDecision::Wait(Timestamp::NEVER));
         search.peer_down(node(1));
-        assert_eq!(search.decide(after(WINDOW)), Decision::Create);
+        assert_eq!(search.decide(after(WINDOW)), SearchDecision::Create);
     }
 
     #[test]
     fn a_joining_node_never_creates_a_swarm_and_delays_no_other() {
         let mut joiner = SwarmSearch::new(node(1), false, WINDOW, Timestamp::ZERO);
-        assert_eq!(joiner.decide(after(WINDOW * 100)), Decision::Wait(Timestamp::NEVER));
+        assert_eq!(joiner.decide(after(WINDOW * 100)), SearchDecision::Wait(Timestamp::NEVER));
         joiner.hello(node(2), created(7, true), Timestamp::ZERO);
-        assert_eq!(joiner.decide(Timestamp::ZERO), Decision::Join { swarm: SwarmId(7), partitions: eight() });
+        assert_eq!(
+            joiner.decide(Timestamp::ZERO),
+            SearchDecision::Join { swarm: SwarmId(7), partitions: eight() }
+        );
 
         let mut other = SwarmSearch::new(node(2), true, WINDOW, Timestamp::ZERO);
         other.hello(node(1), hello(SwarmState::Searching { joining: true }, true), Timestamp::ZERO);
-        assert_eq!(other.decide(after(WINDOW)), Decision::Create);
+        assert_eq!(other.decide(after(WINDOW)), SearchDecision::Create);
     }
 
     #[test]
@@ -303,22 +306,22 @@ mod tests {
         let late = after(WINDOW * 100);
         search.hello(node(3), new(true), late);
         assert_eq!((search.count(late), search.count(late)), (Some((2, 3)), None));
-        assert_eq!(search.decide(late), Decision::Wait(Timestamp::NEVER));
+        assert_eq!(search.decide(late), SearchDecision::Wait(Timestamp::NEVER));
         search.hello(node(1), new(true), late);
         search.count(late);
         assert_eq!(
             search.decide(late),
-            Decision::Wait(late + WINDOW),
+            SearchDecision::Wait(late + WINDOW),
             "the smaller one may have met enough too"
         );
-        assert_eq!(search.decide(late + WINDOW), Decision::Create, "only this one knows all");
+        assert_eq!(search.decide(late + WINDOW), SearchDecision::Create, "only this one knows all");
         search.hello(node(1), new(false), late);
-        assert_eq!(search.decide(late + WINDOW), Decision::Wait(Timestamp::NEVER));
+        assert_eq!(search.decide(late + WINDOW), SearchDecision::Wait(Timestamp::NEVER));
         search.peer_down(node(1));
         assert_eq!(search.count(late), Some((2, 3)));
-        assert_eq!(search.decide(late + WINDOW), Decision::Wait(Timestamp::NEVER));
+        assert_eq!(search.decide(late + WINDOW), SearchDecision::Wait(Timestamp::NEVER));
         search.hello(node(4), created(7, false), late);
-        assert_eq!(search.decide(late), Decision::Join { swarm: SwarmId(7), partitions: eight() });
+        assert_eq!(search.decide(late), SearchDecision::Join { swarm: SwarmId(7), partitions: eight() });
     }
 
     #[test]
@@ -326,9 +329,9 @@ mod tests {
         let mut search = SwarmSearch::new(node(2), true, WINDOW, Timestamp::ZERO);
         let linked = after(WINDOW) - Duration::from_millis(1);
         search.peer_up(node(1), linked);
-        assert_eq!(search.decide(after(WINDOW)), Decision::Wait(linked + WINDOW));
-        assert_eq!(search.decide(linked + WINDOW), Decision::Wait(linked + HELLO_GRACE));
-        assert_eq!(search.decide(linked + HELLO_GRACE), Decision::Create);
+        assert_eq!(search.decide(after(WINDOW)), SearchDecision::Wait(linked + WINDOW));
+        assert_eq!(search.decide(linked + WINDOW), SearchDecision::Wait(linked + HELLO_GRACE));
+        assert_eq!(search.decide(linked + HELLO_GRACE), SearchDecision::Create);
     }
 
     #[test]
@@ -341,7 +344,7 @@ mod tests {
             let state = SwarmState::Searching { joining: false };
             search.hello(node(peer), hello(state, true), now);
             now = now + WINDOW / 2;
-            if search.decide(now) == Decision::Create {
+            if search.decide(now) == SearchDecision::Create {
                 created.get_or_insert(now);
             }
         }
@@ -353,24 +356,24 @@ mod tests {
         let mut search = SwarmSearch::new(node(1), true, WINDOW, Timestamp::ZERO);
         let reported = [0, 1, 2].map(|tries| search.found_busy(node(2), true, after(WINDOW * tries)));
         assert_eq!(reported, [false, true, false], "once, and not for a single failure");
-        assert_eq!(search.decide(after(WINDOW * 3)), Decision::Wait(after(WINDOW * 2 + BUSY_GRACE)));
-        assert_eq!(search.decide(after(WINDOW * 2 + BUSY_GRACE)), Decision::Create, "it is gone");
+        assert_eq!(search.decide(after(WINDOW * 3)), SearchDecision::Wait(after(WINDOW * 2 + BUSY_GRACE)));
+        assert_eq!(search.decide(after(WINDOW * 2 + BUSY_GRACE)), SearchDecision::Create, "it is gone");
     }
 
     #[test]
     fn no_swarm_is_created_during_a_handshake() {
         let mut search = SwarmSearch::new(node(1), true, WINDOW, Timestamp::ZERO);
         search.answered(node(2), Timestamp::ZERO);
-        assert_eq!(search.decide(after(WINDOW)), Decision::Wait(after(HANDSHAKE_LIMIT)));
+        assert_eq!(search.decide(after(WINDOW)), SearchDecision::Wait(after(HANDSHAKE_LIMIT)));
         search.not_linked(node(2));
-        assert_eq!(search.decide(after(WINDOW)), Decision::Create, "it belongs to another swarm");
+        assert_eq!(search.decide(after(WINDOW)), SearchDecision::Create, "it belongs to another swarm");
 
         search.answered(node(2), after(WINDOW));
         search.peer_up(node(2), after(WINDOW * 2));
         // Reports may arrive after the link.
         search.answered(node(2), after(WINDOW * 2));
         search.hello(node(2), created(7, true), after(WINDOW * 2));
-        let join = Decision::Join { swarm: SwarmId(7), partitions: eight() };
+        let join = SearchDecision::Join { swarm: SwarmId(7), partitions: eight() };
         assert_eq!(search.decide(after(WINDOW * 2)), join);
     }
 
@@ -384,7 +387,7 @@ mod tests {
             search.found_busy(node(2), false, now);
             search.not_linked(node(2));
             now = now + WINDOW;
-            created = (search.decide(now) == Decision::Create).then_some(now);
+            created = (search.decide(now) == SearchDecision::Create).then_some(now);
         }
         assert_eq!(created, Some(after(UNPROVEN_LIMIT)));
     }
@@ -396,7 +399,7 @@ mod tests {
         search.peer_up(node(2), Timestamp::ZERO);
         search.found_busy(node(2), true, Timestamp::ZERO);
         search.hello(node(2), hello(SwarmState::Searching { joining: true }, true), Timestamp::ZERO);
-        assert_eq!(search.decide(after(WINDOW)), Decision::Create);
+        assert_eq!(search.decide(after(WINDOW)), SearchDecision::Create);
     }
 
     #[test]
@@ -404,11 +407,14 @@ mod tests {
         let mut search = SwarmSearch::new(node(1), true, WINDOW, Timestamp::ZERO);
         search.hello(node(2), created(9, true), Timestamp::ZERO);
         search.hello(node(3), created(8, true), Timestamp::ZERO);
-        assert_eq!(search.decide(Timestamp::ZERO), Decision::Join { swarm: SwarmId(8), partitions: eight() });
+        assert_eq!(
+            search.decide(Timestamp::ZERO),
+            SearchDecision::Join { swarm: SwarmId(8), partitions: eight() }
+        );
         search.hello(node(4), created(10, false), Timestamp::ZERO);
         assert_eq!(
             search.decide(Timestamp::ZERO),
-            Decision::Join { swarm: SwarmId(10), partitions: eight() }
+            SearchDecision::Join { swarm: SwarmId(10), partitions: eight() }
         );
     }
 }

@@ -30,7 +30,7 @@ use tokio_util::task::TaskTracker;
 pub(crate) use kept::KeptNode;
 pub(super) use kept::LastStart;
 
-use super::core::{HeldData, Remembered, Resume};
+use super::core::{HeldData, RememberedMember, Resume};
 use crate::access::AccessList;
 use crate::codec::{DecodeError, decode, encode};
 use crate::hidden::Hidden;
@@ -120,7 +120,7 @@ struct SwarmFile {
     secret: Option<Hidden<[u8; 32]>>,
     /// How often this node has started in the swarm.
     starts: u64,
-    members: Vec<Remembered>,
+    members: Vec<RememberedMember>,
     /// Follows the rest in the file, unless it is blank.
     #[serde(skip)]
     access: Option<AccessList>,
@@ -515,7 +515,7 @@ impl Data {
     }
 
     /// Persists the members to look for after a restart, in the background.
-    pub(super) fn remember(&mut self, members: Vec<Remembered>, hosts: Hosts) {
+    pub(super) fn remember(&mut self, members: Vec<RememberedMember>, hosts: Hosts) {
         if let Some(file) = &mut self.swarm
             && (file.members != members || self.hosts != hosts)
         {

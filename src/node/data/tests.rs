@@ -96,7 +96,7 @@ async fn a_pending_save_does_not_bring_back_the_previous_swarm() {
         for life in 0..20 {
             let node = NodeId::from_public_key([life; 32]);
             data.remember(
-                vec![Remembered { node, weight: 1, addresses: vec!["x".repeat(1 << 20)] }],
+                vec![RememberedMember { node, weight: 1, addresses: vec!["x".repeat(1 << 20)] }],
                 Hosts::new(),
             );
             let unfinished = home.path().join(format!("{SWARM_FILE}.tmp"));

@@ -1,6 +1,6 @@
 //! The task that owns a node's [`Core`] and does its I/O.
 //!
-//! In each turn, it takes everything that has arrived in its `inbox`, lets the core handle it, and carries out the
+//! In each iteration, it takes everything that has arrived in its `inbox`, lets the core handle it, and carries out the
 //! core's outputs. Operations that wait run in tasks of their own.
 //!
 //! **A disk that does not keep up** first makes the node wait: it takes no inputs for a moment. If the disk accepts
@@ -26,7 +26,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::core::{Core, NodeEvent, Output, Purpose};
+use super::core::{Core, NodeEvent, Output, SealPurpose};
 use super::counters::{Counted, Counters};
 use super::data::Data;
 use super::dissolve::{Attempt, AttemptResult};
@@ -47,12 +47,12 @@ use crate::wire::{
 };
 use access::AccessTasks;
 
-/// The longest pause between two turns of the task. If far more time has passed, the machine was suspended.
+/// The longest pause between two iterations of the task. If far more time has passed, the machine was suspended.
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 /// The resolution of tokio's timers.
 const TIMER_STEP: Duration = Duration::from_millis(1);
 /// The most inputs handled before the core's outputs are carried out.
-const MAX_TURN_INPUTS: usize = 1024;
+const MAX_INPUTS_AT_ONCE: usize = 1024;
 /// The most requests that are being forwarded, per node.
 const MAX_FORWARDS: usize = 4096;
 /// How long a forwarded request may take, beyond the time that it asks to wait by itself.
@@ -62,7 +62,7 @@ const FORWARD_BULK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What the task of a node shares with its handle.
 #[derive(Debug)]
-pub(super) struct Shared {
+pub(super) struct NodeSignals {
     pub(super) events: broadcast::Sender<NodeEvent>,
     /// The swarm, once there is one.
     pub(super) swarm: watch::Sender<Option<SwarmId>>,
@@ -74,14 +74,14 @@ pub(super) struct Shared {
     pub(super) stop: CancellationToken,
 }
 
-/// The only timer of a node's task. A new timer for every turn would nearly always cost a system call: tokio wakes
+/// The only timer of a node's task. A new timer for every iteration would nearly always cost a system call: tokio wakes
 /// its driver for any timer that is due a little earlier than those it knows.
-struct Alarm {
+struct TaskTimer {
     sleep: Pin<Box<Sleep>>,
     at: Timestamp,
 }
 
-impl Alarm {
+impl TaskTimer {
     fn new(now: Timestamp) -> Self {
         Self { sleep: Box::pin(tokio::time::sleep(Duration::ZERO)), at: now }
     }
@@ -101,13 +101,13 @@ impl Alarm {
 }
 
 /// Why the task wakes, beside inputs.
-enum Call {
+enum WakeReason {
     Stop,
     Links,
 }
 
 /// A request that the core has not answered yet.
-struct Pending {
+struct PendingRequest {
     respond: Respond,
     counted: Option<Counted>,
 }
@@ -118,7 +118,7 @@ pub(super) struct Runtime {
     clock: Clock,
     /// Name of the swarm.
     name: String,
-    /// The swarm as `shared` has it.
+    /// The swarm as `signals` has it.
     swarm: Option<SwarmId>,
     access: AccessTasks,
     /// The data directory, if the node has one.
@@ -128,12 +128,12 @@ pub(super) struct Runtime {
     net: Net,
     rpc: NodeRpc,
     net_events: mpsc::Receiver<NetEvent>,
-    shared: Arc<Shared>,
-    pending: TagMap<Pending>,
+    signals: Arc<NodeSignals>,
+    pending: TagMap<PendingRequest>,
     counters: Counters,
     /// Callers that wait until the leaderships are handed over.
     handing_over: Vec<oneshot::Sender<()>>,
-    next_tag: u64,
+    next_request_id: u64,
     /// The last message: the next one needs no allocation.
     encoded: Vec<u8>,
     forwards: JoinSet<()>,
@@ -147,9 +147,9 @@ impl Runtime {
         inbox: Inbox,
         rpc: NodeRpc,
         net_events: mpsc::Receiver<NetEvent>,
-        shared: Arc<Shared>,
+        signals: Arc<NodeSignals>,
     ) -> Self {
-        let swarm = *shared.swarm.borrow();
+        let swarm = *signals.swarm.borrow();
         Self {
             swarm,
             core,
@@ -162,11 +162,11 @@ impl Runtime {
             net: rpc.net.clone(),
             rpc,
             net_events,
-            shared,
+            signals,
             pending: TagMap::default(),
             counters: Counters::default(),
             handing_over: Vec::new(),
-            next_tag: 0,
+            next_request_id: 0,
             encoded: Vec::new(),
             forwards: JoinSet::new(),
             attempts: JoinSet::new(),
@@ -187,7 +187,7 @@ impl Runtime {
     /// can.
     pub(super) async fn run(mut self) {
         // Other tasks wait for the end, whatever its cause.
-        let _ended = self.shared.stop.clone().drop_guard();
+        let _ended = self.signals.stop.clone().drop_guard();
         if let Err(reason) = self.serve().await {
             self.event(NodeEvent::StorageFailed { reason });
             // End like a crash: no node must rely on what this one has stored.
@@ -204,9 +204,9 @@ impl Runtime {
         if let Some(list) = self.net.access_list() {
             self.core.set_expelled(list.expelled());
         }
-        let mut calls = self.calls();
-        let mut inputs = Vec::with_capacity(MAX_TURN_INPUTS);
-        let mut alarm = Alarm::new(self.clock.now());
+        let mut wakes = self.wakes();
+        let mut inputs = Vec::with_capacity(MAX_INPUTS_AT_ONCE);
+        let mut timer = TaskTimer::new(self.clock.now());
         loop {
             self.carry_out()?;
             let now = self.clock.now();
@@ -220,15 +220,15 @@ impl Runtime {
             // The core has something to say about a change.
             let wants = wants || was_stalled != self.disk.is_stalled();
             let wait = if wants { Duration::ZERO } else { wait.min(self.disk.timeout().unwrap_or(wait)) };
-            alarm.set(now, wait);
+            timer.set(now, wait);
             tokio::select! {
                 biased;
-                call = calls.next() => match call {
-                    Some(Call::Links) => {}
-                    Some(Call::Stop) | None => return Ok(()),
+                reason = wakes.next() => match reason {
+                    Some(WakeReason::Links) => {}
+                    Some(WakeReason::Stop) | None => return Ok(()),
                 },
                 event = next_disk_event(&mut self.data) => self.disk_event(&event)?,
-                count = self.inbox.inputs.recv_many(&mut inputs, MAX_TURN_INPUTS), if takes_in => {
+                count = self.inbox.inputs.recv_many(&mut inputs, MAX_INPUTS_AT_ONCE), if takes_in => {
                     if count == 0 {
                         return Ok(());
                     }
@@ -236,7 +236,7 @@ impl Runtime {
                 Some(event) = self.net_events.recv() => self.net_event(event),
                 Some(_) = self.forwards.join_next(), if !self.forwards.is_empty() => {}
                 Some(_) = self.attempts.join_next(), if !self.attempts.is_empty() => {}
-                () = alarm.rings() => {}
+                () = timer.rings() => {}
             }
             if takes_in {
                 self.gather(&mut inputs).await;
@@ -247,7 +247,7 @@ impl Runtime {
                 self.net_event(event);
             }
             self.notice_sleep().await;
-            let now = self.turn(&mut inputs, takes_in);
+            let now = self.handle_inputs(&mut inputs, takes_in);
             if let Some(partition) = self.data.as_mut().and_then(Data::wanted) {
                 self.core.persist_snapshot(partition);
             }
@@ -268,21 +268,21 @@ impl Runtime {
         self.disk.note_probing(data.is_probing());
     }
 
-    /// What is rare. Each source is polled only after it has woken the task, which saves their locks in all other turns.
-    fn calls(&self) -> SelectAll<BoxStream<'static, Call>> {
-        let stop = stream::once(self.shared.stop.clone().cancelled_owned()).map(|()| Call::Stop);
+    /// What is rare. Each source is polled only after it has woken the task, which saves their locks in all other iterations.
+    fn wakes(&self) -> SelectAll<BoxStream<'static, WakeReason>> {
+        let stop = stream::once(self.signals.stop.clone().cancelled_owned()).map(|()| WakeReason::Stop);
         let links = stream::unfold(Arc::clone(&self.inbox.wake), |wake| async {
             wake.notified().await;
-            Some((Call::Links, wake))
+            Some((WakeReason::Links, wake))
         });
         stream::select_all([stop.boxed(), links.boxed()])
     }
 
-    /// Lets all ready tasks run, and takes the inputs that they produce. These then share the turn, and so the
+    /// Lets all ready tasks run, and takes the inputs that they produce. These then share the iteration, and so the
     /// frames, the write to the disk and the wake-ups.
     async fn gather(&mut self, inputs: &mut Vec<Input>) {
         stand_back().await;
-        while inputs.len() < MAX_TURN_INPUTS
+        while inputs.len() < MAX_INPUTS_AT_ONCE
             && let Ok(input) = self.inbox.inputs.try_recv()
         {
             inputs.push(input);
@@ -292,18 +292,18 @@ impl Runtime {
     /// If the machine was suspended, cuts all links: inputs in their buffers may be too old.
     async fn notice_sleep(&self) {
         let mut now = self.clock.now();
-        if self.inbox.last_turn.is_long_ago(now) {
+        if self.inbox.last_iteration.is_long_ago(now) {
             tracing::warn!("this machine or process was suspended: reconnecting all links");
             self.net.cut_all("it was suspended").await;
             now = self.clock.now();
         }
-        self.inbox.last_turn.set(now);
+        self.inbox.last_iteration.set(now);
     }
 
     /// Handles the inputs. Links that came up go first, because they are recorded before anything that they deliver
     /// is queued. Links that broke go last, because they are recorded after it: a leaving node's last message comes
-    /// just before. Returns the time of the turn.
-    fn turn(&mut self, inputs: &mut Vec<Input>, takes_in: bool) -> Timestamp {
+    /// just before. Returns the time of the iteration.
+    fn handle_inputs(&mut self, inputs: &mut Vec<Input>, takes_in: bool) -> Timestamp {
         let broken = self.handle_links();
         if !broken.is_empty() && takes_in {
             while let Ok(input) = self.inbox.inputs.try_recv() {
@@ -426,9 +426,9 @@ impl Runtime {
         (arrived, level): (Timestamp, Level),
         now: Timestamp,
     ) {
-        let tag = self.next_tag;
-        self.next_tag += 1;
-        self.pending.insert(tag, Pending { respond, counted: Counted::new(&request, arrived) });
+        let request_id = self.next_request_id;
+        self.next_request_id += 1;
+        self.pending.insert(request_id, PendingRequest { respond, counted: Counted::new(&request, arrived) });
         if let (Request::Node(NodeRequest::Status(_) | NodeRequest::Metrics(_)), Some(data)) =
             (&*request, &self.data)
         {
@@ -450,9 +450,9 @@ impl Runtime {
             swarm.note_older_client(seen_at);
         }
         if level < Level::TWO {
-            self.core.request_of_older(tag, request, now);
+            self.core.request_of_older(request_id, request, now);
         } else {
-            self.core.request(tag, request, now);
+            self.core.request(request_id, request, now);
         }
     }
 
@@ -468,16 +468,16 @@ impl Runtime {
                         tracing::debug!(peer = %to, %error, "message not sent");
                     }
                 }
-                Output::Respond { tag, response } => {
-                    if let Some(Pending { respond, counted }) = self.pending.remove(&tag) {
+                Output::Respond { request_id, response } => {
+                    if let Some(PendingRequest { respond, counted }) = self.pending.remove(&request_id) {
                         if let Some(counted) = counted {
                             self.counters.answered(counted, &response, now);
                         }
                         respond.send(response);
                     }
                 }
-                Output::Forward { tag, to, request } => self.forward(tag, to, request),
-                Output::Renew { tag, span, request } => self.renew(tag, span, *request),
+                Output::Forward { request_id, to, request } => self.forward(request_id, to, request),
+                Output::Renew { request_id, span, request } => self.renew(request_id, span, *request),
                 Output::AskForDisk { node } => self.ask_for_disk(node),
                 Output::Keep { node, addresses } => self.net.keep(node, addresses),
                 Output::Spare { node, addresses } => self.net.spare(node, &addresses),
@@ -498,7 +498,7 @@ impl Runtime {
                         Err(error) => return Err(error.to_string()),
                     }
                 }
-                Output::Left => self.shared.left.cancel(),
+                Output::Left => self.signals.left.cancel(),
                 Output::Begin { .. }
                 | Output::Abandon { .. }
                 | Output::Remember { .. }
@@ -526,7 +526,7 @@ impl Runtime {
         }
         let swarm = self.core.joined_swarm();
         if std::mem::replace(&mut self.swarm, swarm) != swarm {
-            self.shared.swarm.send_replace(swarm);
+            self.signals.swarm.send_replace(swarm);
             // An attempt that began for one swarm must not continue in another.
             self.attempts.abort_all();
             self.core.set_ticket(self.ticket());
@@ -537,13 +537,13 @@ impl Runtime {
 
     fn event(&self, event: NodeEvent) {
         tracing::debug!(?event);
-        self.shared.without_data.fetch_or(event == NodeEvent::WithoutData, Ordering::Relaxed);
+        self.signals.without_data.fetch_or(event == NodeEvent::WithoutData, Ordering::Relaxed);
         // There may be no listener.
-        drop(self.shared.events.send(event));
+        drop(self.signals.events.send(event));
     }
 
-    fn forward(&mut self, tag: u64, to: NodeId, request: Box<Request>) {
-        let Some(Pending { respond, counted }) = self.pending.remove(&tag) else { return };
+    fn forward(&mut self, request_id: u64, to: NodeId, request: Box<Request>) {
+        let Some(PendingRequest { respond, counted }) = self.pending.remove(&request_id) else { return };
         if let Some(counted) = counted {
             self.counters.forwarded(counted);
         }
@@ -582,8 +582,8 @@ impl Runtime {
         });
     }
 
-    fn renew(&mut self, tag: u64, span: Span, request: Request) {
-        let Some(Pending { respond, .. }) = self.pending.remove(&tag) else { return };
+    fn renew(&mut self, request_id: u64, span: Span, request: Request) {
+        let Some(PendingRequest { respond, .. }) = self.pending.remove(&request_id) else { return };
         let Some(swarm) = self.core.swarm_id().filter(|_| self.forwards.len() < MAX_FORWARDS) else {
             return respond.send(Response::Refused(Refusal::Overloaded));
         };
@@ -591,7 +591,7 @@ impl Runtime {
         self.forwards.spawn(async move { respond.send(renewed.await) });
     }
 
-    fn seal(&mut self, from: SwarmId, partitions: u32, into: SwarmId, attempt: u128, purpose: Purpose) {
+    fn seal(&mut self, from: SwarmId, partitions: u32, into: SwarmId, attempt: u128, purpose: SealPurpose) {
         while self.attempts.try_join_next().is_some() {}
         if !self.attempts.is_empty() {
             // One attempt at a time; its steps are bounded.
@@ -602,8 +602,8 @@ impl Runtime {
         self.attempts.spawn(async move {
             let attempt = Attempt { rpc: &rpc, from, partitions, into, id: attempt };
             let result = match purpose {
-                Purpose::Dissolve => attempt.dissolve().await,
-                Purpose::Break => attempt.break_seals().await,
+                SealPurpose::Dissolve => attempt.dissolve().await,
+                SealPurpose::Break => attempt.break_seals().await,
             };
             drop(rpc.inputs.send(Input::AttemptEnded { from, into, result }).await);
         });

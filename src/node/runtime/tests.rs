@@ -55,14 +55,14 @@ fn config_of_a_node() -> CoreConfig {
 
 fn runtime(inbox: Inbox, rpc: NodeRpc, net_events: mpsc::Receiver<NetEvent>) -> Runtime {
     let core = Core::new(rpc.me, config_of_a_node(), None, 0, Clock.now());
-    let shared = Arc::new(Shared {
+    let signals = Arc::new(NodeSignals {
         without_data: false.into(),
         events: broadcast::channel(8).0,
         swarm: watch::channel(None).0,
         left: CancellationToken::new(),
         stop: CancellationToken::new(),
     });
-    Runtime::new(core, "test".to_owned(), inbox, rpc, net_events, shared)
+    Runtime::new(core, "test".to_owned(), inbox, rpc, net_events, signals)
 }
 
 fn rpc(inlet: &Inlet, net: &Net) -> NodeRpc {
@@ -201,8 +201,8 @@ async fn a_stalled_disk_stops_neither_reads_nor_messages() {
         ..config_of_a_node()
     };
     runtime.core = Core::new(rpc.me, config, None, 0, Clock.now());
-    let (disk, stop) = (Arc::clone(&runtime.disk.held), runtime.shared.stop.clone());
-    let mut swarm = runtime.shared.swarm.subscribe();
+    let (disk, stop) = (Arc::clone(&runtime.disk.held), runtime.signals.stop.clone());
+    let mut swarm = runtime.signals.swarm.subscribe();
     let mut running = JoinSet::new();
     running.spawn(runtime.run());
     let swarm = swarm.wait_for(Option::is_some).await.unwrap().unwrap();
@@ -249,7 +249,7 @@ async fn the_last_message_of_a_link_is_handled() {
     );
     let mut inputs = Vec::new();
     inputs.push(runtime.inbox.inputs.try_recv().unwrap());
-    runtime.turn(&mut inputs, true);
+    runtime.handle_inputs(&mut inputs, true);
     runtime.carry_out().unwrap();
     assert_eq!(runtime.core.swarm_id(), Some(SwarmId(1)));
     inlet.accept_message(
@@ -258,7 +258,7 @@ async fn the_last_message_of_a_link_is_handled() {
         None,
     );
     inlet.link_down(peer, "it left");
-    runtime.turn(&mut inputs, true);
+    runtime.handle_inputs(&mut inputs, true);
     assert_eq!(runtime.core.swarm_id(), None);
 }
 
@@ -295,7 +295,7 @@ async fn a_request_older_than_a_session_allows_is_refused() {
     }
     runtime.notice_sleep().await;
     assert!(net.is_linked(peer.node_id()));
-    runtime.inbox.last_turn.set(old);
+    runtime.inbox.last_iteration.set(old);
     let overloaded = Some(Response::Refused(Refusal::Overloaded));
     assert_eq!(ask(&inlet, Role::Member, &put(1)), overloaded);
     runtime.notice_sleep().await;

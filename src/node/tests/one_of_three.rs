@@ -6,7 +6,7 @@ use super::{PARTITIONS, Scenario, for_seeds, keys};
 use crate::id::NodeId;
 use crate::membership::MemberState;
 use crate::node::core::NodeEvent;
-use crate::report::spare::{Spare, Why};
+use crate::report::may_stop::{MayStop, Obstacle};
 use crate::time::Timestamp;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -28,9 +28,9 @@ impl Scenario {
         }
     }
 
-    fn spare(&self, node: NodeId) -> Spare {
+    fn may_stop(&self, node: NodeId) -> MayStop {
         let (view, statuses) = self.world.reports(node).unwrap();
-        Spare::judge(&view, &statuses)
+        MayStop::judge(&view, &statuses)
     }
 
     fn leads(&self, node: NodeId) -> usize {
@@ -91,13 +91,13 @@ fn others_lead_while_a_disk_hangs_even_if_nothing_is_written() {
     for_seeds(|scenario| {
         let [a, b, c] = scenario.three();
         scenario.run(5 * SECOND);
-        assert_eq!(scenario.spare(a), Spare::Any);
+        assert_eq!(scenario.may_stop(a), MayStop::Any);
         scenario.world.stall(c, Timestamp::ZERO + 10_000 * SECOND);
         scenario.run(3 * SECOND);
         assert_eq!(scenario.leads(c), 0, "seed {}", scenario.seed);
         assert_eq!(scenario.world.events[&c].last(), Some(&NodeEvent::StorageHangs));
         let all = PARTITIONS as usize;
-        assert!(matches!(scenario.spare(a), Spare::Needed(Why::Missing(count, _)) if count == all));
+        assert!(matches!(scenario.may_stop(a), MayStop::Needed(Obstacle::Missing(count, _)) if count == all));
         scenario.write_all(&[c], "second");
         scenario.run(30 * SECOND);
         scenario.write_all(&[a, b, c], "third");
@@ -105,7 +105,7 @@ fn others_lead_while_a_disk_hangs_even_if_nothing_is_written() {
         scenario.world.mend_disk(c);
         scenario.settle();
         assert_eq!(scenario.world.events[&c].last(), Some(&NodeEvent::StorageAnswers));
-        assert_eq!(scenario.spare(a), Spare::Any);
+        assert_eq!(scenario.may_stop(a), MayStop::Any);
     });
 }
 
@@ -129,7 +129,7 @@ fn a_node_that_starts_from_an_old_copy_gets_new_replicas() {
         *scenario.world.stored(c) = copy;
         scenario.world.restart_in(c, SECOND);
         scenario.run(15 * SECOND);
-        assert_eq!(scenario.spare(a), Spare::Any, "{}", scenario.world.groups());
+        assert_eq!(scenario.may_stop(a), MayStop::Any, "{}", scenario.world.groups());
         scenario.world.crash(b, false);
         assert_eq!(scenario.get(&[c], "key0").as_deref(), Some("second"));
         scenario.write_all(&[a, c], "third");

@@ -3,7 +3,7 @@
 use crate::hidden::Hidden;
 use crate::hidden::testing::{SECRET, assert_hidden, ticket};
 use crate::node::data::LastStart;
-use crate::node::rendezvous::{Registration, Stage};
+use crate::node::rendezvous::{RegisteredStage, Registration};
 use crate::node::{Connection, KeptNode, Node, Reach};
 use crate::wire::{NodeResponse, Response};
 
@@ -27,7 +27,7 @@ fn debug_shows_no_secret() {
         node: "node".to_owned(),
         addresses: Vec::new(),
         secret: Some(Hidden(SECRET.to_text())),
-        stage: Stage::Looking,
+        stage: RegisteredStage::Looking,
         is_transient: false,
         is_invited: false,
     });

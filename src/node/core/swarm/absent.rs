@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Remembered, Swarm};
+use super::{JoinedSwarm, RememberedMember};
 use crate::id::NodeId;
 use crate::invariant::{Checked, ensure};
 use crate::membership::{Member, MemberState};
@@ -17,7 +17,7 @@ use crate::time::Timestamp;
 pub(super) struct AbsentMembers {
     /// Members that this node knew before it restarted. Until it hears from them, they keep their positions on the
     /// ring, for as long as a dead member does.
-    pub(super) remembered: BTreeMap<NodeId, Remembered>,
+    pub(super) remembered: BTreeMap<NodeId, RememberedMember>,
     pub(super) remembered_until: Timestamp,
     /// The dead members with data, including those that gossip has forgotten.
     // Invariant: none of them is in `remembered`.
@@ -33,7 +33,7 @@ impl AbsentMembers {
     }
 }
 
-impl Swarm {
+impl JoinedSwarm {
     /// The members that gossip knows, and the dead voters that it has forgotten.
     pub(super) fn members(&self) -> impl Iterator<Item = &Member> {
         self.membership.members().chain(self.forgotten())

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::Swarm;
+use super::JoinedSwarm;
 use crate::node::core::{NodeEvent, Output};
 use crate::time::Timestamp;
 use crate::wire::Refusal;
@@ -13,14 +13,14 @@ const OTHERS_GRACE: Duration = Duration::from_secs(2);
 
 /// Why disks accept no writes, if they do not.
 #[derive(Debug, Default)]
-pub(super) struct Disk {
+pub(super) struct DiskState {
     full: bool,
     stalled: bool,
     /// The first and the last of the recent refusals because of the disks of other replicas.
     others: Option<(Timestamp, Timestamp)>,
 }
 
-impl Disk {
+impl DiskState {
     /// What to tell a client whose write the disks do not accept.
     pub(super) fn refusal(&mut self, now: Timestamp) -> Refusal {
         let may_pass = !self.full && (self.stalled || self.others_refuse_for(now) < OTHERS_GRACE);
@@ -35,7 +35,7 @@ impl Disk {
     }
 }
 
-impl Swarm {
+impl JoinedSwarm {
     /// The disk is full, or has free space again.
     pub(crate) fn set_full(&mut self, full: bool) {
         self.set_disk(full, self.disk.stalled);
@@ -71,9 +71,9 @@ mod tests {
     #[test]
     fn clients_try_again_unless_disks_stay_full() {
         let at = |ms: u64| Timestamp::from_micros(ms * 1000);
-        let mut disk = Disk::default();
+        let mut disk = DiskState::default();
         let refusals = [0, 1500, 2500, 9000].map(|ms| disk.refusal(at(ms)) == Refusal::StorageFull);
         assert_eq!(refusals, [false, false, true, false]);
-        assert_eq!(Disk { full: true, ..Disk::default() }.refusal(at(0)), Refusal::StorageFull);
+        assert_eq!(DiskState { full: true, ..DiskState::default() }.refusal(at(0)), Refusal::StorageFull);
     }
 }

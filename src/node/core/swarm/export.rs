@@ -41,7 +41,7 @@ struct Export {
 #[derive(Debug)]
 pub(super) struct Exports {
     kept: BTreeMap<u64, Export>,
-    /// Requests whose export is not created yet, by tag, with the size of the state.
+    /// Requests whose export is not created yet, by request id, with the size of the state.
     reserved: BTreeMap<u64, usize>,
     // Invariant: (t, e) is in `due` exactly when kept[e].dropped_at == t.
     due: BTreeSet<(Timestamp, u64)>,
@@ -69,14 +69,14 @@ impl Exports {
     }
 
     /// Reserves space for an export of a state of `bytes` for this request. `false`: there is none.
-    pub(super) fn reserve(&mut self, tag: u64, bytes: usize, now: Timestamp) -> bool {
+    pub(super) fn reserve(&mut self, request_id: u64, bytes: usize, now: Timestamp) -> bool {
         while !self.fits(bytes) {
             let idle = self.due.first().filter(|(due, _)| *due + EXPORT_IDLE <= now + EXPORT_TTL);
             let Some((_, id)) = idle.copied() else { return false };
             self.remove(id);
         }
         self.bytes += bytes;
-        self.reserved.insert(tag, bytes);
+        self.reserved.insert(request_id, bytes);
         true
     }
 
@@ -86,8 +86,8 @@ impl Exports {
     }
 
     /// Drops the reservation of a request, if it has one. Returns its bytes.
-    pub(super) fn forget(&mut self, tag: u64) -> usize {
-        let bytes = self.reserved.remove(&tag).unwrap_or(0);
+    pub(super) fn forget(&mut self, request_id: u64) -> usize {
+        let bytes = self.reserved.remove(&request_id).unwrap_or(0);
         self.bytes -= bytes;
         bytes
     }
@@ -228,8 +228,8 @@ mod tests {
         assert!(!exports.reserve(2, 1, NOW));
         exports.forget(1);
         exports.forget(1);
-        for tag in 0..MAX_EXPORTS as u64 {
-            assert!(exports.reserve(tag, 1, NOW));
+        for request_id in 0..MAX_EXPORTS as u64 {
+            assert!(exports.reserve(request_id, 1, NOW));
         }
         assert!(!exports.reserve(99, 1, NOW));
         exports.forget(0);

@@ -8,7 +8,7 @@
 //! Meanwhile, clients learn of each split from a refusal. Safety depends on none of this: a partition compares the depth
 //! of each request with its own.
 
-use super::Swarm;
+use super::JoinedSwarm;
 use super::placement::STEP_INTERVAL;
 use crate::id::{NodeId, PartitionId};
 use crate::level::{Level, UNFINISHED};
@@ -17,7 +17,7 @@ use crate::ring::{Division, Growth, MAX_PARTITIONS, Span};
 use crate::time::Timestamp;
 use crate::wire::Refusal;
 
-impl Swarm {
+impl JoinedSwarm {
     pub(crate) fn growth(&self) -> Growth {
         self.facts.growth
     }

@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Swarm;
+use super::JoinedSwarm;
 use crate::id::{NodeId, PartitionId};
 use crate::level::Level;
 use crate::node::core::Output;
@@ -26,7 +26,7 @@ pub(super) struct KnownHosts {
     told_to: Option<NodeId>,
 }
 
-impl Swarm {
+impl JoinedSwarm {
     /// Continues with the hosts that this node knew before it restarted.
     pub(crate) fn resume_hosts(&mut self, mut hosts: Hosts) {
         if let Some(before) = hosts.remove(&self.me) {

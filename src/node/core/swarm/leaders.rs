@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::Swarm;
+use super::JoinedSwarm;
 use super::placement::STEP_INTERVAL;
 use crate::id::{NodeId, PartitionId};
 use crate::invariant::{Checked, ensure};
@@ -56,7 +56,7 @@ impl KnownLeaders {
     }
 }
 
-impl Swarm {
+impl JoinedSwarm {
     /// A linked member says which partitions it leads.
     pub(crate) fn leading(&mut self, from: NodeId, leads: &[(PartitionId, u64)]) {
         for (partition, term) in leads {

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::Swarm;
+use super::JoinedSwarm;
 use crate::node::core::{NodeEvent, Output};
 use crate::state_machine::StateMachine;
 use crate::time::Timestamp;
@@ -10,7 +10,7 @@ use crate::time::Timestamp;
 /// What a leaving node does with data that no other node takes over. Of several requests to leave, the greatest
 /// counts: a process that ends must not wait because a client asked as well.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Rest {
+pub(crate) enum LastCopies {
     /// Stay a member: a client requested the leave, and may not know what would be lost.
     Keep,
     /// Stop, because the process ends: a data directory stays as it is, data in memory is lost.
@@ -21,7 +21,7 @@ pub(crate) enum Rest {
 
 /// The progress of a leaving node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Progress {
+pub(crate) enum LeaveProgress {
     /// It is still a member.
     Member,
     /// It has left, and keeps no data.
@@ -32,7 +32,7 @@ pub(crate) enum Progress {
 
 /// Data that no other node can take over.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Stuck {
+pub(crate) struct StuckData {
     /// Partitions that hold data, or have no quorum.
     pub(crate) partitions: usize,
     /// Those without quorum, which may need this replica for one.
@@ -43,7 +43,7 @@ pub(crate) struct Stuck {
     pub(crate) blocks: usize,
 }
 
-impl Stuck {
+impl StuckData {
     pub(crate) fn is_empty(&self) -> bool {
         *self == Self::default()
     }
@@ -64,7 +64,7 @@ impl Stuck {
     }
 }
 
-impl fmt::Display for Stuck {
+impl fmt::Display for StuckData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let what = self.what();
         match self.without_quorum {
@@ -79,22 +79,22 @@ impl fmt::Display for Stuck {
 /// A node that hands over its data in order to leave.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Leaving {
-    pub(super) rest: Rest,
+    pub(super) last_copies: LastCopies,
     /// The last reported number of replicas and blocks.
     pub(super) reported: usize,
     /// Since when none of the remaining data can be handed over.
     pub(super) stuck_since: Option<Timestamp>,
 }
 
-impl Swarm {
-    /// Starts to hand over everything. If the node is leaving already, this can only change what it does with the
-    /// rest.
-    pub(crate) fn leave(&mut self, rest: Rest, now: Timestamp) {
+impl JoinedSwarm {
+    /// Starts to hand over everything. If the node is leaving already, this can only change what it does with
+    /// last copies.
+    pub(crate) fn leave(&mut self, last_copies: LastCopies, now: Timestamp) {
         if let Some(leaving) = &mut self.leaving {
-            leaving.rest = leaving.rest.max(rest);
+            leaving.last_copies = leaving.last_copies.max(last_copies);
             return;
         }
-        self.leaving = Some(Leaving { rest, reported: usize::MAX, stuck_since: None });
+        self.leaving = Some(Leaving { last_copies, reported: usize::MAX, stuck_since: None });
         self.membership.update_me(self.addresses.clone(), true, now);
         self.place(now);
     }
@@ -104,9 +104,9 @@ impl Swarm {
     }
 
     /// What this node holds and no other node can currently take over.
-    pub(crate) fn stuck(&self) -> Stuck {
+    pub(crate) fn stuck(&self) -> StuckData {
         let has_successor = self.has_successor();
-        let mut stuck = Stuck::default();
+        let mut stuck = StuckData::default();
         let mut held = 0;
         for partition in self.partition_ids() {
             let Some(group) = self.driver.group(partition) else { continue };
@@ -140,7 +140,7 @@ impl Swarm {
     }
 
     /// Reports progress. Ends the leave when there is nothing left to hand over, or no node takes it.
-    pub(super) fn try_to_go(&mut self, leaving: Leaving, now: Timestamp) -> Progress {
+    pub(super) fn try_to_go(&mut self, leaving: Leaving, now: Timestamp) -> LeaveProgress {
         let held = self.replicas_held() + self.blocks;
         let others = self.placement.ring.members().iter().any(|node| *node != self.me);
         if held > 0 && others && !self.is_stuck_for_long(leaving, now) {
@@ -148,29 +148,30 @@ impl Swarm {
                 self.leaving = self.leaving.map(|leaving| Leaving { reported: held, ..leaving });
                 self.outputs.push_back(Output::Event(NodeEvent::Draining { remaining: held }));
             }
-            return Progress::Member;
+            return LeaveProgress::Member;
         }
         let stuck = self.stuck();
         if !stuck.is_empty() {
-            let kept = leaving.rest == Rest::Keep || leaving.rest == Rest::End && self.durable;
+            let kept = leaving.last_copies == LastCopies::Keep
+                || leaving.last_copies == LastCopies::End && self.durable;
             self.outputs.push_back(Output::Event(if kept {
                 NodeEvent::NotLeft { reason: stuck.to_string() }
             } else {
                 NodeEvent::Lost { what: stuck.what() }
             }));
-            if leaving.rest == Rest::Keep {
+            if leaving.last_copies == LastCopies::Keep {
                 self.leaving = None;
                 self.membership.update_me(self.addresses.clone(), false, now);
                 self.drain_membership(now);
-                return Progress::Member;
+                return LeaveProgress::Member;
             }
             if kept {
-                return Progress::Ended;
+                return LeaveProgress::Ended;
             }
         }
         self.membership.leave(now);
         self.drain_membership(now);
-        Progress::Left
+        LeaveProgress::Left
     }
 
     /// Whether nothing could be handed over for as long as a dead member keeps its position on the ring.

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use rand::seq::IteratorRandom;
 
-use super::Swarm;
+use super::JoinedSwarm;
 use crate::id::NodeId;
 use crate::membership::{MemberState, neighbours};
 use crate::node::core::Output;
@@ -28,7 +28,7 @@ const DIALLING: Duration = Duration::from_secs(15);
 
 /// The links of a node in a large swarm.
 #[derive(Debug, Default)]
-pub(super) struct Links {
+pub(super) struct NeededLinks {
     /// The members that it keeps a link with; `None`: all.
     needed: Option<BTreeSet<NodeId>>,
     /// Its neighbours if no member were away. Dialling them heals a cut.
@@ -41,7 +41,7 @@ pub(super) struct Links {
     calling: BTreeMap<NodeId, Timestamp>,
 }
 
-impl Swarm {
+impl JoinedSwarm {
     /// Whether the swarm is so large that members link on need.
     pub(crate) fn is_sparse(&self) -> bool {
         self.links.needed.is_some()

@@ -31,9 +31,9 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-pub(super) use leaving::{Progress, Rest};
-pub(super) use older::Translated;
-pub(crate) use placement::Remembered;
+pub(super) use leaving::{LastCopies, LeaveProgress};
+pub(super) use older::Translation;
+pub(crate) use placement::RememberedMember;
 pub(in crate::node) use weight::TakesData;
 
 use super::{CoreConfig, HeldData, NodeEvent, Output, WarningLimiter};
@@ -46,15 +46,15 @@ use crate::ring::{Division, DomainName, Growth, Host, PartitionCount};
 use crate::time::Timestamp;
 use crate::wire::{Facts, MemoryStatus, Message, Response};
 use absent::AbsentMembers;
-use disk::Disk;
+use disk::DiskState;
 use export::Exports;
 use hosts::KnownHosts;
 use leaders::KnownLeaders;
 use leaving::Leaving;
-use links::Links;
-use news::News;
+use links::NeededLinks;
+use news::PendingNews;
 use placement::{ReplicaPlacement, SETTLE, STEP_INTERVAL};
-use requests::Waits;
+use requests::WaitDeadlines;
 use stopping::Stops;
 use transactions::Transactions;
 use weight::Undecided;
@@ -64,7 +64,7 @@ const EXPORTS_SHARE: usize = 16;
 
 /// A swarm as one of its members sees it.
 #[derive(Debug)]
-pub(crate) struct Swarm {
+pub(crate) struct JoinedSwarm {
     me: NodeId,
     id: SwarmId,
     name: String,
@@ -84,15 +84,15 @@ pub(crate) struct Swarm {
     absent: AbsentMembers,
     /// Whether the node keeps its data across a restart.
     durable: bool,
-    disk: Disk,
+    disk: DiskState,
     driver: Driver,
     /// Linked members of this swarm.
     linked: BTreeSet<NodeId>,
-    links: Links,
-    news: News,
+    links: NeededLinks,
+    news: PendingNews,
     rng: StdRng,
     leaders: KnownLeaders,
-    waits: Waits,
+    waits: WaitDeadlines,
     exports: Exports,
     transactions: Transactions,
     stops: Stops,
@@ -107,7 +107,7 @@ pub(crate) struct Swarm {
     outputs: VecDeque<Output>,
 }
 
-impl Swarm {
+impl JoinedSwarm {
     pub(crate) fn new(
         me: NodeId,
         id: SwarmId,
@@ -171,14 +171,14 @@ impl Swarm {
             hosts: KnownHosts::default(),
             absent: AbsentMembers::default(),
             durable: config.durable,
-            disk: Disk::default(),
+            disk: DiskState::default(),
             driver,
             linked: BTreeSet::new(),
-            links: Links::default(),
-            news: News::default(),
+            links: NeededLinks::default(),
+            news: PendingNews::default(),
             rng: StdRng::seed_from_u64(!seed),
             leaders,
-            waits: Waits::default(),
+            waits: WaitDeadlines::default(),
             exports,
             transactions: Transactions::default(),
             stops: Stops::default(),
@@ -199,7 +199,7 @@ impl Swarm {
     /// Resumes the swarm after a restart.
     pub(crate) fn resume(
         &mut self,
-        members: Vec<Remembered>,
+        members: Vec<RememberedMember>,
         growth: Growth,
         stored: Stored,
         now: Timestamp,
@@ -320,9 +320,9 @@ impl Swarm {
     pub(crate) fn handle_deadline(&mut self, now: Timestamp) {
         self.membership.handle_deadline(now);
         self.driver.handle_deadline(now);
-        while let Some(tag) = self.waits.pop_due(now) {
-            self.driver.cancel(tag);
-            self.respond(tag, Response::Unchanged);
+        while let Some(request_id) = self.waits.pop_due(now) {
+            self.driver.cancel(request_id);
+            self.respond(request_id, Response::Unchanged);
         }
         self.exports.expire(now);
         if self.placement.reconcile_at <= now {
@@ -355,7 +355,7 @@ impl Swarm {
     }
 
     /// Collects the outputs, and returns the progress of a leave.
-    pub(crate) fn poll(&mut self, outputs: &mut VecDeque<Output>, now: Timestamp) -> Progress {
+    pub(crate) fn poll(&mut self, outputs: &mut VecDeque<Output>, now: Timestamp) -> LeaveProgress {
         self.drain_membership(now);
         self.stop_listening(now);
         self.drain_driver(now);
@@ -365,7 +365,7 @@ impl Swarm {
         self.finish_growth(now);
         self.tell_leads();
         self.tell_news(now);
-        let progress = self.leaving.map_or(Progress::Member, |leaving| self.try_to_go(leaving, now));
+        let progress = self.leaving.map_or(LeaveProgress::Member, |leaving| self.try_to_go(leaving, now));
         outputs.append(&mut self.outputs);
         debug_assert_eq!(self.check_invariants(), Ok(()));
         progress
@@ -424,7 +424,7 @@ impl Swarm {
     /// What would be lost with this node's data. A damaged replica counts as data, since its content is unknown. A
     /// client that discards the data knows what is lost.
     pub(crate) fn holds(&self) -> HeldData {
-        if self.leaving.is_some_and(|leaving| leaving.rest == Rest::Discard) {
+        if self.leaving.is_some_and(|leaving| leaving.last_copies == LastCopies::Discard) {
             HeldData::Nothing
         } else if self.driver.damaged().next().is_some() || self.driver.holding().is_some() {
             HeldData::Data
@@ -462,7 +462,9 @@ impl Swarm {
                         messages = rest;
                     }
                 }
-                replication::Output::Outcome { tag, result } => self.outcome(tag, result, now),
+                replication::Output::Outcome { tag: request_id, result } => {
+                    self.outcome(request_id, result, now)
+                }
                 replication::Output::Transactions { partition } => self.transactions.changed(partition),
                 replication::Output::Persist { batch, writes } => {
                     self.outputs.push_back(Output::Persist { batch, writes });

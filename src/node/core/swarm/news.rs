@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::Swarm;
+use super::JoinedSwarm;
 use crate::id::{NodeId, PartitionId};
 use crate::membership::MemberState;
 use crate::node::core::Output;
@@ -19,26 +19,26 @@ const NEWS_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What is still to be passed on.
 #[derive(Debug, Default)]
-pub(super) struct News {
+pub(super) struct PendingNews {
     pub(super) leaders: BTreeSet<PartitionId>,
     pub(super) hosts: BTreeSet<NodeId>,
     next: Timestamp,
 }
 
-impl News {
+impl PendingNews {
     pub(super) fn next_due(&self) -> Timestamp {
         if self.leaders.is_empty() && self.hosts.is_empty() { Timestamp::NEVER } else { self.next }
     }
 }
 
-impl Swarm {
+impl JoinedSwarm {
     /// Passes the news on, unless it just did.
     pub(super) fn tell_news(&mut self, now: Timestamp) {
         if now < self.news.next_due() {
             return;
         }
-        let next = News { next: now + NEWS_INTERVAL, ..News::default() };
-        let News { leaders, mut hosts, .. } = std::mem::replace(&mut self.news, next);
+        let next = PendingNews { next: now + NEWS_INTERVAL, ..PendingNews::default() };
+        let PendingNews { leaders, mut hosts, .. } = std::mem::replace(&mut self.news, next);
         // Members forget the others' hosts, and would remind each other for ever.
         hosts.retain(|node| self.stays(*node));
         let leaders = (!leaders.is_empty()).then(|| self.about_leaders(leaders.into_iter()));

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use super::Swarm;
+use super::JoinedSwarm;
 use crate::id::{PartitionId, SessionId, SwarmId};
 use crate::ring::{Growth, RingPosition, Span};
 use crate::state_machine::{Abort, Operation, Origin, Reply, Transacted};
@@ -19,7 +19,7 @@ const SEEN_FOR: Duration = Duration::from_secs(60);
 
 /// What to do with the request of such a client.
 #[derive(Debug)]
-pub(crate) enum Translated {
+pub(crate) enum Translation {
     /// Go on as with any other client.
     Ask,
     Answer(Response),
@@ -27,7 +27,7 @@ pub(crate) enum Translated {
     Renew(Span),
 }
 
-impl Swarm {
+impl JoinedSwarm {
     pub(super) fn has_older_clients(&self, now: Timestamp) -> bool {
         now < self.older_clients_until
     }
@@ -43,24 +43,24 @@ impl Swarm {
     }
 
     /// Turns a request into the one that a newer client would send.
-    pub(crate) fn translate(&mut self, request: &mut Request, now: Timestamp) -> Translated {
+    pub(crate) fn translate(&mut self, request: &mut Request, now: Timestamp) -> Translation {
         let names = follows(request).then(|| self.positions(request));
         let (Request::Write { swarm, partition, .. }
         | Request::Read { swarm, partition, .. }
         | Request::Wait { swarm, partition, .. }
         | Request::Export { swarm, partition, .. }) = request
         else {
-            return Translated::Ask;
+            return Translation::Ask;
         };
         if names.is_none() {
             self.note_older_client(now);
         }
         let depth = self.id.depth_in(*swarm).filter(|_| self.growth() > Growth::default());
         let Some(named) = depth.and_then(|depth| self.division.at(depth)?.numbered(*partition)) else {
-            return Translated::Ask;
+            return Translation::Ask;
         };
         if named.depth() < self.division.depth() {
-            return Translated::Answer(Response::Refused(Refusal::OtherSwarm));
+            return Translation::Answer(Response::Refused(Refusal::OtherSwarm));
         }
         let positions = names.unwrap_or_default();
         let holds_all =
@@ -69,21 +69,21 @@ impl Swarm {
         let half = named.halves().into_iter().flatten().find(holds_all).filter(|_| is_split);
         let span = half.unwrap_or(named);
         (*swarm, *partition) = (self.id.at_depth(span.depth()), span.id());
-        let Request::Write { origin, operation, .. } = request else { return Translated::Ask };
+        let Request::Write { origin, operation, .. } = request else { return Translation::Ask };
         *origin = apart(*origin, named);
         let id_of =
             |number: &mut PartitionId| *number = named.division().numbered(*number).map_or(*number, Span::id);
         match operation {
-            Operation::Renew { .. } => return Translated::Renew(named),
+            Operation::Renew { .. } => return Translation::Renew(named),
             // It was divided for the partitions before. The client divides it again.
             Operation::Transact { part } if part.keys().any(|key| !named.holds(self.position_of(key))) => {
                 let reply = Reply::Transaction(Transacted::Aborted(Abort::Locked));
-                return Translated::Answer(Response::Reply(reply));
+                return Translation::Answer(Response::Reply(reply));
             }
             // It would be repeated in one half only.
             Operation::Clear { .. } if self.growth().is_under_way() => {
                 let why = "the swarm is growing: delete all keys afterwards".to_owned();
-                return Translated::Answer(Response::Refused(Refusal::BadRequest(why)));
+                return Translation::Answer(Response::Refused(Refusal::BadRequest(why)));
             }
             Operation::Prepare { id, .. } | Operation::Abandon { id } => id_of(&mut id.home),
             Operation::Commit { id, participants, .. } => {
@@ -91,7 +91,7 @@ impl Swarm {
             }
             _ => {}
         }
-        Translated::Ask
+        Translation::Ask
     }
 
     /// The positions of a request's keys, if they matter.

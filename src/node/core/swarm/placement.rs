@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::Swarm;
-use super::reconcile::{GroupView, Step, next_step};
+use super::JoinedSwarm;
+use super::reconcile::{GroupView, PlacementStep, next_step};
 use super::room::without_room;
 use crate::id::{NodeId, PartitionId};
 use crate::invariant::{Checked, ensure};
@@ -35,7 +35,7 @@ const MAX_REMEMBERED: usize = 1024;
 
 /// A member that is remembered across a restart.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Remembered {
+pub(crate) struct RememberedMember {
     pub(crate) node: NodeId,
     pub(crate) weight: u32,
     pub(crate) addresses: Vec<String>,
@@ -86,7 +86,7 @@ impl ReplicaPlacement {
     }
 }
 
-impl Swarm {
+impl JoinedSwarm {
     pub(super) fn drain_membership(&mut self, now: Timestamp) {
         let mut changed = Vec::new();
         while let Some(output) = self.membership.poll_output() {
@@ -123,18 +123,16 @@ impl Swarm {
     }
 
     /// The members to look for after a restart: all with data that have not left, including unknown ones.
-    fn to_remember(&self) -> Vec<Remembered> {
+    fn to_remember(&self) -> Vec<RememberedMember> {
         let others = self.members().filter(|member| member.node != self.me && member.weight > 0);
-        let known = others.filter(|member| member.state != MemberState::Left).map(|member| Remembered {
-            node: member.node,
-            weight: member.weight,
-            addresses: member.addresses.clone(),
+        let known = others.filter(|member| member.state != MemberState::Left).map(|member| {
+            RememberedMember { node: member.node, weight: member.weight, addresses: member.addresses.clone() }
         });
         known.chain(self.unknown_members().cloned()).take(MAX_REMEMBERED).collect()
     }
 
     /// Members that this node knew before it restarted and has not heard from since.
-    pub(super) fn unknown_members(&self) -> impl Iterator<Item = &Remembered> {
+    pub(super) fn unknown_members(&self) -> impl Iterator<Item = &RememberedMember> {
         self.absent.remembered.values().filter(|member| self.membership.member(member.node).is_none())
     }
 
@@ -256,15 +254,15 @@ impl Swarm {
             unsettled |= step.is_some() || is_filling;
             let base = group.config;
             match step {
-                Some(Step::AddLearners(nodes)) if moving < MAX_MOVES => {
+                Some(PlacementStep::AddLearners(nodes)) if moving < MAX_MOVES => {
                     moving += 1;
                     self.change(partition, &replication::Change::AddLearners(nodes), base, now);
                 }
-                Some(Step::Replace { promote, remove }) => {
+                Some(PlacementStep::Replace { promote, remove }) => {
                     self.change(partition, &replication::Change::Replace { promote, remove }, base, now);
                 }
-                Some(Step::Transfer(to)) => self.transfer(partition, to, now),
-                Some(Step::AddLearners(_)) | None => {}
+                Some(PlacementStep::Transfer(to)) => self.transfer(partition, to, now),
+                Some(PlacementStep::AddLearners(_)) | None => {}
             }
         }
         self.follow_stops();
@@ -273,9 +271,9 @@ impl Swarm {
     }
 
     /// The next step of a group that this node leads, and whether a learner of it is on its way to a vote.
-    fn next_step(&self, partition: PartitionId, group: &GroupStatus) -> (Option<Step>, bool) {
+    fn next_step(&self, partition: PartitionId, group: &GroupStatus) -> (Option<PlacementStep>, bool) {
         if let Some(node) = self.stepping_down(group) {
-            return (Some(Step::Replace { promote: Vec::new(), remove: vec![node] }), false);
+            return (Some(PlacementStep::Replace { promote: Vec::new(), remove: vec![node] }), false);
         }
         let progress = |node: NodeId| group.progress.iter().find(|replica| replica.node == node);
         let wanted = self.targets(partition, &group.voters);

@@ -30,7 +30,7 @@ pub(super) struct GroupView {
 
 /// The next step of one group.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum PlacementStep {
     /// Add learners on these nodes.
     AddLearners(Vec<NodeId>),
     /// Promote these learners and remove these replicas, in one change.
@@ -46,7 +46,7 @@ pub(super) fn next_step(
     group: &GroupView,
     targets: &[NodeId],
     linked: impl Fn(NodeId) -> bool,
-) -> Option<Step> {
+) -> Option<PlacementStep> {
     let linked = |node: NodeId| node == me || linked(node);
     let is_voter = |node: &NodeId| group.voters.contains(node);
     let is_learner = |node: &NodeId| group.learners.iter().any(|(learner, _)| learner == node);
@@ -54,7 +54,7 @@ pub(super) fn next_step(
     if !is_voter(&me) {
         // A change from before its election has taken this leader's vote. Only another leader can give it back.
         let mut heirs = targets.iter().chain(&group.voters).copied();
-        return heirs.find(|node| is_voter(node) && linked(*node)).map(Step::Transfer);
+        return heirs.find(|node| is_voter(node) && linked(*node)).map(PlacementStep::Transfer);
     }
 
     let missing: Vec<NodeId> = targets
@@ -63,7 +63,7 @@ pub(super) fn next_step(
         .filter(|node| !is_voter(node) && !is_learner(node) && linked(*node))
         .collect();
     if !missing.is_empty() {
-        return Some(Step::AddLearners(missing));
+        return Some(PlacementStep::AddLearners(missing));
     }
 
     let still_catching_up =
@@ -71,15 +71,15 @@ pub(super) fn next_step(
     let heir = targets.iter().copied().find(|node| is_voter(node) && linked(*node));
     if !still_catching_up && let Some(step) = replacement(me, group, targets, &linked) {
         // A leader cannot remove itself. If its successor voted beside it, their machine would have half of the votes.
-        let crowds = matches!(&step, Step::Replace { promote, .. } if promote.iter().any(|node| group.beside.contains(node)));
-        return Some(heir.filter(|_| crowds && !targets.contains(&me)).map_or(step, Step::Transfer));
+        let crowds = matches!(&step, PlacementStep::Replace { promote, .. } if promote.iter().any(|node| group.beside.contains(node)));
+        return Some(heir.filter(|_| crowds && !targets.contains(&me)).map_or(step, PlacementStep::Transfer));
     }
 
     let owner = *targets.first()?;
     if owner != me && is_voter(&owner) && linked(owner) {
-        return Some(Step::Transfer(owner));
+        return Some(PlacementStep::Transfer(owner));
     }
-    heir.filter(|_| !targets.contains(&me)).map(Step::Transfer)
+    heir.filter(|_| !targets.contains(&me)).map(PlacementStep::Transfer)
 }
 
 /// Promotes the learners that have caught up and removes unwanted replicas, as long as that leaves no fewer voters
@@ -89,7 +89,7 @@ fn replacement(
     group: &GroupView,
     targets: &[NodeId],
     linked: &impl Fn(NodeId) -> bool,
-) -> Option<Step> {
+) -> Option<PlacementStep> {
     let promote: Vec<NodeId> = group
         .learners
         .iter()
@@ -120,7 +120,7 @@ fn replacement(
         return None;
     }
     let remove: Vec<NodeId> = unwanted_voters.into_iter().chain(unwanted_learners).collect();
-    (!promote.is_empty() || !remove.is_empty()).then_some(Step::Replace { promote, remove })
+    (!promote.is_empty() || !remove.is_empty()).then_some(PlacementStep::Replace { promote, remove })
 }
 
 #[cfg(test)]
@@ -143,25 +143,28 @@ mod tests {
         }
     }
 
-    fn step(group: &GroupView, targets: &[u8], unlinked: &[u8]) -> Option<Step> {
+    fn step(group: &GroupView, targets: &[u8], unlinked: &[u8]) -> Option<PlacementStep> {
         next_step(node(1), group, &nodes(targets), |node| !nodes(unlinked).contains(&node))
     }
 
     #[test]
     fn a_leader_without_a_vote_hands_over() {
         let waiting = group(&[2, 3, 4], &[(1, false), (5, true)]);
-        assert_eq!(step(&waiting, &[1, 5, 3], &[]), Some(Step::Transfer(node(3))));
-        assert_eq!(step(&waiting, &[1, 5, 3], &[3]), Some(Step::Transfer(node(2))));
+        assert_eq!(step(&waiting, &[1, 5, 3], &[]), Some(PlacementStep::Transfer(node(3))));
+        assert_eq!(step(&waiting, &[1, 5, 3], &[3]), Some(PlacementStep::Transfer(node(2))));
         assert_eq!(step(&waiting, &[1, 5, 3], &[2, 3, 4]), None);
     }
 
     #[test]
     fn newcomers_start_as_learners_and_vote_when_they_have_caught_up() {
-        assert_eq!(step(&group(&[1], &[]), &[1, 2, 3], &[]), Some(Step::AddLearners(nodes(&[2, 3]))));
+        assert_eq!(
+            step(&group(&[1], &[]), &[1, 2, 3], &[]),
+            Some(PlacementStep::AddLearners(nodes(&[2, 3])))
+        );
         assert_eq!(step(&group(&[1], &[(2, true), (3, false)]), &[1, 2, 3], &[]), None);
         assert_eq!(
             step(&group(&[1], &[(2, true), (3, true)]), &[1, 2, 3], &[]),
-            Some(Step::Replace { promote: nodes(&[2, 3]), remove: vec![] })
+            Some(PlacementStep::Replace { promote: nodes(&[2, 3]), remove: vec![] })
         );
     }
 
@@ -169,7 +172,7 @@ mod tests {
     fn a_learner_that_died_does_not_hold_up_the_others() {
         assert_eq!(
             step(&group(&[1], &[(2, true), (3, false)]), &[1, 2, 3], &[3]),
-            Some(Step::Replace { promote: nodes(&[2]), remove: vec![] })
+            Some(PlacementStep::Replace { promote: nodes(&[2]), remove: vec![] })
         );
     }
 
@@ -180,7 +183,7 @@ mod tests {
         let ready = group(&[1, 2, 3], &[(4, true)]);
         assert_eq!(
             step(&ready, &[1, 2, 4], &[]),
-            Some(Step::Replace { promote: nodes(&[4]), remove: nodes(&[3]) })
+            Some(PlacementStep::Replace { promote: nodes(&[4]), remove: nodes(&[3]) })
         );
     }
 
@@ -189,7 +192,7 @@ mod tests {
         let group = group(&[1, 2, 3], &[(4, true)]);
         assert_eq!(
             step(&group, &[1, 4, 5], &[3, 5]),
-            Some(Step::Replace { promote: nodes(&[4]), remove: nodes(&[3]) })
+            Some(PlacementStep::Replace { promote: nodes(&[4]), remove: nodes(&[3]) })
         );
     }
 
@@ -202,11 +205,11 @@ mod tests {
     fn when_members_leave_the_group_shrinks() {
         assert_eq!(
             step(&group(&[1, 2, 3], &[]), &[1, 2], &[]),
-            Some(Step::Replace { promote: vec![], remove: nodes(&[3]) })
+            Some(PlacementStep::Replace { promote: vec![], remove: nodes(&[3]) })
         );
         assert_eq!(
             step(&group(&[1, 2], &[]), &[1], &[]),
-            Some(Step::Replace { promote: vec![], remove: nodes(&[2]) })
+            Some(PlacementStep::Replace { promote: vec![], remove: nodes(&[2]) })
         );
     }
 
@@ -214,7 +217,7 @@ mod tests {
     fn a_voter_that_may_return_stays_if_two_would_remain() {
         let without_3 = |learners| GroupView { away: nodes(&[3]), ..group(&[1, 2, 3], learners) };
         let replace =
-            |promote, remove| Some(Step::Replace { promote: nodes(promote), remove: nodes(remove) });
+            |promote, remove| Some(PlacementStep::Replace { promote: nodes(promote), remove: nodes(remove) });
         assert_eq!(step(&without_3(&[]), &[1, 2], &[3]), None);
         assert_eq!(step(&without_3(&[(4, true)]), &[1, 2, 4], &[3]), replace(&[4], &[3]));
         // Node 2 leaves.
@@ -224,24 +227,27 @@ mod tests {
 
     #[test]
     fn leadership_goes_to_the_owner_or_away_from_a_leader_that_is_removed() {
-        assert_eq!(step(&group(&[1, 2, 3], &[]), &[2, 1, 3], &[]), Some(Step::Transfer(node(2))));
+        assert_eq!(step(&group(&[1, 2, 3], &[]), &[2, 1, 3], &[]), Some(PlacementStep::Transfer(node(2))));
         assert_eq!(step(&group(&[1, 2, 3], &[]), &[2, 1, 3], &[2]), None);
         // 1 leads and is to be removed: its successors vote, so it transfers leadership; 4 then removes 1.
-        assert_eq!(step(&group(&[1, 2, 3, 4], &[]), &[4, 2, 3], &[]), Some(Step::Transfer(node(4))));
-        assert_eq!(step(&group(&[1, 2, 3, 4], &[]), &[4, 2, 3], &[4]), Some(Step::Transfer(node(2))));
+        assert_eq!(step(&group(&[1, 2, 3, 4], &[]), &[4, 2, 3], &[]), Some(PlacementStep::Transfer(node(4))));
+        assert_eq!(
+            step(&group(&[1, 2, 3, 4], &[]), &[4, 2, 3], &[4]),
+            Some(PlacementStep::Transfer(node(2)))
+        );
     }
 
     #[test]
     fn a_leader_hands_over_before_a_successor_on_its_machine_votes() {
         let group = GroupView { beside: nodes(&[4]), ..group(&[1, 2, 3], &[(4, true)]) };
-        assert_eq!(step(&group, &[4, 2, 3], &[]), Some(Step::Transfer(node(2))));
+        assert_eq!(step(&group, &[4, 2, 3], &[]), Some(PlacementStep::Transfer(node(2))));
     }
 
     #[test]
     fn an_unwanted_learner_is_removed() {
         assert_eq!(
             step(&group(&[1, 2, 3], &[(4, false)]), &[1, 2, 3], &[4]),
-            Some(Step::Replace { promote: vec![], remove: nodes(&[4]) })
+            Some(PlacementStep::Replace { promote: vec![], remove: nodes(&[4]) })
         );
     }
 

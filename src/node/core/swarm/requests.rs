@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::Swarm;
+use super::JoinedSwarm;
 use super::placement::STEP_INTERVAL;
 use super::transactions::Transactions;
 use crate::id::{NodeId, PartitionId};
@@ -26,21 +26,21 @@ const MAX_GLANCED_BYTES: usize = 64 * 1024;
 
 /// Requests that wait for a key to change, by the time at which they are answered `Unchanged`.
 #[derive(Debug, Default)]
-pub(super) struct Waits {
+pub(super) struct WaitDeadlines {
     // Invariant: both hold the same requests.
     by_time: BTreeSet<(Timestamp, u64)>,
-    by_tag: BTreeMap<u64, Timestamp>,
+    by_request_id: BTreeMap<u64, Timestamp>,
 }
 
-impl Waits {
-    pub(super) fn insert(&mut self, due: Timestamp, tag: u64) {
-        self.by_time.insert((due, tag));
-        self.by_tag.insert(tag, due);
+impl WaitDeadlines {
+    pub(super) fn insert(&mut self, due: Timestamp, request_id: u64) {
+        self.by_time.insert((due, request_id));
+        self.by_request_id.insert(request_id, due);
     }
 
-    pub(super) fn remove(&mut self, tag: u64) {
-        if let Some(due) = self.by_tag.remove(&tag) {
-            self.by_time.remove(&(due, tag));
+    pub(super) fn remove(&mut self, request_id: u64) {
+        if let Some(due) = self.by_request_id.remove(&request_id) {
+            self.by_time.remove(&(due, request_id));
         }
     }
 
@@ -49,9 +49,9 @@ impl Waits {
     }
 
     pub(super) fn pop_due(&mut self, now: Timestamp) -> Option<u64> {
-        let (_, tag) = self.by_time.first().copied().filter(|(due, _)| *due <= now)?;
-        self.remove(tag);
-        Some(tag)
+        let (_, request_id) = self.by_time.first().copied().filter(|(due, _)| *due <= now)?;
+        self.remove(request_id);
+        Some(request_id)
     }
 }
 
@@ -62,21 +62,21 @@ enum Route {
     Nowhere(Refusal),
 }
 
-impl Swarm {
-    pub(crate) fn request(&mut self, tag: u64, request: Box<Request>, now: Timestamp) {
+impl JoinedSwarm {
+    pub(crate) fn request(&mut self, request_id: u64, request: Box<Request>, now: Timestamp) {
         if let Request::Glance { swarm, keys, with_values } = *request {
             let response = if self.id.depth_in(swarm).is_some() {
-                Response::Glances(self.glance(keys, with_values, now))
+                Response::Glances(self.read_batch(keys, with_values, now))
             } else {
                 Response::Refused(Refusal::OtherSwarm)
             };
-            self.respond(tag, response);
-        } else if let Err(response) = self.dispatch(tag, request, now) {
-            self.respond(tag, *response);
+            self.respond(request_id, response);
+        } else if let Err(response) = self.dispatch(request_id, request, now) {
+            self.respond(request_id, *response);
         }
     }
 
-    fn glance(&mut self, keys: Vec<Key>, with_values: bool, now: Timestamp) -> Vec<Option<Answer>> {
+    fn read_batch(&mut self, keys: Vec<Key>, with_values: bool, now: Timestamp) -> Vec<Option<Answer>> {
         let mut left = Some(MAX_GLANCED_BYTES);
         let read = |key: Key| {
             let room = left?;
@@ -101,14 +101,19 @@ impl Swarm {
     }
 
     /// Hands the request to the driver or forwards it. `Err`: an immediate response.
-    fn dispatch(&mut self, tag: u64, mut request: Box<Request>, now: Timestamp) -> Result<(), Box<Response>> {
+    fn dispatch(
+        &mut self,
+        request_id: u64,
+        mut request: Box<Request>,
+        now: Timestamp,
+    ) -> Result<(), Box<Response>> {
         let refused = |refusal| Err(Box::new(Response::Refused(refusal)));
         let recipient = request.recipient();
         let may_forward = request.mark_forwarded();
         let (swarm, partition) = match recipient {
             Recipient::Leader(swarm, partition) | Recipient::Replica(swarm, partition) => (swarm, partition),
             Recipient::Exporter(node) if node != self.me && may_forward && self.reaches(node) => {
-                self.outputs.push_back(Output::Forward { tag, to: node, request });
+                self.outputs.push_back(Output::Forward { request_id, to: node, request });
                 return Ok(());
             }
             Recipient::Exporter(_) => return Err(Box::new(self.piece(&request, now))),
@@ -131,13 +136,13 @@ impl Swarm {
         }
         let stale = matches!(recipient, Recipient::Replica(..));
         match self.route(partition, stale, may_forward) {
-            Route::Here => self.serve_at(span, tag, request, now),
+            Route::Here => self.serve_at(span, request_id, request, now),
             // A damaged replica's answer is better than none.
             Route::Nowhere(_) if stale && self.driver.reads_damaged(partition) => {
-                self.serve_at(span, tag, request, now)
+                self.serve_at(span, request_id, request, now)
             }
             Route::There(to) => {
-                self.outputs.push_back(Output::Forward { tag, to, request });
+                self.outputs.push_back(Output::Forward { request_id, to, request });
                 Ok(())
             }
             Route::Nowhere(refusal) => refused(refusal),
@@ -201,7 +206,7 @@ impl Swarm {
     fn serve_at(
         &mut self,
         span: Span,
-        tag: u64,
+        request_id: u64,
         request: Box<Request>,
         now: Timestamp,
     ) -> Result<(), Box<Response>> {
@@ -214,40 +219,42 @@ impl Swarm {
             let Request::Write { origin, operation, .. } = &*request else { return refused(Refusal::Split) };
             // An earlier attempt may have been applied before the split.
             let (origin, transaction) = match (operation.effect().sender, operation) {
-                (Sender::Member, _) | (_, Operation::Abandon { .. }) => return self.serve(tag, request, now),
+                (Sender::Member, _) | (_, Operation::Abandon { .. }) => {
+                    return self.serve(request_id, request, now);
+                }
                 // The answer that is remembered may be that of the lower half alone, and another renewal does no harm.
                 (_, Operation::Renew { .. }) => return refused(Refusal::Split),
                 (Sender::Client, _) if !planted(Mutation::RetryNotRecalled) => (Some(*origin), None),
                 (_, Operation::Commit { id, .. }) => (None, Some(*id)),
                 _ => return refused(Refusal::Split),
             };
-            self.driver.propose(span.id(), tag, origin, Operation::Recall { transaction }, now);
+            self.driver.propose(span.id(), request_id, origin, Operation::Recall { transaction }, now);
             return Ok(());
         }
-        self.serve(tag, request, now)
+        self.serve(request_id, request, now)
     }
 
-    fn serve(&mut self, tag: u64, request: Box<Request>, now: Timestamp) -> Result<(), Box<Response>> {
+    fn serve(&mut self, request_id: u64, request: Box<Request>, now: Timestamp) -> Result<(), Box<Response>> {
         match *request {
             Request::Write { partition, origin, turn, operation, .. } => {
                 // Nodes may repeat administrative operations at will: they need no session.
                 let origin = (!operation.is_idempotent()).then_some(origin);
-                self.driver.propose_in_turn(partition, tag, origin, turn, operation, now);
+                self.driver.propose_in_turn(partition, request_id, origin, turn, operation, now);
             }
             Request::Read { partition, consistency, query, .. } => {
                 if consistency == Consistency::Stale {
-                    self.driver.read_stale(partition, tag, &query);
+                    self.driver.read_stale(partition, request_id, &query);
                 } else {
-                    self.driver.read(partition, tag, query, now);
+                    self.driver.read(partition, request_id, query, now);
                 }
             }
             Request::Wait { partition, watch, timeout_ms, .. } => {
-                if self.waits.by_tag.len() >= MAX_WAITS {
+                if self.waits.by_request_id.len() >= MAX_WAITS {
                     return Err(Box::new(Response::Refused(Refusal::Overloaded)));
                 }
                 let timeout = Duration::from_millis(u64::from(timeout_ms.min(MAX_WAIT_MS)));
-                self.waits.insert(now + timeout, tag);
-                self.driver.wait(partition, tag, watch, now);
+                self.waits.insert(now + timeout, request_id);
+                self.driver.wait(partition, request_id, watch, now);
             }
             Request::Export { partition, .. }
                 if self
@@ -260,10 +267,10 @@ impl Swarm {
             }
             Request::Export { partition, .. } | Request::ExportAll { partition, .. } => {
                 let bytes = self.driver.state(partition).map_or(0, StateMachine::bytes);
-                if !self.exports.reserve(tag, bytes, now) {
+                if !self.exports.reserve(request_id, bytes, now) {
                     return Err(Box::new(Response::Refused(Refusal::Overloaded)));
                 }
-                self.driver.export(partition, tag, now);
+                self.driver.export(partition, request_id, now);
             }
             // These are not sent to a partition.
             Request::Renew { .. }
@@ -383,12 +390,12 @@ impl Swarm {
         replica.map_or(Route::Nowhere(Refusal::NoQuorum), Route::There)
     }
 
-    pub(super) fn outcome(&mut self, tag: u64, outcome: Outcome, now: Timestamp) {
-        if Transactions::owns(tag) {
-            return self.own_outcome(tag, outcome, now);
+    pub(super) fn outcome(&mut self, request_id: u64, outcome: Outcome, now: Timestamp) {
+        if Transactions::owns(request_id) {
+            return self.own_outcome(request_id, outcome, now);
         }
-        self.waits.remove(tag);
-        let exported = self.exports.forget(tag);
+        self.waits.remove(request_id);
+        let exported = self.exports.forget(request_id);
         let response = match outcome {
             Outcome::Reply(Reply::Split) => Response::Refused(Refusal::Split),
             Outcome::Reply(reply) => Response::Reply(reply),
@@ -413,11 +420,11 @@ impl Swarm {
             }
             Outcome::Unknown => Response::Unknown,
         };
-        self.respond(tag, response);
+        self.respond(request_id, response);
     }
 
-    pub(super) fn respond(&mut self, tag: u64, response: Response) {
-        self.outputs.push_back(Output::Respond { tag, response });
+    pub(super) fn respond(&mut self, request_id: u64, response: Response) {
+        self.outputs.push_back(Output::Respond { request_id, response });
     }
 
     pub(crate) fn view(&self, now: Timestamp) -> SwarmView {
@@ -478,7 +485,7 @@ impl Swarm {
 
     /// Requests that wait for a change.
     pub(crate) fn watches(&self) -> u64 {
-        self.waits.by_tag.len() as u64
+        self.waits.by_request_id.len() as u64
     }
 
     pub(crate) fn status(&self) -> Vec<PartitionStatus> {

@@ -7,7 +7,7 @@
 
 use std::cmp::Reverse;
 
-use super::Swarm;
+use super::JoinedSwarm;
 use crate::id::NodeId;
 use crate::membership::MemberState;
 use crate::replication::GroupStatus;
@@ -20,7 +20,7 @@ pub(super) fn without_room(group: &GroupStatus) -> impl Iterator<Item = NodeId> 
     group.progress.iter().filter(|replica| replica.too_large).map(|replica| replica.node)
 }
 
-impl Swarm {
+impl JoinedSwarm {
     /// Replaces each target that has no room by another member, if there is one. Those come last: none is the owner.
     pub(super) fn with_room(&self, mut targets: Vec<NodeId>, group: &GroupStatus) -> Vec<NodeId> {
         let refused: Vec<NodeId> = without_room(group).collect();

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Swarm;
+use super::JoinedSwarm;
 use super::placement::STEP_INTERVAL;
 use crate::id::NodeId;
 use crate::invariant::{Checked, ensure};
@@ -43,7 +43,7 @@ impl Stops {
     }
 }
 
-impl Swarm {
+impl JoinedSwarm {
     /// Hands over leaderships, because this node is about to stop.
     pub(crate) fn hand_over(&mut self, now: Timestamp) {
         if !std::mem::replace(&mut self.stops.is_stopping, true) {

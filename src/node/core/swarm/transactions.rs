@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use rand::seq::IteratorRandom;
 
-use super::Swarm;
+use super::JoinedSwarm;
 use crate::id::{NodeId, PartitionId, Version};
 use crate::replication::Outcome;
 use crate::state_machine::{Decision, Operation, Reply, Transacted, TransactionId, Verdict};
@@ -27,15 +27,15 @@ const SETTLE_DELAY: Duration = Duration::from_millis(100);
 const MAX_REPEATED: usize = 4096;
 /// Maximum number of own proposals without an outcome. Beyond it, notices are dropped, and repeated by their senders.
 const MAX_PROPOSED: usize = 4096;
-/// Marks the tags of own proposals. Requests are numbered from 0.
+/// Marks the request ids of own proposals. Requests are numbered from 0.
 const OWN_TAG: u64 = 1 << 63;
 
 /// What this node knows and does about transactions of the partitions that it leads.
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
     /// Partitions with transactions that are not settled.
-    open: BTreeMap<PartitionId, Progress>,
-    /// Partitions that may have decided something since the last turn.
+    open: BTreeMap<PartitionId, TransactionProgress>,
+    /// Partitions that may have decided something since the last iteration.
     changed: BTreeSet<PartitionId>,
     /// Decisions to propose to their participants.
     decided: BTreeMap<PartitionId, Vec<Decision>>,
@@ -47,12 +47,12 @@ pub(super) struct Transactions {
     asked: Vec<(TransactionId, PartitionId)>,
     /// Own proposals, and what to do with their outcome.
     proposed: BTreeMap<u64, Proposed>,
-    next_tag: u64,
+    next_request_id: u64,
 }
 
 /// How far the leader of a partition has come. A partition's commits and locks have versions of one sequence.
 #[derive(Debug)]
-struct Progress {
+struct TransactionProgress {
     /// The last commit that the participants were told of.
     told: Version,
     /// What was not settled at the last repetition, and still is not, has waited for [`REPEAT_INTERVAL`].
@@ -79,9 +79,9 @@ impl Transactions {
             && self.settle_at.is_none()
     }
 
-    /// Whether the tag is one of an own proposal.
-    pub(super) fn owns(tag: u64) -> bool {
-        tag & OWN_TAG != 0
+    /// Whether the request id is one of an own proposal.
+    pub(super) fn owns(request_id: u64) -> bool {
+        request_id & OWN_TAG != 0
     }
 
     /// A partition that this node leads has locked keys or decided, or this node has come to lead it.
@@ -95,7 +95,7 @@ impl Transactions {
     }
 }
 
-impl Swarm {
+impl JoinedSwarm {
     /// Notices from another member. Those for another leader are passed on, once.
     pub(crate) fn transaction_notices(
         &mut self,
@@ -143,7 +143,7 @@ impl Swarm {
         for partition in std::mem::take(&mut self.transactions.changed) {
             self.tell_decisions(partition, now, &mut notices);
         }
-        let due = |progress: &Progress| progress.repeat_at <= now;
+        let due = |progress: &TransactionProgress| progress.repeat_at <= now;
         let open = self.transactions.open.iter();
         let due: Vec<_> =
             open.filter(|(_, progress)| due(progress)).map(|(partition, _)| *partition).collect();
@@ -162,7 +162,7 @@ impl Swarm {
         notices: &mut Vec<TransactionNotice>,
     ) {
         let Some(state) = self.driver.state(partition) else { return };
-        let progress = self.transactions.open.entry(partition).or_insert_with(|| Progress {
+        let progress = self.transactions.open.entry(partition).or_insert_with(|| TransactionProgress {
             told: Version(0),
             waiting_since: Version(0),
             repeat_at: now + REPEAT_INTERVAL,
@@ -227,7 +227,7 @@ impl Swarm {
     }
 
     fn propose_about_transactions(&mut self, now: Timestamp) -> bool {
-        let before = self.transactions.next_tag;
+        let before = self.transactions.next_request_id;
         for (partition, decisions) in std::mem::take(&mut self.transactions.decided) {
             for decisions in decisions.chunks(MAX_NOTICES) {
                 let is_commit = |decision: &&Decision| matches!(decision.verdict, Verdict::Commit { .. });
@@ -250,7 +250,7 @@ impl Swarm {
                 }
             }
         }
-        self.transactions.next_tag > before
+        self.transactions.next_request_id > before
     }
 
     fn propose_own(
@@ -263,15 +263,15 @@ impl Swarm {
         if self.transactions.proposed.len() >= MAX_PROPOSED {
             return;
         }
-        let tag = OWN_TAG | self.transactions.next_tag;
-        self.transactions.next_tag += 1;
-        self.transactions.proposed.insert(tag, proposed);
-        self.driver.propose(partition, tag, None, operation, now);
+        let request_id = OWN_TAG | self.transactions.next_request_id;
+        self.transactions.next_request_id += 1;
+        self.transactions.proposed.insert(request_id, proposed);
+        self.driver.propose(partition, request_id, None, operation, now);
     }
 
     /// The outcome of an own proposal. After anything but a reply, the sender of the notice repeats it.
-    pub(super) fn own_outcome(&mut self, tag: u64, outcome: Outcome, now: Timestamp) {
-        let Some(proposed) = self.transactions.proposed.remove(&tag) else { return };
+    pub(super) fn own_outcome(&mut self, request_id: u64, outcome: Outcome, now: Timestamp) {
+        let Some(proposed) = self.transactions.proposed.remove(&request_id) else { return };
         let Outcome::Reply(reply) = outcome else { return };
         let notices = match (proposed, reply) {
             (Proposed::Decisions { participant, commits }, Reply::Transaction(Transacted::Done)) => {

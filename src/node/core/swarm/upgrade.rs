@@ -9,7 +9,7 @@
 
 use std::net::SocketAddr;
 
-use super::Swarm;
+use super::JoinedSwarm;
 use crate::id::{NodeId, PartitionId};
 use crate::level::Level;
 use crate::mutation::{Mutation, planted};
@@ -18,7 +18,7 @@ use crate::replication::GroupStatus;
 use crate::time::Timestamp;
 use crate::wire::{Description, Facts, Message, NodeName};
 
-impl Swarm {
+impl JoinedSwarm {
     /// The level of the swarm, as it is on this node's disk.
     pub(crate) fn level(&self) -> Level {
         self.facts.level

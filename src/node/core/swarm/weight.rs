@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::Swarm;
+use super::JoinedSwarm;
 use crate::id::NodeId;
 use crate::level::Level;
 use crate::mutation::{Mutation, planted};
@@ -44,7 +44,7 @@ pub(super) struct Undecided {
     pub(super) waits_until: Option<Timestamp>,
 }
 
-impl Swarm {
+impl JoinedSwarm {
     /// This node joins the swarm, or returns to it.
     pub(in crate::node) fn choose_weight(&mut self, rule: TakesData, weight: u32, now: Timestamp) {
         if weight == 0 {

@@ -1,6 +1,6 @@
 //! Tells whether any one node may stop now: what an operator needs to know before a restart or an upgrade.
 //!
-//! [`Spare::look`] asks every member for its status; [`Spare::judge`] combines the answers, without I/O. A node may
+//! [`MayStop::look`] asks every member for its status; [`MayStop::judge`] combines the answers, without I/O. A node may
 //! stop if each partition keeps a majority of its voters without it. A voter counts only if it could accept a write
 //! now: it follows the leader, is not far behind, has a disk that works, and is linked with the other voters.
 
@@ -19,18 +19,18 @@ use crate::wire::{NodeStatus, PartitionStatus, SwarmState, SwarmView};
 
 /// How long a member has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
-/// First pause between two checks of a [`Watch`]; doubles up to [`MAX_PAUSE`] while nothing changes.
+/// First pause between two checks of a [`MayStopWatch`]; doubles up to [`MAX_PAUSE`] while nothing changes.
 const MIN_PAUSE: Duration = Duration::from_secs(2);
 /// Longest pause between two checks.
 const MAX_PAUSE: Duration = Duration::from_secs(60);
 
 /// Whether any one node may stop.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Spare {
+pub(crate) enum MayStop {
     /// Any one node may stop.
     Any,
     /// Some node is needed, for this reason.
-    Needed(Why),
+    Needed(Obstacle),
     /// These members (as text) did not answer.
     Unknown(String),
     /// The swarm is too large for each member to ask all others.
@@ -39,7 +39,7 @@ pub(crate) enum Spare {
 
 /// Why some node must not stop now; the most serious reason is reported.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Why {
+pub(crate) enum Obstacle {
     /// This many partitions have no quorum already.
     NoQuorum(usize),
     /// This many partitions have lost a replica already, on these nodes (as text).
@@ -61,21 +61,21 @@ pub(crate) async fn statuses(client: &Client, view: &SwarmView) -> Vec<NodeStatu
     client.statuses(view, ANSWER_LIMIT).await
 }
 
-impl Spare {
+impl MayStop {
     /// Asks all members that are alive.
     pub(crate) async fn look(client: &Client, view: &SwarmView) -> Self {
         Self::judge(view, &statuses(client, view).await)
     }
 
-    /// The same for what every member does again and again. In a large swarm, it asks only the node whose view this is.
-    pub(crate) async fn glance(client: &Client, view: &SwarmView) -> Self {
+    /// Like [`look`](Self::look), but cheap enough for every member to repeat. In a large swarm, it asks only the node whose view this is.
+    pub(crate) async fn look_briefly(client: &Client, view: &SwarmView) -> Self {
         if is_small(view) {
             return Self::look(client, view).await;
         }
         let replicas = client.status(view.node).await.map(|status| status.replicas).unwrap_or_default();
         match replicas.iter().filter(|replica| !replica.has_quorum).count() {
             0 => Self::Unasked,
-            count => Self::Needed(Why::NoQuorum(count)),
+            count => Self::Needed(Obstacle::NoQuorum(count)),
         }
     }
 
@@ -93,7 +93,7 @@ impl Spare {
             units::first_few(nodes.iter().map(text)).join(", ")
         };
         if let Some(stopped) = statuses.values().find_map(|status| stopped_beside(status, view)) {
-            return Self::Needed(Why::OneDisk(named(stopped)));
+            return Self::Needed(Obstacle::OneDisk(named(stopped)));
         }
         if !silent.is_empty() {
             return Self::Unknown(named(&silent));
@@ -144,17 +144,17 @@ impl Spare {
             }
         }
         if without_quorum > 0 {
-            Self::Needed(Why::NoQuorum(without_quorum))
+            Self::Needed(Obstacle::NoQuorum(without_quorum))
         } else if too_large > 0 {
-            Self::Needed(Why::TooLarge(too_large, named(&too_small.into_iter().collect::<Vec<_>>())))
+            Self::Needed(Obstacle::TooLarge(too_large, named(&too_small.into_iter().collect::<Vec<_>>())))
         } else if short > 0 {
-            Self::Needed(Why::Missing(short, named(&missing.into_iter().collect::<Vec<_>>())))
+            Self::Needed(Obstacle::Missing(short, named(&missing.into_iter().collect::<Vec<_>>())))
         } else if let Some([one, other]) = unlinked {
-            Self::Needed(Why::Unlinked(format!("{} and {}", name(one), name(other))))
+            Self::Needed(Obstacle::Unlinked(format!("{} and {}", name(one), name(other))))
         } else if copying > 0 {
-            Self::Needed(Why::Copying(copying))
+            Self::Needed(Obstacle::Copying(copying))
         } else if few > 0 {
-            Self::Needed(Why::Few(there.len()))
+            Self::Needed(Obstacle::Few(there.len()))
         } else {
             Self::Any
         }
@@ -162,7 +162,7 @@ impl Spare {
 
     /// Whether the answer stays the same until the membership changes.
     fn is_settled(&self) -> bool {
-        matches!(self, Self::Any | Self::Unasked | Self::Needed(Why::Few(_) | Why::OneDisk(_)))
+        matches!(self, Self::Any | Self::Unasked | Self::Needed(Obstacle::Few(_) | Obstacle::OneDisk(_)))
     }
 
     /// Whether both differ at most in numbers and times.
@@ -185,21 +185,25 @@ impl Spare {
         }
     }
 
-    /// The same in at most 80 columns, without the names of nodes.
+    /// The answer in at most 80 columns, without the names of nodes.
     pub(crate) fn short(&self) -> String {
         let why = match self {
             Self::Any | Self::Unasked => return self.text(),
-            Self::Needed(Why::NoQuorum(count)) => format!("{} without a quorum", units::partitions(*count)),
-            Self::Needed(Why::Missing(count, _)) => {
+            Self::Needed(Obstacle::NoQuorum(count)) => {
+                format!("{} without a quorum", units::partitions(*count))
+            }
+            Self::Needed(Obstacle::Missing(count, _)) => {
                 format!("{} would lose the quorum", units::partitions(*count))
             }
-            Self::Needed(Why::Copying(count)) => format!("{} still to be copied", units::partitions(*count)),
-            Self::Needed(Why::TooLarge(count, _)) => {
+            Self::Needed(Obstacle::Copying(count)) => {
+                format!("{} still to be copied", units::partitions(*count))
+            }
+            Self::Needed(Obstacle::TooLarge(count, _)) => {
                 format!("no room for a replica of {}", units::partitions(*count))
             }
-            Self::Needed(Why::OneDisk(_)) => "writes are on one disk until the other is back".to_owned(),
-            Self::Needed(Why::Unlinked(_)) => "two nodes have no link with each other".to_owned(),
-            Self::Needed(why @ Why::Few(_)) => why.text(),
+            Self::Needed(Obstacle::OneDisk(_)) => "writes are on one disk until the other is back".to_owned(),
+            Self::Needed(Obstacle::Unlinked(_)) => "two nodes have no link with each other".to_owned(),
+            Self::Needed(why @ Obstacle::Few(_)) => why.text(),
             Self::Unknown(_) => "not every node answers".to_owned(),
         };
         format!("do not stop a node now: {why}")
@@ -231,7 +235,7 @@ fn needs_snapshot(replica: &PartitionStatus, leader: &PartitionStatus) -> bool {
     leader.lag.min(leader.last.0.saturating_sub(replica.last.0)) > leader.log_entries
 }
 
-impl Why {
+impl Obstacle {
     fn text(&self) -> String {
         match self {
             Self::NoQuorum(count) => {
@@ -261,14 +265,14 @@ impl Why {
 
 /// Checks again after each change of the membership, until the answer is settled.
 #[derive(Debug)]
-pub(crate) struct Watch {
+pub(crate) struct MayStopWatch {
     client: Client,
     /// The pause before the next check; `None`: no check is needed.
     pause: Option<Duration>,
-    reported: Option<Spare>,
+    reported: Option<MayStop>,
 }
 
-impl Watch {
+impl MayStopWatch {
     pub(crate) fn new(client: Client) -> Self {
         Self { client, pause: None, reported: None }
     }
@@ -279,16 +283,16 @@ impl Watch {
     }
 
     /// Waits for an answer that differs from the last one. Nothing is lost if the future is dropped.
-    pub(crate) async fn next(&mut self) -> Spare {
+    pub(crate) async fn next(&mut self) -> MayStop {
         loop {
             let Some(pause) = self.pause else { return std::future::pending().await };
             tokio::time::sleep(pause).await;
             let Ok(view) = super::names::named_view(&self.client).await else { continue };
-            let spare = Spare::glance(&self.client, &view).await;
-            self.pause = (!spare.is_settled()).then_some((pause * 2).min(MAX_PAUSE));
-            if !self.reported.as_ref().is_some_and(|last| last.is_like(&spare)) {
-                self.reported = Some(spare.clone());
-                return spare;
+            let verdict = MayStop::look_briefly(&self.client, &view).await;
+            self.pause = (!verdict.is_settled()).then_some((pause * 2).min(MAX_PAUSE));
+            if !self.reported.as_ref().is_some_and(|last| last.is_like(&verdict)) {
+                self.reported = Some(verdict.clone());
+                return verdict;
             }
         }
     }
@@ -325,22 +329,22 @@ mod tests {
         (view, members.iter().map(status).collect())
     }
 
-    fn judge((view, statuses): &(SwarmView, Vec<NodeStatus>)) -> Spare {
-        Spare::judge(view, statuses)
+    fn judge((view, statuses): &(SwarmView, Vec<NodeStatus>)) -> MayStop {
+        MayStop::judge(view, statuses)
     }
 
     #[test]
     fn with_three_copies_of_everything_any_one_may_stop() {
-        assert_eq!(judge(&swarm(&[1, 2, 3], [&[1, 2, 3], &[3, 1, 2]])), Spare::Any);
-        assert_eq!(judge(&swarm(&[1, 2, 3, 4], [&[1, 2, 3], &[2, 3, 4]])), Spare::Any);
+        assert_eq!(judge(&swarm(&[1, 2, 3], [&[1, 2, 3], &[3, 1, 2]])), MayStop::Any);
+        assert_eq!(judge(&swarm(&[1, 2, 3, 4], [&[1, 2, 3], &[2, 3, 4]])), MayStop::Any);
     }
 
     #[test]
     fn three_nodes_with_two_copies_of_something_look_healthy_and_are_not() {
-        let spare = judge(&swarm(&[1, 2, 3], [&[1, 2, 3], &[1, 2]]));
-        assert_eq!(spare, Spare::Needed(Why::Copying(1)));
-        assert!(spare.text().contains("1 partition not copied"), "{}", spare.text());
-        assert_eq!((&spare.json()["may_stop"], spare.is_settled()), (&json!(false), false));
+        let verdict = judge(&swarm(&[1, 2, 3], [&[1, 2, 3], &[1, 2]]));
+        assert_eq!(verdict, MayStop::Needed(Obstacle::Copying(1)));
+        assert!(verdict.text().contains("1 partition not copied"), "{}", verdict.text());
+        assert_eq!((&verdict.json()["may_stop"], verdict.is_settled()), (&json!(false), false));
     }
 
     #[test]
@@ -349,9 +353,9 @@ mod tests {
         for replica in &mut swarm.1[0].replicas {
             replica.too_large_for.push(node(3));
         }
-        let spare = judge(&swarm);
-        assert!(matches!(spare, Spare::Needed(Why::TooLarge(2, _))), "{spare:?}");
-        assert!(spare.text().contains("--memory-limit"), "{}", spare.text());
+        let verdict = judge(&swarm);
+        assert!(matches!(verdict, MayStop::Needed(Obstacle::TooLarge(2, _))), "{verdict:?}");
+        assert!(verdict.text().contains("--memory-limit"), "{}", verdict.text());
     }
 
     #[test]
@@ -360,26 +364,26 @@ mod tests {
         swarm.0.members[2].state = MemberState::Dead;
         swarm.1.remove(2);
         swarm.1[0].replicas[0].too_large_for.push(node(4));
-        assert_eq!(judge(&swarm), Spare::Needed(Why::TooLarge(1, name(node(4)))));
+        assert_eq!(judge(&swarm), MayStop::Needed(Obstacle::TooLarge(1, name(node(4)))));
     }
 
     #[test]
     fn members_without_data_count_for_nothing() {
         let mut swarm = swarm(&[1, 2], [&[1, 2], &[1, 2]]);
         swarm.0.members.push(crate::wire::MemberView { weight: 0, on_ring: false, ..member(3) });
-        assert_eq!(judge(&swarm), Spare::Needed(Why::Few(2)));
+        assert_eq!(judge(&swarm), MayStop::Needed(Obstacle::Few(2)));
     }
 
     #[test]
     fn one_or_two_nodes_are_all_needed() {
-        assert_eq!(judge(&swarm(&[1], [&[1], &[1]])), Spare::Needed(Why::Few(1)));
-        assert_eq!(judge(&swarm(&[1, 2], [&[1, 2], &[1, 2]])), Spare::Needed(Why::Few(2)));
+        assert_eq!(judge(&swarm(&[1], [&[1], &[1]])), MayStop::Needed(Obstacle::Few(1)));
+        assert_eq!(judge(&swarm(&[1, 2], [&[1, 2], &[1, 2]])), MayStop::Needed(Obstacle::Few(2)));
     }
 
     #[test]
     fn a_replica_that_is_missing_or_refuses_writes_does_not_count() {
         let healthy = || swarm(&[1, 2, 3], [&[1, 2, 3], &[1, 2, 3]]);
-        let short = |spare: Spare| matches!(spare, Spare::Needed(Why::Missing(_, _)));
+        let short = |verdict: MayStop| matches!(verdict, MayStop::Needed(Obstacle::Missing(_, _)));
         let mut dead = healthy();
         dead.0.members[2].state = MemberState::Dead;
         dead.1.pop();
@@ -400,13 +404,13 @@ mod tests {
         let healthy = || swarm(&[1, 2, 3], [&[1, 2, 3], &[1, 2, 3]]);
         let mut deaf = healthy();
         deaf.1[2].replicas[0].has_quorum = false;
-        assert!(matches!(judge(&deaf), Spare::Needed(Why::Missing(1, _))));
+        assert!(matches!(judge(&deaf), MayStop::Needed(Obstacle::Missing(1, _))));
         let mut behind = healthy();
         behind.1[0].replicas[0].last.0 = 500;
         behind.1[1].replicas[0].last.0 = 500;
-        assert_eq!(judge(&behind), Spare::Any, "node 3 was asked earlier");
+        assert_eq!(judge(&behind), MayStop::Any, "node 3 was asked earlier");
         behind.1[0].replicas[0].lag = 491;
-        assert_eq!(judge(&behind), Spare::Needed(Why::Copying(1)));
+        assert_eq!(judge(&behind), MayStop::Needed(Obstacle::Copying(1)));
         let mut apart = healthy();
         apart.1[1].links.retain(|other| *other != node(3));
         let text = judge(&apart).text();
@@ -419,15 +423,15 @@ mod tests {
         for status in &mut swarm.1 {
             status.replicas[0].has_quorum = false;
         }
-        assert_eq!(judge(&swarm), Spare::Needed(Why::NoQuorum(1)));
+        assert_eq!(judge(&swarm), MayStop::Needed(Obstacle::NoQuorum(1)));
     }
 
     #[test]
     fn a_node_that_does_not_answer_counts_neither_as_healthy_nor_as_gone() {
         let mut swarm = swarm(&[1, 2, 3], [&[1, 2, 3], &[1, 2, 3]]);
         swarm.1.pop();
-        let spare = judge(&swarm);
-        assert!(matches!(spare, Spare::Unknown(_)), "{spare:?}");
-        assert_eq!(spare.json()["may_stop"], Value::Null);
+        let verdict = judge(&swarm);
+        assert!(matches!(verdict, MayStop::Unknown(_)), "{verdict:?}");
+        assert_eq!(verdict.json()["may_stop"], Value::Null);
     }
 }

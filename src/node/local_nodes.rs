@@ -16,8 +16,8 @@ use tokio::time::Instant;
 
 use super::core::NodeEvent;
 use super::inbox::Input;
-use super::rendezvous::{Registered, Registration, Rendezvous, Stage, may_create};
-use super::runtime::Shared;
+use super::rendezvous::{Registered, RegisteredStage, Registration, Rendezvous, may_create};
+use super::runtime::NodeSignals;
 use crate::net::Net;
 use crate::wire::Rpc;
 
@@ -34,9 +34,9 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// After this time without an answer, the node reports what it waits for.
 const SILENCE: Duration = Duration::from_secs(5);
 
-/// A node's view of its neighbours, and its registration for them.
+/// A node's view of the other nodes on its machine, and its registration for them.
 #[derive(Debug)]
-pub(super) struct Neighbours {
+pub(super) struct LocalNodes {
     pub(super) rendezvous: Rendezvous,
     pub(super) registered: Registered,
     pub(super) net: Net,
@@ -44,7 +44,7 @@ pub(super) struct Neighbours {
     pub(super) creates: bool,
 }
 
-impl Neighbours {
+impl LocalNodes {
     /// Tells the other processes of this machine where the node listens.
     pub(super) fn listening_at(mut self, addresses: Vec<String>) -> Self {
         if let Err(error) = self.registered.update(|us| us.addresses = addresses) {
@@ -54,8 +54,8 @@ impl Neighbours {
     }
 
     /// Registers the node's stage and helps it into its swarm, until the future is dropped or the node ends.
-    pub(super) async fn run(mut self, shared: Arc<Shared>, inputs: mpsc::Sender<Input>) {
-        let mut swarm = shared.swarm.subscribe();
+    pub(super) async fn run(mut self, signals: Arc<NodeSignals>, inputs: mpsc::Sender<Input>) {
+        let mut swarm = signals.swarm.subscribe();
         let mut access = self.net.watch_access();
         let mut waiting_since = Some(Instant::now());
         let mut last_look = Instant::now();
@@ -63,9 +63,9 @@ impl Neighbours {
         loop {
             let joined = *swarm.borrow_and_update();
             match (joined, self.stage()) {
-                (Some(swarm), _) => self.register(Stage::Member(swarm)),
-                (None, Stage::Member(_)) => {
-                    self.register(Stage::Looking);
+                (Some(swarm), _) => self.register(RegisteredStage::Member(swarm)),
+                (None, RegisteredStage::Member(_)) => {
+                    self.register(RegisteredStage::Looking);
                     (waiting_since, pause) = (Some(Instant::now()), FIRST_PAUSE);
                 }
                 // Somebody may have removed the registration.
@@ -77,10 +77,11 @@ impl Neighbours {
                 let others = self.others();
                 self.ask_for_links(&others);
                 if joined.is_none() {
-                    self.creates &= !shared.without_data.load(Ordering::Relaxed);
+                    self.creates &= !signals.without_data.load(Ordering::Relaxed);
                     self.decide(others).await;
                     // The node may only now be ready to listen, so tell it each time.
-                    if inputs.send(Input::MayCreate(self.stage() == Stage::Creating)).await.is_err() {
+                    if inputs.send(Input::MayCreate(self.stage() == RegisteredStage::Creating)).await.is_err()
+                    {
                         return;
                     }
                     if waiting_since.is_some_and(|since| since.elapsed() >= SILENCE)
@@ -88,7 +89,7 @@ impl Neighbours {
                     {
                         waiting_since = None;
                         // There may be no listener.
-                        drop(shared.events.send(event));
+                        drop(signals.events.send(event));
                     }
                 }
             }
@@ -104,21 +105,21 @@ impl Neighbours {
         }
     }
 
-    fn stage(&self) -> Stage {
+    fn stage(&self) -> RegisteredStage {
         self.registered.registration().stage
     }
 
     /// Whether this node creates the swarm: only if no other node here does or is in it.
     async fn decide(&mut self, others: Vec<Registration>) {
         match (self.stage(), may_create(&others)) {
-            (Stage::Creating, false) => self.register(Stage::Looking),
-            (Stage::Looking, true) if self.creates => {
+            (RegisteredStage::Creating, false) => self.register(RegisteredStage::Looking),
+            (RegisteredStage::Looking, true) if self.creates => {
                 let name = self.registered.registration().swarm.clone();
                 // If this fails, the node looks again soon.
                 if let Ok(Some(_lock)) = self.rendezvous.lock(&name, LOCK_TIMEOUT).await
                     && may_create(&self.others())
                 {
-                    self.register(Stage::Creating);
+                    self.register(RegisteredStage::Creating);
                 }
             }
             _ => {}
@@ -147,7 +148,7 @@ impl Neighbours {
         others
     }
 
-    fn register(&mut self, stage: Stage) {
+    fn register(&mut self, stage: RegisteredStage) {
         let secret = self.net.secret().map(|secret| secret.to_text().into());
         if let Err(error) = self.registered.update(|us| (us.stage, us.secret) = (stage, secret)) {
             tracing::warn!(%error, "cannot write to the runtime directory: local commands may not find this node");
@@ -158,10 +159,10 @@ impl Neighbours {
 /// Why this node waits for another one.
 fn found(other: &Registration) -> Option<NodeEvent> {
     let reason = match other.stage {
-        Stage::Member(_) => "it does not answer",
-        Stage::Creating => "it is still looking for other nodes",
-        Stage::Protocol6 => crate::net::protocol_6::REASON,
-        Stage::Looking => return None,
+        RegisteredStage::Member(_) => "it does not answer",
+        RegisteredStage::Creating => "it is still looking for other nodes",
+        RegisteredStage::Protocol6 => crate::net::protocol_6::REASON,
+        RegisteredStage::Looking => return None,
     };
     let address = other.addresses.first().cloned().unwrap_or_default();
     Some(NodeEvent::Busy { address, reason: reason.to_owned() })
