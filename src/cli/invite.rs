@@ -18,6 +18,7 @@ use crate::client::Error;
 use crate::invite::Invitation;
 use crate::membership::MemberState;
 use crate::net::Ticket;
+use crate::node::DEFAULT_SWARM;
 use crate::report::layout::Layout;
 use crate::wire::{InvitationState, JoinTicket, NodeStatus, SwarmView};
 
@@ -92,18 +93,19 @@ fn cannot_serve(view: &SwarmView, statuses: &[NodeStatus], layout: &Layout) -> O
     let voters = replicas().flat_map(|replica| replica.voters.iter().copied());
     let mut missing: BTreeSet<_> = with_data.map(|member| member.node).chain(voters).collect();
     missing.retain(|node| statuses.iter().all(|status| status.node != *node));
+    let swarm = if view.name == DEFAULT_SWARM { String::new() } else { format!(" --swarm {}", view.name) };
     (!stopped.is_empty() && !missing.is_empty()).then(|| {
         let returning: Vec<_> = missing.iter().filter(|node| layout.may_return(**node)).collect();
         let cure = match &units::first_few(returning.iter().map(|node| missing_text(**node, &view.members)))[..] {
             [] => crate::report::missing::advice(&missing, layout),
             nodes => format!(
-                "start the missing nodes again, with `roundtable up --lan` where they ran: {}",
+                "start the missing nodes again, with `roundtable up{swarm} --lan` where they ran: {}",
                 nodes.join(", ")
             ),
         };
         format!(
             "WARNING: the swarm can't serve, and another machine won't help: it has no quorum in {}\n{cure}\n\
-             to begin a new swarm instead, stop the nodes here and run `roundtable up --lan --new`",
+             to begin a new swarm instead, stop the nodes here and run `roundtable up{swarm} --lan --new`",
             units::partitions(stopped.len()),
         )
     })

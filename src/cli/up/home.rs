@@ -258,8 +258,8 @@ impl Home {
         let up = request.command();
         (all >= REPLICAS && here.count() >= all && to_start > 1).then(|| {
             format!(
-                "this swarm had {all} nodes on this machine, and can't serve with {running}: run `{up}` in {to_start} more \
-                 terminals to continue with its data\n\
+                "this swarm had {all} nodes on this machine, and can't serve with {running}: to continue with its data, start \
+                 the other {to_start}, each with `{up}`\n\
                  to begin a new swarm instead, stop this node and run `{up} --new`"
             )
         })
@@ -420,7 +420,7 @@ mod tests {
             home.missing_nodes(request)
         };
         let text = advice(3, &[1, 2], &HomeRequest { lan: true, ..plain() }).expect("advice");
-        assert!(text.contains("run `roundtable up --lan` in 2 more"), "{text}");
+        assert!(text.contains("the other 2, each with `roundtable up --lan`"), "{text}");
         assert!(text.ends_with("`roundtable up --lan --new`"), "{text}");
         assert_eq!(
             advice(3, &[1, 2], &HomeRequest { running: vec![node(1)], ..plain() }),

@@ -94,7 +94,7 @@ fn one_of_three_nodes_that_is_opened_to_the_network_says_how_the_swarm_can_serve
     lab.up_with(0, &["--lan"]);
     lab.says(0, " listens on ");
     let said = lab.node(0).output();
-    assert!(said.contains("run `roundtable up --lan` in 2 more terminals"), "{said}");
+    assert!(said.contains("the other 2, each with `roundtable up --lan`"), "{said}");
     assert!(said.contains("`roundtable up --lan --new`"), "{said}");
     lab.ready(0);
     let mut inviter = lab.invite(0, "invite");
