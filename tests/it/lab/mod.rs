@@ -37,6 +37,7 @@ mod network;
 mod output;
 mod page;
 mod process;
+mod programs;
 mod readme;
 mod recovery;
 mod settings;

@@ -1,0 +1,114 @@
+//! Programs with a node of their own come and go: beside `roundtable up`, and as users of `examples/chat.rs`.
+
+use std::path::Path;
+
+use futures::future::try_join_all;
+use roundtable::{Connection, Node};
+use rustix::process::Signal;
+
+use super::process::Process;
+use super::{LIMIT, Lab, say, setting};
+use crate::swarm::client_of;
+
+/// The variable that makes [`program`] run. It says how the program ends.
+const END: &str = "ROUNDTABLE_TEST_END";
+/// Enough keys for all partitions.
+const KEYS: usize = 48;
+
+/// Not a test by itself: a program that starts a node as README does, writes, and ends with its input.
+#[tokio::test(flavor = "multi_thread")]
+async fn program() {
+    let Some(end) = setting(END) else { return };
+    let builder = Node::builder().port(0).runtime_directory(setting("ROUNDTABLE_RUNTIME_DIR").unwrap());
+    let node = builder.start().await.unwrap();
+    node.ready().await;
+    client_of(&node).increment("programs", 1).await.unwrap();
+    say("the program has written");
+    tokio::task::spawn_blocking(|| std::io::stdin().lines().count()).await.unwrap();
+    if end == "exit" {
+        std::process::exit(0);
+    }
+}
+
+/// Durable nodes, and programs beside them that run at the same time and end in these ways.
+async fn keys_outlive_programs(nodes: usize, ends: &[&str]) {
+    let mut lab = Lab::this_machine();
+    for node in 0..nodes {
+        lab.up_with(node, &["--partitions", "8"]);
+    }
+    lab.settled();
+    let connection = Connection::builder().runtime_directory(&lab.hosts[0].runtime_dir).timeout(LIMIT);
+    let connection = connection.connect().await.unwrap();
+    let client = client_of(&connection);
+    try_join_all((0..KEYS).map(|key| client.put(format!("k{key}"), "v"))).await.unwrap();
+
+    let mut written = 0;
+    // One node has one program at a time.
+    for ends in ends.chunks(nodes + nodes / 2) {
+        let spawn = |(number, end): (usize, &&str)| {
+            let mut command = lab.command(0, &std::env::current_exe().unwrap());
+            command.args(["--exact", "lab::programs::program", "--nocapture"]).env(END, end);
+            Process::spawn(command, &lab.file(&format!("program{number}")))
+        };
+        let mut programs: Vec<Process> = (written..).zip(ends).map(spawn).collect();
+        for program in &mut programs {
+            program.says("the program has written", LIMIT);
+        }
+        for (program, end) in programs.iter_mut().zip(ends) {
+            if *end == "kill" {
+                program.kill();
+            } else {
+                program.close_input();
+                assert!(program.ended(LIMIT).success(), "{}", program.output());
+            }
+        }
+        written += ends.len();
+        let read = try_join_all((0..KEYS).map(|key| client.get(format!("k{key}")))).await.unwrap();
+        assert_eq!(read.iter().flatten().count(), KEYS, "after {ends:?}");
+        assert_eq!(client.increment("programs", 0).await, Ok(i64::try_from(written).unwrap()));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_node_serves_after_programs_have_ended_beside_it() {
+    keys_outlive_programs(1, &["drop", "exit", "kill"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn three_nodes_serve_after_four_programs_have_ended_beside_them() {
+    keys_outlive_programs(3, &["kill", "exit", "drop", "kill"]).await;
+}
+
+#[test]
+fn the_chat_example_goes_on_after_the_other_user_presses_ctrl_c() {
+    let example = Path::new(env!("CARGO_BIN_EXE_roundtable")).with_file_name("examples/chat");
+    if !example.exists() {
+        return say("skipped: the example is not built; `cargo build --example chat` does that");
+    }
+    let Some(lab) = Lab::machine_without_network() else { return };
+    let [mut ada, mut bob] = ["ada", "bob"].map(|nick| {
+        let mut command = lab.command(0, &example);
+        command.arg(nick).env("XDG_RUNTIME_DIR", lab.file("run"));
+        let mut chat = Process::spawn(command, &lab.file(nick));
+        chat.says(&format!("you are {nick}"), LIMIT);
+        chat
+    });
+    bob.types("/put menu pea soup\n/lock door\nhello\x1b[2J\n");
+    ada.says("bob: hello\\u{1b}[2J", LIMIT);
+    ada.types("/who\n/lock door\n");
+    ada.says("here: ada, bob", LIMIT);
+    ada.says("error: not acquired", LIMIT);
+
+    bob.signal(Signal::INT);
+    assert!(bob.ended(LIMIT).success(), "{}", bob.output());
+    ada.types("/get menu\n/lock door\n/who\nanyone?\n");
+    ada.close_input();
+    assert!(ada.ended(LIMIT).success());
+    let said = ada.output();
+    let last: Vec<&str> = said.lines().skip_while(|line| *line != "pea soup").collect();
+    assert!(
+        matches!(last[..], [_, held, "here: ada", "ada: anyone?"] if held.starts_with("you hold door")),
+        "{said}"
+    );
+}
