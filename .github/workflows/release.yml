@@ -1,4 +1,4 @@
-# Packs the program for each tag such as v0.2.0, and attaches the packages to a draft of its release.
+# Tests and packs the program for each tag such as v0.1.2, and attaches the packages to a draft of its release.
 name: release
 on:
   push:
@@ -6,6 +6,8 @@ on:
 permissions:
   contents: read
 jobs:
+  ci:
+    uses: ./.github/workflows/ci.yml
   pack:
     strategy:
       matrix:
@@ -26,7 +28,7 @@ jobs:
           name: ${{ matrix.runner }}
           path: target/packages/*
   release:
-    needs: pack
+    needs: [ci, pack]
     runs-on: ubuntu-latest
     permissions:
       contents: write
