@@ -49,6 +49,6 @@ impl fmt::Display for Level {
     }
 }
 
-/// Why something of a higher level is refused.
+/// Why something of a higher level is refused. Programs of level 2 compare this sentence, so it never changes.
 pub(crate) const UNFINISHED: &str = "this needs a newer level than the swarm has: start the new program on every node, \
                                      then run `roundtable upgrade finish`";

@@ -138,6 +138,7 @@ pub mod compute;
 #[cfg_attr(doc, doc(hidden))]
 pub mod dataset;
 pub mod docs;
+mod future;
 #[cfg_attr(doc, doc(hidden))]
 pub mod hidden;
 pub mod http;

@@ -10,6 +10,7 @@ use super::Blocks;
 use super::transfer::{BlockTransfer, Search};
 use crate::client::Client;
 use crate::dataset::BlockId;
+use crate::future::boxed;
 use crate::wire::{BlockRefusal, BlockResponse, Response};
 
 /// The most blocks that a node fetches for such clients at once.
@@ -37,10 +38,10 @@ impl Fetcher {
         {
             while fetches.try_join_next().is_some() {}
             let client = self.client.clone();
-            fetches.spawn(async move {
+            fetches.spawn(boxed(async move {
                 let found = fetch(client, block).await;
                 respond(Response::Blocks(found.unwrap_or(BlockResponse::Refused(BlockRefusal::NoBlock))));
-            });
+            }));
             if fetches.len() >= MAX_FETCHES {
                 self.stop.run_until_cancelled(fetches.join_next()).await;
             }

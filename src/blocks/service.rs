@@ -13,6 +13,7 @@ use tokio_util::task::TaskTracker;
 
 use super::older::Wanted;
 use crate::dataset::BlockId;
+use crate::future::boxed;
 use crate::id::{DatasetId, SwarmId};
 use crate::level::Level;
 use crate::storage::{BlockError, BlockStore};
@@ -115,7 +116,7 @@ impl Blocks {
             return respond(Response::Refused(Refusal::Overloaded));
         };
         let blocks = Arc::clone(self);
-        self.tasks.spawn(async move {
+        self.tasks.spawn(boxed(async move {
             let wanted = match request {
                 BlockRequest::Get { block } if level < Level::TWO => {
                     blocks.fetcher.get().map(|to| (to, block))
@@ -133,7 +134,7 @@ impl Blocks {
                 }
                 (_, response) => respond(response),
             }
-        });
+        }));
     }
 
     /// Answers a request from within this process.

@@ -12,6 +12,7 @@ use crate::client::{AnyRpc, Client, Error, Via, failure};
 use crate::dataset::{
     Block, BlockId, BlockInfo, Cutter, DatasetSummary, Format, MAX_BLOCKS, MAX_RECORD_BYTES, Manifest,
 };
+use crate::future::boxed;
 use crate::id::DatasetId;
 use crate::state_machine::{Operation, Reply};
 use crate::wire::Rpc;
@@ -145,7 +146,7 @@ impl<R: Rpc> DatasetWriter<R> {
         self.next += 1;
         let (transfer, name) = (Arc::clone(&self.transfer), Arc::clone(&self.name));
         let id = BlockId { dataset: self.id, number };
-        self.under_way.spawn(async move { transfer.write(id, &name, block).await });
+        self.under_way.spawn(boxed(async move { transfer.write(id, &name, block).await }));
         Ok(())
     }
 

@@ -10,6 +10,7 @@ use tokio_util::task::TaskTracker;
 
 use super::MAX_MESSAGE_BYTES;
 use super::census::Census;
+use crate::future::boxed;
 use crate::sync::lock;
 use crate::wire::{
     ChannelMessage, ChannelRequest, ChannelResponse, MAX_RECEIVED, MAX_WAIT_MS, Refusal, Response,
@@ -66,7 +67,7 @@ impl Mailboxes {
             Err((mailbox, limit)) => {
                 let mailboxes = Arc::clone(self);
                 // As many as there are mailboxes: a new request ends the one before it.
-                self.tasks.spawn(async move { respond(mailboxes.receive(mailbox, limit).await) });
+                self.tasks.spawn(boxed(async move { respond(mailboxes.receive(mailbox, limit).await) }));
             }
         }
     }

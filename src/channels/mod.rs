@@ -65,6 +65,7 @@ impl Client {
             match rpc.call(node, request, PUBLISH_TIMEOUT).await {
                 Ok(Response::Channels(response)) => return Ok(response),
                 Ok(Response::Refused(Refusal::BadRequest(why))) => return Err(Error::Refused(why)),
+                Ok(Response::Refused(Refusal::Unfinished)) => return Err(Error::Unfinished),
                 Ok(Response::Refused(Refusal::Overloaded)) | Err(RpcError::NotSent(_)) => {}
                 Ok(Response::Refused(Refusal::Denied(rights))) => return Err(Error::Denied(rights)),
                 Ok(_) => return Err(unexpected()),

@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
 use crate::client::{AnyRpc, Client, Error, unexpected};
+use crate::future::{ALL_AT_ONCE, join_all};
 use crate::id::NodeId;
 use crate::membership::MemberState;
 use crate::sync::lock;
@@ -83,7 +83,7 @@ impl Topics {
             let nodes: Vec<_> = members.map(|member| member.node).collect();
             let told =
                 nodes.iter().map(|node| self.tell(client.rpc(), *node, in_step.contains(node), &changes));
-            let told = join_all(told.collect::<Vec<_>>()).await;
+            let told = join_all(ALL_AT_ONCE, told).await;
             let pause = if told.contains(&false) { PAUSE } else { INTERVAL };
             in_step =
                 nodes.into_iter().zip(told).filter_map(|(node, is_told)| is_told.then_some(node)).collect();
@@ -181,7 +181,7 @@ async fn counts(client: &Client, request: ChannelRequest) -> Result<Vec<usize>, 
 /// `None`: the member runs a program that counts nobody.
 async fn ask(client: &Client, request: ChannelRequest) -> Result<Option<ChannelResponse>, Error> {
     match client.ask_about_channels(request).await {
-        Err(Error::Refused(_)) => Ok(None),
+        Err(Error::Unfinished | Error::Refused(_)) => Ok(None),
         Err(Error::Unknown) => Err(Error::TimedOut),
         answer => answer.map(Some),
     }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::access::AccessList;
+use crate::future::{Boxed, boxed};
 use crate::id::NodeId;
-use crate::sync::{Boxed, boxed};
 use crate::wire::{Request, Response, Rpc, RpcError};
 
 /// Any network: the default type parameter of [`Client`](super::Client) and of what a client creates.

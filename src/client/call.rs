@@ -20,7 +20,8 @@ use super::error::Error;
 use super::outbox::Outbox;
 use super::router::{Asked, Target};
 use super::session::InFlight;
-use super::{CallOptions, Client, ClientState, Entry, PartitionRef};
+use super::{CallOptions, Client, ClientState, Entry, Map, PartitionRef};
+use crate::future::{Boxed, boxed};
 use crate::id::{NodeId, PartitionId, SessionId, SwarmId};
 use crate::state_machine::{Answer, Operation, Origin, Query, Reply, Transacted, Watch};
 use crate::sync::lock;
@@ -79,6 +80,13 @@ pub(super) enum Action {
         place: PartitionRef,
         watch: Watch,
     },
+    /// A request about a node, see [`ask`].
+    AskNode {
+        to: Option<NodeId>,
+        request: Box<Request>,
+        changes: bool,
+        attempts: usize,
+    },
 }
 
 impl Action {
@@ -92,6 +100,7 @@ pub(super) enum Outcome {
     Reply(Reply),
     Answer(Answer),
     Exported { node: NodeId, export: u64 },
+    Response(Box<Response>),
     Unchanged,
 }
 
@@ -99,14 +108,14 @@ impl Outcome {
     pub(super) fn answer(self) -> Result<Answer, Error> {
         match self {
             Self::Answer(answer) => Ok(answer),
-            Self::Reply(_) | Self::Exported { .. } | Self::Unchanged => Err(unexpected()),
+            _ => Err(unexpected()),
         }
     }
 
     pub(super) fn reply(self) -> Result<Reply, Error> {
         match self {
             Self::Reply(reply) => Ok(reply),
-            Self::Answer(_) | Self::Exported { .. } | Self::Unchanged => Err(unexpected()),
+            _ => Err(unexpected()),
         }
     }
 
@@ -114,7 +123,7 @@ impl Outcome {
         match self {
             Self::Answer(Answer::Entry(entry)) => Ok(entry),
             Self::Unchanged => Ok(None),
-            Self::Reply(_) | Self::Answer(_) | Self::Exported { .. } => Err(unexpected()),
+            _ => Err(unexpected()),
         }
     }
 }
@@ -220,15 +229,28 @@ impl<'a> Call<'a> {
             if self.client.router.rpc.is_revoked() {
                 return Err(if self.maybe_applied { Error::Unknown } else { Error::Revoked });
             }
-            if self.is_without_quorum() || self.remaining().is_zero() {
+            if self.is_without_quorum() || self.is_too_late() {
                 return self.give_up();
             }
             self.rest().await;
         }
     }
 
+    /// [`Call::run`] for operations that are not on the hot path.
+    fn run_boxed(mut self) -> Boxed<'a, Result<Outcome, Error>> {
+        boxed(async move { self.run().await })
+    }
+
     fn remaining(&self) -> Duration {
         self.deadline.since(self.client.now())
+    }
+
+    fn is_too_late(&self) -> bool {
+        match self.action {
+            // A change sent too late to be answered would turn a definite refusal into an unknown outcome.
+            Action::AskNode { changes: true, .. } => self.remaining() < self.pause + MAX_PAUSE,
+            _ => self.remaining().is_zero(),
+        }
     }
 
     /// Whether the partition has been without quorum for longer than a failover takes. A node that knows no leader may
@@ -267,9 +289,14 @@ impl<'a> Call<'a> {
         self.asked.tried.clear();
     }
 
-    // Rare waits are boxed: every operation would otherwise copy their space.
+    /// Rare waits are boxed: every operation would otherwise copy their space.
     async fn attempt(&mut self) -> Next {
         let router = &self.client.router;
+        if let Action::AskNode { to, request, changes, attempts } = &mut self.action {
+            *attempts += 1;
+            let (to, request, changes, attempts) = (*to, request.clone(), *changes, *attempts);
+            return self.attempt_at_node(to, request, changes, attempts).await;
+        }
         let known = match router.trusted() {
             Some(view) if !self.refresh_view => Some(view),
             // Bounded by the deadline, however many calls request a view.
@@ -277,29 +304,9 @@ impl<'a> Call<'a> {
         };
         self.refresh_view = false;
         let Some(view) = known else { return Next::Pause };
-        let place = match &self.action {
-            Action::Write(operation) => {
-                let Some(key) = operation.key() else {
-                    return Next::Fail(Error::Refused("not a client's operation".to_owned()));
-                };
-                let before = self.in_flight.as_ref().map(InFlight::place).or(self.whole);
-                before.filter(|place| place.swarm == view.swarm).unwrap_or_else(|| view.place_of(key))
-            }
-            Action::Ask { query } => view.place_of(query.key().unwrap_or_default()),
-            Action::Wait(watch) => view.place_of(watch.key().unwrap_or_default()),
-            Action::Scan { place, .. }
-            | Action::WritePartition { place, .. }
-            | Action::Commit { place, .. }
-            | Action::Export { place, .. }
-            | Action::WaitAt { place, .. } => {
-                if place.swarm != view.swarm {
-                    return Next::Fail(Error::Dissolved);
-                }
-                if !self.action.is_write() && view.is_split(place.span) {
-                    return Next::Fail(Error::Split);
-                }
-                *place
-            }
+        let place = match self.place_in(&view) {
+            Ok(place) => place,
+            Err(error) => return Next::Fail(error),
         };
         if self.swarm.replace(view.swarm).is_some_and(|before| before != view.swarm) {
             // Earlier answers were about another swarm.
@@ -331,6 +338,66 @@ impl<'a> Call<'a> {
             self.asked.tried.insert(node);
         }
         next
+    }
+
+    /// The partition to ask.
+    fn place_in(&self, view: &Map) -> Result<PartitionRef, Error> {
+        Ok(match &self.action {
+            Action::AskNode { .. } => unreachable!("a node is no partition"),
+            Action::Write(operation) => {
+                let Some(key) = operation.key() else {
+                    return Err(Error::Refused("not a client's operation".to_owned()));
+                };
+                let before = self.in_flight.as_ref().map(InFlight::place).or(self.whole);
+                before.filter(|place| place.swarm == view.swarm).unwrap_or_else(|| view.place_of(key))
+            }
+            Action::Ask { query } => view.place_of(query.key().unwrap_or_default()),
+            Action::Wait(watch) => view.place_of(watch.key().unwrap_or_default()),
+            Action::Scan { place, .. }
+            | Action::WritePartition { place, .. }
+            | Action::Commit { place, .. }
+            | Action::Export { place, .. }
+            | Action::WaitAt { place, .. } => {
+                if place.swarm != view.swarm {
+                    return Err(Error::Dissolved);
+                }
+                if !self.action.is_write() && view.is_split(place.span) {
+                    return Err(Error::Split);
+                }
+                *place
+            }
+        })
+    }
+
+    fn attempt_at_node(
+        &mut self,
+        to: Option<NodeId>,
+        request: Box<Request>,
+        changes: bool,
+        attempts: usize,
+    ) -> Boxed<'_, Next> {
+        boxed(async move {
+            if let Err(denied) = self.options.check_rights(&request) {
+                return Next::Fail(denied);
+            }
+            let Some(node) = self.client.router.reach(to, attempts - 1).await else { return Next::Pause };
+            let timeout = self.remaining().min(ATTEMPT_TIMEOUT);
+            self.last = match self.client.router.rpc.call(node, *request, timeout).await {
+                Ok(Response::Refused(Refusal::Overloaded)) => Error::Overloaded,
+                Ok(Response::Refused(Refusal::NoQuorum)) => Error::NoQuorum,
+                Ok(Response::Refused(Refusal::Denied(rights))) => return Next::Fail(Error::Denied(rights)),
+                Ok(Response::Refused(Refusal::BadRequest(why))) => return Next::Fail(Error::Refused(why)),
+                Ok(Response::Refused(Refusal::Unfinished)) => return Next::Fail(self.options.unfinished()),
+                Ok(Response::Refused(_)) => Error::NotServing,
+                Ok(response) => return Next::Done(Outcome::Response(Box::new(response))),
+                Err(RpcError::NotSent(_)) => Error::Unreachable,
+                Err(RpcError::Lost(_)) => {
+                    self.maybe_applied |= changes;
+                    Error::TimedOut
+                }
+            };
+            Next::Pause
+        })
     }
 
     /// Not `async`, so that the request takes no space while the call waits.
@@ -384,7 +451,7 @@ impl<'a> Call<'a> {
         let timeout = remaining.min(self.attempt_timeout);
         let forwarded = false;
         let consistency = self.options.consistency;
-        // If an earlier attempt was applied, the leader knows the answer, whoever has a turn.
+        // If an earlier attempt was applied, the leader knows the answer, even during the turn of another client.
         let turn = if self.maybe_applied { 0 } else { self.options.turn };
         let read = |query| Request::Read { swarm, partition, consistency, query, forwarded };
         match (&self.action, &self.in_flight) {
@@ -400,6 +467,7 @@ impl<'a> Call<'a> {
                 (request, timeout)
             }
             (Action::Write(_), None) => unreachable!("a write has a number before it is sent"),
+            (Action::AskNode { request, .. }, _) => (Request::clone(request), timeout),
             (Action::WritePartition { operation, .. } | Action::Commit { operation, .. }, _) => {
                 let (origin, operation) = (NO_SESSION, operation.clone());
                 (Request::Write { swarm, partition, origin, turn, operation, forwarded }, timeout)
@@ -564,8 +632,12 @@ impl<'a> Call<'a> {
             }
             // Only a request for a piece of an export gets this answer.
             Refusal::NoExport => Next::Fail(unexpected()),
+            Refusal::Unfinished => {
+                router.distrust(swarm);
+                Next::Fail(self.options.unfinished())
+            }
             Refusal::BadRequest(reason) => {
-                // So that the next call requests a new view.
+                // The view may be the cause, so the next call requests a new one.
                 router.distrust(swarm);
                 Next::Fail(Error::Refused(reason))
             }
@@ -590,70 +662,15 @@ impl<'a> Call<'a> {
 }
 
 /// Sends one node, which need not be linked yet, a request that can safely be repeated. `to` is `None`: the client's
-/// own node, or any linked one. Once a request that changes something has been sent without an answer, no later failure
-/// can rule out that it was done.
-pub(super) async fn ask<R: Rpc, A: Listed>(
+/// own node, or any linked one.
+pub(super) async fn ask<R, A: Listed>(
     client: &Client<R>,
     to: Option<NodeId>,
     request: A,
 ) -> Result<A::Answer, Error> {
-    let request: Request = request.into();
-    client.options.check_rights(&request)?;
-    let router = &client.shared.router;
-    let deadline = client.now() + client.deadline();
-    let mut pause = MIN_PAUSE;
-    let mut last = Error::Unreachable;
-    let mut maybe_done = false;
-    let mut turn = 0;
-    loop {
-        let linked = router.rpc.linked();
-        let node = match to.or(router.rpc.home()) {
-            Some(node) => Some(node),
-            None if linked.is_empty() => {
-                router.dial_members();
-                None
-            }
-            None => Some(linked[turn % linked.len()]),
-        };
-        turn += 1;
-        if let Some(node) = node {
-            if !linked.contains(&node) {
-                let view = match router.cached() {
-                    // Needed for the node's addresses.
-                    None => router.fetch().await,
-                    known => known,
-                };
-                let member = view.iter().flat_map(|view| &view.members).find(|member| member.node == node);
-                let addresses = member.map_or(&[][..], |member| &member.addresses);
-                router.rpc.request_link(node, addresses);
-            }
-            let timeout = deadline.since(client.now()).min(ATTEMPT_TIMEOUT);
-            match router.rpc.call(node, request.clone(), timeout).await {
-                Ok(Response::Refused(Refusal::BadRequest(reason))) => {
-                    return Err(if maybe_done { Error::Unknown } else { Error::Refused(reason) });
-                }
-                Ok(Response::Refused(Refusal::Denied(rights))) => return Err(Error::Denied(rights)),
-                Ok(Response::Refused(Refusal::Overloaded)) => last = Error::Overloaded,
-                Ok(Response::Refused(Refusal::NoQuorum)) => last = Error::NoQuorum,
-                Ok(Response::Refused(_)) => last = Error::NotServing,
-                Ok(response) => return A::answer_in(response).ok_or_else(unexpected),
-                Err(RpcError::NotSent(_)) => last = Error::Unreachable,
-                Err(RpcError::Lost(_)) => {
-                    last = Error::TimedOut;
-                    maybe_done |= A::CHANGES;
-                }
-            }
-        }
-        if router.rpc.is_revoked() {
-            return Err(if maybe_done { Error::Unknown } else { Error::Revoked });
-        }
-        let remaining = deadline.since(client.now());
-        // A change sent too late to be answered would turn a definite refusal into an unknown outcome.
-        let is_over = if A::CHANGES { remaining < pause + MAX_PAUSE } else { remaining.is_zero() };
-        if is_over {
-            return Err(if maybe_done { Error::Unknown } else { last });
-        }
-        tokio::time::sleep(pause.min(remaining)).await;
-        pause = (pause * 2).min(MAX_PAUSE);
+    let action = Action::AskNode { to, request: Box::new(request.into()), changes: A::CHANGES, attempts: 0 };
+    match Call::new(client, action).run_boxed().await? {
+        Outcome::Response(response) => A::answer_in(*response).ok_or_else(unexpected),
+        _ => Err(unexpected()),
     }
 }

@@ -83,6 +83,11 @@ pub enum Error {
     /// A backup or restore has met [`Client::grow`](super::Client::grow); other operations go on by themselves. Not applied.
     #[error("the swarm is splitting its partitions")]
     Split,
+    /// The request needs a higher level than the swarm has. Not applied. Only the crate's own clients get this variant:
+    /// others get [`Error::Refused`] with the same text, as in earlier versions.
+    #[doc(hidden)]
+    #[error("refused: {}", crate::level::UNFINISHED)]
+    Unfinished,
 }
 
 /// Whether a failed operation was applied.
@@ -95,11 +100,6 @@ pub enum Outcome {
 }
 
 impl Error {
-    /// Whether the request is above the level of a node or a partition.
-    pub(crate) fn is_unfinished(&self) -> bool {
-        matches!(self, Self::Refused(why) if why == crate::level::UNFINISHED)
-    }
-
     /// Whether the failed operation may have been applied.
     pub fn outcome(&self) -> Outcome {
         match self {
@@ -123,6 +123,7 @@ impl Error {
             | Self::Denied(_)
             | Self::Revoked
             | Self::Split
+            | Self::Unfinished
             | Self::Refused(_) => Outcome::NotApplied,
         }
     }

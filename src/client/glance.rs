@@ -5,9 +5,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::join_all;
-
 use super::Client;
+use crate::future::{ALL_AT_ONCE, join_all};
 use crate::id::NodeId;
 use crate::state_machine::{Answer, Key};
 use crate::wire::{MAX_GLANCED, Request, Response, Rpc};
@@ -44,7 +43,7 @@ impl Client {
                 Some(numbers.into_iter().zip(found))
             };
             for (number, answer) in
-                join_all(by_leader.into_iter().map(ask)).await.into_iter().flatten().flatten()
+                join_all(ALL_AT_ONCE, by_leader.into_iter().map(ask)).await.into_iter().flatten().flatten()
             {
                 answers[number] = answer;
             }

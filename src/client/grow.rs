@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, TryStreamExt as _};
 
 use super::{Client, Error};
+use crate::future::try_join_all;
 use crate::id::NodeId;
 use crate::level::Level;
 use crate::ring::MAX_PARTITIONS;
@@ -137,8 +138,7 @@ impl Client {
             let described = client.ask(node, Describe).await.map_err(|_| GrowError::NotReady(vec![node]))?;
             Ok::<_, GrowError>(described.has_older_clients.then_some(node))
         };
-        let answers: Vec<_> =
-            futures::stream::iter(nodes).map(ask).buffered(ASKED_AT_ONCE).try_collect().await?;
+        let answers = try_join_all(ASKED_AT_ONCE, nodes.into_iter().map(ask)).await?;
         let older: Vec<NodeId> = answers.into_iter().flatten().collect();
         if older.is_empty() { Ok(()) } else { Err(GrowError::OlderClients(older)) }
     }

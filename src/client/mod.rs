@@ -67,6 +67,7 @@ pub use upgrade::{NodeProgram, UpgradeError, UpgradeStatus};
 pub use watch::{Changes, KeyChange};
 
 use crate::id::{NodeId, PartitionId, SessionId, SwarmId, Version};
+use crate::level::UNFINISHED;
 use crate::ring::Growth;
 use crate::state_machine::{Answer, Operation, Query, Reply, Watch};
 
@@ -152,6 +153,8 @@ struct CallOptions {
     rights: Rights,
     /// The caller can handle entries that are envelopes of collections.
     takes_envelopes: bool,
+    /// The caller gets [`Error::Unfinished`].
+    tells_unfinished: bool,
 }
 
 impl CallOptions {
@@ -162,7 +165,12 @@ impl CallOptions {
         turn: 0,
         rights: Rights::Member,
         takes_envelopes: false,
+        tells_unfinished: false,
     };
+
+    fn unfinished(&self) -> Error {
+        if self.tells_unfinished { Error::Unfinished } else { Error::Refused(UNFINISHED.to_owned()) }
+    }
 
     fn check_rights(&self, request: &Request) -> Result<(), Error> {
         if self.rights.allow(request) { Ok(()) } else { Err(Error::Denied(self.rights.clone())) }
@@ -407,7 +415,7 @@ impl<R: Rpc> Client<R> {
     pub(crate) async fn map(&self) -> Result<Arc<Map>, Error> {
         let (view, growth) = match ask(self, None, Routes).await {
             // The node runs a program of level 1.
-            Err(Error::Refused(_)) => (ask(self, None, View).await?, Growth::default()),
+            Err(Error::Unfinished | Error::Refused(_)) => (ask(self, None, View).await?, Growth::default()),
             answer => answer?,
         };
         Ok(self.shared.router.note(Map::new(view, growth).ok_or_else(unexpected)?))
@@ -535,6 +543,12 @@ impl<R: Rpc> Client<R> {
     /// Tells all linked nodes something about the swarm. Waits for each at most `limit`.
     pub(crate) async fn tell_linked(&self, limit: Duration, request: impl FnOnce(SwarmId) -> Request) {
         self.shared.router.tell_linked(limit, request).await;
+    }
+
+    /// Lets this client fail with [`Error::Unfinished`], for a caller that has a way for older levels.
+    pub(crate) fn telling_unfinished(mut self) -> Self {
+        self.options.tells_unfinished = true;
+        self
     }
 
     /// The network.

@@ -14,6 +14,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::map::{Map, PartitionRef};
 use super::{AnyRpc, Clock};
+use crate::future::{ALL_AT_ONCE, Boxed, boxed, join_all};
 use crate::id::{NodeId, PartitionId, SwarmId};
 use crate::net::CLIENT_LINKS;
 use crate::ring::Growth;
@@ -143,39 +144,41 @@ impl Router {
     /// Two swarms with the same name may both be linked. A client within a node only believes its own node. Any other
     /// client stays with the swarm it knows while a member of it is linked, unless that member has moved to another
     /// swarm.
-    pub(super) async fn fetch(&self) -> Option<Arc<Map>> {
-        let known = self.cached();
-        let is_known = |node| known.as_ref().is_some_and(|known| is_member(known, node));
-        let mut nodes = match self.rpc.home() {
-            Some(home) => vec![home],
-            None => self.rpc.linked(),
-        };
-        nodes.shuffle(&mut lock(&self.rng));
-        nodes.sort_by_key(|node| !is_known(*node));
-        nodes.truncate(VIEW_FANOUT);
-        let reaches_known = nodes.iter().any(|node| is_known(*node));
-        if !reaches_known {
-            self.dial_members();
-        }
-        let ask = |node| async move { (node, self.map_of(node).await) };
-        let mut answers: FuturesUnordered<_> = nodes.into_iter().map(ask).collect();
-        let mut other = None;
-        while let Some((node, answer)) = answers.next().await {
-            let Some(view) = answer else { continue };
-            if known.as_ref().is_none_or(|known| known.swarm == view.swarm) {
-                return Some(self.learn(view));
+    pub(super) fn fetch(&self) -> Boxed<'_, Option<Arc<Map>>> {
+        boxed(async move {
+            let known = self.cached();
+            let is_known = |node| known.as_ref().is_some_and(|known| is_member(known, node));
+            let mut nodes = match self.rpc.home() {
+                Some(home) => vec![home],
+                None => self.rpc.linked(),
+            };
+            nodes.shuffle(&mut lock(&self.rng));
+            nodes.sort_by_key(|node| !is_known(*node));
+            nodes.truncate(VIEW_FANOUT);
+            let reaches_known = nodes.iter().any(|node| is_known(*node));
+            if !reaches_known {
+                self.dial_members();
             }
-            if is_known(node) || !reaches_known {
-                other = Some(view);
+            let ask = |node| async move { (node, self.map_of(node).await) };
+            let mut answers: FuturesUnordered<_> = nodes.into_iter().map(ask).collect();
+            let mut other = None;
+            while let Some((node, answer)) = answers.next().await {
+                let Some(view) = answer else { continue };
+                if known.as_ref().is_none_or(|known| known.swarm == view.swarm) {
+                    return Some(self.learn(view));
+                }
+                if is_known(node) || !reaches_known {
+                    other = Some(view);
+                }
             }
-        }
-        other.map(|view| self.learn(view))
+            other.map(|view| self.learn(view))
+        })
     }
 
     async fn map_of(&self, node: NodeId) -> Option<Map> {
         let (view, growth) = match self.rpc.call(node, wire::Routes.into(), VIEW_TIMEOUT).await.ok()? {
             // It runs a program of level 1.
-            Response::Refused(Refusal::BadRequest(_)) => (
+            Response::Refused(Refusal::Unfinished | Refusal::BadRequest(_)) => (
                 View::answer_in(self.rpc.call(node, View.into(), VIEW_TIMEOUT).await.ok()?)?,
                 Growth::default(),
             ),
@@ -302,11 +305,28 @@ impl Router {
     pub(super) async fn tell_linked(&self, limit: Duration, request: impl FnOnce(SwarmId) -> Request) {
         let Some(view) = self.cached() else { return };
         let request = request(view.swarm);
-        let tell = |node| {
-            let request = request.clone();
-            async move { drop(self.rpc.call(node, request, limit).await) }
+        let tell = |node| self.rpc.call(node, request.clone(), limit);
+        join_all(ALL_AT_ONCE, self.rpc.linked().into_iter().map(tell)).await;
+    }
+
+    /// The node for a request about a node: `to`, the client's own, or another linked one for each `attempt`.
+    /// Requests a link with it.
+    pub(super) async fn reach(&self, to: Option<NodeId>, attempt: usize) -> Option<NodeId> {
+        let linked = self.rpc.linked();
+        let Some(node) = to.or(self.rpc.home()).or_else(|| linked.iter().copied().cycle().nth(attempt))
+        else {
+            self.dial_members();
+            return None;
         };
-        futures::future::join_all(self.rpc.linked().into_iter().map(tell)).await;
+        if !linked.contains(&node) {
+            let view = match self.cached() {
+                None => self.fetch().await,
+                known => known,
+            };
+            let member = view.iter().flat_map(|view| &view.members).find(|member| member.node == node);
+            self.rpc.request_link(node, member.map_or(&[], |member| &member.addresses));
+        }
+        Some(node)
     }
 
     /// The node to ask for what only `node` has: itself, or, while it is not linked, one that may forward the request.

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use futures::{StreamExt, TryStreamExt, stream};
 
 use super::{Client, Entries, Entry, Error, PartitionRef};
+use crate::future::try_join_all;
 use crate::state_machine::{Answer, MAX_SCAN_ENTRIES, Query};
 
 /// Entries that one scan holds.
@@ -61,11 +62,8 @@ impl Scan {
         query.check()?;
         let view = client.known_view().await?;
         let limit = (HELD_ENTRIES / view.partitions).clamp(1, MAX_SCAN_ENTRIES);
-        let pages: Vec<Page> = stream::iter(view.places())
-            .map(|place| fetch(&client, place, &prefix, &after, limit))
-            .buffer_unordered(CONCURRENT_PAGES)
-            .try_collect()
-            .await?;
+        let pages = view.places().map(|place| fetch(&client, place, &prefix, &after, limit));
+        let pages = try_join_all(CONCURRENT_PAGES, pages).await?;
         let mut scan = Self { client, prefix, limit, pages: BTreeMap::new() };
         for page in pages {
             scan.hold(page);

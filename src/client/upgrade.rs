@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 
 use super::{Client, Error};
+use crate::future::join_all;
 use crate::id::{NodeId, PartitionId, SwarmId};
 use crate::level::Level;
 use crate::wire::{Describe, Description, Finish, NodeStatus, Rpc, SwarmState, SwarmView};
@@ -176,31 +177,23 @@ impl Client {
     /// The statuses of all present members with data that answer within `limit`.
     pub(crate) async fn statuses(&self, view: &SwarmView, limit: Duration) -> Vec<NodeStatus> {
         let client = &self.with_deadline(limit);
-        futures::stream::iter(view.holders().map(|member| member.node).collect::<Vec<_>>())
-            .map(|node| async move { client.status(node).await.ok() })
-            .buffer_unordered(ASKED_AT_ONCE)
-            .filter_map(std::future::ready)
-            .collect()
-            .await
+        let statuses = join_all(ASKED_AT_ONCE, view.holders().map(|member| client.status(member.node)));
+        statuses.await.into_iter().flatten().collect()
     }
 
     /// Asks the members that have given these statuses for their levels.
     pub(crate) async fn upgrade_of(&self, view: &SwarmView, statuses: &[NodeStatus]) -> UpgradeStatus {
         let client = &self.with_deadline(ANSWER_LIMIT);
         let is_member = |at: &usize| matches!(statuses[*at].state, SwarmState::Created { swarm, .. } if swarm == view.swarm);
-        let answers: Vec<_> = futures::stream::iter((0..statuses.len()).filter(is_member))
-            .map(|at| async move {
-                match client.ask(statuses[at].node, Describe).await {
-                    Ok(description) => Some((&statuses[at], Some(description))),
-                    // Its link has level 1.
-                    Err(Error::Refused(_)) => Some((&statuses[at], None)),
-                    Err(_) => None,
-                }
-            })
-            .buffer_unordered(ASKED_AT_ONCE)
-            .filter_map(std::future::ready)
-            .collect()
-            .await;
+        let answers = (0..statuses.len()).filter(is_member).map(|at| async move {
+            match client.ask(statuses[at].node, Describe).await {
+                Ok(description) => Some((&statuses[at], Some(description))),
+                // Its link has level 1.
+                Err(Error::Unfinished | Error::Refused(_)) => Some((&statuses[at], None)),
+                Err(_) => None,
+            }
+        });
+        let answers: Vec<_> = join_all(ASKED_AT_ONCE, answers).await.into_iter().flatten().collect();
         UpgradeStatus::of(view, &answers)
     }
 }

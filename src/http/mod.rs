@@ -56,6 +56,7 @@ use tokio_util::sync::CancellationToken;
 pub use access::{Access, Token};
 
 use crate::client::Client;
+use crate::future::boxed;
 use crate::hidden::Hidden;
 use crate::net::LinkBudget;
 use crate::tcp;
@@ -124,10 +125,10 @@ impl Listener {
         };
         let mut tasks = JoinSet::new();
         let feed = stop.clone().run_until_cancelled_owned(site.feed.clone().run());
-        tasks.spawn(async move {
+        tasks.spawn(boxed(async move {
             feed.await;
-        });
-        tasks.spawn(accept(socket, Arc::new(site)));
+        }));
+        tasks.spawn(boxed(accept(socket, Arc::new(site))));
         Server { address, link, stop, tasks }
     }
 }
@@ -208,7 +209,7 @@ async fn accept(socket: TcpListener, site: Arc<Site>) {
         match accepted {
             Ok((stream, peer)) => {
                 if let Some(counted) = shares.admit(peer.ip()) {
-                    connections.spawn(serve(stream, Arc::clone(&site), counted));
+                    connections.spawn(boxed(serve(stream, Arc::clone(&site), counted)));
                 }
             }
             Err(error) => {

@@ -12,6 +12,7 @@ use tokio_util::task::TaskTracker;
 use super::exchange::{Denial, Ends, Exchange, FromGuest, FromMember};
 use super::invitations::{Host, Invitations, NotKept};
 use crate::codec::{decode, encode};
+use crate::future::boxed;
 use crate::id::SwarmId;
 use crate::net::{GuestStream, Guests};
 use crate::sync::lock;
@@ -59,7 +60,7 @@ impl InvitationService {
     ) {
         let service = Arc::clone(self);
         // At most one for each open invitation: a new request ends the one before it.
-        self.tasks.spawn(async move { respond(service.ask(request).await) });
+        self.tasks.spawn(boxed(async move { respond(service.ask(request).await) }));
     }
 
     /// Answers a request when there is news, or its time is over.

@@ -24,6 +24,7 @@ use crate::compute::{
     ProgramNameError, Shape,
 };
 use crate::dataset::{DatasetSummary, Format, MAX_BLOCKS, Manifest};
+use crate::future::{ALL_AT_ONCE, Boxed, boxed, join_all};
 use crate::id::{DatasetId, JobId, NodeId};
 use crate::state_machine::MAX_KEY_BYTES;
 use crate::wire::{
@@ -369,47 +370,49 @@ impl JobSpec {
     }
 
     /// Runs all tasks. Returns the result of each range, in order.
-    async fn carry_out(
-        &self,
-        output: Option<&[u8]>,
-        progress: OnProgress<'_>,
-    ) -> Result<(Vec<Reduced>, JobSummary, Format), JobError> {
-        let mut named = self.program.clone()?;
-        if let ProgramRef::Named { name, version: None | Some(1) } = &mut named
-            && let Some(other) = crate::compute::ready::specialised(name, &self.arguments)
-        {
-            other.clone_into(name);
-        }
-        self.check()?;
-        let source = self.source().await?;
-        let transfer = BlockTransfer::new(self.client.clone()).await?;
-        coordinator::check_rights(&self.client).await?;
-        let placement = transfer.placement(false).await?;
-        let Described { program, shape, without } = self.describe(&transfer, named).await?;
-        let of = source.bytes();
-        let most = if output.is_some() { MAX_RANGES } else { MAX_TOLD_RANGES };
-        let ranges = usize::try_from(of.div_ceil(RANGE_BYTES)).unwrap_or(most);
-        let ranges = ranges.max(placement.members().len()).clamp(1, most);
-        let format = self.format.unwrap_or_else(|| source.output_format(shape));
-        let work = MapReduce {
-            job: self.id,
-            call: ProgramCall { program, arguments: self.arguments.clone(), limits: self.limits },
-            cut: if shape.reduce { Cut::Keys } else { Cut::Blocks(source.positions()) },
-            ranges: u32::try_from(ranges).unwrap_or(u32::MAX),
-            format,
-            output: output.map(|name| (self.output_id, name.to_vec())),
-        };
-        let expected = source.records();
-        let parts = source.parts(&self.client, &placement, shape).await?;
-        let mut plan = Plan::new(parts, ranges).reducing_nothing(shape.reduce);
-        let done =
-            coordinator::carry_out(&self.client, &transfer, &work, &mut plan, without.clone(), |now| {
-                progress(job_progress(now, of));
-            });
-        done.await.map_err(|failure| self.error(failure))?;
-        let mut summary = summary(&plan, expected)?;
-        summary.without = without.into_iter().collect();
-        Ok((plan.into_ranges(), summary, format))
+    fn carry_out<'a>(
+        &'a self,
+        output: Option<&'a [u8]>,
+        progress: OnProgress<'a>,
+    ) -> Boxed<'a, Result<(Vec<Reduced>, JobSummary, Format), JobError>> {
+        boxed(async move {
+            let mut named = self.program.clone()?;
+            if let ProgramRef::Named { name, version: None | Some(1) } = &mut named
+                && let Some(other) = crate::compute::ready::specialised(name, &self.arguments)
+            {
+                other.clone_into(name);
+            }
+            self.check()?;
+            let source = self.source().await?;
+            let transfer = BlockTransfer::new(self.client.clone()).await?;
+            coordinator::check_rights(&self.client).await?;
+            let placement = transfer.placement(false).await?;
+            let Described { program, shape, without } = self.describe(&transfer, named).await?;
+            let of = source.bytes();
+            let most = if output.is_some() { MAX_RANGES } else { MAX_TOLD_RANGES };
+            let ranges = usize::try_from(of.div_ceil(RANGE_BYTES)).unwrap_or(most);
+            let ranges = ranges.max(placement.members().len()).clamp(1, most);
+            let format = self.format.unwrap_or_else(|| source.output_format(shape));
+            let work = MapReduce {
+                job: self.id,
+                call: ProgramCall { program, arguments: self.arguments.clone(), limits: self.limits },
+                cut: if shape.reduce { Cut::Keys } else { Cut::Blocks(source.positions()) },
+                ranges: u32::try_from(ranges).unwrap_or(u32::MAX),
+                format,
+                output: output.map(|name| (self.output_id, name.to_vec())),
+            };
+            let expected = source.records();
+            let parts = source.parts(&self.client, &placement, shape).await?;
+            let mut plan = Plan::new(parts, ranges).reducing_nothing(shape.reduce);
+            let done =
+                coordinator::carry_out(&self.client, &transfer, &work, &mut plan, without.clone(), |now| {
+                    progress(job_progress(now, of));
+                });
+            done.await.map_err(|failure| self.error(failure))?;
+            let mut summary = summary(&plan, expected)?;
+            summary.without = without.into_iter().collect();
+            Ok((plan.into_ranges(), summary, format))
+        })
     }
 
     fn check(&self) -> Result<(), JobError> {
@@ -449,7 +452,7 @@ impl JobSpec {
             });
             let mut found: Option<(u32, Shape)> = None;
             let mut without = BTreeSet::new();
-            for (node, answer) in futures::future::join_all(asked).await {
+            for (node, answer) in join_all(ALL_AT_ONCE, asked).await {
                 match answer {
                     Ok(WorkResponse::Described { version, shape }) => match found {
                         Some((one, other_shape)) if one != version || shape != other_shape => {

@@ -21,6 +21,7 @@ use super::plan::{Attempt, GivenUp, Made, Next, Parts, Plan, Sizes, cut_blocks};
 use crate::blocks::{BlockTransfer, DatasetError, give_up, seal};
 use crate::client::{AnyRpc, Client, Error, Via};
 use crate::dataset::{Block, BlockId, BlockInfo, DatasetSummary, Manifest};
+use crate::future::{Boxed, boxed, try_join_all};
 use crate::id::{DatasetId, JobId};
 use crate::sort::{Fingerprint, Order, RunPart, Sample, Splitter, splitters};
 use crate::table::{Keying, Tally};
@@ -190,15 +191,20 @@ impl<R: Rpc> Sort<R> {
 }
 
 impl SortSpec {
-    async fn run(&self, progress: &mut (dyn FnMut(SortProgress) + Send)) -> Result<SortSummary, SortError> {
-        let result = self.try_run(progress).await;
-        let is_unknown = matches!(result, Err(SortError::Dataset(DatasetError::Store(Error::Unknown))));
-        if result.is_err() && !is_unknown {
-            self.cancel().await;
-        } else {
-            self.end().await;
-        }
-        result
+    fn run<'a>(
+        &'a self,
+        progress: &'a mut (dyn FnMut(SortProgress) + Send),
+    ) -> Boxed<'a, Result<SortSummary, SortError>> {
+        boxed(async move {
+            let result = self.try_run(progress).await;
+            let is_unknown = matches!(result, Err(SortError::Dataset(DatasetError::Store(Error::Unknown))));
+            if result.is_err() && !is_unknown {
+                self.cancel().await;
+            } else {
+                self.end().await;
+            }
+            result
+        })
     }
 
     async fn cancel(&self) {
@@ -387,7 +393,7 @@ impl SortSpec {
         let desired = ranges * SAMPLES_PER_RANGE / sampled.len().max(1);
         let count = u32::try_from(desired).unwrap_or(u32::MAX).clamp(MIN_BLOCK_SAMPLES, MAX_BLOCK_SAMPLES);
         let format = manifest.format;
-        let samples = stream::iter(sampled).map(|block| async move {
+        let samples = sampled.into_iter().map(|block| async move {
             let request = match &self.rows {
                 Some(rows) => WorkRequest::SampleRows { keying: rows.keying.clone(), block, count },
                 None => WorkRequest::Sample { order: self.order, format, blocks: vec![block], count },
@@ -410,12 +416,7 @@ impl SortSpec {
                 None => Err(SortError::NoNode),
             }
         });
-        let mut samples = samples.buffer_unordered(SAMPLED_AT_ONCE);
-        let mut all = Vec::new();
-        while let Some(some) = samples.next().await {
-            all.extend(some?);
-        }
-        Ok(all)
+        Ok(try_join_all(SAMPLED_AT_ONCE, samples).await?.into_iter().flatten().collect())
     }
 
     /// Checks the output against the input. Returns its blocks.

@@ -30,6 +30,7 @@ use super::frame::{Frame, FrameReader, Kind, MAX_BODY_BYTES};
 use super::outbox::{Outbox, PushError, QueueBudget};
 use super::{CallError, Inbound, LinkInfo, Role, SendError};
 use crate::access::Rights;
+use crate::future::boxed;
 use crate::id::NodeId;
 use crate::level::Level;
 use crate::pace::{SMALL_BYTES, allowance};
@@ -526,8 +527,8 @@ where
     for (stream, channel) in [(requests, Channel::Requests), (messages, Channel::Messages)] {
         let (reader, writer) = stream.split();
         let (reading, writing, inbound) = (Arc::clone(link), Arc::clone(link), Arc::clone(inbound));
-        tasks.spawn(async move { (channel, read(reader, reading, channel, inbound).await) });
-        tasks.spawn(async move { (channel, write(writer, &writing, channel).await) });
+        tasks.spawn(boxed(async move { (channel, read(reader, reading, channel, inbound).await) }));
+        tasks.spawn(boxed(async move { (channel, write(writer, &writing, channel).await) }));
     }
     let reason = supervise(link, &mut tasks, rhythm).await;
     tasks.shutdown().await;

@@ -70,7 +70,7 @@ pub use ticket::{Ticket, TicketError};
 use crate::access::AccessList;
 use crate::codec::encode_into;
 use crate::id::{NodeId, PartitionId};
-use crate::level::{Level, UNFINISHED};
+use crate::level::Level;
 use crate::sync::lock;
 use crate::wire::{self, Message, PROTOCOL_VERSION, Refusal, Request, Response, Rpc, RpcError};
 use access::Access;
@@ -623,14 +623,16 @@ impl Net {
                     .ok_or(RpcError::NotSent("no link"))?,
             };
             if level > link.peer.level {
-                return Ok(Response::Refused(Refusal::BadRequest(UNFINISHED.to_owned())));
+                return Ok(Response::Refused(Refusal::Unfinished));
             }
             let response =
                 link.call(&body, patience, limit, forwards).await.map_err(|error| match error {
                     CallError::NotSent(why) => RpcError::NotSent(why),
                     CallError::Lost(why) => RpcError::Lost(why),
                 })?;
-            wire::decode(&response).map_err(|_| RpcError::Lost("the response is malformed"))
+            let response: Response =
+                wire::decode(&response).map_err(|_| RpcError::Lost("the response is malformed"))?;
+            Ok(response.received_at(link.peer.level))
         }
     }
 

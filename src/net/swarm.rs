@@ -30,6 +30,7 @@ use super::connection::{ADMISSION_LIMIT, Connection, host, serve};
 use super::guest::{Reception, WithGuests};
 use super::identity::{prologue, prologue_with};
 use super::{Interfaces, NetConfig, NetError, NetEvent, PortPolicy, Role, Shared, names, protocol_6};
+use crate::future::boxed;
 use crate::id::NodeId;
 use crate::sync::lock;
 
@@ -81,7 +82,7 @@ pub(super) async fn start(config: &NetConfig, shared: Arc<Shared>) -> Result<(),
     let kill = shared.kill.clone();
     let settings = libp2p::swarm::Config::with_executor(move |task| {
         let kill = kill.clone();
-        tasks.spawn(async move { kill.run_until_cancelled(task).await });
+        tasks.spawn(boxed(async move { kill.run_until_cancelled(task).await }));
     })
     .with_per_connection_event_buffer_size(CONNECTION_EVENTS)
     .with_dial_concurrency_factor(CONCURRENT_DIALS)
@@ -114,9 +115,9 @@ pub(super) async fn start(config: &NetConfig, shared: Arc<Shared>) -> Result<(),
         shared: Arc::clone(&shared),
     };
     task.listen(&config.listen, config.port).await?;
-    shared.tasks.spawn(task.run());
+    shared.tasks.spawn(boxed(task.run()));
     if config.role == Role::Client {
-        shared.tasks.clone().spawn(close_unused_links(shared));
+        shared.tasks.clone().spawn(boxed(close_unused_links(shared)));
     }
     Ok(())
 }
@@ -480,7 +481,7 @@ impl SwarmTask {
         match event.outcome {
             Ok(opened) => {
                 let served = serve(Arc::clone(&self.shared), connection, opened);
-                self.shared.tasks.spawn(served);
+                self.shared.tasks.spawn(boxed(served));
             }
             Err(NotOpened::Stranger) => {
                 self.shared.refuse(&connection, "it is a libp2p program, but not Roundtable");
@@ -553,9 +554,9 @@ impl SwarmTask {
             _ => {}
         };
         let Some((address, prologue)) = check else { return report(&reason) };
-        self.shared.tasks.spawn(self.shared.stop.clone().run_until_cancelled_owned(async move {
+        self.shared.tasks.spawn(boxed(self.shared.stop.clone().run_until_cancelled_owned(async move {
             report(if protocol_6::answers(address, prologue).await { protocol_6::REASON } else { STRANGER });
-        }));
+        })));
     }
 
     /// Handles an incoming connection that failed in the handshake.

@@ -316,7 +316,7 @@ async fn a_link_has_the_level_of_the_older_program_and_carries_no_request_above_
         [Level::ONE, Level::ONE, Level::LATEST]
     );
     let refused = Rpc::call(&new.net, old.id(), wire::Describe.into(), SOON).await;
-    assert_eq!(refused, Ok(Response::Refused(Refusal::BadRequest(UNFINISHED.to_owned()))));
+    assert_eq!(refused, Ok(Response::Refused(Refusal::Unfinished)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

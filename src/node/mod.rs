@@ -52,6 +52,7 @@ pub use test_swarm::TestSwarm;
 
 use crate::blocks::{Fetcher, Repair, Scrub};
 use crate::client::Client;
+use crate::future::boxed;
 use crate::id::{NodeId, SwarmId};
 use crate::jobs::{Assignments, Programs, Worker};
 pub use crate::jobs::{DEFAULT_JOB_MEMORY, MIN_JOB_MEMORY, ProgramsError};
@@ -147,22 +148,22 @@ impl Node {
             tasks: [holding.clone(), parts.rpc.net.tasks()],
         };
         holder.note();
-        tasks.spawn(holding.track_future(parts.runtime.run()));
+        tasks.spawn(boxed(holding.track_future(parts.runtime.run())));
         let repair = Repair {
             me: parts.rpc.me,
             client: new_client(parts.rpc.clone()).into(),
             blocks: Arc::clone(&parts.rpc.blocks),
             stop: parts.signals.stop.clone(),
         };
-        tasks.spawn(repair.run());
+        tasks.spawn(boxed(repair.run()));
         let scrub = Scrub { blocks: Arc::clone(&parts.rpc.blocks), stop: parts.signals.stop.clone() };
-        tasks.spawn(scrub.run());
+        tasks.spawn(boxed(scrub.run()));
         let fetcher = Fetcher {
             client: new_client(parts.rpc.clone()).into(),
             blocks: Arc::clone(&parts.rpc.blocks),
             stop: parts.signals.stop.clone(),
         };
-        tasks.spawn(fetcher.run());
+        tasks.spawn(boxed(fetcher.run()));
         let worker = Worker {
             me: parts.rpc.me,
             client: new_client(parts.rpc.clone()).into(),
@@ -172,7 +173,7 @@ impl Node {
             assignments: parts.assignments,
             stop: parts.signals.stop.clone(),
         };
-        tasks.spawn(worker.run());
+        tasks.spawn(boxed(worker.run()));
         Self {
             rpc: parts.rpc,
             signals: parts.signals,

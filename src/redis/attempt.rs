@@ -117,12 +117,11 @@ impl Store<'_> {
             Err(TransactionError::Contended) => Ok(Some(Attempt::Met { keys, changed: None })),
             // That command answers an error, and the others run.
             Err(TransactionError::Store(Error::NotAnInteger)) => Ok(None),
-            Err(TransactionError::Store(error @ (Error::Refused(_) | Error::Limit(_)))) if has_edits => {
-                if error.is_unfinished() {
-                    self.note_older();
-                }
+            Err(TransactionError::Store(Error::Unfinished)) if has_edits => {
+                self.note_older();
                 Ok(None)
             }
+            Err(TransactionError::Store(Error::Refused(_) | Error::Limit(_))) if has_edits => Ok(None),
             Err(error) => Err(error.into()),
         }
     }
@@ -240,7 +239,7 @@ impl Store<'_> {
         }
         match retry.client().confirm(conditions).await {
             // A leader of level 1 can tell only by locking the keys.
-            Err(TransactionError::Store(Error::Refused(_))) => {}
+            Err(TransactionError::Store(Error::Unfinished | Error::Refused(_))) => {}
             result => return result,
         }
         match retry.client().try_commit(conditions, &[]).await {

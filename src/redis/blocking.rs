@@ -19,6 +19,7 @@ use super::reply::Reply;
 use super::store::{Store, refusal};
 use super::update::Update;
 use crate::client::{Client, Error, MAX_DEADLINE};
+use crate::future::{ALL_AT_ONCE, boxed, join_all};
 use crate::state_machine::collection::{Action, Head};
 use crate::state_machine::logged::Kind;
 use crate::state_machine::{Edits, Key, Want, strings};
@@ -169,7 +170,11 @@ impl Places<'_> {
                 match self.client.wait_for_elements(key.clone(), Some(want), self.place).await {
                     Ok(true) => return Ok(()),
                     Err(
-                        error @ (Error::Limit(_) | Error::Refused(_) | Error::Denied(_) | Error::Revoked),
+                        error @ (Error::Limit(_)
+                        | Error::Refused(_)
+                        | Error::Unfinished
+                        | Error::Denied(_)
+                        | Error::Revoked),
                     ) => return Err(error),
                     Ok(false) | Err(_) => {}
                 }
@@ -191,8 +196,8 @@ impl Drop for Places<'_> {
         };
         let (client, place) = (self.client.with_deadline(LEAVE_TIMEOUT), self.place);
         let keys = std::mem::take(&mut self.wants).into_iter().map(|(key, _)| key);
-        drop(runtime.spawn(async move {
-            futures::future::join_all(keys.map(|key| client.wait_for_elements(key, None, place))).await
-        }));
+        drop(runtime.spawn(boxed(async move {
+            join_all(ALL_AT_ONCE, keys.map(|key| client.wait_for_elements(key, None, place))).await;
+        })));
     }
 }

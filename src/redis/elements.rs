@@ -163,7 +163,7 @@ impl Store<'_> {
         let result = match edited {
             Ok(Some(edited)) => edited.result,
             Ok(None) => return Ok(None),
-            Err(error) if is_hash && error.is_unfinished() => {
+            Err(Error::Unfinished) if is_hash => {
                 self.note_older();
                 return Ok(None);
             }

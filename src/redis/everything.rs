@@ -20,6 +20,7 @@ use super::plan::Everything;
 use super::reply::Reply;
 use super::store::{Failure, Store, joined};
 use crate::client::{Error, PartitionRef, unexpected};
+use crate::future::{join_all, try_join_all};
 use crate::id::{NodeId, PartitionId};
 use crate::level::Level;
 use crate::report::layout::Layout;
@@ -151,12 +152,8 @@ impl Store<'_> {
         if !is_small(&view) {
             present.retain(|node| view.leaders.contains(&Some(*node)));
         }
-        let ask = |node| {
-            let client = client.clone();
-            async move { client.status(node).await }
-        };
-        let statuses: Vec<_> =
-            stream::iter(present.into_iter().map(ask)).buffered(PARALLEL_PARTITIONS).collect().await;
+        let statuses =
+            join_all(PARALLEL_PARTITIONS, present.into_iter().map(|node| client.status(node))).await;
         Ok(usize::from(has_copies(view.partitions, statuses.iter().flatten())))
     }
 
@@ -260,9 +257,8 @@ impl Store<'_> {
     /// The names that fit a pattern, in order.
     async fn keys(&self, database: Database, pattern: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
         let ask = |place: PartitionRef| place.in_parts(move |part| self.keys_of(part, database, pattern));
-        let asked =
-            stream::iter(self.partitions().await?.into_iter().map(ask)).buffer_unordered(PARALLEL_PARTITIONS);
-        let mut keys: Vec<_> = asked.try_concat().await?.into_iter().flatten().collect();
+        let asked = try_join_all(PARALLEL_PARTITIONS, self.partitions().await?.into_iter().map(ask));
+        let mut keys: Vec<_> = asked.await?.into_iter().flatten().flatten().collect();
         keys.sort();
         Ok(keys)
     }
@@ -291,7 +287,7 @@ impl Store<'_> {
                 }
                 Ok(_) => return Err(unexpected()),
                 // A program of level 1 reads each page at its own moment. A newer leader doesn't have this listing.
-                Err(error) if error.is_unfinished() && database == Database::FIRST => {
+                Err(Error::Unfinished) if database == Database::FIRST => {
                     let (entries, more) =
                         self.client()?.page_of(place, prefix, &after, MAX_SCAN_ENTRIES).await?;
                     listing = more.then_some(0);
@@ -316,7 +312,7 @@ impl Store<'_> {
     /// The level of a partition, and the sizes of its databases.
     pub(super) async fn sizes_of(&self, place: PartitionRef) -> Result<(Level, Vec<DatabaseSize>), Error> {
         let answer = match self.client()?.read_at(place, Query::Sizes).await {
-            Err(error) if error.is_unfinished() => self.client()?.read_at(place, Query::Contents).await,
+            Err(Error::Unfinished) => self.client()?.read_at(place, Query::Contents).await,
             answer => answer,
         };
         match answer? {
@@ -329,7 +325,7 @@ impl Store<'_> {
     async fn sizes(&self) -> Result<Sizes, Error> {
         let ask = move |part| async move { self.sizes_of(part).await.map(|(_, sizes)| (part, sizes)) };
         let asked = self.partitions().await?.into_iter().map(|place| place.in_parts(ask));
-        stream::iter(asked).buffered(PARALLEL_PARTITIONS).try_concat().await.map(Sizes)
+        Ok(Sizes(try_join_all(PARALLEL_PARTITIONS, asked).await?.into_iter().flatten().collect()))
     }
 
     async fn random_key(&self, database: Database) -> Result<Option<Vec<u8>>, Error> {
@@ -375,7 +371,7 @@ impl Store<'_> {
                     .await
                 {
                     // The partition has only the first database.
-                    Err(error) if error.is_unfinished() && database.is_none() => {}
+                    Err(Error::Unfinished) if database.is_none() => {}
                     result => return result.map(|_| Reply::OK),
                 }
             }
@@ -386,8 +382,7 @@ impl Store<'_> {
             Ok(replies.into_iter().find(|reply| *reply == Reply::OK).unwrap_or(Reply::Integer(0)))
         };
         let places = self.partitions().await?;
-        let results =
-            stream::iter(places.into_iter().map(in_parts)).buffered(PARALLEL_PARTITIONS).collect().await;
+        let results = join_all(PARALLEL_PARTITIONS, places.into_iter().map(in_parts)).await;
         match joined(results, |_| Reply::OK) {
             refusal @ Reply::Error(_) => Err(Failure::Refused(refusal)),
             reply => Ok(reply),

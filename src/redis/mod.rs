@@ -86,6 +86,7 @@ use tokio_util::sync::CancellationToken;
 pub use session::Password;
 
 use crate::client::Client;
+use crate::future::boxed;
 use crate::net::LinkBudget;
 use crate::tcp;
 use crate::time::Clock;
@@ -144,7 +145,7 @@ impl Listener {
         let mut tasks = JoinSet::new();
         let client = client.with_deadline(self.timeout);
         let stop_limit = client.deadline() * 2;
-        tasks.spawn(accept(self, client, stop.clone()));
+        tasks.spawn(boxed(accept(self, client, stop.clone())));
         Server { address, stop, stop_limit, tasks }
     }
 }
@@ -197,9 +198,9 @@ async fn accept(listener: Listener, client: Client, stop: CancellationToken) {
     let mut connections = JoinSet::new();
     // Ends with this function.
     let mut receiver = JoinSet::new();
-    receiver.spawn(channels::run(client.clone(), Arc::clone(&shared.channels)));
-    receiver.spawn(notices::run(client.clone(), Arc::clone(&shared.channels)));
-    receiver.spawn(sentinel::announce(client.clone(), address));
+    receiver.spawn(boxed(channels::run(client.clone(), Arc::clone(&shared.channels))));
+    receiver.spawn(boxed(notices::run(client.clone(), Arc::clone(&shared.channels))));
+    receiver.spawn(boxed(sentinel::announce(client.clone(), address)));
     loop {
         let accepted = tokio::select! {
             accepted = socket.accept() => accepted,
@@ -213,7 +214,7 @@ async fn accept(listener: Listener, client: Client, stop: CancellationToken) {
             Ok((stream, peer)) if connections.len() < shared.max_clients => {
                 let local = stream.local_addr().unwrap_or(address);
                 let session = Session::new(Arc::clone(&shared), peer, local, Clock.now());
-                connections.spawn(serve(stream, session, client.clone(), stop.clone()));
+                connections.spawn(boxed(serve(stream, session, client.clone(), stop.clone())));
                 shared.clients.store(connections.len(), Ordering::Relaxed);
             }
             Ok((mut stream, _)) => {

@@ -113,6 +113,7 @@ pub(super) fn messages(
 
 /// Tells the clients of a server what happens, while any of them listens to it.
 pub(super) async fn run(client: Client, channels: Arc<Channels>) {
+    let client = client.telling_unfinished();
     let mut wanted = channels.wants_events.subscribe();
     // A wait outlives every failover.
     let client = client.with_attempt_timeout(client.deadline());
@@ -163,7 +164,7 @@ async fn follow(
                 missing.fetch_add(1 + usize::from(position.is_some()), Ordering::Relaxed);
                 return place.halves().ok();
             }
-            Err(error) if error.is_unfinished() => older_until = client.now() + OLDER_PAUSE,
+            Err(Error::Unfinished) => older_until = client.now() + OLDER_PAUSE,
             Err(_) if client.known_view().await.is_ok_and(|view| view.swarm != place.swarm) => return None,
             Err(_) => sleep(PAUSE).await,
         }

@@ -79,6 +79,7 @@ impl Failure {
             self,
             Self::Swarm(TransactionError::Store(
                 Error::Refused(_)
+                    | Error::Unfinished
                     | Error::MemoryFull
                     | Error::StorageFull
                     | Error::Limit(TransactionKeys | TooLarge { limit: MAX_PART_BYTES, .. })
@@ -114,7 +115,7 @@ impl<'a> Store<'a> {
     pub(super) fn new(client: &Client, shared: &'a Shared) -> Self {
         let until = AtomicU64::new((client.now() + client.deadline()).as_micros());
         Self {
-            client: client.of_all_kinds(),
+            client: client.of_all_kinds().telling_unfinished(),
             until,
             shared,
             memory: shared.budget.share(),
@@ -314,7 +315,7 @@ impl<'a> Store<'a> {
             let entry = match self.client()?.read(query).await {
                 Ok(Answer::Entry(entry)) => self.fetched(entry)?,
                 Ok(_) => return Err(unexpected()),
-                Err(error) if error.is_unfinished() && key.is_plain() && !is_older => {
+                Err(Error::Unfinished) if key.is_plain() && !is_older => {
                     self.note_older();
                     continue;
                 }

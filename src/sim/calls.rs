@@ -294,7 +294,7 @@ impl Calls {
                 }
                 return self.end(call);
             }
-            Refusal::StorageFull | Refusal::BadRequest(_) => return self.end(call),
+            Refusal::StorageFull | Refusal::BadRequest(_) | Refusal::Unfinished => return self.end(call),
             // No attempt was applied. A client of level 1 is not told that, and asks again.
             Refusal::Split if !world.older_calls.contains(&call) => {
                 open.maybe = false;

@@ -12,7 +12,7 @@ use super::work::{WorkRequest, WorkResponse};
 use crate::access::Rights;
 use crate::codec::at_most;
 use crate::id::{NodeId, PartitionId, SwarmId, Version};
-use crate::level::Level;
+use crate::level::{Level, UNFINISHED};
 use crate::replication::{GroupMessage, MAX_FRAME_MESSAGES};
 use crate::ring::{Host, MAX_PARTITIONS};
 use crate::state_machine::{
@@ -377,8 +377,21 @@ impl Response {
             }
             // It looks for the swarm again, and so for its partitions.
             Self::Refused(Refusal::Split) if level < Level::TWO => Self::Refused(Refusal::OtherSwarm),
-            Self::Renewals(each) if level < Level::TWO => {
+            Self::Refused(Refusal::Unfinished) if level < Level::THREE => {
+                Self::Refused(Refusal::BadRequest(UNFINISHED.to_owned()))
+            }
+            Self::Renewals(each) if level < Level::THREE => {
                 Self::Renewals(each.iter().map(|one| Self::from(one.clone()).at(level).into()).collect())
+            }
+            _ => self,
+        }
+    }
+
+    /// Today's form of a response that came over a link of this level.
+    pub(crate) fn received_at(self, level: Level) -> Self {
+        match &self {
+            Self::Refused(Refusal::BadRequest(why)) if level < Level::THREE && why == UNFINISHED => {
+                Self::Refused(Refusal::Unfinished)
             }
             _ => self,
         }
@@ -466,6 +479,9 @@ pub enum Refusal {
     /// The partition has been split since the depth that the request names. No attempt of a write was applied, or will be.
     #[error("the partition has been split")]
     Split,
+    /// The request needs a higher level than the link, the swarm or the partition has. Level 3.
+    #[error("bad request: {UNFINISHED}")]
+    Unfinished,
 }
 
 /// A one-way message between members. It may be lost.

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
-use futures::future::join_all;
 use serde_json::json;
 
 use super::secret::CHANGED;
@@ -16,6 +15,7 @@ use crate::cli::render::Output;
 use crate::cli::select::choose;
 use crate::cli::units;
 use crate::cli::view::name;
+use crate::future::{ALL_AT_ONCE, join_all};
 use crate::id::NodeId;
 use crate::report::names::named_view;
 use crate::wire::{NodeStatus, PartitionStatus};
@@ -64,7 +64,7 @@ impl Expel {
             return Ok(node);
         }
         let present = view.members.iter().filter(|member| member.state.is_present());
-        let views = join_all(present.map(|member| client.view_of(member.node))).await;
+        let views = join_all(ALL_AT_ONCE, present.map(|member| client.view_of(member.node))).await;
         let known: BTreeSet<_> =
             views.iter().flatten().flat_map(|view| &view.members).map(|member| member.node).collect();
         choose(&self.node, known.into_iter())
@@ -74,7 +74,7 @@ impl Expel {
     async fn check_quorum(&self, client: &Client, node: NodeId) -> Result<(), Failure> {
         let view = client.view().await?;
         let others = view.holders().filter(|member| member.node != node);
-        let statuses = join_all(others.map(|member| client.status(member.node))).await;
+        let statuses = join_all(ALL_AT_ONCE, others.map(|member| client.status(member.node))).await;
         let statuses: Vec<_> = statuses.into_iter().flatten().collect();
         if statuses.is_empty() {
             return Err(Failure::other("not expelled: no other member answers; start one first"));

@@ -9,6 +9,7 @@ use super::screen::Screen;
 use crate::cli::connect::Client;
 use crate::cli::exit::Failure;
 use crate::client::{LockError, LockGuard};
+use crate::future::boxed;
 
 /// Locks by name. Dropping it gives all of them up.
 pub(super) struct Held {
@@ -103,7 +104,7 @@ impl Held {
                 Err(error) => {
                     let news = format!("you no longer wait for `{name}`: {}", Failure::from(error).message);
                     let screen = self.screen.clone();
-                    self.reports.spawn(async move { drop(screen.show(&news).await) });
+                    self.reports.spawn(boxed(async move { drop(screen.show(&news).await) }));
                 }
             }
         }
@@ -116,13 +117,13 @@ impl Held {
         let (lost, screen) = (guard.lost(), self.screen.clone());
         let loss = format!("you have lost the lock `{name}`");
         // A closed screen ends the chat elsewhere.
-        let report = self.reports.spawn(async move {
+        let report = self.reports.spawn(boxed(async move {
             if let Some(news) = news {
                 drop(screen.show(&news).await);
             }
             lost.await;
             drop(screen.show(&loss).await);
-        });
+        }));
         self.guards.insert(name, (guard, report));
     }
 }

@@ -34,6 +34,7 @@ use super::view::{alive, name, standing};
 use super::r#where::{self, locate};
 use super::{locks, units};
 use crate::client::Error;
+use crate::future::boxed;
 use crate::id::{NodeId, Version};
 use crate::report::layout::Layout;
 use crate::report::names::named_view;
@@ -136,10 +137,10 @@ impl Talk {
         let (shown_sender, shown) = watch::channel(0);
         let (nick, nick_receiver) = watch::channel(setting.nick.clone());
         let mut tasks = JoinSet::new();
-        tasks.spawn(hear(listener, setting.screen.clone(), setting.from, shown_sender));
-        tasks.spawn(greet(room.clone(), people, setting.screen.clone()));
-        tasks.spawn(look(session.client.clone(), view, setting.screen.clone()));
-        tasks.spawn(stay(room.clone(), nick_receiver, setting.from));
+        tasks.spawn(boxed(hear(listener, setting.screen.clone(), setting.from, shown_sender)));
+        tasks.spawn(boxed(greet(room.clone(), people, setting.screen.clone())));
+        tasks.spawn(boxed(look(session.client.clone(), view, setting.screen.clone())));
+        tasks.spawn(boxed(stay(room.clone(), nick_receiver, setting.from)));
         let held = Held::new(setting.screen.clone());
         Ok(Self { setting, session, room, shown, said: 0, nick, held, tasks })
     }

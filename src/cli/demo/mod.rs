@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
-use futures::future::join_all;
 use futures::{StreamExt as _, stream};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -23,6 +22,7 @@ use super::signals::Signals;
 use super::units::duration;
 use super::view::leads;
 use crate::client::{Lock, LockError, MAX_DEADLINE};
+use crate::future::{ALL_AT_ONCE, join_all};
 use crate::id::NodeId;
 use crate::node::running_here;
 use crate::report::layout::Layout;
@@ -84,7 +84,7 @@ impl Command for Demo {
             shown = self.show(&target, output, &mut members) => shown,
             _ = signals.next() => Ok(()),
         };
-        join_all(members.into_iter().map(Member::end)).await;
+        join_all(ALL_AT_ONCE, members.into_iter().map(Member::end)).await;
         if shown.is_ok() {
             note("\nThe demo and its nodes have ended.");
         }

@@ -7,13 +7,13 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use futures::future::join_all;
 use tokio::time::timeout;
 
 use super::Finding;
 use crate::cli::connect::{Target, connection};
 use crate::cli::may_stop::statuses;
 use crate::cli::{state, units};
+use crate::future::{ALL_AT_ONCE, join_all};
 use crate::time::Clock;
 
 /// Bytes of each write, as in a node's log.
@@ -53,7 +53,7 @@ pub(super) async fn check(given: Option<PathBuf>, target: &Target) -> Vec<Findin
     if directories.is_empty() {
         return vec![Finding::note("disk", "not checked: there is no home directory", "give --data-dir DIR")];
     }
-    join_all(directories.into_iter().map(check_one)).await
+    join_all(ALL_AT_ONCE, directories.into_iter().map(check_one)).await
 }
 
 /// The data directories of the swarm's nodes on this machine, one for each disk.

@@ -9,6 +9,7 @@ use if_addrs::{IfOperStatus, Interface};
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::Finding;
+use crate::future::{ALL_AT_ONCE, join_all};
 
 const GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
 const PORT: u16 = 5353;
@@ -60,7 +61,7 @@ pub(super) async fn check() -> Finding {
         let is_virtual = is_virtual(&interface);
         Probe { name: interface.name, address, is_virtual, received }
     });
-    judge(&futures::future::join_all(probes).await)
+    judge(&join_all(ALL_AT_ONCE, probes).await)
 }
 
 fn is_virtual(interface: &Interface) -> bool {

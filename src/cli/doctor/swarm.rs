@@ -10,6 +10,7 @@ use crate::cli::connect::{Target, connection};
 use crate::cli::may_stop::statuses;
 use crate::cli::view::{name, plain_address};
 use crate::client::Error;
+use crate::future::join_all;
 use crate::id::NodeId;
 use crate::net::{Interfaces, Ticket};
 use crate::node::{ConnectError, Connection};
@@ -95,8 +96,7 @@ async fn read(connection: &Connection, target: &Target) -> Result<Reading, Error
         let ticket = Ticket::of_node(&view.name, Some(view.swarm), secret.as_ref(), &member.addresses);
         (member.node, dial(member, ticket, target).await)
     });
-    let dials: Vec<_> = dials.collect();
-    let dialled = futures::stream::iter(dials).buffered(MAX_DIALLED).collect().await;
+    let dialled = join_all(MAX_DIALLED, dials).await;
     let statuses = statuses(&client, &view).await;
     let (here, interfaces) = (connection.local_nodes().to_vec(), Interfaces::read());
     let elsewhere = view.members.iter().filter(|member| !here.contains(&member.node));

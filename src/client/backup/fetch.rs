@@ -20,6 +20,7 @@ use super::super::call::{Action, Call, Outcome, unexpected};
 use super::super::{Client, Error, PartitionRef};
 use super::cut::Cutter;
 use super::file::{Header, Section, Writer};
+use crate::future::{join_all, try_join_all};
 use crate::id::{NodeId, PartitionId, SwarmId, Version};
 use crate::mutation::{Mutation, planted};
 use crate::ring::Division;
@@ -282,8 +283,7 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> Fetch<'_, W,
         let mut has_more = false;
         // In batches: the deadline of a request must not run out while the file is slow.
         for batch in reads.chunks(CONCURRENT_LOGS) {
-            let batch: Vec<_> = batch.iter().copied().map(&read).collect();
-            for (partition, page) in futures::future::join_all(batch).await {
+            for (partition, page) in join_all(CONCURRENT_LOGS, batch.iter().copied().map(&read)).await {
                 let log = &mut self.partitions[partition.0 as usize].log;
                 let generation = log.as_ref().map(|log| log.generation);
                 *log = page?.filter(|page| Some(page.generation) == generation);
@@ -366,17 +366,14 @@ impl Logs {
     /// Asks all partitions for nothing, and lets them forget this reader. Returns the first error.
     async fn ask_all(self, partitions: u32) -> Result<(), BackupError> {
         let ask = move |number| self.clone().read(PartitionId(number), None, false);
-        let mut answers = stream::iter(0..partitions).map(ask).buffered(CONCURRENT_LOGS);
-        while let Some(answer) = answers.next().await {
-            answer?;
-        }
-        Ok(())
+        try_join_all(CONCURRENT_LOGS, (0..partitions).map(ask)).await.map(drop)
     }
 
     /// Whether all partitions have the level for it.
     async fn can_be_read(&self, partitions: u32) -> Result<bool, BackupError> {
-        match self.clone().ask_all(partitions).await {
-            Err(BackupError::Partition { error, .. }) if error.is_unfinished() => Ok(false),
+        let client = self.client.clone().telling_unfinished();
+        match (Self { client, ..*self }).ask_all(partitions).await {
+            Err(BackupError::Partition { error: Error::Unfinished, .. }) => Ok(false),
             asked => asked.map(|()| true),
         }
     }

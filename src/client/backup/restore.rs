@@ -18,6 +18,7 @@ use tokio::io::{AsyncRead, AsyncSeek};
 use super::super::call::{Action, Call, unexpected};
 use super::super::{Client, Error, Map, PartitionRef};
 use super::file::{FileError, Reader};
+use crate::future::try_join_all;
 use crate::id::{FencingToken, PartitionId, SwarmId, Version};
 use crate::state_machine::{
     Answer, ImportState, Imported, MAX_IMPORTED, MAX_IMPORTED_BYTES, MAX_VERSION_FLOOR, Operation, Query,
@@ -326,19 +327,15 @@ impl Clone for Target {
 
 impl Target {
     /// Sends a request to all partitions, several at a time; the results are in order.
-    async fn all<T, Asking>(
+    async fn all<T: Send, Asking>(
         &self,
         partitions: &Map,
         ask: impl Fn(Self, PartitionRef) -> Asking,
     ) -> Result<Vec<T>, RestoreError>
     where
-        Asking: Future<Output = Result<T, RestoreError>>,
+        Asking: Future<Output = Result<T, RestoreError>> + Send,
     {
-        stream::iter(partitions.places())
-            .map(|place| ask(self.clone(), place))
-            .buffered(CONCURRENT_PARTITIONS)
-            .try_collect()
-            .await
+        try_join_all(CONCURRENT_PARTITIONS, partitions.places().map(|place| ask(self.clone(), place))).await
     }
 
     async fn contents(self, place: PartitionRef) -> Result<(bool, Option<ImportState>), RestoreError> {

@@ -27,6 +27,7 @@ use super::{CLOCK_SLICE, LockSession};
 use crate::client::call::{Action, Call, Outcome};
 use crate::client::outbox::Outbox;
 use crate::client::{CallOptions, Client, ClientState, Error, PartitionRef};
+use crate::future::boxed;
 use crate::id::{FencingToken, NodeId};
 use crate::mutation::{Mutation, planted};
 use crate::state_machine::{MAX_RENEWED, Operation, Reply};
@@ -136,7 +137,7 @@ impl Keeper {
         if !claims.renewing {
             claims.renewing = true;
             let renewer = renew(Arc::downgrade(&session.client.shared), Arc::clone(&self.news));
-            claims.tasks.spawn(renewer);
+            claims.tasks.spawn(boxed(renewer));
         }
         claims.runtime = Handle::try_current().ok();
         drop(claims);
@@ -182,7 +183,7 @@ impl Keeper {
                 tracing::debug!(%error, "a lock was not released");
             }
         };
-        claims.tasks.spawn_on(write, &runtime);
+        claims.tasks.spawn_on(boxed(write), &runtime);
     }
 
     /// The renewals to send now, and how long to sleep after them; `None`: until there is news.

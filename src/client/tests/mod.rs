@@ -2,6 +2,7 @@
 
 mod growth;
 mod net;
+mod refusals;
 mod transactions;
 
 use std::collections::BTreeSet;

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::super::*;
 use crate::channels::Mailboxes;
-use crate::level::{Level, UNFINISHED};
+use crate::level::Level;
 use crate::membership::MemberState;
 use crate::replication::{BlockedClients, TurnQueues};
 use crate::ring::{Division, Growth, RingPosition};
@@ -403,7 +403,7 @@ impl World {
                 }
                 assert_eq!(operation.check(), Ok(()));
                 if operation.level() > self.partitions[partition.0 as usize].level() {
-                    return Response::Refused(Refusal::BadRequest(UNFINISHED.to_owned()));
+                    return Response::Refused(Refusal::Unfinished);
                 }
                 let origin = (!operation.is_idempotent()).then_some(*origin);
                 let mut operation = operation.clone();
@@ -423,7 +423,7 @@ impl World {
             Request::Read { partition, query: Query::Log { after, .. }, .. } => {
                 let state = &self.partitions[partition.0 as usize];
                 if state.level() < Level::TWO {
-                    return Response::Refused(Refusal::BadRequest(UNFINISHED.to_owned()));
+                    return Response::Refused(Refusal::Unfinished);
                 }
                 if after.is_none() {
                     self.logs.entry(*partition).or_default();

@@ -20,6 +20,7 @@ pub(crate) use retry::{MAX_TURNS, Retry};
 
 use super::call::{self, Action, Call, unexpected};
 use super::{AnyRpc, Client, Entry, Error, PartitionRef, ttl_ms};
+use crate::future::{ALL_AT_ONCE, Boxed, boxed, join_all, try_join_all};
 use crate::id::{FencingToken, PartitionId, SwarmId, Version};
 use crate::mutation::{Mutation, planted};
 use crate::ring::Span;
@@ -229,10 +230,9 @@ impl Transaction {
         let mut reads = BTreeMap::new();
         let mut conditions = self.conditions.clone();
         let until = client.now() + client.deadline();
-        let mut entries: FuturesUnordered<_> =
-            self.reads.iter().map(|key| async move { (key, client.get(key.clone()).await) }).collect();
-        while let Some((key, entry)) = entries.next().await {
-            reads.insert(key.clone(), entry?);
+        if !self.reads.is_empty() {
+            let entries = try_join_all(ALL_AT_ONCE, self.reads.iter().map(|key| client.get(key.clone())));
+            reads.extend(self.reads.iter().cloned().zip(entries.await?));
         }
         // What was read must still be so when the changes happen.
         conditions.extend(reads.iter().map(|(key, entry)| {
@@ -298,18 +298,20 @@ impl Client {
     }
 
     /// One attempt. Returns the results of deletes and increments by key.
-    async fn run_transaction(
-        &self,
-        conditions: &[(Key, Condition)],
-        changes: &[(Key, logged::Change)],
+    fn run_transaction<'a>(
+        &'a self,
+        conditions: &'a [(Key, Condition)],
+        changes: &'a [(Key, logged::Change)],
         until: Timestamp,
-    ) -> Result<BTreeMap<Key, i64>, TransactionError> {
-        loop {
-            match self.run_divided(conditions, changes, until).await {
-                Err(TransactionError::Store(Error::Split)) => {}
-                result => return result,
+    ) -> Boxed<'a, Result<BTreeMap<Key, i64>, TransactionError>> {
+        boxed(async move {
+            loop {
+                match self.run_divided(conditions, changes, until).await {
+                    Err(TransactionError::Store(Error::Split)) => {}
+                    result => return result,
+                }
             }
-        }
+        })
     }
 
     /// The same, by the partitions that the client knows.
@@ -418,10 +420,10 @@ impl Client {
     /// Tells all partitions but the home that the transaction will not happen.
     async fn release(&self, swarm: SwarmId, coordinator: &Coordinator) {
         let client = &self.with_deadline(RELEASE_TIMEOUT);
-        let releases = coordinator.release().map(|(partition, operation)| async move {
-            drop(client.write_partition(PartitionRef { swarm, span: partition }, operation).await);
-        });
-        futures::future::join_all(releases).await;
+        let releases = coordinator
+            .release()
+            .map(|(span, operation)| client.write_partition(PartitionRef { swarm, span }, operation));
+        join_all(ALL_AT_ONCE, releases).await;
     }
 
     async fn write_partition(&self, place: PartitionRef, operation: Operation) -> Result<Reply, Error> {

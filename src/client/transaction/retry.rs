@@ -9,6 +9,7 @@ use rand::RngExt as _;
 use super::TransactionError;
 use crate::client::Client;
 use crate::client::call::{Action, Call};
+use crate::future::{ALL_AT_ONCE, boxed, join_all};
 use crate::state_machine::Watch;
 use crate::sync::lock;
 use crate::time::Timestamp;
@@ -191,11 +192,11 @@ impl Retry {
                 let mut call = Call::new(&client, Action::Wait(turn));
                 async move { call.run().await }
             });
-            drop(futures::future::join_all(calls).await);
+            join_all(ALL_AT_ONCE, calls).await;
         };
         // Without a runtime, the turns end by themselves.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            drop(runtime.spawn(calls));
+            drop(runtime.spawn(boxed(calls)));
         }
     }
 }

@@ -10,6 +10,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::TransactionError;
 use crate::client::{Client, Error, PartitionRef, unexpected};
+use crate::future::try_join_all;
 use crate::state_machine::{Answer, Condition, Key, Query, Stamp};
 
 /// Keys in one query: a megabyte at most.
@@ -85,7 +86,7 @@ impl Client {
                 _ => Err(unexpected()),
             }
         };
-        let pages: Vec<_> = stream::iter(pages).map(ask).buffer_unordered(PARALLEL).try_collect().await?;
+        let pages = try_join_all(PARALLEL, pages.into_iter().map(ask)).await?;
         seen.extend(pages.into_iter().flatten());
         Ok(seen)
     }

@@ -19,6 +19,7 @@ use super::connections::Lasting;
 use super::response::{Answer, Problem, event, json_answer, whole};
 use super::{Site, locks};
 use crate::client::{Client, Error};
+use crate::future::join_all;
 use crate::id::{NodeId, PartitionId};
 use crate::report::json::{json_bytes, summary_json};
 use crate::report::layout::Layout;
@@ -151,12 +152,8 @@ impl Feed {
 /// What all members that answer have counted.
 async fn metrics(client: &Client, view: &SwarmView) -> Vec<NodeMetrics> {
     let there = view.members.iter().filter(|member| member.state.is_present());
-    let there: Vec<NodeId> = there.map(|member| member.node).collect();
-    let answers = there.into_iter().map(|node| {
-        let client = client.clone();
-        async move { client.ask(node, Metrics).await.ok().map(|metrics| *metrics) }
-    });
-    stream::iter(answers).buffer_unordered(ASKED_AT_ONCE).filter_map(std::future::ready).collect().await
+    let answers = join_all(ASKED_AT_ONCE, there.map(|member| client.ask(member.node, Metrics)));
+    answers.await.into_iter().flatten().map(|metrics| *metrics).collect()
 }
 
 /// The first locks and datasets.

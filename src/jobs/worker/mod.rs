@@ -33,6 +33,7 @@ pub(crate) use queue::{Assignments, WorkQueue};
 
 use crate::blocks::{BlockTransfer, Blocks, DatasetError};
 use crate::client::Client;
+use crate::future::boxed;
 use crate::id::{JobId, NodeId, SwarmId};
 use crate::wire::{InputRef, MAX_PART_BYTES, Refusal, Response, WorkError, WorkRequest, WorkResponse};
 use map::MapPart;
@@ -91,7 +92,7 @@ impl Worker {
                         continue;
                     }
                     let service = Arc::clone(&service);
-                    work.spawn(async move { respond(service.answer(swarm, request).await) });
+                    work.spawn(boxed(async move { respond(service.answer(swarm, request).await) }));
                 }
             }
         }

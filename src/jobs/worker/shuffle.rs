@@ -17,6 +17,7 @@ use super::Service;
 use crate::blocks::{BlockTransfer, DatasetError};
 use crate::client::AnyRpc;
 use crate::dataset::{Block, BlockId, BlockInfo, Format, MAX_BLOCK_BYTES};
+use crate::future::boxed;
 use crate::id::{DatasetId, JobId, SwarmId};
 use crate::wire::{
     MAX_PART_BYTES, RANGE_BLOCKS, Refusal, Request, Response, Rpc, RpcError, RunRef, WorkError, WorkRequest,
@@ -67,7 +68,7 @@ impl Fetching {
             let far = run.node != service.me;
             let (rpc, turns) = (service.client.rpc().clone(), Arc::clone(&turns));
             let moved = far.then(|| Arc::clone(&moved));
-            tasks.spawn(Fetch { rpc, swarm, job, range, run: *run, limit, turns, moved }.run(sender));
+            tasks.spawn(boxed(Fetch { rpc, swarm, job, range, run: *run, limit, turns, moved }.run(sender)));
             sources.push(Source { parts: receiver, left: run.bytes });
         }
         Self { sources, moved, _tasks: tasks }
@@ -244,7 +245,7 @@ pub(super) async fn write(
             return Err(WorkError::Limit);
         }
         let (transfer, name) = (Arc::clone(&transfer), Arc::clone(&name));
-        under_way.spawn(async move { transfer.write(id, &name, block).await });
+        under_way.spawn(boxed(async move { transfer.write(id, &name, block).await }));
         while under_way.len() >= MAX_UNDER_WAY {
             kept.extend(take(&mut under_way).await.map_err(not_written)?);
         }

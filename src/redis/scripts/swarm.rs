@@ -16,6 +16,7 @@ use super::{MAX_SCRIPT_BYTES, Script, ScriptCommand, ScriptHash, Scripts};
 use crate::blocks::DatasetError;
 use crate::client::{Client, Error};
 use crate::dataset::Format;
+use crate::future::try_join_all;
 use crate::redis::reply::Reply;
 use crate::redis::store::{Failure, Store, refusal};
 use crate::redis::transaction::Transaction;
@@ -174,8 +175,7 @@ impl Store<'_> {
                         || self.keeper()?.dataset(name(hash)).info().await?.is_some();
                     Ok::<_, Error>(Reply::Integer(i64::from(exists)))
                 };
-                let found =
-                    stream::iter(hashes.clone().into_iter().map(look)).buffered(PARALLEL).try_collect().await;
+                let found = try_join_all(PARALLEL, hashes.clone().into_iter().map(look)).await;
                 found.map_or_else(|error| refusal(&error), Reply::Array)
             }
             ScriptCommand::Flush => match self.remove_scripts().await {
@@ -222,10 +222,7 @@ impl Store<'_> {
         self.shared.scripts.forget_all();
         let names = self.script_names().await?;
         let remove = |name| async { self.keeper()?.dataset(name).remove().await };
-        stream::iter(names.into_iter().map(remove))
-            .buffer_unordered(PARALLEL)
-            .try_for_each(|_| async { Ok(()) })
-            .await?;
+        try_join_all(PARALLEL, names.into_iter().map(remove)).await?;
         self.shared.scripts.stored.store(0, Ordering::Relaxed);
         Ok(())
     }

@@ -11,7 +11,7 @@
 use super::JoinedSwarm;
 use super::placement::STEP_INTERVAL;
 use crate::id::{NodeId, PartitionId};
-use crate::level::{Level, UNFINISHED};
+use crate::level::Level;
 use crate::node::core::Output;
 use crate::ring::{Division, Growth, MAX_PARTITIONS, Span};
 use crate::time::Timestamp;
@@ -25,7 +25,7 @@ impl JoinedSwarm {
     /// Starts to split all partitions.
     pub(crate) fn grow(&mut self, depth: u8, now: Timestamp) -> Result<(), Refusal> {
         let why = if self.level() < Level::TWO {
-            UNFINISHED.to_owned()
+            return Err(Refusal::Unfinished);
         } else if self.division.at(depth).is_none() {
             format!("a swarm has at most {MAX_PARTITIONS} partitions")
         } else if depth > self.division.depth() + 1 {

@@ -405,9 +405,10 @@ impl JoinedSwarm {
                 replication::Refusal::NoQuorum => Refusal::NoQuorum,
                 replication::Refusal::Overloaded => Refusal::Overloaded,
                 replication::Refusal::NoReplica => Refusal::NotLeader { leader: None },
-                replication::Refusal::TooLarge
-                | replication::Refusal::TooFarAhead
-                | replication::Refusal::Unfinished => Refusal::BadRequest(refusal.to_string()),
+                replication::Refusal::TooLarge | replication::Refusal::TooFarAhead => {
+                    Refusal::BadRequest(refusal.to_string())
+                }
+                replication::Refusal::Unfinished => Refusal::Unfinished,
                 replication::Refusal::UnknownToken => Refusal::UnknownToken,
                 replication::Refusal::StorageFull => self.disk.refusal(now),
                 replication::Refusal::MemoryFull => Refusal::MemoryFull,

@@ -1,0 +1,76 @@
+//! Futures without their types, so that their code is generated once.
+//!
+//! The compiler copies an `async fn` into every crate and code generation unit that awaits it, and generates tokio's
+//! tasks and `FuturesUnordered` anew for each type of future, about 30 KB each time. So the entrances to a layer return
+//! a [`Boxed`], tasks are spawned as one, and concurrent requests go through [`join_all`].
+
+use std::pin::Pin;
+use std::sync::{Mutex, PoisonError};
+use std::task::{Context, Poll};
+
+use futures::future::BoxFuture;
+use futures::{StreamExt as _, stream};
+
+/// A limit for futures whose number is bounded already.
+pub(crate) const ALL_AT_ONCE: usize = usize::MAX;
+
+/// A future on the heap.
+// Never locked: the mutex only makes the futures of public methods `Sync`.
+pub(crate) struct Boxed<'a, T>(Mutex<BoxFuture<'a, T>>);
+
+pub(crate) fn boxed<'a, T>(future: impl Future<Output = T> + Send + 'a) -> Boxed<'a, T> {
+    Boxed(Mutex::new(Box::pin(future)))
+}
+
+impl<T> Future for Boxed<'_, T> {
+    type Output = T;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
+        self.get_mut().0.get_mut().unwrap_or_else(PoisonError::into_inner).as_mut().poll(context)
+    }
+}
+
+/// Runs at most `limit` of the futures at a time, and returns their outputs in order.
+pub(crate) fn join_all<'a, T: Send + 'a>(
+    limit: usize,
+    futures: impl IntoIterator<Item: Future<Output = T> + Send + 'a>,
+) -> Boxed<'a, Vec<T>> {
+    boxed(join_while(limit, futures.into_iter().map(boxed).collect(), |_| true))
+}
+
+/// As [`join_all`], but the first error to occur drops the other futures.
+pub(crate) fn try_join_all<'a, T: Send + 'a, E: Send + 'a>(
+    limit: usize,
+    futures: impl IntoIterator<Item: Future<Output = Result<T, E>> + Send + 'a>,
+) -> Boxed<'a, Result<Vec<T>, E>> {
+    let results = join_while(limit, futures.into_iter().map(boxed).collect(), Result::is_ok);
+    boxed(async { results.await.into_iter().collect() })
+}
+
+async fn join_while<T: Send>(limit: usize, futures: Vec<Boxed<'_, T>>, goes_on: fn(&T) -> bool) -> Vec<T> {
+    let mut outputs: Vec<Option<T>> = futures.iter().map(|_| None).collect();
+    let mut steps = Vec::new();
+    for (future, output) in futures.into_iter().zip(&mut outputs) {
+        steps.push(boxed(async move { goes_on(output.insert(future.await)) }));
+    }
+    run_while_true(limit, steps).await;
+    outputs.into_iter().flatten().collect()
+}
+
+fn run_while_true(limit: usize, steps: Vec<Boxed<'_, bool>>) -> Boxed<'_, bool> {
+    boxed(stream::iter(steps).buffer_unordered(limit).all(std::future::ready))
+}
+
+#[cfg(test)]
+#[tokio::test(start_paused = true)]
+async fn joins_keep_order_and_limit_and_end_at_the_first_error() {
+    let after = async |seconds| {
+        tokio::time::sleep(std::time::Duration::from_secs(seconds)).await;
+        if seconds == 4 { Err(seconds) } else { Ok(seconds) }
+    };
+    let start = tokio::time::Instant::now();
+    assert_eq!(join_all(2, [3, 2, 2].map(after)).await, [Ok(3), Ok(2), Ok(2)]);
+    assert_eq!(start.elapsed().as_secs(), 4);
+    assert_eq!(try_join_all(2, [60, 1, 4].map(after)).await, Err(4));
+    assert_eq!(start.elapsed().as_secs(), 9);
+}
