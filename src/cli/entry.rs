@@ -1,16 +1,15 @@
 //! A key's entry and version, as text and as JSON.
 
-use serde_json::json;
-
 use super::exit::{Code, Failure};
 use super::render::{Output, printable};
 use crate::id::Version;
+use crate::report::json::version_json;
 pub(super) use crate::report::json::{entry_json, readable};
 use crate::state_machine::collection::AnyEntry;
 
 /// Prints the key's new version after a write.
 pub(super) fn written(version: Version, output: Output) -> Result<(), Failure> {
-    output.answer(|| format!("version {version}"), || json!({"version": version.0}))?;
+    output.answer(|| format!("version {version}"), || version_json(Some(version)))?;
     Ok(())
 }
 

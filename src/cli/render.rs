@@ -11,7 +11,6 @@ use clap::ValueEnum;
 use serde_json::Value;
 
 use super::outlet::{self, Stream};
-pub(super) use crate::report::json::json_bytes;
 
 /// How answers are written.
 // No doc comments inside: clap would show them.

@@ -11,7 +11,8 @@ use super::command::Command;
 use super::connect::{Target, connect};
 use super::entry::{entry_json, entry_line};
 use super::exit::Failure;
-use super::render::{Output, json_bytes, printable};
+use super::render::{Output, printable};
+use crate::report::json::NamedBytes;
 
 /// List keys
 #[derive(Debug, Args)]
@@ -48,14 +49,7 @@ impl Command for Scan {
         }
         while let Some((key, entry)) = entries.try_next().await? {
             if self.keys_only {
-                output.answer(
-                    || printable(&key),
-                    || {
-                        let mut object = Map::new();
-                        json_bytes(&mut object, "key", &key);
-                        object.into()
-                    },
-                )?;
+                output.answer(|| printable(&key), || json!(NamedBytes("key", &key)))?;
             } else {
                 output.answer(|| entry_line(&key, &entry), || entry_json(&key, &entry))?;
             }

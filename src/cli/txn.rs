@@ -10,11 +10,12 @@ use super::command::Command;
 use super::connect::{Target, connect};
 use super::entry::{entry_json, entry_line};
 use super::exit::{Code, Failure};
-use super::render::{Output, json_bytes, printable};
+use super::render::{Output, printable};
 use super::units::parse_positive_duration;
 use super::words::split;
 use crate::client::{Change, Committed, Condition, TransactionError};
 use crate::id::{FencingToken, Version};
+use crate::report::json::with_bytes;
 use crate::state_machine::{MAX_PART_BYTES, MAX_TRANSACTION_KEYS};
 use crate::text::Reader;
 
@@ -120,22 +121,16 @@ fn as_json(steps: &[Step], committed: &Committed) -> Value {
         Step::If(..) => None,
         Step::Get(key) => Some(committed.any_entry(key).map_or(Value::Null, |entry| entry_json(key, &entry))),
         Step::Change(key, change) => {
-            let mut object = Map::new();
-            json_bytes(&mut object, "key", key);
-            match change {
+            let result = match change {
                 Change::Put { .. }
                 | Change::PutKind { .. }
                 | Change::Replace { .. }
                 | Change::Splice { .. }
-                | Change::Expire { .. } => {}
-                Change::Delete { .. } => {
-                    drop(object.insert("existed".to_owned(), json!(committed.existed(key))));
-                }
-                Change::Increment { .. } => {
-                    drop(object.insert("value".to_owned(), json!(committed.sum(key))));
-                }
-            }
-            Some(Value::Object(object))
+                | Change::Expire { .. } => json!({}),
+                Change::Delete { .. } => json!({"existed": committed.existed(key)}),
+                Change::Increment { .. } => json!({"value": committed.sum(key)}),
+            };
+            Some(with_bytes(&result, "key", key))
         }
     });
     json!({"committed": true, "results": results.collect::<Vec<_>>()})

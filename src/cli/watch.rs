@@ -11,8 +11,9 @@ use super::connect::{Client, Target, connect};
 use super::entry::{entry_json, entry_line, readable};
 use super::exit::Failure;
 use super::input::Key;
-use super::render::{Output, json_bytes, note, printable};
+use super::render::{Output, note, printable};
 use crate::client::AnyChange;
+use crate::report::json::{version_json, with_bytes};
 
 /// Print a key's value each time it changes
 #[derive(Debug, Args)]
@@ -90,8 +91,5 @@ async fn watch_all(
 }
 
 fn deleted_json(key: &[u8]) -> Value {
-    let mut object = Map::new();
-    json_bytes(&mut object, "key", key);
-    object.insert("version".to_owned(), json!(null));
-    Value::Object(object)
+    with_bytes(&version_json(None), "key", key)
 }

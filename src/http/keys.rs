@@ -12,7 +12,7 @@ use super::request::{Parameters, Tag, body, tag};
 use super::response::{Answer, Problem, json_answer, tagged, whole};
 use crate::client::Client;
 use crate::id::{FencingToken, Version};
-use crate::report::json::{entry_json, json_bytes, readable};
+use crate::report::json::{entry_json, readable, version_json, with_bytes};
 use crate::report::layout::Layout;
 use crate::report::location::KeyLocation;
 use crate::state_machine::MAX_VALUE_BYTES;
@@ -95,7 +95,7 @@ pub(super) async fn put(
     parameters.finish()?;
     let value = body(value, MAX_VALUE_BYTES).await?;
     let version = write(client, key, value, condition, ttl).await?;
-    Ok(tagged(json_answer(StatusCode::OK, &json!({"version": version.0})), version))
+    Ok(tagged(json_answer(StatusCode::OK, &version_json(Some(version))), version))
 }
 
 async fn write(
@@ -194,8 +194,8 @@ pub(super) async fn location(client: &Client, key: &[u8], parameters: Parameters
     match client.get_any(key).await {
         Ok(entry) => {
             json["version"] = json!(entry.as_ref().map(|entry| entry.version.0));
-            if let (Some(entry), Value::Object(json)) = (entry, &mut json) {
-                json_bytes(json, "value", &readable(&entry));
+            if let Some(entry) = entry {
+                json = with_bytes(&json, "value", &readable(&entry));
             }
         }
         Err(error) => json["error"] = json!(error.to_string()),

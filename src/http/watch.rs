@@ -16,7 +16,7 @@ use super::request::Parameters;
 use super::response::{Answer, Problem, event, events};
 use crate::access::Need;
 use crate::client::{AnyChange, Bearer, Error};
-use crate::report::json::{entry_json, json_bytes};
+use crate::report::json::{entry_json, version_json, with_bytes};
 
 /// Without an event for this long, a comment tells the client (and every proxy on the way) that the connection works.
 const HEARTBEAT: Duration = Duration::from_secs(15);
@@ -51,10 +51,7 @@ fn told(change: &Result<AnyChange, Error>) -> Bytes {
     match change {
         Ok(AnyChange::Put { key, entry }) => event("put", &entry_json(key, entry)),
         Ok(AnyChange::Deleted { key, version }) => {
-            let mut object = Map::new();
-            json_bytes(&mut object, "key", key);
-            object.insert("version".to_owned(), json!(version.0));
-            event("deleted", &Value::Object(object))
+            event("deleted", &with_bytes(&version_json(Some(*version)), "key", key))
         }
         Ok(AnyChange::Listed) => event("listed", &json!({})),
         Err(error) => event("error", &json!({"error": error.to_string()})),

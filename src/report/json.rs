@@ -1,24 +1,54 @@
-//! What the swarm holds, as JSON.
+//! What the swarm holds, as JSON. The command line and HTTP share these types; released keys never change.
 
 use std::borrow::Cow;
 
 use data_encoding::BASE64;
+use serde::{Serialize, Serializer};
 use serde_json::{Map, Value, json};
 
 use crate::client::{ClaimView, LockMode, LockView};
 use crate::dataset::DatasetSummary;
+use crate::id::Version;
 use crate::state_machine::collection::{AnyEntry, Score, id_text, split_id};
 use crate::state_machine::logged::Kind;
 use crate::state_machine::strings;
 
-/// Bytes in JSON: the text itself, or Base64 when it is not UTF-8; `name_encoding` says which.
-pub(crate) fn json_bytes(object: &mut Map<String, Value>, name: &str, bytes: &[u8]) {
-    let (text, encoding) = match std::str::from_utf8(bytes) {
-        Ok(text) => (text.to_owned(), "utf8"),
-        Err(_) => (BASE64.encode(bytes), "base64"),
-    };
-    object.insert(name.to_owned(), json!(text));
-    object.insert(format!("{name}_encoding"), json!(encoding));
+/// Bytes under a name, to be flattened into an object: the text itself, or Base64 if it is not UTF-8. A second member,
+/// `NAME_encoding`, says which.
+pub(crate) struct NamedBytes<'a>(pub(crate) &'static str, pub(crate) &'a [u8]);
+
+impl Serialize for NamedBytes<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let (text, encoding) = match std::str::from_utf8(self.1) {
+            Ok(text) => (Cow::Borrowed(text), "utf8"),
+            Err(_) => (BASE64.encode(self.1).into(), "base64"),
+        };
+        serializer.collect_map([(self.0, &*text), (&format!("{}_encoding", self.0), encoding)])
+    }
+}
+
+/// An object with the members of both values.
+#[derive(Serialize)]
+struct Merged<A, B> {
+    #[serde(flatten)]
+    one: A,
+    #[serde(flatten)]
+    other: B,
+}
+
+/// Adds bytes to an object.
+pub(crate) fn with_bytes(object: &Value, name: &'static str, bytes: &[u8]) -> Value {
+    json!(Merged { one: object, other: NamedBytes(name, bytes) })
+}
+
+/// The version of a key; `None`: the key is absent.
+#[derive(Serialize)]
+struct VersionJson {
+    version: Option<u64>,
+}
+
+pub(crate) fn version_json(version: Option<Version>) -> Value {
+    json!(VersionJson { version: version.map(|version| version.0) })
 }
 
 /// The longest that a value can be, in relation to its length in memory: `\u0000` is one byte.
@@ -71,17 +101,27 @@ fn object(hash: &[u8], text: impl Fn(&[u8]) -> Option<String>) -> Option<Value> 
     Some(Value::Object(fields))
 }
 
-/// An entry as JSON. Most are strings, so only another kind is named.
+#[derive(Serialize)]
+struct EntryJson<'a> {
+    #[serde(flatten)]
+    key: NamedBytes<'a>,
+    #[serde(flatten)]
+    value: NamedBytes<'a>,
+    /// Most values are strings, so only another kind is named.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kind: Option<&'static str>,
+    version: u64,
+    ttl_ms: Option<u64>,
+}
+
 pub(crate) fn entry_json(key: &[u8], entry: &AnyEntry) -> Value {
-    let mut object = Map::new();
-    json_bytes(&mut object, "key", key);
-    json_bytes(&mut object, "value", &readable(entry));
-    if entry.kind != Kind::String {
-        object.insert("kind".to_owned(), json!(entry.kind.name()));
-    }
-    object.insert("version".to_owned(), json!(entry.version.0));
-    object.insert("ttl_ms".to_owned(), json!(entry.ttl_ms));
-    Value::Object(object)
+    json!(EntryJson {
+        key: NamedBytes("key", key),
+        value: NamedBytes("value", &readable(entry)),
+        kind: Some(entry.kind).filter(|kind| *kind != Kind::String).map(Kind::name),
+        version: entry.version.0,
+        ttl_ms: entry.ttl_ms,
+    })
 }
 
 /// The mode of a lock, as people read it.
@@ -93,34 +133,53 @@ pub(crate) fn mode(mode: LockMode) -> String {
     }
 }
 
-/// A lock as JSON.
-pub(crate) fn lock_json(name: &[u8], lock: &LockView) -> Value {
-    let claim = |claim: &ClaimView| {
-        let mut object = Map::new();
-        object.insert("token".to_owned(), json!(claim.token.map(|token| token.0)));
-        object.insert("arrival".to_owned(), json!(claim.arrival.0));
-        object.insert("mode".to_owned(), json!(mode(claim.mode)));
-        object.insert("lease_ms".to_owned(), json!(claim.lease_ms));
-        json_bytes(&mut object, "note", &claim.note);
-        Value::Object(object)
-    };
-    let mut object = Map::new();
-    json_bytes(&mut object, "name", name);
-    object.insert("holders".to_owned(), lock.holders.iter().map(claim).collect());
-    object.insert("waiters".to_owned(), lock.waiters.iter().map(claim).collect());
-    Value::Object(object)
+#[derive(Serialize)]
+struct LockJson<'a> {
+    #[serde(flatten)]
+    name: NamedBytes<'a>,
+    holders: Vec<ClaimJson<'a>>,
+    waiters: Vec<ClaimJson<'a>>,
 }
 
-/// A dataset as JSON.
+#[derive(Serialize)]
+struct ClaimJson<'a> {
+    token: Option<u64>,
+    arrival: u64,
+    mode: String,
+    lease_ms: u64,
+    #[serde(flatten)]
+    note: NamedBytes<'a>,
+}
+
+pub(crate) fn lock_json<'a>(name: &'a [u8], lock: &'a LockView) -> Value {
+    let claim = |claim: &'a ClaimView| ClaimJson {
+        token: claim.token.map(|token| token.0),
+        arrival: claim.arrival.0,
+        mode: mode(claim.mode),
+        lease_ms: claim.lease_ms,
+        note: NamedBytes("note", &claim.note),
+    };
+    let [holders, waiters] = [&lock.holders, &lock.waiters].map(|all| all.iter().map(claim).collect());
+    json!(LockJson { name: NamedBytes("name", name), holders, waiters })
+}
+
+#[derive(Serialize)]
+struct DatasetJson {
+    id: String,
+    format: &'static str,
+    records: u64,
+    bytes: u64,
+    blocks: u32,
+}
+
 pub(crate) fn summary_json(summary: &DatasetSummary) -> Value {
-    json!({"id": summary.id.to_string(), "format": summary.format.name(), "records": summary.records,
-        "bytes": summary.bytes, "blocks": summary.blocks})
+    let &DatasetSummary { id, format, records, bytes, blocks } = summary;
+    json!(DatasetJson { id: id.to_string(), format: format.name(), records, bytes, blocks })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::Version;
     use crate::state_machine::push_string;
 
     #[test]
@@ -144,11 +203,8 @@ mod tests {
 
     #[test]
     fn json_says_how_bytes_are_encoded() {
-        let mut object = Map::new();
-        json_bytes(&mut object, "key", b"a");
-        json_bytes(&mut object, "value", b"\xff");
         assert_eq!(
-            Value::Object(object),
+            with_bytes(&json!(NamedBytes("key", b"a")), "value", b"\xff"),
             json!({"key": "a", "key_encoding": "utf8", "value": "/w==", "value_encoding": "base64"})
         );
     }

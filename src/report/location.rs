@@ -1,8 +1,9 @@
 //! Where a key is: its position on the ring, and the nodes that hold it.
 
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use serde_json::{Value, json};
 
-use super::json::json_bytes;
+use super::json::NamedBytes;
 use super::layout::Layout;
 use crate::id::{KeyRule, NodeId, PartitionId};
 use crate::ring::RingPosition;
@@ -48,19 +49,32 @@ impl KeyLocation {
 
     /// The location as JSON.
     pub(crate) fn json(&self) -> Value {
-        let mut object = Map::new();
-        json_bytes(&mut object, "key", &self.key);
         let replicas: Vec<String> = self.replicas.iter().map(ToString::to_string).collect();
-        if let Some(tag) = &self.tag {
-            json_bytes(&mut object, "tag", tag);
-        }
-        object.insert("hash".to_owned(), json!(self.hash.to_string()));
-        object.insert("partition".to_owned(), json!(self.partition.0));
-        object.insert("partitions".to_owned(), json!(self.partitions));
-        object.insert("owner".to_owned(), json!(replicas.first()));
-        object.insert("leader".to_owned(), json!(self.leader.map(|leader| leader.to_string())));
-        object.insert("replicas".to_owned(), json!(replicas));
-        object.insert("answered_by".to_owned(), json!(self.answered_by.to_string()));
-        Value::Object(object)
+        json!(LocationJson {
+            key: NamedBytes("key", &self.key),
+            tag: self.tag.as_ref().map(|tag| NamedBytes("tag", tag)),
+            hash: self.hash.to_string(),
+            partition: self.partition.0,
+            partitions: self.partitions,
+            owner: replicas.first(),
+            leader: self.leader.map(|leader| leader.to_string()),
+            replicas: &replicas,
+            answered_by: self.answered_by.to_string(),
+        })
     }
+}
+
+#[derive(Serialize)]
+struct LocationJson<'a> {
+    #[serde(flatten)]
+    key: NamedBytes<'a>,
+    #[serde(flatten)]
+    tag: Option<NamedBytes<'a>>,
+    hash: String,
+    partition: u32,
+    partitions: u32,
+    owner: Option<&'a String>,
+    leader: Option<String>,
+    replicas: &'a [String],
+    answered_by: String,
 }

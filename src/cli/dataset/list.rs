@@ -8,9 +8,10 @@ use crate::cli::command::Command;
 use crate::cli::connect::{Target, connect};
 use crate::cli::copy::summary_json;
 use crate::cli::exit::Failure;
-use crate::cli::render::{Output, Table, json_bytes, printable};
+use crate::cli::render::{Output, Table, printable};
 use crate::cli::units;
 use crate::dataset::DatasetSummary;
+use crate::report::json::with_bytes;
 
 /// List all datasets
 #[derive(Debug, Args)]
@@ -36,14 +37,9 @@ impl Command for List {
             table.render(output)
         };
         let json = || {
-            let rows = datasets.iter().map(|(name, dataset)| {
-                let mut row = serde_json::Map::new();
-                json_bytes(&mut row, "name", name);
-                if let Value::Object(rest) = summary_json(&dataset.summary) {
-                    row.extend(rest);
-                }
-                Value::Object(row)
-            });
+            let rows = datasets
+                .iter()
+                .map(|(name, dataset)| with_bytes(&summary_json(&dataset.summary), "name", name));
             Value::Array(rows.collect())
         };
         output.answer(text, json)?;

@@ -21,7 +21,7 @@ use super::{Site, locks};
 use crate::client::{Client, Error};
 use crate::future::join_all;
 use crate::id::{NodeId, PartitionId};
-use crate::report::json::{json_bytes, summary_json};
+use crate::report::json::{summary_json, with_bytes};
 use crate::report::layout::Layout;
 use crate::report::names::named_view;
 use crate::time::Clock;
@@ -159,12 +159,9 @@ async fn metrics(client: &Client, view: &SwarmView) -> Vec<NodeMetrics> {
 /// The first locks and datasets.
 async fn contents(client: &Client, has_locks: bool) -> Contents {
     let locks = if has_locks { locks::first(client, MAX_LISTED).await.ok() } else { Some(Vec::new()) };
-    let datasets = client.datasets().take(MAX_LISTED).map_ok(|(name, dataset)| {
-        let mut json = summary_json(&dataset.summary);
-        if let Value::Object(json) = &mut json {
-            json_bytes(json, "name", &name);
-        }
-        json
-    });
+    let datasets = client
+        .datasets()
+        .take(MAX_LISTED)
+        .map_ok(|(name, dataset)| with_bytes(&summary_json(&dataset.summary), "name", &name));
     Contents { locks, datasets: datasets.try_collect().await.ok() }
 }
