@@ -101,8 +101,8 @@ impl FromStr for Secret {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let text = text.trim();
-        if text.len() == 64
-            && let Some(bytes) = from_hex(text)
+        if let Ok(Ok(bytes)) =
+            data_encoding::HEXLOWER_PERMISSIVE.decode(text.as_bytes()).map(TryInto::try_into)
         {
             return Ok(Self(bytes));
         }
@@ -112,14 +112,6 @@ impl FromStr for Secret {
             _ => Err(SecretError::Malformed),
         }
     }
-}
-
-fn from_hex(text: &str) -> Option<[u8; 32]> {
-    let mut bytes = [0; 32];
-    for (byte, digits) in bytes.iter_mut().zip(text.as_bytes().chunks(2)) {
-        *byte = u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?;
-    }
-    Some(bytes)
 }
 
 /// Why a secret could not be read.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use futures::StreamExt;
 use hyper::StatusCode;
 use hyper::body::Incoming;
@@ -17,7 +18,6 @@ use crate::report::layout::Layout;
 use crate::report::location::KeyLocation;
 use crate::state_machine::MAX_VALUE_BYTES;
 use crate::state_machine::logged::Kind;
-use crate::wire::hexadecimal;
 
 /// Keys in a page, if the request does not say how many.
 const DEFAULT_PAGE: usize = 100;
@@ -168,19 +168,15 @@ pub(super) async fn list(client: &Client, mut parameters: Parameters) -> Result<
         last = key;
     }
     // No client escapes these letters.
-    let next = more.then(|| hexadecimal(&last));
+    let next = more.then(|| HEXLOWER.encode(&last));
     Ok(json_answer(StatusCode::OK, &json!({"entries": entries, "next": next})))
 }
 
-/// Reads [`hexadecimal`] text.
+/// Reads hexadecimal text.
 fn from_hex(text: &str) -> Result<Vec<u8>, String> {
-    let wrong = || "give `next` of the page before, as it is".to_owned();
-    let digit = |digit: u8| char::from(digit).to_digit(16).ok_or_else(wrong);
-    let byte = |pair: &[u8]| match pair {
-        [high, low] => u8::try_from(digit(*high)? << 4 | digit(*low)?).map_err(|_| wrong()),
-        _ => Err(wrong()),
-    };
-    text.as_bytes().chunks(2).map(byte).collect()
+    HEXLOWER_PERMISSIVE
+        .decode(text.as_bytes())
+        .map_err(|_| "give `next` of the page before, as it is".to_owned())
 }
 
 /// Where a key is on the ring, which members hold it, and its value.
@@ -210,8 +206,8 @@ mod tests {
     #[test]
     fn no_client_changes_where_a_list_goes_on() {
         let key = b"a b/\xc3\xa9?&+%\0~";
-        assert!(hexadecimal(key).bytes().all(|letter| letter.is_ascii_alphanumeric()));
-        assert_eq!(from_hex(&hexadecimal(key)), Ok(key.to_vec()));
+        assert!(HEXLOWER.encode(key).bytes().all(|letter| letter.is_ascii_alphanumeric()));
+        assert_eq!(from_hex(&HEXLOWER.encode(key)), Ok(key.to_vec()));
         for wrong in ["a", "0g", "user%3A42", "+1"] {
             assert!(from_hex(wrong).is_err(), "{wrong}");
         }

@@ -30,7 +30,6 @@
 mod access;
 mod connections;
 mod health;
-mod io;
 mod keys;
 mod live;
 mod locks;
@@ -38,6 +37,7 @@ mod metrics;
 mod request;
 mod response;
 mod routes;
+mod socket;
 mod watch;
 
 use std::convert::Infallible;
@@ -47,6 +47,7 @@ use std::time::Duration;
 
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -62,8 +63,8 @@ use crate::net::LinkBudget;
 use crate::tcp;
 use crate::wire::Rpc;
 use connections::{Connection, Connections};
-use io::{Socket, Timers};
 use live::Feed;
+use socket::Socket;
 
 /// The port of the first server on a machine.
 pub const DEFAULT_PORT: u16 = 7480;
@@ -230,11 +231,11 @@ async fn serve(stream: TcpStream, site: Arc<Site>, counted: Arc<Connection>) {
         async move { Ok::<_, Infallible>(routes::answer(&site, &counted, request).await) }
     });
     let connection = http1::Builder::new()
-        .timer(Timers)
+        .timer(TokioTimer::new())
         .header_read_timeout(HEADER_TIMEOUT)
         .max_headers(MAX_HEADERS)
         .max_buf_size(MAX_HEADER_BYTES)
-        .serve_connection(Socket::new(stream), answer);
+        .serve_connection(TokioIo::new(Socket::new(stream)), answer);
     let mut connection = std::pin::pin!(connection);
     tokio::select! {
         // A connection that breaks is the client's business.

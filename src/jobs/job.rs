@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::marker::PhantomData;
 
+use data_encoding::HEXLOWER;
 use serde_bytes::ByteBuf;
 
 use super::coordinator::{self, Failure, REST};
@@ -27,9 +28,7 @@ use crate::dataset::{DatasetSummary, Format, MAX_BLOCKS, Manifest};
 use crate::future::{ALL_AT_ONCE, Boxed, boxed, join_all};
 use crate::id::{DatasetId, JobId, NodeId};
 use crate::state_machine::MAX_KEY_BYTES;
-use crate::wire::{
-    Cut, MAX_RANGES, ProgramCall, ProgramRef, Rpc, WorkError, WorkRequest, WorkResponse, hexadecimal,
-};
+use crate::wire::{Cut, MAX_RANGES, ProgramCall, ProgramRef, Rpc, WorkError, WorkRequest, WorkResponse};
 
 /// Approximate bytes of the input per range; each range is one task.
 const RANGE_BYTES: u64 = 64 * 1024 * 1024;
@@ -510,7 +509,7 @@ fn named_as(program: &ProgramRef) -> String {
         ProgramRef::Named { name, version } => {
             ProgramName { name: name.clone(), version: *version }.to_string()
         }
-        ProgramRef::Uploaded { sha256 } => hexadecimal(sha256),
+        ProgramRef::Uploaded { sha256 } => HEXLOWER.encode(sha256),
     }
 }
 

@@ -3,13 +3,14 @@
 //! A program is uploaded once for all its users, and stays until its dataset is removed. A node that fetches it
 //! verifies the content against the name.
 
+use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 
 use crate::blocks::DatasetError;
 use crate::client::Client;
 use crate::compute::{MAX_COMPONENT_BYTES, ProgramError};
 use crate::dataset::Format;
-use crate::wire::{ProgramRef, Rpc, hexadecimal};
+use crate::wire::{ProgramRef, Rpc};
 
 /// Prefix of the names of datasets that are programs; the hash follows.
 const PREFIX: &str = ".program/";
@@ -86,7 +87,7 @@ impl Client {
 }
 
 fn name(sha256: &[u8; 32]) -> String {
-    format!("{PREFIX}{}", hexadecimal(sha256))
+    format!("{PREFIX}{}", HEXLOWER.encode(sha256))
 }
 
 fn check_length(bytes: u64) -> Result<(), ProgramError> {

@@ -320,9 +320,7 @@ mod tests {
     ];
 
     fn bytes(recorded: &[&str]) -> Vec<u8> {
-        let digits: Vec<char> = recorded.concat().chars().collect();
-        let byte = |pair: &[char]| u8::from_str_radix(&pair.iter().collect::<String>(), 16).unwrap();
-        digits.chunks(2).map(byte).collect()
+        data_encoding::HEXLOWER.decode(recorded.concat().as_bytes()).unwrap()
     }
 
     /// Plays a recording, as if from the node `peer`, to an end with this `version`. Returns what that end sent, and the

@@ -37,7 +37,7 @@ fn recorded() -> impl Strategy<Value = Vec<u8>> {
 }
 
 fn from_hex(text: &str) -> Vec<u8> {
-    (0..text.len() / 2).map(|at| u8::from_str_radix(&text[2 * at..2 * at + 2], 16).unwrap()).collect()
+    data_encoding::HEXLOWER.decode(text.as_bytes()).unwrap()
 }
 
 /// A byte with a meaning in the codec, or any other.

@@ -38,7 +38,6 @@ pub use message::{
 };
 // A glob, so that only one list names each request.
 pub use node::*;
-pub(crate) use work::hexadecimal;
 pub use work::{
     Cut, Destination, InputRef, MAX_BLOCK_SAMPLES, MAX_PART_BYTES, MAX_RANGES, MAX_RUNS, MAX_TASK_BLOCKS,
     MAX_TOLD_KEY_BYTES, MAX_TOLD_RANGE_BYTES, MapInput, ProgramCall, ProgramRef, RANGE_BLOCKS, RunRef, Site,

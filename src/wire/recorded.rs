@@ -17,15 +17,14 @@ const PARTITION: PartitionId = PartitionId(300);
 fn encoded<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) -> String {
     let bytes = encode(value);
     assert_eq!(&decode::<T>(&bytes).unwrap(), value);
-    bytes.iter().fold(String::new(), |text, byte| format!("{text}{byte:02x}"))
+    data_encoding::HEXLOWER.encode(&bytes)
 }
 
 /// Each line of the file has a value as e20d971 encodes and prints it. Together they have the variants of every enum.
 #[test]
 fn every_released_variant_keeps_its_encoding_and_its_level() {
     fn read<T: Serialize + DeserializeOwned + PartialEq + Debug>(hex: &str, printed: &str) -> T {
-        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
-        let bytes: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
+        let bytes = data_encoding::HEXLOWER.decode(hex.as_bytes()).unwrap();
         let value: T = decode(&bytes).expect(printed);
         assert_eq!((format!("{value:?}").as_str(), encoded(&value).as_str()), (printed, hex));
         value

@@ -26,13 +26,13 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, OnceLock};
 
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use sha1::{Digest, Sha1};
 
 use super::reply::Reply;
 use super::session::Shared;
 use crate::state_machine::Database;
 use crate::sync::lock;
-use crate::wire::hexadecimal;
 pub(super) use call::Engine;
 pub(super) use lua::IS_BUILT_IN;
 pub(super) use threads::{Interrupted, Threads};
@@ -57,21 +57,13 @@ impl ScriptHash {
 
     /// Reads 40 hexadecimal digits.
     pub(super) fn read(digits: &[u8]) -> Option<Self> {
-        let mut bytes = [0; 20];
-        let digits =
-            std::str::from_utf8(digits).ok().filter(|digits| digits.len() == 40 && digits.is_ascii())?;
-        for (number, byte) in bytes.iter_mut().enumerate() {
-            let pair = &digits[2 * number..2 * number + 2];
-            // A number may also begin with a sign.
-            *byte = u8::from_str_radix(pair, 16).ok().filter(|_| !pair.starts_with('+'))?;
-        }
-        Some(Self(bytes))
+        HEXLOWER_PERMISSIVE.decode(digits).ok()?.try_into().ok().map(Self)
     }
 }
 
 impl fmt::Display for ScriptHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&hexadecimal(&self.0))
+        f.write_str(&HEXLOWER.encode(&self.0))
     }
 }
 

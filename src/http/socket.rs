@@ -1,25 +1,20 @@
-//! Connects `hyper` with tokio's sockets and timers.
+//! A socket whose writes time out.
 
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use hyper::rt::{Read, ReadBufCursor, Sleep, Timer, Write};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-
-/// Bytes read at once.
-const READ_BYTES: usize = 8 * 1024;
 
 /// A client that takes no byte of its answers for this long is cut off.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A connection for `hyper`.
 #[derive(Debug)]
 pub(super) struct Socket {
     stream: TcpStream,
-    /// Since the client takes nothing.
+    /// Runs while the client takes nothing.
     stalled: Option<Pin<Box<tokio::time::Sleep>>>,
 }
 
@@ -40,23 +35,17 @@ impl Socket {
     }
 }
 
-impl Read for Socket {
+impl AsyncRead for Socket {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
-        mut buffer: ReadBufCursor<'_>,
+        buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        // A copy of a few kilobytes, instead of unsafe code.
-        let mut bytes = [0; READ_BYTES];
-        let most = buffer.remaining().min(READ_BYTES);
-        let mut read = ReadBuf::new(&mut bytes[..most]);
-        ready!(Pin::new(&mut self.stream).poll_read(context, &mut read))?;
-        buffer.put_slice(read.filled());
-        Poll::Ready(Ok(()))
+        Pin::new(&mut self.stream).poll_read(context, buffer)
     }
 }
 
-impl Write for Socket {
+impl AsyncWrite for Socket {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -87,33 +76,3 @@ impl Write for Socket {
         self.check(written, context)
     }
 }
-
-/// Timers for `hyper`.
-#[derive(Debug)]
-pub(super) struct Timers;
-
-impl Timer for Timers {
-    fn sleep(&self, duration: Duration) -> Pin<Box<dyn Sleep>> {
-        Box::pin(Pause(Box::pin(tokio::time::sleep(duration))))
-    }
-
-    fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn Sleep>> {
-        Box::pin(Pause(Box::pin(tokio::time::sleep_until(deadline.into()))))
-    }
-
-    fn now(&self) -> Instant {
-        tokio::time::Instant::now().into_std()
-    }
-}
-
-struct Pause(Pin<Box<tokio::time::Sleep>>);
-
-impl Future for Pause {
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        self.0.as_mut().poll(context)
-    }
-}
-
-impl Sleep for Pause {}
