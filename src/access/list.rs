@@ -42,7 +42,7 @@ pub struct AccessList {
 struct Epoch {
     number: u64,
     secret: Secret,
-    /// That of `secret`.
+    /// The id of `secret`.
     id: TicketId,
     /// When it was drawn, in milliseconds since 1970.
     since_ms: u64,
@@ -63,9 +63,9 @@ pub struct Grant {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Credentials {
     pub(crate) node: NodeId,
-    /// It has the secret of this ticket.
+    /// The peer has the secret of this ticket.
     pub(crate) ticket: TicketId,
-    /// It has the check key of this secret, which was ours.
+    /// The peer has the check key of this secret, which was ours.
     pub(crate) knows: Option<TicketId>,
     /// When it connected, in milliseconds since 1970.
     pub(crate) at_ms: u64,
@@ -128,7 +128,7 @@ impl AccessList {
         &self.current.secret
     }
 
-    /// That of the current secret.
+    /// The id of the current secret.
     pub(crate) fn id(&self) -> TicketId {
         self.current.id
     }
@@ -179,7 +179,7 @@ impl AccessList {
         } else if self.revoked.contains(&peer.ticket) {
             Err(Rejection::Revoked)
         } else if members.contains(&peer.node) && away <= RETURN_LIMIT {
-            // It was away, or has changed the secret on the other side of a cut.
+            // The peer was away, or has changed the secret on the other side of a cut.
             Ok(Rights::Member)
         } else if self.retired.contains_key(&peer.ticket) {
             Err(Rejection::Outdated)

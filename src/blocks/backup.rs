@@ -129,7 +129,7 @@ async fn copy<W: AsyncWrite + Unpin + Send>(
             match copy_one(&dataset, writer, &mut written).await {
                 Ok(()) => copied.count(&name),
                 Err(error @ BackupError::Dataset { .. }) => match dataset.info().await? {
-                    // It was removed meanwhile, or replaced.
+                    // The dataset was removed meanwhile, or replaced.
                     None => {}
                     Some(now) if now.summary.id != id && attempt < MAX_ATTEMPTS => {
                         id = now.summary.id;

@@ -50,7 +50,7 @@ pub(crate) struct Repair {
 /// What the task knows of the datasets whose blocks it stores.
 #[derive(Debug, Default)]
 struct Known {
-    datasets: BTreeMap<DatasetId, Dataset>,
+    datasets: BTreeMap<DatasetId, KnownDataset>,
     /// Datasets that were given up, and when.
     given_up: BTreeMap<DatasetId, Timestamp>,
     /// The ring of the last complete round, and its time.
@@ -58,7 +58,7 @@ struct Known {
 }
 
 #[derive(Debug)]
-struct Dataset {
+struct KnownDataset {
     /// It was seen sealed: if it no longer exists, it was removed.
     sealed: bool,
     /// The number of stored blocks at the last check, and since when it is unchanged.
@@ -153,7 +153,7 @@ impl Repair {
         known.datasets.retain(|id, _| kept.iter().any(|(kept, _)| kept == id));
         for (id, name) in kept {
             let numbers = store.numbers(id);
-            let fresh = Dataset { sealed: false, count: 0, since: now };
+            let fresh = KnownDataset { sealed: false, count: 0, since: now };
             let dataset = known.datasets.entry(id).or_insert(fresh);
             let is_new = dataset.count != numbers.len();
             if is_new {

@@ -20,11 +20,11 @@ const OVERHEAD_BYTES: usize = 128;
 const SERVER_TTL: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
-pub(super) struct Census(BTreeMap<u128, Server>);
+pub(super) struct Census(BTreeMap<u128, CountedServer>);
 
 #[derive(Debug)]
-struct Server {
-    /// Of its last request.
+struct CountedServer {
+    /// The number of the server's last request.
     number: u64,
     until: Instant,
     // Invariant: no count is 0.
@@ -64,8 +64,12 @@ impl Census {
         if is_first {
             self.0.remove(&id);
         }
-        let server =
-            self.0.entry(id).or_insert(Server { number, until: now, topics: BTreeMap::new(), bytes: 0 });
+        let server = self.0.entry(id).or_insert(CountedServer {
+            number,
+            until: now,
+            topics: BTreeMap::new(),
+            bytes: 0,
+        });
         (server.number, server.until) = (number, now + SERVER_TTL);
         for (topic, count) in topics {
             if server.topics.remove(&topic).is_some() {

@@ -44,7 +44,7 @@ struct Mailbox {
     bytes: usize,
     /// Messages that were dropped since the last answer.
     lost: u64,
-    /// Number of the last request. An earlier one may wait for somebody who is gone, and must not take messages.
+    /// Number of the last request. An earlier one may wait for a caller that is gone, and must not take messages.
     request: u64,
     news: Arc<Notify>,
     /// When it is removed.

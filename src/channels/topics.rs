@@ -25,7 +25,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(crate) struct Topics {
     server: u128,
-    state: Mutex<State>,
+    state: Mutex<TopicCounts>,
     changed: Notify,
     /// The revision that the members were told last.
     told: watch::Sender<u64>,
@@ -33,7 +33,7 @@ pub(crate) struct Topics {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct TopicCounts {
     // Invariant: no count is 0.
     counts: BTreeMap<Topic, u32>,
     /// What members were not told yet.
@@ -47,7 +47,7 @@ impl Topics {
         Self { server: rand::random(), state, changed, told, requests: AtomicU64::new(0) }
     }
 
-    /// So many clients listen to a topic now.
+    /// Records how many clients listen to a topic.
     pub(crate) fn set(&self, kind: TopicKind, name: &[u8], clients: usize) {
         let (topic, count) =
             (Topic { kind, name: Bytes::copy_from_slice(name) }, u32::try_from(clients).unwrap_or(u32::MAX));
@@ -70,7 +70,7 @@ impl Topics {
 
     /// Tells all members, until it is dropped.
     pub(crate) async fn tell_all(&self, client: &Client) {
-        // Those that know all but the last changes.
+        // The members that know all but the last changes.
         let mut in_step = BTreeSet::new();
         loop {
             let view = client.known_view().await;
@@ -178,7 +178,7 @@ async fn counts(client: &Client, request: ChannelRequest) -> Result<Vec<usize>, 
     }
 }
 
-/// `None`: the member runs a program that counts nobody.
+/// `None`: the member runs a program that does not count subscribers.
 async fn ask(client: &Client, request: ChannelRequest) -> Result<Option<ChannelResponse>, Error> {
     match client.ask_about_channels(request).await {
         Err(Error::Unfinished | Error::Refused(_)) => Ok(None),

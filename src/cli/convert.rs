@@ -95,7 +95,7 @@ pub(super) async fn keyed(
         return None;
     }
     let dataset = client.dataset(name).info().await.ok()??.summary.id;
-    let source = Blocks::of(client.clone(), name.to_vec(), Arc::default());
+    let source = BlockingDataset::of(client.clone(), name.to_vec(), Arc::default());
     let read = spawn_blocking(move || Some((converter.keying(format, source)?.into(), converter)));
     let (keying, converter) = read.await.ok()??;
     let restorer = converter.clone().finish(true, format).ok()?;
@@ -121,7 +121,9 @@ fn reading<T>(
     let source: Box<dyn Read + Send> = match &input.location {
         Location::Pipe => Box::new(io::stdin()),
         Location::File(file) => Box::new(File::open(file).map_err(|error| failure(error.to_string()))?),
-        Location::Dataset(name) => Box::new(Blocks::of(client.clone(), name.clone(), Arc::clone(&failed))),
+        Location::Dataset(name) => {
+            Box::new(BlockingDataset::of(client.clone(), name.clone(), Arc::clone(&failed)))
+        }
     };
     let result = read(converter, source);
     for text in converter.notes() {
@@ -131,7 +133,7 @@ fn reading<T>(
 }
 
 /// A dataset, for a thread that may block.
-struct Blocks {
+struct BlockingDataset {
     /// An empty block follows the last one.
     fetched: mpsc::Receiver<Bytes>,
     block: Bytes,
@@ -140,7 +142,7 @@ struct Blocks {
     _fetching: JoinSet<()>,
 }
 
-impl Blocks {
+impl BlockingDataset {
     fn of(client: Client, name: Vec<u8>, failed: Arc<OnceLock<DatasetError>>) -> Self {
         let (sender, fetched) = mpsc::channel(WAITING_PIECES);
         let mut fetching = JoinSet::new();
@@ -163,7 +165,7 @@ impl Blocks {
     }
 }
 
-impl Read for Blocks {
+impl Read for BlockingDataset {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         if self.block.is_empty() && !self.has_ended {
             self.block = self.fetched.blocking_recv().ok_or_else(|| io::Error::other("it cannot be read"))?;

@@ -78,14 +78,14 @@ impl Failure {
         Self { code, message: message.into(), applied }
     }
 
-    /// The same failure of a command that had made a part of its changes.
+    /// Marks the failure of a command that had made a part of its changes.
     pub(super) fn partly(self) -> Self {
         Self { applied: "partly", ..self }
     }
 
-    /// The same failure of a command that stopped after `changes`, which `done` puts into words.
+    /// Marks the failure of a command that stopped after `changes`, which `done` puts into words.
     pub(super) fn after(self, changes: u64, done: &str) -> Self {
-        // That was said of the one operation that failed.
+        // The message speaks only of the one operation that failed.
         let cause = self.message.replace("nothing was changed", "not applied");
         let failure = Self { message: format!("stopped after {done}: {cause}"), ..self };
         if changes > 0 { failure.partly() } else { failure }

@@ -17,7 +17,7 @@ use super::render::{Output, note, printable};
 use crate::blocks::DatasetError;
 use crate::dataset::{DatasetSummary, Format};
 use crate::state_machine::MAX_KEY_BYTES;
-use crate::table::{Converter, Kind, Restorer};
+use crate::table::{Converter, InputKind, Restorer};
 use crate::text::{Encoder, Encoding};
 
 /// Before a name that means a dataset, whatever files there are.
@@ -106,8 +106,8 @@ impl Input {
     }
 
     /// The kind that its name tells.
-    pub(super) fn named_kind(&self) -> Kind {
-        Kind::of_name(self.location.name())
+    pub(super) fn named_kind(&self) -> InputKind {
+        InputKind::of_name(self.location.name())
     }
 }
 

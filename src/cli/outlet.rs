@@ -25,7 +25,7 @@ const RETRY: Duration = Duration::from_secs(1);
 /// A process that ends waits this long for its output to take the next line.
 const LAST_WAIT: Duration = Duration::from_secs(1);
 
-/// Those of standard output and standard error: the same one if both lead to one place, so that lines keep their order.
+/// The outlets of standard output and standard error: the same one if both lead to one place, so that lines keep their order.
 static OUTLETS: OnceLock<[Arc<Outlet>; 2]> = OnceLock::new();
 
 /// An output of this process.
@@ -50,13 +50,13 @@ pub(super) fn detach(formats: [Format; 2]) -> io::Result<()> {
 
 /// Queues whole lines. `false`: the output is not detached, and the caller writes them.
 pub(super) fn queue(stream: Stream, lines: &[u8]) -> bool {
-    OUTLETS.get().map(|outlets| outlets[stream as usize].push(Job::Lines(lines.to_vec()))).is_some()
+    OUTLETS.get().map(|outlets| outlets[stream as usize].push(OutletJob::Lines(lines.to_vec()))).is_some()
 }
 
 /// Changes what a terminal shows in place, in turn with its lines. `false`: the queue is full.
 pub(super) fn draw(stream: Stream, draw: impl FnOnce() + Send + 'static) -> bool {
     if let Some(outlets) = OUTLETS.get() {
-        return outlets[stream as usize].push(Job::Draw(Box::new(draw)));
+        return outlets[stream as usize].push(OutletJob::Draw(Box::new(draw)));
     }
     draw();
     true
@@ -78,12 +78,12 @@ fn writer(file: impl AsFd, is_terminal: bool) -> impl FnMut(&[u8]) -> io::Result
     }
 }
 
-enum Job {
+enum OutletJob {
     Lines(Vec<u8>),
     Draw(Box<dyn FnOnce() + Send>),
 }
 
-impl Job {
+impl OutletJob {
     fn bytes(&self) -> usize {
         JOB_BYTES + if let Self::Lines(lines) = self { lines.len() } else { 0 }
     }
@@ -102,8 +102,8 @@ struct Outlet {
 
 #[derive(Default)]
 struct Queue {
-    jobs: VecDeque<Job>,
-    /// Of these jobs, and of the one that is being done.
+    jobs: VecDeque<OutletJob>,
+    /// The bytes of the queued jobs and of the running one.
     bytes: usize,
     /// Lines that found the queue full.
     dropped: usize,
@@ -125,7 +125,7 @@ impl Outlet {
     }
 
     /// Returns whether the job fits.
-    fn push(&self, job: Job) -> bool {
+    fn push(&self, job: OutletJob) -> bool {
         let mut queue = lock(&self.queue);
         let fits = queue.bytes + job.bytes() <= MAX_QUEUED_BYTES;
         if fits {
@@ -145,14 +145,14 @@ impl Outlet {
         let waited = self.changed.wait_timeout_while(lock(&self.queue), pause, is_idle);
         let (mut queue, _) = waited.unwrap_or_else(PoisonError::into_inner);
         let job = queue.jobs.pop_front();
-        // These came after all lines in the queue.
+        // The dropped lines came after all lines in the queue.
         let dropped = if queue.jobs.is_empty() { std::mem::take(&mut queue.dropped) } else { 0 };
         drop(queue);
         let (bytes, count) = job.as_ref().map_or((0, 0), |job| (job.bytes(), job.lines()));
         match job {
-            Some(Job::Lines(lines)) if !(sink.admit() && sink.put(&lines)) => sink.dropped += count,
-            Some(Job::Draw(draw)) => draw(),
-            Some(Job::Lines(_)) | None => {}
+            Some(OutletJob::Lines(lines)) if !(sink.admit() && sink.put(&lines)) => sink.dropped += count,
+            Some(OutletJob::Draw(draw)) => draw(),
+            Some(OutletJob::Lines(_)) | None => {}
         }
         sink.dropped += dropped;
         sink.admit();
@@ -247,7 +247,7 @@ mod tests {
     fn an_output_that_takes_nothing_costs_lines_and_says_how_many() {
         let text = written(Format::Json, |outlet, drain, _| {
             for _ in 0..20_000 {
-                outlet.push(Job::Lines(b"line\n".to_vec()));
+                outlet.push(OutletJob::Lines(b"line\n".to_vec()));
             }
             drain();
         });
@@ -261,7 +261,7 @@ mod tests {
         let text = written(Format::Text, |outlet, drain, space| {
             for (room, lines) in [(6, "one\n"), (2, "two\nthree\n"), (0, "four\n"), (usize::MAX, "five\n")] {
                 space.set(room);
-                outlet.push(Job::Lines(lines.into()));
+                outlet.push(OutletJob::Lines(lines.into()));
                 drain();
             }
         });

@@ -21,7 +21,7 @@ const PRIVATE: u32 = 0o600;
 #[derive(Debug)]
 pub(super) struct Partial {
     pub(super) file: tokio::fs::File,
-    /// The same as `whole` for a stream.
+    /// Where the bytes are written; for a stream, `whole` itself.
     path: PathBuf,
     whole: PathBuf,
     replaced: Option<Metadata>,
@@ -34,7 +34,7 @@ impl Partial {
         Self::open(whole, false)
     }
 
-    /// The same, readable by its owner only.
+    /// As [`Partial::create`], but only the file's owner can read it.
     pub(super) fn create_private(whole: &Path) -> io::Result<Self> {
         Self::open(whole, true)
     }

@@ -5,7 +5,7 @@ use std::num::NonZeroUsize;
 
 use clap::Args;
 use futures::{StreamExt as _, TryStreamExt as _};
-use serde_json::{Map, json};
+use serde_json::json;
 
 use super::command::Command;
 use super::connect::{Target, connect};

@@ -5,14 +5,14 @@ use clap::Args;
 use super::exit::{Code, Failure};
 use super::location::Input;
 use crate::dataset::Format;
-use crate::table::{By, Kind, Reading};
+use crate::table::{By, InputKind, Reading};
 
 // No doc comment: clap would show it as the command's description.
 #[derive(Debug, Default, PartialEq, Eq, Args)]
 pub(super) struct TableOptions {
     /// The kind of input: lines, records, csv or tsv; by default a table if its name ends with .csv or .tsv
     #[arg(long = "as", value_name = "RECORDS")]
-    kind: Option<Kind>,
+    kind: Option<InputKind>,
     /// The character between cells, or `tab`; by default it is found
     #[arg(long, short = 't', value_name = "CHARACTER", value_parser = parse_separator)]
     separator: Option<u8>,
@@ -32,16 +32,18 @@ impl TableOptions {
     pub(super) fn reading(&self, inputs: &[Input], by: &[By], by_name: bool) -> Result<Reading, Failure> {
         let usage = |why: &str| Err(Failure::new(Code::Usage, format!("{why}: nothing was done")));
         let kind_of = |input: &Input| match (input.stored, self.kind, input.named_kind()) {
-            (Some(Format::Records), ..) => Kind::Records,
+            (Some(Format::Records), ..) => InputKind::Records,
             (_, Some(kind), _) => kind,
             (_, _, kind) if kind.is_table() && (by_name || self.separator.is_some()) => kind,
-            (stored, ..) if stored == Some(Format::Csv) || self.separator.is_some() => Kind::Csv,
-            _ => Kind::Unknown,
+            (stored, ..) if stored == Some(Format::Csv) || self.separator.is_some() => InputKind::Csv,
+            _ => InputKind::Unknown,
         };
-        let kinds: Vec<Kind> = inputs.iter().map(kind_of).collect();
-        let likeliest = [Kind::Records, Kind::Csv, Kind::Tsv, Kind::Lines];
+        let kinds: Vec<InputKind> = inputs.iter().map(kind_of).collect();
+        let likeliest = [InputKind::Records, InputKind::Csv, InputKind::Tsv, InputKind::Lines];
         let kind = likeliest.into_iter().find(|kind| kinds.contains(kind)).unwrap_or_default();
-        if kind == Kind::Records && (self.separator.is_some() || kinds.iter().any(|other| *other != kind)) {
+        if kind == InputKind::Records
+            && (self.separator.is_some() || kinds.iter().any(|other| *other != kind))
+        {
             return usage("records with lengths go neither with lines nor with -t");
         }
         if self.decimal.is_some() && !kind.is_table() {

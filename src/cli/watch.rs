@@ -4,7 +4,7 @@ use std::num::NonZeroUsize;
 
 use clap::Args;
 use futures::TryStreamExt as _;
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 
 use super::command::Command;
 use super::connect::{Client, Target, connect};

@@ -17,8 +17,8 @@ use futures::future::Either;
 use rand::RngExt;
 
 use super::error::Error;
-use super::outbox::Outbox;
-use super::router::{Asked, Target};
+use super::renewal_outbox::RenewalOutbox;
+use super::router::{Asked, NextNode};
 use super::session::InFlight;
 use super::{CallOptions, Client, ClientState, Entry, Map, PartitionRef};
 use crate::future::{Boxed, boxed};
@@ -96,7 +96,7 @@ impl Action {
 }
 
 /// The result of an operation.
-pub(super) enum Outcome {
+pub(super) enum CallOutcome {
     Reply(Reply),
     Answer(Answer),
     Exported { node: NodeId, export: u64 },
@@ -104,7 +104,7 @@ pub(super) enum Outcome {
     Unchanged,
 }
 
-impl Outcome {
+impl CallOutcome {
     pub(super) fn answer(self) -> Result<Answer, Error> {
         match self {
             Self::Answer(answer) => Ok(answer),
@@ -134,8 +134,8 @@ pub(crate) fn unexpected() -> Error {
 }
 
 /// The next step after an attempt.
-enum Next {
-    Done(Outcome),
+enum NextStep {
+    Done(CallOutcome),
     Fail(Error),
     /// Ask another node at once.
     Hop,
@@ -172,7 +172,7 @@ pub(super) struct Call<'a> {
     /// A leader answered that nothing changed yet.
     was_answered: bool,
     /// Sends the first attempt together with others; `None`: alone.
-    outbox: Option<&'a Outbox>,
+    outbox: Option<&'a RenewalOutbox>,
 }
 
 impl<'a> Call<'a> {
@@ -200,7 +200,7 @@ impl<'a> Call<'a> {
     }
 
     /// Sends the first attempt together with others, and waits for its answer for at most `attempt_timeout`.
-    pub(super) fn through(self, outbox: &'a Outbox, attempt_timeout: Duration) -> Self {
+    pub(super) fn through(self, outbox: &'a RenewalOutbox, attempt_timeout: Duration) -> Self {
         Self { outbox: Some(outbox), attempt_timeout, ..self }
     }
 
@@ -210,17 +210,17 @@ impl<'a> Call<'a> {
     }
 
     /// By reference, because the future would otherwise hold the call twice.
-    pub(super) async fn run(&mut self) -> Result<Outcome, Error> {
+    pub(super) async fn run(&mut self) -> Result<CallOutcome, Error> {
         loop {
             let mut hops = 0;
             // One round: several nodes without a pause.
             loop {
                 match self.attempt().await {
-                    Next::Done(outcome) => return Ok(outcome),
-                    Next::Fail(_) if self.maybe_applied => return Err(Error::Unknown),
-                    Next::Fail(error) => return Err(error),
-                    Next::Pause => break,
-                    Next::Hop | Next::Move => hops += 1,
+                    NextStep::Done(outcome) => return Ok(outcome),
+                    NextStep::Fail(_) if self.maybe_applied => return Err(Error::Unknown),
+                    NextStep::Fail(error) => return Err(error),
+                    NextStep::Pause => break,
+                    NextStep::Hop | NextStep::Move => hops += 1,
                 }
                 if hops >= MAX_HOPS || self.remaining().is_zero() {
                     break;
@@ -237,7 +237,7 @@ impl<'a> Call<'a> {
     }
 
     /// [`Call::run`] for operations that are not on the hot path.
-    fn run_boxed(mut self) -> Boxed<'a, Result<Outcome, Error>> {
+    fn run_boxed(mut self) -> Boxed<'a, Result<CallOutcome, Error>> {
         boxed(async move { self.run().await })
     }
 
@@ -269,11 +269,11 @@ impl<'a> Call<'a> {
         self.no_leader_since = None;
     }
 
-    fn give_up(&self) -> Result<Outcome, Error> {
+    fn give_up(&self) -> Result<CallOutcome, Error> {
         match self.action {
             _ if self.maybe_applied => Err(Error::Unknown),
             // The deadline is the expected end of a wait.
-            Action::Wait(_) | Action::WaitAt { .. } if self.was_answered => Ok(Outcome::Unchanged),
+            Action::Wait(_) | Action::WaitAt { .. } if self.was_answered => Ok(CallOutcome::Unchanged),
             _ => Err(self.last.clone()),
         }
     }
@@ -290,7 +290,7 @@ impl<'a> Call<'a> {
     }
 
     /// Rare waits are boxed: every operation would otherwise copy their space.
-    async fn attempt(&mut self) -> Next {
+    async fn attempt(&mut self) -> NextStep {
         let router = &self.client.router;
         if let Action::AskNode { to, request, changes, attempts } = &mut self.action {
             *attempts += 1;
@@ -303,10 +303,10 @@ impl<'a> Call<'a> {
             _ => Box::pin(tokio::time::timeout(self.remaining(), router.refresh())).await.ok().flatten(),
         };
         self.refresh_view = false;
-        let Some(view) = known else { return Next::Pause };
+        let Some(view) = known else { return NextStep::Pause };
         let place = match self.place_in(&view) {
             Ok(place) => place,
-            Err(error) => return Next::Fail(error),
+            Err(error) => return NextStep::Fail(error),
         };
         if self.swarm.replace(view.swarm).is_some_and(|before| before != view.swarm) {
             // Earlier answers were about another swarm.
@@ -317,24 +317,24 @@ impl<'a> Call<'a> {
             return next;
         }
         let node = match router.target(&view, place.span.id(), &self.asked) {
-            Target::Node(node) => node,
-            Target::AllTried => return Next::Pause,
-            Target::NoLink => {
+            NextNode::Node(node) => node,
+            NextNode::AllTried => return NextStep::Pause,
+            NextNode::NoLink => {
                 self.last = Error::Unreachable;
-                return Next::Pause;
+                return NextStep::Pause;
             }
         };
         let remaining = self.remaining();
         if remaining.is_zero() {
-            return Next::Pause;
+            return NextStep::Pause;
         }
         let answer = match self.send(node, place, remaining) {
             Ok(answer) => answer,
-            Err(error) => return Next::Fail(error),
+            Err(error) => return NextStep::Fail(error),
         };
         let answer = answer.await;
         let next = self.judge(node, place, answer);
-        if matches!(next, Next::Hop) {
+        if matches!(next, NextStep::Hop) {
             self.asked.tried.insert(node);
         }
         next
@@ -375,28 +375,34 @@ impl<'a> Call<'a> {
         request: Box<Request>,
         changes: bool,
         attempts: usize,
-    ) -> Boxed<'_, Next> {
+    ) -> Boxed<'_, NextStep> {
         boxed(async move {
             if let Err(denied) = self.options.check_rights(&request) {
-                return Next::Fail(denied);
+                return NextStep::Fail(denied);
             }
-            let Some(node) = self.client.router.reach(to, attempts - 1).await else { return Next::Pause };
+            let Some(node) = self.client.router.reach(to, attempts - 1).await else { return NextStep::Pause };
             let timeout = self.remaining().min(ATTEMPT_TIMEOUT);
             self.last = match self.client.router.rpc.call(node, *request, timeout).await {
                 Ok(Response::Refused(Refusal::Overloaded)) => Error::Overloaded,
                 Ok(Response::Refused(Refusal::NoQuorum)) => Error::NoQuorum,
-                Ok(Response::Refused(Refusal::Denied(rights))) => return Next::Fail(Error::Denied(rights)),
-                Ok(Response::Refused(Refusal::BadRequest(why))) => return Next::Fail(Error::Refused(why)),
-                Ok(Response::Refused(Refusal::Unfinished)) => return Next::Fail(self.options.unfinished()),
+                Ok(Response::Refused(Refusal::Denied(rights))) => {
+                    return NextStep::Fail(Error::Denied(rights));
+                }
+                Ok(Response::Refused(Refusal::BadRequest(why))) => {
+                    return NextStep::Fail(Error::Refused(why));
+                }
+                Ok(Response::Refused(Refusal::Unfinished)) => {
+                    return NextStep::Fail(self.options.unfinished());
+                }
                 Ok(Response::Refused(_)) => Error::NotServing,
-                Ok(response) => return Next::Done(Outcome::Response(Box::new(response))),
+                Ok(response) => return NextStep::Done(CallOutcome::Response(Box::new(response))),
                 Err(RpcError::NotSent(_)) => Error::Unreachable,
                 Err(RpcError::Lost(_)) => {
                     self.maybe_applied |= changes;
                     Error::TimedOut
                 }
             };
-            Next::Pause
+            NextStep::Pause
         })
     }
 
@@ -422,14 +428,14 @@ impl<'a> Call<'a> {
     }
 
     /// Gives a write its sequence number for a partition.
-    async fn number(&mut self, place: PartitionRef) -> Result<(), Next> {
+    async fn number(&mut self, place: PartitionRef) -> Result<(), NextStep> {
         if !matches!(self.action, Action::Write(_)) {
             return Ok(());
         }
         match &self.in_flight {
             Some(in_flight) if in_flight.place() == place => return Ok(()),
             // The swarm that would recognise the retry is gone.
-            Some(_) if self.maybe_applied => return Err(Next::Fail(Error::Unknown)),
+            Some(_) if self.maybe_applied => return Err(NextStep::Fail(Error::Unknown)),
             _ => {}
         }
         // Settle the old number first, or `begin` could wait for it.
@@ -441,7 +447,7 @@ impl<'a> Call<'a> {
         };
         if self.in_flight.is_none() {
             self.last = Error::Overloaded;
-            return Err(Next::Pause);
+            return Err(NextStep::Pause);
         }
         Ok(())
     }
@@ -491,19 +497,19 @@ impl<'a> Call<'a> {
         }
     }
 
-    fn judge(&mut self, node: NodeId, place: PartitionRef, answer: Result<Response, RpcError>) -> Next {
+    fn judge(&mut self, node: NodeId, place: PartitionRef, answer: Result<Response, RpcError>) -> NextStep {
         let partition = place.span.id();
         let write = self.action.is_write();
         let export = matches!(self.action, Action::Export { .. });
         match answer {
             Ok(Response::Reply(reply)) if write => self.judge_reply(reply),
             Ok(Response::Exported { node, export: name }) if export => {
-                Next::Done(Outcome::Exported { node, export: name })
+                NextStep::Done(CallOutcome::Exported { node, export: name })
             }
             Ok(Response::Answer { answer, .. }) if !write && !export => {
                 match answer.unreadable().filter(|_| !self.options.takes_envelopes) {
-                    Some(why) => Next::Fail(Error::Refused(why)),
-                    None => Next::Done(Outcome::Answer(answer)),
+                    Some(why) => NextStep::Fail(Error::Refused(why)),
+                    None => NextStep::Done(CallOutcome::Answer(answer)),
                 }
             }
             Ok(Response::Unchanged) if matches!(self.action, Action::Wait(_) | Action::WaitAt { .. }) => {
@@ -512,58 +518,58 @@ impl<'a> Call<'a> {
                 self.asked = Asked::default();
                 self.reset_no_quorum();
                 self.pause = MIN_PAUSE;
-                Next::Pause
+                NextStep::Pause
             }
             Ok(Response::Unknown) if write => {
                 self.lost(node, partition);
-                Next::Pause
+                NextStep::Pause
             }
             Ok(Response::Refused(refusal)) => self.judge_refusal(node, place, refusal),
-            Ok(_) => Next::Fail(unexpected()),
+            Ok(_) => NextStep::Fail(unexpected()),
             Err(RpcError::NotSent(_)) => {
                 self.last = Error::Unreachable;
                 self.silence(node, partition);
-                Next::Hop
+                NextStep::Hop
             }
             Err(RpcError::Lost(_)) => {
                 self.asked.silent.insert(node);
                 self.attempt_timeout *= 2;
                 self.lost(node, partition);
-                Next::Hop
+                NextStep::Hop
             }
         }
     }
 
-    fn judge_reply(&mut self, reply: Reply) -> Next {
+    fn judge_reply(&mut self, reply: Reply) -> NextStep {
         match reply {
             Reply::Sealed { .. } | Reply::Dissolved { .. } => {
                 self.last = Error::NotServing;
                 self.refresh_view = true;
-                Next::Pause
+                NextStep::Pause
             }
             Reply::TooManySessions => {
                 self.last = Error::Overloaded;
                 self.reset_no_quorum();
-                Next::Pause
+                NextStep::Pause
             }
             Reply::Locked => {
                 self.last = Error::Locked;
                 self.reset_no_quorum();
-                Next::Pause
+                NextStep::Pause
             }
             // An earlier attempt may have committed it.
-            Reply::Transaction(Transacted::Forgotten) if self.maybe_applied => Next::Fail(Error::Unknown),
+            Reply::Transaction(Transacted::Forgotten) if self.maybe_applied => NextStep::Fail(Error::Unknown),
             // We settle a number only after its last attempt, so this should not happen; the write may have been
             // applied.
             Reply::Settled => {
                 self.maybe_applied = true;
-                Next::Fail(Error::Unknown)
+                NextStep::Fail(Error::Unknown)
             }
-            reply => Next::Done(Outcome::Reply(reply)),
+            reply => NextStep::Done(CallOutcome::Reply(reply)),
         }
     }
 
-    fn judge_refusal(&mut self, node: NodeId, place: PartitionRef, refusal: Refusal) -> Next {
+    fn judge_refusal(&mut self, node: NodeId, place: PartitionRef, refusal: Refusal) -> NextStep {
         let (router, swarm, partition) = (&self.client.router, place.swarm, place.span.id());
         match refusal {
             Refusal::Split => {
@@ -573,7 +579,11 @@ impl<'a> Call<'a> {
                 self.reset_no_quorum();
                 let follows_key =
                     matches!(self.action, Action::Write(_) | Action::Ask { .. } | Action::Wait(_));
-                if follows_key && self.whole.is_none() { Next::Move } else { Next::Fail(Error::Split) }
+                if follows_key && self.whole.is_none() {
+                    NextStep::Move
+                } else {
+                    NextStep::Fail(Error::Split)
+                }
             }
             Refusal::NotLeader { leader: Some(leader) } if leader != node => {
                 self.last = Error::NoQuorum;
@@ -583,63 +593,63 @@ impl<'a> Call<'a> {
                 } else {
                     self.no_leader_since.get_or_insert(self.client.now());
                 }
-                Next::Hop
+                NextStep::Hop
             }
             Refusal::NotLeader { .. } => {
                 self.last = Error::NoQuorum;
                 self.no_leader_since.get_or_insert(self.client.now());
                 router.forget_leader(partition, node);
                 self.refresh_view = true;
-                Next::Pause
+                NextStep::Pause
             }
             Refusal::NoQuorum => {
                 self.last = Error::NoQuorum;
                 self.no_quorum_since.get_or_insert(self.client.now());
                 router.forget_leader(partition, node);
                 self.refresh_view = true;
-                Next::Hop
+                NextStep::Hop
             }
             Refusal::Overloaded => {
                 self.last = Error::Overloaded;
                 self.reset_no_quorum();
-                Next::Pause
+                NextStep::Pause
             }
             // This attempt was not applied, and there was no other.
-            Refusal::OthersTurn if !self.maybe_applied => Next::Fail(Error::Locked),
+            Refusal::OthersTurn if !self.maybe_applied => NextStep::Fail(Error::Locked),
             Refusal::Locked | Refusal::OthersTurn => {
                 self.last = Error::Locked;
                 self.reset_no_quorum();
                 self.asked = Asked::default();
-                Next::Pause
+                NextStep::Pause
             }
             Refusal::UnknownToken => {
                 self.last = Error::UnknownToken;
                 self.reset_no_quorum();
-                Next::Pause
+                NextStep::Pause
             }
-            Refusal::Denied(rights) => Next::Fail(Error::Denied(rights)),
-            Refusal::StorageFull => Next::Fail(Error::StorageFull),
-            Refusal::MemoryFull => Next::Fail(Error::MemoryFull),
+            Refusal::Denied(rights) => NextStep::Fail(Error::Denied(rights)),
+            Refusal::StorageFull => NextStep::Fail(Error::StorageFull),
+            Refusal::MemoryFull => NextStep::Fail(Error::MemoryFull),
             Refusal::NotServing => {
                 self.last = Error::NotServing;
                 self.silence(node, partition);
-                Next::Hop
+                NextStep::Hop
             }
             Refusal::OtherSwarm => {
                 self.last = Error::NotServing;
                 router.distrust(swarm);
-                Next::Hop
+                NextStep::Hop
             }
             // Only a request for a piece of an export gets this answer.
-            Refusal::NoExport => Next::Fail(unexpected()),
+            Refusal::NoExport => NextStep::Fail(unexpected()),
             Refusal::Unfinished => {
                 router.distrust(swarm);
-                Next::Fail(self.options.unfinished())
+                NextStep::Fail(self.options.unfinished())
             }
             Refusal::BadRequest(reason) => {
                 // The view may be the cause, so the next call requests a new one.
                 router.distrust(swarm);
-                Next::Fail(Error::Refused(reason))
+                NextStep::Fail(Error::Refused(reason))
             }
         }
     }
@@ -670,7 +680,7 @@ pub(super) async fn ask<R, A: Listed>(
 ) -> Result<A::Answer, Error> {
     let action = Action::AskNode { to, request: Box::new(request.into()), changes: A::CHANGES, attempts: 0 };
     match Call::new(client, action).run_boxed().await? {
-        Outcome::Response(response) => A::answer_in(*response).ok_or_else(unexpected),
+        CallOutcome::Response(response) => A::answer_in(*response).ok_or_else(unexpected),
         _ => Err(unexpected()),
     }
 }

@@ -2,7 +2,7 @@
 
 use rand::RngExt as _;
 
-use super::call::{Action, Call, Outcome};
+use super::call::{Action, Call, CallOutcome};
 use super::{Client, Error, failure, unexpected};
 use crate::id::Version;
 use crate::state_machine::{Answer, Edited, Edits, Key, Operation, Query, Reply, Want, Watch};
@@ -45,6 +45,6 @@ impl Client {
     ) -> Result<bool, Error> {
         let watch = Watch::Elements { key, want, place };
         watch.check()?;
-        Ok(!matches!(Call::new(self, Action::Wait(watch)).run().await?, Outcome::Unchanged))
+        Ok(!matches!(Call::new(self, Action::Wait(watch)).run().await?, CallOutcome::Unchanged))
     }
 }

@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures::{StreamExt as _, TryStreamExt as _};
-
 use super::{Client, Error};
 use crate::future::try_join_all;
 use crate::id::NodeId;
@@ -71,7 +69,7 @@ impl Client {
     pub(crate) async fn grow_from(
         &self,
         partitions: Option<u32>,
-        spares_older_clients: bool,
+        protects_older_clients: bool,
     ) -> Result<u32, GrowError> {
         let view = self.map().await?;
         if partitions.is_some_and(|partitions| partitions < view.partitions) {
@@ -82,10 +80,10 @@ impl Client {
         if !view.is_growing() {
             let nodes = self.ready_to_grow(&view).await?;
             let asked = nodes.iter().copied().min_by_key(|node| *node != view.node).unwrap_or(view.node);
-            if spares_older_clients {
+            if protects_older_clients {
                 self.refuse_older_clients(nodes).await?;
             }
-            // It tells the others.
+            // That node tells the other members.
             self.ask(asked, Grow { swarm: view.swarm, depth }).await.map_err(|error| match error {
                 Error::Unknown => GrowError::Interrupted(error),
                 error => error.into(),

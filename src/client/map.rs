@@ -71,7 +71,7 @@ impl Map {
         self.division
     }
 
-    /// Those, by their numbers.
+    /// All partitions, in the order of their numbers.
     pub(crate) fn places(&self) -> impl Iterator<Item = PartitionRef> + use<> {
         let swarm = self.swarm;
         self.division.spans().map(move |span| PartitionRef { swarm, span })

@@ -41,13 +41,13 @@ pub(super) struct Router {
     pub(super) rpc: AnyRpc,
     clock: Clock,
     pub(super) rng: Mutex<StdRng>,
-    routes: Mutex<Routes>,
+    routes: Mutex<RouteCache>,
     /// Held while a view is requested: one request at a time.
     refreshing: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
-struct Routes {
+struct RouteCache {
     view: Option<Arc<Map>>,
     /// By the id of each partition.
     leaders: Vec<Option<NodeId>>,
@@ -59,7 +59,7 @@ struct Routes {
     detours: (u32, Option<Timestamp>),
 }
 
-impl Routes {
+impl RouteCache {
     /// Counts a request that a node must forward. Returns how many links the client may have.
     fn note_detour(&mut self, now: Timestamp) -> usize {
         let (count, since) = &mut self.detours;
@@ -87,7 +87,7 @@ pub(super) struct Asked {
 }
 
 /// The node to ask next.
-pub(super) enum Target {
+pub(super) enum NextNode {
     Node(NodeId),
     /// Every linked node was asked in this round.
     AllTried,
@@ -177,7 +177,7 @@ impl Router {
 
     async fn map_of(&self, node: NodeId) -> Option<Map> {
         let (view, growth) = match self.rpc.call(node, wire::Routes.into(), VIEW_TIMEOUT).await.ok()? {
-            // It runs a program of level 1.
+            // The node runs a program of level 1.
             Response::Refused(Refusal::Unfinished | Refusal::BadRequest(_)) => (
                 View::answer_in(self.rpc.call(node, View.into(), VIEW_TIMEOUT).await.ok()?)?,
                 Growth::default(),
@@ -268,13 +268,13 @@ impl Router {
     }
 
     /// The leader if it is linked and not yet tried; otherwise any node that may forward the request.
-    pub(super) fn target(&self, view: &SwarmView, partition: PartitionId, asked: &Asked) -> Target {
+    pub(super) fn target(&self, view: &SwarmView, partition: PartitionId, asked: &Asked) -> NextNode {
         let leader = self.leader(partition);
         if let Some(leader) = leader.filter(|leader| self.rpc.is_linked(*leader))
             && !asked.tried.contains(&leader)
             && !asked.silent.contains(&leader)
         {
-            return Target::Node(leader);
+            return NextNode::Node(leader);
         }
         let linked = self.rpc.linked();
         if let Some(leader) = leader.filter(|leader| !linked.contains(leader)) {
@@ -290,14 +290,14 @@ impl Router {
         }
         if linked.is_empty() {
             self.dial_members();
-            return Target::NoLink;
+            return NextNode::NoLink;
         }
         let mut pool: Vec<NodeId> = linked.into_iter().filter(|node| !asked.tried.contains(node)).collect();
         narrow(&mut pool, |node| is_member(view, node));
         narrow(&mut pool, |node| !asked.silent.contains(&node));
         match pool.choose(&mut lock(&self.rng)) {
-            Some(node) => Target::Node(*node),
-            None => Target::AllTried,
+            Some(node) => NextNode::Node(*node),
+            None => NextNode::AllTried,
         }
     }
 

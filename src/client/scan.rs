@@ -19,7 +19,7 @@ const HELD_ENTRIES: u32 = 8192;
 const CONCURRENT_PAGES: usize = 16;
 
 /// The entries held of one partition.
-struct Page {
+struct HeldPage {
     place: PartitionRef,
     entries: VecDeque<(Vec<u8>, Entry)>,
     more: bool,
@@ -30,7 +30,7 @@ struct Scan {
     prefix: Vec<u8>,
     limit: u32,
     /// Non-empty pages by their first key; a key is in one partition only.
-    pages: BTreeMap<Vec<u8>, Page>,
+    pages: BTreeMap<Vec<u8>, HeldPage>,
 }
 
 pub(super) fn scan(client: Client, prefix: Vec<u8>, after: Vec<u8>) -> Entries {
@@ -71,7 +71,7 @@ impl Scan {
         Ok(scan)
     }
 
-    fn hold(&mut self, page: Page) {
+    fn hold(&mut self, page: HeldPage) {
         if let Some((first, _)) = page.entries.front() {
             self.pages.insert(first.clone(), page);
         }
@@ -98,7 +98,7 @@ async fn fetch(
     prefix: &[u8],
     after: &[u8],
     limit: u32,
-) -> Result<Page, Error> {
+) -> Result<HeldPage, Error> {
     let (entries, more) = client.page_of(place, prefix, after, limit).await?;
-    Ok(Page { place, entries: entries.into(), more })
+    Ok(HeldPage { place, entries: entries.into(), more })
 }

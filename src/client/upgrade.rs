@@ -3,8 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use futures::StreamExt as _;
-
 use super::{Client, Error};
 use crate::future::join_all;
 use crate::id::{NodeId, PartitionId, SwarmId};
@@ -152,7 +150,7 @@ impl Client {
             let Some(first) = status.nodes.keys().next().filter(|_| status.is_ready()) else {
                 return Err(UpgradeError::NotReady(Box::new(status)));
             };
-            // It tells the others.
+            // This node tells the other members.
             self.ask(*first, Finish { swarm, level: Level::LATEST }).await.map_err(|error| match error {
                 Error::Unknown => UpgradeError::Interrupted(error),
                 error => error.into(),
@@ -188,7 +186,7 @@ impl Client {
         let answers = (0..statuses.len()).filter(is_member).map(|at| async move {
             match client.ask(statuses[at].node, Describe).await {
                 Ok(description) => Some((&statuses[at], Some(description))),
-                // Its link has level 1.
+                // The node's link has level 1.
                 Err(Error::Unfinished | Error::Refused(_)) => Some((&statuses[at], None)),
                 Err(_) => None,
             }

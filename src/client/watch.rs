@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt, TryStreamExt};
 
-use super::call::{Action, Call, Outcome, unexpected};
+use super::call::{Action, Call, CallOutcome, unexpected};
 use super::{Client, Entry, Error, PartitionRef};
 use crate::id::Version;
 use crate::mutation::{Mutation, planted};
@@ -74,8 +74,8 @@ impl Client {
     ) -> Result<(Option<Position>, Vec<(Key, KeyEvent)>), Error> {
         let action = Action::WaitAt { place, watch: watch(after) };
         match Call::new(self, action).run().await? {
-            Outcome::Unchanged => Ok((after, Vec::new())),
-            Outcome::Answer(Answer::Events { position, events }) => Ok((Some(position), events)),
+            CallOutcome::Unchanged => Ok((after, Vec::new())),
+            CallOutcome::Answer(Answer::Events { position, events }) => Ok((Some(position), events)),
             _ => Err(unexpected()),
         }
     }
@@ -131,9 +131,9 @@ struct Watcher {
     /// Only the key that is the prefix.
     is_key: bool,
     place: PartitionRef,
-    /// What the caller knows.
+    /// The keys and versions that the caller has been told.
     known: BTreeMap<Vec<u8>, Version>,
-    /// Up to where.
+    /// The position in the partition's changes that `known` reflects.
     position: Option<Position>,
     listing: Option<Listing>,
     /// What to tell next: at most a page.
@@ -198,8 +198,8 @@ impl Watcher {
         let watch = Watch::Prefix { prefix: self.prefix.clone(), after: self.position };
         let action = Action::WaitAt { place: self.place, watch };
         match Call::new(&self.client, action).run().await? {
-            Outcome::Unchanged => Ok(()),
-            Outcome::Answer(Answer::Changes { position, changes }) => {
+            CallOutcome::Unchanged => Ok(()),
+            CallOutcome::Answer(Answer::Changes { position, changes }) => {
                 self.position = Some(position);
                 let Some(changes) = changes else {
                     self.listing = Some(Listing { gone: self.known.clone(), after: Vec::new() });

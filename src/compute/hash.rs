@@ -37,24 +37,24 @@ fn fold(one: u64, other: u64) -> u64 {
 /// A string of up to 15 bytes itself, with its length in the last byte; or the hash of a longer one. Comparing two needs
 /// no loop, whose end the processor could not predict.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct Tag(u64, u64);
+pub(super) struct PackedString(u64, u64);
 
 #[expect(clippy::cast_possible_truncation, reason = "the lower bits are meant")]
-impl Tag {
+impl PackedString {
     const LONG: u64 = u64::MAX;
 
     pub(super) fn of(string: &[u8]) -> Self {
         Self::within(string, 0..string.len())
     }
 
-    /// That of a part of `bytes`.
+    /// Packs a part of `bytes`.
     #[inline]
     pub(super) fn within(bytes: &[u8], part: Range<usize>) -> Self {
-        let tag = Self::if_short(bytes, part.clone());
-        if tag.is_short() { tag } else { Self(hash(&bytes[part]), Self::LONG) }
+        let packed = Self::if_short(bytes, part.clone());
+        if packed.is_short() { packed } else { Self(hash(&bytes[part]), Self::LONG) }
     }
 
-    /// The same, but all long strings have one tag.
+    /// As [`PackedString::within`], but all long strings are packed alike.
     #[inline]
     pub(super) fn if_short(bytes: &[u8], part: Range<usize>) -> Self {
         let length = part.len();
@@ -125,10 +125,11 @@ mod tests {
         let bytes: Vec<u8> = [0; 20].into_iter().chain(1..20).chain([0xff; 20]).collect();
         let parts = (0..bytes.len())
             .flat_map(|start| (start..=bytes.len().min(start + 18)).map(move |end| start..end));
-        let tags: Vec<_> = parts.map(|part| (Tag::within(&bytes, part.clone()), &bytes[part])).collect();
-        for (tag, string) in &tags {
-            assert_eq!(*tag, Tag::of(string));
-            assert!(tags.iter().all(|(other, same)| tag != other || string == same));
+        let all_packed: Vec<_> =
+            parts.map(|part| (PackedString::within(&bytes, part.clone()), &bytes[part])).collect();
+        for (packed, string) in &all_packed {
+            assert_eq!(*packed, PackedString::of(string));
+            assert!(all_packed.iter().all(|(other, same)| packed != other || string == same));
         }
     }
 

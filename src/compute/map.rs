@@ -145,14 +145,14 @@ impl<'a, W: Write, S: Spills> MapTask<'a, W, S> {
     fn collect(&mut self, pairs: &Pairs) -> Result<(), TaskError> {
         for start in (0..pairs.len()).step_by(AHEAD) {
             let some = start..pairs.len().min(start + AHEAD);
-            let tags = self.table.look_ahead(pairs, some.clone());
-            for (at, &tags) in some.zip(&tags) {
-                if self.table.count(tags) {
+            let packed = self.table.look_ahead(pairs, some.clone());
+            for (at, &packed) in some.zip(&packed) {
+                if self.table.count(packed) {
                     continue;
                 }
                 let (key, value) = pairs.get(at);
                 check_pair(key, value)?;
-                self.table.insert(tags, key, value);
+                self.table.insert(packed, key, value);
                 self.keep_in_bounds()?;
             }
         }

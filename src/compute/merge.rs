@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::run::{Cursor, CursorError};
+use super::run::{CursorError, PartCursor};
 use crate::sort::{MergeError, sift_down};
 
 /// A key and a value.
@@ -11,7 +11,7 @@ type Pair<'a> = (&'a [u8], &'a [u8]);
 /// Merges parts of runs, each of which arrives in pieces that may be cut anywhere.
 #[derive(Debug)]
 pub(super) struct PairMerge<S> {
-    cursors: Vec<Cursor<S>>,
+    cursors: Vec<PartCursor<S>>,
     /// Cursors that are not at their end.
     // Invariant: a heap, the next pair's cursor first.
     heap: Vec<u32>,
@@ -22,7 +22,7 @@ pub(super) struct PairMerge<S> {
 impl<E, S: Iterator<Item = Result<Bytes, E>>> PairMerge<S> {
     /// Reads the first piece of each source.
     pub(super) fn new(sources: impl IntoIterator<Item = S>) -> Result<Self, MergeError<E>> {
-        let mut cursors: Vec<Cursor<S>> = sources.into_iter().map(Cursor::new).collect();
+        let mut cursors: Vec<PartCursor<S>> = sources.into_iter().map(PartCursor::new).collect();
         let mut heap = Vec::with_capacity(cursors.len());
         for (number, (at, cursor)) in (0..).zip(cursors.iter_mut().enumerate()) {
             if cursor.advance().map_err(|error| failed(at, error))? {

@@ -104,7 +104,7 @@ fn length(bytes: &[u8]) -> Option<(usize, usize)> {
 
 /// Reads a part of a run, whose bytes arrive in pieces that may be cut anywhere.
 #[derive(Debug)]
-pub(super) struct Cursor<S> {
+pub(super) struct PartCursor<S> {
     source: S,
     buffer: Vec<u8>,
     /// The start of the next pair.
@@ -125,7 +125,7 @@ pub(super) enum CursorError<E> {
     NoRun,
 }
 
-impl<S> Cursor<S> {
+impl<S> PartCursor<S> {
     pub(super) fn new(source: S) -> Self {
         let (buffer, key) = (Vec::new(), Vec::new());
         Self { source, buffer, at: 0, key, has_key: false, value: 0..0, prefix: 0 }
@@ -144,7 +144,7 @@ impl<S> Cursor<S> {
     }
 }
 
-impl<E, S: Iterator<Item = Result<Bytes, E>>> Cursor<S> {
+impl<E, S: Iterator<Item = Result<Bytes, E>>> PartCursor<S> {
     /// Advances to the next pair; `false`: there is none.
     pub(super) fn advance(&mut self) -> Result<bool, CursorError<E>> {
         loop {

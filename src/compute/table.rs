@@ -6,7 +6,7 @@
 //! result replaces the kept value. So a key with millions of values takes the space of a few, and groups without new
 //! values cost nothing.
 //!
-//! Most pairs touch little of that. A short key is found by its [`Tag`], without reading the stored key. And many programs
+//! Most pairs touch little of that. A short key is found by its [`PackedString`], without reading the stored key. And many programs
 //! give all pairs the same value, such as 1 or nothing: the table counts how often a key has had its *usual* value, which
 //! is the first short one that it sees, and hands the program that many copies at the end.
 
@@ -16,7 +16,7 @@ use std::mem;
 use std::ops::Range;
 
 use super::batch::{Groups, MAX_BATCH_BYTES, Pairs};
-use super::hash::{Ranges, Tag, hash};
+use super::hash::{PackedString, Ranges, hash};
 use super::program::{Instance, ProgramError};
 use super::run::RunWriter;
 use super::{BATCH_BYTES, check_pair};
@@ -40,7 +40,7 @@ const MAX_REPEATS: u32 = 32 * 1024;
 /// What each pair needs of its group. Apart from the rest, so that more of them stay in the processor's caches.
 #[derive(Debug, Clone, Copy)]
 struct Head {
-    tag: Tag,
+    packed: PackedString,
     /// Copies of the usual value, beside the values in the heaps.
     repeats: u32,
 }
@@ -56,7 +56,7 @@ const EMPTY: Chain = Chain { first: NONE, last: NONE };
 
 /// The pairs of one key.
 #[derive(Debug, Clone, Copy)]
-struct Group {
+struct KeyGroup {
     key: u32,
     key_length: u32,
     kept: Chain,
@@ -114,10 +114,10 @@ pub(super) struct Table {
     /// [`COMBINE_BYTES`] except in tests.
     combine_bytes: usize,
     keys: Vec<u8>,
-    groups: Vec<Group>,
+    groups: Vec<KeyGroup>,
     // Invariant: one for each group.
     heads: Vec<Head>,
-    usual: Option<(Tag, Vec<u8>)>,
+    usual: Option<(PackedString, Vec<u8>)>,
     /// The number of each group plus one; 0: free.
     // Invariant: its length is a power of two, and at least half is free.
     index: Vec<u32>,
@@ -158,7 +158,7 @@ impl Table {
         self.keys.len()
             + self.kept.0.len()
             + self.late.0.len()
-            + self.groups.len() * (size_of::<Group>() + size_of::<Head>())
+            + self.groups.len() * (size_of::<KeyGroup>() + size_of::<Head>())
             + (self.index.len() + self.touched.len()) * size_of::<u32>()
     }
 
@@ -166,27 +166,27 @@ impl Table {
         self.groups.is_empty()
     }
 
-    /// The tags of the keys and values of some pairs. First reads the index and the heads of all of them, so that the
+    /// The packed forms of the keys and values of some pairs. First reads the index and the heads of all of them, so that the
     /// processor waits for memory once, and not for each pair.
-    pub(super) fn look_ahead(&self, pairs: &Pairs, some: Range<usize>) -> [[Tag; 2]; AHEAD] {
-        let (mut tags, mut slots) = ([[Tag::default(); 2]; AHEAD], [0; AHEAD]);
+    pub(super) fn look_ahead(&self, pairs: &Pairs, some: Range<usize>) -> [[PackedString; 2]; AHEAD] {
+        let (mut packed, mut slots) = ([[PackedString::default(); 2]; AHEAD], [0; AHEAD]);
         let (bytes, (ends, _)) = (pairs.bytes(), pairs.ends().as_chunks::<2>());
         let mut start = some.start.checked_sub(1).map_or(0, |before| ends[before][1] as usize);
-        for ((ends, tags), slot) in ends[some].iter().zip(&mut tags).zip(&mut slots) {
+        for ((ends, packed), slot) in ends[some].iter().zip(&mut packed).zip(&mut slots) {
             let [key, value] = ends.map(|end| end as usize);
-            *tags = [Tag::within(bytes, start..key), Tag::if_short(bytes, key..value)];
-            *slot = self.index[tags[0].slot() & (self.index.len() - 1)];
+            *packed = [PackedString::within(bytes, start..key), PackedString::if_short(bytes, key..value)];
+            *slot = self.index[packed[0].slot() & (self.index.len() - 1)];
             start = value;
         }
         for slot in slots {
             black_box(self.heads.get((slot as usize).saturating_sub(1)).map(|head| head.repeats));
         }
-        tags
+        packed
     }
 
     /// Adds a pair if its key is short and known, and its value the usual one. That takes no memory.
     #[inline]
-    pub(super) fn count(&mut self, [key, value]: [Tag; 2]) -> bool {
+    pub(super) fn count(&mut self, [key, value]: [PackedString; 2]) -> bool {
         if key.is_short()
             && self.usual.as_ref().is_some_and(|(usual, _)| *usual == value)
             && let Some(at) = self.find(&[], key)
@@ -198,11 +198,11 @@ impl Table {
         false
     }
 
-    /// Adds a pair, with its tags.
-    pub(super) fn insert(&mut self, tags: [Tag; 2], key: &[u8], value: &[u8]) {
-        let at = self.group_of(tags[0], key);
-        if tags[1].is_short()
-            && self.usual.get_or_insert_with(|| (tags[1], value.to_vec())).0 == tags[1]
+    /// Adds a pair, with its packed forms.
+    pub(super) fn insert(&mut self, packed: [PackedString; 2], key: &[u8], value: &[u8]) {
+        let at = self.group_of(packed[0], key);
+        if packed[1].is_short()
+            && self.usual.get_or_insert_with(|| (packed[1], value.to_vec())).0 == packed[1]
             && self.heads[at].repeats < MAX_REPEATS
             && key.len() <= MAX_BATCH_BYTES / 2
         {
@@ -217,8 +217,8 @@ impl Table {
     }
 
     /// The group of a key; creates it if there is none.
-    fn group_of(&mut self, tag: Tag, key: &[u8]) -> usize {
-        if let Some(group) = self.find(key, tag) {
+    fn group_of(&mut self, packed: PackedString, key: &[u8]) -> usize {
+        if let Some(group) = self.find(key, packed) {
             return group;
         }
         if (self.groups.len() + 1) * 2 > self.index.len() {
@@ -226,30 +226,30 @@ impl Table {
         }
         let (at, key_length) = (number(self.keys.len()), number(key.len()));
         self.keys.extend_from_slice(key);
-        self.groups.push(Group { key: at, key_length, kept: EMPTY, late: EMPTY });
-        self.heads.push(Head { tag, repeats: 0 });
-        let slot = self.free_slot(tag);
+        self.groups.push(KeyGroup { key: at, key_length, kept: EMPTY, late: EMPTY });
+        self.heads.push(Head { packed, repeats: 0 });
+        let slot = self.free_slot(packed);
         self.index[slot] = number(self.groups.len());
         self.groups.len() - 1
     }
 
     /// Looks at `key` only if it is long.
     #[inline]
-    fn find(&self, key: &[u8], tag: Tag) -> Option<usize> {
+    fn find(&self, key: &[u8], packed: PackedString) -> Option<usize> {
         let mask = self.index.len() - 1;
-        let mut slot = tag.slot() & mask;
+        let mut slot = packed.slot() & mask;
         loop {
             let group = (self.index[slot] as usize).checked_sub(1)?;
-            if self.heads[group].tag == tag && (tag.is_short() || self.key(group) == key) {
+            if self.heads[group].packed == packed && (packed.is_short() || self.key(group) == key) {
                 return Some(group);
             }
             slot = (slot + 1) & mask;
         }
     }
 
-    fn free_slot(&self, tag: Tag) -> usize {
+    fn free_slot(&self, packed: PackedString) -> usize {
         let mask = self.index.len() - 1;
-        let mut slot = tag.slot() & mask;
+        let mut slot = packed.slot() & mask;
         while self.index[slot] != 0 {
             slot = (slot + 1) & mask;
         }
@@ -259,13 +259,13 @@ impl Table {
     fn grow(&mut self) {
         self.index = vec![0; self.index.len() * 2];
         for group in 0..self.groups.len() {
-            let slot = self.free_slot(self.heads[group].tag);
+            let slot = self.free_slot(self.heads[group].packed);
             self.index[slot] = number(group + 1);
         }
     }
 
     fn key(&self, group: usize) -> &[u8] {
-        let Group { key, key_length, .. } = self.groups[group];
+        let KeyGroup { key, key_length, .. } = self.groups[group];
         &self.keys[key as usize..][..key_length as usize]
     }
 
@@ -354,7 +354,7 @@ impl Table {
     }
 
     fn begin_group(&mut self, at: u32, kept: Chain) -> Result<(), ProgramError> {
-        let Group { key, key_length, .. } = self.groups[at as usize];
+        let KeyGroup { key, key_length, .. } = self.groups[at as usize];
         self.batched.push((at, kept));
         let key = &self.keys[key as usize..][..key_length as usize];
         self.batch.push_key(key).map_err(ProgramError::bad_output)
@@ -377,7 +377,7 @@ impl Table {
                 Some((at, was)) if self.key(at as usize) == key => (at as usize, was),
                 _ => {
                     let other = || ProgramError::bad_output("`combine` made a key that it was not given");
-                    (self.find(key, Tag::of(key)).ok_or_else(other)?, EMPTY)
+                    (self.find(key, PackedString::of(key)).ok_or_else(other)?, EMPTY)
                 }
             };
             let is_first = self.groups[at].kept.first == NONE;
@@ -416,7 +416,7 @@ impl Table {
             (one.0, one.1).cmp(&(other.0, other.1)).then_with(keys)
         });
         for (range, _, at) in order {
-            let Group { kept, late, .. } = self.groups[at as usize];
+            let KeyGroup { kept, late, .. } = self.groups[at as usize];
             let copies = std::iter::repeat_n(self.usual(), self.heads[at as usize].repeats as usize);
             for value in self.kept.values(kept).chain(copies).chain(self.late.values(late)) {
                 out.push(range, self.key(at as usize), value)?;

@@ -7,10 +7,10 @@ use futures::StreamExt;
 use hyper::StatusCode;
 use hyper::body::Incoming;
 use hyper::header::{HeaderMap, IF_MATCH, IF_NONE_MATCH};
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::request::{Parameters, Tag, body, tag};
-use super::response::{Answer, Problem, json_answer, tagged, whole};
+use super::request::{EntityTag, Parameters, body, entity_tag};
+use super::response::{Answer, Problem, json_answer, whole, with_entity_tag};
 use crate::client::Client;
 use crate::id::{FencingToken, Version};
 use crate::report::json::{entry_json, readable, version_json, with_bytes};
@@ -37,20 +37,20 @@ pub(super) async fn get(
 ) -> Result<Answer, Problem> {
     let stale = parameters.flag("stale")?;
     parameters.finish()?;
-    let known = tag(headers, &IF_NONE_MATCH)?;
+    let known = entity_tag(headers, &IF_NONE_MATCH)?;
     let client = if stale { client.stale() } else { client.clone() };
     let Some(entry) = client.get_any(&key).await? else {
         return Err(Problem::new(StatusCode::NOT_FOUND, "there is no such key"));
     };
     let (version, ttl_ms) = (entry.version, entry.ttl_ms);
-    if known.is_some_and(|known| known == Tag::Any || known == Tag::Version(version)) {
-        return Ok(tagged(whole(StatusCode::NOT_MODIFIED, "application/octet-stream", ""), version));
+    if known.is_some_and(|known| known == EntityTag::Any || known == EntityTag::Version(version)) {
+        return Ok(with_entity_tag(whole(StatusCode::NOT_MODIFIED, "application/octet-stream", ""), version));
     }
     let answer = match entry.kind {
         Kind::String => whole(StatusCode::OK, "application/octet-stream", entry.value),
         _ => whole(StatusCode::OK, "application/json", readable(&entry).into_owned()),
     };
-    let mut answer = tagged(answer, version);
+    let mut answer = with_entity_tag(answer, version);
     answer
         .headers_mut()
         .extend(ttl_ms.map(|ttl_ms| (hyper::header::HeaderName::from_static(TTL), ttl_ms.into())));
@@ -59,7 +59,7 @@ pub(super) async fn get(
 
 /// When a key may be changed.
 #[derive(Debug, PartialEq, Eq)]
-enum Condition {
+enum Precondition {
     Always,
     Absent,
     At(Version),
@@ -67,14 +67,14 @@ enum Condition {
     Fenced(FencingToken),
 }
 
-impl Condition {
+impl Precondition {
     fn of(headers: &HeaderMap, parameters: &mut Parameters) -> Result<Self, Problem> {
         let fence = parameters.number("token")?.map(FencingToken);
-        match (tag(headers, &IF_MATCH)?, tag(headers, &IF_NONE_MATCH)?, fence) {
+        match (entity_tag(headers, &IF_MATCH)?, entity_tag(headers, &IF_NONE_MATCH)?, fence) {
             (None, None, None) => Ok(Self::Always),
             (None, None, Some(token)) => Ok(Self::Fenced(token)),
-            (Some(Tag::Version(version)), None, None) => Ok(Self::At(version)),
-            (None, Some(Tag::Any), None) => Ok(Self::Absent),
+            (Some(EntityTag::Version(version)), None, None) => Ok(Self::At(version)),
+            (None, Some(EntityTag::Any), None) => Ok(Self::Absent),
             _ => Err(Problem::bad_request(
                 "give one condition: `If-Match` with a version, `If-None-Match: *`, or a fencing token",
             )),
@@ -90,36 +90,36 @@ pub(super) async fn put(
     mut parameters: Parameters,
     value: Incoming,
 ) -> Result<Answer, Problem> {
-    let condition = Condition::of(headers, &mut parameters)?;
+    let condition = Precondition::of(headers, &mut parameters)?;
     let ttl = parameters.duration("ttl")?;
     parameters.finish()?;
     let value = body(value, MAX_VALUE_BYTES).await?;
     let version = write(client, key, value, condition, ttl).await?;
-    Ok(tagged(json_answer(StatusCode::OK, &version_json(Some(version))), version))
+    Ok(with_entity_tag(json_answer(StatusCode::OK, &version_json(Some(version))), version))
 }
 
 async fn write(
     client: &Client,
     key: Vec<u8>,
     value: Vec<u8>,
-    condition: Condition,
+    condition: Precondition,
     ttl: Option<Duration>,
 ) -> Result<Version, crate::client::Error> {
     let expected = match condition {
-        Condition::Always => {
+        Precondition::Always => {
             return match ttl {
                 Some(ttl) => client.put_with_ttl(key, value, ttl).await,
                 None => client.put(key, value).await,
             };
         }
-        Condition::Fenced(token) => {
+        Precondition::Fenced(token) => {
             return match ttl {
                 Some(ttl) => client.put_fenced_with_ttl(key, value, ttl, token).await,
                 None => client.put_fenced(key, value, token).await,
             };
         }
-        Condition::Absent => None,
-        Condition::At(version) => Some(version),
+        Precondition::Absent => None,
+        Precondition::At(version) => Some(version),
     };
     match ttl {
         Some(ttl) => client.compare_and_swap_with_ttl(key, expected, value, ttl).await,
@@ -134,13 +134,13 @@ pub(super) async fn delete(
     headers: &HeaderMap,
     mut parameters: Parameters,
 ) -> Result<Answer, Problem> {
-    let condition = Condition::of(headers, &mut parameters)?;
+    let condition = Precondition::of(headers, &mut parameters)?;
     parameters.finish()?;
     let existed = match condition {
-        Condition::Always => client.delete(key).await?,
-        Condition::Fenced(token) => client.delete_fenced(key, token).await?,
-        Condition::At(version) => client.compare_and_delete(key, version).await.map(|()| true)?,
-        Condition::Absent => return Err(Problem::bad_request("a key that is absent cannot be deleted")),
+        Precondition::Always => client.delete(key).await?,
+        Precondition::Fenced(token) => client.delete_fenced(key, token).await?,
+        Precondition::At(version) => client.compare_and_delete(key, version).await.map(|()| true)?,
+        Precondition::Absent => return Err(Problem::bad_request("a key that is absent cannot be deleted")),
     };
     Ok(json_answer(StatusCode::OK, &json!({"existed": existed})))
 }
@@ -218,12 +218,12 @@ mod tests {
         let read = |headers: &[(hyper::header::HeaderName, &str)], query: &str| {
             let headers =
                 headers.iter().map(|(name, value)| (name.clone(), value.parse().unwrap())).collect();
-            Condition::of(&headers, &mut Parameters::parse(Some(query)).unwrap()).ok()
+            Precondition::of(&headers, &mut Parameters::parse(Some(query)).unwrap()).ok()
         };
-        assert_eq!(read(&[], ""), Some(Condition::Always));
-        assert_eq!(read(&[(IF_MATCH, "\"9\"")], ""), Some(Condition::At(Version(9))));
-        assert_eq!(read(&[(IF_NONE_MATCH, "*")], ""), Some(Condition::Absent));
-        assert_eq!(read(&[], "token=7"), Some(Condition::Fenced(FencingToken(7))));
+        assert_eq!(read(&[], ""), Some(Precondition::Always));
+        assert_eq!(read(&[(IF_MATCH, "\"9\"")], ""), Some(Precondition::At(Version(9))));
+        assert_eq!(read(&[(IF_NONE_MATCH, "*")], ""), Some(Precondition::Absent));
+        assert_eq!(read(&[], "token=7"), Some(Precondition::Fenced(FencingToken(7))));
         assert_eq!(read(&[(IF_MATCH, "*")], ""), None);
         assert_eq!(read(&[(IF_NONE_MATCH, "\"9\"")], ""), None);
         assert_eq!(read(&[(IF_MATCH, "\"9\"")], "token=7"), None);

@@ -13,9 +13,9 @@ pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8"
 
 /// Metrics as text. Writing to a `String` cannot fail.
 #[derive(Default)]
-struct Page(String);
+struct MetricsText(String);
 
-impl Page {
+impl MetricsText {
     /// The lines before the samples of a metric.
     fn describe(&mut self, name: &str, kind: &str, help: &str) {
         let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
@@ -70,7 +70,7 @@ fn seconds(micros: u64) -> String {
 
 /// The metrics of a node, and the health of its swarm if it has one.
 pub(super) fn text(metrics: &NodeMetrics, health: Option<&Health>) -> String {
-    let mut page = Page(of_node(metrics));
+    let mut page = MetricsText(of_node(metrics));
     let node = health.is_some_and(|health| health.node == MayStop::Any);
     let machine = health.is_some_and(|health| health.machine.may_stop == Some(true));
     page.gauge("roundtable_node_may_stop", "1 while any one node of the swarm may stop.", u8::from(node));
@@ -87,7 +87,7 @@ pub(super) fn text(metrics: &NodeMetrics, health: Option<&Health>) -> String {
 
 /// The metrics of a node alone.
 pub(super) fn of_node(metrics: &NodeMetrics) -> String {
-    let mut page = Page::default();
+    let mut page = MetricsText::default();
     let status = &metrics.status;
     let replicas = &status.replicas;
     let count = |which: fn(&&PartitionStatus) -> bool| replicas.iter().filter(which).count();

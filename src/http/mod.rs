@@ -87,7 +87,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The most time that a stopping server takes to answer what it has read.
 const STOP_LIMIT: Duration = Duration::from_secs(5);
 
-/// A port that is open, but answers nobody yet.
+/// A port that is open, but does not answer yet.
 #[derive(Debug)]
 pub struct Listener {
     socket: TcpListener,
@@ -116,7 +116,7 @@ impl Listener {
         let Self { socket, address, access } = self;
         let stop = CancellationToken::new();
         let link = link(address, &access.token);
-        let site = Site {
+        let site = HttpState {
             client: client.clone(),
             access,
             feed: Feed::new(client.clone()),
@@ -134,7 +134,7 @@ impl Listener {
     }
 }
 
-/// The page, with the token after the `#`: browsers send that part to nobody.
+/// The page, with the token after the `#`: browsers never send that part.
 fn link(address: SocketAddr, token: &Token) -> Hidden<String> {
     let ip = match address.ip() {
         // A browser on this machine reaches it here; one elsewhere needs the machine's name.
@@ -187,7 +187,7 @@ impl Server {
 }
 
 /// What all requests of a server share.
-struct Site {
+struct HttpState {
     client: Client,
     access: Access,
     feed: Feed,
@@ -196,7 +196,7 @@ struct Site {
     stop: CancellationToken,
 }
 
-async fn accept(socket: TcpListener, site: Arc<Site>) {
+async fn accept(socket: TcpListener, site: Arc<HttpState>) {
     let mut connections = JoinSet::new();
     // Further ones wait.
     let most = LinkBudget::of_this_process().http;
@@ -223,7 +223,7 @@ async fn accept(socket: TcpListener, site: Arc<Site>) {
     connections.join_all().await;
 }
 
-async fn serve(stream: TcpStream, site: Arc<Site>, counted: Arc<Connection>) {
+async fn serve(stream: TcpStream, site: Arc<HttpState>, counted: Arc<Connection>) {
     tcp::prepare(&stream, KEEPALIVE);
     let stop = site.stop.clone();
     let answer = service_fn(move |request| {

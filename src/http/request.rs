@@ -31,7 +31,7 @@ pub(super) fn decoded(text: &str) -> Result<Vec<u8>, Problem> {
     Ok(bytes)
 }
 
-/// The parameters after the question mark. Each is taken once; what nobody takes is a mistake of the caller.
+/// The parameters after the question mark. Each is taken once; one that no handler takes is a mistake of the caller.
 #[derive(Debug)]
 pub(super) struct Parameters(Vec<(String, Vec<u8>)>);
 
@@ -93,21 +93,21 @@ impl Parameters {
 
 /// The condition in `If-Match` or `If-None-Match`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Tag {
+pub(super) enum EntityTag {
     Any,
     Version(Version),
 }
 
 /// Reads the version in a header.
-pub(super) fn tag(headers: &HeaderMap, name: &HeaderName) -> Result<Option<Tag>, Problem> {
+pub(super) fn entity_tag(headers: &HeaderMap, name: &HeaderName) -> Result<Option<EntityTag>, Problem> {
     let Some(value) = headers.get(name) else { return Ok(None) };
     let text = value.to_str().unwrap_or_default().trim();
     // A proxy that compresses a value marks its tag as weak. HTTP compares such tags only in `If-None-Match`.
     let strong = text.strip_prefix("W/").filter(|_| name == IF_NONE_MATCH).unwrap_or(text);
     let version = || strong.strip_prefix('"')?.strip_suffix('"')?.parse().ok().map(Version);
     match version() {
-        _ if text == "*" => Ok(Some(Tag::Any)),
-        Some(version) => Ok(Some(Tag::Version(version))),
+        _ if text == "*" => Ok(Some(EntityTag::Any)),
+        Some(version) => Ok(Some(EntityTag::Version(version))),
         None => Err(Problem::bad_request(format!(
             "{name}: give `*`, or one version in quotes as the header ETag has it, for example \"9\""
         ))),
@@ -167,9 +167,10 @@ mod tests {
 
     #[test]
     fn a_condition_is_a_version_in_quotes() {
-        let read = |text: &str| tag(&[(IF_MATCH, text.parse().unwrap())].into_iter().collect(), &IF_MATCH);
-        assert_eq!(read("\"9\"").unwrap(), Some(Tag::Version(Version(9))));
-        assert_eq!(read("*").unwrap(), Some(Tag::Any));
+        let read =
+            |text: &str| entity_tag(&[(IF_MATCH, text.parse().unwrap())].into_iter().collect(), &IF_MATCH);
+        assert_eq!(read("\"9\"").unwrap(), Some(EntityTag::Version(Version(9))));
+        assert_eq!(read("*").unwrap(), Some(EntityTag::Any));
         for wrong in ["9", "W/\"9\"", "\"9\", \"10\"", ""] {
             assert!(read(wrong).is_err(), "{wrong}");
         }

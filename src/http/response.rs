@@ -79,7 +79,7 @@ pub(super) fn json_answer(status: StatusCode, value: &Value) -> Answer {
 }
 
 /// Adds the version of a key.
-pub(super) fn tagged(mut answer: Answer, version: Version) -> Answer {
+pub(super) fn with_entity_tag(mut answer: Answer, version: Version) -> Answer {
     if let Ok(value) = format!("\"{version}\"").parse() {
         answer.headers_mut().insert(ETAG, value);
     }
@@ -137,7 +137,7 @@ impl Problem {
             answer.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
         match self.version {
-            Some(version) => tagged(answer, version),
+            Some(version) => with_entity_tag(answer, version),
             None => answer,
         }
     }

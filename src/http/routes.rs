@@ -11,7 +11,7 @@ use super::access::{Denied, given_token};
 use super::connections::Connection;
 use super::request::{Parameters, decoded};
 use super::response::{Answer, Body, Problem, whole};
-use super::{Site, health, keys, live, locks, metrics, watch};
+use super::{HttpState, health, keys, live, locks, metrics, watch};
 use crate::access::Need;
 use crate::client::{Bearer, Error};
 use crate::report::health::Health;
@@ -83,13 +83,17 @@ impl Resource {
 }
 
 /// Answers a request.
-pub(super) async fn answer(site: &Site, connection: &Arc<Connection>, request: Request<Incoming>) -> Answer {
+pub(super) async fn answer(
+    site: &HttpState,
+    connection: &Arc<Connection>,
+    request: Request<Incoming>,
+) -> Answer {
     guarded(site, connection, request).await.unwrap_or_else(Problem::answer)
 }
 
 /// Finds out who asks. What a ticket has begun ends when it is revoked.
 async fn guarded(
-    site: &Site,
+    site: &HttpState,
     connection: &Arc<Connection>,
     request: Request<Incoming>,
 ) -> Result<Answer, Problem> {
@@ -115,7 +119,7 @@ async fn guarded(
 }
 
 async fn routed(
-    site: &Site,
+    site: &HttpState,
     connection: &Arc<Connection>,
     resource: Option<Resource>,
     bearer: Option<&Bearer>,
@@ -143,7 +147,7 @@ async fn routed(
         ));
     }
     if let (Resource::Swarm | Resource::Feed, Some(bearer)) = (&resource, bearer) {
-        // They show the names of all locks.
+        // These answers show the names of all locks.
         bearer.check(Need::READ_ALL)?;
     }
     let client = &site.client.on_behalf_of(bearer);
@@ -181,7 +185,7 @@ async fn routed(
 }
 
 /// The metrics of the member that this server runs in.
-async fn counted(site: &Site) -> Result<Answer, Problem> {
+async fn counted(site: &HttpState) -> Result<Answer, Problem> {
     let Some(node) = site.client.rpc().home() else {
         let why = "this process is a client: only members have metrics (`roundtable up --http`)";
         return Err(Problem::new(StatusCode::NOT_FOUND, why));

@@ -7,10 +7,10 @@ use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt};
 use hyper::StatusCode;
 use hyper::body::Bytes;
-use serde_json::{Map, Value, json};
+use serde_json::json;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::Site;
+use super::HttpState;
 use super::connections::{Connection, Lasting};
 use super::request::Parameters;
 use super::response::{Answer, Problem, event, events};
@@ -23,7 +23,7 @@ const HEARTBEAT: Duration = Duration::from_secs(15);
 
 /// Streams all keys with a prefix, then their changes: events `put` and `deleted`, and `listed` between the two.
 pub(super) fn follow(
-    site: &Site,
+    site: &HttpState,
     connection: &Arc<Connection>,
     bearer: Option<&Bearer>,
     mut parameters: Parameters,
@@ -59,7 +59,7 @@ fn told(change: &Result<AnyChange, Error>) -> Bytes {
 }
 
 /// An endless answer: it ends with the server, and tells now and then that it goes on.
-pub(super) fn stream_of(site: &Site, lasting: Lasting, news: BoxStream<'static, Bytes>) -> Answer {
+pub(super) fn stream_of(site: &HttpState, lasting: Lasting, news: BoxStream<'static, Bytes>) -> Answer {
     let stop = site.stop.clone();
     let news = with_heartbeat(news).take_until(stop.cancelled_owned());
     events(holding(lasting, news.boxed()))

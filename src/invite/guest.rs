@@ -123,7 +123,7 @@ pub async fn redeem(code: Code, addresses: &[String], limit: Duration) -> Result
             Some((address, answer)) = visits.next() => match answer {
                 Answer::Admitted(admission) => return Ok(admission),
                 Answer::Failed(error) => {
-                    // Whoever gave an address knows whom to ask. On a network, another node may have an invitation with
+                    // With an address, the guest knows which node to ask. On a network, another node may have an invitation with
                     // the same number, or pretend to.
                     let chance = if addresses.is_empty() { SECOND_CHANCE } else { Duration::ZERO };
                     until = until.min(Instant::now() + chance);

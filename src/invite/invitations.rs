@@ -65,7 +65,7 @@ struct Invitation {
     ticket: Hidden<String>,
     /// When it expires.
     until: Timestamp,
-    /// When it closes if nobody asks.
+    /// When the invitation closes, unless the inviter asks again.
     asked_until: Timestamp,
     /// Number of the last question. An earlier one may be that of an inviter who is gone.
     questions: u64,

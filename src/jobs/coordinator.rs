@@ -58,7 +58,7 @@ pub(super) type PlanOf<W> = Plan<<W as Work>::Input, <W as Work>::Run, <W as Wor
 
 /// Why a job failed.
 #[derive(Debug)]
-pub(super) enum Failure {
+pub(super) enum JobFailure {
     /// The placement of blocks could not be determined.
     Dataset(DatasetError),
     /// No member is reachable.
@@ -69,7 +69,7 @@ pub(super) enum Failure {
     GivenUp(GivenUp),
 }
 
-impl From<DatasetError> for Failure {
+impl From<DatasetError> for JobFailure {
     fn from(error: DatasetError) -> Self {
         Self::Dataset(error)
     }
@@ -94,7 +94,7 @@ pub(super) async fn carry_out<W: Work>(
     plan: &mut PlanOf<W>,
     without: BTreeSet<NodeId>,
     mut progress: impl FnMut(Progress),
-) -> Result<(), Failure> {
+) -> Result<(), JobFailure> {
     let mut running = JoinSet::new();
     let mut workers = JobWorkers { without, ..JobWorkers::default() };
     while !plan.is_done() {
@@ -116,7 +116,7 @@ pub(super) async fn carry_out<W: Work>(
             () = tokio::time::sleep(LOOK_INTERVAL) => continue,
         };
         // The task is never cancelled, so this is a panic in this program.
-        let (attempt, result) = ended.map_err(|_| Failure::NoNode)?;
+        let (attempt, result) = ended.map_err(|_| JobFailure::NoNode)?;
         let now = client.now();
         workers.ended(attempt.node, result.as_ref().err(), now);
         if let Err(error) = &result {
@@ -129,7 +129,7 @@ pub(super) async fn carry_out<W: Work>(
             }
         }
         let result = result.and_then(|response| work.made(response).ok_or(WorkError::UnexpectedAnswer));
-        plan.ended(attempt, result, now).map_err(Failure::GivenUp)?;
+        plan.ended(attempt, result, now).map_err(JobFailure::GivenUp)?;
         progress(plan.progress());
     }
     Ok(())
@@ -223,13 +223,13 @@ impl JobWorkers {
     }
 
     /// Fails if every reachable member lacks the program, or no node has been available for too long.
-    fn check(&self, now: Timestamp) -> Result<(), Failure> {
+    fn check(&self, now: Timestamp) -> Result<(), JobFailure> {
         if self.all_without {
-            return Err(Failure::NoProgram(self.without.iter().copied().collect()));
+            return Err(JobFailure::NoProgram(self.without.iter().copied().collect()));
         }
         let is_unreachable =
             self.unreachable_since.is_some_and(|since| now.since(since) >= UNREACHABLE_LIMIT);
-        if is_unreachable { Err(Failure::NoNode) } else { Ok(()) }
+        if is_unreachable { Err(JobFailure::NoNode) } else { Ok(()) }
     }
 
     fn ended(&mut self, node: NodeId, error: Option<&WorkError>, now: Timestamp) {

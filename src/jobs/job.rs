@@ -15,8 +15,8 @@ use std::marker::PhantomData;
 use data_encoding::HEXLOWER;
 use serde_bytes::ByteBuf;
 
-use super::coordinator::{self, Failure, REST};
-use super::map_reduce::{MapReduce, Reduced, Source, job_progress, summary};
+use super::coordinator::{self, JobFailure, REST};
+use super::map_reduce::{JobSource, MapReduce, Reduced, job_progress, summary};
 use super::plan::{GivenUp, Plan};
 use crate::blocks::{BlockTransfer, DatasetError, give_up, seal};
 use crate::client::{AnyRpc, Client, Error, Via};
@@ -318,6 +318,9 @@ impl<R: Rpc> Job<R> {
 
 type OnProgress<'a> = &'a mut (dyn FnMut(JobProgress) + Send);
 
+/// The result of each range, in order; the summary; the format of the records.
+type Computed = (Vec<Reduced>, JobSummary, Format);
+
 impl JobSpec {
     async fn run(&self, progress: OnProgress<'_>) -> Result<JobSummary, JobError> {
         let result = self.try_run(progress).await;
@@ -368,12 +371,12 @@ impl JobSpec {
         Ok((records, summary))
     }
 
-    /// Runs all tasks. Returns the result of each range, in order.
+    /// Runs all tasks.
     fn carry_out<'a>(
         &'a self,
         output: Option<&'a [u8]>,
         progress: OnProgress<'a>,
-    ) -> Boxed<'a, Result<(Vec<Reduced>, JobSummary, Format), JobError>> {
+    ) -> Boxed<'a, Result<Computed, JobError>> {
         boxed(async move {
             let mut named = self.program.clone()?;
             if let ProgramRef::Named { name, version: None | Some(1) } = &mut named
@@ -430,13 +433,15 @@ impl JobSpec {
         }
     }
 
-    async fn source(&self) -> Result<Source, JobError> {
+    async fn source(&self) -> Result<JobSource, JobError> {
         match self.input.clone().ok_or(JobError::NoInput)? {
             Input::Dataset(name) => {
                 let manifest = self.client.dataset(name).manifest().await?;
-                Ok(Source::Dataset(manifest.ok_or(DatasetError::NotFound)?))
+                Ok(JobSource::Dataset(manifest.ok_or(DatasetError::NotFound)?))
             }
-            Input::Keys(prefix) => Ok(Source::Keys { prefix, division: self.client.map().await?.division() }),
+            Input::Keys(prefix) => {
+                Ok(JobSource::Keys { prefix, division: self.client.map().await?.division() })
+            }
         }
     }
 
@@ -482,15 +487,15 @@ impl JobSpec {
         Err(JobError::NoNode)
     }
 
-    fn error(&self, failure: Failure) -> JobError {
+    fn error(&self, failure: JobFailure) -> JobError {
         match failure {
-            Failure::Dataset(error) => error.into(),
-            Failure::NoNode => JobError::NoNode,
-            Failure::NoProgram(nodes) => {
+            JobFailure::Dataset(error) => error.into(),
+            JobFailure::NoNode => JobError::NoNode,
+            JobFailure::NoProgram(nodes) => {
                 let program = self.program.as_ref().map(named_as).unwrap_or_default();
                 JobError::NoProgram { program, nodes }
             }
-            Failure::GivenUp(GivenUp { attempts, error }) => JobError::Task { attempts, error },
+            JobFailure::GivenUp(GivenUp { attempts, error }) => JobError::Task { attempts, error },
         }
     }
 }

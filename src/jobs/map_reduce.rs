@@ -19,7 +19,7 @@ use crate::wire::{
 
 /// Approximate bytes of the input per map task.
 const TASK_BYTES: u64 = 16 * 1024 * 1024;
-/// The same for a large input of a program that combines: each task sorts and sends each of its keys once.
+/// Most bytes per map task, for a large input of a program that combines: each task sorts and sends each of its keys once.
 const MAX_TASK_BYTES: u64 = 48 * 1024 * 1024;
 /// Tasks grow only if each node still gets this many, so that a slow one can leave some to others.
 const MIN_TASKS_PER_NODE: u64 = 4;
@@ -31,12 +31,12 @@ const RANGES_PER_ATTEMPT: u32 = 1024;
 const _: () = assert!(RANGES_PER_ATTEMPT as usize == MAX_RANGES);
 
 /// The input of the job.
-pub(super) enum Source {
+pub(super) enum JobSource {
     Dataset(Manifest),
     Keys { prefix: Vec<u8>, division: Division },
 }
 
-impl Source {
+impl JobSource {
     pub(super) fn bytes(&self) -> u64 {
         match self {
             Self::Dataset(manifest) => manifest.bytes(),

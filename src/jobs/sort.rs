@@ -14,9 +14,8 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use bytes::Bytes;
-use futures::{StreamExt, stream};
 
-use super::coordinator::{self, Failure, PlanOf, REST, Work};
+use super::coordinator::{self, JobFailure, PlanOf, REST, Work};
 use super::plan::{Attempt, GivenUp, Made, Next, Parts, Plan, Sizes, cut_blocks};
 use crate::blocks::{BlockTransfer, DatasetError, give_up, seal};
 use crate::client::{AnyRpc, Client, Error, Via};
@@ -88,7 +87,7 @@ pub struct SortSummary {
     pub fetched_blocks: u64,
     /// Bytes of runs moved between nodes.
     pub moved_bytes: u64,
-    /// Of a sort of [`Rows`].
+    /// What the nodes counted in a sort of [`Rows`].
     pub(crate) tally: Tally,
 }
 
@@ -368,13 +367,13 @@ impl Work for Sorting<'_> {
     }
 }
 
-impl From<Failure> for SortError {
-    fn from(failure: Failure) -> Self {
+impl From<JobFailure> for SortError {
+    fn from(failure: JobFailure) -> Self {
         match failure {
-            Failure::Dataset(error) => error.into(),
-            Failure::GivenUp(GivenUp { attempts, error }) => Self::Task { attempts, error },
+            JobFailure::Dataset(error) => error.into(),
+            JobFailure::GivenUp(GivenUp { attempts, error }) => Self::Task { attempts, error },
             // A sort needs no program, so `NoProgram` cannot occur.
-            Failure::NoNode | Failure::NoProgram(_) => Self::NoNode,
+            JobFailure::NoNode | JobFailure::NoProgram(_) => Self::NoNode,
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use super::{Net, NetConfig, Shared};
+use super::{Net, NetConfig, NetState};
 use crate::access::{AccessList, Secret};
 use crate::id::NodeId;
 
@@ -65,7 +65,7 @@ impl Net {
     /// carry a new secret. That with `spared` carries answers until
     /// [`close_if_shut_out`](Self::close_if_shut_out).
     pub(crate) fn set_access(&self, new: AccessList, spared: Option<NodeId>) {
-        let Shared { access, registry, .. } = &*self.shared;
+        let NetState { access, registry, .. } = &*self.shared;
         access.list.send_modify(|list| {
             for link in registry.links() {
                 match link.peer.rights(&new) {

@@ -8,7 +8,7 @@ use libp2p::Multiaddr;
 
 use super::address::{AddressError, DEFAULT_PORT, ip_of, parse_with_port, port_of, without_peer};
 use super::interfaces::Interfaces;
-use super::{Net, NetEvent, Shared};
+use super::{Net, NetEvent, NetState};
 use crate::id::NodeId;
 use crate::sync::lock;
 
@@ -64,7 +64,7 @@ impl Net {
     }
 }
 
-impl Shared {
+impl NetState {
     fn listening(&self) -> Vec<Multiaddr> {
         self.listening.read().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
     }

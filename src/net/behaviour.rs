@@ -37,7 +37,7 @@ const SILENT: &str = "it sent nothing after the handshake";
 pub(super) struct Behaviour {
     limits: connection_limits::Behaviour,
     mdns: Toggle<mdns::tokio::Behaviour>,
-    channels: Channels,
+    channels: SubstreamBehaviour,
 }
 
 impl Behaviour {
@@ -53,7 +53,7 @@ impl Behaviour {
         Self {
             limits: connection_limits::Behaviour::new(limits),
             mdns: mdns.into(),
-            channels: Channels { arrivals, deadline, has_levels, events: VecDeque::new() },
+            channels: SubstreamBehaviour { arrivals, deadline, has_levels, events: VecDeque::new() },
         }
     }
 }
@@ -101,7 +101,7 @@ impl Channel {
 
 /// Reports for each connection, once, its two substreams or why they could not be opened.
 #[derive(Debug)]
-pub(super) struct Channels {
+pub(super) struct SubstreamBehaviour {
     arrivals: Arc<Arrivals>,
     deadline: Duration,
     /// Whether this program speaks a protocol with levels.
@@ -137,7 +137,7 @@ pub(super) struct Opened {
     pub(super) arrival: Option<Arrival>,
 }
 
-impl NetworkBehaviour for Channels {
+impl NetworkBehaviour for SubstreamBehaviour {
     type ConnectionHandler = Handler;
     type ToSwarm = ChannelsEvent;
 

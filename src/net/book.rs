@@ -55,7 +55,7 @@ const MAX_ADDRESSES: usize = 16;
 
 /// The target of a dial.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Target {
+pub(super) enum DialTarget {
     /// A node with a known id.
     Node(NodeId),
     /// Any node that answers at an address from a user.
@@ -64,7 +64,7 @@ pub(super) enum Target {
 
 /// Why a dial failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Failure {
+pub(super) enum DialFailure {
     /// There was no answer, or the connection broke: retry soon.
     Unreachable,
     /// The program that answered doesn't belong to our swarm. If the node is known only from discovery, it probably
@@ -111,7 +111,7 @@ impl DialRequest {
 pub(super) struct Book {
     us: NodeId,
     rng: StdRng,
-    requests: BTreeMap<Target, DialRequest>,
+    requests: BTreeMap<DialTarget, DialRequest>,
     /// The linked members.
     linked: BTreeSet<NodeId>,
     /// The spare members, and their addresses.
@@ -141,7 +141,7 @@ impl Book {
     pub(super) fn keep(&mut self, node: NodeId, addresses: Vec<Multiaddr>, now: Instant) {
         self.spare.remove(&node);
         let first = self.first_dial(node, now);
-        if let Some(request) = self.request(Target::Node(node)) {
+        if let Some(request) = self.request(DialTarget::Node(node)) {
             let is_news = !request.kept || request.addresses != addresses;
             request.kept = true;
             request.set_addresses(addresses);
@@ -153,7 +153,7 @@ impl Book {
 
     /// Dials `node` only for [`request_link`](Self::request_link), until it is kept or forgotten.
     pub(super) fn spare(&mut self, node: NodeId, addresses: Vec<Multiaddr>) {
-        if let Some(request) = self.requests.get_mut(&Target::Node(node)) {
+        if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
             request.kept = false;
             request.set_addresses(addresses.clone());
         }
@@ -166,7 +166,7 @@ impl Book {
 
     /// Whether the last dial of `node` has failed, and the next one has not begun.
     pub(super) fn has_failed(&self, node: NodeId, now: Instant) -> bool {
-        self.requests.get(&Target::Node(node)).is_none_or(|request| {
+        self.requests.get(&DialTarget::Node(node)).is_none_or(|request| {
             request.failures > 0 && request.dialling.is_none() && request.next_dial.is_none_or(|at| now < at)
         })
     }
@@ -174,7 +174,7 @@ impl Book {
     /// Tries to link with `node` for a while.
     pub(super) fn request_link(&mut self, node: NodeId, addresses: Vec<Multiaddr>, now: Instant) {
         let addresses = self.spare.get(&node).cloned().unwrap_or(addresses);
-        if let Some(request) = self.request(Target::Node(node)) {
+        if let Some(request) = self.request(DialTarget::Node(node)) {
             request.wanted_until = Some(now + WANT_LIMIT);
             if !addresses.is_empty() {
                 request.set_addresses(addresses);
@@ -189,7 +189,7 @@ impl Book {
     /// once.
     pub(super) fn forget(&mut self, node: NodeId) {
         self.spare.remove(&node);
-        if let Some(request) = self.requests.get_mut(&Target::Node(node)) {
+        if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
             request.kept = false;
             request.wanted_until = None;
             request.addresses.clear();
@@ -198,7 +198,7 @@ impl Book {
 
     /// Dials an address whenever the node there is not linked.
     pub(super) fn dial(&mut self, address: Multiaddr, now: Instant) {
-        if let Some(request) = self.request(Target::Address(address.clone())) {
+        if let Some(request) = self.request(DialTarget::Address(address.clone())) {
             request.kept = true;
             request.name = None;
             request.addresses = vec![address];
@@ -209,13 +209,13 @@ impl Book {
 
     /// Ends [`dial`](Self::dial).
     pub(super) fn undial(&mut self, address: &Multiaddr) {
-        self.requests.remove(&Target::Address(address.clone()));
+        self.requests.remove(&DialTarget::Address(address.clone()));
         self.requests.retain(|_, request| request.name.as_ref() != Some(address));
     }
 
     /// The dial of a name has found these addresses.
     pub(super) fn resolved(&mut self, name: &Multiaddr, found: &[Multiaddr], now: Instant) {
-        let target = Target::Address(name.clone());
+        let target = DialTarget::Address(name.clone());
         if !self.requests.contains_key(&target) {
             return;
         }
@@ -223,20 +223,20 @@ impl Book {
             request.name.as_ref() != Some(name) || request.addresses.iter().any(|it| found.contains(it))
         });
         for address in found {
-            if let Some(request) = self.request(Target::Address(address.clone()))
+            if let Some(request) = self.request(DialTarget::Address(address.clone()))
                 && !request.kept
             {
                 (request.kept, request.name) = (true, Some(name.clone()));
                 (request.addresses, request.next_dial) = (vec![address.clone()], Some(now));
             }
         }
-        // It is looked up as often as an address is dialled that doesn't answer.
-        self.failed(&target, Failure::Unreachable, now);
+        // A name that doesn't resolve backs off like an address that doesn't answer.
+        self.failed(&target, DialFailure::Unreachable, now);
     }
 
     /// What the user gave to reach this address.
     pub(super) fn typed(&self, address: &Multiaddr) -> Multiaddr {
-        let request = self.requests.get(&Target::Address(address.clone()));
+        let request = self.requests.get(&DialTarget::Address(address.clone()));
         request.and_then(|request| request.name.as_ref()).unwrap_or(address).clone()
     }
 
@@ -245,15 +245,15 @@ impl Book {
         if node == self.us {
             return;
         }
-        let is_new = !self.requests.contains_key(&Target::Node(node));
+        let is_new = !self.requests.contains_key(&DialTarget::Node(node));
         if is_new && self.requests.values().filter(|request| !request.hints.is_empty()).count() >= MAX_HINTED
         {
             return;
         }
-        let is_kept = self.requests.get(&Target::Node(node)).is_some_and(|request| request.kept);
+        let is_kept = self.requests.get(&DialTarget::Node(node)).is_some_and(|request| request.kept);
         let first =
             if self.spare.is_empty() || is_kept { self.first_dial(node, now) } else { now + GOSSIP_WAITS };
-        if let Some(request) = self.request(Target::Node(node))
+        if let Some(request) = self.request(DialTarget::Node(node))
             && request.hints.len() < MAX_ADDRESSES
             && request.hints.insert(address)
         {
@@ -264,7 +264,7 @@ impl Book {
 
     /// Removes an address that discovery reports as expired.
     pub(super) fn unhint(&mut self, node: NodeId, address: &Multiaddr) {
-        if let Some(request) = self.requests.get_mut(&Target::Node(node)) {
+        if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
             request.hints.remove(address);
         }
     }
@@ -275,7 +275,7 @@ impl Book {
             self.linked.insert(node);
         }
         let mut is_return = false;
-        if let Some(request) = self.requests.get_mut(&Target::Node(node)) {
+        if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
             is_return = is_member && request.kept && request.max_backoff(now) > MAX_BACKOFF;
             request.reset_failures();
             request.is_stranger = false;
@@ -300,7 +300,7 @@ impl Book {
     pub(super) fn link_down(&mut self, node: NodeId, now: Instant) {
         self.linked.remove(&node);
         let first = self.first_dial(node, now);
-        if let Some(request) = self.requests.get_mut(&Target::Node(node)) {
+        if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
             request.dial_by(first);
         }
         for request in self.requests.values_mut().filter(|request| request.answered_by == Some(node)) {
@@ -313,11 +313,11 @@ impl Book {
     }
 
     /// A dial led to a link with `node`, a new or an existing one.
-    pub(super) fn succeeded(&mut self, target: &Target, node: NodeId, now: Instant) {
+    pub(super) fn succeeded(&mut self, target: &DialTarget, node: NodeId, now: Instant) {
         let is_linked = self.linked.contains(&node);
         if let Some(request) = self.requests.get_mut(target) {
             request.dialling = None;
-            if matches!(target, Target::Address(_)) {
+            if matches!(target, DialTarget::Address(_)) {
                 request.answered_by = Some(node);
                 request.reset_failures();
                 if !is_linked {
@@ -328,15 +328,15 @@ impl Book {
     }
 
     /// A dial led to this process itself. If the target is an address, it is not dialled again.
-    pub(super) fn reached_ourselves(&mut self, target: &Target, now: Instant) {
+    pub(super) fn reached_ourselves(&mut self, target: &DialTarget, now: Instant) {
         match target {
             // The request stays, without a dial, so that the next lookup of a name doesn't add it again.
-            Target::Address(_) => {
+            DialTarget::Address(_) => {
                 if let Some(request) = self.requests.get_mut(target) {
                     (request.dialling, request.answered_by) = (None, Some(self.us));
                 }
             }
-            Target::Node(_) => self.failed(target, Failure::Stranger, now),
+            DialTarget::Node(_) => self.failed(target, DialFailure::Stranger, now),
         }
     }
 
@@ -346,7 +346,7 @@ impl Book {
         let typed = self.typed(address);
         let is_meant =
             |request: &&DialRequest| request.name.as_ref().or(request.addresses.first()) == Some(&typed);
-        let given = self.requests.iter().filter(|(target, _)| matches!(target, Target::Address(_)));
+        let given = self.requests.iter().filter(|(target, _)| matches!(target, DialTarget::Address(_)));
         let meant: Vec<_> = given.map(|(_, request)| request).filter(is_meant).collect();
         let first = meant.iter().find(|request| request.name.is_some());
         meant.iter().all(|request| request.answered_by.is_none() && request.failures > 0)
@@ -354,17 +354,17 @@ impl Book {
     }
 
     /// A dial failed.
-    pub(super) fn failed(&mut self, target: &Target, failure: Failure, now: Instant) {
+    pub(super) fn failed(&mut self, target: &DialTarget, failure: DialFailure, now: Instant) {
         let jitter = self.rng.random_range(0.75..1.25);
         let is_isolated = self.is_isolated();
         if let Some(request) = self.requests.get_mut(target) {
             request.dialling = None;
-            request.is_stranger = failure == Failure::Stranger;
+            request.is_stranger = failure == DialFailure::Stranger;
             request.failing_since.get_or_insert(now);
             let most = match target {
-                Target::Address(_) if !is_isolated => MAX_ADDRESS_BACKOFF,
-                Target::Node(_) if request.is_stranger && !request.kept => MAX_STRANGER_BACKOFF,
-                Target::Node(_) if request.kept => request.max_backoff(now),
+                DialTarget::Address(_) if !is_isolated => MAX_ADDRESS_BACKOFF,
+                DialTarget::Node(_) if request.is_stranger && !request.kept => MAX_STRANGER_BACKOFF,
+                DialTarget::Node(_) if request.kept => request.max_backoff(now),
                 _ => MAX_BACKOFF,
             };
             let backoff = (FIRST_BACKOFF * 2u32.saturating_pow(request.failures.min(16))).min(most);
@@ -376,7 +376,7 @@ impl Book {
     /// The dials that are due, while fewer than `most` are in progress; half of these for nodes known only from discovery,
     /// since any program on the network can announce them. Report the result of each with
     /// [`succeeded`](Self::succeeded) or [`failed`](Self::failed).
-    pub(super) fn due(&mut self, now: Instant, most: usize) -> Vec<(Target, Vec<Multiaddr>)> {
+    pub(super) fn due(&mut self, now: Instant, most: usize) -> Vec<(DialTarget, Vec<Multiaddr>)> {
         self.requests.retain(|_, request| {
             request.wanted_until.take_if(|until| *until <= now);
             request.dialling.is_some() || request.is_live(now)
@@ -395,7 +395,7 @@ impl Book {
                 Some((request.next_dial.filter(|at| *at <= now)?, target, request))
             })
             .collect();
-        // Those that have waited longest go first.
+        // The dials that have waited longest go first.
         waiting.sort_by_key(|(at, ..)| *at);
         let mut due = Vec::new();
         for (_, target, request) in waiting {
@@ -446,24 +446,24 @@ impl Book {
     }
 
     /// The request for a target; `None` if the book is full, or the target is this process.
-    fn request(&mut self, target: Target) -> Option<&mut DialRequest> {
+    fn request(&mut self, target: DialTarget) -> Option<&mut DialRequest> {
         let is_full = self.requests.len() >= MAX_REQUESTS && !self.requests.contains_key(&target);
-        (!is_full && target != Target::Node(self.us)).then(|| self.requests.entry(target).or_default())
+        (!is_full && target != DialTarget::Node(self.us)).then(|| self.requests.entry(target).or_default())
     }
 }
 
 impl DialRequest {
     fn is_fulfilled(
         &self,
-        target: &Target,
+        target: &DialTarget,
         linked: &BTreeSet<NodeId>,
         spare: &BTreeMap<NodeId, Vec<Multiaddr>>,
         one_is_enough: bool,
     ) -> bool {
         let node = match target {
-            Target::Node(node) => Some(node),
-            Target::Address(_) if one_is_enough => return !linked.is_empty(),
-            Target::Address(_) => self.answered_by.as_ref(),
+            DialTarget::Node(node) => Some(node),
+            DialTarget::Address(_) if one_is_enough => return !linked.is_empty(),
+            DialTarget::Address(_) => self.answered_by.as_ref(),
         };
         let may_wait = self.wanted_until.is_none() && !linked.is_empty();
         node.is_some_and(|node| linked.contains(node) || may_wait && spare.contains_key(node))
@@ -529,14 +529,14 @@ mod tests {
         book.keep(node(2), vec![address(2)], now);
         book.hint(node(2), address(2), now);
         book.dial(address(2), now);
-        book.succeeded(&Target::Address(address(2)), node(2), now);
+        book.succeeded(&DialTarget::Address(address(2)), node(2), now);
         book.spare(node(2), vec![address(2)]);
         assert_eq!(book.next_deadline(), None);
 
         book.request_link(node(2), Vec::new(), now);
-        assert_eq!(book.due(now, 8), [(Target::Node(node(2)), vec![address(2)])]);
+        assert_eq!(book.due(now, 8), [(DialTarget::Node(node(2)), vec![address(2)])]);
         assert!(!book.has_failed(node(2), now));
-        book.failed(&Target::Node(node(2)), Failure::Unreachable, now);
+        book.failed(&DialTarget::Node(node(2)), DialFailure::Unreachable, now);
         assert!(book.has_failed(node(2), now));
         let later = now + WANT_LIMIT;
         assert_eq!((book.due(later, 8), book.next_deadline()), (Vec::new(), None));
@@ -555,7 +555,7 @@ mod tests {
             let due = book.due(now, 100);
             assert_eq!(due.len(), 1);
             assert!(book.due(now + MAX_KEPT_BACKOFF * 10, 100).is_empty(), "one dial at a time");
-            book.failed(&due[0].0, Failure::Stranger, now);
+            book.failed(&due[0].0, DialFailure::Stranger, now);
             let next = book.next_deadline().unwrap();
             let is_news = now < begin + Duration::from_secs(60);
             let most = if is_news { MAX_BACKOFF } else { MAX_KEPT_BACKOFF };
@@ -578,12 +578,12 @@ mod tests {
         }
         for _ in 0..200 {
             for (target, _) in book.due(now, 100) {
-                book.failed(&target, Failure::Unreachable, now);
+                book.failed(&target, DialFailure::Unreachable, now);
             }
             now = book.next_deadline().unwrap();
         }
         for (target, _) in book.due(now, 100) {
-            book.failed(&target, Failure::Unreachable, now);
+            book.failed(&target, DialFailure::Unreachable, now);
         }
         now = book.next_deadline().unwrap() - millis(3000);
         assert!(is_far(&book, now));
@@ -592,7 +592,7 @@ mod tests {
         book.hint(node(3), address(2), now);
         assert_eq!(book.due(now + LARGER_WAITS, 100).len(), 1);
         // The backoff starts again.
-        book.failed(&Target::Node(node(3)), Failure::Unreachable, now);
+        book.failed(&DialTarget::Node(node(3)), DialFailure::Unreachable, now);
         assert!(!is_far(&book, now));
     }
 
@@ -613,9 +613,9 @@ mod tests {
         let mut book = Book::new(node(9), 0);
         book.request_link(node(2), vec![address(1)], now);
         let (target, _) = book.due(now, 100).remove(0);
-        book.failed(&target, Failure::Unreachable, now);
+        book.failed(&target, DialFailure::Unreachable, now);
         assert_eq!(book.due(now + millis(5000), 100).len(), 1);
-        book.failed(&target, Failure::Unreachable, now + millis(5000));
+        book.failed(&target, DialFailure::Unreachable, now + millis(5000));
         assert!(book.due(now + WANT_LIMIT, 100).is_empty());
         assert_eq!(book.next_deadline(), None);
     }
@@ -629,7 +629,7 @@ mod tests {
             book.request_link(node(2), vec![address(1)], now);
             for (target, _) in book.due(now, 100) {
                 dials += 1;
-                book.failed(&target, Failure::Unreachable, now);
+                book.failed(&target, DialFailure::Unreachable, now);
             }
             now += millis(10);
         }
@@ -642,7 +642,7 @@ mod tests {
         let mut book = Book::new(node(1), 0);
         book.dial(address(1), now);
         let (target, _) = book.due(now, 100).remove(0);
-        book.failed(&target, Failure::Unreachable, now);
+        book.failed(&target, DialFailure::Unreachable, now);
         let later = now + MAX_BACKOFF;
         assert_eq!(book.due(later, 100).len(), 1);
         book.link_up(node(2), true, now);
@@ -676,7 +676,7 @@ mod tests {
         while now < end {
             for (target, _) in book.due(now, 100) {
                 dials += 1;
-                book.failed(&target, Failure::Unreachable, now);
+                book.failed(&target, DialFailure::Unreachable, now);
             }
             now = book.next_deadline().unwrap();
         }
@@ -700,11 +700,11 @@ mod tests {
         book.link_up(node(2), true, now);
         for _ in 0..20 {
             let (target, _) = book.due(now, 100).remove(0);
-            book.failed(&target, Failure::Unreachable, now);
+            book.failed(&target, DialFailure::Unreachable, now);
             now = book.next_deadline().unwrap();
         }
         let (target, _) = book.due(now, 100).remove(0);
-        book.failed(&target, Failure::Unreachable, now);
+        book.failed(&target, DialFailure::Unreachable, now);
         assert!(book.next_deadline().unwrap() > now + MAX_BACKOFF * 5);
         book.link_down(node(2), now);
         assert!(book.next_deadline().unwrap() <= now + MAX_BACKOFF);
@@ -715,20 +715,22 @@ mod tests {
         let mut now = start();
         let mut book = Book::new(node(1), 0);
         let name: Multiaddr = "/dns/seeds/tcp/7400".parse().unwrap();
-        let target = |port| Target::Address(address(port));
+        let target = |port| DialTarget::Address(address(port));
         book.dial(name.clone(), now);
         // Looks the name up, and returns the addresses that are due then.
         let mut round = |book: &mut Book, ports: &[u16]| {
             now += MAX_ADDRESS_BACKOFF * 2;
-            assert!(book.due(now, 100).iter().any(|(target, _)| *target == Target::Address(name.clone())));
+            assert!(
+                book.due(now, 100).iter().any(|(target, _)| *target == DialTarget::Address(name.clone()))
+            );
             book.resolved(&name, &ports.iter().copied().map(address).collect::<Vec<_>>(), now);
             (book.due(now, 100).into_iter().map(|(target, _)| target).collect::<Vec<_>>(), now)
         };
         let (due, now) = round(&mut book, &[1, 2]);
         assert_eq!(due, [target(1), target(2)]);
-        book.failed(&target(1), Failure::Unreachable, now);
+        book.failed(&target(1), DialFailure::Unreachable, now);
         assert!(!book.is_worth_reporting(&address(1)), "the other one may answer");
-        book.failed(&target(2), Failure::Unreachable, now);
+        book.failed(&target(2), DialFailure::Unreachable, now);
         assert!(book.is_worth_reporting(&address(1)) && !book.is_worth_reporting(&address(2)));
         book.reached_ourselves(&target(1), now);
         assert_eq!(round(&mut book, &[1, 3]).0, [target(3)]);
@@ -758,7 +760,7 @@ mod tests {
             let (target, _) = book.due(now, 100).remove(0);
             dials += 1;
             book.hint(node(2), address(1), now);
-            book.failed(&target, Failure::Stranger, now);
+            book.failed(&target, DialFailure::Stranger, now);
             now = book.next_deadline().unwrap();
         }
         assert!(dials < 30, "{dials} dials in 10 min");
@@ -813,10 +815,10 @@ mod tests {
         let later = now + SLOW_DIAL * 10;
         assert_eq!(book.due(now, 8).len(), 4);
         book.request_link(node(200), vec![address(200)], now);
-        assert_eq!(book.due(now, 8), [(Target::Node(node(200)), vec![address(200)])]);
+        assert_eq!(book.due(now, 8), [(DialTarget::Node(node(200)), vec![address(200)])]);
         while !book.due(later, 8).is_empty() {}
         book.request_link(node(201), vec![address(201)], later);
-        assert_eq!(book.due(later, 8), [(Target::Node(node(201)), vec![address(201)])]);
+        assert_eq!(book.due(later, 8), [(DialTarget::Node(node(201)), vec![address(201)])]);
     }
 
     #[test]
@@ -826,8 +828,9 @@ mod tests {
         for (late, port) in (1..=4).rev().enumerate() {
             book.dial(address(port), now + millis(late as u64));
         }
-        let first: Vec<Target> = book.due(now + millis(9), 3).into_iter().map(|(target, _)| target).collect();
-        assert_eq!(first, [4, 3, 2].map(|port| Target::Address(address(port))));
+        let first: Vec<DialTarget> =
+            book.due(now + millis(9), 3).into_iter().map(|(target, _)| target).collect();
+        assert_eq!(first, [4, 3, 2].map(|port| DialTarget::Address(address(port))));
         assert_eq!(book.due(now + millis(9), 3), []);
         assert_eq!(book.due(now + millis(9), 4).len(), 1);
     }

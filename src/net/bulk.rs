@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::frame::{self, FRAME_OVERHEAD_BYTES, Kind, MAX_BODY_BYTES};
+use super::frame::{self, FRAME_OVERHEAD_BYTES, FrameKind, MAX_BODY_BYTES};
 use crate::pace::{PIECE_BYTES, Pace, SMALL_BYTES};
 use crate::time::Timestamp;
 
@@ -42,7 +42,7 @@ pub(super) struct Bulk {
     flows: BTreeMap<Flow, usize>,
     /// Flows of which a frame was refused.
     gaps: BTreeSet<Flow>,
-    /// Those that are not confirmed. Each stands for 4 KiB or more.
+    /// The marks that are not confirmed. Each stands for 4 KiB or more.
     marks: VecDeque<Mark>,
     // Invariant: unconfirmed == unmarked + the sum of `bytes` in `marks`.
     unconfirmed: usize,
@@ -109,7 +109,7 @@ impl Bulk {
     /// Sends a frame, or lets it wait. `false`: it is refused, because `out` and the waiting frames would exceed `limit`.
     pub(super) fn push(
         &mut self,
-        (kind, id, body): (Kind, u64, &[u8]),
+        (kind, id, body): (FrameKind, u64, &[u8]),
         flow: Option<Flow>,
         limit: usize,
         out: &mut Vec<u8>,
@@ -135,12 +135,12 @@ impl Bulk {
             self.count(bytes, out, now);
             return true;
         }
-        if kind == Kind::Response {
-            frame::append(out, Kind::Coming, id, &[]);
+        if kind == FrameKind::Response {
+            frame::append(out, FrameKind::Coming, id, &[]);
         }
         let mut whole = Vec::new();
         frame::append(&mut whole, kind, id, body);
-        let request = (kind == Kind::Request).then_some(id);
+        let request = (kind == FrameKind::Request).then_some(id);
         self.waiting.push_back(Waiting { rest: whole.into(), flow, request, is_begun: false });
         self.waiting_bytes += bytes;
         if let Some(flow) = flow {
@@ -192,7 +192,7 @@ impl Bulk {
         let first = self.waiting.front_mut()?;
         let piece = first.rest.split_to(most.min(first.rest.len()));
         first.is_begun = true;
-        frame::append(out, Kind::Piece, 0, &piece);
+        frame::append(out, FrameKind::Piece, 0, &piece);
         self.waiting_bytes -= piece.len();
         if first.rest.is_empty()
             && let Some(flow) = self.waiting.pop_front().and_then(|frame| frame.flow)
@@ -217,7 +217,7 @@ impl Bulk {
                 sent_at: now,
                 is_probing,
             });
-            frame::append(out, Kind::Mark, 0, &[]);
+            frame::append(out, FrameKind::Mark, 0, &[]);
         }
     }
 }
@@ -260,7 +260,7 @@ mod tests {
         }
 
         fn push(&mut self, id: u64, bytes: usize, flow: Option<Flow>) -> bool {
-            let kind = if flow.is_some() { Kind::Message } else { Kind::Request };
+            let kind = if flow.is_some() { FrameKind::Message } else { FrameKind::Request };
             self.bulk.push((kind, id, &vec![7; bytes]), flow, LIMIT, &mut self.out, self.now)
         }
 
@@ -273,7 +273,7 @@ mod tests {
                 self.reader.feed(self.out.drain(..self.bytes_per_ms.min(self.out.len())).as_slice());
                 while let Some(frame) = self.reader.next().unwrap() {
                     match frame.kind {
-                        Kind::Mark => self.confirmations.push_back(self.now + self.round_trip),
+                        FrameKind::Mark => self.confirmations.push_back(self.now + self.round_trip),
                         _ => self.arrived.push(frame.id),
                     }
                 }

@@ -8,7 +8,7 @@ use libp2p::core::upgrade::NegotiationError;
 use libp2p::{Multiaddr, noise};
 
 use super::DIAL_LIMIT;
-use super::book::Failure;
+use super::book::DialFailure;
 
 pub(crate) const STRANGER: &str = "it has another secret or swarm name, or is not Roundtable";
 pub(super) const HUNG_UP: &str = "it closed the connection in the handshake";
@@ -58,10 +58,10 @@ pub(super) fn other_node(mut error: &io::Error) -> Option<libp2p::PeerId> {
 }
 
 impl Cause {
-    pub(super) fn failure(&self) -> Failure {
+    pub(super) fn failure(&self) -> DialFailure {
         match self {
-            Self::Stranger | Self::NotRoundtable => Failure::Stranger,
-            Self::HungUp | Self::Cut | Self::Slow | Self::Unreachable(_) => Failure::Unreachable,
+            Self::Stranger | Self::NotRoundtable => DialFailure::Stranger,
+            Self::HungUp | Self::Cut | Self::Slow | Self::Unreachable(_) => DialFailure::Unreachable,
         }
     }
 
@@ -98,7 +98,7 @@ pub(super) fn most_informative(
         };
         (address, cause)
     });
-    causes.min_by_key(|(_, cause)| (!cause.is_busy(), cause.failure() != Failure::Stranger))
+    causes.min_by_key(|(_, cause)| (!cause.is_busy(), cause.failure() != DialFailure::Stranger))
 }
 
 /// Finds the cause in nested errors, some of which are visible only in their text.

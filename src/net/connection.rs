@@ -12,10 +12,10 @@ use tokio::time::Instant;
 use super::admission::{self, AdmissionError, LocalNode, Verdict, WITHOUT_LEVELS};
 use super::arrivals::{Arrival, REPLACED};
 use super::behaviour::Opened;
-use super::book::{Failure, Target};
+use super::book::{DialFailure, DialTarget};
 use super::cause::NO_PEER;
 use super::link::{self, Link, Rhythm};
-use super::{BLOCKED, NetEvent, Role, Shared};
+use super::{BLOCKED, NetEvent, NetState, Role};
 use crate::access::{AccessList, Rights};
 use crate::id::NodeId;
 use crate::sync::lock;
@@ -31,12 +31,12 @@ pub(super) struct Connection {
     pub(super) peer: PeerId,
     pub(super) address: Multiaddr,
     /// The target that we dialled; `None` if the other end dialled.
-    pub(super) target: Option<Target>,
+    pub(super) target: Option<DialTarget>,
     pub(super) inbound: bool,
 }
 
 /// Admits or refuses a connection, and runs its link.
-pub(super) async fn serve(shared: Arc<Shared>, connection: Connection, opened: Opened) {
+pub(super) async fn serve(shared: Arc<NetState>, connection: Connection, opened: Opened) {
     let Opened { mut requests, messages, has_levels, mut arrival } = opened;
     let Some(node) = NodeId::from_peer_id_bytes(&connection.peer.to_bytes()) else {
         shared.refuse(&connection, NO_PEER);
@@ -75,7 +75,7 @@ pub(super) async fn serve(shared: Arc<Shared>, connection: Connection, opened: O
     }
     if lock(&shared.blocked).contains(&node) {
         link.cut(BLOCKED);
-        return shared.not_linked(&connection, Failure::Unreachable, BLOCKED);
+        return shared.not_linked(&connection, DialFailure::Unreachable, BLOCKED);
     }
     lock(&shared.book).link_up(node, peer.role == Role::Member, Instant::now());
     if peer.role == Role::Member && shared.us.role == Role::Member {
@@ -128,12 +128,12 @@ impl From<AdmissionError> for Denial {
 }
 
 async fn admit(
-    shared: &Shared,
+    shared: &NetState,
     connection: &Connection,
     node: NodeId,
     stream: &mut Stream,
     has_levels: bool,
-) -> Result<(admission::Peer, Rights, super::registry::Claim), Denial> {
+) -> Result<(admission::Peer, Rights, super::registry::LinkClaim), Denial> {
     let list = shared.access.towards(node);
     let version = if has_levels { shared.us.version } else { shared.us.version.min(WITHOUT_LEVELS) };
     let us = LocalNode { version, lowest: *lock(&shared.lowest), ..shared.us.clone() };
@@ -158,7 +158,7 @@ async fn admit(
     }
 }
 
-impl Shared {
+impl NetState {
     /// What a peer may do now. Only the list of a member changes; a client's is the one that it has `introduced` itself by.
     fn rights_of(&self, peer: &admission::Peer, introduced: &AccessList) -> Result<Rights, Verdict> {
         match self.us.role {
@@ -170,26 +170,26 @@ impl Shared {
     fn dial_succeeded(&self, connection: &Connection, node: NodeId) {
         let Some(target) = &connection.target else { return };
         lock(&self.book).succeeded(target, node, Instant::now());
-        if let Target::Address(address) = target {
+        if let DialTarget::Address(address) = target {
             let address = lock(&self.book).typed(address).to_string();
             self.forget_report(&address);
             self.emit(NetEvent::Reached { address, node });
         }
     }
 
-    pub(super) fn dial_failed(&self, address: &Multiaddr, failure: Failure, reason: &str) {
+    pub(super) fn dial_failed(&self, address: &Multiaddr, failure: DialFailure, reason: &str) {
         let typed = lock(&self.book).typed(address).to_string();
         match failure {
-            Failure::Stranger => self.refused(&typed, reason),
-            Failure::Unreachable if !lock(&self.book).is_worth_reporting(address) => {}
-            Failure::Unreachable => {
+            DialFailure::Stranger => self.refused(&typed, reason),
+            DialFailure::Unreachable if !lock(&self.book).is_worth_reporting(address) => {}
+            DialFailure::Unreachable => {
                 self.emit_once(&typed, reason, |address, reason| NetEvent::DialFailed { address, reason });
             }
         }
     }
 
     /// A dial did not lead to a link. The book will retry.
-    pub(super) fn failed(&self, target: &Target, failure: Failure) {
+    pub(super) fn failed(&self, target: &DialTarget, failure: DialFailure) {
         lock(&self.book).failed(target, failure, Instant::now());
         self.book_changed.notify_one();
         self.dial_ended.notify_waiters();
@@ -197,22 +197,22 @@ impl Shared {
     }
 
     /// A dial led to this process itself.
-    pub(super) fn dialled_ourselves(&self, target: &Target) {
+    pub(super) fn dialled_ourselves(&self, target: &DialTarget) {
         lock(&self.book).reached_ourselves(target, Instant::now());
         self.report_end(target);
     }
 
-    fn report_end(&self, target: &Target) {
-        if let Target::Node(node) = target {
+    fn report_end(&self, target: &DialTarget) {
+        if let DialTarget::Node(node) = target {
             self.emit(NetEvent::NotLinked { node: *node });
         }
     }
 
     /// A connection did not become a link.
-    fn not_linked(&self, connection: &Connection, failure: Failure, reason: &str) {
+    fn not_linked(&self, connection: &Connection, failure: DialFailure, reason: &str) {
         let Some(target) = &connection.target else { return };
         self.failed(target, failure);
-        if let Target::Address(typed) = target {
+        if let DialTarget::Address(typed) = target {
             self.dial_failed(typed, failure, reason);
         }
     }
@@ -224,15 +224,15 @@ impl Shared {
             let (address, reason) = (connection.address.to_string(), reason.to_owned());
             self.emit(NetEvent::Busy { node, address, reason, is_proven: true });
         }
-        self.failed(target, Failure::Unreachable);
+        self.failed(target, DialFailure::Unreachable);
     }
 
     /// Reports that the other end doesn't belong to our swarm.
     pub(super) fn refuse(&self, connection: &Connection, reason: &str) {
-        self.not_linked(connection, Failure::Stranger, reason);
+        self.not_linked(connection, DialFailure::Stranger, reason);
         match &connection.target {
-            Some(Target::Address(_)) => {}
-            Some(Target::Node(_)) => self.refused(&connection.address.to_string(), reason),
+            Some(DialTarget::Address(_)) => {}
+            Some(DialTarget::Node(_)) => self.refused(&connection.address.to_string(), reason),
             None => self.refused(&host(&connection.address), reason),
         }
     }
@@ -281,7 +281,7 @@ impl Shared {
                 _ if self.registry.link(node).is_some() => self.dial_succeeded(connection, node),
                 _ => {
                     if let Some(target) = &connection.target {
-                        self.failed(target, Failure::Unreachable);
+                        self.failed(target, DialFailure::Unreachable);
                     }
                 }
             },

@@ -16,9 +16,9 @@ pub(super) const FRAME_OVERHEAD_BYTES: usize = LENGTH_BYTES + TAG_BYTES;
 /// Maximum length of a body, in bytes.
 pub(super) const MAX_BODY_BYTES: usize = MAX_MESSAGE_BYTES;
 
-/// Kind of a frame.
+/// What a frame carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum FrameKind {
     /// A request; answered by exactly one frame with the same correlation id.
     Request = 1,
     /// The response to a request.
@@ -43,7 +43,7 @@ pub(super) enum Kind {
     Coming = 11,
 }
 
-impl Kind {
+impl FrameKind {
     fn from_byte(byte: u8) -> Option<Self> {
         Some(match byte {
             1 => Self::Request,
@@ -64,13 +64,13 @@ impl Kind {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Frame {
-    pub(super) kind: Kind,
+    pub(super) kind: FrameKind,
     pub(super) id: u64,
     pub(super) body: Bytes,
 }
 
 /// Appends a frame to `buffer`. The caller must check the body against [`MAX_BODY_BYTES`].
-pub(super) fn append(buffer: &mut Vec<u8>, kind: Kind, id: u64, body: &[u8]) {
+pub(super) fn append(buffer: &mut Vec<u8>, kind: FrameKind, id: u64, body: &[u8]) {
     debug_assert!(body.len() <= MAX_BODY_BYTES);
     let length = u32::try_from(TAG_BYTES + body.len()).unwrap_or(u32::MAX);
     buffer.reserve(FRAME_OVERHEAD_BYTES + body.len());
@@ -97,12 +97,12 @@ impl FrameReader {
     pub(super) fn next(&mut self) -> Result<Option<Frame>, FrameError> {
         loop {
             match split_frame(&mut self.pieces)? {
-                Some(Frame { kind: Kind::Piece, .. }) => return Err(FrameError::Malformed),
+                Some(Frame { kind: FrameKind::Piece, .. }) => return Err(FrameError::Malformed),
                 Some(joined) => return Ok(Some(joined)),
                 None => {}
             }
             match split_frame(&mut self.buffer)? {
-                Some(Frame { kind: Kind::Piece, body, .. }) => self.pieces.extend_from_slice(&body),
+                Some(Frame { kind: FrameKind::Piece, body, .. }) => self.pieces.extend_from_slice(&body),
                 whole => return Ok(whole),
             }
         }
@@ -126,7 +126,7 @@ fn split_frame(buffer: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
     }
     buffer.advance(LENGTH_BYTES);
     let mut body = buffer.split_to(length).freeze();
-    let kind = Kind::from_byte(body.get_u8()).ok_or(FrameError::Malformed)?;
+    let kind = FrameKind::from_byte(body.get_u8()).ok_or(FrameError::Malformed)?;
     let id = body.get_u64_le();
     Ok(Some(Frame { kind, id, body }))
 }
@@ -153,7 +153,7 @@ mod tests {
         ) {
             let mut stream = Vec::new();
             for (id, body) in (0u64..).zip(&bodies) {
-                append(&mut stream, Kind::Request, id, body);
+                append(&mut stream, FrameKind::Request, id, body);
             }
             let mut reader = FrameReader::default();
             let mut read = Vec::new();
@@ -185,10 +185,10 @@ mod tests {
     #[test]
     fn pieces_hold_neither_pieces_nor_an_excessive_length() {
         let mut piece = Vec::new();
-        append(&mut piece, Kind::Piece, 0, &[]);
+        append(&mut piece, FrameKind::Piece, 0, &[]);
         for body in [&piece[..], &u32::MAX.to_le_bytes()] {
             let (mut reader, mut stream) = (FrameReader::default(), Vec::new());
-            append(&mut stream, Kind::Piece, 0, body);
+            append(&mut stream, FrameKind::Piece, 0, body);
             reader.feed(&stream);
             assert!(reader.next().is_err());
         }

@@ -57,7 +57,7 @@ pub struct GuestStream {
     pub them: NodeId,
     /// The host of the other end, for people.
     pub host: String,
-    /// The same, to tell guests apart. All addresses of one IPv6 network count as one.
+    /// The address of the other end, to tell guests apart. All addresses of one IPv6 network count as one.
     pub source: Option<IpAddr>,
     stream: noise::Output<TcpStream>,
 }
@@ -97,7 +97,7 @@ impl GuestStream {
             self.stream.close().await?;
             self.stream.read(&mut [0]).await
         };
-        // It may be gone already.
+        // The other end may be gone already.
         drop(tokio::time::timeout(GOODBYE_LIMIT, read).await);
     }
 }

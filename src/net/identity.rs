@@ -61,7 +61,7 @@ pub(super) fn prologue(swarm_name: &str, secret: Option<&Secret>) -> Vec<u8> {
     prologue_with(swarm_name, secret.map(Secret::common_half).as_ref().map(AsRef::as_ref))
 }
 
-/// The same with any part of the secret.
+/// As [`prologue`], with any part of the secret.
 pub(super) fn prologue_with(swarm_name: &str, secret: Option<&[u8]>) -> Vec<u8> {
     let mut hash = Sha256::new();
     hash.update(b"roundtable prologue\0");

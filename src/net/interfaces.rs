@@ -27,12 +27,12 @@ pub(crate) struct Interfaces(Vec<Interface>);
 struct Interface {
     ip: IpAddr,
     prefix_bits: u8,
-    kind: Kind,
+    kind: InterfaceKind,
 }
 
 /// Where an interface leads, the most useful first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Kind {
+enum InterfaceKind {
     /// It has the default route.
     Default,
     Network,
@@ -66,12 +66,12 @@ impl Interfaces {
                     || Path::new("/sys/class/net").join(name).join("bridge").exists()
             };
             let kind = match () {
-                () if interface.is_loopback() => Kind::Loopback,
-                () if interface.is_link_local() => Kind::LinkLocal,
-                () if interface.is_p2p => Kind::Tunnel,
-                () if has_default_route(&routes, name) => Kind::Default,
-                () if is_bridge() => Kind::Bridge,
-                () => Kind::Network,
+                () if interface.is_loopback() => InterfaceKind::Loopback,
+                () if interface.is_link_local() => InterfaceKind::LinkLocal,
+                () if interface.is_p2p => InterfaceKind::Tunnel,
+                () if has_default_route(&routes, name) => InterfaceKind::Default,
+                () if is_bridge() => InterfaceKind::Bridge,
+                () => InterfaceKind::Network,
             };
             let prefix_bits = match &interface.addr {
                 IfAddr::V4(address) => address.prefixlen,
@@ -82,9 +82,9 @@ impl Interfaces {
         Self(interfaces.collect())
     }
 
-    fn kind(&self, ip: IpAddr) -> Option<Kind> {
+    fn kind(&self, ip: IpAddr) -> Option<InterfaceKind> {
         let known = self.0.iter().find(|interface| interface.ip == ip).map(|interface| interface.kind);
-        ip.is_loopback().then_some(Kind::Loopback).or(known)
+        ip.is_loopback().then_some(InterfaceKind::Loopback).or(known)
     }
 
     /// Whether an address leads to this machine.
@@ -95,12 +95,14 @@ impl Interfaces {
     /// Whether an address leads to this machine or to one of its containers, though its owner may be elsewhere.
     pub(crate) fn is_inward(&self, address: &str) -> bool {
         let Some(ip) = parse(address).ok().and_then(|address| ip_of(&address)) else { return false };
-        self.kind(ip).is_some() || self.0.iter().any(|ours| ours.kind == Kind::Bridge && ours.contains(ip))
+        self.kind(ip).is_some()
+            || self.0.iter().any(|ours| ours.kind == InterfaceKind::Bridge && ours.contains(ip))
     }
 
     /// Whether IPv6 leads to other machines, and IPv4 doesn't.
     pub(crate) fn is_ipv6_only(&self) -> bool {
-        let mut outward = self.0.iter().filter(|interface| interface.kind <= Kind::Network).peekable();
+        let mut outward =
+            self.0.iter().filter(|interface| interface.kind <= InterfaceKind::Network).peekable();
         outward.peek().is_some() && outward.all(|interface| interface.ip.is_ipv6())
     }
 
@@ -108,9 +110,9 @@ impl Interfaces {
     pub(super) fn rank(&self, addresses: &mut [Multiaddr], used: &BTreeSet<IpAddr>) {
         addresses.sort_by_key(|address| {
             let ip = ip_of(address);
-            let kind = ip.and_then(|ip| self.kind(ip)).unwrap_or(Kind::Network);
+            let kind = ip.and_then(|ip| self.kind(ip)).unwrap_or(InterfaceKind::Network);
             // A link with a container of this machine says nothing about other machines.
-            let is_used = kind != Kind::Bridge && ip.is_some_and(|ip| used.contains(&ip));
+            let is_used = kind != InterfaceKind::Bridge && ip.is_some_and(|ip| used.contains(&ip));
             (!is_used, kind, ip.is_some_and(|ip| ip.is_ipv6()))
         });
     }
@@ -128,7 +130,7 @@ impl Interfaces {
     /// ticket doesn't say which node should answer, so the node of another swarm here would count.
     pub(crate) fn worth_dialling(&self, mut addresses: Vec<String>) -> Vec<String> {
         let is_bridge = |address: &String| {
-            parse(address).ok().and_then(|address| self.kind(ip_of(&address)?)) == Some(Kind::Bridge)
+            parse(address).ok().and_then(|address| self.kind(ip_of(&address)?)) == Some(InterfaceKind::Bridge)
         };
         if !addresses.iter().all(is_bridge) {
             addresses.retain(|address| !is_bridge(address));
@@ -164,16 +166,16 @@ mod tests {
         text.parse().unwrap()
     }
 
-    fn machine(interfaces: &[(&str, u8, Kind)]) -> Interfaces {
+    fn machine(interfaces: &[(&str, u8, InterfaceKind)]) -> Interfaces {
         let interface = |&(text, prefix_bits, kind): &_| Interface { ip: ip(text), prefix_bits, kind };
         Interfaces(interfaces.iter().map(interface).collect())
     }
 
     fn laptop() -> Interfaces {
         machine(&[
-            ("10.8.0.2", 24, Kind::Tunnel),
-            ("172.17.0.1", 16, Kind::Bridge),
-            ("192.168.1.7", 24, Kind::Default),
+            ("10.8.0.2", 24, InterfaceKind::Tunnel),
+            ("172.17.0.1", 16, InterfaceKind::Bridge),
+            ("192.168.1.7", 24, InterfaceKind::Default),
         ])
     }
 
@@ -217,9 +219,9 @@ mod tests {
 
     #[test]
     fn a_bridge_is_no_ipv4_network() {
-        let docker = ("172.17.0.1", 16, Kind::Bridge);
-        assert!(machine(&[docker, ("fd00::1", 64, Kind::Network)]).is_ipv6_only());
-        assert!(!machine(&[docker, ("fe80::1", 64, Kind::LinkLocal)]).is_ipv6_only());
+        let docker = ("172.17.0.1", 16, InterfaceKind::Bridge);
+        assert!(machine(&[docker, ("fd00::1", 64, InterfaceKind::Network)]).is_ipv6_only());
+        assert!(!machine(&[docker, ("fe80::1", 64, InterfaceKind::LinkLocal)]).is_ipv6_only());
         assert!(!laptop().is_ipv6_only());
     }
 

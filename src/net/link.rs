@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 use super::admission::Peer;
 use super::behaviour::Channel;
 use super::bulk::Flow;
-use super::frame::{Frame, FrameReader, Kind, MAX_BODY_BYTES};
+use super::frame::{Frame, FrameKind, FrameReader, MAX_BODY_BYTES};
 use super::outbox::{Outbox, PushError, QueueBudget};
 use super::{CallError, Inbound, LinkInfo, Role, SendError};
 use crate::access::Rights;
@@ -259,8 +259,10 @@ impl Link {
             pending.callers.insert(id, Caller { answer, is_coming: false, forwards });
             id
         };
-        let call = Call { link: self, id, is_bulk: body.len() > SMALL_BYTES };
-        self.requests.push(Kind::Request, id, body).map_err(|error| CallError::NotSent(error.reason()))?;
+        let call = PendingCall { link: self, id, is_bulk: body.len() > SMALL_BYTES };
+        self.requests
+            .push(FrameKind::Request, id, body)
+            .map_err(|error| CallError::NotSent(error.reason()))?;
         let end = now + limit.min(MAX_CALL);
         let mut until = end.min(now + patience.min(MAX_CALL) + allowance(body.len()));
         let mut was_leaving = call.is_bulk;
@@ -291,7 +293,7 @@ impl Link {
             caller.forwards.take()
         });
         if let Some((link, id)) = forwards.filter(|(link, _)| link.peer.level >= Level::TWO) {
-            link.push_control(Kind::Coming, id);
+            link.push_control(FrameKind::Coming, id);
         }
     }
 
@@ -323,11 +325,11 @@ impl Link {
     }
 
     pub(super) fn send(&self, body: &[u8]) -> Result<(), SendError> {
-        sent(body, || self.messages.push(Kind::Message, 0, body))
+        sent(body, || self.messages.push(FrameKind::Message, 0, body))
     }
 
     pub(super) fn send_bulk(&self, body: &[u8], flow: Option<Flow>) -> Result<(), SendError> {
-        sent(body, || self.messages.push_bulk(Kind::Message, 0, body, flow))
+        sent(body, || self.messages.push_bulk(FrameKind::Message, 0, body, flow))
     }
 
     /// The bytes of bulk messages that would go at once now.
@@ -376,11 +378,11 @@ impl Link {
     }
 
     /// Queues a frame without a body, even above the normal limit.
-    fn push_control(&self, kind: Kind, id: u64) {
+    fn push_control(&self, kind: FrameKind, id: u64) {
         self.push_control_on(Channel::Requests, kind, id);
     }
 
-    fn push_control_on(&self, channel: Channel, kind: Kind, id: u64) {
+    fn push_control_on(&self, channel: Channel, kind: FrameKind, id: u64) {
         if self.outbox(channel).push_control(kind, id, &[]) == Err(PushError::Full) {
             self.stop_unread();
         }
@@ -432,13 +434,13 @@ impl fmt::Debug for Link {
 }
 
 /// A call in progress. Dropping it, for any reason, removes it from the pending calls.
-struct Call<'a> {
+struct PendingCall<'a> {
     link: &'a Link,
     id: u64,
     is_bulk: bool,
 }
 
-impl Drop for Call<'_> {
+impl Drop for PendingCall<'_> {
     fn drop(&mut self) {
         lock(&self.link.pending).callers.remove(&self.id);
         if self.is_bulk {
@@ -477,7 +479,7 @@ impl Responder {
     #[expect(clippy::needless_pass_by_value, reason = "callers have encoded it for this")]
     pub fn send(mut self, body: Vec<u8>) {
         self.answered = body.len() <= MAX_BODY_BYTES
-            && self.link.requests.push(Kind::Response, self.id, &body) != Err(PushError::Full);
+            && self.link.requests.push(FrameKind::Response, self.id, &body) != Err(PushError::Full);
     }
 }
 
@@ -485,7 +487,7 @@ impl Drop for Responder {
     fn drop(&mut self) {
         self.link.unanswered.fetch_sub(1, Ordering::Relaxed);
         if !self.answered {
-            self.link.push_control(Kind::NotServed, self.id);
+            self.link.push_control(FrameKind::NotServed, self.id);
         }
     }
 }
@@ -551,8 +553,8 @@ async fn supervise(link: &Link, tasks: &mut Tasks, rhythm: Rhythm) -> String {
     let Rhythm { tick, quiet_ticks, limit, unread_limit } = rhythm;
     let mut ticks = common_ticks(tick);
     let mut last_tick = Instant::now();
-    let mut reads = Progress::default();
-    let mut unread = [Progress::default(); 2];
+    let mut reads = StallTimer::default();
+    let mut unread = [StallTimer::default(); 2];
     let mut writes = 0;
     // Ticks since the last write.
     let mut quiet = 0;
@@ -593,7 +595,7 @@ async fn supervise(link: &Link, tasks: &mut Tasks, rhythm: Rhythm) -> String {
                 quiet = if written == writes { quiet + 1 } else { 0 };
                 writes = written;
                 if quiet >= quiet_ticks {
-                    link.push_control(Kind::Heartbeat, 0);
+                    link.push_control(FrameKind::Heartbeat, 0);
                     // The heartbeat itself is one write.
                     (writes, quiet) = (written + 1, 0);
                 }
@@ -613,12 +615,12 @@ async fn supervise(link: &Link, tasks: &mut Tasks, rhythm: Rhythm) -> String {
 
 /// How long a count has not changed.
 #[derive(Debug, Clone, Copy, Default)]
-struct Progress {
+struct StallTimer {
     count: Option<u64>,
     pause: Duration,
 }
 
-impl Progress {
+impl StallTimer {
     /// Notes the count after some time, and returns since when it has been the same. `None`: it need not change.
     fn pause(&mut self, count: Option<u64>, passed: Duration) -> Duration {
         let is_same = count.is_some() && count == self.count;
@@ -652,7 +654,7 @@ async fn say_goodbye(link: &Link, tasks: &mut Tasks) -> String {
             link.requests.flush_bulk();
             link.messages.flush_bulk();
             // If the queue is full, the peer only sees that the connection closed.
-            let _ = link.requests.push_control(Kind::Goodbye, 0, why.as_bytes());
+            let _ = link.requests.push_control(FrameKind::Goodbye, 0, why.as_bytes());
             link.requests.close();
             link.messages.close();
             let all_ended = async { while tasks.join_next().await.is_some() {} };
@@ -736,7 +738,9 @@ async fn read<R: AsyncRead + Unpin>(
             match frames.next() {
                 Ok(Some(frame)) => {
                     let unhandled = match frame.kind {
-                        Kind::Request | Kind::Message => Unhandled::acquire(&link, &mut timeout).await,
+                        FrameKind::Request | FrameKind::Message => {
+                            Unhandled::acquire(&link, &mut timeout).await
+                        }
                         _ => None,
                     };
                     let started = (frame.body.len() >= BUSY_BYTES).then(Instant::now);
@@ -768,7 +772,7 @@ fn handle(
 ) -> Option<String> {
     let Frame { kind, id, body } = frame;
     match kind {
-        Kind::Request => {
+        FrameKind::Request => {
             if let Some(unhandled) = unhandled
                 && !link.refuses_requests.load(Ordering::Relaxed)
                 && link.unanswered.load(Ordering::Relaxed) < MAX_UNANSWERED_REQUESTS
@@ -777,28 +781,28 @@ fn handle(
                 let responder = Responder { link: Arc::clone(link), id, answered: false };
                 inbound.request(link.node, body, responder, unhandled);
             } else {
-                link.push_control(Kind::Overloaded, id);
+                link.push_control(FrameKind::Overloaded, id);
             }
         }
-        Kind::Response => link.answer(id, Ok(body)),
-        Kind::NotServed => link.answer(id, Err(CallError::Lost("the node gave no response"))),
-        Kind::Overloaded => link.answer(id, Err(CallError::NotSent("the node is overloaded"))),
+        FrameKind::Response => link.answer(id, Ok(body)),
+        FrameKind::NotServed => link.answer(id, Err(CallError::Lost("the node gave no response"))),
+        FrameKind::Overloaded => link.answer(id, Err(CallError::NotSent("the node is overloaded"))),
         // Messages may be lost: their senders repeat the important ones.
-        Kind::Message => {
+        FrameKind::Message => {
             if let Some(unhandled) = unhandled
                 && link.role == Role::Member
             {
                 inbound.message(link.node, body, unhandled);
             }
         }
-        Kind::Mark => link.push_control_on(channel, Kind::Confirmation, 0),
-        Kind::Confirmation => {
+        FrameKind::Mark => link.push_control_on(channel, FrameKind::Confirmation, 0),
+        FrameKind::Confirmation => {
             link.outbox(channel).with_bulk(|bulk, out| bulk.confirm(out, Clock.now()));
         }
-        Kind::Coming => link.note_coming(id),
+        FrameKind::Coming => link.note_coming(id),
         // The reader has joined the pieces.
-        Kind::Heartbeat | Kind::Piece => {}
-        Kind::Goodbye => return Some(clean(&String::from_utf8_lossy(&body))),
+        FrameKind::Heartbeat | FrameKind::Piece => {}
+        FrameKind::Goodbye => return Some(clean(&String::from_utf8_lossy(&body))),
     }
     None
 }
@@ -873,10 +877,10 @@ mod tests {
         let link = link_with(Role::Client);
         let (requests, mut their_requests) = tokio::io::duplex(buffer);
         let (messages, _their_messages) = tokio::io::duplex(1024);
-        link.requests.push(Kind::Response, 1, &vec![0; response]).unwrap();
+        link.requests.push(FrameKind::Response, 1, &vec![0; response]).unwrap();
         let heartbeats = async {
             let mut heartbeat = Vec::new();
-            frame::append(&mut heartbeat, Kind::Heartbeat, 0, &[]);
+            frame::append(&mut heartbeat, FrameKind::Heartbeat, 0, &[]);
             while their_requests.write_all(&heartbeat).await.is_ok() {
                 tokio::time::sleep(Duration::from_secs(1)).await;
             }

@@ -84,7 +84,7 @@ use registry::Registry;
 const MAX_WAITING_EVENTS: usize = 256;
 /// Maximum number of refusals and failures that are remembered in order to report each once.
 const MAX_REMEMBERED_REPORTS: usize = 1024;
-/// The usual limit of open files, if nobody has looked it up.
+/// The usual limit of open files, assumed unless the caller has looked it up.
 const DEFAULT_OPEN_FILES: u64 = 1024;
 /// The default of [`NetConfig::client_queues`].
 const DEFAULT_CLIENT_QUEUES: usize = 64 << 20;
@@ -165,7 +165,7 @@ pub struct NetConfig {
     pub budget: LinkBudget,
     /// The most memory, in bytes, for what clients have requested and not read yet, all together.
     pub client_queues: usize,
-    /// Talks to processes that don't know the secret yet. `None`: nobody does.
+    /// Talks to processes that don't know the secret yet. `None`: they are refused.
     pub guests: Option<Arc<dyn Guests>>,
     /// The highest protocol version. Differs from [`PROTOCOL_VERSION`] only in tests.
     pub protocol_version: u8,
@@ -363,13 +363,13 @@ pub enum SendError {
 /// An [`Inbound`] that holds a `Net` keeps itself alive: stop it with [`shutdown`](Self::shutdown).
 #[derive(Clone)]
 pub struct Net {
-    shared: Arc<Shared>,
+    shared: Arc<NetState>,
     /// Cuts all connections when the last handle is dropped.
     _alive: Arc<DropGuard>,
 }
 
 /// State shared by handles and tasks.
-struct Shared {
+struct NetState {
     us: LocalNode,
     /// The lowest level of a member that this process links with.
     lowest: Mutex<Level>,
@@ -418,7 +418,7 @@ impl Net {
         };
         let kill = CancellationToken::new();
         let alive = Arc::new(kill.clone().drop_guard());
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(NetState {
             lowest: Mutex::new(us.lowest),
             access: Access::new(&config),
             blocked: Mutex::default(),
@@ -711,7 +711,7 @@ impl Rpc for Net {
     }
 }
 
-impl Shared {
+impl NetState {
     fn emit(&self, event: NetEvent) {
         if self.events.try_send(event).is_err() {
             tracing::debug!("the queue of network events is full: one is dropped");

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::Notify;
 
 use super::bulk::{Bulk, Flow};
-use super::frame::{self, Kind, MAX_BODY_BYTES};
+use super::frame::{self, FrameKind, MAX_BODY_BYTES};
 use crate::pace::SMALL_BYTES;
 use crate::sync::lock;
 use crate::time::Clock;
@@ -50,7 +50,7 @@ impl Queue {
         self.bytes.len() + self.bulk.as_ref().map_or(0, |bulk| bulk.waiting_bytes())
     }
 
-    fn append(&mut self, limit: usize, kind: Kind, id: u64, body: &[u8]) -> Result<(), PushError> {
+    fn append(&mut self, limit: usize, kind: FrameKind, id: u64, body: &[u8]) -> Result<(), PushError> {
         if self.closed {
             return Err(PushError::Closed);
         }
@@ -91,7 +91,7 @@ impl Outbox {
     }
 
     /// Queues a frame. Large requests and responses are bulk.
-    pub(super) fn push(&self, kind: Kind, id: u64, body: &[u8]) -> Result<(), PushError> {
+    pub(super) fn push(&self, kind: FrameKind, id: u64, body: &[u8]) -> Result<(), PushError> {
         let has_share = |budget: &QueueBudget| {
             let bytes = self.waiting.load(Ordering::Relaxed) + body.len();
             bytes <= budget.limit.saturating_sub(budget.used.load(Ordering::Relaxed))
@@ -99,7 +99,7 @@ impl Outbox {
         if !self.budget.as_deref().is_none_or(has_share) {
             return Err(PushError::Full);
         }
-        if kind != Kind::Message && body.len() > SMALL_BYTES {
+        if kind != FrameKind::Message && body.len() > SMALL_BYTES {
             return self.push_bulk(kind, id, body, None);
         }
         self.change(|queue| queue.append(MAX_QUEUED_BYTES, kind, id, body))
@@ -108,7 +108,7 @@ impl Outbox {
     /// Queues a frame as bulk.
     pub(super) fn push_bulk(
         &self,
-        kind: Kind,
+        kind: FrameKind,
         id: u64,
         body: &[u8],
         flow: Option<Flow>,
@@ -124,7 +124,7 @@ impl Outbox {
     }
 
     /// Queues a short frame, even above the normal limits.
-    pub(super) fn push_control(&self, kind: Kind, id: u64, body: &[u8]) -> Result<(), PushError> {
+    pub(super) fn push_control(&self, kind: FrameKind, id: u64, body: &[u8]) -> Result<(), PushError> {
         self.change(|queue| queue.append(MAX_QUEUED_BYTES + MAX_QUEUED_CONTROL_BYTES, kind, id, body))
     }
 
@@ -237,14 +237,14 @@ mod tests {
         let outboxes: Vec<_> = (0..5).map(|_| Outbox::new(Some(Arc::clone(&budget)), true)).collect();
         let body = vec![0; KIB];
         let queued = outboxes.iter().map(|outbox| {
-            let frames = (0..10_000).take_while(|_| outbox.push(Kind::Response, 1, &body).is_ok());
+            let frames = (0..10_000).take_while(|_| outbox.push(FrameKind::Response, 1, &body).is_ok());
             frames.count()
         });
         let queued: Vec<_> = queued.collect();
         for (frames, share) in queued.iter().zip([512, 256, 128, 64, 32]) {
             assert!((share * 9 / 10..=share).contains(frames), "{queued:?}");
         }
-        outboxes[0].push_control(Kind::NotServed, 1, &[]).unwrap();
+        outboxes[0].push_control(FrameKind::NotServed, 1, &[]).unwrap();
         drop(outboxes);
         assert_eq!(budget.used.load(Ordering::Relaxed), 0);
     }
@@ -256,7 +256,7 @@ mod tests {
         let mut batch = Vec::new();
         assert_eq!(outbox.progress(), None);
         for round in 0..1000 {
-            outbox.push(Kind::Response, 1, &[0; KIB]).unwrap();
+            outbox.push(FrameKind::Response, 1, &[0; KIB]).unwrap();
             outbox.take(&mut batch);
             assert_eq!(outbox.progress(), Some(round * batch.len() as u64));
             outbox.note_written(batch.len());

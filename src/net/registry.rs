@@ -49,7 +49,7 @@ struct Slot {
 
 /// The right of a connection to become the link with a node. Dropping it releases the right.
 #[derive(Debug)]
-pub(super) struct Claim {
+pub(super) struct LinkClaim {
     registry: Arc<Registry>,
     node: NodeId,
     connection: ConnectionId,
@@ -111,8 +111,8 @@ impl Registry {
         node: NodeId,
         peer: Peer,
         connection: ConnectionId,
-    ) -> Result<Claim, Verdict> {
-        let claim = || Claim { registry: Arc::clone(self), node, connection, peer };
+    ) -> Result<LinkClaim, Verdict> {
+        let claim = || LinkClaim { registry: Arc::clone(self), node, connection, peer };
         loop {
             let old = {
                 let mut slots = lock(&self.slots);
@@ -160,7 +160,7 @@ impl Registry {
     }
 }
 
-impl Claim {
+impl LinkClaim {
     /// Makes `link` the link with the node, after closing an older one.
     pub(super) async fn activate(&self, link: &Arc<Link>) {
         loop {
@@ -193,7 +193,7 @@ impl Claim {
     }
 }
 
-impl Drop for Claim {
+impl Drop for LinkClaim {
     fn drop(&mut self) {
         let mut slots = lock(&self.registry.slots);
         let is_ours = |slot: &Slot| slot.connection == self.connection;

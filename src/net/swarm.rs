@@ -24,12 +24,12 @@ use tokio::time::Instant;
 use super::address::{ip_of, parse_listen, tcp as tcp_address, without_peer};
 use super::arrivals::{Arrivals, Guarded};
 use super::behaviour::{Behaviour, BehaviourEvent, ChannelsEvent, NotOpened};
-use super::book::{Failure, Target};
+use super::book::{DialFailure, DialTarget};
 use super::cause::{Cause, NotConnected, STRANGER, cause_of, into_io, most_informative, other_node};
 use super::connection::{ADMISSION_LIMIT, Connection, host, serve};
 use super::guest::{Reception, WithGuests};
 use super::identity::{prologue, prologue_with};
-use super::{Interfaces, NetConfig, NetError, NetEvent, PortPolicy, Role, Shared, names, protocol_6};
+use super::{Interfaces, NetConfig, NetError, NetEvent, NetState, PortPolicy, Role, names, protocol_6};
 use crate::future::boxed;
 use crate::id::NodeId;
 use crate::sync::lock;
@@ -68,7 +68,7 @@ const CONNECTION_EVENTS: usize = 64;
 const CONCURRENT_DIALS: NonZeroU8 = NonZeroU8::new(8).expect("8 is not 0");
 
 /// Starts listening, then the swarm task.
-pub(super) async fn start(config: &NetConfig, shared: Arc<Shared>) -> Result<(), NetError> {
+pub(super) async fn start(config: &NetConfig, shared: Arc<NetState>) -> Result<(), NetError> {
     let keypair = config.identity.keypair();
     let us = keypair.public().to_peer_id();
     // libp2p discovers by one version of IP.
@@ -123,7 +123,7 @@ pub(super) async fn start(config: &NetConfig, shared: Arc<Shared>) -> Result<(),
 }
 
 /// Closes links that this client no longer uses, until it stops.
-async fn close_unused_links(shared: Arc<Shared>) {
+async fn close_unused_links(shared: Arc<NetState>) {
     loop {
         tokio::select! {
             () = tokio::time::sleep(UNUSED_LIMIT / 2) => shared.registry.close_unused(UNUSED_LIMIT),
@@ -133,7 +133,10 @@ async fn close_unused_links(shared: Arc<Shared>) {
     }
 }
 
-fn transport(config: &NetConfig, shared: &Arc<Shared>) -> Result<Boxed<(PeerId, StreamMuxerBox)>, NetError> {
+fn transport(
+    config: &NetConfig,
+    shared: &Arc<NetState>,
+) -> Result<Boxed<(PeerId, StreamMuxerBox)>, NetError> {
     let noise = noise::Config::new(&config.identity.keypair())
         .map_err(|error| NetError::Transport(error.to_string()))?
         .with_prologue(prologue(&config.swarm_name, config.secret.as_ref()));
@@ -159,7 +162,7 @@ fn transport(config: &NetConfig, shared: &Arc<Shared>) -> Result<Boxed<(PeerId, 
 
 /// A dial without a connection yet.
 struct Dial {
-    target: Target,
+    target: DialTarget,
     /// Addresses of this machine, to dial if the others fail.
     later: Vec<Multiaddr>,
     /// Why the others failed.
@@ -173,7 +176,7 @@ struct SwarmTask {
     swarm: Swarm<Behaviour>,
     /// Dropped after the swarm.
     port_guards: Vec<Socket>,
-    /// That of protocol 6, if it differs from ours.
+    /// The Noise prologue of protocol 6, if it differs from ours.
     old_prologue: Option<Vec<u8>>,
     dials: HashMap<ConnectionId, Dial>,
     lookups: FuturesUnordered<BoxFuture<'static, Lookup>>,
@@ -188,7 +191,7 @@ struct SwarmTask {
     hung_up: HashSet<String>,
     /// Time of the last successful incoming handshake.
     last_accepted: Option<Instant>,
-    shared: Arc<Shared>,
+    shared: Arc<NetState>,
 }
 
 impl SwarmTask {
@@ -336,7 +339,7 @@ impl SwarmTask {
         let interfaces = std::cell::LazyCell::new(Interfaces::read);
         for (target, addresses) in due {
             match target {
-                Target::Address(name) if ip_of(&name).is_none() => self.lookups.push(Box::pin(async {
+                DialTarget::Address(name) if ip_of(&name).is_none() => self.lookups.push(Box::pin(async {
                     let found = names::resolve(&name).await;
                     (name, found)
                 })),
@@ -356,14 +359,14 @@ impl SwarmTask {
     /// Dials these addresses at the same time.
     fn dial(&mut self, addresses: &[Multiaddr], dial: Dial) {
         let opts = match &dial.target {
-            Target::Node(node) => match PeerId::from_bytes(&node.to_peer_id_bytes()) {
+            DialTarget::Node(node) => match PeerId::from_bytes(&node.to_peer_id_bytes()) {
                 Ok(peer) => DialOpts::peer_id(peer)
                     .condition(PeerCondition::Always)
                     .addresses(addresses.iter().map(without_peer).collect())
                     .build(),
                 Err(_) => return,
             },
-            Target::Address(address) => DialOpts::unknown_peer_id().address(address.clone()).build(),
+            DialTarget::Address(address) => DialOpts::unknown_peer_id().address(address.clone()).build(),
         };
         let id = opts.connection_id();
         match self.swarm.dial(opts) {
@@ -404,8 +407,8 @@ impl SwarmTask {
                 lock(&self.shared.book).resolved(&name, &found, Instant::now());
             }
             Err(error) => {
-                self.shared.failed(&Target::Address(name.clone()), Failure::Unreachable);
-                self.shared.dial_failed(&name, Failure::Unreachable, &error.to_string());
+                self.shared.failed(&DialTarget::Address(name.clone()), DialFailure::Unreachable);
+                self.shared.dial_failed(&name, DialFailure::Unreachable, &error.to_string());
             }
         }
     }
@@ -511,7 +514,7 @@ impl SwarmTask {
         }
     }
 
-    fn dial_failed(&mut self, target: &Target, error: &DialError) {
+    fn dial_failed(&mut self, target: &DialTarget, error: &DialError) {
         let (failure, address, reason) = match error {
             DialError::LocalPeerId { address } => {
                 self.shared.dialled_ourselves(target);
@@ -521,14 +524,14 @@ impl SwarmTask {
             // libp2p does not dial our own listen addresses.
             DialError::NoAddresses => {
                 match target {
-                    Target::Address(_) => self.shared.dialled_ourselves(target),
-                    Target::Node(_) => self.shared.failed(target, Failure::Unreachable),
+                    DialTarget::Address(_) => self.shared.dialled_ourselves(target),
+                    DialTarget::Node(_) => self.shared.failed(target, DialFailure::Unreachable),
                 }
                 return;
             }
             DialError::Transport(errors) => match most_informative(errors) {
                 Some((address, cause)) => {
-                    if let Target::Node(node) = target
+                    if let DialTarget::Node(node) = target
                         && cause.is_busy()
                     {
                         let address = without_peer(address).to_string();
@@ -537,18 +540,18 @@ impl SwarmTask {
                     }
                     (cause.failure(), Some(address), cause.to_string())
                 }
-                None => (Failure::Unreachable, None, "no address to dial".to_owned()),
+                None => (DialFailure::Unreachable, None, "no address to dial".to_owned()),
             },
-            DialError::Denied { .. } => (Failure::Unreachable, None, "too many connections".to_owned()),
-            other => (Failure::Unreachable, None, other.to_string()),
+            DialError::Denied { .. } => (DialFailure::Unreachable, None, "too many connections".to_owned()),
+            other => (DialFailure::Unreachable, None, other.to_string()),
         };
         tracing::debug!(?target, reason, ?error, "dial failed");
         self.shared.failed(target, failure);
         let (shared, target, address) = (Arc::clone(&self.shared), target.clone(), address.map(without_peer));
         let check = address.clone().zip(self.old_prologue.clone()).filter(|_| reason == STRANGER);
         let report = move |reason: &str| match (target, address) {
-            (Target::Address(typed), _) => shared.dial_failed(&typed, failure, reason),
-            (Target::Node(_), Some(address)) if failure == Failure::Stranger => {
+            (DialTarget::Address(typed), _) => shared.dial_failed(&typed, failure, reason),
+            (DialTarget::Node(_), Some(address)) if failure == DialFailure::Stranger => {
                 shared.refused(&address.to_string(), reason);
             }
             _ => {}

@@ -69,8 +69,8 @@ impl Ticket {
     ) -> Self {
         let is_loopback =
             |address: &&String| address.starts_with("/ip4/127.") || address.starts_with("/ip6/::1/");
-        let far: Vec<String> = listening.iter().filter(|address| !is_loopback(address)).cloned().collect();
-        let addresses = if far.is_empty() { listening.to_vec() } else { far };
+        let remote: Vec<String> = listening.iter().filter(|address| !is_loopback(address)).cloned().collect();
+        let addresses = if remote.is_empty() { listening.to_vec() } else { remote };
         Self { name: name.to_owned(), swarm, secret: secret.cloned(), addresses, rights: Rights::Member }
     }
 

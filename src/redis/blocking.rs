@@ -33,7 +33,7 @@ const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// What a command waits for while its answer would be nil.
 #[derive(Debug)]
-pub(super) struct Blocks {
+pub(super) struct BlockedOn {
     pub(super) awaited: Vec<(Key, Awaited)>,
     /// `None`: for ever.
     pub(super) timeout: Option<Duration>,
@@ -69,7 +69,7 @@ impl Store<'_> {
     pub(super) async fn block(
         &self,
         update: Update,
-        blocks: Blocks,
+        blocks: BlockedOn,
         gone: impl Future<Output = io::Error>,
     ) -> io::Result<Reply> {
         let mut timeout = pin!(sleep(blocks.timeout.unwrap_or(Duration::MAX)));

@@ -104,12 +104,12 @@ impl Share {
         self.resize_within(bytes, MAX_BYTES)
     }
 
-    /// The same, to hold requests of this size.
+    /// As [`Share::try_resize`], to hold requests of this size.
     pub(super) fn try_hold_requests(&self, bytes: usize) -> bool {
         self.resize_within(bytes.saturating_mul(REQUEST_COPIES), MAX_REQUEST_BYTES)
     }
 
-    /// The same, to hold so many bytes of input that are not yet cut into commands. These commands must find memory, too.
+    /// As [`Share::try_resize`], to hold unparsed input. Leaves room for the commands that it will become.
     pub(super) fn try_read_ahead(&self, bytes: usize) -> bool {
         self.resize_within(bytes, MAX_AHEAD_BYTES)
     }

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::lock_tests::answer;
-use super::session::{Session, Shared};
+use super::session::{ServerState, Session};
 use super::{channels, connection};
 use crate::client::Client;
 use crate::client::tests::Net;
@@ -18,13 +18,13 @@ use crate::time::Timestamp;
 /// A server and the tasks of its connections.
 struct Server {
     client: Client,
-    shared: Arc<Shared>,
+    shared: Arc<ServerState>,
     tasks: JoinSet<()>,
 }
 
 impl Server {
     fn start(client: Client) -> Self {
-        let shared = Arc::new(Shared::new(None, ([127, 0, 0, 1], 6379).into(), 10, Timestamp::ZERO));
+        let shared = Arc::new(ServerState::new(None, ([127, 0, 0, 1], 6379).into(), 10, Timestamp::ZERO));
         let mut tasks = JoinSet::new();
         tasks.spawn(channels::run(client.clone(), Arc::clone(&shared.channels)));
         Self { client, shared, tasks }

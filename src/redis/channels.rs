@@ -30,7 +30,7 @@ const MAX_WAITING: usize = 16 * 1024;
 const MAX_WAITING_BYTES: usize = 32 * 1024 * 1024;
 /// How long messages are still received after the last client has stopped listening.
 const LINGER: Duration = Duration::from_secs(30);
-/// How long a new subscription may wait until all members know that somebody listens here.
+/// How long a new subscription may wait until all members know that this server has subscribers.
 const READY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A message for a client, and the pattern by which it gets it.
@@ -56,7 +56,7 @@ pub(super) struct Channels {
     budget: Budget,
     /// How many clients listen.
     count: watch::Sender<usize>,
-    /// Whether all members know that somebody listens here.
+    /// Whether all members know that this server has subscribers.
     ready: watch::Sender<bool>,
     /// Whether any client listens to what happens to keys.
     pub(super) wants_events: watch::Sender<bool>,
@@ -78,7 +78,7 @@ struct Listener {
     names: BTreeSet<(Kind, Vec<u8>)>,
     /// How many of the names are of each kind.
     counts: [usize; 3],
-    /// Of the names.
+    /// The budget's share for the names.
     memory: Share,
     queue: mpsc::Sender<Delivery>,
     waiting_bytes: Arc<AtomicUsize>,
@@ -152,7 +152,7 @@ impl Channels {
     pub(super) fn tell(&self, key: &Key, event: KeyEvent) {
         let selected = self.selected();
         for message in notices::messages(key, event, selected.as_ref()) {
-            // Whoever listens to everything has not asked for these, unless somebody has selected them.
+            // Unless the events are configured, only subscriptions that name their channels get them.
             self.deliver_to(&message, |name| selected.is_some() || notices::is_named(name));
         }
     }

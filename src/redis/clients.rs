@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use super::channels::Kind;
 use super::reply::Protocol;
-use super::session::{Session, Shared};
+use super::session::{ServerState, Session};
 use crate::sync::lock;
 use crate::time::Timestamp;
 
@@ -60,7 +60,7 @@ impl Descriptions {
 
 /// A connection is in the list until this is dropped.
 #[derive(Debug)]
-pub(super) struct Listed(Arc<Shared>, u64);
+pub(super) struct Listed(Arc<ServerState>, u64);
 
 impl Session {
     pub(super) fn list(&self) -> Listed {

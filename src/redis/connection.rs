@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::blocking::Blocks;
+use super::blocking::BlockedOn;
 use super::budget::{Share, no_memory};
 use super::commands;
 use super::lock::{self, LockCommand};
@@ -37,7 +37,7 @@ const MEMORY_PAUSE: Duration = Duration::from_millis(5);
 const USUAL_REPLY_BYTES: usize = 256;
 /// Most clients send a whole pipeline before they read an answer. So this much is read while answers wait for them.
 const MAX_AHEAD_BYTES: usize = MAX_COMMAND_BYTES;
-/// The same for a client that has not given the password.
+/// [`MAX_AHEAD_BYTES`] for a client that has not given the password.
 const MAX_UNTRUSTED_AHEAD_BYTES: usize = 64 * 1024;
 /// Answers that are ready wait this long for the others, to go out with them.
 const COLLECT: Duration = Duration::from_millis(50);
@@ -69,7 +69,7 @@ struct Batch {
 #[derive(Debug)]
 enum Wait {
     Lock(ClaimTerms),
-    Elements(Update, Blocks),
+    Elements(Update, BlockedOn),
 }
 
 /// Makes batches of what a client sends.
@@ -142,7 +142,7 @@ pub(super) async fn serve(
                 read = input.read(commands.parser.expected()) => read?,
                 () = Bearer::revoked(session.bearer.clone()) => break,
                 message = next_message(&mut session) => {
-                    // It reads them too slowly.
+                    // The client reads its messages too slowly.
                     let Some(message) = message else { return Ok(()) };
                     let mut output = Vec::new();
                     message.encode(session.protocol, &mut output);
@@ -212,11 +212,11 @@ async fn run(
     }
 }
 
-/// What a client has sent, and nobody has read yet.
+/// The bytes that a client has sent and the server has not parsed yet.
 struct Input<S> {
     reader: S,
     bytes: BytesMut,
-    /// Of the buffer, if it is long.
+    /// The buffer's share of the budget, if the buffer is long.
     memory: Share,
     /// Nothing more will come.
     ended: bool,

@@ -8,8 +8,8 @@ use std::sync::atomic::Ordering;
 
 use futures::{StreamExt as _, stream};
 
-use super::everything::PARALLEL_PARTITIONS;
 use super::reply::Reply;
+use super::server_commands::PARALLEL_PARTITIONS;
 use super::session::Session;
 use super::store::{Store, refusal};
 use crate::client::{Error, unexpected};

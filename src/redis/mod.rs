@@ -44,7 +44,6 @@ mod connection;
 mod database_tests;
 mod databases;
 mod elements;
-mod everything;
 mod glob;
 mod lines;
 mod listeners;
@@ -61,6 +60,7 @@ mod reply;
 mod request;
 mod scripts;
 mod sentinel;
+mod server_commands;
 mod session;
 mod slot;
 mod store;
@@ -91,7 +91,7 @@ use crate::net::LinkBudget;
 use crate::tcp;
 use crate::time::Clock;
 use crate::wire::Rpc;
-use session::{Session, Shared};
+use session::{ServerState, Session};
 
 /// The port of Redis.
 pub const DEFAULT_PORT: u16 = 6379;
@@ -105,7 +105,7 @@ const KEEPALIVE: Duration = Duration::from_secs(300);
 /// Pause after a connection could not be accepted: the process may have too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// A port that is open, but answers nobody yet.
+/// A port that is open, but does not answer yet.
 #[derive(Debug)]
 pub struct Listener {
     socket: TcpListener,
@@ -115,7 +115,7 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// Listens at an address. Whoever reaches it can read and write everything, after giving the password.
+    /// Listens at an address. Any client that reaches it can read and write everything, after giving the password.
     ///
     /// # Errors
     /// If other machines can reach the address and there is no password, or if the address is in use.
@@ -194,7 +194,8 @@ impl Server {
 
 async fn accept(listener: Listener, client: Client, stop: CancellationToken) {
     let Listener { socket, address, password, .. } = listener;
-    let shared = Arc::new(Shared::new(password, address, LinkBudget::of_this_process().redis, Clock.now()));
+    let shared =
+        Arc::new(ServerState::new(password, address, LinkBudget::of_this_process().redis, Clock.now()));
     let mut connections = JoinSet::new();
     // Ends with this function.
     let mut receiver = JoinSet::new();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures::future::join_all;
 use tokio::time::sleep;
 
-use super::session::{Session, Shared};
+use super::session::{ServerState, Session};
 use super::tests::{answers_in, session};
 use super::transaction_tests::said;
 use crate::client::Client;
@@ -131,7 +131,7 @@ async fn after_a_failed_select_no_command_uses_data() {
     }
 }
 
-async fn said_to(server: &Arc<Shared>, client: &Client, input: &[u8]) -> String {
+async fn said_to(server: &Arc<ServerState>, client: &Client, input: &[u8]) -> String {
     answers_in(Session::of_script(Arc::clone(server)), client, input).await
 }
 

@@ -25,7 +25,7 @@ pub(super) enum Plan {
     /// Make one answer of those of its parts: all at once, or each by itself if they are too much for a transaction.
     Split { parts: Vec<Update>, join: fn(Vec<Reply>) -> Reply },
     /// Ask or change all partitions.
-    Everything(Everything),
+    Server(ServerCommand),
     /// Note the versions that these keys have now.
     Watch(Watched),
     /// Do all of it at one moment, or nothing. Note if it `has_run`.
@@ -42,7 +42,7 @@ pub(super) enum Plan {
 
 /// A command that is not about the keys that it names.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Everything {
+pub(super) enum ServerCommand {
     /// One page of the keys.
     Scan {
         database: Database,
@@ -116,7 +116,7 @@ impl Plan {
     pub(super) fn answer_bytes(&self) -> usize {
         match self {
             Self::Answer(reply) | Self::Subscribed { reply, .. } => reply.memory(),
-            Self::Everything(Everything::Info { text, .. }) => text.len(),
+            Self::Server(ServerCommand::Info { text, .. }) => text.len(),
             _ => 0,
         }
     }

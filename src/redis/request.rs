@@ -59,7 +59,7 @@ pub(super) struct Parser {
     refusal: Option<Reply>,
     /// Bytes of the commands before it that are not answered yet.
     earlier: usize,
-    /// Of these and this one.
+    /// The budget's share for the earlier commands and this one.
     memory: Share,
 }
 
@@ -152,7 +152,7 @@ impl Parser {
     /// All complete commands are answered.
     pub(super) fn release(&mut self) {
         self.earlier = 0;
-        // It may have announced more than it has.
+        // The client may have announced more than it sends.
         let announced = self.announced.map_or(0, |length| length + ARGUMENT_BYTES);
         self.memory.try_hold_requests(if self.refusal.is_some() { 0 } else { self.bytes - announced });
     }

@@ -15,7 +15,7 @@ use crate::wire::{RedisPort, Rpc, SwarmView};
 
 /// Time between two reminders of a member of its port: it forgets the port when it joins another swarm.
 const REMINDER: Duration = Duration::from_secs(5);
-/// The same while it has no swarm.
+/// Time between two reminders while the member has no swarm.
 const FIRST_REMINDER: Duration = Duration::from_millis(200);
 
 /// What a client asks a sentinel.

@@ -63,7 +63,7 @@ impl std::fmt::Debug for Password {
 
 /// What all connections of a server share.
 #[derive(Debug)]
-pub(super) struct Shared {
+pub(super) struct ServerState {
     pub(super) password: Option<Password>,
     /// Identifies this run of the server, in 40 hexadecimal digits.
     pub(super) run_id: String,
@@ -89,7 +89,7 @@ pub(super) struct Shared {
     unix_ms: AtomicU64,
 }
 
-impl Shared {
+impl ServerState {
     pub(super) fn new(
         password: Option<Password>,
         address: SocketAddr,
@@ -162,7 +162,7 @@ impl Queue {
 /// A connection, as its client has set it up.
 #[derive(Debug)]
 pub(super) struct Session {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<ServerState>,
     pub(super) id: u64,
     pub(super) peer: SocketAddr,
     pub(super) local: SocketAddr,
@@ -197,7 +197,7 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn new(shared: Arc<Shared>, peer: SocketAddr, local: SocketAddr, now: Timestamp) -> Self {
+    pub(super) fn new(shared: Arc<ServerState>, peer: SocketAddr, local: SocketAddr, now: Timestamp) -> Self {
         Self {
             id: shared.next_id.fetch_add(1, Ordering::Relaxed),
             watched_memory: shared.budget.share(),
@@ -225,7 +225,7 @@ impl Session {
     }
 
     /// What the commands of a script take for their connection.
-    pub(super) fn of_script(shared: Arc<Shared>) -> Self {
+    pub(super) fn of_script(shared: Arc<ServerState>) -> Self {
         let address = shared.address;
         let now = shared.started;
         Self::new(shared, address, address, now)

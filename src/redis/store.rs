@@ -16,7 +16,7 @@ use super::elements::Fetched;
 use super::plan::Plan;
 use super::reply::Reply;
 use super::scripts::Interrupted;
-use super::session::Shared;
+use super::session::ServerState;
 use super::slot::Slot;
 use super::transaction::{Effects, Read, Transaction, Watched};
 use super::update::{Update, answer_of};
@@ -103,7 +103,7 @@ pub(super) struct Store<'a> {
     pub(super) client: Client,
     /// When the last answer is due, in microseconds by the client's clock. Each success gives the rest more time.
     until: AtomicU64,
-    pub(super) shared: &'a Shared,
+    pub(super) shared: &'a ServerState,
     /// What was read, and the answers.
     pub(super) memory: Share,
     pub(super) reads: Reads,
@@ -112,7 +112,7 @@ pub(super) struct Store<'a> {
 impl<'a> Store<'a> {
     /// Has a share of the server's memory until it is dropped. The client's deadline is the longest that a command
     /// takes, and those after it in a pipeline if it fails.
-    pub(super) fn new(client: &Client, shared: &'a Shared) -> Self {
+    pub(super) fn new(client: &Client, shared: &'a ServerState) -> Self {
         let until = AtomicU64::new((client.now() + client.deadline()).as_micros());
         Self {
             client: client.of_all_kinds().telling_unfinished(),
@@ -168,7 +168,7 @@ impl<'a> Store<'a> {
                 Err(failure) if failure.is_of_size() => return Ok(self.one_by_one(parts, *join).await),
                 result => result?,
             },
-            Plan::Everything(everything) => self.ask_everything(everything.clone()).await?,
+            Plan::Server(everything) => self.ask_everything(everything.clone()).await?,
             Plan::Lock(command) => return Ok(self.lock(command.clone()).await),
             Plan::Subscribed { channels, events, reply } => {
                 channels.ready(*events).await;
@@ -280,7 +280,7 @@ impl<'a> Store<'a> {
         }
         let glances = {
             let _under_way = self.reads.begin(&self.shared.reads).await;
-            self.client()?.glance(&Vec::from_iter(&keys), true).await
+            self.client()?.read_batch(&Vec::from_iter(&keys), true).await
         };
         let (mut read, mut rest) = (Read::new(), Vec::new());
         for (key, answer) in keys.into_iter().zip(glances) {
@@ -369,7 +369,7 @@ impl<'a> Store<'a> {
         self.extend();
         let mut messages = messages.into_iter().peekable();
         for (number, (reply, step)) in replies.iter_mut().zip(&transaction.steps).enumerate() {
-            if let Plan::Everything(everything) = &**step {
+            if let Plan::Server(everything) = &**step {
                 *reply = self.ask_everything(everything.clone()).await.unwrap_or_else(Failure::into_reply);
             }
             while let Some((_, message)) = messages.next_if(|(sender, _)| *sender == number) {

@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::commands::plan;
 use super::connection;
 use super::reply::Reply;
-use super::session::{Password, Session, Shared};
+use super::session::{Password, ServerState, Session};
 use super::store::Store;
 use crate::client::Client;
 use crate::client::tests::{MS, Net, NodeBehaviour};
@@ -23,7 +23,7 @@ use crate::wire::Refusal;
 const BUFFER: usize = 1 << 20;
 
 pub(super) fn session(password: Option<&str>) -> Session {
-    let shared = Arc::new(Shared::new(
+    let shared = Arc::new(ServerState::new(
         password.map(Password::new),
         ([127, 0, 0, 1], 6379).into(),
         10,

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use super::elements::{Fetched, Steps};
-use super::plan::{Everything, Plan};
+use super::plan::{Plan, ServerCommand};
 use super::reply::Reply;
 use super::scripts::{Engine, Invocation};
 use super::slot::Slot;
@@ -61,7 +61,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_millis(200);
 pub(super) enum Question {
     Keys(Vec<Key>, SyncSender<Read>),
     Steps(Vec<Steps>, SyncSender<Vec<(Steps, Vec<Edited>)>>),
-    Swarm(Everything, SyncSender<Reply>),
+    Swarm(ServerCommand, SyncSender<Reply>),
 }
 
 /// Why commands did not run to their end.
@@ -297,7 +297,7 @@ impl View<'_> {
             }
             Plan::Script(invocation) => self.script(invocation),
             // Not about keys: the store answers them.
-            Plan::Everything(_)
+            Plan::Server(_)
             | Plan::Scripts(_)
             | Plan::Watch(_)
             | Plan::Transaction { .. }
@@ -394,7 +394,7 @@ impl View<'_> {
     }
 
     /// Lets the connection ask the swarm. `None`: the transaction has ended with an error.
-    pub(super) fn ask(&self, question: Everything) -> Option<Reply> {
+    pub(super) fn ask(&self, question: ServerCommand) -> Option<Reply> {
         let (answer, answered) = sync_channel(1);
         self.connection?.blocking_send(Question::Swarm(question, answer)).ok()?;
         answered.recv().ok()

@@ -8,7 +8,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::blocking::Blocks;
+use super::blocking::BlockedOn;
 use super::reply::Reply;
 use super::slot::{Slot, transact};
 use crate::state_machine::collection::{Action, Returned};
@@ -35,7 +35,7 @@ pub(super) struct Update {
     shortcut: Option<logged::Change>,
     /// The same for a collection.
     single: Option<Arc<Single>>,
-    blocks: Option<Box<Blocks>>,
+    blocks: Option<Box<BlockedOn>>,
     only_reads: bool,
     /// How often it may go through each byte of what the keys hold.
     passes: usize,
@@ -106,11 +106,11 @@ impl Update {
     }
 
     /// The same command, which waits if it is not part of a transaction.
-    pub(super) fn blocking(self, blocks: Blocks) -> Self {
+    pub(super) fn blocking(self, blocks: BlockedOn) -> Self {
         Self { blocks: Some(Box::new(blocks)), ..self }
     }
 
-    pub(super) fn take_blocks(&mut self) -> Option<Blocks> {
+    pub(super) fn take_blocks(&mut self) -> Option<BlockedOn> {
         self.blocks.take().map(|blocks| *blocks)
     }
 

@@ -14,7 +14,7 @@ use crate::dataset::{Format, MAX_RECORD_BYTES};
 pub struct Merge<S> {
     order: Order,
     format: Format,
-    cursors: Vec<Cursor<S>>,
+    cursors: Vec<RunCursor<S>>,
     /// Cursors that are not at their end.
     // Invariant: a heap, the next record's cursor first.
     heap: Vec<u32>,
@@ -36,7 +36,7 @@ pub struct Merged<'a> {
 
 /// One run, as far as it was read.
 #[derive(Debug)]
-struct Cursor<S> {
+struct RunCursor<S> {
     source: S,
     buffer: Vec<u8>,
     /// The start of the next record.
@@ -78,7 +78,7 @@ impl<E, S: Iterator<Item = Result<Bytes, E>>> Merge<S> {
         format: Format,
         sources: impl IntoIterator<Item = S>,
     ) -> Result<Self, MergeError<E>> {
-        let mut cursors: Vec<Cursor<S>> = sources.into_iter().map(Cursor::new).collect();
+        let mut cursors: Vec<RunCursor<S>> = sources.into_iter().map(RunCursor::new).collect();
         let mut heap = Vec::with_capacity(cursors.len());
         for (number, at) in (0..).zip(0..cursors.len()) {
             if cursors[at].advance(order, format, at)? {
@@ -176,7 +176,7 @@ pub(crate) fn sift_down(heap: &mut [u32], mut at: usize, is_before: impl Fn(u32,
     }
 }
 
-impl<S> Cursor<S> {
+impl<S> RunCursor<S> {
     fn new(source: S) -> Self {
         let (buffer, key) = (Vec::new(), Vec::new());
         Self { source, buffer, at: 0, start: 0, position: Position::default(), prefix: 0, key }
@@ -203,7 +203,7 @@ impl<S> Cursor<S> {
     }
 }
 
-impl<E, S: Iterator<Item = Result<Bytes, E>>> Cursor<S> {
+impl<E, S: Iterator<Item = Result<Bytes, E>>> RunCursor<S> {
     /// Advances to the next record; `false`: there is none.
     fn advance(&mut self, order: Order, format: Format, number: usize) -> Result<bool, MergeError<E>> {
         let head = LENGTH_BYTES + if order.needs_positions() { POSITION_BYTES } else { 0 };

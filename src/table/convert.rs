@@ -8,7 +8,7 @@ use super::key::{self, By, Compare, Part};
 use super::layout::{self, SAMPLED_ROWS};
 use super::restore::{Form, Restorer};
 use super::rows::{Cut, LineEnd, READ_BYTES, Row, Rows, Syntax};
-use super::{Keying, Kind, Purpose, Reading, Tally, shown};
+use super::{InputKind, Keying, Purpose, Reading, Tally, shown};
 use crate::dataset::{Format, MAX_RECORD_BYTES};
 use crate::sort::Key;
 use crate::text::{Encoding, Reader};
@@ -204,7 +204,7 @@ impl Converter {
         &self,
         source: impl Read + Send + 'a,
     ) -> Result<(Source<'a>, Encoding, Option<usize>), String> {
-        let opened = if self.reading.kind == Kind::Records {
+        let opened = if self.reading.kind == InputKind::Records {
             Source::new(Box::new(source)).map(|rows| (rows, Encoding::Plain, Some(0)))
         } else {
             Reader::new(source).and_then(|text| {
@@ -260,10 +260,10 @@ impl Converter {
 
     fn syntax(&mut self, rows: &Source<'_>, declared: Option<u8>) -> Result<Syntax, String> {
         Ok(match (self.reading.kind, self.reading.separator.or(declared)) {
-            (Kind::Records, _) => Syntax::Records,
-            (Kind::Csv | Kind::Tsv, Some(separator)) => Syntax::Table(separator),
-            (Kind::Tsv, None) => Syntax::Table(b'\t'),
-            (Kind::Csv, None) => match (layout::separator(rows, self.reading.decimal)?, &self.form) {
+            (InputKind::Records, _) => Syntax::Records,
+            (InputKind::Csv | InputKind::Tsv, Some(separator)) => Syntax::Table(separator),
+            (InputKind::Tsv, None) => Syntax::Table(b'\t'),
+            (InputKind::Csv, None) => match (layout::separator(rows, self.reading.decimal)?, &self.form) {
                 (Some(separator), _) => Syntax::Table(separator),
                 (None, Some(form)) => form.syntax,
                 // One column, which may have decimal commas.
@@ -273,7 +273,7 @@ impl Converter {
             (_, Some(separator)) => Syntax::Separated(separator),
             (kind, None) => {
                 let has_fields = self.by.iter().any(|by| matches!(by.key, None | Some(Key::Fields { .. })));
-                if kind == Kind::Unknown && has_fields && layout::likely_separator(rows).is_some() {
+                if kind == InputKind::Unknown && has_fields && layout::likely_separator(rows).is_some() {
                     self.notes.push(
                         "read as lines with spaces between fields: if it is a table, give `--as csv`"
                             .to_owned(),

@@ -20,7 +20,7 @@ const MAX_COLUMNS: usize = 64;
 /// Between the cells of one part: after its end, and before every byte of a cell.
 const NEXT_CELL: [u8; 2] = [1, 1];
 /// In the distances between quotes: this many bytes, and no quote yet.
-const FAR: u8 = 255;
+const LONG_DISTANCE: u8 = 255;
 
 const ADVICE: &str = " (-g accepts it; `--by 1 --by 2:n` takes only one key as numbers)";
 
@@ -271,9 +271,9 @@ pub(super) fn pack(row: &[u8], separator: u8, record: &mut Vec<u8>, distances: &
     for at in memchr_iter(b'"', row) {
         record.extend_from_slice(&row[from..at]);
         let mut distance = at - from;
-        while distance >= usize::from(FAR - 1) {
-            distances.push(FAR);
-            distance -= usize::from(FAR - 1);
+        while distance >= usize::from(LONG_DISTANCE - 1) {
+            distances.push(LONG_DISTANCE);
+            distance -= usize::from(LONG_DISTANCE - 1);
         }
         distances.push(distance.to_le_bytes()[0] + 1);
         from = at + 1;
@@ -290,7 +290,7 @@ pub(super) fn unpack(packed: &[u8], separator: u8, row: &mut Vec<u8>) -> Option<
     let mut text = &packed[..end];
     for distance in &packed[end + 1..] {
         row.extend_from_slice(text.split_off(..usize::from(distance - 1))?);
-        if *distance != FAR {
+        if *distance != LONG_DISTANCE {
             row.push(b'"');
         }
     }

@@ -33,7 +33,7 @@ const MAX_SHOWN_CHARS: usize = 60;
 
 /// What an input consists of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Kind {
+pub(crate) enum InputKind {
     /// Lines, because nothing says otherwise.
     #[default]
     Unknown,
@@ -46,7 +46,7 @@ pub(crate) enum Kind {
     Tsv,
 }
 
-impl Kind {
+impl InputKind {
     /// The kind that the name of a file or a dataset tells.
     pub(crate) fn of_name(name: &[u8]) -> Self {
         let name = name.to_ascii_lowercase();
@@ -71,7 +71,7 @@ impl Kind {
     }
 }
 
-impl FromStr for Kind {
+impl FromStr for InputKind {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -88,7 +88,7 @@ impl FromStr for Kind {
 /// What is known about an input before it is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Reading {
-    pub(crate) kind: Kind,
+    pub(crate) kind: InputKind,
     /// By default that of a table is found, and lines have spaces and tabs.
     pub(crate) separator: Option<u8>,
     pub(crate) has_header: bool,

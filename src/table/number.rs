@@ -16,7 +16,7 @@ const POSITIVE: u8 = 188;
 const HIGHEST: u8 = 250;
 
 /// From this place of the decimal point on, it takes three more bytes.
-const FAR_POINT: i64 = 59;
+const LONG_POINT: i64 = 59;
 /// Half of the places of the decimal point that a key tells apart: more than a record has digits.
 const MAX_POINT: i64 = 1 << 20;
 /// Most digits of an exponent in a cell.
@@ -76,9 +76,9 @@ impl Number {
             return key.push(ZERO);
         }
         let start = key.len();
-        let near = self.point.clamp(-FAR_POINT, FAR_POINT);
+        let near = self.point.clamp(-LONG_POINT, LONG_POINT);
         key.push((i64::from(POSITIVE) + near).to_le_bytes()[0]);
-        if near.abs() == FAR_POINT {
+        if near.abs() == LONG_POINT {
             let point = self.point.clamp(-MAX_POINT, MAX_POINT - 1) + MAX_POINT;
             key.extend([14, 7, 0].map(|shift| ((point >> shift).to_le_bytes()[0] & 0x7f) + 1));
         }

@@ -7,9 +7,9 @@ use crate::seeds::seeds;
 use crate::sort::{InputBlock, Key, Merge, Order, sort_into_run, splitters};
 use crate::text::tests::{Trickle, saved};
 
-const CSV: Reading = Reading { kind: Kind::Csv, separator: None, has_header: false, decimal: None };
+const CSV: Reading = Reading { kind: InputKind::Csv, separator: None, has_header: false, decimal: None };
 const HEADED: Reading = Reading { has_header: true, ..CSV };
-const LINES: Reading = Reading { kind: Kind::Lines, ..CSV };
+const LINES: Reading = Reading { kind: InputKind::Lines, ..CSV };
 const SORT: Purpose = Purpose::Sort { stable: false, unique: false, reverse: false };
 const UNIQUE: Purpose = Purpose::Sort { stable: false, unique: true, reverse: false };
 
@@ -323,7 +323,7 @@ fn nodes_give_the_result_and_the_notes_of_one_reader_or_give_up() {
         let lines: Vec<&str> = text.split_inclusive('\n').collect();
         let blocks: Vec<String> = lines.chunks(rng.random_range(8..14)).map(<[&str]>::concat).collect();
         let (stable, unique, reverse) = rng.random();
-        let kind = if rng.random_ratio(1, 5) { Kind::Lines } else { Kind::Csv };
+        let kind = if rng.random_ratio(1, 5) { InputKind::Lines } else { InputKind::Csv };
         let reading = Reading { kind, separator: Some(b';'), ..HEADED };
         let purpose = Purpose::Sort { stable, unique, reverse };
         if let Some(result) = run_on_nodes(reading, purpose, by, &blocks) {

@@ -22,7 +22,7 @@ pub(super) enum Stop {
 
 /// The host's state of a running attempt.
 #[derive(Debug)]
-pub(super) struct Attempt {
+pub(super) struct HostState {
     memory_limit: usize,
     /// Bytes of all memories and tables. Invariant: at most `memory_limit`.
     memory: usize,
@@ -32,7 +32,7 @@ pub(super) struct Attempt {
     random: u64,
 }
 
-impl Attempt {
+impl HostState {
     pub(super) fn new(limits: &Limits) -> Self {
         let memory_limit = usize::try_from(limits.memory_bytes).unwrap_or(usize::MAX);
         Self { memory_limit, memory: 0, stderr: Vec::new(), random: 0 }
@@ -92,7 +92,7 @@ impl Attempt {
     }
 }
 
-impl ResourceLimiter for Attempt {
+impl ResourceLimiter for HostState {
     fn memory_growing(
         &mut self,
         current: usize,

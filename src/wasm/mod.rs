@@ -32,7 +32,7 @@ use crate::compute::{
     Executable, Instance, Limits, MAX_COMPONENT_BYTES, MAX_ERROR_BYTES, MAX_OUTPUT_BATCH_BYTES, ProgramError,
     Shape,
 };
-use limits::Attempt;
+use limits::HostState;
 use running::Running;
 use ticker::Ticker;
 
@@ -185,7 +185,7 @@ impl Exports {
 #[derive(Clone)]
 pub struct CompiledProgram {
     runtime: Arc<Runtime>,
-    instance: InstancePre<Attempt>,
+    instance: InstancePre<HostState>,
     exports: Exports,
     shape: Shape,
 }

@@ -6,7 +6,7 @@ use wasmtime::component::{
     WasmList,
 };
 
-use super::limits::Attempt;
+use super::limits::HostState;
 use super::ticker::Ticker;
 use super::{CompiledProgram, Exports, HOST_CALL_BYTES, LoadError, MAX_HANDLES, Runtime, short};
 use crate::compute::{
@@ -57,7 +57,7 @@ type Answer<T> = Result<T, String>;
 /// A running program.
 pub(super) struct Running {
     runtime: std::sync::Arc<Runtime>,
-    store: Store<Attempt>,
+    store: Store<HostState>,
     instance: ComponentInstance,
     exports: Exports,
     limits: Limits,
@@ -71,7 +71,7 @@ impl Running {
     /// Creates an instance. This may run code of the program.
     pub(super) fn begin(program: &CompiledProgram, limits: &Limits) -> Result<Self, ProgramError> {
         let runtime = std::sync::Arc::clone(&program.runtime);
-        let mut store = Store::new(&runtime.engine, Attempt::new(limits));
+        let mut store = Store::new(&runtime.engine, HostState::new(limits));
         store.limiter(|attempt| attempt);
         store.set_hostcall_fuel(HOST_CALL_BYTES);
         store.set_max_component_handles(MAX_HANDLES);
@@ -120,13 +120,13 @@ impl Running {
         &mut self,
         function: ComponentExportIndex,
         parameters: P,
-        look: impl FnOnce(&Store<Attempt>, R) -> Result<T, ProgramError>,
+        look: impl FnOnce(&Store<HostState>, R) -> Result<T, ProgramError>,
     ) -> Result<T, ProgramError>
     where
         P: ComponentNamedList + Lower,
         (R,): ComponentNamedList + Lift,
     {
-        let failed = |store: &Store<Attempt>, limits, error| store.data().error(&error, limits);
+        let failed = |store: &Store<HostState>, limits, error| store.data().error(&error, limits);
         let typed = self.instance.get_typed_func::<P, (R,)>(&mut self.store, function);
         let typed = typed.map_err(|error| failed(&self.store, &self.limits, error))?;
         let watch = self.runtime.ticker.watch();

@@ -16,32 +16,32 @@ const TICK: Duration = Duration::from_millis(10);
 /// it is dropped.
 #[derive(Debug)]
 pub(super) struct Ticker {
-    shared: Arc<Shared>,
+    shared: Arc<TickerShared>,
 }
 
 #[derive(Debug, Default)]
-struct Shared {
+struct TickerShared {
     ticks: AtomicU64,
-    state: Mutex<State>,
+    state: Mutex<TickerState>,
     changed: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct TickerState {
     /// Number of running calls into programs.
     running: usize,
     ended: bool,
 }
 
-impl Shared {
-    fn state(&self) -> MutexGuard<'_, State> {
+impl TickerShared {
+    fn state(&self) -> MutexGuard<'_, TickerState> {
         lock(&self.state)
     }
 
     /// Waits until a program runs; `false`: the ticker was dropped.
     fn wait(&self) -> bool {
         let state = self.state();
-        let is_idle = |state: &mut State| state.running == 0 && !state.ended;
+        let is_idle = |state: &mut TickerState| state.running == 0 && !state.ended;
         !self.changed.wait_while(state, is_idle).unwrap_or_else(PoisonError::into_inner).ended
     }
 }
@@ -50,7 +50,7 @@ impl Ticker {
     /// # Errors
     /// If the thread cannot be created.
     pub(super) fn start(engine: Engine) -> io::Result<Self> {
-        let shared = Arc::<Shared>::default();
+        let shared = Arc::<TickerShared>::default();
         let ticking = Arc::clone(&shared);
         thread::Builder::new().name("roundtable-epoch".to_owned()).spawn(move || {
             while ticking.wait() {
@@ -87,7 +87,7 @@ impl Drop for Ticker {
 /// A running program.
 #[derive(Debug)]
 pub(super) struct Watch<'a> {
-    shared: &'a Shared,
+    shared: &'a TickerShared,
     from: u64,
 }
 

@@ -10,7 +10,7 @@ use wasmtime::component::types::ComponentItem;
 use wasmtime::component::{Component, Linker, LinkerInstance, Resource, ResourceType, Val};
 
 use super::LoadError;
-use super::limits::{Attempt, Stop};
+use super::limits::{HostState, Stop};
 
 /// Most bytes that a program may write at once to standard output or standard error.
 const WRITE_BYTES: u64 = 4096;
@@ -87,7 +87,7 @@ impl Function {
         })
     }
 
-    fn call(self, mut store: StoreContextMut<'_, Attempt>, parameters: &[Val]) -> wasmtime::Result<Val> {
+    fn call(self, mut store: StoreContextMut<'_, HostState>, parameters: &[Val]) -> wasmtime::Result<Val> {
         let streams = taken(parameters, &mut store)?;
         let ok = || Val::Result(Ok(None));
         Ok(match self {
@@ -131,7 +131,7 @@ impl Function {
 }
 
 /// The streams among the arguments of a call. A function must return each borrowed one before it ends.
-fn taken(parameters: &[Val], store: &mut StoreContextMut<'_, Attempt>) -> wasmtime::Result<Vec<u32>> {
+fn taken(parameters: &[Val], store: &mut StoreContextMut<'_, HostState>) -> wasmtime::Result<Vec<u32>> {
     let mut streams = Vec::new();
     for parameter in parameters {
         let listed = if let Val::List(listed) = parameter { &listed[..] } else { &[] };
@@ -148,7 +148,7 @@ fn taken(parameters: &[Val], store: &mut StoreContextMut<'_, Attempt>) -> wasmti
 ///
 /// # Errors
 /// If the component imports anything but WASI 0.2.
-pub(super) fn link(linker: &mut Linker<Attempt>, component: &Component) -> Result<(), LoadError> {
+pub(super) fn link(linker: &mut Linker<HostState>, component: &Component) -> Result<(), LoadError> {
     let engine = linker.engine().clone();
     for (name, item) in component.component_type().imports(&engine) {
         let import = || LoadError::Import(name.to_owned());
@@ -178,7 +178,7 @@ fn wasi(name: &str) -> Option<&str> {
 }
 
 fn link_function(
-    linked: &mut LinkerInstance<'_, Attempt>,
+    linked: &mut LinkerInstance<'_, HostState>,
     interface: &str,
     name: &str,
 ) -> wasmtime::Result<()> {

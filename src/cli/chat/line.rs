@@ -7,7 +7,7 @@ use crate::cli::units::parse_positive_duration;
 
 /// A parsed line.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Line {
+pub(super) enum ChatInput {
     /// An empty line.
     Empty,
     /// A message to the room.
@@ -21,7 +21,7 @@ pub(super) enum Line {
         /// Its new value.
         value: String,
         /// The condition for the write.
-        condition: Option<Condition>,
+        condition: Option<WriteCondition>,
         /// Its time to live.
         ttl: Option<Duration>,
     },
@@ -88,7 +88,7 @@ pub(super) enum Line {
 
 /// The condition for a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Condition {
+pub(super) enum WriteCondition {
     /// The key is at this version.
     Version(u64),
     /// The key does not exist.
@@ -124,10 +124,10 @@ const MAX_NAME_CHARS: usize = 32;
 ///
 /// # Errors
 /// A sentence that says what is wrong and shows the right usage.
-pub(super) fn parse(line: &str) -> Result<Line, String> {
+pub(super) fn parse(line: &str) -> Result<ChatInput, String> {
     let line = line.trim();
     if line.is_empty() {
-        return Ok(Line::Empty);
+        return Ok(ChatInput::Empty);
     }
     let Some(command) = line.strip_prefix('/') else {
         return say(line);
@@ -145,29 +145,29 @@ pub(super) fn parse(line: &str) -> Result<Line, String> {
     }
     let words: Vec<String> = words.iter().map(|word| word.text()).collect::<Result<_, _>>()?;
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let del = |key: &str, if_version| Ok(Line::Del { key: key.to_owned(), if_version });
+    let del = |key: &str, if_version| Ok(ChatInput::Del { key: key.to_owned(), if_version });
     match (name, words.as_slice()) {
-        ("incr", &[key]) => Ok(Line::Incr { key: key.to_owned(), by: 1 }),
+        ("incr", &[key]) => Ok(ChatInput::Incr { key: key.to_owned(), by: 1 }),
         ("incr", &[key, by]) => {
             let by = by.parse().map_err(|_| format!("`{by}` is not a whole number"))?;
-            Ok(Line::Incr { key: key.to_owned(), by })
+            Ok(ChatInput::Incr { key: key.to_owned(), by })
         }
-        ("get", &[key]) => Ok(Line::Get { key: key.to_owned() }),
+        ("get", &[key]) => Ok(ChatInput::Get { key: key.to_owned() }),
         ("del", &[key]) => del(key, None),
         ("del", &[key, "--if-version", number]) => del(key, Some(version(number)?)),
-        ("scan", &[]) => Ok(Line::Scan { prefix: String::new() }),
-        ("scan", &[prefix]) => Ok(Line::Scan { prefix: prefix.to_owned() }),
-        ("where", &[key]) => Ok(Line::Where { key: key.to_owned() }),
-        ("lock", &[name]) if !name.is_empty() => Ok(Line::Lock { name: name.to_owned() }),
-        ("unlock", &[name]) => Ok(Line::Unlock { name: name.to_owned() }),
-        ("locks", &[]) => Ok(Line::Locks),
-        ("server", &[address]) => Ok(Line::Server { address: address.to_owned() }),
-        ("nick", &[nick]) => Ok(Line::Nick { nick: check_name(nick)? }),
-        ("members", &[]) => Ok(Line::Members),
-        ("ring", &[]) => Ok(Line::Ring),
-        ("who", &[]) => Ok(Line::Who),
-        ("help", &[]) => Ok(Line::Help),
-        ("quit" | "exit", &[]) => Ok(Line::Quit),
+        ("scan", &[]) => Ok(ChatInput::Scan { prefix: String::new() }),
+        ("scan", &[prefix]) => Ok(ChatInput::Scan { prefix: prefix.to_owned() }),
+        ("where", &[key]) => Ok(ChatInput::Where { key: key.to_owned() }),
+        ("lock", &[name]) if !name.is_empty() => Ok(ChatInput::Lock { name: name.to_owned() }),
+        ("unlock", &[name]) => Ok(ChatInput::Unlock { name: name.to_owned() }),
+        ("locks", &[]) => Ok(ChatInput::Locks),
+        ("server", &[address]) => Ok(ChatInput::Server { address: address.to_owned() }),
+        ("nick", &[nick]) => Ok(ChatInput::Nick { nick: check_name(nick)? }),
+        ("members", &[]) => Ok(ChatInput::Members),
+        ("ring", &[]) => Ok(ChatInput::Ring),
+        ("who", &[]) => Ok(ChatInput::Who),
+        ("help", &[]) => Ok(ChatInput::Help),
+        ("quit" | "exit", &[]) => Ok(ChatInput::Quit),
         (_, words) => legacy(name, words).unwrap_or_else(|| {
             usage(name).map_or_else(|| unknown(name), |usage| Err(format!("usage: {usage}")))
         }),
@@ -175,35 +175,40 @@ pub(super) fn parse(line: &str) -> Result<Line, String> {
 }
 
 /// The commands of release 898ac0d, which `/help` doesn't list.
-fn legacy(name: &str, words: &[&str]) -> Option<Result<Line, String>> {
+fn legacy(name: &str, words: &[&str]) -> Option<Result<ChatInput, String>> {
     match (name, words) {
         ("cas", &[key, expected, value]) => {
             let condition = if expected == "absent" {
-                Ok(Condition::Absent)
+                Ok(WriteCondition::Absent)
             } else {
-                version(expected).map(Condition::Version)
+                version(expected).map(WriteCondition::Version)
             };
             let (key, value) = (key.to_owned(), value.to_owned());
-            Some(condition.map(|condition| Line::Put { key, value, condition: Some(condition), ttl: None }))
+            Some(condition.map(|condition| ChatInput::Put {
+                key,
+                value,
+                condition: Some(condition),
+                ttl: None,
+            }))
         }
-        ("join", &[address]) => Some(Ok(Line::Server { address: address.to_owned() })),
+        ("join", &[address]) => Some(Ok(ChatInput::Server { address: address.to_owned() })),
         _ => None,
     }
 }
 
 /// The value is all between the key and the options, as it was typed. Only a single word loses its quotes.
-fn put(key: String, mut words: &[Word<'_>]) -> Result<Line, String> {
+fn put(key: String, mut words: &[Word<'_>]) -> Result<ChatInput, String> {
     let (mut condition, mut ttl) = (None, None);
     loop {
         words = match words {
             [rest @ .., last] if !rest.is_empty() && last.typed == "--if-absent" && condition.is_none() => {
-                condition = Some(Condition::Absent);
+                condition = Some(WriteCondition::Absent);
                 rest
             }
             [rest @ .., option, number]
                 if !rest.is_empty() && option.typed == "--if-version" && condition.is_none() =>
             {
-                condition = Some(Condition::Version(version(&number.text()?)?));
+                condition = Some(WriteCondition::Version(version(&number.text()?)?));
                 rest
             }
             [rest @ .., option, time] if !rest.is_empty() && option.typed == "--ttl" && ttl.is_none() => {
@@ -227,14 +232,14 @@ fn put(key: String, mut words: &[Word<'_>]) -> Result<Line, String> {
             ));
         }
     };
-    Ok(Line::Put { key, value, condition, ttl })
+    Ok(ChatInput::Put { key, value, condition, ttl })
 }
 
 fn version(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| format!("`{text}` is not a version: /put prints one, for example 12"))
 }
 
-fn unknown(name: &str) -> Result<Line, String> {
+fn unknown(name: &str) -> Result<ChatInput, String> {
     Err(format!(
         "no command `/{}`; /help lists all, and `//` begins a message with a slash",
         name.escape_debug()
@@ -271,11 +276,11 @@ fn usage(name: &str) -> Option<&'static str> {
     COMMANDS.iter().map(|&(usage, _)| usage).find(|usage| usage[1..].split(' ').next() == Some(name))
 }
 
-fn say(text: &str) -> Result<Line, String> {
+fn say(text: &str) -> Result<ChatInput, String> {
     if text.chars().count() > MAX_MESSAGE_CHARS {
         return Err(format!("not sent: a message may have {MAX_MESSAGE_CHARS} characters"));
     }
-    Ok(Line::Say(text.to_owned()))
+    Ok(ChatInput::Say(text.to_owned()))
 }
 
 #[cfg(test)]
@@ -290,7 +295,7 @@ mod tests {
             text in r#"[ -~\PC"'\\/]{0,60}"#,
         ) {
             for line in [text.clone(), format!("/{text}"), format!("{} {text}", command.0)] {
-                if let Ok(Line::Say(said)) = parse(&line) {
+                if let Ok(ChatInput::Say(said)) = parse(&line) {
                     proptest::prop_assert!(said.chars().count() <= MAX_MESSAGE_CHARS);
                 }
             }
@@ -302,9 +307,9 @@ mod tests {
 
     #[test]
     fn plain_text_is_a_message() {
-        assert_eq!(parse("  hello \"there\"  "), Ok(Line::Say("hello \"there\"".to_owned())));
-        assert_eq!(parse("//usr is full"), Ok(Line::Say("/usr is full".to_owned())));
-        assert_eq!(parse("   "), Ok(Line::Empty));
+        assert_eq!(parse("  hello \"there\"  "), Ok(ChatInput::Say("hello \"there\"".to_owned())));
+        assert_eq!(parse("//usr is full"), Ok(ChatInput::Say("/usr is full".to_owned())));
+        assert_eq!(parse("   "), Ok(ChatInput::Empty));
         assert!(parse(&"x".repeat(MAX_MESSAGE_CHARS + 1)).is_err());
     }
 
@@ -312,7 +317,7 @@ mod tests {
     fn every_command_of_the_list_is_understood() {
         for (usage, _) in COMMANDS {
             let line = usage.split(" [").next().unwrap_or(usage);
-            assert!(!matches!(parse(line), Ok(Line::Say(_)) | Err(_)), "{line}: {:?}", parse(line));
+            assert!(!matches!(parse(line), Ok(ChatInput::Say(_)) | Err(_)), "{line}: {:?}", parse(line));
         }
     }
 
@@ -331,8 +336,9 @@ mod tests {
             ("'ls --ttl 5m'", "ls --ttl 5m"),
             ("''", ""),
         ] {
-            let put =
-                |ttl| Ok(Line::Put { key: "a b".to_owned(), value: value.to_owned(), condition: None, ttl });
+            let put = |ttl| {
+                Ok(ChatInput::Put { key: "a b".to_owned(), value: value.to_owned(), condition: None, ttl })
+            };
             assert_eq!(parse(&format!("/put 'a b' {typed}")), put(None));
             assert_eq!(parse(&format!("/put 'a b' {typed} --ttl 1m")), put(Some(Duration::from_secs(60))));
         }
@@ -357,7 +363,7 @@ mod tests {
     fn commands_of_the_first_release_are_understood() {
         assert_eq!(parse("/cas k absent v"), parse("/put k v --if-absent"));
         assert_eq!(parse("/cas k 12 'a b'"), parse("/put k a b --if-version 12"));
-        assert_eq!(parse("/join db1:7400"), Ok(Line::Server { address: "db1:7400".to_owned() }));
+        assert_eq!(parse("/join db1:7400"), Ok(ChatInput::Server { address: "db1:7400".to_owned() }));
     }
 
     #[test]
@@ -373,18 +379,18 @@ mod tests {
     #[test]
     fn writes_may_have_a_condition() {
         let put = |condition| {
-            Ok(Line::Put {
+            Ok(ChatInput::Put {
                 key: "k".to_owned(),
                 value: "v".to_owned(),
                 condition: Some(condition),
                 ttl: None,
             })
         };
-        assert_eq!(parse("/put k v --if-version 12"), put(Condition::Version(12)));
-        assert_eq!(parse("/put k v --if-absent"), put(Condition::Absent));
+        assert_eq!(parse("/put k v --if-version 12"), put(WriteCondition::Version(12)));
+        assert_eq!(parse("/put k v --if-absent"), put(WriteCondition::Absent));
         assert_eq!(
             parse("/del k --if-version 12"),
-            Ok(Line::Del { key: "k".to_owned(), if_version: Some(12) })
+            Ok(ChatInput::Del { key: "k".to_owned(), if_version: Some(12) })
         );
         assert!(parse("/put k v --if-version twelve").expect_err("no number").contains("`twelve`"));
     }

@@ -42,7 +42,7 @@ use crate::report::plural::counted;
 use crate::wire::SwarmView;
 use editor::Input;
 use held::Held;
-use line::{COMMANDS, Condition, Line, check_name};
+use line::{COMMANDS, ChatInput, WriteCondition, check_name};
 use people::People;
 use room::{Listener, PRESENCE_EVERY, Room};
 use screen::Screen;
@@ -159,10 +159,15 @@ impl Talk {
                 Some(Err(error)) if self.setting.screen.is_typed_at() => return Err(error.into()),
                 Some(Err(error)) => (Err(Failure::other(format!("not read from here on: {error}"))), true),
             };
-            let is_change =
-                matches!(line, Ok(Line::Say(_) | Line::Put { .. } | Line::Incr { .. } | Line::Del { .. }));
+            let is_change = matches!(
+                line,
+                Ok(ChatInput::Say(_)
+                    | ChatInput::Put { .. }
+                    | ChatInput::Incr { .. }
+                    | ChatInput::Del { .. })
+            );
             let answer = match line {
-                Ok(Line::Quit) => break,
+                Ok(ChatInput::Quit) => break,
                 Ok(line) => self.answer(line).await,
                 Err(failure) => Err(failure),
             };
@@ -189,21 +194,22 @@ impl Talk {
         Err(if changes { failure.partly() } else { failure })
     }
 
-    async fn answer(&mut self, line: Line) -> Result<Option<String>, Failure> {
+    async fn answer(&mut self, line: ChatInput) -> Result<Option<String>, Failure> {
         let client = &self.session.client;
         let output = self.setting.output;
         Ok(Some(match line {
-            Line::Empty | Line::Quit => return Ok(None),
-            Line::Say(text) => {
-                let line = room::Line { nick: self.setting.nick.clone(), text, from: self.setting.from };
+            ChatInput::Empty | ChatInput::Quit => return Ok(None),
+            ChatInput::Say(text) => {
+                let line =
+                    room::ChatMessage { nick: self.setting.nick.clone(), text, from: self.setting.from };
                 self.said = self.room.say(&line).await?;
                 return Ok(None);
             }
-            Line::Help => help(),
-            Line::Put { key, value, condition, ttl } => {
+            ChatInput::Help => help(),
+            ChatInput::Put { key, value, condition, ttl } => {
                 let expected = condition.map(|condition| match condition {
-                    Condition::Absent => None,
-                    Condition::Version(version) => Some(Version(version)),
+                    WriteCondition::Absent => None,
+                    WriteCondition::Version(version) => Some(Version(version)),
                 });
                 let version = match (expected, ttl) {
                     (None, None) => client.put(key, value).await,
@@ -215,8 +221,8 @@ impl Talk {
                 };
                 format!("version {}", version?)
             }
-            Line::Incr { key, by } => client.increment(key, by).await?.to_string(),
-            Line::Get { key } => {
+            ChatInput::Incr { key, by } => client.increment(key, by).await?.to_string(),
+            ChatInput::Get { key } => {
                 let entry = client.get_any(key.as_bytes()).await?.ok_or_else(|| not_found(key.as_bytes()))?;
                 let left =
                     entry.ttl_ms.map(|ms| format!(", {} left", units::duration(Duration::from_millis(ms))));
@@ -227,7 +233,7 @@ impl Talk {
                     left.unwrap_or_default()
                 )
             }
-            Line::Del { key, if_version } => {
+            ChatInput::Del { key, if_version } => {
                 let existed = match if_version {
                     None => client.delete(key.as_str()).await?,
                     Some(version) => {
@@ -237,32 +243,32 @@ impl Talk {
                 };
                 existed.then(|| "deleted".to_owned()).ok_or_else(|| not_found(key.as_bytes()))?
             }
-            Line::Scan { prefix } => scan(client, prefix).await?,
-            Line::Where { key } => {
+            ChatInput::Scan { prefix } => scan(client, prefix).await?,
+            ChatInput::Where { key } => {
                 let view = client.view().await?;
                 r#where::text(&locate(key.as_bytes(), &view, &Layout::look(client, &view).await)?, &view)
             }
-            Line::Lock { name } => {
+            ChatInput::Lock { name } => {
                 self.held.lock(client, name, &self.setting.nick, self.setting.target.timeout).await?
             }
-            Line::Unlock { name } => self.held.unlock(&name).await?,
-            Line::Locks => list_locks(client).await?,
-            Line::Members => {
+            ChatInput::Unlock { name } => self.held.unlock(&name).await?,
+            ChatInput::Locks => list_locks(client).await?,
+            ChatInput::Members => {
                 let view = client.view().await?;
                 members_text(&view, &statuses(client, &view).await, output)
             }
-            Line::Ring => {
+            ChatInput::Ring => {
                 let view = client.view().await?;
                 ring_text(&view, &Layout::look(client, &view).await, output)
             }
-            Line::Who => visible(self.room.who().await?.join(", ").as_bytes()),
-            Line::Nick { nick } => {
+            ChatInput::Who => visible(self.room.who().await?.join(", ").as_bytes()),
+            ChatInput::Nick { nick } => {
                 self.setting.nick.clone_from(&nick);
                 self.nick.send_replace(nick.clone());
                 self.room.be_present(&nick, self.setting.from).await?;
                 format!("you are {nick}")
             }
-            Line::Server { address } => {
+            ChatInput::Server { address } => {
                 self.connect_to(address).await?;
                 return Ok(None);
             }
@@ -412,7 +418,7 @@ async fn list_locks(client: &Client) -> Result<String, Error> {
 }
 
 /// A message as one printable line.
-fn message(line: &room::Line) -> String {
+fn message(line: &room::ChatMessage) -> String {
     format!("{}: {}", visible(line.nick.as_bytes()), visible(line.text.as_bytes()))
 }
 
@@ -508,7 +514,7 @@ mod tests {
 
     #[test]
     fn a_message_cannot_move_the_cursor() {
-        let line = room::Line { nick: "eve\x1b[2J".to_owned(), text: "a\nb".to_owned(), from: 0 };
+        let line = room::ChatMessage { nick: "eve\x1b[2J".to_owned(), text: "a\nb".to_owned(), from: 0 };
         assert_eq!(message(&line), "eve\\u{1b}[2J: a\\nb");
     }
 

@@ -33,7 +33,7 @@ const READ_AHEAD: usize = 16;
 
 /// A message.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Line {
+pub(super) struct ChatMessage {
     /// The sender's name.
     pub(super) nick: String,
     /// The message itself.
@@ -66,7 +66,7 @@ impl Room {
     ///
     /// # Errors
     /// As [`Client::put`]. After [`Error::Unknown`] the message may still appear.
-    pub(super) async fn say(&self, line: &Line) -> Result<u64, Error> {
+    pub(super) async fn say(&self, line: &ChatMessage) -> Result<u64, Error> {
         let number = self.client.increment(self.key("head"), 1).await?;
         let number = u64::try_from(number).map_err(|_| Error::NotAnInteger)?;
         let json = serde_json::to_vec(line).map_err(|error| Error::Refused(error.to_string()))?;
@@ -153,7 +153,7 @@ impl Room {
     }
 
     /// The message with this number; `None` if it does not exist (any more) or cannot be parsed.
-    async fn line(&self, number: u64, gap: Gap) -> Result<Option<Line>, Error> {
+    async fn line(&self, number: u64, gap: Gap) -> Result<Option<ChatMessage>, Error> {
         let key = self.line_key(number);
         let entry = match self.client.get(key.clone()).await? {
             None if gap == Gap::Wait => {
@@ -183,7 +183,7 @@ pub(super) struct Listener {
     /// Number of the next message to read.
     next: u64,
     /// Messages read but not yet returned, the next one last.
-    waiting: Vec<(u64, Line)>,
+    waiting: Vec<(u64, ChatMessage)>,
 }
 
 impl Listener {
@@ -191,7 +191,7 @@ impl Listener {
     ///
     /// # Errors
     /// If the store does not answer. The next call continues and misses nothing.
-    pub(super) async fn next(&mut self) -> Result<(u64, Line), Error> {
+    pub(super) async fn next(&mut self) -> Result<(u64, ChatMessage), Error> {
         loop {
             if let Some(line) = self.waiting.pop() {
                 return Ok(line);
@@ -205,7 +205,7 @@ impl Listener {
     }
 
     /// Takes the messages that were read but not yet returned.
-    pub(super) fn take_waiting(&mut self) -> Vec<(u64, Line)> {
+    pub(super) fn take_waiting(&mut self) -> Vec<(u64, ChatMessage)> {
         let mut waiting = std::mem::take(&mut self.waiting);
         waiting.reverse();
         waiting
@@ -250,7 +250,7 @@ mod tests {
     }
 
     async fn say(room: &Room, text: &str) -> u64 {
-        let line = Line { nick: "ada".to_owned(), text: text.to_owned(), from: 1 };
+        let line = ChatMessage { nick: "ada".to_owned(), text: text.to_owned(), from: 1 };
         room.say(&line).await.expect("said")
     }
 

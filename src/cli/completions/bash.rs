@@ -2,7 +2,7 @@
 
 /// A line up to the cursor.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Line {
+pub(super) struct BashLine {
     /// Its words without quotes, after the program's name; the last one is to be completed.
     pub(super) words: Vec<String>,
     /// The quote that the last word is in.
@@ -11,7 +11,7 @@ pub(super) struct Line {
     unquoted: String,
 }
 
-impl Line {
+impl BashLine {
     /// Splits a line as the shell does, but expands nothing.
     pub(super) fn read(line: &str) -> Self {
         let mut words = vec![String::new()];
@@ -83,17 +83,17 @@ mod tests {
             ("roundtable  get  us", &["get", "us"]),
             (r#"x put "a b" c\ d '"e"' "#, &["put", "a b", "c d", "\"e\"", ""]),
         ] {
-            assert_eq!(Line::read(line).words, words, "{line}");
+            assert_eq!(BashLine::read(line).words, words, "{line}");
         }
         assert_eq!(
-            Line::read("x get 'a b"),
-            Line { words: vec!["get".into(), "a b".into()], quote: Some('\''), unquoted: "xxx".into() }
+            BashLine::read("x get 'a b"),
+            BashLine { words: vec!["get".into(), "a b".into()], quote: Some('\''), unquoted: "xxx".into() }
         );
     }
 
     #[test]
     fn a_candidate_is_what_is_left_to_type() {
-        let written = |line: &str, candidate: &str| Line::read(line).written(candidate, " \"'@=:");
+        let written = |line: &str, candidate: &str| BashLine::read(line).written(candidate, " \"'@=:");
         assert_eq!(written("x get us", "user 1&2"), r"user\ 1\&2");
         assert_eq!(written("x get user:1", "user:12"), "12");
         assert_eq!(written("x get 'user 1", "user 12"), "user 12");
@@ -104,10 +104,10 @@ mod tests {
 
     #[test]
     fn a_name_never_runs_a_command() {
-        assert!(!Line::read("x get \"foo").is_safe("foo$(reboot)"));
-        assert!(!Line::read("x get 'foo").is_safe("foo'; reboot; '"));
-        assert!(Line::read("x get 'foo").is_safe("foo bar"));
-        let unquoted = Line::read("x get foo");
+        assert!(!BashLine::read("x get \"foo").is_safe("foo$(reboot)"));
+        assert!(!BashLine::read("x get 'foo").is_safe("foo'; reboot; '"));
+        assert!(BashLine::read("x get 'foo").is_safe("foo bar"));
+        let unquoted = BashLine::read("x get foo");
         assert_eq!(unquoted.written("foo$(reboot)", ""), r"foo\$\(reboot\)");
     }
 }

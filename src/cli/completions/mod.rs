@@ -63,7 +63,7 @@ impl Guide for Completions {
         let typed: Vec<String> = typed.iter().map(|word| word.to_string_lossy().into_owned()).collect();
         let answer = match (self.shell, typed.as_slice()) {
             (Shell::Bash, [line, breaks]) => {
-                let line = bash::Line::read(line);
+                let line = bash::BashLine::read(line);
                 let mut answer = complete(definition, &line.words, self.wait).await;
                 answer.candidates.retain(|(word, _)| line.is_safe(word));
                 for (word, meaning) in &mut answer.candidates {

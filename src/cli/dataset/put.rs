@@ -13,7 +13,7 @@ use crate::cli::input::Key;
 use crate::cli::render::{Output, note};
 use crate::cli::units;
 use crate::report::plural::counted;
-use crate::table::Kind;
+use crate::table::InputKind;
 
 /// Write a dataset
 #[derive(Debug, Args)]
@@ -34,7 +34,7 @@ pub(super) struct Put {
     /// The kind of records: lines, records (each after its length, 32 bits little endian), or csv (a line end in a
     /// quoted cell does not end a record; also for tabs and semicolons)
     #[arg(long = "as", value_name = "RECORDS", default_value = "lines")]
-    records: Kind,
+    records: InputKind,
 }
 
 impl Command for Put {
@@ -43,8 +43,8 @@ impl Command for Put {
         let session = connect(target).await?;
         let start = Instant::now();
         let summary = upload(&session.client, input, &self.name.0, self.records.format()).await?;
-        let is_table = |name: &[u8]| Kind::of_name(name).is_table();
-        if self.records == Kind::Lines
+        let is_table = |name: &[u8]| InputKind::of_name(name).is_table();
+        if self.records == InputKind::Lines
             && is_table(self.file.as_os_str().as_encoded_bytes())
             && !is_table(&self.name.0)
         {
@@ -71,9 +71,9 @@ mod tests {
     #[test]
     fn records_are_lines_unless_the_caller_says_otherwise() {
         let put = parsed::<Put>("words -").expect("valid");
-        assert_eq!((put.name.0.as_slice(), put.records), (&b"words"[..], Kind::Lines));
+        assert_eq!((put.name.0.as_slice(), put.records), (&b"words"[..], InputKind::Lines));
         let put = parsed::<Put>("people people.csv --as csv").expect("valid");
-        assert_eq!((put.file, put.records), (PathBuf::from("people.csv"), Kind::Csv));
+        assert_eq!((put.file, put.records), (PathBuf::from("people.csv"), InputKind::Csv));
         assert!(parsed::<Put>("words - --as xml").expect_err("no format").contains("lines"));
     }
 }

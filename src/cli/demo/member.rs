@@ -38,7 +38,7 @@ impl Member {
         if let Some(directory) = &target.runtime_dir {
             command.arg("--runtime-dir").arg(directory);
         }
-        // So that Ctrl-C reaches the demo alone.
+        // In a process group of its own, the node doesn't get the demo's Ctrl-C.
         #[cfg(unix)]
         command.process_group(0);
         let mut child = command.spawn()?;

@@ -18,14 +18,14 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
 /// What two clocks show at the same time.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Reading {
+pub(super) struct ClockReading {
     wall_ms: u64,
     /// The clock that never jumps.
     steady: Timestamp,
 }
 
-pub(super) fn now() -> Reading {
-    Reading { wall_ms: Clock::unix_ms(), steady: Clock.now() }
+pub(super) fn now() -> ClockReading {
+    ClockReading { wall_ms: Clock::unix_ms(), steady: Clock.now() }
 }
 
 /// Whether the system keeps the wall clock synchronised; `None`: it does not say.
@@ -41,7 +41,7 @@ pub(super) async fn synchronised() -> Option<bool> {
 }
 
 /// Judges the clock by how it went on between two readings.
-pub(super) fn judge(start: Reading, end: Reading, synchronised: Option<bool>) -> Finding {
+pub(super) fn judge(start: ClockReading, end: ClockReading, synchronised: Option<bool>) -> Finding {
     let passed = end.steady.since(start.steady);
     let shown = Duration::from_millis(end.wall_ms.saturating_sub(start.wall_ms));
     // Each reading may have lost up to a millisecond.
@@ -73,21 +73,21 @@ pub(super) fn judge(start: Reading, end: Reading, synchronised: Option<bool>) ->
 
 #[cfg(test)]
 mod tests {
-    use super::super::Level;
+    use super::super::Severity;
     use super::*;
 
     const TODAY_MS: u64 = 1_790_000_000_000;
 
-    fn reading(wall_ms: u64, steady_ms: u64) -> Reading {
-        Reading { wall_ms, steady: Timestamp::from_micros(steady_ms * 1000) }
+    fn reading(wall_ms: u64, steady_ms: u64) -> ClockReading {
+        ClockReading { wall_ms, steady: Timestamp::from_micros(steady_ms * 1000) }
     }
 
     #[test]
     fn a_clock_that_goes_on_as_time_does_is_good() {
         let (start, end) = (reading(TODAY_MS, 10), reading(TODAY_MS + 1_501, 1_510));
-        assert_eq!(judge(start, end, Some(true)).level, Level::Ok);
-        assert_eq!(judge(start, end, None).level, Level::Ok);
-        assert_eq!(judge(start, end, Some(false)).level, Level::Note);
+        assert_eq!(judge(start, end, Some(true)).level, Severity::Ok);
+        assert_eq!(judge(start, end, None).level, Severity::Ok);
+        assert_eq!(judge(start, end, Some(false)).level, Severity::Note);
     }
 
     #[test]
@@ -100,6 +100,6 @@ mod tests {
 
     #[test]
     fn a_clock_that_was_never_set_is_a_problem() {
-        assert_eq!(judge(reading(5_000, 5_000), reading(6_000, 6_000), None).level, Level::Problem);
+        assert_eq!(judge(reading(5_000, 5_000), reading(6_000, 6_000), None).level, Severity::Problem);
     }
 }

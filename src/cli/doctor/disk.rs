@@ -33,7 +33,7 @@ const NO_SPACE: u64 = 64 << 20;
 
 /// What was read of a disk.
 #[derive(Debug, Clone, Copy)]
-struct Reading {
+struct DiskReading {
     /// The median of a few synced writes.
     write: Duration,
     free_bytes: u64,
@@ -89,7 +89,7 @@ fn existing(directory: &Path) -> &Path {
 }
 
 /// Measures in a file that is removed before anything is written to it, so that nothing is left however this ends.
-fn read(directory: &Path) -> io::Result<Reading> {
+fn read(directory: &Path) -> io::Result<DiskReading> {
     let path = directory.join(format!(".roundtable-doctor-{}", std::process::id()));
     let mut file = File::options().write(true).create_new(true).open(&path)?;
     fs::remove_file(&path)?;
@@ -109,7 +109,7 @@ fn read(directory: &Path) -> io::Result<Reading> {
     }
     times.sort_unstable();
     let space = rustix::fs::fstatvfs(&file)?;
-    Ok(Reading {
+    Ok(DiskReading {
         write: times[times.len() / 2],
         free_bytes: space.f_bavail.saturating_mul(space.f_frsize),
         in_memory: is_in_memory(&file),
@@ -128,9 +128,9 @@ fn is_in_memory(_: &File) -> bool {
     false
 }
 
-fn judge(directory: &Path, reading: io::Result<Reading>) -> Finding {
+fn judge(directory: &Path, reading: io::Result<DiskReading>) -> Finding {
     let directory = directory.display();
-    let Reading { write, free_bytes, in_memory } = match reading {
+    let DiskReading { write, free_bytes, in_memory } = match reading {
         Ok(reading) => reading,
         Err(error) => {
             let text = format!("cannot write to {directory}: {error}");
@@ -161,13 +161,13 @@ fn judge(directory: &Path, reading: io::Result<Reading>) -> Finding {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Level;
+    use super::super::Severity;
     use super::*;
 
-    const GOOD: Reading =
-        Reading { write: Duration::from_micros(400), free_bytes: 50 << 30, in_memory: false };
+    const GOOD: DiskReading =
+        DiskReading { write: Duration::from_micros(400), free_bytes: 50 << 30, in_memory: false };
 
-    fn judged(reading: io::Result<Reading>) -> (Level, String) {
+    fn judged(reading: io::Result<DiskReading>) -> (Severity, String) {
         let finding = judge(Path::new("/data"), reading);
         (finding.level, finding.text)
     }
@@ -176,17 +176,17 @@ mod tests {
     fn the_gravest_trouble_of_a_disk_counts() {
         assert_eq!(
             judged(Ok(GOOD)),
-            (Level::Ok, "a synced write takes 400us, 50.0 GiB free (/data)".to_owned())
+            (Severity::Ok, "a synced write takes 400us, 50.0 GiB free (/data)".to_owned())
         );
-        assert_eq!(judged(Ok(Reading { in_memory: true, ..GOOD })).0, Level::Note);
-        assert_eq!(judged(Ok(Reading { free_bytes: 500 << 20, ..GOOD })).0, Level::Note);
-        let slow = Reading { write: Duration::from_millis(80), ..GOOD };
+        assert_eq!(judged(Ok(DiskReading { in_memory: true, ..GOOD })).0, Severity::Note);
+        assert_eq!(judged(Ok(DiskReading { free_bytes: 500 << 20, ..GOOD })).0, Severity::Note);
+        let slow = DiskReading { write: Duration::from_millis(80), ..GOOD };
         let (level, text) = judged(Ok(slow));
-        assert!(level == Level::Problem && text.contains("80ms"), "{text}");
-        let (level, text) = judged(Ok(Reading { free_bytes: 1 << 20, ..slow }));
-        assert!(level == Level::Problem && text.contains("1.0 MiB free"), "{text}");
+        assert!(level == Severity::Problem && text.contains("80ms"), "{text}");
+        let (level, text) = judged(Ok(DiskReading { free_bytes: 1 << 20, ..slow }));
+        assert!(level == Severity::Problem && text.contains("1.0 MiB free"), "{text}");
         let (level, text) = judged(Err(io::ErrorKind::PermissionDenied.into()));
-        assert!(level == Level::Problem && text.contains("permission denied"), "{text}");
+        assert!(level == Severity::Problem && text.contains("permission denied"), "{text}");
     }
 
     #[test]

@@ -32,16 +32,16 @@ fn judge(limit: Option<u64>) -> Finding {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Level;
+    use super::super::Severity;
     use super::*;
 
     #[test]
     fn a_low_limit_is_reported_with_the_clients_that_it_allows() {
         let ok = judge(Some(1024));
-        assert!(ok.level == Level::Ok && ok.text.contains("256 clients"), "{ok:?}");
-        assert_eq!(judge(None).level, Level::Ok);
-        assert_eq!(judge(Some(256)).level, Level::Note);
+        assert!(ok.level == Severity::Ok && ok.text.contains("256 clients"), "{ok:?}");
+        assert_eq!(judge(None).level, Severity::Ok);
+        assert_eq!(judge(Some(256)).level, Severity::Note);
         let low = judge(Some(64));
-        assert!(low.level == Level::Problem && low.fix.unwrap().contains("LimitNOFILE=1024"));
+        assert!(low.level == Severity::Problem && low.fix.unwrap().contains("LimitNOFILE=1024"));
     }
 }

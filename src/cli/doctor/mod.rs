@@ -44,7 +44,7 @@ impl Command for Doctor {
         let mut findings = vec![clock::judge(start, clock::now(), synchronised), files::check()];
         findings.extend(disk.into_iter().chain([multicast]).chain(swarm));
         output.answer(|| text(&findings, output), || as_json(&findings))?;
-        if findings.iter().any(|finding| finding.level == Level::Problem) {
+        if findings.iter().any(|finding| finding.level == Severity::Problem) {
             // The findings have said it.
             return Err(Failure::other(""));
         }
@@ -54,7 +54,7 @@ impl Command for Doctor {
 
 /// How much a finding matters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Level {
+enum Severity {
     Ok,
     /// Worth knowing; it may be as it should be.
     Note,
@@ -62,7 +62,7 @@ enum Level {
     Problem,
 }
 
-impl Level {
+impl Severity {
     fn word(self) -> &'static str {
         match self {
             Self::Ok => "ok",
@@ -75,7 +75,7 @@ impl Level {
 /// What a check found.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Finding {
-    level: Level,
+    level: Severity,
     check: &'static str,
     text: String,
     /// What to do about it.
@@ -84,15 +84,15 @@ struct Finding {
 
 impl Finding {
     fn ok(check: &'static str, text: impl Into<String>) -> Self {
-        Self { level: Level::Ok, check, text: text.into(), fix: None }
+        Self { level: Severity::Ok, check, text: text.into(), fix: None }
     }
 
     fn note(check: &'static str, text: impl Into<String>, fix: impl Into<String>) -> Self {
-        Self { level: Level::Note, check, text: text.into(), fix: Some(fix.into()) }
+        Self { level: Severity::Note, check, text: text.into(), fix: Some(fix.into()) }
     }
 
     fn problem(check: &'static str, text: impl Into<String>, fix: impl Into<String>) -> Self {
-        Self { level: Level::Problem, check, text: text.into(), fix: Some(fix.into()) }
+        Self { level: Severity::Problem, check, text: text.into(), fix: Some(fix.into()) }
     }
 }
 
@@ -100,7 +100,7 @@ fn text(findings: &[Finding], output: Output) -> String {
     let mut lines = Vec::new();
     for Finding { level, check, text, fix } in findings {
         let word = format!("{:<8}", level.word());
-        let word = if *level == Level::Problem { output.warning(&word) } else { word };
+        let word = if *level == Severity::Problem { output.warning(&word) } else { word };
         lines.push(format!("{word} {check:<8} {text}"));
         lines.extend(fix.iter().map(|fix| format!("{:18}{fix}", "")));
     }

@@ -132,7 +132,7 @@ fn judge(probes: &[Probe]) -> Finding {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Level;
+    use super::super::Severity;
     use super::*;
 
     fn probe(name: &str, is_virtual: bool, received: Result<(), &str>) -> Probe {
@@ -145,10 +145,10 @@ mod tests {
         let (eth, blocked) = (|| probe("eth0", false, Ok(())), || probe("wlan0", false, Err("dropped")));
         let docker = || probe("docker0", true, Err("dropped"));
         for (probes, level, part) in [
-            (vec![], Level::Note, "only loopback"),
-            (vec![docker()], Level::Note, "docker0 (10.0.0.7)"),
-            (vec![eth(), docker()], Level::Ok, "works on eth0 (10.0.0.7)"),
-            (vec![eth(), blocked()], Level::Problem, "through wlan0 (10.0.0.7): dropped"),
+            (vec![], Severity::Note, "only loopback"),
+            (vec![docker()], Severity::Note, "docker0 (10.0.0.7)"),
+            (vec![eth(), docker()], Severity::Ok, "works on eth0 (10.0.0.7)"),
+            (vec![eth(), blocked()], Severity::Problem, "through wlan0 (10.0.0.7): dropped"),
         ] {
             let finding = judge(&probes);
             assert!(finding.level == level && finding.text.contains(part), "{finding:?}");

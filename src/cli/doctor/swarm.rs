@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures::StreamExt as _;
-
 use super::Finding;
 use crate::cli::connect::{Target, connection};
 use crate::cli::may_stop::statuses;
@@ -44,7 +42,7 @@ const FIXES: [(&str, &str); 6] = [
 ];
 
 /// The answers of a swarm.
-struct Reading {
+struct SwarmReading {
     view: SwarmView,
     statuses: Vec<NodeStatus>,
     /// The nodes of this user on this machine.
@@ -89,7 +87,7 @@ fn fix_for(reason: &str) -> &'static str {
     FIXES.iter().find(|(part, _)| reason.contains(part)).map_or(OPEN_PORT, |(_, fix)| fix)
 }
 
-async fn read(connection: &Connection, target: &Target) -> Result<Reading, Error> {
+async fn read(connection: &Connection, target: &Target) -> Result<SwarmReading, Error> {
     let client = connection.client().erased().with_deadline(target.timeout);
     let (view, secret) = (named_view(&client).await?, connection.secret());
     let dials = view.holders().take(MAX_DIALLED).map(|member| async {
@@ -102,7 +100,7 @@ async fn read(connection: &Connection, target: &Target) -> Result<Reading, Error
     let elsewhere = view.members.iter().filter(|member| !here.contains(&member.node));
     let misleading = elsewhere.filter(|member| member.addresses.iter().all(|it| interfaces.is_inward(it)));
     let misleading = misleading.map(|member| member.node).collect();
-    Ok(Reading { view, statuses, here, dialled, misleading })
+    Ok(SwarmReading { view, statuses, here, dialled, misleading })
 }
 
 /// Connects to a member by its own addresses only. At a loopback address, another node may answer.
@@ -130,7 +128,7 @@ async fn dial(member: &MemberView, ticket: Ticket, target: &Target) -> Result<()
 }
 
 /// Whether this machine reaches the members.
-fn reach(Reading { dialled, misleading, .. }: &Reading) -> Finding {
+fn reach(SwarmReading { dialled, misleading, .. }: &SwarmReading) -> Finding {
     let failed: Vec<String> = dialled
         .iter()
         .filter_map(|(node, reached)| Some((node, reached.as_ref().err()?)))
@@ -145,7 +143,7 @@ fn reach(Reading { dialled, misleading, .. }: &Reading) -> Finding {
 }
 
 /// Whether the nodes of this machine have a link with each other member that they need; one of the two has to reach the other.
-fn links(Reading { view, statuses, here, misleading, .. }: &Reading) -> Finding {
+fn links(SwarmReading { view, statuses, here, misleading, .. }: &SwarmReading) -> Finding {
     let status = |node: NodeId| statuses.iter().find(|status| status.node == node);
     let links = |from: NodeId, to: NodeId| status(from).is_some_and(|status| status.links.contains(&to));
     let (ours, others): (Vec<_>, Vec<_>) = view.holders().partition(|member| here.contains(&member.node));
@@ -215,18 +213,18 @@ fn named(troubles: &[String]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Level;
+    use super::super::Severity;
     use super::*;
     use crate::cli::testing::{node, status, view};
 
     /// Three members, of which the first runs here, with these links.
-    fn reading(links: [&[u8]; 3]) -> Reading {
+    fn reading(links: [&[u8]; 3]) -> SwarmReading {
         let statuses = (1..).zip(links).map(|(number, links)| NodeStatus {
             links: links.iter().map(|number| node(*number)).collect(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             ..status(number, Vec::new())
         });
-        Reading {
+        SwarmReading {
             view: view(3),
             statuses: statuses.collect(),
             here: vec![node(1)],
@@ -238,10 +236,10 @@ mod tests {
     #[test]
     fn members_that_are_not_reached_are_named_with_the_reason() {
         let mut reading = reading([&[2, 3], &[1, 3], &[1, 2]]);
-        assert_eq!(reach(&reading).level, Level::Ok);
+        assert_eq!(reach(&reading).level, Severity::Ok);
         reading.dialled[2].1 = Err("no answer".to_owned());
         let finding = reach(&reading);
-        assert_eq!(finding.level, Level::Problem);
+        assert_eq!(finding.level, Severity::Problem);
         assert!(finding.text.contains(&name(node(3))) && finding.text.contains("no answer"), "{finding:?}");
     }
 
@@ -263,9 +261,9 @@ mod tests {
 
     #[test]
     fn one_direction_is_enough_for_a_link() {
-        assert_eq!(links(&reading([&[2], &[], &[1]])).level, Level::Ok);
+        assert_eq!(links(&reading([&[2], &[], &[1]])).level, Severity::Ok);
         let finding = links(&reading([&[2], &[1, 3], &[2]]));
-        assert_eq!(finding.level, Level::Problem);
+        assert_eq!(finding.level, Severity::Problem);
         assert!(finding.text.contains("10.0.0.3:7400"), "{finding:?}");
     }
 
@@ -273,21 +271,21 @@ mod tests {
     fn without_a_node_here_or_elsewhere_there_is_nothing_to_connect() {
         let mut reading = reading([&[], &[], &[]]);
         reading.here.clear();
-        assert_eq!(links(&reading).level, Level::Note);
+        assert_eq!(links(&reading).level, Severity::Note);
         reading.here = (1..=3).map(node).collect();
-        assert_eq!(links(&reading).level, Level::Note);
+        assert_eq!(links(&reading).level, Severity::Note);
         for member in &mut reading.view.members {
             member.addresses = vec!["/ip4/127.0.0.1/tcp/7400".to_owned()];
         }
-        assert_eq!(links(&reading).level, Level::Ok);
+        assert_eq!(links(&reading).level, Severity::Ok);
     }
 
     #[test]
     fn another_version_is_named() {
         let mut statuses = reading([&[], &[], &[]]).statuses;
-        assert_eq!(version(&statuses).level, Level::Ok);
+        assert_eq!(version(&statuses).level, Severity::Ok);
         statuses[1].version = "9.9.9".to_owned();
         let finding = version(&statuses);
-        assert!(finding.level == Level::Note && finding.text.contains("9.9.9"), "{finding:?}");
+        assert!(finding.level == Severity::Note && finding.text.contains("9.9.9"), "{finding:?}");
     }
 }

@@ -26,7 +26,7 @@ const RESUME_PAUSE: Duration = Duration::from_millis(20);
 
 /// The command and its children.
 #[derive(Debug)]
-pub(super) struct Group {
+pub(super) struct ProcessGroup {
     child: Child,
     id: Pid,
     mark: String,
@@ -40,7 +40,7 @@ pub(super) struct Group {
     wants_terminal: bool,
 }
 
-impl Group {
+impl ProcessGroup {
     pub(super) fn start(
         command: &[OsString],
         guard: &LockGuard,
@@ -127,7 +127,7 @@ impl Group {
     /// Ends the command and its children.
     pub(super) async fn end(&mut self) {
         if let Some(watchdog) = &mut self.watchdog {
-            // It may have ended the command, and itself.
+            // The watchdog may have ended the command, and itself.
             drop(watchdog.tell(Deadlines { terminate: Timestamp::NEVER, kill: Clock.now() + self.grace }));
         }
         let mut family = Family::of(self.id, &self.mark);
@@ -142,7 +142,7 @@ impl Group {
     }
 }
 
-impl Drop for Group {
+impl Drop for ProcessGroup {
     fn drop(&mut self) {
         if self.wants_terminal {
             terminal::give_back(self.id, getpgrp());

@@ -133,7 +133,7 @@ impl Hold {
         output: Output,
     ) -> Result<(), Failure> {
         let grace = self.grace.unwrap_or(self.lease / GRACE_SHARE);
-        let mut group = group::Group::start(&self.command, guard, self.lease, grace, output)
+        let mut group = group::ProcessGroup::start(&self.command, guard, self.lease, grace, output)
             .map_err(|error| Failure::other(format!("the command was not run: {error}")))?;
         loop {
             tokio::select! {

@@ -59,7 +59,7 @@ impl<'a> Shown<'a> {
 /// A misspelt member is refused: `"ttl"` must not make a key that stays for ever.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an object with `key` and `value`")]
-struct Line {
+struct RecordJson {
     key: String,
     #[serde(default, skip_serializing_if = "Encoding::is_text")]
     key_encoding: Encoding,
@@ -75,7 +75,7 @@ struct Line {
     head: Option<(String, u64, String)>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     continues: bool,
-    /// Of the value, or of all items but scores and ids.
+    /// The encoding of the value, or of all items but scores and ids.
     #[serde(default, skip_serializing_if = "Encoding::is_text")]
     value_encoding: Encoding,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -139,7 +139,7 @@ pub(super) fn line(key: &[u8], shown: Shown<'_>) -> serde_json::Result<String> {
 
 fn encoded(key: &[u8], shown: Shown<'_>, value_encoding: Encoding) -> serde_json::Result<String> {
     let (key_encoding, text) = (Encoding::of([key]), |bytes| value_encoding.encode(bytes));
-    let mut line = Line {
+    let mut line = RecordJson {
         key: key_encoding.encode(key),
         key_encoding,
         kind: (shown.kind != Kind::String).then(|| shown.kind.name().to_owned()),
@@ -147,7 +147,7 @@ fn encoded(key: &[u8], shown: Shown<'_>, value_encoding: Encoding) -> serde_json
         continues: shown.continues,
         value_encoding,
         ttl_ms: shown.ttl_ms.map(|left| left.max(1)),
-        ..Line::default()
+        ..RecordJson::default()
     };
     let elements = strings(shown.value);
     match shown.kind {
@@ -178,7 +178,7 @@ pub(super) fn parse(line: &[u8]) -> Result<Record, String> {
     if !line.trim_ascii_start().starts_with(b"{") {
         return Err(r#"expected one object a line, such as {"key":"greeting","value":"hello"}"#.to_owned());
     }
-    let line: Line = serde_json::from_slice(line)
+    let line: RecordJson = serde_json::from_slice(line)
         .map_err(|error| error.to_string().replace(" at line 1 column", " at column"))?;
     let kind = line.kind.as_deref().unwrap_or("string");
     let kind = Kind::named(kind.as_bytes()).ok_or_else(|| format!("`{kind}` is no kind of value"))?;

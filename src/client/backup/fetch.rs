@@ -12,11 +12,10 @@
 use std::io;
 use std::time::Duration;
 
-use futures::{StreamExt as _, stream};
 use rand::RngExt as _;
 use tokio::io::AsyncWrite;
 
-use super::super::call::{Action, Call, Outcome, unexpected};
+use super::super::call::{Action, Call, CallOutcome, unexpected};
 use super::super::{Client, Error, PartitionRef};
 use super::cut::Cutter;
 use super::file::{Header, Section, Writer};
@@ -125,7 +124,7 @@ pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
     let reader = lock(&client.shared.router.rng).random();
     let logs = Logs { client: client.clone(), swarm: view.swarm, division: view.division(), reader };
     let has_logs = logs.can_be_read(view.partitions).await?;
-    let mut fetch = Fetch {
+    let mut fetch = BackupFetch {
         writer: Writer::begin(file, &header, has_logs).await?,
         logs,
         has_logs,
@@ -142,7 +141,7 @@ pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
         fetch.logs.release(view.partitions).await;
     }
     fetched?;
-    let Fetch { writer, partitions, .. } = fetch;
+    let BackupFetch { writer, partitions, .. } = fetch;
     let snapshots = || partitions.iter().filter_map(|partition| partition.snapshot.as_ref());
     let summary = BackupSummary {
         swarm: header.swarm,
@@ -160,7 +159,7 @@ pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
 }
 
 /// The partitions of a swarm on their way into a file.
-struct Fetch<'a, W, P> {
+struct BackupFetch<'a, W, P> {
     writer: Writer<'a, W>,
     logs: Logs,
     has_logs: bool,
@@ -179,7 +178,7 @@ struct Partition {
     tries: u32,
 }
 
-impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> Fetch<'_, W, P> {
+impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<'_, W, P> {
     async fn all(&mut self) -> Result<(), BackupError> {
         (self.progress)(self.done);
         loop {
@@ -395,7 +394,7 @@ async fn export(
     let operation = Operation::RaiseVersions { above: Version(0) };
     Call::new(client, Action::WritePartition { place, operation }).run().await?;
     match Call::new(client, Action::Export { place, is_whole }).run().await {
-        Ok(Outcome::Exported { node, export }) => Ok(Some((node, export))),
+        Ok(CallOutcome::Exported { node, export }) => Ok(Some((node, export))),
         Ok(_) => Err(unexpected()),
         Err(Error::Overloaded) => Ok(None),
         Err(error) => Err(error),

@@ -150,10 +150,10 @@ pub(crate) async fn restore_keys<F: AsyncRead + AsyncSeek + Unpin + Send>(
     if view.is_growing() {
         return Err(Error::Split.into());
     }
-    let target = Target { client: client.clone(), backup: verified.backup };
+    let target = RestoreTarget { client: client.clone(), backup: verified.backup };
 
     let (partitions, above) = (&*view, verified.above);
-    let contents = target.all(partitions, Target::contents).await?;
+    let contents = target.all(partitions, RestoreTarget::contents).await?;
     if contents
         .iter()
         .any(|(empty, import)| !empty && import.is_none_or(|import| import.backup != verified.backup))
@@ -164,8 +164,8 @@ pub(crate) async fn restore_keys<F: AsyncRead + AsyncSeek + Unpin + Send>(
     let begun =
         target.all(partitions, |target, place| target.import(place, 0, verified.first_part())).await?;
 
-    let mut parts = Parts::new(Arc::clone(&view), &begun);
-    let mut report = |parts: &Parts| {
+    let mut parts = ImportParts::new(Arc::clone(&view), &begun);
+    let mut report = |parts: &ImportParts| {
         done.keys = parts.skipped + parts.put_back;
         progress(done);
     };
@@ -239,7 +239,7 @@ async fn verify<F: AsyncRead + AsyncSeek + Unpin + Send>(
 }
 
 /// Parts of a backup, by their target partition.
-struct Parts {
+struct ImportParts {
     view: Arc<Map>,
     /// The next part that each partition expects.
     begun: Vec<u64>,
@@ -258,7 +258,7 @@ struct Parts {
     skipped: u64,
 }
 
-impl Parts {
+impl ImportParts {
     fn new(view: Arc<Map>, begun: &[ImportState]) -> Self {
         let kept = (0..).map(PartitionId).zip(begun.iter().map(|state| state.kept)).collect();
         Self {
@@ -314,18 +314,18 @@ fn keys(items: &[Imported]) -> u64 {
 }
 
 /// The swarm to restore into, and the backup.
-struct Target {
+struct RestoreTarget {
     client: Client,
     backup: u128,
 }
 
-impl Clone for Target {
+impl Clone for RestoreTarget {
     fn clone(&self) -> Self {
         Self { client: self.client.clone(), ..*self }
     }
 }
 
-impl Target {
+impl RestoreTarget {
     /// Sends a request to all partitions, several at a time; the results are in order.
     async fn all<T: Send, Asking>(
         &self,
@@ -372,7 +372,7 @@ impl Target {
     }
 
     /// Sends all closed parts; those of one partition one after the other.
-    async fn send(&self, parts: &mut Parts) -> Result<(), RestoreError> {
+    async fn send(&self, parts: &mut ImportParts) -> Result<(), RestoreError> {
         parts.bytes = 0;
         let queues = std::mem::take(&mut parts.closed).into_iter().map(|(place, queue)| {
             let (target, partition) = (self.clone(), place.span.number());

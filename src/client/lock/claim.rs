@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use sha2::{Digest, Sha256};
 
-use super::super::call::{Action, Call, Outcome, unexpected};
+use super::super::call::{Action, Call, CallOutcome, unexpected};
 use super::super::{Client, Error, ttl_ms};
 use crate::id::{FencingToken, SessionId};
 use crate::state_machine::{Answer, Claim, ClaimState, LockMode, Operation, Reply, Watch};
@@ -94,7 +94,7 @@ impl Client {
         loop {
             let remaining = until.since(self.now());
             if remaining.is_zero() {
-                // It may hold the lock by now, and a repetition of this request may rely on that.
+                // The claim may hold the lock by now, and a retry of this request may rely on that.
                 if let Some(Some(token)) = self.renewed(&name, claim).await? {
                     return Ok(Some(token));
                 }
@@ -104,9 +104,9 @@ impl Client {
             let client = self.with_deadline(remaining.min(lease / RENEW_SHARE));
             let watch = Watch::Claim { name: name.clone(), claim };
             match Call::new(&client, Action::Wait(watch)).run().await {
-                Ok(Outcome::Answer(Answer::Claim(ClaimState::Held { token }))) => return Ok(Some(token)),
-                Ok(Outcome::Answer(Answer::Claim(ClaimState::Gone))) => return Ok(None),
-                // Not yet, or no answer: the renewal tells more.
+                Ok(CallOutcome::Answer(Answer::Claim(ClaimState::Held { token }))) => return Ok(Some(token)),
+                Ok(CallOutcome::Answer(Answer::Claim(ClaimState::Gone))) => return Ok(None),
+                // The claim still waits, or no answer came. The renewal tells which.
                 _ => match self.renewed(&name, claim).await? {
                     None => return Ok(None),
                     Some(Some(token)) => return Ok(Some(token)),

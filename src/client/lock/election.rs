@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::{Stream, stream};
 
-use super::{AnyRpc, Client, Error, LockError, LockGuard, Terms, take_another, unexpected};
+use super::{AnyRpc, Client, Error, LockError, LockGuard, LockTerms, take_another, unexpected};
 use crate::id::{FencingToken, Version};
 use crate::state_machine::{LockMode, LockView, Operation, Reply};
 use crate::wire::Rpc;
@@ -13,7 +13,7 @@ use crate::wire::Rpc;
 /// An election, created by [`Client::election`], which has an example.
 pub struct Election<R: Rpc = AnyRpc> {
     client: Client<R>,
-    terms: Terms,
+    terms: LockTerms,
 }
 
 /// The current leader.
@@ -45,7 +45,7 @@ impl<R: Rpc> Election<R> {
     /// # Errors
     /// [`LockError::NotAcquired`] when the wait is over.
     pub async fn campaign(&self, proclaims: impl Into<Vec<u8>>) -> Result<Leadership<R>, LockError> {
-        let terms = Terms { note: proclaims.into(), ..self.terms.clone() };
+        let terms = LockTerms { note: proclaims.into(), ..self.terms.clone() };
         let guard = take_another(&self.client, &terms, true).await?;
         Ok(Leadership { guard })
     }
@@ -61,25 +61,27 @@ impl<R: Rpc> Election<R> {
     /// Streams the leader, now and after each change. Changes in quick succession may be seen as one. The stream ends
     /// after its first error.
     pub fn observe(&self) -> impl Stream<Item = Result<Option<Leader>, Error>> + Send + 'static {
-        let from = (self.client.erased(), self.terms.name.clone(), Seen::Nothing);
+        let from = (self.client.erased(), self.terms.name.clone(), SeenVersion::Nothing);
         stream::try_unfold(from, |(client, name, seen)| async move {
             let mut seen = seen;
             loop {
                 let view = match seen {
-                    Seen::Nothing => client.lock_state(name.clone()).await?,
-                    Seen::Version(version) => match client.wait_for_holders(name.clone(), version).await? {
-                        Some(view) => view,
-                        None => continue,
-                    },
+                    SeenVersion::Nothing => client.lock_state(name.clone()).await?,
+                    SeenVersion::Version(version) => {
+                        match client.wait_for_holders(name.clone(), version).await? {
+                            Some(view) => view,
+                            None => continue,
+                        }
+                    }
                 };
-                seen = Seen::Version(view.as_ref().map(|view| view.version));
+                seen = SeenVersion::Version(view.as_ref().map(|view| view.version));
                 return Ok(Some((leader(view), (client, name, seen))));
             }
         })
     }
 }
 
-enum Seen {
+enum SeenVersion {
     Nothing,
     Version(Option<Version>),
 }
@@ -166,6 +168,6 @@ impl<R: Rpc> Client<R> {
     /// # }
     /// ```
     pub fn election(&self, name: impl Into<Vec<u8>>) -> Election<R> {
-        Election { client: self.clone(), terms: Terms::new(name.into(), LockMode::Exclusive) }
+        Election { client: self.clone(), terms: LockTerms::new(name.into(), LockMode::Exclusive) }
     }
 }

@@ -24,8 +24,8 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use super::{CLOCK_SLICE, LockSession};
-use crate::client::call::{Action, Call, Outcome};
-use crate::client::outbox::Outbox;
+use crate::client::call::{Action, Call, CallOutcome};
+use crate::client::renewal_outbox::RenewalOutbox;
 use crate::client::{CallOptions, Client, ClientState, Error, PartitionRef};
 use crate::future::boxed;
 use crate::id::{FencingToken, NodeId};
@@ -190,9 +190,9 @@ impl Keeper {
     fn plan(
         &self,
         now: Timestamp,
-        under_way: &BTreeSet<Place>,
-        place: impl Fn(&[u8]) -> (Place, Option<NodeId>),
-    ) -> (Vec<Batch>, Option<Duration>) {
+        under_way: &BTreeSet<ClaimPartition>,
+        place: impl Fn(&[u8]) -> (ClaimPartition, Option<NodeId>),
+    ) -> (Vec<ClaimBatch>, Option<Duration>) {
         let mut claims = lock(&self.claims);
         let Claims { kept, trust, .. } = &mut *claims;
         // First mark the claims whose time is over as lost.
@@ -227,7 +227,7 @@ impl Keeper {
             }
         }
         soon.retain(|_, leader| due.contains(leader));
-        let mut batches: BTreeMap<Place, Vec<Batch>> = BTreeMap::new();
+        let mut batches: BTreeMap<ClaimPartition, Vec<ClaimBatch>> = BTreeMap::new();
         for (number, one) in kept {
             let (partition, _) = place(&one.name);
             if !soon.contains_key(&partition) {
@@ -239,7 +239,7 @@ impl Keeper {
                     batch.numbers.push(*number);
                     batch.lease = batch.lease.min(one.lease);
                 }
-                _ => batches.push(Batch {
+                _ => batches.push(ClaimBatch {
                     partition,
                     name: one.name.clone(),
                     numbers: vec![*number],
@@ -253,11 +253,11 @@ impl Keeper {
     }
 
     /// Processes the answer to a renewal that was sent at `sent`.
-    fn renewed(&self, batch: &Batch, sent: Timestamp, answer: Result<Reply, Error>, now: Timestamp) {
+    fn renewed(&self, batch: &ClaimBatch, sent: Timestamp, answer: Result<Reply, Error>, now: Timestamp) {
         let mut claims = lock(&self.claims);
         let Claims { kept, trust, .. } = &mut *claims;
         let alive: Option<BTreeMap<u64, Option<FencingToken>>> = match answer {
-            // They are still due, and the next plan groups them by the halves.
+            // The claims are still due, and the next plan groups them by the halves.
             Err(Error::Split) => return,
             Ok(Reply::Renewed { alive }) => Some(alive.into_iter().collect()),
             _ => None,
@@ -290,12 +290,12 @@ impl Keeper {
 }
 
 /// The partition of a claim; `None` while the client has no view.
-type Place = Option<PartitionRef>;
+type ClaimPartition = Option<PartitionRef>;
 
 /// One renewal: claims of one partition.
 #[derive(Debug)]
-struct Batch {
-    partition: Place,
+struct ClaimBatch {
+    partition: ClaimPartition,
     /// The name of any of the locks, for routing.
     name: Vec<u8>,
     numbers: Vec<u64>,
@@ -308,9 +308,9 @@ fn trusted_until(sent: Timestamp, lease: Duration) -> Timestamp {
 }
 
 async fn renew(shared: Weak<ClientState>, news: Arc<Notify>) {
-    let outbox = Arc::new(Outbox::default());
-    let mut under_way: BTreeMap<Place, usize> = BTreeMap::new();
-    let mut renewals: FuturesUnordered<BoxFuture<'static, Place>> = FuturesUnordered::new();
+    let outbox = Arc::new(RenewalOutbox::default());
+    let mut under_way: BTreeMap<ClaimPartition, usize> = BTreeMap::new();
+    let mut renewals: FuturesUnordered<BoxFuture<'static, ClaimPartition>> = FuturesUnordered::new();
     let mut deliveries: FuturesUnordered<BoxFuture<'static, ()>> = FuturesUnordered::new();
     loop {
         let pause = {
@@ -320,7 +320,7 @@ async fn renew(shared: Weak<ClientState>, news: Arc<Notify>) {
                 let partition = view.as_ref().map(|view| view.place_of(name));
                 (partition, partition.and_then(|partition| shared.router.leader(partition.span.id())))
             };
-            let busy: BTreeSet<Place> = under_way.keys().copied().collect();
+            let busy: BTreeSet<ClaimPartition> = under_way.keys().copied().collect();
             let (batches, pause) = shared.keeper.plan((shared.clock)(), &busy, place);
             for batch in batches {
                 *under_way.entry(batch.partition).or_default() += 1;
@@ -352,7 +352,11 @@ async fn renew(shared: Weak<ClientState>, news: Arc<Notify>) {
     }
 }
 
-async fn renew_batch(shared: Arc<ClientState>, outbox: Arc<Outbox>, batch: Batch) -> Place {
+async fn renew_batch(
+    shared: Arc<ClientState>,
+    outbox: Arc<RenewalOutbox>,
+    batch: ClaimBatch,
+) -> ClaimPartition {
     let options =
         CallOptions { deadline: (batch.lease / RENEW_SHARE).max(MIN_DEADLINE), ..CallOptions::DEFAULT };
     let client: Client = Client { shared, options, rpc: PhantomData };
@@ -367,7 +371,7 @@ async fn renew_batch(shared: Arc<ClientState>, outbox: Arc<Outbox>, batch: Batch
     if let Some(place) = batch.partition.filter(|_| !planted(Mutation::RenewalsNotRegrouped)) {
         call = call.within(place);
     }
-    let answer = call.run().await.and_then(Outcome::reply);
+    let answer = call.run().await.and_then(CallOutcome::reply);
     client.shared.keeper.renewed(&batch, sent, answer, client.now());
     batch.partition
 }

@@ -30,7 +30,7 @@ pub(crate) use claim::{ClaimTerms, claim_of};
 pub use election::{Election, Leader, Leadership};
 pub use semaphore::{RwLock, Semaphore};
 
-use super::call::{Action, Call, Outcome, unexpected};
+use super::call::{Action, Call, CallOutcome, unexpected};
 use super::{AnyRpc, Client, Error, Via, ttl_ms, version};
 use crate::id::{FencingToken, Version};
 use crate::state_machine::{
@@ -52,7 +52,7 @@ const CLOCK_SLICE: Duration = Duration::from_millis(250);
 
 /// The parameters of a lock request.
 #[derive(Debug, Clone)]
-struct Terms {
+struct LockTerms {
     name: Vec<u8>,
     mode: LockMode,
     lease: Duration,
@@ -60,7 +60,7 @@ struct Terms {
     note: Vec<u8>,
 }
 
-impl Terms {
+impl LockTerms {
     fn new(name: Vec<u8>, mode: LockMode) -> Self {
         Self { name, mode, lease: DEFAULT_LEASE, wait: None, note: Vec::new() }
     }
@@ -71,7 +71,7 @@ impl Terms {
 /// Each `Lock` holds the lock at most once. Two of the same name exclude each other, also within one process.
 pub struct Lock<R: Rpc = AnyRpc> {
     client: Client<R>,
-    terms: Terms,
+    terms: LockTerms,
     reentrant: bool,
     /// The session that holds the lock or waits for it.
     current: Mutex<Weak<LockSession>>,
@@ -161,7 +161,7 @@ enum Begun {
 /// Takes a lock on these terms; each call is a separate holder.
 async fn take_another<R: Rpc>(
     client: &Client<R>,
-    terms: &Terms,
+    terms: &LockTerms,
     wait: bool,
 ) -> Result<LockGuard<R>, LockError> {
     let client = client.erased();
@@ -172,7 +172,7 @@ async fn take_another<R: Rpc>(
 /// Takes a lock on these terms. `begin` creates a session for each attempt.
 async fn take(
     client: &Client,
-    terms: &Terms,
+    terms: &LockTerms,
     wait: bool,
     begin: &(dyn Fn() -> Result<Begun, LockError> + Sync),
 ) -> Result<Arc<LockSession>, LockError> {
@@ -186,7 +186,7 @@ async fn take(
             && wait
             && let ClaimState::Waiting { .. } = session.wait(until).await
         {
-            // So that no other waiter waits for us. If this fails, our lease still ends.
+            // Leave the queue, so that later waiters move up. If this fails, the lease still ends.
             drop(session.release().await);
             return Err(LockError::NotAcquired { ahead });
         }
@@ -212,7 +212,7 @@ struct LockSession {
 }
 
 impl LockSession {
-    fn begin(client: Client, terms: &Terms) -> Self {
+    fn begin(client: Client, terms: &LockTerms) -> Self {
         let shared = &client.shared;
         let (number, trust) = shared.keeper.begin();
         let claim = Claim { session: shared.session.of_claims(), number };
@@ -230,7 +230,7 @@ impl LockSession {
     }
 
     /// Requests the lock. `None`: granted; otherwise the number of holders and waiters ahead.
-    async fn ask(&self, terms: &Terms, wait: bool) -> Result<Option<u32>, LockError> {
+    async fn ask(&self, terms: &LockTerms, wait: bool) -> Result<Option<u32>, LockError> {
         let operation = Operation::Acquire {
             name: self.name.clone(),
             claim: self.claim,
@@ -282,7 +282,7 @@ impl LockSession {
                 state = changed(&mut trust) => return state,
             };
             match told {
-                Ok(Outcome::Answer(Answer::Claim(state @ ClaimState::Held { token }))) => {
+                Ok(CallOutcome::Answer(Answer::Claim(state @ ClaimState::Held { token }))) => {
                     if self.client.shared.keeper.granted(self.claim.number, token, self.client.now()) {
                         return state;
                     }
@@ -291,7 +291,7 @@ impl LockSession {
                     let told = tokio::time::timeout(remaining, changed(&mut trust)).await;
                     return told.unwrap_or(ClaimState::Waiting { ahead: 0 });
                 }
-                Ok(Outcome::Answer(Answer::Claim(ClaimState::Gone))) => return ClaimState::Gone,
+                Ok(CallOutcome::Answer(Answer::Claim(ClaimState::Gone))) => return ClaimState::Gone,
                 // The partition replicates the queue, so a new leader knows the position while it is renewed.
                 Ok(_) => {}
                 Err(_) => tokio::time::sleep(WATCH_PAUSE.min(remaining)).await,
@@ -459,7 +459,7 @@ impl<R: Rpc> Client<R> {
     /// # }
     /// ```
     pub fn lock(&self, name: impl Into<Vec<u8>>) -> Lock<R> {
-        let terms = Terms::new(name.into(), LockMode::Exclusive);
+        let terms = LockTerms::new(name.into(), LockMode::Exclusive);
         Lock { client: self.clone(), terms, reentrant: false, current: Mutex::new(Weak::new()) }
     }
 
@@ -548,8 +548,8 @@ impl<R: Rpc> Client<R> {
         let watch = Watch::Lock { name, seen };
         watch.check()?;
         match Call::new(self, Action::Wait(watch)).run().await? {
-            Outcome::Answer(Answer::Lock(view)) => Ok(Some(view)),
-            Outcome::Unchanged => Ok(None),
+            CallOutcome::Answer(Answer::Lock(view)) => Ok(Some(view)),
+            CallOutcome::Unchanged => Ok(None),
             _ => Err(unexpected()),
         }
     }

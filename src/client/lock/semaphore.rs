@@ -3,14 +3,14 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::{AnyRpc, Client, LockError, LockGuard, Terms, take_another};
+use super::{AnyRpc, Client, LockError, LockGuard, LockTerms, take_another};
 use crate::state_machine::LockMode;
 use crate::wire::Rpc;
 
 /// A limited number of permits in the whole swarm, created by [`Client::semaphore`], which has an example.
 pub struct Semaphore<R: Rpc = AnyRpc> {
     client: Client<R>,
-    terms: Terms,
+    terms: LockTerms,
 }
 
 impl<R: Rpc> Semaphore<R> {
@@ -63,7 +63,7 @@ impl<R: Rpc> fmt::Debug for Semaphore<R> {
 /// The lock is fair: a reader that comes after a waiting writer waits as well.
 pub struct RwLock<R: Rpc = AnyRpc> {
     client: Client<R>,
-    terms: Terms,
+    terms: LockTerms,
 }
 
 impl<R: Rpc> RwLock<R> {
@@ -93,7 +93,7 @@ impl<R: Rpc> RwLock<R> {
     /// # Errors
     /// [`LockError::NotAcquired`] when the wait is over.
     pub async fn read(&self) -> Result<LockGuard<R>, LockError> {
-        let terms = Terms { mode: LockMode::Shared, ..self.terms.clone() };
+        let terms = LockTerms { mode: LockMode::Shared, ..self.terms.clone() };
         take_another(&self.client, &terms, true).await
     }
 
@@ -128,7 +128,10 @@ impl<R: Rpc> Client<R> {
     /// # }
     /// ```
     pub fn semaphore(&self, name: impl Into<Vec<u8>>, permits: u32) -> Semaphore<R> {
-        Semaphore { client: self.clone(), terms: Terms::new(name.into(), LockMode::Permit { of: permits }) }
+        Semaphore {
+            client: self.clone(),
+            terms: LockTerms::new(name.into(), LockMode::Permit { of: permits }),
+        }
     }
 
     /// A lock for many readers or one writer.
@@ -146,6 +149,6 @@ impl<R: Rpc> Client<R> {
     /// # }
     /// ```
     pub fn rw_lock(&self, name: impl Into<Vec<u8>>) -> RwLock<R> {
-        RwLock { client: self.clone(), terms: Terms::new(name.into(), LockMode::Exclusive) }
+        RwLock { client: self.clone(), terms: LockTerms::new(name.into(), LockMode::Exclusive) }
     }
 }

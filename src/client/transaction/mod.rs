@@ -181,7 +181,7 @@ impl<R: Rpc> Transaction<R> {
         self.change_any(key.into(), change.into())
     }
 
-    /// The same for every change that the log knows.
+    /// As [`Transaction::change`], for every change that the log knows.
     pub(crate) fn change_any(mut self, key: Vec<u8>, change: logged::Change) -> Self {
         self.changes.push((Key::from(key), change));
         self
@@ -219,7 +219,7 @@ impl Transaction {
         }
     }
 
-    /// All keys that it is about.
+    /// All keys that the transaction names.
     fn keys(&self) -> impl Iterator<Item = &[u8]> {
         let conditions = self.conditions.iter().map(|(key, _)| &key.name);
         let changes = self.changes.iter().map(|(key, _)| &key.name);
@@ -314,7 +314,7 @@ impl Client {
         })
     }
 
-    /// The same, by the partitions that the client knows.
+    /// One attempt, divided by the partitions that the client knows. Fails if one of them has been split.
     async fn run_divided(
         &self,
         conditions: &[(Key, Condition)],
@@ -367,7 +367,7 @@ impl Client {
         let place = PartitionRef { swarm, span: home };
         let commit = Action::Commit { place, operation: coordinator.commit() };
         let refusal = match Call::new(&self.until(until), commit).run().await {
-            Ok(call::Outcome::Reply(Reply::Transaction(reply))) => match reply {
+            Ok(call::CallOutcome::Reply(Reply::Transaction(reply))) => match reply {
                 Transacted::Committed { results } => return Ok(coordinator.results(results)),
                 Transacted::Aborted(abort) if abort != Abort::TooLate => failure(abort, home, numbers),
                 // The id was of no use: the home's clock or generation is not what we believed.

@@ -25,7 +25,7 @@ struct Keys {
 }
 
 impl<R: Rpc> Client<R> {
-    /// Runs a function that reads and writes keys, as if nobody else did meanwhile.
+    /// Runs a function that reads and writes keys, as if no other client did meanwhile.
     ///
     /// Its writes happen when it returns `Ok`, all at one moment, and only if nothing that it read has changed. Otherwise
     /// it runs again, until the client's deadline: so it must have no other effects. After an `Err` nothing is written.

@@ -1,4 +1,4 @@
-//! Attempts at changes that depend on what was read, until nobody was faster.
+//! Retries a read-modify-write until no other client changes its keys in between.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -63,16 +63,16 @@ impl Client {
     }
 }
 
-/// The attempts at one change, until the client's deadline. Those who meet at a key take turns there, so that all of them
+/// The attempts at one change, until the client's deadline. Clients that conflict at a key take turns there, so that all of them
 /// succeed, wherever they are. Dropping it lets others have their turn.
 pub(crate) struct Retry {
     client: Client,
     until: Timestamp,
     attempts: u32,
     pause: Duration,
-    /// The keys at which it has a turn, in order.
+    /// The keys at which this change has a turn, in order.
     keys: BTreeSet<Vec<u8>>,
-    /// When it got the first of these turns.
+    /// When the first of these turns was granted.
     since: Timestamp,
 }
 
@@ -125,7 +125,7 @@ impl Retry {
     ) -> Result<(), TransactionError> {
         let keys: BTreeSet<_> = keys.into_iter().map(<[u8]>::to_vec).collect();
         self.attempts += 1;
-        // In its turn, it met a plain write, or a transaction that is not finished.
+        // Back off unless a turn will help. Despite a turn, a plain write or an open transaction can interfere.
         if keys.len() > 1 || !self.keys.is_empty() {
             self.rest().await;
         }
@@ -162,7 +162,7 @@ impl Retry {
         let client = self.client();
         let result = tokio::time::timeout(self.left(), Call::new(&client, Action::Wait(turn)).run()).await;
         match result {
-            // Without a turn the next attempt may fail again, but it need not.
+            // While time is left, try again even if no turn was granted: the attempt may succeed without one.
             _ if self.left() >= MIN_LEFT => Ok(()),
             Ok(Err(error)) => Err(error.into()),
             Ok(Ok(_)) | Err(_) => Err(TransactionError::Contended),
@@ -179,7 +179,7 @@ impl Retry {
         self.pause = (self.pause * 2).min(MAX_PAUSE);
     }
 
-    /// Lets others have their turn. Nobody waits for that.
+    /// Ends this client's turns, in the background.
     fn end(&mut self) {
         let keys = std::mem::take(&mut self.keys);
         if keys.is_empty() {
@@ -207,7 +207,7 @@ impl Drop for Retry {
     }
 }
 
-/// Another number for [`Watch::Turn`].
+/// Draws a new id for [`Watch::Turn`].
 fn draw(client: &Client) -> u32 {
     lock(&client.shared.router.rng).random_range(1..=u32::MAX)
 }

@@ -6,8 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use futures::{StreamExt as _, TryStreamExt as _, stream};
-
 use super::TransactionError;
 use crate::client::{Client, Error, PartitionRef, unexpected};
 use crate::future::try_join_all;
@@ -19,7 +17,7 @@ const PAGE_KEYS: usize = 256;
 const PARALLEL: usize = 64;
 
 /// A stamp, with the term of the leader that gave it.
-type Seen = (u64, Stamp);
+type TermStamp = (u64, Stamp);
 
 impl Client {
     /// Confirms that keys were all at these versions, or absent, at one moment. They were read before this call.
@@ -39,13 +37,13 @@ impl Client {
         }
         // The moment is now between the two looks, so the other keys must last until then, too.
         let again = self.stamps(conditions).await?;
-        let has_changed = |(number, seen): &(&usize, &Seen)| again.get(number) != Some(seen);
+        let has_changed = |(number, seen): &(&usize, &TermStamp)| again.get(number) != Some(seen);
         all.iter()
             .find(has_changed)
             .map_or(Ok(()), |(number, _)| Err(TransactionError::Condition { number: *number, found: None }))
     }
 
-    async fn stamps(&self, conditions: &[(Key, Condition)]) -> Result<BTreeMap<usize, Seen>, Error> {
+    async fn stamps(&self, conditions: &[(Key, Condition)]) -> Result<BTreeMap<usize, TermStamp>, Error> {
         loop {
             match self.stamps_by_partition(conditions).await {
                 Err(Error::Split) => {}
@@ -57,12 +55,12 @@ impl Client {
     async fn stamps_by_partition(
         &self,
         conditions: &[(Key, Condition)],
-    ) -> Result<BTreeMap<usize, Seen>, Error> {
+    ) -> Result<BTreeMap<usize, TermStamp>, Error> {
         let view = self.known_view().await?;
         let mut numbers = BTreeMap::<_, Vec<usize>>::new();
         let mut seen = BTreeMap::new();
         let keys: Vec<_> = conditions.iter().map(|(key, _)| key).collect();
-        for (number, answer) in self.glance(&keys, false).await.into_iter().enumerate() {
+        for (number, answer) in self.read_batch(&keys, false).await.into_iter().enumerate() {
             if let Some(Answer::Stamps { term, stamps }) = answer
                 && let [stamp] = stamps[..]
             {

@@ -17,10 +17,10 @@ use tokio::sync::{Notify, watch};
 
 use super::connections::Lasting;
 use super::response::{Answer, Problem, event, json_answer, whole};
-use super::{Site, locks};
+use super::{HttpState, locks};
 use crate::client::{Client, Error};
 use crate::future::join_all;
-use crate::id::{NodeId, PartitionId};
+use crate::id::PartitionId;
 use crate::report::json::{summary_json, with_bytes};
 use crate::report::layout::Layout;
 use crate::report::names::named_view;
@@ -58,7 +58,7 @@ pub(super) fn page() -> Answer {
 #[derive(Clone)]
 pub(super) struct Feed {
     client: Client,
-    /// `None`: nobody looks.
+    /// `None`: no page is open.
     latest: watch::Sender<Option<Arc<Value>>>,
     opened: Arc<Notify>,
 }
@@ -86,7 +86,7 @@ impl Feed {
                 }
                 IDLE_INTERVAL
             };
-            // Whoever opens a page does not wait.
+            // A newly opened page ends the pause.
             drop(tokio::time::timeout(pause, self.opened.notified()).await);
         }
     }
@@ -126,7 +126,7 @@ impl Feed {
     }
 
     /// A snapshot each second, as server-sent events.
-    pub(super) fn follow(&self, site: &Site, lasting: Lasting) -> Answer {
+    pub(super) fn follow(&self, site: &HttpState, lasting: Lasting) -> Answer {
         let mut latest = self.subscribe();
         // What is known already comes at once.
         latest.mark_changed();

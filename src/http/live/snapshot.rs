@@ -55,7 +55,7 @@ pub(super) fn snapshot(
 
 /// A partition, as its most recent replica that has a quorum knows it.
 #[derive(Debug, Clone)]
-struct Group {
+struct PartitionState {
     /// `None`: there is no quorum.
     leader: Option<NodeId>,
     voters: Vec<NodeId>,
@@ -65,7 +65,7 @@ struct Group {
     keys: u64,
 }
 
-fn groups(view: &SwarmView, statuses: &[NodeStatus]) -> BTreeMap<PartitionId, Group> {
+fn groups(view: &SwarmView, statuses: &[NodeStatus]) -> BTreeMap<PartitionId, PartitionState> {
     let mut held: BTreeMap<PartitionId, Vec<(NodeId, &PartitionStatus)>> = BTreeMap::new();
     for status in statuses {
         for replica in &status.replicas {
@@ -78,14 +78,16 @@ fn groups(view: &SwarmView, statuses: &[NodeStatus]) -> BTreeMap<PartitionId, Gr
         let latest = replicas.iter().max_by_key(|(_, replica)| (replica.has_quorum, replica.term));
         let damaged = replicas.iter().filter(|(_, replica)| replica.damaged).map(|(node, _)| *node).collect();
         match latest {
-            Some((_, replica)) => Group {
+            Some((_, replica)) => PartitionState {
                 leader: replica.leader.filter(|_| replica.has_quorum),
                 voters: replica.voters.clone(),
                 learners: replica.learners.clone(),
                 damaged,
                 keys: replica.keys,
             },
-            None => Group { leader: None, voters: Vec::new(), learners: Vec::new(), damaged, keys: 0 },
+            None => {
+                PartitionState { leader: None, voters: Vec::new(), learners: Vec::new(), damaged, keys: 0 }
+            }
         }
     };
     NodeStatus::partitions(view.partitions, statuses)
@@ -99,7 +101,7 @@ fn sentence(
     health: &Health,
     layout: &Layout,
     statuses: &[NodeStatus],
-    groups: &BTreeMap<PartitionId, Group>,
+    groups: &BTreeMap<PartitionId, PartitionState>,
 ) -> (&'static str, String) {
     let answering: BTreeSet<NodeId> = statuses.iter().map(|status| status.node).collect();
     let voters = groups.values().flat_map(|group| &group.voters).copied();
@@ -181,7 +183,7 @@ fn named(nodes: &BTreeSet<NodeId>) -> String {
 fn members(
     view: &SwarmView,
     metrics: &[NodeMetrics],
-    groups: &BTreeMap<PartitionId, Group>,
+    groups: &BTreeMap<PartitionId, PartitionState>,
     history: &History,
 ) -> Vec<Value> {
     let led = |node: NodeId| groups.values().filter(|group| group.leader == Some(node)).count();
@@ -215,10 +217,10 @@ fn members(
 }
 
 /// The partitions in their order on the circle.
-fn ring(view: &SwarmView, layout: &Layout, groups: &BTreeMap<PartitionId, Group>) -> Vec<Value> {
+fn ring(view: &SwarmView, layout: &Layout, groups: &BTreeMap<PartitionId, PartitionState>) -> Vec<Value> {
     let ring = layout.ring(view);
     let ids = |nodes: &[NodeId]| nodes.iter().map(ToString::to_string).collect::<Vec<_>>();
-    let partition = |(partition, group): (&PartitionId, &Group)| {
+    let partition = |(partition, group): (&PartitionId, &PartitionState)| {
         // While the swarm grows, a child is a part of its parent's arc.
         let child = groups.get(&PartitionId(partition.0 + view.partitions));
         json!({

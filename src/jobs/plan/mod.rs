@@ -91,7 +91,7 @@ pub(in crate::jobs) enum Made<F, S> {
 
 /// The state of a task, and its result.
 #[derive(Debug)]
-struct State<T> {
+struct TaskState<T> {
     running: Vec<Running>,
     begun: u32,
     failures: u32,
@@ -121,8 +121,8 @@ struct Done<T> {
 #[derive(Debug)]
 pub(in crate::jobs) struct Plan<I, F, S> {
     parts: Vec<Part<I>>,
-    runs: Vec<State<F>>,
-    ranges: Vec<State<S>>,
+    runs: Vec<TaskState<F>>,
+    ranges: Vec<TaskState<S>>,
     /// Bytes of each range in the finished runs.
     range_bytes: Vec<u64>,
     /// Reduce the first range even if all ranges are empty.
@@ -140,7 +140,7 @@ pub(in crate::jobs) struct GivenUp {
     pub(in crate::jobs) error: WorkError,
 }
 
-impl<T> State<T> {
+impl<T> TaskState<T> {
     fn new() -> Self {
         Self {
             running: Vec::new(),
@@ -184,9 +184,9 @@ impl<I, F: Parts, S> Plan<I, F, S> {
     /// A plan to make a run of each part, and to merge them in this number of ranges.
     pub(in crate::jobs) fn new(parts: Vec<Part<I>>, ranges: usize) -> Self {
         Self {
-            runs: parts.iter().map(|_| State::new()).collect(),
+            runs: parts.iter().map(|_| TaskState::new()).collect(),
             parts,
-            ranges: (0..ranges).map(|_| State::new()).collect(),
+            ranges: (0..ranges).map(|_| TaskState::new()).collect(),
             range_bytes: vec![0; ranges],
             reduces_nothing: false,
             took: [Vec::new(), Vec::new()],
@@ -396,7 +396,7 @@ pub(in crate::jobs) struct Progress {
     pub(in crate::jobs) second_attempts: u64,
 }
 
-impl<T> State<T> {
+impl<T> TaskState<T> {
     /// Records a success. Returns its duration if it is the first.
     fn succeed(&mut self, attempt: Attempt, made: T, now: Timestamp) -> Option<Duration> {
         let at = self.running.iter().position(|running| running.number == attempt.number)?;
@@ -431,7 +431,7 @@ impl<T> State<T> {
 }
 
 /// The task whose only attempt has run much longer than usual, once half of the tasks are done.
-fn straggler<T>(tasks: &[State<T>], took: &[Duration], node: NodeId, now: Timestamp) -> Option<usize> {
+fn straggler<T>(tasks: &[TaskState<T>], took: &[Duration], node: NodeId, now: Timestamp) -> Option<usize> {
     if took.len() * 2 < tasks.len() {
         return None;
     }

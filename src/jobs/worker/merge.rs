@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::shuffle::{self, CutShort, Fetching, Filler, NotTaken, Source};
+use super::shuffle::{self, CutShort, Fetching, Filler, NotTaken, RunParts};
 use super::sort::Sorted;
 use super::{Service, memory};
 use crate::dataset::Format;
@@ -91,7 +91,7 @@ fn merge(
     order: Order,
     format: Format,
     mut restorer: Option<Restorer>,
-    sources: Vec<Source>,
+    sources: Vec<RunParts>,
     mut filler: Filler,
 ) -> Result<Summed, Failed> {
     let mut merge = Merge::new(order, format, sources)?;

@@ -35,14 +35,14 @@ const RUNS: &str = "runs";
 /// The runs of all jobs.
 pub(super) struct Runs {
     store: Arc<BlockStore>,
-    jobs: Mutex<BTreeMap<JobId, Job>>,
+    jobs: Mutex<BTreeMap<JobId, JobRuns>>,
     /// The directory, once there was a run.
     directory: Mutex<Option<PathBuf>>,
     files: AtomicU64,
 }
 
 /// The state of one job.
-struct Job {
+struct JobRuns {
     used: Timestamp,
     ended: CancellationToken,
     /// Shared with all running tasks of the job.
@@ -79,7 +79,7 @@ impl Runs {
         if jobs.len() >= MAX_JOBS && !jobs.contains_key(&job) {
             return Err(WorkError::DiskFull);
         }
-        let job = jobs.entry(job).or_insert_with(|| Job {
+        let job = jobs.entry(job).or_insert_with(|| JobRuns {
             used: now,
             ended: CancellationToken::new(),
             tasks: Arc::default(),
@@ -113,7 +113,7 @@ impl Runs {
 
     /// Ends the jobs without recent requests.
     pub(super) fn expire(&self, now: Timestamp) {
-        let is_over = |job: &Job| now.since(job.used) >= JOB_TTL && Arc::strong_count(&job.tasks) == 1;
+        let is_over = |job: &JobRuns| now.since(job.used) >= JOB_TTL && Arc::strong_count(&job.tasks) == 1;
         let over: Vec<JobId> =
             lock(&self.jobs).iter().filter(|(_, job)| is_over(job)).map(|(id, _)| *id).collect();
         for job in over {

@@ -1,7 +1,7 @@
 //! Input and output of a range, the same for all jobs: fetches its part of each run from the node that stores it, and
 //! writes the result as blocks.
 //!
-//! One task per run reads ahead. A thread takes what they fetch ([`Source`]) and fills blocks ([`Filler`]), which go to
+//! One task per run reads ahead. A thread takes what they fetch ([`RunParts`]) and fills blocks ([`Filler`]), which go to
 //! their replicas as those of any writer do ([`write`]). Each stage waits for the next, so memory is bounded by a few
 //! parts per run and a few blocks.
 
@@ -50,7 +50,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// A range of all runs being fetched. Dropping it stops the fetch.
 pub(super) struct Fetching {
     /// The parts of each run.
-    pub(super) sources: Vec<Source>,
+    pub(super) sources: Vec<RunParts>,
     moved: Arc<AtomicU64>,
     _tasks: JoinSet<()>,
 }
@@ -65,11 +65,13 @@ impl Fetching {
         let limit = part_bytes(runs.len());
         for run in runs {
             let (sender, receiver) = mpsc::channel(READ_AHEAD);
-            let far = run.node != service.me;
+            let is_remote = run.node != service.me;
             let (rpc, turns) = (service.client.rpc().clone(), Arc::clone(&turns));
-            let moved = far.then(|| Arc::clone(&moved));
-            tasks.spawn(boxed(Fetch { rpc, swarm, job, range, run: *run, limit, turns, moved }.run(sender)));
-            sources.push(Source { parts: receiver, left: run.bytes });
+            let moved = is_remote.then(|| Arc::clone(&moved));
+            tasks.spawn(boxed(
+                RangeFetch { rpc, swarm, job, range, run: *run, limit, turns, moved }.run(sender),
+            ));
+            sources.push(RunParts { parts: receiver, left: run.bytes });
         }
         Self { sources, moved, _tasks: tasks }
     }
@@ -93,7 +95,7 @@ fn part_bytes(runs: usize) -> u32 {
 }
 
 /// Fetches one range of one run, part by part.
-struct Fetch {
+struct RangeFetch {
     rpc: AnyRpc,
     swarm: SwarmId,
     job: JobId,
@@ -106,7 +108,7 @@ struct Fetch {
     moved: Option<Arc<AtomicU64>>,
 }
 
-impl Fetch {
+impl RangeFetch {
     async fn run(self, parts: mpsc::Sender<Bytes>) {
         let mut offset = 0;
         while offset < self.run.bytes {
@@ -143,7 +145,7 @@ impl Fetch {
 }
 
 /// The parts of a run, for the thread that merges them.
-pub(super) struct Source {
+pub(super) struct RunParts {
     parts: mpsc::Receiver<Bytes>,
     /// Bytes still to come.
     left: u64,
@@ -152,7 +154,7 @@ pub(super) struct Source {
 /// A run ended early.
 pub(super) struct CutShort;
 
-impl Iterator for Source {
+impl Iterator for RunParts {
     type Item = Result<Bytes, CutShort>;
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -265,7 +267,7 @@ async fn take(
         Some(Ok(kept)) => kept.map(Some),
         Some(Err(error)) => match error.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
-            // They are never cancelled.
+            // These tasks are never cancelled.
             Err(_) => Ok(None),
         },
     }

@@ -115,7 +115,7 @@ impl<T: Clone> SharedCache<T> {
         let made = cell.get_or_try_init(|| make).await.map(|(value, _)| value.clone());
         let mut kept = self.kept();
         if made.is_ok() {
-            // It may have been evicted meanwhile.
+            // The entry may have been evicted meanwhile.
             kept.ask(hash, Some(cell));
             kept.cut(self.most, self.most_bytes);
         } else {

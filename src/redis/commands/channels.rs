@@ -11,7 +11,7 @@ use crate::channels::MAX_MESSAGE_BYTES;
 use crate::redis::channels::{Kind, Subscriber};
 use crate::redis::glob;
 use crate::redis::listeners::Listeners;
-use crate::redis::plan::{Everything, Plan};
+use crate::redis::plan::{Plan, ServerCommand};
 use crate::redis::reply::Reply;
 use crate::redis::session::Session;
 use crate::state_machine::MAX_KEY_BYTES;
@@ -70,7 +70,7 @@ fn publish(_: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
         return Err(Reply::error(format!("a message has at most {MAX_MESSAGE_BYTES} bytes")));
     }
     let message = ChannelMessage { channel, message, sharded: arguments.command == "spublish" };
-    Ok(Plan::Everything(Everything::Publish(message)))
+    Ok(Plan::Server(ServerCommand::Publish(message)))
 }
 
 /// One of several answers to a command that changes subscriptions.
@@ -123,7 +123,7 @@ fn unsubscribe(session: &mut Session, arguments: Arguments, kind: Kind) -> Resul
 }
 
 fn pubsub(_: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
-    let ask = |question| Ok(Plan::Everything(Everything::Listeners(question)));
+    let ask = |question| Ok(Plan::Server(ServerCommand::Listeners(question)));
     let word = arguments.word().to_ascii_lowercase();
     let kind = if word.starts_with(b"shard") { Kind::Shard } else { Kind::Channel };
     match (word.as_slice(), arguments.words.len()) {

@@ -6,7 +6,7 @@ use super::{
     ALL_KEYS, Arguments, Command, NO_KEY, ONE_KEY, alone, database, not_an_integer, read, sum, write,
 };
 use crate::redis::glob;
-use crate::redis::plan::{Everything, Plan};
+use crate::redis::plan::{Plan, ServerCommand};
 use crate::redis::reply::Reply;
 use crate::redis::slot::Slot;
 use crate::redis::update::Update;
@@ -25,13 +25,13 @@ pub(super) const COMMANDS: &[Command] = &[
     write("move", 3, ONE_KEY, move_to),
     alone(read("scan", -2, NO_KEY, scan)),
     alone(read("keys", 2, NO_KEY, |mut arguments| {
-        Ok(Plan::Everything(Everything::Keys {
+        Ok(Plan::Server(ServerCommand::Keys {
             database: arguments.database,
             pattern: glob::checked(arguments.word())?,
         }))
     })),
-    alone(read("randomkey", 1, NO_KEY, |it| Ok(Plan::Everything(Everything::RandomKey(it.database))))),
-    alone(read("dbsize", 1, NO_KEY, |it| Ok(Plan::Everything(Everything::Size(it.database))))),
+    alone(read("randomkey", 1, NO_KEY, |it| Ok(Plan::Server(ServerCommand::RandomKey(it.database))))),
+    alone(read("dbsize", 1, NO_KEY, |it| Ok(Plan::Server(ServerCommand::Size(it.database))))),
     alone(write("flushdb", -1, NO_KEY, flush)),
     alone(write("flushall", -1, NO_KEY, flush)),
 ];
@@ -162,7 +162,7 @@ fn scan(mut arguments: Arguments) -> Result<Plan, Reply> {
         // There are no values of this type.
         return Ok(Plan::Answer(Reply::Array(vec![Reply::bulk("0"), Reply::Array(Vec::new())])));
     }
-    Ok(Plan::Everything(Everything::Scan {
+    Ok(Plan::Server(ServerCommand::Scan {
         database: arguments.database,
         cursor,
         count,
@@ -177,5 +177,5 @@ fn flush(mut arguments: Arguments) -> Result<Plan, Reply> {
     if !is_known || arguments.option().is_some() {
         return Err(Reply::syntax_error());
     }
-    Ok(Plan::Everything(Everything::Flush((arguments.command == "flushdb").then_some(arguments.database))))
+    Ok(Plan::Server(ServerCommand::Flush((arguments.command == "flushdb").then_some(arguments.database))))
 }

@@ -7,7 +7,7 @@ use super::{Arguments, Command, ONE_KEY, alone, not_an_integer, read, server, wr
 use crate::client::{ClaimTerms, DEFAULT_LEASE, claim_of};
 use crate::id::FencingToken;
 use crate::redis::lock::{LockCommand, MAX_WAIT};
-use crate::redis::plan::{Everything, Plan};
+use crate::redis::plan::{Plan, ServerCommand};
 use crate::redis::reply::Reply;
 use crate::redis::session::Session;
 use crate::state_machine::integer;
@@ -17,7 +17,7 @@ pub(super) const COMMANDS: &[Command] = &[
     alone(server("rt.unlock", 3, release)),
     write("rt.set", -5, ONE_KEY, set),
     alone(read("rt.where", 2, ONE_KEY, |mut arguments| {
-        Ok(Plan::Everything(Everything::Where { key: arguments.word() }))
+        Ok(Plan::Server(ServerCommand::Where { key: arguments.word() }))
     })),
 ];
 

@@ -61,7 +61,7 @@ pub(super) struct Command {
     name: &'static str,
     /// Number of words with the name; negative: at least as many.
     words: i8,
-    kind: Kind,
+    kind: CommandKind,
     /// Position of the first key, of the last one (negative: from the end), and the distance between two; for clients
     /// that ask.
     keys: (i8, i8, i8),
@@ -89,7 +89,7 @@ enum Queued {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum CommandKind {
     Read,
     Write,
     /// About the connection or the server. Some are allowed without the password.
@@ -116,7 +116,7 @@ const fn read(
     keys: (i8, i8, i8),
     plan: fn(Arguments) -> Result<Plan, Reply>,
 ) -> Command {
-    Command { name, words, kind: Kind::Read, keys, queued: Queued::Yes, plan: Function::Data(plan) }
+    Command { name, words, kind: CommandKind::Read, keys, queued: Queued::Yes, plan: Function::Data(plan) }
 }
 
 /// A command that may change something.
@@ -126,7 +126,7 @@ const fn write(
     keys: (i8, i8, i8),
     plan: fn(Arguments) -> Result<Plan, Reply>,
 ) -> Command {
-    Command { name, words, kind: Kind::Write, keys, queued: Queued::Yes, plan: Function::Data(plan) }
+    Command { name, words, kind: CommandKind::Write, keys, queued: Queued::Yes, plan: Function::Data(plan) }
 }
 
 /// A command about the connection or the server.
@@ -135,25 +135,25 @@ const fn server(
     words: i8,
     plan: fn(&mut Session, Arguments) -> Result<Plan, Reply>,
 ) -> Command {
-    let kind = Kind::Server { open: false };
+    let kind = CommandKind::Server { open: false };
     Command { name, words, kind, keys: NO_KEY, queued: Queued::Yes, plan: Function::Session(plan) }
 }
 
-/// The same, allowed before a client has given the password.
+/// A command about the connection that is allowed before the client has given the password.
 const fn open(
     name: &'static str,
     words: i8,
     plan: fn(&mut Session, Arguments) -> Result<Plan, Reply>,
 ) -> Command {
-    Command { kind: Kind::Server { open: true }, ..server(name, words, plan) }
+    Command { kind: CommandKind::Server { open: true }, ..server(name, words, plan) }
 }
 
-/// The same command, which runs at once after `MULTI`.
+/// Lets a command run at once after `MULTI`.
 const fn at_once(command: Command) -> Command {
     Command { queued: Queued::No, ..command }
 }
 
-/// The same command, which cannot be part of a transaction.
+/// Refuses a command within a transaction.
 const fn alone(command: Command) -> Command {
     Command { queued: Queued::Never, ..command }
 }
@@ -223,7 +223,7 @@ fn is_named(words: &[Vec<u8>], names: &[&str]) -> bool {
 /// Refuses commands on data while the client may believe that it uses another database.
 fn check_database(session: &Session, command: &Command) -> Result<(), Reply> {
     let is_on_data = || {
-        !matches!(command.kind, Kind::Server { .. })
+        !matches!(command.kind, CommandKind::Server { .. })
             || ["eval", "watch", "rt."].iter().any(|name| command.name.starts_with(name))
     };
     if session.selected.has_failed && is_on_data() {
@@ -240,7 +240,7 @@ fn admit(session: &Session, words: &[Vec<u8>]) -> Result<&'static Command, Reply
     if !command.takes(words.len()) {
         return Err(wrong_number(command.name));
     }
-    if !session.is_trusted() && command.kind != (Kind::Server { open: true }) {
+    if !session.is_trusted() && command.kind != (CommandKind::Server { open: true }) {
         return Err(Reply::Error("NOAUTH Authentication required.".to_owned()));
     }
     if let Some(bearer) = &session.bearer {

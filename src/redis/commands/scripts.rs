@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use super::server::unknown_part;
 use super::{
-    Arguments, Command, Kind, Queued, alone, check_database, find, run, server, shown, wrong_number,
+    Arguments, Command, CommandKind, Queued, alone, check_database, find, run, server, shown, wrong_number,
 };
 use crate::redis::plan::Plan;
 use crate::redis::reply::Reply;
@@ -121,7 +121,7 @@ pub(in crate::redis) fn called(
         return Err(not_for_scripts());
     }
     check_database(session, command)?;
-    if is_read_only && (command.kind == Kind::Write || command.name.ends_with("publish")) {
+    if is_read_only && (command.kind == CommandKind::Write || command.name.ends_with("publish")) {
         return Err(Reply::error("Write commands are not allowed from read-only scripts."));
     }
     run(command, session, words, now_ms)

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::connection::{REDIS_VERSION, answer};
-use super::{Arguments, Command, GROUPS, Kind, alone, find, server};
+use super::{Arguments, Command, CommandKind, GROUPS, alone, find, server};
 use crate::redis::glob;
 use crate::redis::notices::Selection;
-use crate::redis::plan::{Everything, Plan};
+use crate::redis::plan::{Plan, ServerCommand};
 use crate::redis::reply::Reply;
 use crate::redis::sentinel::{About, Sentinel};
 use crate::redis::session::Session;
@@ -86,7 +86,7 @@ fn info(session: &mut Session, arguments: Arguments) -> Result<Plan, Reply> {
     }
     let (memory, keyspace) = (wants("memory"), wants("keyspace"));
     if memory || keyspace {
-        return Ok(Plan::Everything(Everything::Info { text, memory, keyspace }));
+        return Ok(Plan::Server(ServerCommand::Info { text, memory, keyspace }));
     }
     answer(Reply::Text(text))
 }
@@ -154,10 +154,10 @@ fn set_config(session: &mut Session, mut arguments: Arguments) -> Result<Plan, R
 /// A command, as `COMMAND` describes it.
 fn description(command: &Command) -> Reply {
     let flag = match command.kind {
-        Kind::Read => "readonly",
-        Kind::Write => "write",
-        Kind::Server { open: true } => "no_auth",
-        Kind::Server { open: false } => "loading",
+        CommandKind::Read => "readonly",
+        CommandKind::Write => "write",
+        CommandKind::Server { open: true } => "no_auth",
+        CommandKind::Server { open: false } => "loading",
     };
     let (first, last, step) = command.keys;
     let number = |number: i8| Reply::Integer(i64::from(number));
@@ -205,7 +205,7 @@ fn wait(_: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
     if timeout < 0 {
         return Err(Reply::error("timeout is negative"));
     }
-    Ok(Plan::Everything(Everything::Replicas))
+    Ok(Plan::Server(ServerCommand::Replicas))
 }
 
 fn sentinel(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
@@ -221,5 +221,5 @@ fn sentinel(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Rep
         return Err(super::wrong_number(&format!("sentinel|{}", super::shown(&word))));
     }
     let question = Sentinel { about, name: arguments.words.next(), local: session.local };
-    Ok(Plan::Everything(Everything::Sentinel(question)))
+    Ok(Plan::Server(ServerCommand::Sentinel(question)))
 }

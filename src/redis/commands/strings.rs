@@ -41,7 +41,7 @@ fn get(mut arguments: Arguments) -> Result<Plan, Reply> {
 
 /// On which condition a key is changed.
 #[derive(Debug, PartialEq, Eq)]
-enum Condition {
+enum SetCondition {
     Always,
     Absent,
     Present,
@@ -50,7 +50,7 @@ enum Condition {
     Unequal(Vec<u8>),
 }
 
-impl Condition {
+impl SetCondition {
     fn holds(&self, slot: &Slot) -> Result<bool, Reply> {
         Ok(match self {
             Self::Always => true,
@@ -75,12 +75,12 @@ impl Condition {
 
 fn set(mut arguments: Arguments) -> Result<Plan, Reply> {
     let (key, value) = (arguments.key(), arguments.word());
-    let (mut condition, mut lives, mut returns_old) = (Condition::Always, None, false);
+    let (mut condition, mut lives, mut returns_old) = (SetCondition::Always, None, false);
     while let Some(option) = arguments.option() {
         if option == b"get" {
             returns_old = true;
-        } else if let Some(given) = Condition::read(&option, &mut arguments)? {
-            if condition != Condition::Always && condition != given {
+        } else if let Some(given) = SetCondition::read(&option, &mut arguments)? {
+            if condition != SetCondition::Always && condition != given {
                 return Err(Reply::syntax_error());
             }
             condition = given;
@@ -167,11 +167,11 @@ fn get_and_expire(mut arguments: Arguments) -> Result<Plan, Reply> {
 fn delete_if(mut arguments: Arguments) -> Result<Plan, Reply> {
     let key = arguments.key();
     let condition = match arguments.option() {
-        Some(option) => match Condition::read(&option, &mut arguments)? {
-            Some(condition @ (Condition::Equal(_) | Condition::Unequal(_))) => condition,
+        Some(option) => match SetCondition::read(&option, &mut arguments)? {
+            Some(condition @ (SetCondition::Equal(_) | SetCondition::Unequal(_))) => condition,
             _ => return Err(Reply::syntax_error()),
         },
-        None => Condition::Always,
+        None => SetCondition::Always,
     };
     arguments.end()?;
     Ok(Plan::typed(key, move |slot| {

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::lua::Interpreter;
 use super::{Invocation, no_script};
 use crate::redis::listeners::Listeners;
-use crate::redis::plan::{Everything, Plan};
+use crate::redis::plan::{Plan, ServerCommand};
 use crate::redis::reply::Reply;
 use crate::redis::session::Session;
 use crate::redis::transaction::View;
@@ -21,7 +21,7 @@ const ENTRY_BYTES: usize = 256;
 #[derive(Debug)]
 pub(in crate::redis) struct Engine<'a> {
     pub(in crate::redis) interpreter: &'a mut Interpreter,
-    /// Nobody waits for the result any more.
+    /// Set when the caller no longer waits for the result.
     pub(in crate::redis) stop: &'a Arc<AtomicBool>,
 }
 
@@ -79,16 +79,16 @@ impl View<'_> {
                 self.limit(self.slots.len());
                 (!self.is_too_large() && !self.is_missing).then_some(reply)
             }
-            Plan::Everything(Everything::Keys { database, pattern }) => {
+            Plan::Server(ServerCommand::Keys { database, pattern }) => {
                 let Reply::Array(found) =
-                    self.ask(Everything::Keys { database, pattern: pattern.clone() })?
+                    self.ask(ServerCommand::Keys { database, pattern: pattern.clone() })?
                 else {
                     return None;
                 };
                 Some(self.with_own_writes(database, found, |key, _| glob::matches(&pattern, key)))
             }
-            Plan::Everything(Everything::Scan { database, cursor, count, pattern, kind }) => {
-                let scan = Everything::Scan { database, cursor, count, pattern: pattern.clone(), kind };
+            Plan::Server(ServerCommand::Scan { database, cursor, count, pattern, kind }) => {
+                let scan = ServerCommand::Scan { database, cursor, count, pattern: pattern.clone(), kind };
                 let Reply::Array(page) = self.ask(scan)? else { return None };
                 let Ok([next, Reply::Array(found)]) = <[Reply; 2]>::try_from(page) else { return None };
                 // What the script has written comes with the first page.
@@ -99,11 +99,11 @@ impl View<'_> {
                 };
                 Some(Reply::Array(vec![next, self.with_own_writes(database, found, fits)]))
             }
-            Plan::Everything(Everything::Publish(message)) => {
+            Plan::Server(ServerCommand::Publish(message)) => {
                 let channel = (message.channel.clone(), message.sharded);
                 let receivers = match self.receivers.get(&channel) {
                     Some(known) => known.clone(),
-                    None => self.ask(Everything::Listeners(Listeners::Receivers(message.clone())))?,
+                    None => self.ask(ServerCommand::Listeners(Listeners::Receivers(message.clone())))?,
                 };
                 self.receivers.insert(channel, receivers.clone());
                 self.held += ENTRY_BYTES + message.channel.len() + message.message.len();
@@ -111,11 +111,11 @@ impl View<'_> {
                 self.limit(self.messages.len());
                 (!self.is_too_large()).then_some(receivers)
             }
-            Plan::Everything(question @ (Everything::Info { .. } | Everything::Listeners(_))) => {
+            Plan::Server(question @ (ServerCommand::Info { .. } | ServerCommand::Listeners(_))) => {
                 self.ask(question)
             }
             // Nothing is written yet, so nobody has a copy.
-            Plan::Everything(Everything::Replicas) => Some(Reply::Integer(0)),
+            Plan::Server(ServerCommand::Replicas) => Some(Reply::Integer(0)),
             _ => Some(commands::not_for_scripts()),
         }
     }

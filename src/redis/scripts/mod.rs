@@ -30,7 +30,7 @@ use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use sha1::{Digest, Sha1};
 
 use super::reply::Reply;
-use super::session::Shared;
+use super::session::ServerState;
 use crate::state_machine::Database;
 use crate::sync::lock;
 pub(super) use call::Engine;
@@ -139,17 +139,17 @@ pub(super) struct Invocation {
     /// Where its commands begin.
     pub(super) database: Database,
     pub(super) hash: ScriptHash,
-    /// Found before the transaction runs; empty: nobody knows the script.
+    /// Found before the transaction runs; empty: the script is unknown.
     pub(super) script: OnceLock<Arc<Script>>,
     /// The keys that it declares. It may use others, too.
     pub(super) keys: Vec<Vec<u8>>,
     #[cfg_attr(not(feature = "lua"), expect(dead_code, reason = "there is no interpreter"))]
     pub(super) arguments: Vec<Vec<u8>>,
     pub(super) is_read_only: bool,
-    /// Of the random numbers, so that a script that begins again does the same.
+    /// Seeds the script's random numbers, so that a retry draws the same ones.
     #[cfg_attr(not(feature = "lua"), expect(dead_code, reason = "there is no interpreter"))]
     pub(super) seed: u64,
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<ServerState>,
 }
 
 /// What `SCRIPT` does.
@@ -160,7 +160,7 @@ pub(super) enum ScriptCommand {
     Flush,
 }
 
-/// The answer for a script that nobody knows. Clients recognise the first word, and send the text.
+/// The answer for an unknown script. Clients recognise the first word, and send the text.
 pub(super) fn no_script() -> Reply {
     Reply::Error("NOSCRIPT No matching script. Please use EVAL.".to_owned())
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::TryStreamExt;
 use tokio::time::timeout;
 
 use super::{MAX_SCRIPT_BYTES, Script, ScriptCommand, ScriptHash, Scripts};
@@ -75,7 +75,7 @@ impl Store<'_> {
         let text = match self.read_script(hash).await {
             Ok(text) => text,
             Err(DatasetError::Store(error)) => return Err(error),
-            // It is gone, or its blocks are: the client sends it again.
+            // The script or its blocks are gone: the client sends it again.
             Err(_) => return Ok(None),
         };
         let script = self.shared.scripts.remember(text).ok().filter(|script| script.hash == hash);

@@ -56,7 +56,7 @@ impl Default for Threads {
     }
 }
 
-/// Tells a thread to stop when nobody waits for its result any more.
+/// Tells a thread to stop when the caller no longer waits for its result.
 struct StopOnDrop(Arc<AtomicBool>);
 
 impl Drop for StopOnDrop {
@@ -87,7 +87,7 @@ impl Threads {
                 // Before the answer, so that the next script finds this thread.
                 become_idle();
                 drop(permit);
-                // Fails if nobody waits any more.
+                // Fails if the caller no longer waits.
                 drop(answer.send(result));
             }))?;
             answered.await.map_err(|_| Interrupted::Failed)
@@ -102,7 +102,7 @@ impl Threads {
             Some(thread) => thread,
             None => self.start()?,
         };
-        // It waits, so it takes the job at once.
+        // The thread is idle, so it takes the job at once.
         let job = Job { work, thread: thread.clone() };
         thread.send(job).map_err(|_| Interrupted::Failed)
     }

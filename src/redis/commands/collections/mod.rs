@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{Arguments, not_an_integer};
-use crate::redis::blocking::{Awaited, Blocks};
+use crate::redis::blocking::{Awaited, BlockedOn};
 use crate::redis::elements::answer_to;
 use crate::redis::glob;
 use crate::redis::plan::Plan;
@@ -311,10 +311,10 @@ fn is_second(word: &[u8], both: [&[u8]; 2]) -> Result<bool, Reply> {
     both.iter().position(|it| it.eq_ignore_ascii_case(word)).map(|at| at == 1).ok_or_else(Reply::syntax_error)
 }
 
-/// The same command, which waits for an element at its first `keys`.
+/// Lets a command wait for an element at its first `keys`.
 fn blocking(update: Update, kind: Kind, keys: usize, timeout: Option<Duration>) -> Plan {
     let awaited = update.keys().iter().take(keys).map(|key| (key.clone(), Awaited::Element(kind))).collect();
-    Plan::Update(update.blocking(Blocks { awaited, timeout }))
+    Plan::Update(update.blocking(BlockedOn { awaited, timeout }))
 }
 
 /// The timeout of a command that waits. `None`: for ever.

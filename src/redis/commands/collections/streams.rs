@@ -7,7 +7,7 @@ use super::super::server::unknown_part;
 use super::super::{Arguments, Command, NO_KEY, ONE_KEY, read, write};
 use super::lists::or_all;
 use super::{Taken, at_least, bulks, counting, length, one, several};
-use crate::redis::blocking::{Awaited, Blocks};
+use crate::redis::blocking::{Awaited, BlockedOn};
 use crate::redis::plan::Plan;
 use crate::redis::reply::Reply;
 use crate::redis::slot::Slot;
@@ -241,7 +241,7 @@ fn read_after(mut arguments: Arguments) -> Result<Plan, Reply> {
     Ok(Plan::Update(match timeout {
         Some(timeout) => update
             .only_reading()
-            .blocking(Blocks { awaited, timeout: Some(timeout).filter(|it| !it.is_zero()) }),
+            .blocking(BlockedOn { awaited, timeout: Some(timeout).filter(|it| !it.is_zero()) }),
         None => update.only_reading(),
     }))
 }

@@ -10,11 +10,11 @@ use tokio_util::sync::CancellationToken;
 use crate::client::tests::{MS, Net};
 use crate::client::{Client, Error};
 use crate::redis::connection;
-use crate::redis::session::{Session, Shared};
+use crate::redis::session::{ServerState, Session};
 use crate::redis::tests::{answers, converse, session};
 
 /// A connection that has sent a line, and stays open.
-async fn sent(server: &Arc<Shared>, client: &Client, line: &str) -> DuplexStream {
+async fn sent(server: &Arc<ServerState>, client: &Client, line: &str) -> DuplexStream {
     let (mut ours, theirs) = duplex(4096);
     let session = Session::of_script(Arc::clone(server));
     drop(tokio::runtime::Handle::current().spawn(connection::serve(

@@ -57,7 +57,7 @@ type Commands<'a> = dyn FnMut(Vec<Vec<u8>>) -> Option<Reply> + 'a;
 
 /// Runs one script after the other.
 #[derive(Debug, Default)]
-pub(in crate::redis) struct Interpreter(Option<State>);
+pub(in crate::redis) struct Interpreter(Option<LuaState>);
 
 impl Interpreter {
     /// Compiles a script. The error is the answer to the client.
@@ -92,7 +92,7 @@ impl Interpreter {
         let had_others = self.0.is_some();
         let mut compiled = self.try_compile(script);
         if had_others && is_fault_of_state(&compiled) {
-            // Those that were compiled before it may take all memory.
+            // Scripts that were compiled earlier may hold all memory.
             self.0 = None;
             compiled = self.try_compile(script);
         }
@@ -107,7 +107,7 @@ impl Interpreter {
     fn try_compile(&mut self, script: &Script) -> mlua::Result<Function> {
         let state = match &mut self.0 {
             Some(state) => state,
-            none => none.insert(State::new()?),
+            none => none.insert(LuaState::new()?),
         };
         if let Some(compiled) = state.compiled.get(&script.hash()) {
             return Ok(compiled.clone());
@@ -127,7 +127,7 @@ fn is_fault_of_state(compiled: &mlua::Result<Function>) -> bool {
 }
 
 /// A state of Lua, with what scripts find in it.
-struct State {
+struct LuaState {
     lua: Lua,
     control: Rc<Control>,
     /// What scripts have for their globals.
@@ -144,7 +144,7 @@ struct State {
     compiled: HashMap<ScriptHash, Function>,
 }
 
-impl fmt::Debug for State {
+impl fmt::Debug for LuaState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("State").field("bytes", &self.lua.used_memory()).finish_non_exhaustive()
     }
@@ -171,7 +171,7 @@ impl Control {
         self.json.set(json::Settings::default());
     }
 
-    /// Whether the running script must end. Nobody waits for its result.
+    /// Whether the running script must end, because the caller no longer waits for its result.
     fn must_stop(&self) -> bool {
         self.is_stopped.get() || self.stop.borrow().load(Ordering::Relaxed)
     }
@@ -195,7 +195,7 @@ impl Control {
     }
 }
 
-impl State {
+impl LuaState {
     fn new() -> mlua::Result<Self> {
         let libraries = StdLib::STRING | StdLib::TABLE | StdLib::MATH;
         let lua = Lua::new_with(libraries, LuaOptions::new())?;

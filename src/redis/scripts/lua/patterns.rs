@@ -1,7 +1,7 @@
 //! Lua's patterns, such as `(%a+)=(%d+)`.
 //!
 //! **Why.** In the library that comes with Lua 5.1, a hostile pattern overflows the stack, or takes years, and nothing
-//! can stop it. Here the depth is limited, and every few thousand steps somebody asks whether to go on.
+//! can stop it. Here the depth is limited, and every few thousand steps the matcher checks whether to go on.
 
 use std::ops::Range;
 
@@ -22,7 +22,7 @@ pub(super) struct Found {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Capture {
     Text(Range<usize>),
-    /// Of `()`.
+    /// The position that `()` captures.
     Position(usize),
 }
 
@@ -47,7 +47,7 @@ pub(super) fn search(
         matcher.captures.clear();
         matcher.depth = 0;
         if let Some(end) = matcher.fit(start, 0)? {
-            let captures = matcher.captures.iter().map(Group::capture).collect::<Result<_, _>>()?;
+            let captures = matcher.captures.iter().map(OpenCapture::capture).collect::<Result<_, _>>()?;
             return Ok(Some(Found { range: start..end, captures }));
         }
         if anchored {
@@ -59,7 +59,7 @@ pub(super) fn search(
 
 /// A capture while the pattern is tried.
 #[derive(Debug, Clone, Copy)]
-struct Group {
+struct OpenCapture {
     start: usize,
     end: End,
 }
@@ -72,7 +72,7 @@ enum End {
     None,
 }
 
-impl Group {
+impl OpenCapture {
     fn capture(&self) -> Result<Capture, Fault> {
         match self.end {
             End::Open => Err(Fault::Pattern("unfinished capture")),
@@ -85,7 +85,7 @@ impl Group {
 struct Matcher<'a> {
     text: &'a [u8],
     pattern: &'a [u8],
-    captures: Vec<Group>,
+    captures: Vec<OpenCapture>,
     depth: usize,
     steps: usize,
     must_stop: &'a dyn Fn() -> bool,
@@ -153,7 +153,7 @@ impl Matcher<'_> {
             [b'%', digit @ b'0'..=b'9', ..] => {
                 let group = usize::from(*digit).checked_sub(usize::from(b'1'));
                 let captured = match group.and_then(|group| self.captures.get(group)) {
-                    Some(Group { start, end: End::At(end) }) => &self.text[*start..*end],
+                    Some(OpenCapture { start, end: End::At(end) }) => &self.text[*start..*end],
                     _ => return Err(Fault::Pattern("invalid capture index")),
                 };
                 let length = captured.len();
@@ -212,7 +212,7 @@ impl Matcher<'_> {
         if self.captures.len() == MAX_CAPTURES {
             return Err(Fault::Pattern("too many captures"));
         }
-        self.captures.push(Group { start: at, end });
+        self.captures.push(OpenCapture { start: at, end });
         let end = self.fit(at, rest)?;
         if end.is_none() {
             self.captures.pop();

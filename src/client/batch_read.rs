@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_millis(400);
 
 impl Client {
     /// For each key, what [`Request::Glance`] answers.
-    pub(crate) async fn glance(&self, keys: &[&Key], with_values: bool) -> Vec<Option<Answer>> {
+    pub(crate) async fn read_batch(&self, keys: &[&Key], with_values: bool) -> Vec<Option<Answer>> {
         let mut answers = vec![None; keys.len()];
         let router = &self.shared.router;
         let Some(view) = router.trusted().filter(|_| keys.len() > 1) else { return answers };

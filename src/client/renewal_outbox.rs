@@ -17,14 +17,14 @@ use crate::wire::{MAX_RENEWALS, Renewal, Request, Response, Rpc, RpcError};
 
 /// Requests that wait to be sent.
 #[derive(Debug, Default)]
-pub(super) struct Outbox {
-    waiting: Mutex<Vec<Envelope>>,
+pub(super) struct RenewalOutbox {
+    waiting: Mutex<Vec<WaitingRequest>>,
     filled: Notify,
 }
 
 /// One request, and the channel for its answer.
 #[derive(Debug)]
-struct Envelope {
+struct WaitingRequest {
     to: NodeId,
     request: Request,
     timeout: Duration,
@@ -35,11 +35,11 @@ struct Envelope {
 #[derive(Debug)]
 pub(super) struct Bundle {
     to: NodeId,
-    envelopes: Vec<Envelope>,
+    envelopes: Vec<WaitingRequest>,
 }
 
-impl Outbox {
-    /// Like [`Rpc::call`]; the task that calls [`Outbox::take`] sends the request.
+impl RenewalOutbox {
+    /// Like [`Rpc::call`]; the task that calls [`RenewalOutbox::take`] sends the request.
     pub(super) async fn call(
         &self,
         to: NodeId,
@@ -47,7 +47,7 @@ impl Outbox {
         timeout: Duration,
     ) -> Result<Response, RpcError> {
         let (answer, answered) = oneshot::channel();
-        lock(&self.waiting).push(Envelope { to, request, timeout, answer });
+        lock(&self.waiting).push(WaitingRequest { to, request, timeout, answer });
         self.filled.notify_one();
         match tokio::time::timeout(timeout, answered).await {
             Ok(Ok(answer)) => answer,

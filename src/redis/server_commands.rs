@@ -11,12 +11,12 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::mem::take;
 
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, stream};
 use rand::seq::IndexedRandom as _;
 use tokio::time::timeout;
 
 use super::glob;
-use super::plan::Everything;
+use super::plan::ServerCommand;
 use super::reply::Reply;
 use super::store::{Failure, Store, joined};
 use crate::client::{Error, PartitionRef, unexpected};
@@ -38,15 +38,15 @@ const MIN_PAGE_KEYS: u32 = 500;
 
 /// Where a scan continues. The number that clients see is below 2^53: some keep it as a floating-point number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct Cursor {
-    /// That of all partitions when the scan began.
+struct ScanCursor {
+    /// The depth of all partitions when the scan began.
     depth: u8,
     // Invariant: at most 4096, as a ring has no more partitions.
     partition: u32,
     checksum: u32,
 }
 
-impl Cursor {
+impl ScanCursor {
     fn of(number: u64) -> Option<Self> {
         let depth = u8::try_from(number >> 48).ok()?;
         let partition = u32::try_from(number >> 32 & u64::from(u16::MAX)).ok()?;
@@ -79,38 +79,38 @@ impl Sizes {
 }
 
 impl Store<'_> {
-    pub(super) async fn ask_everything(&self, what: Everything) -> Result<Reply, Failure> {
+    pub(super) async fn ask_everything(&self, what: ServerCommand) -> Result<Reply, Failure> {
         Ok(match what {
-            Everything::Scan { database, cursor, count, pattern, kind } => {
+            ServerCommand::Scan { database, cursor, count, pattern, kind } => {
                 let (keys, next) = self.scan(database, cursor, count, kind).await?;
                 let fits = |key: &Vec<u8>| pattern.as_ref().is_none_or(|pattern| glob::matches(pattern, key));
-                let next = next.map_or(0, Cursor::number).to_string();
+                let next = next.map_or(0, ScanCursor::number).to_string();
                 Reply::Array(vec![Reply::bulk(next), names(keys.into_iter().filter(fits))])
             }
-            Everything::Keys { database, pattern } => {
+            ServerCommand::Keys { database, pattern } => {
                 match timeout(self.client.deadline(), self.keys(database, &pattern)).await {
                     Ok(keys) => names(keys?),
                     Err(_) => return Err(Failure::Refused(Reply::error("too many keys for KEYS: use SCAN"))),
                 }
             }
-            Everything::RandomKey(database) => {
+            ServerCommand::RandomKey(database) => {
                 self.random_key(database).await?.map_or(Reply::Nil, Reply::Bulk)
             }
-            Everything::Size(database) => Reply::count(self.sizes().await?.total(database).keys),
-            Everything::Flush(database) => self.flush(database).await?,
-            Everything::Info { text, memory, keyspace } => {
+            ServerCommand::Size(database) => Reply::count(self.sizes().await?.total(database).keys),
+            ServerCommand::Flush(database) => self.flush(database).await?,
+            ServerCommand::Info { text, memory, keyspace } => {
                 Reply::Text(self.info(text, memory, keyspace).await)
             }
-            Everything::Replicas => Reply::count(self.replicas().await?),
-            Everything::Where { key } => self.location(&key).await?,
-            Everything::Publish(message) => {
+            ServerCommand::Replicas => Reply::count(self.replicas().await?),
+            ServerCommand::Where { key } => self.location(&key).await?,
+            ServerCommand::Publish(message) => {
                 // First, as a listener may leave when it has the message.
                 let receivers = self.receivers(&message).await?;
                 self.publish(message).await?;
                 Reply::count(receivers)
             }
-            Everything::Listeners(question) => self.listeners(question).await?,
-            Everything::Sentinel(question) => self.sentinel(question).await?,
+            ServerCommand::Listeners(question) => self.listeners(question).await?,
+            ServerCommand::Sentinel(question) => self.sentinel(question).await?,
         })
     }
 
@@ -215,11 +215,11 @@ impl Store<'_> {
         cursor: u64,
         count: usize,
         kind: Option<Kind>,
-    ) -> Result<(Vec<Vec<u8>>, Option<Cursor>), Error> {
+    ) -> Result<(Vec<Vec<u8>>, Option<ScanCursor>), Error> {
         let view = self.client()?.known_view().await?;
-        let begin = Cursor { depth: view.division().depth(), ..Cursor::default() };
-        let Some(Cursor { depth, partition, checksum }) =
-            (if cursor == 0 { Some(begin) } else { Cursor::of(cursor) })
+        let begin = ScanCursor { depth: view.division().depth(), ..ScanCursor::default() };
+        let Some(ScanCursor { depth, partition, checksum }) =
+            (if cursor == 0 { Some(begin) } else { ScanCursor::of(cursor) })
         else {
             return Ok((Vec::new(), None));
         };
@@ -234,7 +234,7 @@ impl Store<'_> {
         let Some(first) = places.next() else { return Ok((Vec::new(), None)) };
         let (mut keys, next) = self.page(first, database, checksum, limit, kind).await?;
         if let Some(checksum) = next {
-            return Ok((keys, Some(Cursor { depth, partition, checksum })));
+            return Ok((keys, Some(ScanCursor { depth, partition, checksum })));
         }
         // Partitions with few keys: several in one answer.
         let pages = places.map(|place| async move {
@@ -248,10 +248,10 @@ impl Store<'_> {
             keys.extend(more);
             after = partition;
             if let Some(checksum) = next {
-                return Ok((keys, Some(Cursor { depth, partition, checksum })));
+                return Ok((keys, Some(ScanCursor { depth, partition, checksum })));
             }
         }
-        Ok((keys, Some(Cursor { depth, partition: after + 1, checksum: 0 })))
+        Ok((keys, Some(ScanCursor { depth, partition: after + 1, checksum: 0 })))
     }
 
     /// The names that fit a pattern, in order.
@@ -424,9 +424,9 @@ mod tests {
 
     #[test]
     fn cursors_are_small_numbers_and_only_the_end_is_zero() {
-        let last = Cursor { depth: 12, partition: 4095, checksum: u32::MAX };
+        let last = ScanCursor { depth: 12, partition: 4095, checksum: u32::MAX };
         assert!(last.number() < 1 << 53);
-        assert_eq!(Cursor::of(last.number()), Some(last));
-        assert_ne!(Cursor { depth: 0, partition: 1, checksum: 0 }.number(), 0);
+        assert_eq!(ScanCursor::of(last.number()), Some(last));
+        assert_ne!(ScanCursor { depth: 0, partition: 1, checksum: 0 }.number(), 0);
     }
 }
