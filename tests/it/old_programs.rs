@@ -1,4 +1,5 @@
 //! Programs written for the released commits compile. The files in `tests/released` are their examples, and never change.
+//! `interface.rs` uses every public path of its release, and all that the documentation showed: see `.ci/interface`.
 //! `embed` of 898ac0d is missing: the two releases disagree on the type of `Node::ready`.
 
 #![allow(dead_code, deprecated, reason = "old programs, compiled and not run")]
@@ -41,6 +42,9 @@ mod chat_abab7b5;
 #[rustfmt::skip]
 #[path = "../released/abab7b5/embed.rs"]
 mod embed_abab7b5;
+#[rustfmt::skip]
+#[path = "../released/abab7b5/interface.rs"]
+mod interface_abab7b5;
 #[rustfmt::skip]
 #[path = "../released/abab7b5/sort_file.rs"]
 mod sort_file_abab7b5;
