@@ -5,7 +5,7 @@ BEGIN {
     FS = "\t"
     split("links|idle CPU, % of a core|idle traffic, bytes/s|memory, MiB", titles, "|")
     split("before now simulated", programs, " ")
-    split("all links (protocol 15)|links on need|the same, simulated: traffic without heartbeats and headers", legends, "|")
+    split("all links (0.1.0)|links on need|the same, simulated: traffic without heartbeats and headers", legends, "|")
     split("#999999 #1f6fb2 #d9822b", colours, " ")
 }
 

@@ -1,4 +1,4 @@
-//! Rust names of release 898ac0d, hidden from the documentation. `client` and `node` export their part of them.
+//! Rust names of the preview (898ac0d), hidden from the documentation. `client` and `node` export their part of them.
 
 use std::time::Duration;
 

@@ -22,9 +22,9 @@ use serde::{Deserialize, Serialize};
 pub struct Level(pub(crate) u8);
 
 impl Level {
-    /// What programs of protocol 15 know.
+    /// What version 0.1.0 knows.
     pub const ONE: Self = Self(1);
-    /// What came with protocol 16.
+    /// What came with version 0.1.1.
     pub const TWO: Self = Self(2);
     /// What came with version 0.1.2.
     pub const THREE: Self = Self(3);

@@ -108,6 +108,12 @@
 //! rustflags = ["--cfg", "roundtable_without_cli"]
 //! ```
 //!
+//! # What stays stable
+//!
+//! All that this documentation shows keeps compiling with every 0.1 release. Modules that it hides, such as `wire` and
+//! `state_machine`, hold the types of the wire and the log. Their public names stay too, but their enums get new
+//! variants with each [level](docs::upgrading): match those with a wildcard.
+//!
 //! # How it works
 //!
 //! [`docs`] explains the architecture, the guarantees and the formats.
@@ -118,9 +124,7 @@
 #[cfg(not(unix))]
 compile_error!("Roundtable needs Linux or macOS: on Windows, build and run it in WSL");
 
-// Modules that the documentation hides are public for this repository's tests and benchmarks, and for programs that
-// import today's names by their released paths. `docs/architecture.md` has their layers. `cfg_attr` keeps
-// `missing_docs` at work in them.
+// `docs/architecture.md` has the layers of these modules. `cfg_attr` keeps `missing_docs` at work in the hidden ones.
 #[cfg_attr(doc, doc(hidden))]
 pub mod access;
 #[cfg_attr(doc, doc(hidden))]
