@@ -20,7 +20,7 @@ use crate::net::CLIENT_LINKS;
 use crate::ring::Growth;
 use crate::sync::lock;
 use crate::time::Timestamp;
-use crate::wire::{self, Listed, MemberView, Refusal, Request, Response, Rpc, SwarmView, View};
+use crate::wire::{self, Listed, Refusal, Request, Response, Rpc, SwarmView, View};
 
 /// Nodes asked in parallel for their view.
 const VIEW_FANOUT: usize = 3;
@@ -200,8 +200,7 @@ impl Router {
     fn dial(&self, count: usize) {
         let Some(view) = self.cached() else { return };
         let linked = self.rpc.linked();
-        let is_new = |member: &&MemberView| member.state.is_present() && !linked.contains(&member.node);
-        let members: Vec<_> = view.members.iter().filter(is_new).collect();
+        let members: Vec<_> = view.holders().filter(|member| !linked.contains(&member.node)).collect();
         let chosen: Vec<_> = members.sample(&mut lock(&self.rng), count).collect();
         for member in chosen {
             self.rpc.request_link(member.node, &member.addresses);

@@ -126,7 +126,7 @@ impl NodeMemory {
         match held {
             _ if planted(Mutation::ReplicaIgnoresRoom) => bytes <= limit,
             Some(_) => growth <= SMALL_GROWTH || after < limit,
-            None => after <= room_for_replicas(limit, self.is_light),
+            None => after < room_for_replicas(limit, self.is_light),
         }
     }
 

@@ -270,3 +270,22 @@ fn a_stopped_node_holds_up_neither_a_growth_nor_a_successor() {
     scenario.settle();
     assert!(scenario.core(nodes[1]).replicas().iter().all(|it| it.learners.is_empty()));
 }
+
+#[test]
+fn nodes_leave_beside_one_without_room_until_the_last_copy_would_be_lost() {
+    let mut scenario = Scenario::new(8);
+    let nodes = scenario.on_disks(3);
+    scenario.write_keys(&nodes, "value");
+    let (small, mut machine) = scenario.world.new_machine(None, true);
+    machine.size.memory_limit = 0;
+    scenario.world.add(small, machine, true);
+    scenario.run(3 * SECOND);
+    scenario.leave(nodes[0]);
+    scenario.leave(nodes[1]);
+    scenario.run(3 * SECOND);
+    let Some(Response::Refused(Refusal::BadRequest(why))) = scenario.call(nodes[2], Leave) else {
+        panic!("{}", scenario.world.groups());
+    };
+    assert_eq!(why, "this node has the only copy of 24 keys");
+    scenario.read_keys(&[small], "value");
+}

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::JoinedSwarm;
+use super::room::is_stranded;
 use crate::node::core::{NodeEvent, Output};
 use crate::state_machine::StateMachine;
 use crate::time::Timestamp;
@@ -115,7 +116,7 @@ impl JoinedSwarm {
             // Entries that are not applied yet count as data.
             let is_empty = group.applied == group.last.0
                 && self.driver.state(partition).is_some_and(StateMachine::is_empty);
-            if group.has_quorum && has_successor || is_alone && is_empty {
+            if group.has_quorum && has_successor && !is_stranded(&group) || is_alone && is_empty {
                 continue;
             }
             stuck.partitions += 1;
@@ -177,7 +178,8 @@ impl JoinedSwarm {
     /// Whether nothing could be handed over for as long as a dead member keeps its position on the ring.
     fn is_stuck_for_long(&mut self, leaving: Leaving, now: Timestamp) -> bool {
         let mut held = self.groups().peekable();
-        let moves = self.has_successor() && (held.peek().is_none() || held.any(|group| group.has_quorum));
+        let moves = self.has_successor()
+            && (held.peek().is_none() || held.any(|group| group.has_quorum && !is_stranded(&group)));
         drop(held);
         let stuck_since = if moves { None } else { leaving.stuck_since.or(Some(now)) };
         self.leaving = self.leaving.map(|leaving| Leaving { stuck_since, ..leaving });

@@ -3,7 +3,7 @@
 //! The ring follows weights, not loads, so it may give a member more than its memory holds. That member refuses the
 //! snapshot (`replication`), and stays a learner without data, which the leader asks again from time to time. Meanwhile
 //! another member stands in: one that votes already, else the heaviest. If none has room, the group keeps the voters that
-//! it has, dead ones too.
+//! it has, dead ones too. Only one that leaves goes without a successor, as it does from a swarm of three.
 
 use std::cmp::Reverse;
 
@@ -15,6 +15,13 @@ use crate::replication::GroupStatus;
 /// After this many refusals, a group tries no further member.
 const MAX_REFUSALS: usize = 6;
 
+/// Whether the only voter of a group has found no room for it on another member.
+pub(super) fn is_stranded(group: &GroupStatus) -> bool {
+    group.voters.len() == 1
+        && !group.learners.is_empty()
+        && without_room(group).count() == group.learners.len()
+}
+
 /// The nodes that have refused the group's state; known only to its leader.
 pub(super) fn without_room(group: &GroupStatus) -> impl Iterator<Item = NodeId> + Clone {
     group.progress.iter().filter(|replica| replica.too_large).map(|replica| replica.node)
@@ -24,6 +31,8 @@ impl JoinedSwarm {
     /// Replaces each target that has no room by another member, if there is one. Those come last: none is the owner.
     pub(super) fn with_room(&self, mut targets: Vec<NodeId>, group: &GroupStatus) -> Vec<NodeId> {
         let refused: Vec<NodeId> = without_room(group).collect();
+        let is_leaving = |node: &NodeId| self.membership.member(*node).is_some_and(|member| member.draining);
+        let has_leaver = group.voters.iter().any(is_leaving);
         for node in refused.iter().filter(|node| targets.contains(node)).collect::<Vec<_>>() {
             targets.retain(|target| target != node);
             let may_stand_in = |other: NodeId| {
@@ -38,7 +47,11 @@ impl JoinedSwarm {
             let best = others.min_by_key(|(other, weight)| {
                 (!group.voters.contains(other), !group.learners.contains(other), Reverse(*weight))
             });
-            targets.push(best.map_or(*node, |(other, _)| *other));
+            match best {
+                Some((other, _)) => targets.push(*other),
+                None if has_leaver && targets.iter().any(|target| !refused.contains(target)) => {}
+                None => targets.push(*node),
+            }
         }
         targets
     }
