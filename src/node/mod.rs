@@ -68,8 +68,9 @@ use inbox::Input;
 use local_nodes::LocalNodes;
 use runtime::{NodeSignals, Runtime};
 
-/// The most time that a stopping node waits for other nodes to take over its leaderships and votes.
-const HAND_OVER_LIMIT: Duration = Duration::from_secs(2);
+/// The most time that a stopping node waits for other nodes to take over its leaderships and votes: enough for
+/// slow disks, and less than the 10 s after which Docker kills a process.
+const HAND_OVER_LIMIT: Duration = Duration::from_secs(8);
 /// The most time that [`Node::ready`] waits for the node's replicas.
 const SHARE_LIMIT: Duration = Duration::from_secs(2);
 
@@ -306,7 +307,7 @@ impl Node {
         self.unregister.cancel();
         let (done, handed_over) = oneshot::channel();
         if self.rpc.inputs.send(Input::HandOver(done)).await.is_ok() {
-            // Other nodes take over the remaining leaderships, as after a crash.
+            // After the limit, it is a crash for the other nodes.
             drop(tokio::time::timeout(HAND_OVER_LIMIT, handed_over).await);
         }
     }

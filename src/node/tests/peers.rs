@@ -289,3 +289,15 @@ fn nodes_leave_beside_one_without_room_until_the_last_copy_would_be_lost() {
     assert_eq!(why, "this node has the only copy of 24 keys");
     scenario.read_keys(&[small], "value");
 }
+
+#[test]
+fn a_slow_disk_delays_the_stop_of_one_of_two_nodes_but_not_the_other() {
+    let mut scenario = Scenario::new(9);
+    let nodes = scenario.on_disks(2);
+    scenario.world.stall(nodes[1], scenario.now() + 3 * SECOND);
+    scenario.world.with(nodes[0], Core::hand_over);
+    scenario.run(2 * SECOND + SECOND / 2);
+    assert!(!scenario.core(nodes[0]).has_handed_over());
+    scenario.stop(nodes[0]);
+    scenario.write_keys(&nodes[1..], "value");
+}

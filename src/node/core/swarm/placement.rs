@@ -233,7 +233,7 @@ impl JoinedSwarm {
 
     /// Takes one step for each group that this node leads and that differs from the ring.
     pub(super) fn reconcile(&mut self, now: Timestamp) {
-        if self.stops.is_stopping {
+        if self.stops.since.is_some() {
             self.hand_over(now);
             self.placement.reconcile_at = now + STEP_INTERVAL;
             return;

@@ -7,6 +7,7 @@
 //! Three voters stay three. If they shrank with each stop, only the node that stopped last could start the swarm again.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::JoinedSwarm;
 use super::placement::STEP_INTERVAL;
@@ -19,11 +20,17 @@ use crate::replication::{GroupStatus, ReplicaProgress, Role};
 use crate::time::Timestamp;
 use crate::wire::Message;
 
+/// How long a stopping node waits to hand over its leaderships. The others take the rest as after a crash. It waits longer
+/// to give up a vote, since the other voter can't take that.
+const LEADERSHIP_LIMIT: Duration = Duration::from_secs(2);
+
 /// Which nodes are about to stop, or have.
 #[derive(Debug, Default)]
 pub(super) struct Stops {
-    /// This node hands over its leaderships, and takes no part in placement.
-    pub(super) is_stopping: bool,
+    /// Since when this node is about to stop: it hands over its leaderships, and takes no part in placement.
+    pub(super) since: Option<Timestamp>,
+    /// Whether it has waited long enough for others to take over its leaderships.
+    is_overdue: bool,
     /// Members that are about to stop.
     // Invariant: all of them are linked.
     pub(super) others: BTreeSet<NodeId>,
@@ -46,11 +53,12 @@ impl Stops {
 impl JoinedSwarm {
     /// Hands over leaderships, because this node is about to stop.
     pub(crate) fn hand_over(&mut self, now: Timestamp) {
-        if !std::mem::replace(&mut self.stops.is_stopping, true) {
+        if self.stops.since.is_none() {
             for node in self.linked.clone() {
                 self.tell_stopping(node);
             }
         }
+        self.stops.is_overdue = now.since(*self.stops.since.get_or_insert(now)) >= LEADERSHIP_LIMIT;
         self.driver.hand_over(&self.stops.others, now);
         self.reconcile_soon(now + STEP_INTERVAL);
     }
@@ -58,7 +66,10 @@ impl JoinedSwarm {
     /// Whether this node has no leadership and no vote that another node could take over.
     pub(crate) fn has_handed_over(&self) -> bool {
         let could_lead = |replica: &ReplicaProgress| {
-            replica.voter && replica.live && !self.stops.others.contains(&replica.node)
+            !self.stops.is_overdue
+                && replica.voter
+                && replica.live
+                && !self.stops.others.contains(&replica.node)
         };
         let goes_on = |node: NodeId| {
             self.linked.contains(&node) && !self.stops.others.contains(&node) && self.may_go_on(node, self.me)
@@ -93,7 +104,7 @@ impl JoinedSwarm {
     }
 
     pub(super) fn stops_link_up(&mut self, node: NodeId) {
-        if self.stops.is_stopping {
+        if self.stops.since.is_some() {
             self.tell_stopping(node);
         }
         self.placement.is_stale |= self.stops.partner.take_if(|partner| *partner == node).is_some();
