@@ -421,9 +421,8 @@ impl NodeBuilder {
             Core::new(me, core_config, kept.map(|kept| kept.resume), rand::rng().random(), Clock.now());
         let local_nodes = registered.map(|(rendezvous, registered)| {
             core.set_may_create(registered.registration().stage == RegisteredStage::Creating);
-            let local_nodes =
-                LocalNodes { rendezvous, registered, net: net.clone(), creates: self.creates() };
-            local_nodes.listening_at(listening)
+            LocalNodes { rendezvous, registered, net: net.clone(), creates: self.creates() }
+                .listening_at(listening)
         });
         let rpc = inlet.rpc(net);
         let signals = Arc::new(signals(&core));

@@ -463,7 +463,7 @@ impl JoinedSwarm {
                     }
                 }
                 replication::Output::Outcome { tag: request_id, result } => {
-                    self.outcome(request_id, result, now)
+                    self.outcome(request_id, result, now);
                 }
                 replication::Output::Transactions { partition } => self.transactions.changed(partition),
                 replication::Output::Persist { batch, writes } => {
