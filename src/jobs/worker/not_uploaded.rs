@@ -15,10 +15,10 @@ impl UploadedPrograms {
     }
 
     #[expect(clippy::unused_self, reason = "in place of what has something")]
-    pub(super) fn find<R>(
+    pub(super) fn find(
         &self,
         _sha256: [u8; 32],
-        _service: &Service<R>,
+        _service: &Service,
     ) -> impl Future<Output = Result<Arc<dyn Executable>, WorkError>> {
         std::future::ready(Err(WorkError::NoProgram))
     }
