@@ -32,8 +32,6 @@ jobs:
       - run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           rustup component add clippy rustfmt
-          apt-get update -qq
-          apt-get install -y -qq --no-install-recommends python3-pip
       - run: .ci/run
   # In place of `.ci/platforms macos`, which needs micromamba.
   macos:
