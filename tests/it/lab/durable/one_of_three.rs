@@ -45,6 +45,8 @@ fn a_node_that_was_off_for_long_stands_in_for_another() {
     lab.kill(1);
     lab.up_impatient(2, &[]);
     lab.ready(2);
+    // A node says that it is back before it has a link, let alone leaders.
+    within(LIMIT, "each partition has a quorum", || (lab.cli(2, &["status"]).code == Some(0)).then_some(()));
     assert_eq!(lab.get(2, "key0"), "first");
     lab.writes_and_reads(2, "second");
 }

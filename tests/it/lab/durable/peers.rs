@@ -123,7 +123,9 @@ fn a_rebuild_does_not_fill_a_small_node() {
             &[&FLAGS[..], &["--memory-limit", limit, "--replace-after", "1s"]].concat(),
         );
     }
-    lab.settled();
+    // Not `settled`: the small node's share may be no replica at all.
+    lab.agreed(LIMIT);
+    lab.members_show(0, "any one node may stop now");
     let value = lab.file("value");
     std::fs::write(&value, vec![b'7'; 400_000]).expect("a file");
     for key in 0..60 {
