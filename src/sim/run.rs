@@ -17,7 +17,7 @@ use super::idle;
 use super::invariants::available::{self, Available};
 use super::invariants::{
     Violation, leaders_known, no_removed_voter, nobody_suspected, replicas_agree, rings_agree,
-    transactions_end,
+    transactions_end, without_data,
 };
 use super::storm::{Durability, Storm};
 use super::transactors::Transactors;
@@ -434,7 +434,7 @@ impl Simulation {
         loop {
             let rings = rings_agree::check(&mut self.world);
             let placed = rings.and_then(|()| no_removed_voter::check(&mut self.world));
-            match placed {
+            match placed.and_then(|()| without_data::ended(&self.world)) {
                 Ok(()) => return Ok(()),
                 Err(violation) if self.world.now >= until => {
                     let groups = self.world.groups();

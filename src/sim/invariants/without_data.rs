@@ -1,4 +1,5 @@
-//! **Property.** A member without data is on no ring and holds no replica, so it never votes.
+//! **Property.** A member without data is on no ring and holds no replica, so it never votes. When it has ended,
+//! all members find that out.
 
 use std::collections::BTreeMap;
 
@@ -6,6 +7,8 @@ use super::Violation;
 use crate::id::NodeId;
 use crate::node::core::Core;
 use crate::node::sim::machine::Machine;
+use crate::node::sim::world::World;
+use crate::wire::Member as _;
 
 pub(in crate::node) fn check(
     node: NodeId,
@@ -23,4 +26,18 @@ pub(in crate::node) fn check(
         Some(partition) => wrong(format!("{node:?} has a replica of {partition:?}")),
         None => Ok(()),
     }
+}
+
+/// No member still lists a visitor that has ended as present.
+pub(in crate::node) fn ended(world: &World) -> Result<(), Violation> {
+    let has_ended = |node: &NodeId| world.machines.get(node).is_some_and(|it| it.is_visitor && it.is_gone);
+    for (node, machine) in &world.machines {
+        let view = machine.core.as_ref().and_then(|core| core.view(machine.clock.show(world.now)).ok());
+        let members = view.map(|view| view.members).unwrap_or_default();
+        if let Some(visitor) = members.iter().find(|it| it.state.is_present() && has_ended(&it.node)) {
+            let what = format!("{node:?} still lists {:?}", visitor.node);
+            return Err(Violation::new("the end of a member without data is noticed", what));
+        }
+    }
+    Ok(())
 }
