@@ -84,7 +84,7 @@ pub enum Error {
     #[error("the swarm is splitting its partitions")]
     Split,
     /// The request needs a higher level than the swarm has. Not applied. Only the crate's own clients get this variant:
-    /// others get [`Error::Refused`] with the same text, as in earlier versions.
+    /// others get [`Error::Refused`] with the same text, which released programs rely on.
     #[doc(hidden)]
     #[error("refused: {}", crate::level::UNFINISHED)]
     Unfinished,
