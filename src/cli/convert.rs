@@ -19,7 +19,6 @@ use super::render::note;
 use crate::blocks::DatasetError;
 use crate::dataset::Format;
 use crate::jobs::Rows;
-use crate::level::Level;
 use crate::table::Converter;
 use crate::text::Encoding;
 use crate::wire::Describe;
@@ -91,15 +90,12 @@ pub(super) async fn keyed(
 ) -> Option<(Rows, Encoding, Converter)> {
     let mut converter = converter.makes_keys().then(|| converter.clone())?;
     let node = client.ask(client.view().await.ok()?.node, Describe).await.ok()?;
-    if node.facts.level < Level::TWO {
-        return None;
-    }
     let dataset = client.dataset(name).info().await.ok()??.summary.id;
     let source = BlockingDataset::of(client.clone(), name.to_vec(), Arc::default());
-    let read = spawn_blocking(move || Some((converter.keying(format, source)?.into(), converter)));
-    let (keying, converter) = read.await.ok()??;
+    let read = spawn_blocking(move || Some((converter.keying(format, source)?, converter)));
+    let (keying, converter) = read.await.ok()?.filter(|(keying, _)| keying.level() <= node.facts.level)?;
     let restorer = converter.clone().finish(true, format).ok()?;
-    Some((Rows { dataset, keying, top: restorer.top() }, restorer.encoding(), converter))
+    Some((Rows { dataset, keying: keying.into(), top: restorer.top() }, restorer.encoding(), converter))
 }
 
 async fn on_thread<T: Send + 'static>(

@@ -219,7 +219,9 @@ async fn fetch(
         (Location::Dataset(_), None) => return Ok(None),
         (Location::Dataset(name), Some(restorer)) => {
             let writer = client.dataset(name.clone()).create(restorer.formats().1).await?;
-            (Destination::Dataset(Box::new(writer)), Encoder::default())
+            // Nodes cut a dataset at the line ends of ASCII, and a byte order mark would be a part of its first record.
+            let encoding = if matches!(encoding, Encoding::CodePage(_)) { encoding } else { Encoding::Plain };
+            (Destination::Dataset(Box::new(writer)), Encoder::new(encoding, false))
         }
         (Location::File(file), _) => {
             let is_packed = file.extension().is_some_and(|ending| ending == "gz");

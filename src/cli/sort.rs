@@ -21,7 +21,7 @@ use crate::dataset::Format;
 use crate::jobs::{self, SortError, SortProgress, SortStage, SortSummary};
 use crate::report::plural::counted;
 use crate::sort::{Key, Order};
-use crate::table::{By, Compare, Converter, Purpose, Reading};
+use crate::table::{By, Compare, Converter, DateOrder, Purpose, Reading};
 use crate::wire::WorkError;
 
 /// Name prefix of the temporary datasets of `sort`.
@@ -35,6 +35,7 @@ Examples:
   roundtable sort big.txt --output sorted.txt
   roundtable sort people.csv --header --by 3 --numeric
   roundtable sort sales.csv --by city --by amount:nr
+  roundtable sort orders.csv --by day:d
 
 INPUT is a dataset if one of that name exists, otherwise a file. OUTPUT is of the same kind as INPUT. \
 ./NAME is always a file, and dataset:NAME a dataset. Lines get the order of `sort` in the C locale. The input may \
@@ -48,7 +49,8 @@ pub(super) struct Sort {
     #[arg(long, short)]
     output: Option<OsString>,
     /// Compare a field (2), fields (2-3) or bytes (bytes:1-10), counted from 1, or a column of the header (amount);
-    /// by default the whole record. Repeatable; letters after a colon are options for this key alone (amount:nr)
+    /// by default the whole record. Repeatable; letters after a colon are options for this key alone (amount:nr),
+    /// and `d` compares dates and times (day:d)
     #[arg(long, value_name = "FIELDS")]
     by: Vec<By>,
     /// Compare as numbers; in a table, a cell with anything else is an error
@@ -69,12 +71,19 @@ pub(super) struct Sort {
     /// Keep records with equal keys in the order of the input
     #[arg(long, short)]
     stable: bool,
+    /// The order of day, month and year in dates such as 01/02/2024: dmy, mdy or ymd; by default it is found
+    #[arg(long, value_name = "ORDER")]
+    date_order: Option<DateOrder>,
     #[command(flatten)]
     table: TableOptions,
 }
 
 impl Command for Sort {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        if self.date_order.is_some() && !self.by.iter().any(|by| matches!(by.compare, Compare::Dates(_))) {
+            let why = "--date-order is for a key of dates, such as `--by day:d`: nothing was done";
+            return Err(Failure::new(Code::Usage, why));
+        }
         let session = connect(target).await?;
         let client = &session.client;
         let mut inputs = Vec::new();
@@ -117,7 +126,11 @@ impl Sort {
         };
         let mut by = if self.by.is_empty() { vec![By::of(Key::Whole)] } else { self.by.clone() };
         for by in &mut by {
-            by.compare = if by.compare == Compare::Bytes { compare } else { by.compare };
+            match &mut by.compare {
+                Compare::Bytes => by.compare = compare,
+                Compare::Dates(notation) => notation.order = self.date_order,
+                _ => {}
+            }
         }
         if let [
             By {

@@ -6,6 +6,7 @@ use super::exit::{Code, Failure};
 use super::location::Input;
 use crate::dataset::Format;
 use crate::table::{By, InputKind, Reading};
+use crate::text::Encoding;
 
 // No doc comment: clap would show it as the command's description.
 #[derive(Debug, Default, PartialEq, Eq, Args)]
@@ -22,6 +23,9 @@ pub(super) struct TableOptions {
     /// The decimal mark of a table's numbers, `.` or `,`; by default it is found
     #[arg(long, value_name = "MARK", value_parser = parse_decimal)]
     decimal: Option<u8>,
+    /// The encoding, such as windows-1252, gbk or shift_jis, or `bytes`; by default that of a table is guessed
+    #[arg(long, value_name = "NAME")]
+    encoding: Option<Encoding>,
 }
 
 impl TableOptions {
@@ -46,11 +50,19 @@ impl TableOptions {
         {
             return usage("records with lengths go neither with lines nor with -t");
         }
+        if kind == InputKind::Records && self.encoding.is_some() {
+            return usage("--encoding is for lines and tables, not for records with lengths");
+        }
         if self.decimal.is_some() && !kind.is_table() {
             return usage("--decimal is for tables, and `--as csv` reads one");
         }
         let has_header = self.header || by.iter().any(|by| by.key.is_none());
-        Ok(Reading { kind, separator: self.separator, has_header, decimal: self.decimal })
+        // The user has called it CSV, or asks for no column.
+        let prefers_commas = self.kind.is_some()
+            || inputs.iter().any(|input| input.stored == Some(Format::Csv))
+            || by.is_empty();
+        let Self { separator, decimal, encoding, .. } = *self;
+        Ok(Reading { kind, separator, has_header, decimal, encoding, prefers_commas })
     }
 }
 

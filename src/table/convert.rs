@@ -4,6 +4,7 @@ use std::io::Read;
 
 use memchr::{memchr, memchr_iter, memchr3};
 
+use super::charset::Charset;
 use super::key::{self, By, Compare, Part};
 use super::layout::{self, SAMPLED_ROWS};
 use super::restore::{Form, Restorer};
@@ -11,7 +12,7 @@ use super::rows::{Cut, LineEnd, READ_BYTES, Row, Rows, Syntax};
 use super::{InputKind, Keying, Purpose, Reading, Tally, shown};
 use crate::dataset::{Format, MAX_RECORD_BYTES};
 use crate::sort::Key;
-use crate::text::{Encoding, Reader};
+use crate::text::{self, Decoder, Encoding, Reader};
 
 type Source<'a> = Rows<Box<dyn Read + 'a>>;
 
@@ -30,7 +31,8 @@ pub(crate) struct Converter {
     /// The number of cells in the header, until a row has more.
     pub(super) columns: Option<usize>,
     /// The line of that row.
-    pub(super) wide: Option<u64>,
+    wide: Option<u64>,
+    charset: Charset,
     scratch: Vec<u8>,
     notes: Vec<String>,
 }
@@ -49,6 +51,7 @@ impl Converter {
             rows: 0,
             columns: None,
             wide: None,
+            charset: Charset::new(reading.encoding),
             scratch,
             notes,
         }
@@ -111,7 +114,11 @@ impl Converter {
         let (parts, columns) = (self.parts.clone(), self.columns);
         let keying = Keying { cut, top_bytes, parts, columns, stable, unique, reverse, end, format };
         // Datasets are cut at line feeds.
-        (keying.is_sound() && top_bytes <= READ_BYTES && end != LineEnd::Cr).then_some(keying)
+        (keying.is_sound()
+            && self.charset.unreadable.is_none()
+            && top_bytes <= READ_BYTES
+            && end != LineEnd::Cr)
+            .then_some(keying)
     }
 
     /// Takes the notes about a dataset that nodes have converted.
@@ -144,7 +151,10 @@ impl Converter {
                 records.extend_from_slice(rows.plain_lines(cut.end));
             }
             let Some(row) = rows.next(cut)? else { break };
-            self.convert(row, &mut records).map_err(|why| format!("line {}: {why}", row.line))?;
+            if let Err(why) = self.convert(row, &mut records) {
+                self.note_unreadable();
+                return Err(format!("line {}: {why}", row.line));
+            }
             if records.len() >= READ_BYTES / 2
                 && !emit(std::mem::replace(&mut records, Vec::with_capacity(2 * READ_BYTES)))
             {
@@ -156,13 +166,32 @@ impl Converter {
         self.check(cut.syntax)
     }
 
+    /// Whether a row needs a note with its line.
+    pub(super) fn has_odd_row(&self) -> bool {
+        self.wide.is_some() || self.charset.unreadable.is_some()
+    }
+
+    fn note_unreadable(&mut self) {
+        if let Some(line) = self.charset.unreadable.take() {
+            self.notes.push(format!(
+                "line {line} is not UTF-8, and is read as bytes: --encoding names its encoding"
+            ));
+        }
+    }
+
     fn note_oddities(&mut self) {
+        self.note_unreadable();
         if let Some(line) = self.wide.take() {
             self.notes
                 .push(format!("line {line} has more cells than the header: is a separator not in quotes?"));
         }
         for (count, first) in self.parts.iter_mut().filter_map(|part| part.strays.take()) {
             self.notes.push(format!("what is not a number counts as the lowest: {first}, {count} in all"));
+        }
+        for part in &mut self.parts {
+            if let Compare::Dates(notation) = &mut part.compare {
+                self.notes.extend(notation.note());
+            }
         }
     }
 
@@ -201,7 +230,7 @@ impl Converter {
 
     /// The rows of an input, its encoding, and how many bytes stand before them; `None`: they differ from its bytes.
     fn open<'a>(
-        &self,
+        &mut self,
         source: impl Read + Send + 'a,
     ) -> Result<(Source<'a>, Encoding, Option<usize>), String> {
         let opened = if self.reading.kind == InputKind::Records {
@@ -209,15 +238,37 @@ impl Converter {
         } else {
             Reader::new(source).and_then(|text| {
                 let (encoding, mark_bytes) = (text.encoding(), text.mark_bytes());
-                Ok((Source::new(Box::new(text))?, encoding, mark_bytes))
+                let rows = Source::new(Box::new(text))?;
+                let is_table = self.reading.kind.is_table() || !self.named_tabs(&rows).is_empty();
+                match (encoding == Encoding::Plain)
+                    .then(|| self.charset.code_page(rows.lines_ahead(), is_table))
+                {
+                    Some(Some(page)) => {
+                        let decoded = Box::new(Decoder::new(rows.into_rest(), page));
+                        Ok((Source::new(decoded)?, Encoding::CodePage(page), None))
+                    }
+                    _ => Ok((rows, encoding, mark_bytes)),
+                }
             })
         };
         opened.map_err(|error| error.to_string())
     }
 
+    /// The columns that the user has named.
+    fn named(&self) -> Vec<&str> {
+        self.by.iter().filter(|by| by.key.is_none()).map(|by| by.text.as_str()).collect()
+    }
+
+    /// The first rows of an input of unknown kind, if columns are named and it may be a table with tabs.
+    fn named_tabs<'a>(&self, rows: &'a Source<'_>) -> Vec<Row<'a>> {
+        let may_be_table = self.reading.kind == InputKind::Unknown && !self.named().is_empty();
+        if may_be_table { layout::with_tabs(rows) } else { Vec::new() }
+    }
+
     /// Finds the form of an input, and reads what stands above its first row.
     fn begin(&mut self, rows: &mut Source<'_>, encoding: Encoding) -> Result<Cut, String> {
         let declared = layout::declared(rows.ahead()).filter(|_| self.reading.kind.is_table());
+        self.note_encoding(rows, encoding);
         let syntax = self.syntax(rows, declared)?;
         let is_table = matches!(syntax, Syntax::Table(_));
         let end = layout::line_end(rows, syntax);
@@ -227,12 +278,18 @@ impl Converter {
         if declared.is_some() {
             top.extend(rows.next(cut)?.map(|row| row.bytes.to_vec()));
         }
-        let (above, width) = self.find_header(rows, cut);
-        let mut names = Vec::new();
+        let (above, width) = self.find_header(rows, cut)?;
+        let (mut names, was_ascii) = (Vec::new(), !self.charset.exceeds_ascii);
         for _ in 0..above {
             let Some(row) = rows.next(cut)? else { break };
             names = row.cells().map(|name| name.to_vec()).collect();
-            top.push(row.bytes.to_vec());
+            if is_table {
+                self.charset.look_at(row);
+            }
+            // A ranking has a header only if the user asks for it.
+            if self.reading.has_header || self.purpose != Purpose::Rank {
+                top.push(row.bytes.to_vec());
+            }
         }
         if let Some(form) = &mut self.form {
             let same =
@@ -244,18 +301,56 @@ impl Converter {
             } else if names.len() != self.names.len() || !names.iter().zip(&self.names).all(same) {
                 return Err("its header is not that of the input before it".to_owned());
             } else if form.encoding != encoding && form.encoding != Encoding::Marked {
-                form.encoding = Encoding::Plain;
+                let fits = was_ascii
+                    && form.encoding == Encoding::Plain
+                    && matches!(encoding, Encoding::CodePage(_));
+                form.encoding = if fits { encoding } else { Encoding::Plain };
             }
         } else {
-            self.parts = self.parts(&names, is_table, width)?;
+            self.parts = self.parts(&names, is_table, width).inspect_err(|_| self.note_unreadable())?;
             (self.names, self.form) = (names, Some(Form { syntax, end, encoding, top }));
         }
-        self.columns = self.reading.has_header.then_some(self.names.len());
-        if is_table {
+        self.columns = (above > 0).then_some(self.names.len());
+        if is_table || self.makes_keys() {
             rows.sample(cut)
                 .try_for_each(|row| self.parts.iter_mut().try_for_each(|part| part.look_at(row)))?;
         }
+        if is_table && self.makes_keys() {
+            self.note_dates(&rows.sample(cut).take(SAMPLED_ROWS).collect::<Vec<_>>());
+        }
         Ok(cut)
+    }
+
+    /// Says which code page is guessed, or might be that of lines whose characters count.
+    fn note_encoding(&mut self, rows: &Source<'_>, encoding: Encoding) {
+        let is_sort = matches!(self.purpose, Purpose::Lines | Purpose::Sort { .. });
+        let are_characters = self.reading.kind == InputKind::Unknown && (self.reading.has_header || !is_sort);
+        self.notes.extend(match (self.reading.encoding, encoding) {
+            (None, Encoding::CodePage(page)) => {
+                Some(format!("the encoding is guessed to be {}: --encoding names another", page.name()))
+            }
+            (None, Encoding::Plain) if are_characters => text::guess(rows.lines_ahead()).map(|page| {
+                format!(
+                    "this is not UTF-8, and is read as bytes: if it is text, try `--encoding {}`",
+                    page.name()
+                )
+            }),
+            _ => None,
+        });
+    }
+
+    /// Names the columns of dates that are sorted as something else. Whole rows begin with their first column.
+    fn note_dates(&mut self, sample: &[Row<'_>]) {
+        let as_text =
+            self.parts.iter().filter(|part| part.compare.is_text() || part.compare == Compare::General);
+        for column in as_text.filter_map(Part::column).chain(self.parts.is_empty().then_some(0)) {
+            if let Some(date) = layout::unsorted_date(sample, column) {
+                let (number, date) = (column + 1, shown(&date));
+                self.notes.push(format!(
+                    "dates such as {date} are sorted as text: `--by {number}:d` sorts them by time"
+                ));
+            }
+        }
     }
 
     fn syntax(&mut self, rows: &Source<'_>, declared: Option<u8>) -> Result<Syntax, String> {
@@ -263,7 +358,7 @@ impl Converter {
             (InputKind::Records, _) => Syntax::Records,
             (InputKind::Csv | InputKind::Tsv, Some(separator)) => Syntax::Table(separator),
             (InputKind::Tsv, None) => Syntax::Table(b'\t'),
-            (InputKind::Csv, None) => match (layout::separator(rows, self.reading.decimal)?, &self.form) {
+            (InputKind::Csv, None) => match (self.separator(rows)?, &self.form) {
                 (Some(separator), _) => Syntax::Table(separator),
                 (None, Some(form)) => form.syntax,
                 // One column, which may have decimal commas.
@@ -271,9 +366,11 @@ impl Converter {
                 (None, None) => Syntax::Table(b','),
             },
             (_, Some(separator)) => Syntax::Separated(separator),
+            _ if self.named_tabs(rows).iter().any(|row| layout::has_names(*row, &self.named())) => {
+                Syntax::Table(b'\t')
+            }
             (kind, None) => {
-                let has_fields = self.by.iter().any(|by| matches!(by.key, None | Some(Key::Fields { .. })));
-                if kind == InputKind::Unknown && has_fields && layout::likely_separator(rows).is_some() {
+                if kind == InputKind::Unknown && self.may_miss_cells(rows) {
                     self.notes.push(
                         "read as lines with spaces between fields: if it is a table, give `--as csv`"
                             .to_owned(),
@@ -284,36 +381,58 @@ impl Converter {
         })
     }
 
+    fn separator(&mut self, rows: &Source<'_>) -> Result<Option<u8>, String> {
+        layout::separator(rows, self.reading.decimal).or_else(|other| {
+            let doubt = format!("both `{}` and `,` could separate the cells", char::from(other));
+            if !self.reading.prefers_commas {
+                return Err(format!("{doubt}: name the separator with -t"));
+            }
+            self.notes.push(format!("{doubt}: it is read with commas, and -t names another separator"));
+            Ok(Some(b','))
+        })
+    }
+
+    /// Whether lines look like a table whose cells are not the fields that were asked for.
+    fn may_miss_cells(&self, rows: &Source<'_>) -> bool {
+        self.by.iter().any(|by| match by.key {
+            Some(Key::Fields { first, last }) => {
+                let differs =
+                    |row: &Row<'_>| layout::differs_from_fields(*row, first as usize - 1..last as usize);
+                layout::is_likely_table(rows) || layout::with_tabs(rows).iter().any(differs)
+            }
+            None => layout::is_likely_table(rows) || !layout::with_tabs(rows).is_empty(),
+            Some(_) => false,
+        })
+    }
+
     /// The number of rows up to and with the header, and that of columns.
-    fn find_header(&mut self, rows: &Source<'_>, cut: Cut) -> (usize, usize) {
+    fn find_header(&mut self, rows: &Source<'_>, cut: Cut) -> Result<(usize, usize), String> {
         let sample: Vec<Row<'_>> = rows.sample(cut).take(SAMPLED_ROWS).collect();
+        let (mut has_header, width) = (self.reading.has_header, layout::width(&sample));
         if !matches!(cut.syntax, Syntax::Table(_)) {
-            return (usize::from(self.reading.has_header), layout::width(&sample));
+            return Ok((usize::from(has_header), width));
         }
-        let names: Vec<&str> =
-            self.by.iter().filter(|by| by.key.is_none()).map(|by| by.text.as_str()).collect();
-        let at = layout::header(&sample, &names);
-        if let Some(Row { line, .. }) = sample.get(at) {
-            if !self.reading.has_header && layout::looks_like_header(&sample[at..]) {
-                self.notes
-                    .push(format!("line {line} looks like a header, but is read as data: give --header"));
-            } else if self.reading.has_header
-                && names.is_empty()
-                && let Some(second) = layout::second_header(&sample, at)
-            {
+        let (at, is_named) = (layout::header(&sample, &self.named()), !self.named().is_empty());
+        let Some(&row @ Row { line, .. }) = sample.get(at) else {
+            return Ok((usize::from(has_header), width));
+        };
+        if !has_header && layout::looks_like_header(&sample[at..]) {
+            // As data, it would be an error.
+            has_header = self.parts(&[], true, width)?.iter().any(|part| part.refuses(row));
+            let read = if has_header { "and is read as one" } else { "but is read as data" };
+            self.notes.push(format!("line {line} looks like a header, {read}: give --header"));
+        } else if has_header && !is_named {
+            if let Some(second) = layout::second_header(&sample, at) {
                 self.notes.push(format!(
                     "line {line} is read as the header; if it is line {}, name one of its columns with --by",
                     sample[second].line
                 ));
-            } else if self.reading.has_header
-                && names.is_empty()
-                && !sample[..at].iter().all(|row| row.is_empty())
-            {
+            } else if !sample[..at].iter().all(|row| row.is_empty()) {
                 self.notes
                     .push(format!("line {line} is read as the header, and what is above it as a title"));
             }
         }
-        (if self.reading.has_header { at + 1 } else { 0 }, layout::width(&sample))
+        Ok((if has_header { at + 1 } else { 0 }, width))
     }
 
     fn parts(&self, names: &[Vec<u8>], is_table: bool, width: usize) -> Result<Vec<Part>, String> {
@@ -324,10 +443,7 @@ impl Converter {
             all.push(By { compare: Compare::Numbers, ..By::of(Key::Fields { first: last, last }) });
         }
         for by in all.iter_mut().filter(|by| is_table && by.key == Some(Key::Whole)) {
-            by.key = Some(Key::Fields {
-                first: 1,
-                last: if by.compare >= Compare::Numbers { 1 } else { u32::MAX },
-            });
+            by.key = Some(Key::Fields { first: 1, last: if by.compare.is_text() { u32::MAX } else { 1 } });
         }
         all.iter().map(|by| Part::new(by, names, self.reading.decimal)).collect()
     }
@@ -347,6 +463,9 @@ impl Converter {
             && row.extent() > columns
         {
             (self.columns, self.wide) = (None, Some(row.line));
+        }
+        if matches!(row.syntax, Syntax::Table(_)) {
+            self.charset.look_at(row);
         }
         self.rows += 1;
         let (start, format) = (out.len(), self.format());
@@ -400,8 +519,10 @@ impl Converter {
             Purpose::Rank => {
                 for part in &mut self.parts {
                     part.cells(row, |part, at, cell| {
-                        is_kept =
-                            part.number(row, (at, cell), "")?.map(|number| number.write_plain(out)).is_ok();
+                        is_kept = part
+                            .number(row, (at, cell), |_| "")?
+                            .map(|number| number.write_plain(out))
+                            .is_ok();
                         Ok(())
                     })?;
                 }

@@ -7,10 +7,12 @@ use std::str::FromStr;
 use memchr::{memchr, memchr_iter, memchr2, memrchr};
 use serde::{Deserialize, Serialize};
 
+use super::date::{self, DateNotation};
 use super::number::{self, Notation, Number};
 use super::rows::{Row, Syntax};
 use super::{layout, shown};
 use crate::codec::at_most;
+use crate::level::Level;
 use crate::sort::{Key, KeyError};
 
 /// Most parts of a key that nodes make.
@@ -22,10 +24,8 @@ const NEXT_CELL: [u8; 2] = [1, 1];
 /// In the distances between quotes: this many bytes, and no quote yet.
 const LONG_DISTANCE: u8 = 255;
 
-const ADVICE: &str = " (-g accepts it; `--by 1 --by 2:n` takes only one key as numbers)";
-
 /// What cells are compared as.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) enum Compare {
     #[default]
     Bytes,
@@ -34,6 +34,14 @@ pub(crate) enum Compare {
     Numbers,
     /// Numbers, after everything that is none.
     General,
+    /// Dates and times. Level 3.
+    Dates(DateNotation),
+}
+
+impl Compare {
+    pub(super) fn is_text(self) -> bool {
+        matches!(self, Self::Bytes | Self::Folded)
+    }
 }
 
 /// One `--by`: `2`, `2-3`, `bytes:1-10` or the name of a column, and perhaps letters as in `amount:nr`.
@@ -57,13 +65,21 @@ impl FromStr for By {
     type Err = KeyError;
 
     fn from_str(text: &str) -> Result<Self, KeyError> {
-        let split = text.rsplit_once(':').filter(|(_, letters)| letters.chars().all(|c| "fgnr".contains(c)));
+        let are_options = |letters: &str| {
+            letters.chars().all(|c| "fgnr".contains(c)) || matches!(letters, "d" | "dr" | "rd")
+        };
+        let split = text.rsplit_once(':').filter(|(_, letters)| are_options(letters));
         let (text, letters) = split.unwrap_or((text, ""));
         let key = match text.parse() {
             Err(error) if matches!(text, "" | "0") || text.starts_with("bytes:") => return Err(error),
             key => key.ok(),
         };
-        let kinds = [('g', Compare::General), ('n', Compare::Numbers), ('f', Compare::Folded)];
+        let kinds = [
+            ('d', Compare::Dates(DateNotation::default())),
+            ('g', Compare::General),
+            ('n', Compare::Numbers),
+            ('f', Compare::Folded),
+        ];
         let compare =
             kinds.iter().find(|(letter, _)| letters.contains(*letter)).map_or(Compare::Bytes, |kind| kind.1);
         Ok(Self { text: text.to_owned(), key, compare, reverse: letters.contains('r') })
@@ -74,7 +90,7 @@ impl FromStr for By {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Part {
     pub(super) key: Key,
-    compare: Compare,
+    pub(super) compare: Compare,
     pub(super) is_inverted: bool,
     /// Some row has the first of the cells.
     pub(super) is_seen: bool,
@@ -120,7 +136,28 @@ impl Part {
     pub(super) fn is_sound(&self) -> bool {
         let is_narrow =
             !matches!(self.key, Key::Fields { first, last } if last.abs_diff(first) as usize >= MAX_COLUMNS);
-        self.key.is_sound() && self.is_seen && (is_narrow || self.compare < Compare::Numbers)
+        self.key.is_sound() && self.is_seen && (is_narrow || self.compare.is_text())
+    }
+
+    /// The level of the nodes that may make it. Those of level 2 know no dates, and fewer notations of numbers. They give
+    /// up at such a number, unless the column has text already: then they would count it as text.
+    pub(super) fn level(&self) -> Level {
+        if matches!(self.compare, Compare::Dates(_)) || self.strays.is_some() {
+            Level::THREE
+        } else {
+            Level::TWO
+        }
+    }
+
+    /// The first of its columns, counted from 0.
+    pub(super) fn column(&self) -> Option<usize> {
+        if let Key::Fields { first, .. } = self.key { Some(first as usize - 1) } else { None }
+    }
+
+    /// Whether this row has text where a number or a date must be.
+    pub(super) fn refuses(&self, row: Row<'_>) -> bool {
+        matches!(self.compare, Compare::Numbers | Compare::Dates(_))
+            && self.column().and_then(|at| row.cells().nth(at)).is_some_and(|cell| layout::is_text(&cell))
     }
 
     /// The cells that were no numbers since it was `before`; `None`: it has learnt something else.
@@ -129,7 +166,7 @@ impl Part {
             (Some((now, _)), Some((before, _))) => now.checked_sub(*before),
             (now, _) => now.is_none().then_some(0),
         };
-        strays.filter(|_| self.notations == before.notations)
+        strays.filter(|_| self.notations == before.notations && self.compare == before.compare)
     }
 
     /// Passes each of its cells to `each`, with its place among them; an empty one if the row has none.
@@ -154,11 +191,15 @@ impl Part {
         }
     }
 
-    /// Learns how numbers are written from a row of a table that will be read later.
+    /// Learns how dates, and the numbers of a table, are written from a row that will be read later.
     pub(super) fn look_at(&mut self, row: Row<'_>) -> Result<(), String> {
         self.cells(row, |part, at, cell| {
-            if part.compare >= Compare::Numbers {
-                part.notation(at).0.look_at(cell);
+            match &mut part.compare {
+                Compare::Dates(notation) => notation.look_at(cell),
+                Compare::Numbers | Compare::General if matches!(row.syntax, Syntax::Table(_)) => {
+                    part.notation(at).0.look_at(cell);
+                }
+                _ => {}
             }
             Ok(())
         })
@@ -174,12 +215,12 @@ impl Part {
     /// The number of a cell, or else the first byte of its key.
     ///
     /// # Errors
-    /// If the cell of a table must be a number, and is none; `advice` follows the message.
+    /// If the cell of a table must be a number, and is none; its `advice` follows the message.
     pub(super) fn number(
         &mut self,
         row: Row<'_>,
         (at, cell): (usize, &[u8]),
-        advice: &str,
+        advice: fn(&[u8]) -> &'static str,
     ) -> Result<Result<&Number, u8>, String> {
         let is_general = self.compare == Compare::General;
         if !matches!(row.syntax, Syntax::Table(_)) {
@@ -193,7 +234,7 @@ impl Part {
             return Ok(Ok(&self.number));
         }
         if !is_general {
-            return Err(format!("{} is not a number{advice}", shown(cell)));
+            return Err(format!("{} is not a number{}", shown(cell), advice(cell)));
         }
         if let Some(infinity) = number::infinity(cell) {
             return Ok(Err(infinity));
@@ -216,7 +257,7 @@ impl Part {
             if at > 0 {
                 key.extend_from_slice(&NEXT_CELL);
             }
-            match part.compare {
+            match &mut part.compare {
                 Compare::Bytes => escape(cell, key),
                 Compare::Folded => match str::from_utf8(cell) {
                     Ok(text) if is_table && !text.is_ascii() => escape(text.to_uppercase().as_bytes(), key),
@@ -226,7 +267,9 @@ impl Part {
                         key[from..].make_ascii_uppercase();
                     }
                 },
-                Compare::Numbers | Compare::General => match part.number(row, (at, cell), ADVICE)? {
+                Compare::Dates(_) if cell.trim_ascii().is_empty() => {}
+                Compare::Dates(notation) => escape(&notation.read(cell)?, key),
+                Compare::Numbers | Compare::General => match part.number(row, (at, cell), advice)? {
                     Ok(number) => number.write_key(key),
                     Err(kind) => {
                         key.push(kind);
@@ -244,6 +287,15 @@ impl Part {
             key[start..].iter_mut().for_each(|byte| *byte = !*byte);
         }
         Ok(())
+    }
+}
+
+/// How to sort by a cell that is not a number.
+fn advice(cell: &[u8]) -> &'static str {
+    if date::is_date(cell) {
+        " (`--by 2:d` takes a key as dates)"
+    } else {
+        " (-g accepts it; `--by 1 --by 2:n` takes only one key as numbers)"
     }
 }
 

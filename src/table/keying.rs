@@ -14,6 +14,7 @@ use super::rows::{Cut, LineEnd};
 use super::{Converter, Purpose, Reading};
 use crate::codec::at_most;
 use crate::dataset::Format;
+use crate::level::Level;
 use crate::sort::{Order, Position, Sample};
 
 /// How a node makes the sort keys of rows, and removes them again.
@@ -57,6 +58,11 @@ impl Keying {
         self.parts.len() <= MAX_PARTS && self.parts.iter().all(Part::is_sound)
     }
 
+    /// The level of the nodes that make these keys rightly.
+    pub(crate) fn level(&self) -> Level {
+        self.parts.iter().map(Part::level).fold(Level::TWO, Level::max)
+    }
+
     /// The order of the converted records, which have the format [`Format::Records`].
     pub(crate) fn order(&self) -> Order {
         Order { reverse: self.reverse, ..Order::default() }
@@ -84,7 +90,7 @@ impl Keying {
         }
         *tally = tally.and(seen);
         records.shrink_to_fit();
-        (rows.rest.is_empty() && converter.wide.is_none()).then_some(records)
+        (rows.rest.is_empty() && !converter.has_odd_row()).then_some(records)
     }
 
     /// Samples at most `count` rows of a block, evenly spaced. `None`: as [`convert`](Self::convert).

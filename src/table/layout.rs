@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::io::Read;
+use std::ops::Range;
 
 use memchr::{memchr, memchr_iter};
 
 use super::rows::{Cut, LineEnd, Row, Rows, Syntax};
-use super::shown;
+use super::{date, number, shown};
 
 /// Rows that are looked at.
 pub(super) const SAMPLED_ROWS: usize = 200;
@@ -49,8 +50,8 @@ fn sampled(rows: &Rows<impl Read>, separator: u8) -> Vec<Row<'_>> {
 /// The separator that cuts the most rows into the same number of cells; `None`: the table has one column.
 ///
 /// # Errors
-/// If two fit equally well.
-pub(super) fn separator(rows: &Rows<impl Read>, decimal: Option<u8>) -> Result<Option<u8>, String> {
+/// The separator that fits as well as a comma.
+pub(super) fn separator(rows: &Rows<impl Read>, decimal: Option<u8>) -> Result<Option<u8>, u8> {
     let mut fits: Vec<Fit> =
         SEPARATORS.iter().filter_map(|byte| Fit::of(&sampled(rows, *byte), *byte)).collect();
     let most = fits.iter().map(|fit| fit.score).max().unwrap_or_default();
@@ -59,24 +60,43 @@ pub(super) fn separator(rows: &Rows<impl Read>, decimal: Option<u8>) -> Result<O
     fits.sort_by_key(|fit| (fit.stands != Stands::Alone, std::cmp::Reverse(fit.score)));
     let comma = fits.iter().find(|fit| fit.separator == b',');
     match fits[..] {
-        [best, ..] if comma.is_some_and(|comma| comma.rivals(best)) => Err(format!(
-            "both `{}` and `,` could separate the cells: name the separator with -t",
-            char::from(best.separator)
-        )),
+        [best, ..] if comma.is_some_and(|comma| comma.rivals(best)) => Err(best.separator),
         [Fit { separator: b',', .. }] if is_one_column_of_numbers(&sampled(rows, b','), decimal) => Ok(None),
         [best, ..] => Ok(Some(best.separator)),
         [] => Ok(None),
     }
 }
 
-/// The separator of lines that are a table beyond doubt.
-pub(super) fn likely_separator(rows: &Rows<impl Read>) -> Option<u8> {
-    [b';', b','].into_iter().find(|byte| {
-        let sample = sampled(rows, *byte);
+/// Whether lines are a table with semicolons or commas beyond doubt.
+pub(super) fn is_likely_table(rows: &Rows<impl Read>) -> bool {
+    [b';', b','].into_iter().any(|byte| {
+        let sample = sampled(rows, byte);
         sample.len() > 1
-            && Fit::of(&sample, *byte)
+            && Fit::of(&sample, byte)
                 .is_some_and(|fit| fit.score == 2 * sample.len() && fit.stands == Stands::Alone)
     })
+}
+
+/// The first rows of a text as a table with tabs; none unless most of them have the same number of cells.
+pub(super) fn with_tabs(rows: &Rows<impl Read>) -> Vec<Row<'_>> {
+    let sample = sampled(rows, b'\t');
+    let width = Fit::of(&sample, b'\t').map(|fit| fit.width);
+    let fitting = sample.iter().filter(|row| Some(row.cells().count()) == width).count();
+    if 2 * fitting > sample.len() { sample } else { Vec::new() }
+}
+
+/// Whether one of these columns, counted from 0, is not the field between spaces, or has a number that lines don't know.
+pub(super) fn differs_from_fields(row: Row<'_>, columns: Range<usize>) -> bool {
+    let mut fields = Row { syntax: Syntax::Lines, ..row }.cells().skip(columns.start);
+    row.cells().take(columns.end).skip(columns.start).any(|cell| {
+        let is_plain = str::from_utf8(&cell).is_ok_and(|cell| cell.parse::<f64>().is_ok());
+        fields.next().unwrap_or_default() != cell || !is_plain && number::is_number(&cell)
+    })
+}
+
+/// Whether a row has a cell with each of these names, of which there is at least one.
+pub(super) fn has_names(row: Row<'_>, names: &[&str]) -> bool {
+    !names.is_empty() && names.iter().all(|name| row.cells().any(|cell| is_called(&cell, name)))
 }
 
 /// How well a separator fits some rows.
@@ -177,9 +197,8 @@ pub(super) fn width(rows: &[Row<'_>]) -> usize {
 pub(super) fn header(rows: &[Row<'_>], names: &[&str]) -> usize {
     let width = width(rows);
     let full = rows.iter().position(|row| row.extent() >= width).unwrap_or_default();
-    let has_names = |row: &Row<'_>| names.iter().all(|name| row.cells().any(|cell| is_called(&cell, name)));
     // A title may be the name of a column.
-    let named = |at: &usize| !names.is_empty() && rows.get(*at).is_some_and(has_names);
+    let named = |at: &usize| rows.get(*at).is_some_and(|row| has_names(*row, names));
     if let Some(named) = (0..=full).rev().chain(full + 1..rows.len()).find(named) {
         return named;
     }
@@ -205,7 +224,6 @@ pub(super) fn second_header(rows: &[Row<'_>], first: usize) -> Option<usize> {
 pub(super) fn looks_like_header(rows: &[Row<'_>]) -> bool {
     let [first, rest @ ..] = rows else { return false };
     // For each column: whether the first row has text, and how many more figures than texts are below.
-    let is_text = |cell: &[u8]| !cell.trim_ascii().is_empty() && !is_figure(cell);
     let mut columns: Vec<_> = first.cells().map(|cell| (is_text(&cell), 0)).collect();
     for row in rest {
         for ((_, surplus), cell) in columns.iter_mut().zip(row.cells()) {
@@ -215,10 +233,23 @@ pub(super) fn looks_like_header(rows: &[Row<'_>]) -> bool {
     columns.iter().any(|(has_name, surplus)| *has_name && *surplus > 0)
 }
 
+pub(super) fn is_text(cell: &[u8]) -> bool {
+    !cell.trim_ascii().is_empty() && !is_figure(cell)
+}
+
 fn is_figure(cell: &[u8]) -> bool {
     let has_words =
         String::from_utf8_lossy(cell).contains(|c: char| c.is_alphabetic() && !"eETZ".contains(c));
-    cell.iter().any(u8::is_ascii_digit) && !has_words
+    cell.iter().any(u8::is_ascii_digit) && !has_words || number::is_number(cell) || date::is_date(cell)
+}
+
+/// A date in this column, counted from 0, if most of its cells are dates and their order as text is not that of time.
+pub(super) fn unsorted_date(rows: &[Row<'_>], column: usize) -> Option<Vec<u8>> {
+    let cells =
+        rows.iter().filter_map(|row| row.cells().nth(column)).filter(|cell| !cell.trim_ascii().is_empty());
+    let (dates, others): (Vec<_>, Vec<_>) = cells.partition(|cell| date::is_date(cell));
+    let unsorted = dates.iter().find(|cell| !date::sorts_as_text(cell.trim_ascii()));
+    unsorted.filter(|_| dates.len() > others.len()).map(|cell| cell.to_vec())
 }
 
 pub(super) fn is_called(cell: &[u8], name: &str) -> bool {

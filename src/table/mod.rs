@@ -1,7 +1,8 @@
 //! Lines and tables as users have them, for sorts and for the built-in programs: the part without network and disk.
 //!
-//! **Guarantee.** Encoding, line ends, separator, quotes, empty rows and the notation of numbers make no difference.
-//! What can be read in two ways is an error that names the line, or gets a note. Rows come back byte for byte.
+//! **Guarantee.** Encoding, line ends, separator, quotes, empty rows and the notation of numbers and dates make no
+//! difference. What can be read in two ways is an error that names the line, or gets a note.
+//! Rows come back byte for byte.
 //!
 //! **Method.** Only a reader that goes through an input from its beginning knows its header, its line numbers and its
 //! decimal mark. So the command that starts a job reads it, and turns each row into a record that needs none of this
@@ -9,7 +10,10 @@
 //! command then turns the result back into rows ([`Restorer`]). To sort a dataset, nodes of level 2 do both themselves
 //! if its beginning tells all that they need ([`Keying`]).
 
+mod amount;
+mod charset;
 mod convert;
+mod date;
 mod key;
 mod keying;
 mod layout;
@@ -22,11 +26,13 @@ mod tests;
 use std::str::FromStr;
 
 pub(crate) use convert::Converter;
+pub(crate) use date::DateOrder;
 pub(crate) use key::{By, Compare};
 pub use keying::{Keying, Tally};
 pub(crate) use restore::Restorer;
 
 use crate::dataset::Format;
+use crate::text::Encoding;
 
 /// Most characters of a cell in a message.
 const MAX_SHOWN_CHARS: usize = 60;
@@ -94,6 +100,10 @@ pub(crate) struct Reading {
     pub(crate) has_header: bool,
     /// The decimal mark of a table; by default it is found for each column.
     pub(crate) decimal: Option<u8>,
+    /// For inputs without a byte order mark; by default the code page of a table is guessed, and lines are bytes.
+    pub(crate) encoding: Option<Encoding>,
+    /// If a comma and another separator fit equally well, it is the comma. Otherwise that is an error.
+    pub(crate) prefers_commas: bool,
 }
 
 impl Reading {

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::amount::{Amount, currency_name};
 use super::shown;
 use crate::text::narrow;
 
@@ -19,8 +20,6 @@ const HIGHEST: u8 = 250;
 const LONG_POINT: i64 = 59;
 /// Half of the places of the decimal point that a key tells apart: more than a record has digits.
 const MAX_POINT: i64 = 1 << 20;
-/// Most digits of an exponent in a cell.
-const MAX_EXPONENT_DIGITS: usize = 3;
 
 /// The number 0.`digits` × 10^`point`. Reused from row to row.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -103,6 +102,11 @@ impl Number {
     }
 }
 
+/// Whether a cell is a number with either decimal mark.
+pub(super) fn is_number(cell: &[u8]) -> bool {
+    Notation::default().read(cell, 0, &mut Number::default()) == Ok(true)
+}
+
 /// The key of a cell such as `-inf`.
 pub(super) fn infinity(cell: &[u8]) -> Option<u8> {
     let (is_negative, word) = signed(cell.trim_ascii());
@@ -110,7 +114,7 @@ pub(super) fn infinity(cell: &[u8]) -> Option<u8> {
     is_infinite.then_some(if is_negative { LOWEST } else { HIGHEST })
 }
 
-fn signed(text: &[u8]) -> (bool, &[u8]) {
+pub(super) fn signed(text: &[u8]) -> (bool, &[u8]) {
     match text {
         [b'-', rest @ ..] => (true, rest),
         [b'+', rest @ ..] => (false, rest),
@@ -119,11 +123,11 @@ fn signed(text: &[u8]) -> (bool, &[u8]) {
 }
 
 /// The digits at the beginning, and the rest.
-fn digits(text: &[u8]) -> (&[u8], &[u8]) {
+pub(super) fn digits(text: &[u8]) -> (&[u8], &[u8]) {
     text.split_at(text.iter().take_while(|byte| byte.is_ascii_digit()).count())
 }
 
-fn exponent(text: &[u8]) -> i64 {
+pub(super) fn exponent(text: &[u8]) -> i64 {
     let (is_negative, text) = signed(text);
     let value =
         digits(text).0.iter().fold(0, |sum, digit| (10 * sum + i64::from(digit - b'0')).min(MAX_POINT));
@@ -141,15 +145,6 @@ pub(super) struct Notation {
     /// The mark that was taken as the decimal one, and the first such cell with its line.
     guess: Option<(u8, String)>,
     has_whole_numbers: bool,
-    currency: Option<char>,
-}
-
-/// A cell without what stands around its digits.
-struct Parts<'a> {
-    is_negative: bool,
-    mantissa: &'a [u8],
-    exponent: Option<i64>,
-    is_percent: bool,
     currency: Option<char>,
 }
 
@@ -190,8 +185,8 @@ impl Notation {
             narrowed = String::from_utf8_lossy(cell).chars().map(plain).collect();
             narrowed.as_bytes()
         };
-        let Some(parts) = Parts::of(text) else { return Ok(false) };
-        let (whole, fraction) = match (parts.with(b'.'), parts.with(b','), self.mark) {
+        let Some(amount) = Amount::of(text) else { return Ok(false) };
+        let (whole, fraction) = match (amount.with(b'.'), amount.with(b','), self.mark) {
             (None, None, _) => return Ok(false),
             (Some(read), _, Some(b'.')) | (_, Some(read), Some(b',')) => read,
             (Some(point), Some(comma), _) if point == comma => {
@@ -221,13 +216,14 @@ impl Notation {
                 read.unwrap_or_default()
             }
         };
-        if let Some(currency) = parts.currency
+        if let Some(currency) = amount.currency
             && let Some(other) = self.currency.replace(currency).filter(|other| *other != currency)
         {
-            return Err(format!("{} cannot be compared with the amounts in {other} above it", shown(cell)));
+            let (cell, other) = (shown(cell), currency_name(other));
+            return Err(format!("{cell} cannot be compared with the amounts in {other} above it"));
         }
-        let exponent = parts.exponent.unwrap_or_default() - if parts.is_percent { 2 } else { 0 };
-        number.set(parts.is_negative, whole, fraction, exponent);
+        let exponent = amount.exponent.unwrap_or_default() - if amount.is_percent { 2 } else { 0 };
+        number.set(amount.is_negative, whole, fraction, exponent);
         Ok(true)
     }
 
@@ -244,63 +240,5 @@ impl Notation {
             }
             _ => Ok(()),
         }
-    }
-}
-
-impl<'a> Parts<'a> {
-    fn of(cell: &'a [u8]) -> Option<Self> {
-        let text = cell.trim_ascii();
-        // Accountants write (5) for -5.
-        let (mut is_negative, mut text) = match text {
-            [b'(', within @ .., b')'] => (true, within),
-            _ => signed(text),
-        };
-        let mut currency = None;
-        if !(text.first()?.is_ascii_digit() && text.last()?.is_ascii_digit()) {
-            for sign in ["$", "€", "£", "¥", "￥", "₹"] {
-                if let Some(rest) =
-                    text.strip_prefix(sign.as_bytes()).or_else(|| text.strip_suffix(sign.as_bytes()))
-                {
-                    (currency, text) = (sign.chars().next(), rest.trim_ascii());
-                    if !is_negative {
-                        (is_negative, text) = signed(text);
-                    }
-                    break;
-                }
-            }
-        }
-        let (is_percent, text) =
-            text.strip_suffix(b"%").map_or((false, text), |rest| (true, rest.trim_ascii()));
-        let Some(at) = text.iter().position(|byte| matches!(byte, b'e' | b'E')) else {
-            return Some(Self { is_negative, mantissa: text, exponent: None, is_percent, currency });
-        };
-        let (power, rest) = digits(signed(&text[at + 1..]).1);
-        let exponent = Some(exponent(&text[at + 1..]));
-        ((1..=MAX_EXPONENT_DIGITS).contains(&power.len()) && rest.is_empty()).then_some(Self {
-            is_negative,
-            mantissa: &text[..at],
-            exponent,
-            is_percent,
-            currency,
-        })
-    }
-
-    /// What stands before and after this decimal mark, if the cell is a number with it.
-    fn with(&self, mark: u8) -> Option<(&'a [u8], &'a [u8])> {
-        let at = self.mantissa.iter().position(|byte| *byte == mark).unwrap_or(self.mantissa.len());
-        let (whole, fraction) = (&self.mantissa[..at], self.mantissa.get(at + 1..).unwrap_or_default());
-        let is_whole = match digits(whole) {
-            (first, []) => !first.is_empty() || !fraction.is_empty(),
-            (first @ [b'1'..=b'9', ..], [between @ (b'.' | b',' | b' ' | b'\'' | b'_'), rest @ ..]) => {
-                // In India, all groups but the last have two digits.
-                let mut groups = rest.rsplit(|byte| byte == between).enumerate();
-                let is_group = |(at, group): (usize, &[u8])| {
-                    (group.len() == 3 || at > 0 && group.len() == 2) && digits(group).1.is_empty()
-                };
-                first.len() <= 3 && self.exponent.is_none() && groups.all(is_group)
-            }
-            _ => false,
-        };
-        (is_whole && digits(fraction).1.is_empty()).then_some((whole, fraction))
     }
 }

@@ -25,6 +25,7 @@ impl Form {
         !matches!(purpose, Purpose::Sort { .. } | Purpose::Rank)
             && self.end == LineEnd::Lf
             && self.top.is_empty()
+            && !matches!(self.encoding, Encoding::CodePage(_))
     }
 }
 

@@ -5,7 +5,7 @@
 use std::borrow::Cow;
 use std::io::{self, Read};
 
-use memchr::{memchr, memchr_iter, memchr3, memrchr};
+use memchr::{memchr, memchr_iter, memchr3, memrchr, memrchr2};
 use serde::{Deserialize, Serialize};
 
 use crate::dataset::MAX_RECORD_BYTES;
@@ -118,6 +118,18 @@ impl<R: Read> Rows<R> {
     /// The rows of [`ahead`](Self::ahead), up to the first that is wrong.
     pub(super) fn sample(&self, cut: Cut) -> RowsOf<'_> {
         cut.rows(self.ahead(), self.has_ended, self.line)
+    }
+
+    /// The whole lines of [`ahead`](Self::ahead).
+    pub(super) fn lines_ahead(&self) -> &[u8] {
+        let ahead = self.ahead();
+        if self.has_ended { ahead } else { &ahead[..memrchr2(b'\n', b'\r', ahead).unwrap_or(0)] }
+    }
+
+    /// All bytes from the next row on.
+    pub(super) fn into_rest(mut self) -> impl Read {
+        let more = self.source.take(if self.has_ended { 0 } else { u64::MAX });
+        io::Cursor::new(self.buffer.split_off(self.at)).chain(more)
     }
 
     /// Bytes before the next row.

@@ -3,11 +3,20 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use super::rows::{Cut, LineEnd, READ_BYTES, Rows, Syntax};
 use super::*;
+use crate::level::Level;
 use crate::seeds::seeds;
 use crate::sort::{InputBlock, Key, Merge, Order, sort_into_run, splitters};
+use crate::text::Encoder;
 use crate::text::tests::{Trickle, saved};
 
-const CSV: Reading = Reading { kind: InputKind::Csv, separator: None, has_header: false, decimal: None };
+const CSV: Reading = Reading {
+    kind: InputKind::Csv,
+    separator: None,
+    has_header: false,
+    decimal: None,
+    encoding: None,
+    prefers_commas: false,
+};
 const HEADED: Reading = Reading { has_header: true, ..CSV };
 const LINES: Reading = Reading { kind: InputKind::Lines, ..CSV };
 const SORT: Purpose = Purpose::Sort { stable: false, unique: false, reverse: false };
@@ -17,6 +26,17 @@ type Cells = Vec<Vec<u8>>;
 
 /// Converts, sorts as the nodes do, and restores. Returns the text and the notes.
 fn run(reading: Reading, purpose: Purpose, by: &str, inputs: &[&[u8]]) -> Result<(String, String), String> {
+    run_on_bytes(reading, purpose, by, inputs)
+        .map(|(text, _, notes)| (String::from_utf8(text).unwrap(), notes))
+}
+
+/// The same, with the encoding in which the text is to be saved.
+fn run_on_bytes(
+    reading: Reading,
+    purpose: Purpose,
+    by: &str,
+    inputs: &[&[u8]],
+) -> Result<(Vec<u8>, Encoding, String), String> {
     let by = by.split_whitespace().map(|by| by.parse().unwrap()).collect();
     let mut converter = Converter::new(reading, purpose, by);
     let mut converted = Vec::new();
@@ -37,7 +57,7 @@ fn run(reading: Reading, purpose: Purpose, by: &str, inputs: &[&[u8]]) -> Result
         format.append(&mut block, record);
     }
     let text = [restorer.top(), restorer.block(&block).unwrap()].concat();
-    Ok((String::from_utf8(text).unwrap(), notes))
+    Ok((text, restorer.encoding(), notes))
 }
 
 /// The same as nodes do it, with one run in three ranges. The command reads the first block. `None`: they give up.
@@ -166,6 +186,9 @@ fn a_table_gives_one_result_in_every_form() {
         ["1.200,50 €", "-2,00 €", "30,00 €", "0,25 €", "1.000.000,00 €", "30"],
         ["1\u{a0}200,5", "−2", "３０", ",25", "1 000 000", " 30 "],
         ["1.2005E+03", "-2e0", "+3E1", "2.5E-01", "10,00,000", "030"],
+        [" $1,200.50 ", " $(2.00)", " $30.00 ", " $0.25 ", " $1,000,000.00 ", "$ 30"],
+        ["R$ 1.200,50", "-R$ 2,00", "R$ 30,00", "R$ 0,25", "R$ 1.000.000,00", "R$ 30"],
+        ["1 200,50 kr", "2,00- kr", "kr 30,-", "kr. 0,25", "1 000 000 kr.", "30,00"],
     ];
     let tops = ["", "Report\n\n", "Sales, 2024\nExported: today\n", "Amount|\n|\n"];
     for (numbers, top) in notations.iter().flat_map(|numbers| tops.map(|top| (numbers, top))) {
@@ -180,7 +203,7 @@ fn a_table_gives_one_result_in_every_form() {
             let rows = [0, 1, 5, 2, 3, 4].map(row);
             let text = format!("{top}{}{end}{separator}{end}{}", rows[..3].concat(), rows[3..].concat());
             let expected = format!("{top}{}", [1, 3, 2, 5, 0, 4].map(row).concat());
-            assert_eq!(sorted(HEADED, "2:n", text.trim_end()), expected);
+            assert_eq!(sorted(HEADED, "2:n", text.trim_end_matches(['\r', '\n'])), expected);
             for bytes in saved(&text) {
                 assert_eq!(
                     run(HEADED, SORT, "AMOUNT:n name", &[&bytes]),
@@ -189,6 +212,180 @@ fn a_table_gives_one_result_in_every_form() {
             }
         }
     }
+}
+
+#[test]
+fn a_table_gives_one_result_in_every_code_page_and_keeps_its_bytes() {
+    let tables = [
+        ("windows-1252", "Größe", ["Ärger", "école", "ÉCOLE", "Zürich"], "€"),
+        ("windows-1250", "Ilość", ["Kraków", "łódź", "ŁÓDŹ", "Wrocław"], "zł"),
+        ("windows-1251", "Сумма", ["Казань", "москва", "МОСКВА", "Самара"], "€"),
+        ("GBK", "金额", ["北京", "上海a", "上海A", "广州"], "元"),
+        // The second byte of the first two is a letter of ASCII, and that of the last one a bar.
+        ("Shift_JIS", "金額", ["ア", "ヂa", "ヂA", "ポスト"], "円"),
+    ];
+    for (name, column, cells, currency) in tables {
+        let encoding: Encoding = name.parse().unwrap();
+        let save = |text: &str| Encoder::new(encoding, false).encode(text.as_bytes()).unwrap().into_owned();
+        for (kind, separator) in [(InputKind::Csv, ';'), (InputKind::Csv, '|'), (InputKind::Unknown, '\t')] {
+            let rows = cells
+                .iter()
+                .zip([30, 4, 200, 1])
+                .map(|(cell, n)| format!("{cell}{separator}{n} {currency}\r\n"));
+            let text = format!("name{separator}{column}\r\n{}", rows.collect::<String>());
+            for (purpose, by, lines) in [(SORT, &*format!("{column}:n"), 5), (UNIQUE, "name:f", 4)] {
+                let (expected, _) = run(HEADED, purpose, by, &[text.as_bytes()]).unwrap();
+                assert_eq!(expected.lines().count(), lines);
+                let guessed = format!("the encoding is guessed to be {name}: --encoding names another");
+                for (named, note) in [(None, guessed), (Some(encoding), String::new())] {
+                    let reading = Reading { kind, encoding: named, ..HEADED };
+                    let result = run_on_bytes(reading, purpose, by, &[&save(&text)]);
+                    assert_eq!(result, Ok((expected.clone().into(), encoding, note)), "{text}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn bytes_in_no_known_encoding_are_kept_with_a_note() {
+    let late = ["a,1\n".repeat(READ_BYTES / 4).as_bytes(), b"b\xe4r,2\n"].concat();
+    let bytes = Reading { encoding: Some(Encoding::Plain), ..CSV };
+    for (reading, purpose, text, note) in [
+        (
+            CSV,
+            SORT,
+            &b"Zo\xc3\xab,1\nZo\xeb,2\n"[..],
+            "line 2 is not UTF-8, and is read as bytes: --encoding names its encoding",
+        ),
+        (CSV, SORT, &late, "line 65537 is not UTF-8, and is read as bytes: --encoding names its encoding"),
+        (bytes, SORT, b"Z\xfcrich,1\n", ""),
+        (Reading::default(), Purpose::Lines, b"Z\xfcrich\n", ""),
+        (
+            Reading::default(),
+            Purpose::Rows,
+            b"Z\xfcrich\n",
+            "this is not UTF-8, and is read as bytes: if it is text, try `--encoding windows-1252`",
+        ),
+    ] {
+        let (result, encoding, notes) = run_on_bytes(reading, purpose, "", &[text]).unwrap();
+        assert_eq!((result == text, encoding, &*notes), (true, Encoding::Plain, note));
+    }
+    let keying = Converter::new(CSV, SORT, Vec::new()).keying(Format::Csv, &b"a,1\n"[..]).unwrap();
+    assert_eq!(keying.convert((1, b"b\xe4r,2\n"), (&mut 100, 0), &mut Tally::default()), None);
+}
+
+#[test]
+fn several_inputs_keep_their_code_page_if_all_rows_fit_it() {
+    let (ascii, western, unicode) = (&b"a,1\n"[..], &b"Z\xfcrich,2\n"[..], "北京,3\n".as_bytes());
+    let encoding = |inputs: &[&[u8]]| run_on_bytes(CSV, SORT, "1", inputs).unwrap().1;
+    assert_eq!([encoding(&[ascii, western]), encoding(&[western, ascii])], ["cp1252".parse().unwrap(); 2]);
+    assert_eq!([encoding(&[unicode, western]), encoding(&[western, unicode, western])], [Encoding::Plain; 2]);
+}
+
+#[test]
+fn dates_give_one_order_in_every_notation() {
+    const MONTHS: [&str; 12] =
+        ["Jan", "févr.", "Mär", "April", "mei", "juin", "Jul", "ago", "Sept", "Okt", "Nov", "dic"];
+    for seed in seeds(8) {
+        let rng = &mut StdRng::seed_from_u64(seed);
+        let mut moments: Vec<[usize; 5]> = (0..30)
+            .map(|_| [1998..2002, 1..13, 1..29, 0..24, 0..60].map(|range| rng.random_range(range)))
+            .collect();
+        // This one shows where the day is.
+        moments.push([2000, 2, 29, 12, 0]);
+        let notations: [fn([usize; 5]) -> String; 9] = [
+            |[y, m, d, h, n]| format!("{m}/{d}/{y} {}:{n:02} {}", (h + 11) % 12 + 1, ["AM", "PM"][h / 12]),
+            |[y, m, d, h, n]| format!("{d:02}.{m:02}.{y} {h:02}:{n:02}:00"),
+            |[y, m, d, h, n]| format!("{d}/{m}/{:02} {h}:{n:02}", y % 100),
+            |[y, m, d, h, n]| format!("{y}/{m}/{d} {h}:{n:02}"),
+            |[y, m, d, h, n]| format!("{y}-{m:02}-{d:02}T{h:02}:{n:02}:00.000+01:00"),
+            |[y, m, d, h, n]| format!("{d}-{}-{y} {h}:{n:02}", MONTHS[m - 1]),
+            |[y, m, d, h, n]| format!("Monday, {} {d}th, {y}, {h}:{n:02}", MONTHS[m - 1]),
+            |[y, m, d, h, n]| format!("{y}年{m}月{d}日 {h}:{n:02}"),
+            |[y, m, d, h, n]| {
+                format!("{y}. {m}. {d}. {} {}:{n:02}", ["오전", "오후"][h / 12], (h + 11) % 12 + 1)
+            },
+        ];
+        let mut expected = moments.clone();
+        expected.sort_unstable();
+        for notation in notations {
+            let table = |moments: &[[usize; 5]]| {
+                moments
+                    .iter()
+                    .fold("day;n\n;1\n".to_owned(), |text, moment| text + &notation(*moment) + ";1\n")
+            };
+            assert_eq!(sorted(HEADED, "day:d", &table(&moments)), table(&expected), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn cells_are_sorted_by_their_value() {
+    for (by, ascending) in [
+        ("1:n", " $(12,500.00)|$-5| $-   | $5.00 | $1,200.00 "),
+        ("1:n", "500,00-|(2,50) €|-0,5| -   € |0,5|5,-|6"),
+        ("1:n", "(5)| -   |5%|\\1200"),
+        ("1:d", "3/2/2022|12/31/2023|1/5/2024"),
+        ("1:dr", "05.01.2024|31.12.2023|02.03.2022"),
+        ("1:d", "1899-12-31|7-Mar-50|1.1.2000|7-Mar-49"),
+        ("1:d", "12:05 AM|9:05|9:05:00,25|9:05:00.5|12:00 pm|1:00 PM"),
+        ("1:d", "2024-01-01 01:00+02|2023-12-31T23:30Z|2023-12-31 19:00:00 -0500"),
+    ] {
+        let table = |cells: Vec<&str>| cells.join(";x\n") + ";x\n";
+        let reading = Reading { separator: Some(b';'), ..CSV };
+        assert_eq!(
+            sorted(reading, by, &table(ascending.rsplit('|').collect())),
+            table(ascending.split('|').collect())
+        );
+    }
+    assert_eq!(
+        sorted(LINES, "1-2:d", "1/2/2024 10:00\n1/2/2024 9:00\n12/31/2023\n"),
+        "12/31/2023\n1/2/2024 9:00\n1/2/2024 10:00\n"
+    );
+    for cell in ["-", "$", "5+", "-5-", "(-5)", "$5 €", "5%%", "5 krona"] {
+        assert!(!number::is_number(cell.as_bytes()), "{cell}");
+    }
+    for cell in [
+        "2:1",
+        "25:00",
+        "13:00 PM",
+        "1.2.3",
+        "10.0.0.1",
+        "Mar-22",
+        "1 jui 2024",
+        "1.200.000",
+        "9:00 CET",
+        "(1/2/2024)",
+    ] {
+        assert!(!date::is_date(cell.as_bytes()), "{cell}");
+    }
+}
+
+#[test]
+fn tabs_in_lines_separate_named_columns_or_get_a_note() {
+    let named = Reading { has_header: true, ..Reading::default() };
+    let result = run(named, SORT, "n:n", &[b"city\tn\nNew York\t20\nOslo\t3\n"]);
+    assert_eq!(result, Ok(("city\tn\nOslo\t3\nNew York\t20\n".to_owned(), String::new())));
+    assert_eq!(sorted(named, "b:n", "a b\tc\nx 20\ty\nz 3\ty\n"), "a b\tc\nz 3\ty\nx 20\ty\n");
+    for (text, has_note) in [
+        ("New York\t20\nOslo\t3\n", true),
+        ("\t20\tx\na\t3\tx\n", true),
+        ("a\t1,5\nb\t1,25\n", true),
+        ("a,\t20\tx y\nb\t3\tz\n", false),
+    ] {
+        let (_, notes) = run(Reading::default(), SORT, "2:n", &[text.as_bytes()]).unwrap();
+        assert_eq!(notes.contains("--as csv"), has_note, "{text}");
+    }
+}
+
+#[test]
+fn only_nodes_of_level_3_get_dates_or_numbers_among_text() {
+    let level = |by: &str| {
+        let mut converter = Converter::new(CSV, SORT, vec![by.parse().unwrap()]);
+        converter.keying(Format::Csv, &b"a,1,2024-01-31\n"[..]).unwrap().level()
+    };
+    assert_eq!(["1", "2:g", "1:g", "3:d"].map(level), [Level::TWO, Level::TWO, Level::THREE, Level::THREE]);
 }
 
 #[test]
@@ -240,6 +437,18 @@ fn what_is_wrong_or_ambiguous_is_refused_with_its_line() {
         (CSV, "2:n", "a;1.5\nb;2,5\n", "line 2: `2,5` is not a number with the decimal mark `.`"),
         (CSV, "2:n", &late, "`1.200` in line 1 in doubt"),
         (CSV, "2:n", "a;$5\nb;€4\n", "line 2: `€4` cannot be compared"),
+        (CSV, "2:n", "a;R$ 5\nb;$4\n", "with the amounts in R$"),
+        (CSV, "2:n", "a,12/31/2023\n", "`12/31/2023` is not a number (`--by 2:d`"),
+        (
+            CSV,
+            "2:d",
+            "a,1/1/2024\nb,1/2/2024\n",
+            "line 2: `1/2/2024` is a date with the day or the month first",
+        ),
+        (CSV, "2:d", "a,13/1/2024\nb,1/13/2024\n", "line 2: `1/13/2024` is not a date in the order dmy"),
+        (CSV, "2:d", "a,2023-02-29\n", "`2023-02-29` is not a date of the calendar"),
+        (CSV, "2:d", "a,9:00Z\nb,9:00\n", "line 2: `9:00` cannot be compared"),
+        (CSV, "2:d", "a,9:00\nb,soon\n", "line 2: `soon` is not a date or a time"),
         (CSV, "3", "a;1\nb;2\n", "no record has a field 3"),
         (LINES, "2", "a;1\nb;2\n", "no record has a field 2"),
         (CSV, "1", "a;b,c\nd;e,f\n", "-t"),
@@ -267,10 +476,17 @@ fn what_may_surprise_gets_a_note() {
         (HEADED, "2:n", "name,n\nAl,4\nZoe,1,200\n", "line 3 has more cells"),
         (CSV, "2:g", "a,1\nb,n/a\nc,?\n", "`n/a` in line 2, 2 in all"),
         (Reading::default(), "2", "Ann Lee;30\nBo Roe;4\n", "--as csv"),
+        (CSV, "2:n", "name,n\nZoe,R$ 3\n", "line 1 looks like a header, and is read as one"),
+        (CSV, "2", "a,12/31/2023\n", "dates such as `12/31/2023` are sorted as text: `--by 2:d`"),
+        (CSV, "2:g", "a,7-Mar-2022\n", "`--by 2:d`"),
+        (CSV, "", "2023/10/10,a\n2023/2/1,b\n", "`--by 1:d`"),
+        (CSV, "2:d", "a,12/31/23\n", "the last two digits of a date are read as a year from 1950 to 2049"),
+        (Reading { prefers_commas: true, ..CSV }, "2", "a;b,c\nd;e,f\n", "it is read with commas"),
     ] {
         let (_, notes) = run(reading, SORT, by, &[text.as_bytes()]).unwrap();
         assert!(notes.contains(expected), "{expected}: {notes}");
     }
+    assert_eq!(run(CSV, SORT, "1 2", &[b"2024-01-31T09:00:00Z,09:30\n"]).unwrap().1, "");
 }
 
 #[test]
@@ -304,9 +520,13 @@ fn nodes_give_the_result_and_the_notes_of_one_reader_or_give_up() {
         let rng = &mut StdRng::seed_from_u64(seed);
         let mut pick = |all: &[&'static str]| all[rng.random_range(0..all.len())];
         let (top, end) = (pick(&["", "\u{feff}", "Report\n\n", "sep=;\n"]), pick(&["\n", "\r\n"]));
-        let by = pick(&["2:n", "2:g", "2:gr 1:f", "1", "", "1-2:r"]);
-        let numbers = [pick(&["7", "1,5", "1.200", "$3"]), pick(&["30", "", "-2", "n/a"]), "4"];
-        let oddities = ["2.5", "0,25", "1,200", "€1", "?", "1;2", "\"", "\"\n\""];
+        let by = pick(&["2:n", "2:g", "2:gr 1:f", "1", "", "1-2:r", "2:d"]);
+        let numbers = if by == "2:d" {
+            [pick(&["31.1.2024", "1/31/24"]), pick(&["", "2.3.2024", "2024-01-31 9:30"]), "4-Mar-2022"]
+        } else {
+            [pick(&["7", "1,5", "1.200", "$3", "kr (3)"]), pick(&["30", "", "-2", "n/a"]), "4"]
+        };
+        let oddities = ["13.1.24", "9:30Z", "2.5", "0,25", "1,200", "€1", "?", "1;2", "\"", "\"\n\""];
         let names = ["a", "B", "b", "\"x;y\"", "5\" z", ""];
         let mut text = format!("{top}who;n;x\n");
         for _ in 0..rng.random_range(8..40) {

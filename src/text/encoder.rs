@@ -25,14 +25,23 @@ impl Encoder {
 
     /// The bytes for the next piece, which has whole characters.
     pub(crate) fn encode<'a>(&mut self, text: &'a [u8]) -> io::Result<Cow<'a, [u8]>> {
+        let utf8 = || str::from_utf8(text).map_err(io::Error::other);
         let wide = |unit: fn(u16) -> [u8; 2]| {
-            let text = str::from_utf8(text).map_err(io::Error::other)?;
-            io::Result::Ok(Cow::Owned(text.encode_utf16().flat_map(unit).collect()))
+            io::Result::Ok(Cow::Owned(utf8()?.encode_utf16().flat_map(unit).collect()))
         };
         let mut bytes = match self.encoding {
             Encoding::Plain | Encoding::Marked => Cow::Borrowed(text),
             Encoding::Utf16Le => wide(u16::to_le_bytes)?,
             Encoding::Utf16Be => wide(u16::to_be_bytes)?,
+            Encoding::CodePage(page) => match page.encode(utf8()?) {
+                (bytes, _, false) => bytes,
+                _ => {
+                    return Err(io::Error::other(format!(
+                        "the result has a character that {} lacks",
+                        page.name()
+                    )));
+                }
+            },
         };
         if !self.mark.is_empty() {
             bytes = Cow::Owned([std::mem::take(&mut self.mark), &bytes].concat());

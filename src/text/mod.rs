@@ -1,12 +1,14 @@
 //! Text as people's programs save it: with a byte order mark, as UTF-16, compressed, with the line ends of Windows.
 //!
 //! Everything that reads a user's text reads it through a [`Reader`], and so gets the same bytes for all these forms.
-//! Text in any other encoding passes unchanged: its line ends, separators and digits are those of ASCII.
+//! Text in a code page passes unchanged: its line ends, separators and digits are those of ASCII. A caller that knows
+//! or [guesses](guess) the code page adds a [`Decoder`].
 
+mod decoder;
 mod encoder;
+mod encoding;
 #[cfg(test)]
 pub(crate) mod tests;
-mod utf16;
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, Read};
@@ -14,8 +16,9 @@ use std::path::Path;
 
 use flate2::read::MultiGzDecoder;
 
+pub(crate) use decoder::Decoder;
 pub(crate) use encoder::Encoder;
-use utf16::Utf16;
+pub(crate) use encoding::{CodePage, Encoding, guess};
 
 /// Bytes read at once.
 const READ_BYTES: usize = 8 * 1024;
@@ -32,37 +35,6 @@ const NO_TEXT: [(&[u8], &str); 7] = [
     (b"\xff\xfe\0\0", "UTF-32: save it as UTF-8"),
     (b"\0\0\xfe\xff", "UTF-32: save it as UTF-8"),
 ];
-
-/// How the characters of a text were saved.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Encoding {
-    /// UTF-8 without a mark, or any other bytes.
-    #[default]
-    Plain,
-    /// UTF-8 after a byte order mark.
-    Marked,
-    /// UTF-16, as Windows writes it.
-    Utf16Le,
-    Utf16Be,
-}
-
-impl Encoding {
-    /// The byte order mark.
-    fn mark(self) -> &'static [u8] {
-        match self {
-            Self::Plain => b"",
-            Self::Marked => b"\xef\xbb\xbf",
-            Self::Utf16Le => b"\xff\xfe",
-            Self::Utf16Be => b"\xfe\xff",
-        }
-    }
-
-    fn of(head: &[u8]) -> Self {
-        let marked = [Self::Marked, Self::Utf16Le, Self::Utf16Be];
-        let found = marked.into_iter().find(|encoding| head.starts_with(encoding.mark()));
-        found.or_else(|| utf16::without_mark(head)).unwrap_or_default()
-    }
-}
 
 /// Unpacks and decodes a text while it is read. Never waits for more than the line that it is asked for.
 pub(crate) struct Reader<'a> {
@@ -91,9 +63,9 @@ impl<'a> Reader<'a> {
         let head = head.strip_prefix(encoding.mark()).unwrap_or(&head).to_vec();
         let text = Cursor::new(head).chain(source);
         let decoded: Box<dyn Read + Send + 'a> = match encoding {
-            Encoding::Plain | Encoding::Marked => Box::new(text),
-            Encoding::Utf16Le => Box::new(Utf16::new(text, u16::from_le_bytes)),
-            Encoding::Utf16Be => Box::new(Utf16::new(text, u16::from_be_bytes)),
+            Encoding::Utf16Le => Box::new(Decoder::new(text, encoding_rs::UTF_16LE)),
+            Encoding::Utf16Be => Box::new(Decoder::new(text, encoding_rs::UTF_16BE)),
+            _ => Box::new(text),
         };
         Ok(Self { decoded: BufReader::with_capacity(READ_BYTES, decoded), encoding, is_packed })
     }

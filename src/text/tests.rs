@@ -63,6 +63,42 @@ fn a_text_is_saved_as_it_came() {
 }
 
 #[test]
+fn a_code_page_is_guessed_read_in_pieces_of_any_size_and_written_back() {
+    for (name, text) in [
+        ("cp1252", "Größe;Zürich\n"),
+        ("cp1252", "a,£12.00\nb,£5.00"),
+        ("cp1252", "1\u{a0}200,00\u{a0}€\n"),
+        ("cp1250", "Łódź;1\u{a0}200 zł\nKraków;3 zł\n"),
+        ("cp1251", "Москва;1\n"),
+        ("cp936", "北京,20\n上海,3\n"),
+        ("gb18030", "北京,20\n上海,3\n广州𠮷,4\n"),
+        ("cp932", "ア,1\nヂ,2\n"),
+        ("cp949", "서울,1\n부산,2\n"),
+        ("cp950", "台北,1\n高雄,2\n"),
+    ] {
+        let Ok(encoding @ Encoding::CodePage(page)) = name.parse() else { panic!("{name}") };
+        let bytes = Encoder::new(encoding, false).encode(text.as_bytes()).unwrap();
+        assert_eq!(guess(&bytes), Some(page), "{text}");
+        for piece in [1, 2, 3, 1000] {
+            assert_eq!(io::read_to_string(Decoder::new(Trickle(&bytes, piece), page)).unwrap(), text);
+        }
+    }
+    for bytes in [&b"ASCII"[..], "Zoë".as_bytes(), b"Zo\xc3\xab\nZ\xc3\xbcrich\nZo\xeb"] {
+        assert_eq!(guess(bytes), None);
+    }
+    assert!("utf-16".parse::<Encoding>().is_err());
+}
+
+#[test]
+fn what_a_code_page_would_not_write_back_is_refused_with_its_line() {
+    // No character, half of one, and the second code of one.
+    for bytes in [&b"a\n\x83\x41\n\x83 \n"[..], b"a\nb\n\x83", b"a\nb\n\x87\x90\n"] {
+        let error = io::read_to_string(Decoder::new(bytes, encoding_rs::SHIFT_JIS)).unwrap_err();
+        assert!(error.to_string().starts_with("line 3 is not in Shift_JIS"), "{error}");
+    }
+}
+
+#[test]
 fn other_bytes_pass_unchanged() {
     for bytes in [&b""[..], b"\xff", b"Zo\xeb\r\n", b"one\0two\n\0three\0"] {
         assert_eq!(all(bytes).unwrap(), bytes);

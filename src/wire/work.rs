@@ -292,10 +292,10 @@ pub enum WorkRequest {
 impl WorkRequest {
     pub(super) fn level(&self) -> Level {
         match self {
-            Self::Map { input: MapInput::KeysAt { .. }, .. }
-            | Self::SampleRows { .. }
-            | Self::SortRows { .. }
-            | Self::MergeRows { .. } => Level::TWO,
+            Self::SampleRows { keying, .. }
+            | Self::SortRows { keying, .. }
+            | Self::MergeRows { keying, .. } => keying.level(),
+            Self::Map { input: MapInput::KeysAt { .. }, .. } => Level::TWO,
             Self::Sample { .. }
             | Self::Sort { .. }
             | Self::Part { .. }

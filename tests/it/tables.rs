@@ -3,6 +3,7 @@
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
+use encoding_rs::{GBK, SHIFT_JIS, WINDOWS_1252};
 use futures::TryStreamExt as _;
 use roundtable::node::Node;
 use tempfile::TempDir;
@@ -95,7 +96,7 @@ async fn files_are_sorted_as_they_come() {
 
     let table = "name;amount\nZoe;30\nBob;4\n";
     desk.save("a.csv", table);
-    desk.says("sort a.csv --by 2 -nu -o a.csv", 1, "give --header");
+    desk.says("sort a.csv --by 1 -nu -o a.csv", 1, "give --header");
     desk.says("sort a.csv --by 3 -u -o a.csv", 1, "no record has a field 3");
     desk.says("sort a.csv --as lines --by 2 -u -o a.csv", 1, "no record has a field 2");
     assert_eq!(desk.file("a.csv"), table.as_bytes());
@@ -178,4 +179,107 @@ async fn built_in_programs_read_tables_and_any_text() {
     desk.out("dataset put cities a.csv --as csv");
     desk.out("job run frequency --arg city -i cities -o counts");
     assert_eq!(desk.out("job run top --arg 1 -i counts"), "Paris\t2\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tables_in_code_pages_give_the_result_of_utf8_and_keep_their_bytes() {
+    let desk = Desk::new().await;
+    for (page, table, command, expected) in [
+        (WINDOWS_1252, "name,city|a,Zürich|b,Bern|", "job run grep --arg Zürich -i", "a,Zürich|"),
+        (GBK, "name,city|a,北京|b,上海|", "job run grep --arg 北京 -i", "a,北京|"),
+        (
+            WINDOWS_1252,
+            "id;Betrag|a;1.200,00 €|b;5,00 €|",
+            "sort --by Betrag:n",
+            "id;Betrag|b;5,00 €|a;1.200,00 €|",
+        ),
+        (WINDOWS_1252, "id,amount|a,£12.00|b,£5.00|", "sort --by amount:n", "id,amount|b,£5.00|a,£12.00|"),
+        (WINDOWS_1252, "Name;Größe|b;20|a;3|", "sort --by Größe:n", "Name;Größe|a;3|b;20|"),
+        (GBK, "城市,金额|北京,20|上海,3|", "sort --by 金额:n", "城市,金额|上海,3|北京,20|"),
+        (SHIFT_JIS, "name,n|ヂ,2|ア,1|", "sort --header --by 1 -f -u", "name,n|ア,1|ヂ,2|"),
+    ] {
+        let saved = |text: &str| page.encode(&text.replace('|', "\r\n")).0.into_owned();
+        desk.save("a.csv", saved(table));
+        let (code, out, notes) = desk.piped(&format!("{command} a.csv"), b"");
+        assert_eq!((code, out), (0, saved(expected)), "{command}: {notes}");
+        assert!(notes.contains(&format!("guessed to be {}", page.name())), "{command}: {notes}");
+    }
+
+    desk.save("a.txt", b"Z\xfcrich\nBern\n");
+    desk.says("job run grep --arg Zürich -i a.txt", 0, "--encoding windows-1252");
+    desk.out("job run grep --arg Zürich -i a.txt --encoding cp1252 -o dataset:found");
+    assert_eq!(desk.piped("dataset get found", b"").1, b"Z\xfcrich\n");
+    desk.says("sort a.txt --encoding euc-jp", 1, "line 1 is not in EUC-JP");
+    desk.save("a.csv", b"city,n\nZ\xfcrich,1\nBern,2\n");
+    desk.out("dataset put b.csv a.csv");
+    desk.out("sort b.csv --by city -o sorted");
+    assert_eq!(desk.piped("dataset get sorted", b"").1, b"city,n\nBern,2\nZ\xfcrich,1\n");
+    assert_eq!(desk.out("job run frequency --arg city -i b.csv"), "Bern\t1\nZürich\t1\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn text_with_tabs_is_a_table_if_a_column_is_named() {
+    let desk = Desk::new().await;
+    let [header, york, oslo, delhi] =
+        ["id\tcity\tamount\r\n", "1\tNew York\t20\r\n", "2\tOslo\t3\r\n", "3\tNew Delhi\t100\r\n"];
+    let (table, sorted) = ([header, york, oslo, delhi].concat(), [header, oslo, york, delhi].concat());
+    desk.save("a.txt", &table);
+    assert_eq!(desk.out("sort a.txt --by amount:n"), sorted);
+    assert_eq!(desk.out("job run frequency --arg city -i a.txt"), "New Delhi\t1\nNew York\t1\nOslo\t1\n");
+    assert_eq!(desk.out("job run top --arg 1 --arg amount -i a.txt"), [header, delhi].concat());
+    desk.says("job run frequency --arg 2 -i a.txt", 0, "--as csv");
+    let utf16 =
+        |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
+    desk.save("a.txt", utf16(table));
+    assert_eq!(desk.piped("sort a.txt --by amount:n", b"").1, utf16(sorted));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dates_and_accounts_are_sorted_by_their_value() {
+    let desk = Desk::new().await;
+    let ids = |line: &str| desk.out(line).lines().skip(1).map(|row| &row[..1]).collect::<String>();
+    for (table, options) in [
+        ("id,sum\nc,\" $1,200.00 \"\na,\" $(12,500.00)\"\nb, $5.00 \n", "sum:n"),
+        ("id,sum\nc,\" $1,200.00 \"\na, $-   \nb, $5.00 \n", "sum:n"),
+        ("id,day\nb,1/2/2024\na,2/1/2024\nc,3/2/2024\n", "day:d --date-order dmy"),
+        ("id,day\nb,24/1/30\na,23/2/28\nc,24/2/1\n", "day:d --date-order ymd"),
+        ("id;day\nb;31.12.2023\nc;05.01.2024\na;02.03.2022\n", "day:d"),
+        ("id,day\nb,12/31/2023\nc,1/5/2024\na,3/2/2022\n", "day:d"),
+    ] {
+        desk.save("a.csv", table);
+        assert_eq!(ids(&format!("sort a.csv --by {options}")), "abc", "{table}");
+    }
+    desk.says("sort a.csv --by day", 0, "`--by 2:d` sorts them by time");
+    desk.says("sort a.csv --by day:n", 1, "takes a key as dates");
+    desk.says("sort a.csv --by day --date-order mdy", 2, "--by day:d");
+
+    desk.out("dataset put days.csv a.csv");
+    desk.out("sort days.csv --by day:dr -o sorted");
+    assert_eq!(ids("dataset get sorted"), "cba");
+    // Nodes have made the keys: the command has written only the header, as a block of its own.
+    assert_eq!(client_of(&desk.node).dataset("sorted").info().await.unwrap().unwrap().summary.blocks, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn command_lines_of_the_first_release_give_their_result() {
+    let desk = Desk::new().await;
+    desk.save("people.csv", "name,city,age\nzoe,Rome,9\nann,Oslo,31\nbob,Bern,4\n");
+    desk.save("tags.csv", "red;blue,2\nred;green,1\ngrey;white,3\n");
+    for (line, expected, hint) in [
+        (
+            "sort people.csv --as csv --by 3 --numeric",
+            "name,city,age\nbob,Bern,4\nzoe,Rome,9\nann,Oslo,31\n",
+            "--header",
+        ),
+        ("job run top --arg 1 --arg 3 --input people.csv --as csv", "ann,Oslo,31\n", "--header"),
+        ("sort tags.csv --as csv --by 2", "red;green,1\nred;blue,2\ngrey;white,3\n", "-t names"),
+        ("sort tags.csv", "grey;white,3\nred;blue,2\nred;green,1\n", "-t names"),
+    ] {
+        let (code, out, notes) = desk.piped(line, b"");
+        assert!(
+            (code, &*out) == (0, expected.as_bytes()) && notes.contains(hint),
+            "{line}: {out:?}, {notes}"
+        );
+    }
+    desk.says("sort tags.csv --by 2", 1, "name the separator with -t");
 }

@@ -45,7 +45,13 @@ impl Call {
             ("frequency", [field]) | ("top", [_, field]) => vec![one_field(field)?],
             _ => Vec::new(),
         };
-        let reading = options.reading(inputs, &by, are_rows || are_counts)?;
+        let mut reading = options.reading(inputs, &by, are_rows || are_counts)?;
+        // Other programs expect the bytes of their input, and so does an argument that is not UTF-8.
+        if !(are_rows || are_counts)
+            || self.arguments.iter().any(|argument| str::from_utf8(argument).is_err())
+        {
+            reading.encoding.get_or_insert(Encoding::Plain);
+        }
         let purpose = match (&*self.name, self.arguments.len()) {
             _ if reading.is_plain() => Purpose::Rows,
             ("word-count", _) => Purpose::Words,
