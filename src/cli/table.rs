@@ -23,7 +23,7 @@ pub(super) struct TableOptions {
     /// The decimal mark of a table's numbers, `.` or `,`; by default it is found
     #[arg(long, value_name = "MARK", value_parser = parse_decimal)]
     decimal: Option<u8>,
-    /// The encoding, such as windows-1252, gbk or shift_jis, or `bytes`; by default that of a table is guessed
+    /// The encoding, such as windows-1252, gbk or shift-jis, or `bytes`; by default that of a table is guessed
     #[arg(long, value_name = "NAME")]
     encoding: Option<Encoding>,
 }

@@ -66,7 +66,7 @@ impl FromStr for Encoding {
             Some(found) if found == encoding_rs::UTF_8 => Ok(Self::Plain),
             Some(found) if found.is_ascii_compatible() => Ok(Self::CodePage(found)),
             _ => Err(
-                "write a code page such as windows-1252, gbk or shift_jis, or `bytes`; UTF-16 needs no option",
+                "write a code page such as windows-1252, gbk or shift-jis, or `bytes`; UTF-16 needs no option",
             ),
         }
     }
