@@ -59,6 +59,7 @@ struct Plan {
     key: String,
     /// How long each section lasts.
     stay: Stay,
+    lease: Duration,
 }
 
 /// How long a contender stays in a section.
@@ -101,6 +102,7 @@ impl Plan {
             fenced: true,
             key: "guarded".to_owned(),
             stay: Stay::UpTo(Duration::from_millis(15)),
+            lease: LEASE,
         }
     }
 
@@ -234,7 +236,7 @@ fn contender() {
                 client: connection.client(),
                 lock: "lock".to_owned(),
                 key: plan.key.clone(),
-                lease: LEASE,
+                lease: plan.lease,
                 fenced: plan.fenced,
                 process: plan.process,
                 lane,
@@ -621,6 +623,8 @@ fn a_killed_holder_is_followed_within_its_lease_and_a_second() {
 #[test]
 #[ignore = "long"]
 fn waiters_keep_their_order_when_the_leader_is_killed() {
+    // A claim ends if the failover outlasts its lease. That is a time limit, so only the strict lab sets it.
+    let lease = if setting("ROUNDTABLE_LAB_STRICT").is_some() { LEASE } else { LIMIT / 10 };
     let Some(mut lab) = Lab::bridge(NODES) else { return };
     for node in 0..NODES {
         lab.up(node, &FLAGS);
@@ -632,10 +636,11 @@ fn waiters_keep_their_order_when_the_leader_is_killed() {
         let survivor = &addresses[(leader + 1) % NODES];
         let [one, other] = lab.client_hosts();
         // One client holds the lock while the leader dies, and the others queue.
-        let mut holder = lab.contend(one, &Plan::one_that_stays(&lab, Stay::UntilTheEnd));
+        let stays = |stay| Plan { lease, ..Plan::one_that_stays(&lab, stay) };
+        let mut holder = lab.contend(one, &stays(Stay::UntilTheEnd));
         let list = |lab: &Lab| lab.json(one, &["locks", "lock", "--server", survivor]);
         within(LIMIT, "the lock is held", || list(&lab));
-        let briefly = || Plan::one_that_stays(&lab, Stay::Exactly(Duration::from_millis(10)));
+        let briefly = || stays(Stay::Exactly(Duration::from_millis(10)));
         let mut waiting: Vec<Contenders> =
             [one, other, one, other].map(|host| lab.contend(host, &briefly())).into_iter().collect();
         let arrivals = |lock: serde_json::Value| -> Option<Vec<u64>> {
@@ -647,6 +652,7 @@ fn waiters_keep_their_order_when_the_leader_is_killed() {
         let killed = now();
         lab.kill(leader);
         within(LIMIT, "another leads", || list(&lab));
+        measured("from the kill to an answer of the next leader", since(killed), LEASE / 2);
         holder.stop();
         for contenders in &mut waiting {
             contenders.goes_on(1);
