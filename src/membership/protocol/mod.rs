@@ -503,6 +503,7 @@ impl Membership {
         if self.fingerprint != before {
             self.choose_neighbours(now);
         }
+        self.drop_backlog();
         self.tell_news_if_due(now);
     }
 

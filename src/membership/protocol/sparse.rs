@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::Membership;
+use super::{Effects, Membership};
 use crate::id::NodeId;
 use crate::membership::identity::{Entry, Standing};
 use crate::membership::{Member, MemberState};
@@ -96,6 +96,7 @@ impl Membership {
     pub(crate) fn allow_sparse(&mut self, now: Timestamp) {
         self.may_be_sparse = true;
         self.choose_neighbours(now);
+        self.drop_backlog();
     }
 
     /// The members whose links this node watches. `None`: the swarm is small, so it watches all members.
@@ -129,6 +130,17 @@ impl Membership {
             sparse.neighbours.entry(node).or_insert(now);
             if !self.links.contains(&node) {
                 self.lost.entry(node).or_insert(now + LINK_LIMIT);
+            }
+        }
+    }
+
+    /// In a large swarm, empties foca's queue of changes to gossip. Nothing sends or updates it there, so when the swarm
+    /// is small again, it would revive members that are forgotten by then.
+    pub(super) fn drop_backlog(&mut self) {
+        let mut unsent = Effects::default();
+        while self.sparse.is_some() && self.foca.updates_backlog() > 0 {
+            if self.foca.gossip(&mut unsent).is_err() || unsent.packets.drain(..).len() == 0 {
+                break;
             }
         }
     }

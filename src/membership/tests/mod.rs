@@ -544,6 +544,23 @@ fn departed_members_are_forgotten_for_good() {
 }
 
 #[test]
+fn a_swarm_that_is_small_again_revives_no_forgotten_member() {
+    let mut swarm = settled(SMALL_SWARM, 3);
+    let others = [swarm.start(), swarm.start()];
+    let now = swarm.now;
+    swarm.running().into_iter().for_each(|index| swarm.node(index).allow_sparse(now));
+    swarm.run(secs(2));
+    swarm.kill(others[0]);
+    swarm.run(MembershipConfig::default().remember_departed + secs(60));
+    assert_eq!(swarm.state(0, others[0]), None);
+    swarm.changes.clear();
+    swarm.kill(others[1]);
+    swarm.run(secs(60));
+    let revived = swarm.changes.iter().find(|(_, _, change)| change.member.node == swarm.ids[others[0]]);
+    assert!(revived.is_none(), "{revived:?}");
+}
+
+#[test]
 fn remembered_departed_members_are_limited() {
     let mut swarm = settled(2, 1);
     let (now, from) = (swarm.now, swarm.ids[0]);
