@@ -78,6 +78,8 @@ pub enum Mutation {
     RestartDropsChildren,
     /// A survivor that missed a split is recovered as it was.
     RecoveryMissesSplit,
+    /// A recovered partition that missed a split lets the children of the earlier generation go on.
+    OldChildrenStay,
     /// Datasets stay behind in a split.
     DatasetsStayBehind,
     /// A client renews its locks in the batches from before a split.

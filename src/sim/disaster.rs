@@ -24,7 +24,7 @@ use crate::wire::{PartitionStatus, Recover};
 
 /// Longer than a dead member keeps its position on the ring, and than a replica refuses recovery after it heard a
 /// leader.
-const UNATTENDED: Duration = Duration::from_secs(20);
+pub(super) const UNATTENDED: Duration = Duration::from_secs(20);
 /// Longer than any call.
 const ANSWERED: Duration = Duration::from_secs(8);
 /// By then, all know that a child is recovered, and its parent can follow.
@@ -278,7 +278,7 @@ fn damage(world: &mut World, partitions: &mut Partitions) {
 }
 
 /// Recovers a partition from its best remaining copy, or empty, as `roundtable recover --force --abandon-lost` does.
-fn recover(world: &mut World, partition: PartitionId) {
+pub(super) fn recover(world: &mut World, partition: PartitionId) {
     let span = world.span_with(partition);
     let mut copies: Vec<(NodeId, PartitionStatus)> = Vec::new();
     for (node, machine) in &mut world.machines {

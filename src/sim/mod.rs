@@ -18,7 +18,7 @@
 //! - `storm`: which faults strike when; `disaster`: loss of majorities, after all other checks; `upgrade`:
 //!   machines change their programs meanwhile, in every fourth run; `idle`: stretches without clients;
 //! - `outages`: whole machines and zones stop, whenever the health report allows it; `unequal`: small machines beside large
-//!   ones; `visitors`: members without data come and go;
+//!   ones; `visitors`: members without data come and go; `recoveries`: nodes return after a forced recovery;
 //! - `calls`, `clients`, `contenders`, `transactors`, `workers`, `backups`: the users of the swarm;
 //! - `invariants`: one property per file; `checker`: whether operations were linearizable, transactions strictly
 //!   serializable, locks exclusive and fair, and a set and a queue lost nothing.
@@ -38,6 +38,7 @@ mod links;
 pub(super) mod machine;
 pub(super) mod network;
 mod outages;
+mod recoveries;
 mod run;
 mod storm;
 #[cfg(test)]

@@ -257,6 +257,7 @@ impl Simulation {
         self.judge()?;
         self.lose_majorities()?;
         self.apart("outages", Self::outages)?;
+        self.apart("recoveries", Self::recoveries)?;
         self.apart("unequal machines", Self::unequal_machines)
     }
 

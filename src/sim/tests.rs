@@ -129,3 +129,13 @@ fn small_machines_stay_within_their_memory() {
         }
     });
 }
+
+#[test]
+fn a_recovered_generation_wins_over_the_children_of_the_earlier_one() {
+    crate::mutation::finds(crate::mutation::Mutation::OldChildrenStay, || {
+        for seed in seeds(4) {
+            let result = super::run::Simulation::new(seed, &Options::default()).recoveries();
+            assert_eq!(result, Ok(()), "seed {seed} (ROUNDTABLE_SEED={seed})");
+        }
+    });
+}

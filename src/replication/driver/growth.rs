@@ -4,17 +4,22 @@
 //! that at a time. All nodes go by the same order, so the first group is ready on all its voters. Halves are
 //! kept for a voter that is away, and need memory too: near its limit, a node waits until they are forgotten.
 //!
-//! **One child.** A node founds its replica of a child only if it never had one: an earlier replica may have voted.
+//! **One child.** A node founds its replica of a child only if it never had one in that generation: an earlier
+//! replica may have voted.
 //!
 //! **Recovery.** A survivor that missed a split also has keys of the child, and that may be their last copy. So it counts
 //! as a damaged replica of the child, too. A recovery takes only its own partition's share of it.
+//!
+//! If no node there knows of the split, the recovered group has all those keys, and takes writes for them. So it retires
+//! the children of the earlier generation, as it retires that generation itself. When it splits, its own child takes
+//! their place. Replica ids tell the generations apart: a child begins with those of its parent.
 
 use std::time::Duration;
 
 use super::{Driver, Group};
 use crate::id::{KeyRule, PartitionId, ReplicaId};
 use crate::mutation::{Mutation, planted};
-use crate::replication::{GroupStatus, Output, log};
+use crate::replication::{GroupStatus, MemoryUse, Output, log};
 use crate::ring::{Division, Growth, Span};
 use crate::state_machine::{Cut, StateMachine};
 use crate::time::Timestamp;
@@ -83,12 +88,11 @@ impl Driver {
         let (mut keys, mut room) = (KEYS_AT_A_TIME, None);
         let (mut is_open, mut is_urgent) = (false, false);
         let keeps_half = |partition| self.state(partition).is_some_and(|state| state.half().is_some());
-        if self.cx.memory.is_tight()
-            && self.groups.keys().any(keeps_half)
-            && !planted(Mutation::HalvesUnbounded)
-        {
+        let is_bounded = !planted(Mutation::HalvesUnbounded);
+        if self.cx.memory.is_tight() && self.groups.keys().any(keeps_half) && is_bounded {
             room = Some(0);
         }
+        let MemoryUse { used, limit, .. } = self.memory();
         for partition in self.groups.keys().collect::<Vec<_>>() {
             let Some(state) = self.state(partition) else { continue };
             let (depth, bytes) = (state.depth(), state.memory());
@@ -100,7 +104,10 @@ impl Driver {
             let child = self.cx.child_of(partition, depth + 1);
             let Some(child) = child.filter(|_| depth < self.depth() && state.may_split()) else { continue };
             is_open = true;
-            let left = room.unwrap_or(self.cx.memory.limit_for_copies().max(bytes));
+            // A recovered group that is behind the swarm serves no request until it has split.
+            let free =
+                if is_bounded && depth >= self.reached { limit.saturating_sub(used) } else { usize::MAX };
+            let left = room.unwrap_or(self.cx.memory.limit_for_copies().max(bytes).min(free));
             let cut = Cut::before(child, self.cx.rule);
             self.with(partition, |group, cx| {
                 if group.is_stranded(cx) {
@@ -124,10 +131,11 @@ impl Driver {
     /// Lets a group forget its half, if this node's replica of the child has gone beyond it.
     fn forget_half(&mut self, partition: PartitionId, depth: u8, index: u64) {
         let Some(child) = self.cx.child_of(partition, depth).map(Span::id) else { return };
+        let founder = self.replica_of(partition);
         let voters = match self.groups.get(child) {
             Some(child) if child.has_applied_beyond(index) => child.voters(),
             // Only a group that has committed entries removes a replica.
-            _ if self.destroyed.contains_key(&child) => Vec::new(),
+            _ if self.destroyed.get(&child).copied() >= founder => Vec::new(),
             // This replica can't be founded again. A leader needs to know more.
             None if self.damaged.contains_key(&child) && self.leader(partition) != Some(self.cx.me) => {
                 Vec::new()
@@ -141,9 +149,11 @@ impl Driver {
         for mut child in std::mem::take(&mut self.cx.children) {
             let partition = child.partition();
             self.note_depth(child.machine().map_or(0, StateMachine::depth));
-            if self.replica_of(partition).is_some() || self.destroyed.contains_key(&partition) {
+            let last = self.last_replica_of(partition);
+            if last >= Some(child.id()) || last.is_some() && planted(Mutation::OldChildrenStay) {
                 continue;
             }
+            self.destroy(partition);
             if child.found(&mut self.cx) {
                 self.begin_child(child);
             } else {
@@ -170,6 +180,16 @@ impl Driver {
         self.founding.contains_key(&child)
             || self.cx.children.iter().any(|offered| offered.partition() == child)
             || parent.is_some_and(is_due)
+    }
+
+    /// This node's replica of an ancestor that has not split off `partition` yet, and so answers for its keys.
+    pub(super) fn unsplit_ancestor(&self, partition: PartitionId) -> Option<&Group> {
+        let born = self.cx.division?.newborn(partition).filter(|_| !planted(Mutation::OldChildrenStay))?;
+        (0..born.depth()).rev().find_map(|depth| {
+            self.groups
+                .get(born.before(depth).id())
+                .filter(|group| group.whole_at().is_some_and(|at| at <= depth))
+        })
     }
 
     /// The partition whose replica has the keys of another one, of which this node has no copy. That replica has missed a

@@ -261,7 +261,7 @@ impl Driver {
             None => self.damaged.get(&source).ok_or(RecoverError::NoReplica)?.survivor()?,
         };
         let old = self.replica_of(partition);
-        let last_here = old.max(self.destroyed.get(&partition).copied());
+        let last_here = self.last_replica_of(partition);
         let group = Group::next_generation(span, survivor.after(last_here), old, &mut self.cx)?;
         self.replace(group, old);
         Ok(())
@@ -271,6 +271,11 @@ impl Driver {
     fn replica_of(&self, partition: PartitionId) -> Option<ReplicaId> {
         let sound = self.groups.get(partition).or(self.founding.get(&partition)).map(Group::id);
         sound.or(self.damaged.get(&partition).map(|damaged| damaged.stored.replica))
+    }
+
+    /// The highest id of a replica of this partition that is or was on this node.
+    fn last_replica_of(&self, partition: PartitionId) -> Option<ReplicaId> {
+        self.replica_of(partition).max(self.destroyed.get(&partition).copied())
     }
 
     /// A new generation takes the place of this node's replica.
@@ -314,7 +319,7 @@ impl Driver {
             return Err(RecoverError::NotEmpty);
         }
         let old = self.replica_of(partition);
-        let last_here = old.max(self.destroyed.get(&partition).copied());
+        let last_here = self.last_replica_of(partition);
         let survivor = Survivor::of_nothing(term, last_here.unwrap_or(ReplicaId(0)), &self.cx)?;
         let span = self.span_of(partition).ok_or(RecoverError::NoReplica)?;
         let group = Group::next_generation(span, survivor, old, &mut self.cx)?;
@@ -360,14 +365,18 @@ impl Driver {
         Some(result)
     }
 
+    /// Deletes this node's replica of a partition, sound or not.
     fn destroy(&mut self, partition: PartitionId) {
-        let Some(mut group) = self.groups.remove(partition) else { return };
+        let Some(replica) = self.replica_of(partition) else { return };
+        self.damaged.remove(&partition);
+        self.note_destroyed(partition, replica);
+        let group = self.groups.remove(partition).or_else(|| self.founding.remove(&partition));
+        let Some(mut group) = group else { return self.cx.persist(Write::Destroy { partition, replica }) };
         group.close(&mut self.cx);
         self.cx.update_memory(|memory| memory.forget(partition));
         self.touched.remove(partition);
         self.ticking.remove(partition);
-        self.note_destroyed(partition, group.id());
-        self.cx.persist(Write::Destroy { partition, replica: group.id() });
+        self.cx.persist(Write::Destroy { partition, replica });
         self.cx.outputs.push_back(Output::ReplicaRemoved { partition });
     }
 
@@ -487,17 +496,18 @@ impl Driver {
 
     fn receive_one(&mut self, from: NodeId, mut message: GroupMessage) {
         let partition = message.partition;
-        if partition.0 >= self.cx.division.map_or(0, |division| division.count().get()) {
-            self.cx.dropped += 1;
-            return;
+        let group = self.groups.get(partition);
+        if (group.is_none() || message.body == Body::Inquiry) && message.body != Body::Retired {
+            let mut knowing = group.into_iter().chain(self.unsplit_ancestor(partition));
+            if let Some(me) = knowing.find(|group| group.has_removed(message.from)).map(Group::id) {
+                return self.cx.send(from, Group::message(partition, me, message.from, Body::Retired));
+            }
         }
         if message.body == Body::Inquiry {
-            let removed =
-                self.groups.get(partition).filter(|group| group.has_removed(message.from)).map(Group::id);
-            if let Some(me) = removed {
-                let answer = Group::message(partition, me, message.from, Body::Retired);
-                self.cx.send(from, answer);
-            }
+            return;
+        }
+        if partition.0 >= self.cx.division.map_or(0, |division| division.count().get()) {
+            self.cx.dropped += 1;
             return;
         }
         let to = message.to;
@@ -567,9 +577,7 @@ impl Driver {
         // The group has added this node again, so it has removed the damaged replica.
         let successor = message.to > replica && from_leader;
         if removed || successor {
-            self.damaged.remove(&partition);
-            self.note_destroyed(partition, replica);
-            self.cx.persist(Write::Destroy { partition, replica });
+            self.destroy(partition);
         } else if message.to == replica {
             let answer = Group::message(partition, replica, message.from, Body::Lost);
             self.cx.send(from, answer);
@@ -598,6 +606,10 @@ impl Driver {
     fn link_changed(&mut self, node: NodeId, up: bool) {
         for (partition, group) in self.groups.iter_mut() {
             group.link_changed(node, up, &mut self.cx);
+            if up && group.machine().is_some() {
+                // That node may have a later generation of the group, of which no voter of this one would hear.
+                self.cx.send(node, Group::message(partition, group.id(), ReplicaId(0), Body::Inquiry));
+            }
             self.touched.insert(partition);
         }
     }

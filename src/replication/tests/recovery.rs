@@ -10,6 +10,7 @@ use rand::rngs::StdRng;
 use super::sim::{Sim, ms};
 use super::{P, apply_change, cluster_with, grow};
 use crate::id::{FencingToken, NodeId, PartitionId, SessionId};
+use crate::replication::message::{Body, GroupMessage};
 use crate::replication::{Change, ChangeError, Driver, DriverConfig, LogEntry, Outcome, RecoverError, Role};
 use crate::state_machine::{Answer, Claim, LockMode, Operation, Reply};
 
@@ -102,6 +103,10 @@ fn add_learner(sim: &mut Sim, at: NodeId, other: NodeId) {
         sim.settle(at);
         result == Err(ChangeError::Pending)
     });
+}
+
+fn is_inquiry(message: &GroupMessage) -> bool {
+    message.body == Body::Inquiry
 }
 
 fn leads(sim: &Sim, node: NodeId) -> bool {
@@ -225,13 +230,21 @@ fn of_two_new_generations_one_gives_way() {
         let ids = [a, b].map(|node| sim.status(node, P).unwrap().replica);
         let (stays, goes) = if ids[0] > ids[1] { (a, b) } else { (b, a) };
         sim.blocked.clear();
+        let asks = seed % 2 == 0;
+        if !asks {
+            sim.lose = Some(is_inquiry);
+        }
         for (from, to) in [(a, b), (b, a)] {
             sim.schedule(ms(1), from, super::sim::Event::Link(to, true));
         }
-        sim.run(ms(10));
-        // Both add the other one, as the ring demands.
-        add_learner(&mut sim, a, b);
-        add_learner(&mut sim, b, a);
+        sim.run(ms(30));
+        sim.lose = None;
+        assert_eq!(sim.status(goes, P).is_none(), asks);
+        // Each adds the other one, as the ring demands.
+        if !asks {
+            add_learner(&mut sim, goes, stays);
+        }
+        add_learner(&mut sim, stays, goes);
         sim.run(ms(2000));
         let status = sim.status(goes, P).unwrap();
         assert_eq!((status.role, status.leader), (Role::Learner, Some(stays)), "{}", sim.describe());
@@ -449,12 +462,14 @@ fn a_lost_partition_restarts_above_all_earlier_versions() {
         assert!(sim.status(successor, P).unwrap().replica > id);
 
         // All earlier generations give way, including the one in between.
+        sim.lose = Some(is_inquiry);
         for node in [a, b] {
             sim.restart(node);
         }
-        // The one in between has a quorum by itself, so it never asks; but the ring demands another member.
+        // The one in between has a quorum by itself, so it never asks again; but the ring demands another member.
         sim.run_while(ms(1000), |sim| sim.status(a, P).unwrap().role != Role::Leader);
         add_learner(&mut sim, a, successor);
+        sim.lose = None;
         for node in [a, b] {
             sim.run_while(ms(ASKED), |sim| sim.status(node, P).is_some());
         }

@@ -97,6 +97,7 @@ impl Judge {
         }
         let observed = driver.take_observed();
         for (partition, term) in observed.recovered {
+            seen.children.recovered(partition, term);
             seen.recovered.entry(partition).or_default().insert(term);
         }
         for config in observed.founded {

@@ -1,6 +1,6 @@
 //! **Property.** Exactly one partition accepts writes for each position. A partition applies no write to a key beyond its
-//! arc at that depth, and no child is founded anew once it has applied an entry. In the end all have the same depth, so
-//! their arcs cover the circle.
+//! arc at that depth, and no child is founded anew once it has applied an entry, unless a forced recovery has given it
+//! up. In the end all have the same depth, so their arcs cover the circle.
 
 use std::collections::BTreeMap;
 
@@ -30,14 +30,27 @@ pub(super) fn written(
     Err(Violation::new(PROPERTY, what))
 }
 
-/// Where the log of each child begins, and whether it has gone on.
 #[derive(Debug, Default)]
-pub(super) struct Children(BTreeMap<PartitionId, ((u64, u64), bool)>);
+pub(super) struct Children {
+    /// Where the log of each child begins, and whether it has gone on.
+    starts: BTreeMap<PartitionId, ((u64, u64), bool)>,
+    /// The term of each partition's last recovery.
+    recovered: BTreeMap<PartitionId, u64>,
+}
 
 impl Children {
     pub(super) fn founded(&mut self, config: &AppliedConfig) -> Result<(), Violation> {
         let start = (config.index, config.term);
-        let (first, has_lived) = self.0.entry(config.partition).or_insert((start, false));
+        let (first, has_lived) = self.starts.entry(config.partition).or_insert((start, false));
+        let is_recovered_since =
+            |from: u64, to: u64| self.recovered.values().any(|term| from < *term && *term <= to);
+        if is_recovered_since(start.1, first.1) {
+            // A returning node founds a child that is given up.
+            return Ok(());
+        }
+        if is_recovered_since(first.1, start.1) && !self.recovered.contains_key(&config.partition) {
+            *has_lived = false;
+        }
         if *has_lived && *first != start {
             return Err(Violation::new(
                 PROPERTY,
@@ -48,8 +61,12 @@ impl Children {
         Ok(())
     }
 
+    pub(super) fn recovered(&mut self, partition: PartitionId, term: u64) {
+        self.recovered.insert(partition, term);
+    }
+
     pub(super) fn applied(&mut self, partition: PartitionId) {
-        self.0.entry(partition).and_modify(|(_, has_lived)| *has_lived = true);
+        self.starts.entry(partition).and_modify(|(_, has_lived)| *has_lived = true);
     }
 }
 
