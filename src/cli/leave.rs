@@ -6,10 +6,10 @@ use clap::Args;
 use serde_json::json;
 
 use super::command::Command;
-use super::connect::{Client, Target, connect};
+use super::connect::{Session, Target, connect};
 use super::exit::{Code, Failure};
 use super::render::Output;
-use super::select::{chosen, no_answer};
+use super::select::{chosen, failure_of, no_answer};
 use super::units;
 use super::view::{missing_text, name};
 use crate::client::Error;
@@ -45,7 +45,7 @@ impl Command for Leave {
         let session = connect(target).await?;
         let client = &session.client;
         let node = chosen(&session, self.node.as_deref(), "leave").await?;
-        let mut was_confirmed = self.ask(client, node).await?;
+        let mut was_confirmed = self.ask(&session, node).await?;
         let soon = client.with_deadline(ANSWER_LIMIT);
         let mut before = None;
         loop {
@@ -72,7 +72,7 @@ impl Command for Leave {
                 let remaining = status.replicas.len();
                 if !status.leaving {
                     // The node gave up, and the next answer says why; or the request was lost.
-                    let is_confirmed = self.ask(client, node).await?;
+                    let is_confirmed = self.ask(&session, node).await?;
                     if !is_confirmed && !was_confirmed {
                         return Err(no_answer());
                     }
@@ -97,7 +97,8 @@ impl Command for Leave {
 
 impl Leave {
     /// Tells the node to leave; returns whether it confirmed.
-    async fn ask(&self, client: &Client, node: NodeId) -> Result<bool, Failure> {
+    async fn ask(&self, session: &Session, node: NodeId) -> Result<bool, Failure> {
+        let client = &session.client;
         let asked =
             if self.discard_data { client.leave_and_discard(node).await } else { client.leave(node).await };
         match asked {
@@ -111,7 +112,7 @@ impl Leave {
                 let layout = Layout::look(client, &view).await;
                 Err(Failure::new(Code::NoQuorum, without_quorum(&status, &view.members, &layout)))
             }
-            Err(error) => Err(error.into()),
+            Err(error) => Err(failure_of(session, node, error)),
         }
     }
 }

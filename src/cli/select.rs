@@ -3,6 +3,7 @@
 use super::connect::{Client, Session};
 use super::exit::{Code, Failure};
 use super::view::name;
+use crate::client::Error;
 use crate::id::NodeId;
 use crate::report::names;
 
@@ -58,6 +59,19 @@ pub(super) async fn chosen(session: &Session, given: Option<&str>, verb: &str) -
             Err(Failure::new(Code::Usage, message))
         }
     }
+}
+
+/// The failure of a request to one member. While the session has a link, only that member is out of reach.
+pub(super) fn failure_of(session: &Session, node: NodeId, error: Error) -> Failure {
+    if error != Error::Unreachable || session.linked_node().is_none() {
+        return error.into();
+    }
+    let message = format!(
+        "{} does not answer, and nothing was changed: it has stopped, or is cut off; `roundtable members` shows what the \
+         swarm does without it",
+        name(node)
+    );
+    Failure::new(Code::Unreachable, message)
 }
 
 /// The failure after a node was told to stop and may have done so.

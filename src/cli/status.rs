@@ -11,7 +11,7 @@ use super::connect::{Target, connect};
 use super::exit::{Code, Failure};
 use super::may_stop::statuses;
 use super::render::Output;
-use super::select::{member_named, nearest};
+use super::select::{failure_of, member_named, nearest};
 use super::units;
 use super::view::{memory_json, memory_text, missing_json, missing_text, name};
 use crate::id::{NodeId, PartitionId};
@@ -42,7 +42,7 @@ impl Command for Status {
             names::learn(client).await;
             nearest(&session)?
         };
-        let status = client.status(node).await?;
+        let status = client.status(node).await.map_err(|error| failure_of(&session, node, error))?;
         let Ok(view) = client.view_of(node).await else {
             output.answer(
                 || status_text(&status, &[], &Layout::default()),

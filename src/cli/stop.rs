@@ -9,7 +9,7 @@ use super::command::Command;
 use super::connect::{Target, connect};
 use super::exit::Failure;
 use super::render::Output;
-use super::select::{chosen, no_answer};
+use super::select::{chosen, failure_of, no_answer};
 use super::view::name;
 use crate::client::Error;
 
@@ -35,7 +35,7 @@ impl Command for Stop {
         let session = connect(target).await?;
         let client = &session.client;
         let node = chosen(&session, self.node.as_deref(), "stop").await?;
-        let before = client.status(node).await?;
+        let before = client.status(node).await.map_err(|error| failure_of(&session, node, error))?;
         match client.stop(node).await {
             Err(Error::Unknown) => return Err(no_answer()),
             stopping => stopping?,

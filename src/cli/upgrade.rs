@@ -86,6 +86,12 @@ pub(super) fn level_text(status: &UpgradeStatus) -> String {
     let level = status.level;
     if status.is_finished() {
         format!("the swarm is at level {level}")
+    } else if status.has_begun()
+        && status.older().next().is_none()
+        && status.behind.len() == status.unanswered
+    {
+        let silent = units::partitions(status.unanswered);
+        format!("the swarm is at level {}, as far as it answers: no replica of {silent} does", Level::LATEST)
     } else if status.has_begun() {
         let waits = if status.is_ready() { String::new() } else { format!("; {}", obstacles(status)) };
         let behind = units::partitions(status.behind.len());

@@ -28,6 +28,8 @@ pub struct UpgradeStatus {
     pub behind: Vec<PartitionId>,
     /// The partitions without a quorum: their replicas are not known for sure.
     pub without_quorum: Vec<PartitionId>,
+    /// The number of partitions of which no replica told its level.
+    pub(crate) unanswered: usize,
 }
 
 /// The program of a node.
@@ -118,6 +120,7 @@ impl UpgradeStatus {
             level: all().map(level_of).min().unwrap_or_default(),
             nodes,
             behind: all().filter(|partition| level_of(*partition) < Level::LATEST).collect(),
+            unanswered: all().filter(|partition| !levels.contains_key(partition)).count(),
             without_quorum: held.difference(&serving).copied().collect(),
         }
     }

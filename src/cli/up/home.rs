@@ -59,18 +59,23 @@ impl Storage {
         }
     }
 
-    /// What to do without a quorum, in two lines; `None` if more nodes don't help.
-    pub(super) fn advice(&self, to_start: usize) -> Option<String> {
+    /// What to do without a quorum, in two lines; `None` if more nodes don't help. A node that has lost others since it
+    /// started may only be cut off from them.
+    pub(super) fn advice(&self, to_start: usize, has_lost_others: bool) -> Option<String> {
         let (again, how) = match self {
             Self::Home { up, .. } => (format!(" (`{up}`)"), format!("run `{up} --new`")),
             Self::Directory(_) => (String::new(), "start one with an empty --data-dir".to_owned()),
             Self::Memory => return None,
         };
         let nodes = if to_start == 1 { "node" } else { "nodes" };
+        let otherwise = if has_lost_others {
+            "if they run already, this node is cut off from them: check the network".to_owned()
+        } else {
+            format!("to begin with nothing instead, stop this node and {how}")
+        };
         (to_start > 0).then(|| {
             format!(
-                "no quorum: start {to_start} more {nodes} where they ran before{again}, and the data is back\n\
-                 to begin with nothing instead, stop this node and {how}"
+                "no quorum: start {to_start} more {nodes} where they ran before{again}, and the data is back\n{otherwise}"
             )
         })
     }

@@ -38,8 +38,8 @@ use super::view::{name, plain_address};
 use crate::hidden::Hidden;
 use crate::net::{AddressError, Ticket, canonical};
 use crate::node::{
-    DataError, KeptNode, MIN_JOB_MEMORY, MIN_MEMORY_LIMIT, Node, NodeBuilder, NodeEvent, Reach, StartError,
-    machine_id, running_beside, running_here, swarms_here,
+    DataError, KeptNode, MIN_JOB_MEMORY, MIN_MEMORY_LIMIT, MemberChange, Node, NodeBuilder, NodeEvent, Reach,
+    StartError, machine_id, running_beside, running_here, swarms_here,
 };
 use crate::ring::{DomainName, ZoneError};
 use crate::storage::DataDir;
@@ -266,6 +266,7 @@ impl Command for Up {
         let printer =
             EventPrinter { swarm: node.swarm_name().to_owned(), is_on_network: is_on_network(&node) };
         let mut screen = Screen::new(node.client().erased(), output);
+        let mut has_lost_others = false;
         loop {
             tokio::select! {
                             verdict = screen.next() => {
@@ -274,7 +275,7 @@ impl Command for Up {
                                     _ => quorum::Cure::default(),
                                 };
                                 let to_start = cure.to_start;
-                                let text = || match (storage.advice(to_start), &cure.text) {
+                                let text = || match (storage.advice(to_start, has_lost_others), &cure.text) {
                                     (Some(advice), Some(cure)) => format!("{advice}\nwhich nodes: {cure}"),
                                     (None, Some(cure)) => format!("no quorum: {cure}"),
                                     (advice, None) => advice.unwrap_or_else(|| verdict.text()),
@@ -291,6 +292,7 @@ impl Command for Up {
                                 Ok(event) if others.ask(&printer.swarm, &event) => {}
                                 Ok(event) => {
                                     printer.print(&event, output)?;
+                                    has_lost_others |= matches!(event, NodeEvent::Member { change: MemberChange::Suspected, .. });
                                     match event {
                                         NodeEvent::Created(_)
                                         | NodeEvent::Joined(_)
@@ -326,7 +328,8 @@ impl Command for Up {
         if storage == Storage::Memory {
             return leave(&node, events, &printer, &mut signals, output).await;
         }
-        note(&format!("stopping: the data stays here; {}", storage.how_to_continue()));
+        let data = if self.weight == Some(0) { "this node holds no data" } else { "the data stays here" };
+        note(&format!("stopping: {data}; {}", storage.how_to_continue()));
         stop_node(&node, &storage).await;
         Ok(())
     }

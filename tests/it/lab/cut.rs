@@ -202,3 +202,27 @@ fn a_paused_leader_answers_no_stale_read() {
     ));
     end(&lab, host, &history);
 }
+
+#[test]
+#[ignore = "slow"]
+fn both_sides_of_a_cut_name_what_is_out_of_reach() {
+    let Some(mut lab) = Lab::bridge(NODES) else { return };
+    for node in 0..NODES {
+        lab.up_with(node, &["--lan", "--open"]);
+    }
+    lab.settled();
+    let alone = lab.id(0);
+    lab.cut(&[0], &[1, 2, 3, 4]);
+    lab.says(0, "this node is cut off from them");
+    let output = lab.node(0).output();
+    assert!(!output.contains("begin with nothing"), "{output}");
+    let members = lab.cli(0, &["members"]).out;
+    assert!(members.contains("the swarm is at level"), "{members}");
+
+    within(LIMIT, "it is dead", || (lab.members(1)?.members.get(&alone)?.state == "dead").then_some(()));
+    for command in ["leave", "stop", "status"] {
+        let said = lab.cli(1, &[command, &alone, "--timeout", "4s"]);
+        assert_eq!(said.code, Some(6), "{said:?}");
+        assert!(said.err.contains("does not answer, and nothing was changed"), "{said:?}");
+    }
+}
