@@ -54,20 +54,28 @@ impl Simulation {
         }
 
         others.shuffle(&mut self.world.rng);
+        let is_held = self.world.growth().target() == 0 && self.world.rng.random_bool(0.7);
         for node in others {
             let after = self.world.ms(0, 2_000);
             self.world.restart_in(node, after);
+            if is_held {
+                self.hold_splits();
+            }
             if self.world.rng.random_bool(0.3) {
                 self.run_for(LINKED)?;
             }
         }
         self.run_for(LINKED)?;
+        let get = |key, _| Ask::Read(Query::Get { key });
+        let has_stayed =
+            |done: &Done| matches!(done, Done::Answer(Answer::Entry(Some(it))) if it.value == b"recovered");
+        // Clients that know of the growth must not be served by the old children.
+        self.world.learn_splits();
+        self.expect_of_all(get, |done| has_stayed(done) || matches!(done, Done::Failed))?;
         self.end_growth()?;
         self.settle(CONVERGED)?;
         self.world.count("recoveries across a growth");
-        let has_stayed =
-            |done: &Done| matches!(done, Done::Answer(Answer::Entry(Some(it))) if it.value == b"recovered");
-        self.expect_of_all(|key, _| Ask::Read(Query::Get { key }), has_stayed)?;
+        self.expect_of_all(get, has_stayed)?;
         self.lock_all(|reply| matches!(reply, Reply::NotAcquired { .. }))?;
         Ok(replicas_agree::check(&mut self.world)?)
     }
@@ -77,6 +85,17 @@ impl Simulation {
         let swarm = self.world.swarm_of(node);
         self.world.with(node, |core, now| drop(core.grow(swarm, core.growth().depth() + 1, now)));
         self.run_for(LINKED)
+    }
+
+    /// Delays every split by some seconds, as much data would: a split waits for a restore.
+    fn hold_splits(&mut self) {
+        for partition in self.world.known_ids() {
+            let origin =
+                Origin { session: SessionId(self.world.rng.random()), sequence: 0, settled_below: 0 };
+            let import = Ask::Write(Operation::Import { backup: 1, number: 1, items: Vec::new() }, origin);
+            let call = self.calls.begin(&mut self.world, partition, import, None);
+            self.asked.insert(call, None);
+        }
     }
 
     /// Starts a node, and recovers every partition on it. It knows of no growth.

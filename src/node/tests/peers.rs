@@ -94,6 +94,31 @@ fn programs_beside_nodes_on_disks_hold_nothing_and_take_nothing_with_them() {
 }
 
 #[test]
+#[ignore = "long"]
+fn thousands_of_programs_move_no_replica_and_leave_nothing_behind() {
+    const AT_ONCE: usize = 8;
+    let mut scenario = Scenario::new(0);
+    let nodes = scenario.on_disks(3);
+    scenario.write_keys(&nodes, "value");
+    let configs = |it: &Scenario| -> Vec<_> {
+        it.core(nodes[0]).replicas().into_iter().map(|it| (it.term, it.voters, it.learners)).collect()
+    };
+    let before = configs(&scenario);
+    for round in 0..2000 / AT_ONCE {
+        let programs: Vec<NodeId> = (0..AT_ONCE).map(|_| scenario.visit()).collect();
+        scenario.put(&programs, "round", &round.to_string());
+        programs.into_iter().for_each(|program| scenario.world.end_visit(program));
+        scenario.run(5 * SECOND);
+        let known = scenario.members_known_to(nodes[0]).len();
+        assert!(known <= 16 * AT_ONCE, "{known} members in round {round}");
+    }
+    scenario.run(90 * SECOND);
+    assert_eq!(scenario.members_known_to(nodes[0]).len(), nodes.len());
+    assert_eq!(configs(&scenario), before);
+    scenario.read_keys(&nodes, "value");
+}
+
+#[test]
 fn a_program_becomes_a_member_when_the_upgrade_is_finished() {
     let mut scenario = Scenario::new(1);
     scenario.world.program = Level::TWO;
