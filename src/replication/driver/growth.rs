@@ -19,7 +19,7 @@ use std::time::Duration;
 use super::{Driver, Group};
 use crate::id::{KeyRule, PartitionId, ReplicaId};
 use crate::mutation::{Mutation, planted};
-use crate::replication::{GroupStatus, MemoryUse, Output, log};
+use crate::replication::{GroupStatus, Output, log};
 use crate::ring::{Division, Growth, Span};
 use crate::state_machine::{Cut, StateMachine};
 use crate::time::Timestamp;
@@ -88,11 +88,12 @@ impl Driver {
         let (mut keys, mut room) = (KEYS_AT_A_TIME, None);
         let (mut is_open, mut is_urgent) = (false, false);
         let keeps_half = |partition| self.state(partition).is_some_and(|state| state.half().is_some());
-        let is_bounded = !planted(Mutation::HalvesUnbounded);
-        if self.cx.memory.is_tight() && self.groups.keys().any(keeps_half) && is_bounded {
+        if self.cx.memory.is_tight()
+            && self.groups.keys().any(keeps_half)
+            && !planted(Mutation::HalvesUnbounded)
+        {
             room = Some(0);
         }
-        let MemoryUse { used, limit, .. } = self.memory();
         for partition in self.groups.keys().collect::<Vec<_>>() {
             let Some(state) = self.state(partition) else { continue };
             let (depth, bytes) = (state.depth(), state.memory());
@@ -104,10 +105,7 @@ impl Driver {
             let child = self.cx.child_of(partition, depth + 1);
             let Some(child) = child.filter(|_| depth < self.depth() && state.may_split()) else { continue };
             is_open = true;
-            // A recovered group that is behind the swarm serves no request until it has split.
-            let free =
-                if is_bounded && depth >= self.reached { limit.saturating_sub(used) } else { usize::MAX };
-            let left = room.unwrap_or(self.cx.memory.limit_for_copies().max(bytes).min(free));
+            let left = room.unwrap_or(self.cx.memory.limit_for_copies().max(bytes));
             let cut = Cut::before(child, self.cx.rule);
             self.with(partition, |group, cx| {
                 if group.is_stranded(cx) {
