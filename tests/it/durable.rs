@@ -285,8 +285,9 @@ async fn an_empty_swarm_on_disks_dissolves_and_leaves_nothing() {
     settled(&[&second, &third], 2).await;
     let before = second.swarm();
     let matchmaker = on(&machine()).secret(secret).join([first.addresses(), second.addresses()].concat());
-    let fourth = start(matchmaker).await;
-    settled(&[&first, &second, &third, &fourth], 3).await;
+    // Otherwise its weight depends on which swarm it meets first.
+    let _fourth = start(matchmaker.weight(0)).await;
+    settled(&[&first, &second, &third], 3).await;
     assert_ne!(second.swarm(), before);
     for name in ["a", "b"] {
         let names = std::fs::read_dir(other.path().join(name)).unwrap();
