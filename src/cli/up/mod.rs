@@ -269,24 +269,7 @@ impl Command for Up {
         let mut has_lost_others = false;
         loop {
             tokio::select! {
-                            verdict = screen.next() => {
-                                let cure = match verdict {
-                                    MayStop::Needed(Obstacle::NoQuorum(_)) => quorum::cure(&node).await,
-                                    _ => quorum::Cure::default(),
-                                };
-                                let to_start = cure.to_start;
-                                let text = || match (storage.advice(to_start, has_lost_others), &cure.text) {
-                                    (Some(advice), Some(cure)) => format!("{advice}\nwhich nodes: {cure}"),
-                                    (None, Some(cure)) => format!("no quorum: {cure}"),
-                                    (advice, None) => advice.unwrap_or_else(|| verdict.text()),
-                                };
-                                output.answer(text, || {
-                                    let mut json = verdict.json();
-                                    json["event"] = json!("any_one_node");
-                                    json["nodes_to_start"] = json!(to_start);
-                                    json
-                                })?;
-                            }
+                            verdict = screen.next() => print_verdict(&verdict, &node, &storage, has_lost_others, output).await?,
                             refusal = others.next() => others.print(refusal, &printer, output)?,
                             event = events.recv() => match event {
                                 Ok(event) if others.ask(&printer.swarm, &event) => {}
@@ -333,6 +316,33 @@ impl Command for Up {
         stop_node(&node, &storage).await;
         Ok(())
     }
+}
+
+/// Says whether a node may stop now, and without a quorum, what brings it back.
+async fn print_verdict(
+    verdict: &MayStop,
+    node: &Node,
+    storage: &Storage,
+    has_lost_others: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    let cure = match verdict {
+        MayStop::Needed(Obstacle::NoQuorum(_)) => quorum::cure(node).await,
+        _ => quorum::Cure::default(),
+    };
+    let to_start = cure.to_start;
+    let text = || match (storage.advice(to_start, has_lost_others), &cure.text) {
+        (Some(advice), Some(cure)) => format!("{advice}\nwhich nodes: {cure}"),
+        (None, Some(cure)) => format!("no quorum: {cure}"),
+        (advice, None) => advice.unwrap_or_else(|| verdict.text()),
+    };
+    output.answer(text, || {
+        let mut json = verdict.json();
+        json["event"] = json!("any_one_node");
+        json["nodes_to_start"] = json!(to_start);
+        json
+    })?;
+    Ok(())
 }
 
 /// Stops a node that keeps its data, and says so if the others can't go on without it.

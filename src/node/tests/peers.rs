@@ -107,7 +107,9 @@ fn thousands_of_programs_move_no_replica_and_leave_nothing_behind() {
     for round in 0..2000 / AT_ONCE {
         let programs: Vec<NodeId> = (0..AT_ONCE).map(|_| scenario.visit()).collect();
         scenario.put(&programs, "round", &round.to_string());
-        programs.into_iter().for_each(|program| scenario.world.end_visit(program));
+        for program in programs {
+            scenario.world.end_visit(program);
+        }
         scenario.run(5 * SECOND);
         let known = scenario.members_known_to(nodes[0]).len();
         assert!(known <= 16 * AT_ONCE, "{known} members in round {round}");
