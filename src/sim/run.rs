@@ -149,6 +149,8 @@ pub fn seeds_for(mutation: crate::mutation::Mutation, count: u64) -> impl Iterat
     use crate::mutation::Mutation;
     let bits = match mutation {
         Mutation::IdleCloseIsBreak => LARGE_SWARM,
+        // Any seed can, but only one in five does, and none of the first 20.
+        Mutation::ConditionsNotLocked => 1 << 6,
         Mutation::WriteBehindSplit | Mutation::ChildCountsAnew | Mutation::LocksStayBehind => GROWS,
         _ => 0,
     };
