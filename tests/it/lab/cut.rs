@@ -204,7 +204,7 @@ fn a_paused_leader_answers_no_stale_read() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "long"]
 fn both_sides_of_a_cut_name_what_is_out_of_reach() {
     let Some(mut lab) = Lab::bridge(NODES) else { return };
     for node in 0..NODES {
@@ -221,7 +221,7 @@ fn both_sides_of_a_cut_name_what_is_out_of_reach() {
 
     within(LIMIT, "it is dead", || (lab.members(1)?.members.get(&alone)?.state == "dead").then_some(()));
     for command in ["leave", "stop", "status"] {
-        let said = lab.cli(1, &[command, &alone, "--timeout", "4s"]);
+        let said = lab.cli(1, &[command, &alone]);
         assert_eq!(said.code, Some(6), "{said:?}");
         assert!(said.err.contains("does not answer, and nothing was changed"), "{said:?}");
     }
