@@ -3,12 +3,19 @@
 use rand::RngExt as _;
 
 use super::call::{Action, Call, CallOutcome};
-use super::{Client, Error, failure, unexpected};
+use super::{Client, Entry, Error, failure, unexpected};
 use crate::id::Version;
 use crate::state_machine::{Answer, Edited, Edits, Key, Operation, Query, Reply, Want, Watch};
 use crate::sync::lock;
 
 impl Client {
+    /// Reads a key of any database that may be read far more often than it is written.
+    pub(crate) async fn get_hot(&self, key: &Key) -> Result<Option<Entry>, Error> {
+        let query = Query::GetIn { key: key.clone() };
+        query.check()?;
+        Call::new(self, Action::Ask { query }).run().await?.entry()
+    }
+
     /// Changes a collection, exactly once.
     pub(crate) async fn edit(&self, key: Key, edits: Edits) -> Result<Edited, Error> {
         match self.write(Operation::Edit { key, edits }).await? {

@@ -231,7 +231,7 @@ impl<'a> Store<'a> {
             return Ok(Some(reply));
         }
         if update.only_reads() {
-            let mut slot = Slot::read(self.read_one(key).await?);
+            let mut slot = Slot::read(self.read_one(key, true).await?);
             let read = slot.bytes();
             let reply = update.run(std::slice::from_mut(&mut slot));
             self.give_back(read);
@@ -276,7 +276,7 @@ impl<'a> Store<'a> {
             }
         }
         let entries =
-            rest.into_iter().map(|key| async move { self.read_one(&key).await.map(|entry| (key, entry)) });
+            rest.into_iter().map(|key| async move { self.read_one(&key, false).await.map(|entry| (key, entry)) });
         read.extend(stream::iter(entries).buffer_unordered(PARALLEL_KEYS).try_collect::<Vec<_>>().await?);
         Ok(read)
     }
@@ -287,7 +287,7 @@ impl<'a> Store<'a> {
         Ok(found.map(Fetched::from))
     }
 
-    async fn read_one(&self, key: &Key) -> Result<Option<Fetched>, Error> {
+    async fn read_one(&self, key: &Key, is_lone: bool) -> Result<Option<Fetched>, Error> {
         let _under_way = self.reads.begin(&self.shared.reads).await;
         loop {
             let is_older = key.is_plain() && self.is_older();
@@ -296,7 +296,12 @@ impl<'a> Store<'a> {
             } else {
                 Query::GetIn { key: key.clone() }
             };
-            let entry = match self.client()?.read(query).await {
+            let answer = if is_lone && !is_older {
+                self.client()?.get_hot(key).await.map(Answer::Entry)
+            } else {
+                self.client()?.read(query).await
+            };
+            let entry = match answer {
                 Ok(Answer::Entry(entry)) => self.fetched(entry)?,
                 Ok(_) => return Err(unexpected()),
                 Err(Error::Unfinished) if key.is_plain() && !is_older => {
