@@ -122,6 +122,26 @@ pub enum Mutation {
     ProgramTakesData,
     /// A node accepts any replica that is smaller than its whole memory limit.
     ReplicaIgnoresRoom,
+    /// A cache keeps a key whose grant arrives after its recall.
+    LateGrantKept,
+    /// A leader grants a key to a cache while a write of it waits or is proposed.
+    GrantBesideWrite,
+    /// A leader transfers its leadership, changes voters or splits while the leases of caches run.
+    HandOverUnderCaches,
+    /// A leader that has renewed the lease of a cache votes, or is recovered, at once.
+    LeaderWithoutGuard,
+    /// Transactions, flushes and restores recall nothing from caches.
+    OnlyPlainWritesRecall,
+    /// A cache keeps a key beyond its time to live.
+    CachedBeyondTtl,
+    /// The creation of a key recalls nothing from caches that have it as absent.
+    AbsenceNotRecalled,
+    /// A cache counts its lease from the arrival of the answer.
+    LeaseCountedFromAnswer,
+    /// A cache goes on when its renewal is refused, as that of a revoked ticket is.
+    RefusalRenews,
+    /// A transaction whose future is dropped leaves its leases to run out.
+    CancelKeepsLeases,
 }
 
 /// Whether this fault is planted on this thread.
@@ -184,6 +204,15 @@ mod planting {
             Self::IdleSessionIndexedTwice,
         ];
     }
+}
+
+/// Whether this thread searches a whole run for a planted fault.
+#[cfg(any(test, feature = "sim"))]
+pub(crate) fn is_searching() -> bool {
+    #[cfg(feature = "mutations")]
+    return Mutation::ALL.into_iter().any(planted);
+    #[cfg(not(feature = "mutations"))]
+    false
 }
 
 #[cfg(feature = "mutations")]

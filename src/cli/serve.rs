@@ -2,6 +2,7 @@
 
 use clap::{ArgMatches, Args};
 
+use super::cache::PortCache;
 use super::command::Command;
 use super::connect::{Target, connect};
 use super::exit::Failure;
@@ -24,6 +25,8 @@ pub(super) struct Serve {
     pub(super) redis: Redis,
     #[command(flatten)]
     tls: Tls,
+    #[command(flatten)]
+    cache: PortCache,
 }
 
 impl Command for Serve {
@@ -37,7 +40,7 @@ impl Command for Serve {
         let Some(listener) = self.redis.listen(tls.clone()).await? else { return Ok(()) };
         let session = connect(target).await?;
         output.detach()?;
-        let server = listener.serve(&session.client);
+        let server = listener.serve(&self.cache.client(&session.client));
         introduce(&server, tls.is_some(), output)?;
         signals.next().await;
         server.stop().await;

@@ -11,6 +11,9 @@ use crate::sync::lock;
 impl Client {
     /// Reads a key of any database that may be read far more often than it is written.
     pub(crate) async fn get_hot(&self, key: &Key) -> Result<Option<Entry>, Error> {
+        if let Some(cache) = self.cache_for(&key.name) {
+            return self.get_through(cache, key, |key| Query::GetIn { key }).await;
+        }
         let query = Query::GetIn { key: key.clone() };
         query.check()?;
         Call::new(self, Action::Ask { query }).run().await?.entry()

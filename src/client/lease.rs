@@ -9,6 +9,7 @@ use rand::RngExt as _;
 use super::call::{Action, Call, CallOutcome};
 use super::{Client, Error, PartitionRef, unexpected};
 use crate::future::{Boxed, boxed, finish_anyway, join_all, try_join_all};
+use crate::mutation::{Mutation, planted};
 use crate::state_machine::{
     Answer, KeyBytes, LeaseMode, LeaseRequest, LeaseScope, MAX_KEY_BYTES, MAX_LEASED_KEYS, PartitionMark,
     Watch,
@@ -139,7 +140,7 @@ fn scope_of(mut keys: Vec<(KeyBytes, LeaseMode)>) -> LeaseScope {
 
 impl Drop for Leases {
     fn drop(&mut self) {
-        if !self.is_empty() {
+        if !self.is_empty() && !planted(Mutation::CancelKeepsLeases) {
             drop(self.end());
         }
     }

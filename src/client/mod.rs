@@ -12,6 +12,7 @@ mod any_kind;
 mod any_rpc;
 pub(crate) mod backup;
 mod batch_read;
+mod cache;
 mod call;
 mod collections;
 mod elements;
@@ -58,6 +59,7 @@ pub use backup::{
     BackupError, BackupProgress, BackupSummary, FileError, RESTORE_LEAP, RestoreError, RestoreProgress,
     RestoreSummary,
 };
+pub use cache::CacheStats;
 pub(crate) use call::unexpected;
 pub use collections::{Database, Hash, List, Set, SortedSet, Take};
 pub use error::{Error, Outcome};
@@ -168,6 +170,7 @@ struct CallOptions {
     takes_envelopes: bool,
     /// The caller gets [`Error::Unfinished`].
     tells_unfinished: bool,
+    cache: Option<cache::SharedCache>,
 }
 
 impl CallOptions {
@@ -179,6 +182,7 @@ impl CallOptions {
         rights: Rights::Member,
         takes_envelopes: false,
         tells_unfinished: false,
+        cache: None,
     };
 
     fn unfinished(&self) -> Error {
@@ -243,7 +247,11 @@ impl<R: Rpc> Client<R> {
     /// If no answer came before the deadline. [`Error::Refused`] if it holds a list, a set, a sorted set, a stream, or a
     /// hash of more than 1 MiB. Scans and watches pass over such keys; [`Client::values`] shows them.
     pub async fn get(&self, key: impl Into<Vec<u8>>) -> Result<Option<Entry>, Error> {
-        let query = Query::Get { key: key.into() };
+        let key: Vec<u8> = key.into();
+        if let Some(cache) = self.cache_for(&key) {
+            return self.get_through(cache, &key.into(), |key| Query::Get { key: key.name }).await;
+        }
+        let query = Query::Get { key };
         query.check()?;
         Call::new(self, Action::Ask { query }).run().await?.entry()
     }

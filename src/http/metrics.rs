@@ -4,6 +4,7 @@
 
 use std::fmt::{Display, Write as _};
 
+use crate::client::CacheStats;
 use crate::net::ClientPort;
 use crate::report::health::Health;
 use crate::wire::{LATENCY_BOUNDS_US, NodeMetrics, PartitionStatus, RequestMetrics, RequestOutcome};
@@ -69,8 +70,8 @@ fn seconds(micros: u64) -> String {
 }
 
 /// The metrics of a node, and the health of its swarm if it has one.
-pub(super) fn text(metrics: &NodeMetrics, health: Option<&Health>) -> String {
-    let mut page = MetricsText(of_node(metrics));
+pub(super) fn text(metrics: &NodeMetrics, cache: CacheStats, health: Option<&Health>) -> String {
+    let mut page = MetricsText(of_node(metrics, cache));
     let node = health.is_some_and(|health| health.node.at_once() > 0);
     let machine = health.is_some_and(|health| health.machine.may_stop == Some(true));
     page.gauge("roundtable_node_may_stop", "1 while any one node of the swarm may stop.", u8::from(node));
@@ -86,7 +87,7 @@ pub(super) fn text(metrics: &NodeMetrics, health: Option<&Health>) -> String {
 }
 
 /// The metrics of a node alone.
-pub(super) fn of_node(metrics: &NodeMetrics) -> String {
+pub(super) fn of_node(metrics: &NodeMetrics, cache: CacheStats) -> String {
     let mut page = MetricsText::default();
     let status = &metrics.status;
     let replicas = &status.replicas;
@@ -97,6 +98,14 @@ pub(super) fn of_node(metrics: &NodeMetrics) -> String {
     page.sample("roundtable_build_info", &format!("{{version=\"{}\"}}", status.version), 1);
     page.gauge("roundtable_uptime_seconds", "Time since the start.", seconds(status.uptime_ms * 1000));
     page.requests(&metrics.requests);
+    page.counter("roundtable_cache_hits_total", "Reads that the cache of the ports answered.", cache.hits);
+    page.counter("roundtable_cache_misses_total", "Reads that it passed to a leader.", cache.misses);
+    page.counter(
+        "roundtable_cache_recalls_total",
+        "How often leaders took keys back from it.",
+        cache.recalls,
+    );
+    page.gauge("roundtable_cache_bytes", "Memory that the cache of the ports uses.", cache.bytes);
 
     let led = replicas.iter().filter(|replica| replica.leader == Some(status.node)).count();
     page.gauge("roundtable_partitions_led", "Partitions that the node leads.", led);
@@ -189,7 +198,7 @@ mod tests {
 
     #[test]
     fn requests_are_counted_by_kind_and_outcome_and_timed() {
-        let text = text(&example(), None);
+        let text = text(&example(), CacheStats::default(), None);
         for line in [
             "roundtable_requests_total{kind=\"put\",outcome=\"forwarded\"} 4",
             "roundtable_request_duration_seconds_bucket{kind=\"get\",le=\"0.0005\"} 2",
@@ -220,14 +229,14 @@ mod tests {
             assert!(output.status.success(), "{output:?}");
         };
         let Ok(check) = promtool(["check", "metrics", ""]) else { return };
-        judged(check, &text(&example(), None));
+        judged(check, &text(&example(), CacheStats::default(), None));
         let config = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/monitoring/prometheus.yml");
         judged(promtool(["check", "config", config]).unwrap(), "");
     }
 
     #[test]
     fn the_examples_name_metrics_that_exist() {
-        let text = text(&example(), None);
+        let text = text(&example(), CacheStats::default(), None);
         let known = |name: &str| {
             text.lines()
                 .any(|line| line.starts_with(&format!("{name}{{")) || line.starts_with(&format!("{name} ")))

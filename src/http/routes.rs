@@ -195,14 +195,15 @@ async fn counted(site: &HttpState) -> Result<Answer, Problem> {
         Error::Refused(why) => Problem::new(StatusCode::BAD_GATEWAY, why),
         error => error.into(),
     })?;
+    let cache = site.client.cache_stats();
     let text = match metrics.status.state {
         SwarmState::Created { .. } => match site.client.view().await? {
             view if reports_health(&view) => {
-                metrics::text(&metrics, Some(&Health::look(&site.client, &view).await))
+                metrics::text(&metrics, cache, Some(&Health::look(&site.client, &view).await))
             }
-            _ => metrics::of_node(&metrics),
+            _ => metrics::of_node(&metrics, cache),
         },
-        SwarmState::Searching { .. } | SwarmState::Client => metrics::text(&metrics, None),
+        SwarmState::Searching { .. } | SwarmState::Client => metrics::text(&metrics, cache, None),
     };
     Ok(whole(StatusCode::OK, metrics::CONTENT_TYPE, text))
 }

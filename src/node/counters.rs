@@ -75,9 +75,11 @@ fn kind(request: &Request) -> Option<RequestKind> {
             }
         },
         Request::Read { query, .. } => match query {
-            Query::Get { .. } | Query::GetIn { .. } | Query::GetMany { .. } | Query::Try { .. } => {
-                RequestKind::Get
-            }
+            Query::Get { .. }
+            | Query::GetIn { .. }
+            | Query::GetCached { .. }
+            | Query::GetMany { .. }
+            | Query::Try { .. } => RequestKind::Get,
             Query::Scan { .. } | Query::Names { .. } | Query::Locks { .. } | Query::Datasets { .. } => {
                 RequestKind::List
             }
@@ -92,7 +94,7 @@ fn kind(request: &Request) -> Option<RequestKind> {
             }
         }
         Request::Renew { .. } => RequestKind::Lock,
-        Request::Wait { .. } => RequestKind::Watch,
+        Request::Wait { .. } | Request::RenewCache { .. } => RequestKind::Watch,
         Request::Export { .. } | Request::ExportAll { .. } | Request::Piece { .. } => RequestKind::Other,
         Request::Node(_)
         | Request::Blocks { .. }

@@ -275,8 +275,9 @@ impl<'a> Store<'a> {
                 }
             }
         }
-        let entries =
-            rest.into_iter().map(|key| async move { self.read_one(&key, false).await.map(|entry| (key, entry)) });
+        let entries = rest
+            .into_iter()
+            .map(|key| async move { self.read_one(&key, false).await.map(|entry| (key, entry)) });
         read.extend(stream::iter(entries).buffer_unordered(PARALLEL_KEYS).try_collect::<Vec<_>>().await?);
         Ok(read)
     }

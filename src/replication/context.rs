@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use rand::rngs::StdRng;
 
+use super::caches::CacheTable;
 use super::durable::{LargeSnapshot, Write};
 use super::group::{FullDisk, Group, WallClock};
 use super::listings::Listings;
@@ -41,6 +42,7 @@ pub(super) struct GroupContext {
     pub(super) outgoing: TransferTotals,
     pub(super) incoming: TransferTotals,
     pub(super) listings: Listings,
+    pub(super) caches: CacheTable,
     pub(super) dropped: u64,
     /// The minimum for the numbers of a new generation of a group: see `group::recovery`.
     pub(super) clock_floor: u64,
@@ -84,6 +86,7 @@ impl GroupContext {
             outgoing: TransferTotals::default(),
             incoming: TransferTotals::default(),
             listings: Listings::default(),
+            caches: CacheTable::default(),
             dropped: 0,
             clock_floor: 0,
             wall_clocks: BTreeMap::new(),

@@ -27,6 +27,7 @@
 //!   all groups of a pass, and sends nothing that depends on it before [`Driver::persisted`]. Otherwise a node that
 //!   restarts is a new node.
 
+mod caches;
 mod config;
 mod context;
 mod convert;

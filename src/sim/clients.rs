@@ -277,7 +277,7 @@ fn result_of(done: Done) -> Result<Ret, Error> {
 
 /// The shortest time that a key with this time to live must exist: the leader's clock may be fast, and a partition's
 /// time is in whole milliseconds.
-fn least_life(ttl_ms: u64) -> Duration {
+pub(super) fn least_life(ttl_ms: u64) -> Duration {
     let fast = u64::try_from(1_000_000 + MAX_GAIN_PPM).unwrap_or(u64::MAX);
     Duration::from_micros((ttl_ms * 1000 * 1_000_000 / fast).saturating_sub(2_000))
 }

@@ -10,7 +10,7 @@
 //! **What runs** is the whole node above its links and its store: membership, ring, placement, all Raft groups, state
 //! machines, forwarding of requests, creating a swarm, joining, leaving, restarts (`node::core` and everything below
 //! it). **What does not**: the tasks and queues of `node::runtime`, libp2p, sockets and frames, the files of
-//! `storage`, most of the client library, swarms that dissolve into others, and discovery. Those are tested with real
+//! `storage`, parts of the client library, swarms that dissolve into others, and discovery. Those are tested with real
 //! processes (`tests/it`).
 //!
 //! - `world`: machines, network and one queue of events, with the faults as methods; `network`, `machine`, `disk`,
@@ -20,12 +20,13 @@
 //! - `policy`: five replicas, and an operator who removes nodes;
 //! - `outages`: whole machines and zones stop, whenever the health report allows it; `unequal`: small machines beside large
 //!   ones; `visitors`: members without data come and go; `recoveries`: nodes return after a forced recovery;
-//! - `calls`, `clients`, `contenders`, `transactors`, `workers`, `backups`: the users of the swarm; `registry`:
-//!   registrations and mirrors, for which `library` runs the real client;
+//! - `calls`, `clients`, `contenders`, `transactors`, `workers`, `backups`: the users of the swarm;
+//! - `library` runs the real client for `registry` (registrations and mirrors), `caches` and `engine` (transactions);
 //! - `invariants`: one property per file; `checker`: whether operations were linearizable, transactions strictly
 //!   serializable, locks exclusive and fair, and a set and a queue lost nothing.
 
 mod backups;
+mod caches;
 mod calls;
 mod checker;
 mod clients;
@@ -33,6 +34,7 @@ pub(super) mod clock;
 mod contenders;
 mod disaster;
 pub(super) mod disk;
+mod engine;
 mod growth;
 mod idle;
 pub(super) mod invariants;

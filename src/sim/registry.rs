@@ -15,9 +15,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::invariants::Violation;
-use super::library::{LibraryProgram, SimulatedRpc};
-use super::run::{CONVERGED, Failure, Simulation};
-use super::world::World;
+use super::library::{Seen, SimulatedRpc};
 use crate::client::{Client, Error, Mirror};
 use crate::future::{ALL_AT_ONCE, try_join_all};
 use crate::id::Version;
@@ -31,38 +29,8 @@ const FAILOVER: Duration = Duration::from_secs(1);
 /// Pause between two looks at the key of a dead server.
 const LOOK: Duration = Duration::from_millis(100);
 
-/// The program, which returns how many leases it saw end, and the signal that the storm is over.
-pub(super) struct Registry {
-    pub(super) program: LibraryProgram<Result<u64, Violation>>,
-    closing: CancellationToken,
-}
-
-impl Registry {
-    pub(super) fn new(world: &mut World) -> Self {
-        let (rng, closing) = (StdRng::from_rng(&mut world.rng), CancellationToken::new());
-        Self { program: LibraryProgram::start(world, |rpc| run(rpc, rng, closing.clone())), closing }
-    }
-}
-
-impl Simulation {
-    /// Runs until the registry, if there is one, has ended and made its checks.
-    pub(super) fn end_registry(&mut self) -> Result<(), Failure> {
-        let until = self.world.now + CONVERGED;
-        while let Some(registry) = &mut self.registry {
-            registry.closing.cancel();
-            if let Some(lapsed) = registry.program.result() {
-                self.world.counts.insert("registrations lapsed", lapsed?);
-                self.registry = None;
-            } else if self.world.now >= until {
-                return Err(Violation::new("every call ends", "not those of the registry".to_owned()).into());
-            }
-            self.run_for(LOOK)?;
-        }
-        Ok(())
-    }
-}
-
-async fn run(rpc: SimulatedRpc, mut rng: StdRng, closing: CancellationToken) -> Result<u64, Violation> {
+/// Returns how many leases it saw end.
+pub(super) async fn run(rpc: SimulatedRpc, mut rng: StdRng, closing: CancellationToken) -> Seen {
     let (client, _) = rpc.client(&mut rng);
     let mut mirrors = Vec::new();
     // For the second one, most faults are outages.
@@ -85,7 +53,7 @@ async fn run(rpc: SimulatedRpc, mut rng: StdRng, closing: CancellationToken) -> 
 }
 
 /// Starts one server after the other. Returns how many have died.
-async fn serve(rpc: &SimulatedRpc, mut rng: StdRng, closing: &CancellationToken) -> Result<u64, Violation> {
+async fn serve(rpc: &SimulatedRpc, mut rng: StdRng, closing: &CancellationToken) -> Seen {
     let mut lapsed = 0;
     while !closing.is_cancelled() {
         let ((client, drops_renewals), key) = (rpc.client(&mut rng), format!("web/{}", rng.random::<u64>()));

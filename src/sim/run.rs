@@ -13,23 +13,24 @@ use super::checker::{Verdict, set, transactions};
 use super::clients::{Clients, ELEMENT};
 use super::contenders::{Contenders, LOCKS};
 use super::growth::{DEPTH, GROWS};
-use super::idle;
 use super::invariants::available::{self, Available};
 use super::invariants::{
     Violation, leaders_known, no_removed_voter, nobody_suspected, replicas_agree, rings_agree,
     transactions_end, without_data,
 };
-use super::library::FIRST_CALL;
+use super::library::{FIRST_CALL, Library};
 use super::policy::{FIVE_REPLICAS, OPERATED};
-use super::registry::{REGISTRY, Registry};
+use super::registry::{self, REGISTRY};
 use super::storm::{Durability, Storm};
 use super::transactors::Transactors;
 use super::upgrade::FINISHED;
 use super::visitors::VISITED;
 use super::workers::Workers;
 use super::world::{Alarm, MAX_GAIN_PPM, Setting, StepOutcome, World};
+use super::{caches, engine, idle};
 use crate::id::{PartitionId, SessionId};
 use crate::level::Level;
+use crate::mutation::is_searching;
 use crate::net::UNUSED_AFTER;
 use crate::ring::ReplicaCount;
 use crate::state_machine::{Answer, Operation, Origin, Query, Reply};
@@ -187,7 +188,7 @@ pub(super) struct Simulation {
     contenders: Option<Contenders>,
     pub(super) transactors: Option<Transactors>,
     workers: Option<Workers>,
-    pub(super) registry: Option<Registry>,
+    pub(super) library: Option<Library>,
     pub(super) restored: Vec<transactions::Restored>,
     storm: Option<Storm>,
     /// Until then, clients are paused wherever they are, and no fault strikes.
@@ -225,7 +226,7 @@ impl Simulation {
             contenders: None,
             transactors: None,
             workers: None,
-            registry: None,
+            library: None,
             restored: Vec::new(),
             storm: None,
             rests_until: Timestamp::ZERO,
@@ -272,6 +273,10 @@ impl Simulation {
         self.lose_majorities()?;
         self.apart("outages", Self::outages)?;
         self.apart("recoveries", Self::recoveries)?;
+        if !is_searching() {
+            self.apart("caches", Self::caches_at_handovers)?;
+            self.apart("contention", Self::contention)?;
+        }
         self.apart("unequal machines", |run| {
             run.world.replicas = ReplicaCount::Three;
             run.unequal_machines()
@@ -321,7 +326,16 @@ impl Simulation {
         self.transactors = Some(Transactors::new(&mut self.world, &nodes, self.seed & STAGES != 0));
         // Half of all seeds have a queue.
         self.workers = (self.seed & 32 != 0).then(|| Workers::new(&mut self.world, &nodes));
-        self.registry = (self.seed & REGISTRY == REGISTRY).then(|| Registry::new(&mut self.world));
+        if self.seed & REGISTRY == REGISTRY {
+            self.start_program("registrations lapsed", registry::run);
+        }
+        // Their faults have tests of their own, so a search for another one need not pay for them.
+        if !is_searching() {
+            self.start_program("cached reads", caches::read_and_write);
+            if self.seed & STAGES != 0 {
+                self.start_program("transfers by the engine", engine::transfer_in_storm);
+            }
+        }
         let storm = self.storm.insert(Storm::new(
             &mut self.world,
             durable,
@@ -344,6 +358,15 @@ impl Simulation {
             self.world.alarm(first, Alarm::Grow);
         }
         Ok(())
+    }
+
+    /// Creates a swarm of three durable nodes and two partitions, for a part that makes its own faults.
+    pub(super) fn create_small(&mut self) -> Result<(), Failure> {
+        self.world.setting.partitions = 2;
+        for _ in 0..3 {
+            self.world.start(true, false);
+        }
+        self.settle(CREATED)
     }
 
     /// Whether the swarm begins with the old program.
@@ -431,7 +454,8 @@ impl Simulation {
         if let Some(workers) = &mut self.workers {
             workers.close();
         }
-        self.end_registry()?;
+        self.end_programs()?;
+        self.library = None;
         // Longer than any call and any lease.
         self.run_for(Duration::from_secs(15))?;
         replicas_agree::check(&mut self.world)?;
@@ -551,13 +575,16 @@ impl Simulation {
                 world.alarm(after, alarm);
             }
             StepOutcome::Answer(id, response) if id.call >= FIRST_CALL => {
-                if let Some(registry) = &mut self.registry {
-                    registry.program.answered(id, response);
+                if let Some(library) = &mut self.library {
+                    library.answered(id, response);
+                    if world.now >= self.rests_until {
+                        library.run_ready(world);
+                    }
                 }
             }
             StepOutcome::Alarm(Alarm::Library) => {
-                if let Some(registry) = &mut self.registry {
-                    registry.program.tick(world);
+                if let Some(library) = &mut self.library {
+                    library.tick(world);
                 }
             }
             StepOutcome::Answer(id, response) => {

@@ -23,6 +23,7 @@ fn nothing_is_violated() {
         let report = simulate(seed, &options);
         assert_eq!(report.failure, None, "seed {seed} (ROUNDTABLE_SEED={seed})");
         assert!(report.operations >= 400, "{report:?}");
+        assert!(report.counts["cached reads"] > 0, "{report:?}");
         backups += report.counts.get("backups of one moment").unwrap_or(&0);
     }
     assert!(backups > 0 || seeds(2).count() < 2, "no backup found its moment");

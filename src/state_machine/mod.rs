@@ -17,6 +17,7 @@
 //!
 //! **Retries** are recognised by sessions: see [`MAX_DEADLINE`], [`SESSION_TTL`].
 
+mod cache;
 mod calendar;
 pub(crate) mod collection;
 mod command;
@@ -63,6 +64,8 @@ mod testing;
 mod tests;
 mod transaction;
 
+pub use cache::{CacheGrant, CacheRenewal, CacheRenewed};
+pub(crate) use cache::{CacheRecall, Fingerprint, KeyFilter, MAX_CACHE_LIST};
 pub use collection::{Edited, Edits};
 pub use command::{
     Command, LimitError, MAX_KEY_BYTES, MAX_VALUE_BYTES, Operation, Origin, PartitionTime, Reply,
@@ -544,7 +547,9 @@ impl StateMachine {
     /// Whether the answer to a query may depend on the time that has passed since the last command. Few keys expire, so
     /// most reads need no clock.
     pub fn shows_time(&self, query: &Query) -> bool {
-        matches!(query, Query::HomeClock) || self.keys.next_due().is_some() || self.registered() > 0
+        matches!(query, Query::HomeClock | Query::GetCached { .. })
+            || self.keys.next_due().is_some()
+            || self.registered() > 0
     }
 
     /// Answers a query with the times to live that keys have left at `now`, which may be later than the last command.
@@ -554,7 +559,7 @@ impl StateMachine {
             Query::Get { key } => {
                 self.with_leases(key, Answer::Entry(plain.entry(key, self.calendar.for_keys(now))), now)
             }
-            Query::GetIn { key } => {
+            Query::GetIn { key } | Query::GetCached { key, .. } => {
                 let entry = self.keys[key.database].brief_entry(&key.name, self.calendar.for_keys(now));
                 let answer = Answer::Entry(entry);
                 if key.is_plain() { self.with_leases(&key.name, answer, now) } else { answer }

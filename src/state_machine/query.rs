@@ -3,6 +3,7 @@
 use serde::ser::SerializeStruct;
 use serde::{Deserialize, Serialize, Serializer};
 
+use super::cache::{CacheGrant, CacheRenewed};
 use super::collection::MAX_NAMED;
 use super::command::{LimitError, MAX_KEY_BYTES, at_most, check_key};
 use super::datasets::{MAX_LISTED_DATASETS, SealedDataset};
@@ -167,6 +168,15 @@ pub enum Query {
         #[serde(deserialize_with = "crate::codec::at_most::<_, _, { MAX_SCAN_ENTRIES as usize }>")]
         keys: Vec<Key>,
     },
+    /// [`GetIn`](Self::GetIn) for a cache. Answered by [`Answer::Granted`] if that may keep the key.
+    GetCached {
+        /// The key.
+        key: Key,
+        /// The cache's random number.
+        holder: u64,
+        /// A number that grows whenever the cache asks for the key anew.
+        read: u64,
+    },
 }
 
 impl Query {
@@ -191,7 +201,7 @@ impl Query {
             | Self::KeysIn { .. }
             | Self::Names { .. }
             | Self::Sizes => Level::TWO,
-            Self::GetMany { .. } => Level::THREE,
+            Self::GetMany { .. } | Self::GetCached { .. } => Level::THREE,
         }
     }
 
@@ -200,6 +210,7 @@ impl Query {
         match self {
             Self::Get { key }
             | Self::GetIn { key: Key { name: key, .. } }
+            | Self::GetCached { key: Key { name: key, .. }, .. }
             | Self::Try { key: Key { name: key, .. }, .. }
             | Self::Lock { name: key }
             | Self::Claim { name: key, .. }
@@ -227,6 +238,7 @@ impl Query {
         match self {
             Self::Get { key }
             | Self::GetIn { key: Key { name: key, .. } }
+            | Self::GetCached { key: Key { name: key, .. }, .. }
             | Self::Lock { name: key }
             | Self::Claim { name: key, .. }
             | Self::Dataset { name: key, .. } => check_key(key),
@@ -373,6 +385,10 @@ pub enum Answer {
         #[serde(deserialize_with = "crate::codec::at_most::<_, _, { MAX_SCAN_ENTRIES as usize }>")]
         Vec<(u32, Option<Entry>)>,
     ),
+    /// To [`Query::GetCached`].
+    Granted(Box<CacheGrant>),
+    /// To a [`CacheRenewal`](super::CacheRenewal).
+    CacheRenewed(CacheRenewed),
 }
 
 /// How many keys a database has in a partition.

@@ -74,8 +74,10 @@ impl Rights {
                 return lease.keys().iter().all(|(name, _)| self.cover(Need::Read(name)));
             }
             Request::Wait { watch, .. } => need_of_watch(watch),
-            // The node judges the request inside a relay before it passes that on.
+            // The node judges the request inside a relay before it passes that on. A cache has only keys that it
+            // was allowed to read, and only it knows its number.
             Request::Relay { .. }
+            | Request::RenewCache { .. }
             | Request::Node(
                 NodeRequest::View(_)
                 | NodeRequest::Routes(_)
@@ -129,6 +131,7 @@ fn need_of_query(query: &Query) -> Need<'_> {
     match query {
         Query::Get { key }
         | Query::GetIn { key: Key { name: key, .. } }
+        | Query::GetCached { key: Key { name: key, .. }, .. }
         | Query::Try { key: Key { name: key, .. }, .. }
         | Query::Scan { prefix: key, .. }
         | Query::Names { prefix: key, .. }

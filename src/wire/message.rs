@@ -16,7 +16,7 @@ use crate::level::{Level, UNFINISHED};
 use crate::replication::{GroupMessage, MAX_FRAME_MESSAGES};
 use crate::ring::{Host, MAX_PARTITIONS, PlacementPolicy};
 use crate::state_machine::{
-    Answer, Decision, Key, MAX_RENEWED, Operation, Origin, Query, Reply, TransactionId, Watch,
+    Answer, CacheRenewal, Decision, Key, MAX_RENEWED, Operation, Origin, Query, Reply, TransactionId, Watch,
 };
 
 /// The protocol version of this build. Peers of this version agree on a [`Level`]; those of version 15 have level 1.
@@ -178,6 +178,15 @@ pub enum Request {
         #[serde(with = "crate::codec::bytes")]
         request: Vec<u8>,
     },
+    /// Renew the leases of a cache. Answered by [`Answer::CacheRenewed`].
+    RenewCache {
+        /// The node that has granted them.
+        node: NodeId,
+        /// What the cache asks for.
+        renewal: Box<CacheRenewal>,
+        /// Forwarded by another node. Must not be forwarded again.
+        forwarded: bool,
+    },
 }
 
 /// The node that answers a request.
@@ -189,7 +198,7 @@ pub enum Recipient {
     Leader(SwarmId, PartitionId),
     /// Any replica of a partition.
     Replica(SwarmId, PartitionId),
-    /// The node that has an export.
+    /// The node that has an export, or the leases of a cache.
     Exporter(NodeId),
 }
 
@@ -205,7 +214,7 @@ impl Request {
             | Self::Wait { swarm, partition, .. }
             | Self::Export { swarm, partition, .. }
             | Self::ExportAll { swarm, partition, .. } => Recipient::Leader(*swarm, *partition),
-            Self::Piece { node, .. } => Recipient::Exporter(*node),
+            Self::Piece { node, .. } | Self::RenewCache { node, .. } => Recipient::Exporter(*node),
             // The receiving node forwards each renewal by itself.
             Self::Renew { .. }
             | Self::Glance { .. }
@@ -236,7 +245,7 @@ impl Request {
             | Self::Blocks { .. }
             | Self::Invite(_)
             | Self::Access(_) => Level::ONE,
-            Self::Relay { .. } => Level::THREE,
+            Self::Relay { .. } | Self::RenewCache { .. } => Level::THREE,
         }
     }
 
@@ -249,6 +258,7 @@ impl Request {
                 size_of_val(renewals.as_slice()) + numbers.sum::<usize>()
             }
             Self::Read { query: Query::Try { each, .. }, .. } => size_of_val(each.as_slice()),
+            Self::RenewCache { renewal, .. } => renewal.held_bytes(),
             Self::Wait { watch: Watch::Lease(lease), .. } => size_of_val(lease.keys()),
             Self::Read { query: Query::GetMany { keys }, .. } | Self::Glance { keys, .. } => {
                 size_of_val(keys.as_slice())
@@ -281,6 +291,7 @@ impl Request {
             | Self::Wait { forwarded, .. }
             | Self::Export { forwarded, .. }
             | Self::ExportAll { forwarded, .. }
+            | Self::RenewCache { forwarded, .. }
             | Self::Piece { forwarded, .. } => !std::mem::replace(forwarded, true),
             Self::Renew { .. }
             | Self::Glance { .. }

@@ -122,9 +122,11 @@ impl Bench {
         let start = Instant::now();
         let end = start + self.plan.duration;
         let mut workers = JoinSet::new();
-        for (number, session) in (0..self.plan.clients).zip(sessions.iter().cycle()) {
+        let cache_bytes = if self.plan.cached { 64 << 20 } else { 0 };
+        let clients: Vec<_> = sessions.iter().map(|session| session.client.cached(cache_bytes)).collect();
+        for (number, client) in (0..self.plan.clients).zip(clients.iter().cycle()) {
             for lane in 0..self.plan.pipeline {
-                let client = if self.plan.stale { session.client.stale() } else { session.client.clone() };
+                let client = if self.plan.stale { client.stale() } else { client.clone() };
                 let lane = number * self.plan.pipeline + lane;
                 let worker = Worker {
                     client,

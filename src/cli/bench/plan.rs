@@ -54,6 +54,9 @@ pub(super) struct Plan {
     /// Let any replica answer a get; the value may be old
     #[arg(long)]
     pub(super) stale: bool,
+    /// Give each connection a cache of 64 MiB; its gets are never stale
+    #[arg(long, conflicts_with = "stale")]
+    pub(super) cached: bool,
     /// Leave the keys in the store
     #[arg(long)]
     pub(super) keep: bool,

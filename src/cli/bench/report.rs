@@ -60,9 +60,12 @@ impl Report {
         match self.plan.mix {
             Mix::Put => "put",
             Mix::Get if self.plan.stale => "get (stale)",
+            Mix::Get if self.plan.cached => "get (cached)",
             Mix::Get => "get",
             Mix::Mixed if self.plan.stale => "put and get (stale)",
+            Mix::Mixed if self.plan.cached => "put and get (cached)",
             Mix::Mixed => "put and get",
+            Mix::Day if self.plan.cached => "a mixed day (cached)",
             Mix::Day => "a mixed day",
             Mix::Lock => "lock and unlock",
             Mix::Txn1 => "transaction of one key",
@@ -134,6 +137,7 @@ impl Report {
         json!({
             "op": match plan.mix { Mix::Put => "put", Mix::Get => "get", Mix::Mixed => "mixed", Mix::Lock => "lock", Mix::Txn1 => "txn1", Mix::Txn2 => "txn2", Mix::Day => "day" },
             "stale": plan.stale,
+            "cached": plan.cached,
             "clients": plan.clients,
             "pipeline": plan.pipeline,
             "keys": plan.keys,
@@ -173,6 +177,7 @@ mod tests {
                 duration: Duration::from_secs(2),
                 connections: 1,
                 stale: false,
+                cached: false,
                 keep: false,
             },
             elapsed: Duration::from_secs(2),

@@ -22,6 +22,7 @@ use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, sleep};
 
+use super::cache::PortCache;
 use super::code::{has_code, mistyped, redeemed};
 use super::command::Command;
 use super::connect::{Target, secret};
@@ -159,6 +160,8 @@ pub(super) struct Up {
     http: Http,
     #[command(flatten)]
     tls: Tls,
+    #[command(flatten)]
+    cache: PortCache,
     /// No other node can have this one's secret.
     #[arg(skip)]
     is_alone: bool,
@@ -324,11 +327,12 @@ impl Up {
                 node.swarm_name()
             ));
         }
-        let mut redis = redis.map(|listener| listener.serve(&node.client()));
+        let of_ports = self.cache.client(&node.client());
+        let mut redis = redis.map(|listener| listener.serve(&of_ports));
         if let Some(server) = &redis {
             introduce_redis(server, has_tls, output)?;
         }
-        let mut http = http.map(|listener| listener.serve(&node.client()));
+        let mut http = http.map(|listener| listener.serve(&of_ports));
         if let Some(server) = &http {
             introduce_http(server, has_new_token, output)?;
         }

@@ -1,5 +1,6 @@
 //! The driver: all groups of a node. Inputs mark groups, and each pass handles the marked ones.
 
+mod cache_renewals;
 pub(super) mod copies;
 mod growth;
 
@@ -653,11 +654,12 @@ impl Driver {
 
     /// When to call [`Driver::handle_deadline`] next.
     pub fn next_deadline(&self) -> Timestamp {
-        match self.cx.timers.first() {
+        let of_groups = match self.cx.timers.first() {
             _ if self.groups.is_empty() && self.damaged.is_empty() => Timestamp::NEVER,
             Some((at, _)) => self.next_active_tick().min(self.split_at).min(*at),
             None => self.next_active_tick().min(self.split_at),
-        }
+        };
+        of_groups.min(self.cx.caches.next_due())
     }
 
     /// The next tick with something to do.
@@ -689,6 +691,7 @@ impl Driver {
             return;
         }
         self.cx.listings.expire(now);
+        self.cx.caches.expire(now);
         let tick = self.cx.config.tick;
         // After a pause, missed ticks are not repeated: continue at the next heartbeat, and from the current time.
         let mut passed = 1;
@@ -744,6 +747,7 @@ impl Driver {
                 self.ticking.remove(partition);
             }
         }
+        self.answer_caches();
         if cfg!(debug_assertions) && !self.cx.is_simulated() {
             assert_eq!(self.check_invariants(), Ok(()), "an invariant is broken");
         }
@@ -776,11 +780,12 @@ impl Driver {
             self.groups.get_mut(partition).map_or(Ok(()), Group::check_invariants)?;
         }
         let partitions = self.cx.division.map_or(0, |division| division.count().get());
-        if self.check_budget.allows(partitions as usize * ENTRY_BYTES) {
+        if self.check_budget.allows((partitions as usize + self.cx.caches.len()) * ENTRY_BYTES) {
             let (mut sent, mut received) = Default::default();
             self.groups.values().for_each(|group| group.count_transfers(&mut sent, &mut received));
             ensure!(self.cx.outgoing == sent, self.cx.incoming == received);
             self.cx.memory.check_invariants()?;
+            self.cx.caches.check_invariants()?;
         }
         Ok(())
     }

@@ -64,6 +64,9 @@ impl Group {
             Change::Replace { promote, remove } => {
                 let steps = self.replace_steps(promote, remove, cx)?;
                 self.note_dates_of(promote, cx).ok_or(ChangeError::Pending)?;
+                if !self.drain_caches(cx) {
+                    return Err(ChangeError::Pending);
+                }
                 steps
             }
         };
@@ -237,6 +240,7 @@ impl Group {
             || self.raw.raft.lead_transferee.is_some()
             || !self.voting.voters.contains(&id.0)
             || !self.is_caught_up(id, cx)
+            || !self.drain_caches(cx)
         {
             return false;
         }

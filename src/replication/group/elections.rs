@@ -42,7 +42,11 @@ impl Election {
     }
 
     pub(super) fn renew_vote_guard(&mut self, cx: &GroupContext) {
-        self.vote_guard_until = self.vote_guard_until.max(cx.now + cx.config.lease);
+        self.guard_until(cx.now + cx.config.lease);
+    }
+
+    pub(super) fn guard_until(&mut self, until: Timestamp) {
+        self.vote_guard_until = self.vote_guard_until.max(until);
     }
 
     pub(super) fn plans_campaign(&self) -> bool {

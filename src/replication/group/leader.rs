@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::blocked_clients::BlockedClients;
+use super::cache_leases::CacheWaits;
 use super::clock::LeaderClock;
 use super::dates::EpochTracker;
 use super::disk_full::FollowerDisk;
@@ -50,6 +51,7 @@ pub(super) struct LeaderState {
     /// Keys that refused a plain write because of a transaction, each with the time until which it has priority.
     pub(super) priority_keys: BTreeMap<Vec<u8>, Timestamp>,
     pub(super) leases: LeaseTable,
+    pub(super) caches: CacheWaits,
     /// The index of the last applied entry that changed the partition's contents; 0: none did under this leader.
     pub(super) changed: u64,
     pub(super) blocked_clients: BlockedClients,

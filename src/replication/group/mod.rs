@@ -11,6 +11,7 @@
 //! - `watchers`: clients that wait for a change of one key or lock;
 //! - `recent`: which keys changed, for clients that watch a prefix;
 //! - `leases`: keeps writes from keys that a client reads or changes;
+//! - `cache_leases`: keeps writes from keys that a cache answers for;
 //! - `blocked_clients`: clients that wait for the elements of a collection;
 //! - `log_readers`: lets backups read the log;
 //! - `changes`: configuration changes, leadership transfers, removed replicas;
@@ -26,6 +27,7 @@
 
 mod backlog;
 mod blocked_clients;
+mod cache_leases;
 mod changes;
 mod clock;
 mod dates;

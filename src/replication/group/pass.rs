@@ -84,6 +84,7 @@ impl Group {
                 return;
             }
             let has_begun_round = self.finish_round(cx);
+            self.propose_recalled(cx);
             self.serve_leases(cx);
             // Serving may have queued proposals: the time, or the writes that waited for a lease.
             if !has_begun_round && self.proposals.queued() == 0 {

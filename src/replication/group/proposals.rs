@@ -26,7 +26,8 @@ use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::replication::{Outcome, Output, Refusal, convert};
 use crate::state_machine::{
-    Abort, Command, MAX_PART_BYTES, Operation, Origin, PartitionTime, Reply, Step, Target, Transacted,
+    Abort, Command, Fingerprint, KeyFilter, MAX_PART_BYTES, Operation, Origin, PartitionTime, Reply, Step,
+    Target, Transacted,
 };
 use crate::time::Timestamp;
 
@@ -48,7 +49,7 @@ const MAX_PRIORITY_KEYS: usize = 1024;
 #[derive(Debug, Default)]
 pub(super) struct Proposals {
     /// The commands that the next pass appends to the log.
-    queued: Vec<(Option<u64>, Bytes)>,
+    queued: Vec<QueuedProposal>,
     // Invariant: queued_bytes == sum over queued of command.len().
     queued_bytes: usize,
     // Invariant: the indexes ascend.
@@ -57,12 +58,20 @@ pub(super) struct Proposals {
     give_up_at: Option<Timestamp>,
 }
 
+#[derive(Debug)]
+struct QueuedProposal {
+    request: Option<u64>,
+    command: Bytes,
+    changes: KeyFilter,
+}
+
 /// A proposal in the log that is not applied yet.
 #[derive(Debug)]
 struct PendingProposal {
     index: u64,
     term: u64,
     request: Option<u64>,
+    changes: KeyFilter,
 }
 
 impl Proposals {
@@ -73,6 +82,12 @@ impl Proposals {
     /// Number of proposals that are not in the log yet.
     pub(super) fn queued(&self) -> usize {
         self.queued.len()
+    }
+
+    /// Whether one of them may change this key.
+    pub(super) fn may_change(&self, key: Fingerprint) -> bool {
+        self.queued.iter().any(|queued| queued.changes.may_have(key))
+            || self.pending.iter().any(|pending| pending.changes.may_have(key))
     }
 
     pub(super) fn end_leadership(&mut self, now: Timestamp) {
@@ -94,14 +109,14 @@ impl Proposals {
     /// Answers all proposals, because the replica is gone.
     pub(super) fn close(&mut self, cx: &mut GroupContext) {
         self.queued_bytes = 0;
-        for request in self.queued.drain(..).filter_map(|(request, _)| request) {
+        for request in self.queued.drain(..).filter_map(|queued| queued.request) {
             cx.refuse(request, Refusal::NoReplica);
         }
         self.give_up_to(u64::MAX, cx);
     }
 
     pub(super) fn check_invariants(&self) -> Checked {
-        ensure!(self.queued_bytes == self.queued.iter().map(|(_, command)| command.len()).sum::<usize>());
+        ensure!(self.queued_bytes == self.queued.iter().map(|queued| queued.command.len()).sum::<usize>());
         ensure!(self.pending.iter().is_sorted_by(|one, next| one.index < next.index));
         Ok(())
     }
@@ -126,13 +141,13 @@ impl Readability {
 
 impl Group {
     pub(super) fn propose_now(&mut self, write: ClientWrite, cx: &mut GroupContext) {
-        let ClientWrite { request, origin, holder, mut operation } = write;
+        let request = write.request;
         if let Some(refusal) = self.refusal(cx) {
             return cx.refuse(request, refusal);
         }
         // This node may have become the leader after its last pass.
         self.follow_role(cx);
-        if self.raw.raft.lead_transferee.is_some() || self.waits_for_split(&operation, cx) {
+        if self.raw.raft.lead_transferee.is_some() || self.waits_for_split(&write.operation, cx) {
             return cx.refuse(request, Refusal::NotLeader { leader: None });
         }
         match self.proposals_paused(cx) {
@@ -142,6 +157,9 @@ impl Group {
             }
             Some(ProposalsPaused::Full) => return cx.refuse(request, Refusal::StorageFull),
         }
+        let Some(ClientWrite { origin, holder, mut operation, .. }) = self.pass_caches(write, cx) else {
+            return;
+        };
         let is_drained =
             matches!(operation, Operation::Prepare { .. } | Operation::Stage { after: None, .. })
                 && self.is_draining(cx);
@@ -208,6 +226,7 @@ impl Group {
         if !matches!(operation, Operation::SetDate { .. }) {
             self.note_standstill(cx);
         }
+        let changes = KeyFilter::of(&operation);
         let data = codec::encode(&Command { time, origin, operation });
         // A command that cannot be decoded would halt every replica for good.
         if data.len() > MAX_COMMAND_BYTES || codec::decode::<Command>(&data).is_err() {
@@ -219,7 +238,11 @@ impl Group {
         }
         self.proposals.queued_bytes += data.len();
         // Without the encoder's unused capacity, because entries are kept for long.
-        self.proposals.queued.push((request, Bytes::copy_from_slice(&data)));
+        self.proposals.queued.push(QueuedProposal {
+            request,
+            command: Bytes::copy_from_slice(&data),
+            changes,
+        });
         Ok(())
     }
 
@@ -234,8 +257,8 @@ impl Group {
         if planted(Mutation::AckBeforeMajority) {
             self.answer_early(&mut queued, cx);
         }
-        let proposals = convert::proposals(self.id, queued.iter_mut().map(|(_, data)| std::mem::take(data)));
-        let requests = queued.into_iter().map(|(request, _)| request);
+        let proposals =
+            convert::proposals(self.id, queued.iter_mut().map(|queued| std::mem::take(&mut queued.command)));
         if self.is_leader() && self.raw.step(proposals).is_ok() {
             // Proposals of an earlier term that are no longer in this log; they may still be in another.
             while self.proposals.pending.back().is_some_and(|pending| pending.index >= first) {
@@ -244,7 +267,9 @@ impl Group {
                 }
             }
             let pending =
-                requests.zip(first..).map(|(request, index)| PendingProposal { index, term, request });
+                queued.into_iter().zip(first..).map(|(QueuedProposal { request, changes, .. }, index)| {
+                    PendingProposal { index, term, request, changes }
+                });
             self.proposals.pending.extend(pending);
             return;
         }
@@ -253,16 +278,16 @@ impl Group {
             lead.advancing = false;
         }
         let leader = self.leader(cx);
-        for request in requests.flatten() {
+        for request in queued.into_iter().filter_map(|queued| queued.request) {
             cx.refuse(request, Refusal::NotLeader { leader });
         }
     }
 
     /// The planted fault: answers proposals as if they were committed.
-    fn answer_early(&self, queued: &mut [(Option<u64>, Bytes)], cx: &mut GroupContext) {
+    fn answer_early(&self, queued: &mut [QueuedProposal], cx: &mut GroupContext) {
         let mut machine = self.machine.clone();
-        for ((request, data), index) in queued.iter_mut().zip(self.last_index() + 1..) {
-            if let (Some(request), Ok(command)) = (request.take(), codec::decode(data)) {
+        for (queued, index) in queued.iter_mut().zip(self.last_index() + 1..) {
+            if let (Some(request), Ok(command)) = (queued.request.take(), codec::decode(&queued.command)) {
                 cx.outcome(request, Outcome::Reply(machine.apply(index, command)));
             }
         }
@@ -349,7 +374,7 @@ impl Group {
     fn answer(&mut self, index: u64, term: u64, reply: Option<&Reply>, cx: &mut GroupContext) {
         while let Some(pending) = self.proposals.pending.front()
             && pending.index <= index
-            && let Some(PendingProposal { index: pending_index, term: pending_term, request }) =
+            && let Some(PendingProposal { index: pending_index, term: pending_term, request, .. }) =
                 self.proposals.pending.pop_front()
         {
             let ours = (pending_index, pending_term) == (index, term);

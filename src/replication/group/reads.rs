@@ -164,8 +164,19 @@ impl Group {
         })
     }
 
+    /// Renews the lease while most of it is left, for caches: theirs end with it. Returns whether a pass is due.
+    pub(in crate::replication) fn renew_lease_early(&mut self, cx: &mut GroupContext) -> bool {
+        let needed = cx.now + cx.config.lease.mul_f64(LEASE_SHARE * 5.0 / 6.0);
+        let is_due = self.lead.as_ref().is_some_and(|lead| lead.round.is_none() && lead.lease_until < needed);
+        if is_due {
+            self.follow_role(cx);
+            self.begin_round(cx);
+        }
+        is_due
+    }
+
     /// Whether the current state can serve reads: no other node can lead, and the state has every acknowledged write.
-    fn holds_lease(&self, now: Timestamp) -> bool {
+    pub(super) fn holds_lease(&self, now: Timestamp) -> bool {
         self.is_leader()
             && self.raw.store().applied().1 == self.raw.raft.term
             && !self.awaits_time_off(now)
@@ -277,7 +288,7 @@ impl Group {
                 self.begin_listing(request, database, &prefix, &after, cx);
             }
             ReadRequest::Query(query) | ReadRequest::QueryAfter(_, query) => {
-                let answer = self.answer_now(&query, cx);
+                let answer = self.answer_now(&query, cx).map(|answer| self.with_grant(&query, answer, cx));
                 if let Some(Answer::HomeClock(clock)) = &answer {
                     self.log_time(clock.time, cx);
                 }
@@ -393,6 +404,7 @@ impl Group {
     }
 
     pub(super) fn refuse_reads(&mut self, refusal: Refusal, cx: &mut GroupContext) {
+        self.close_caches(refusal, cx);
         let Some(lead) = &mut self.lead else { return };
         let round = lead.round.take().map(|round| round.reads).unwrap_or_default();
         let waiting = std::mem::take(&mut lead.waiting);

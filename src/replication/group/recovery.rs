@@ -260,7 +260,8 @@ impl Group {
         &mut self,
         cx: &mut GroupContext,
     ) -> Result<Survivor, RecoverError> {
-        if !self.is_stranded(cx) {
+        // Caches may still rely on a leader that has just lost its quorum.
+        if !self.is_stranded(cx) || self.election.in_vote_guard(cx.now) {
             return Err(RecoverError::HasQuorum);
         }
         if !self.initialised {

@@ -167,6 +167,7 @@ impl Group {
             *drains_since = Some(now);
         }
         if is_free
+            && self.drain_caches(cx)
             && let Some(index) = self.propose_own(Operation::Split { cut, term }, cx)
             && let Some(lead) = &mut self.lead
         {

@@ -316,7 +316,11 @@ impl StateMachine {
         }
         match query {
             Query::Get { key } if self.key_locks.refuses_read(&key[..].into()) => None,
-            Query::GetIn { key } | Query::Try { key, .. } if self.key_locks.refuses_read(key) => None,
+            Query::GetIn { key } | Query::GetCached { key, .. } | Query::Try { key, .. }
+                if self.key_locks.refuses_read(key) =>
+            {
+                None
+            }
             Query::Stamps { keys } if keys.iter().any(|key| self.key_locks.refuses_read(key)) => None,
             Query::Scan { prefix, after, limit } => {
                 // The page ends before the first key that may just be changing.

@@ -116,7 +116,14 @@ impl JoinedSwarm {
                 self.outputs.push_back(Output::Forward { request_id, to: node, request });
                 return Ok(());
             }
-            Recipient::Exporter(_) => return Err(Box::new(self.piece(&request, now))),
+            Recipient::Exporter(node) => match *request {
+                Request::RenewCache { renewal, .. } if node == self.me => {
+                    self.driver.renew_cache(request_id, *renewal, now);
+                    return Ok(());
+                }
+                Request::RenewCache { .. } => return refused(Refusal::NotLeader { leader: None }),
+                _ => return Err(Box::new(self.piece(&request, now))),
+            },
             // Batches of renewals are split before they get here; the other requests are answered elsewhere.
             Recipient::ThisNode => return refused(Refusal::BadRequest("not about one partition".to_owned())),
         };
@@ -285,6 +292,7 @@ impl JoinedSwarm {
             | Request::Channels(_)
             | Request::Invite(_)
             | Request::Relay { .. }
+            | Request::RenewCache { .. }
             | Request::Access(_) => {}
         }
         Ok(())
@@ -334,6 +342,7 @@ impl JoinedSwarm {
             | Request::Channels(_)
             | Request::Invite(_)
             | Request::Relay { .. }
+            | Request::RenewCache { .. }
             | Request::Access(_) => None,
         };
         match key {

@@ -100,6 +100,13 @@ pub(crate) struct ClientWrite {
     pub(crate) operation: Operation,
 }
 
+impl ClientWrite {
+    /// The memory that it takes.
+    pub(crate) fn bytes(&self) -> usize {
+        crate::codec::encoded_bytes(&self.operation) + self.operation.held_bytes()
+    }
+}
+
 #[derive(Debug)]
 struct HeldWrite {
     write: ClientWrite,
@@ -267,7 +274,7 @@ impl LeaseTable {
         if !self.running().any(|lease| lease.holds_back(&write.operation, &keys)) {
             return Some(write);
         }
-        let bytes = crate::codec::encoded_bytes(&write.operation) + write.operation.held_bytes();
+        let bytes = write.bytes();
         if self.held.iter().map(|held| held.bytes).sum::<usize>() + bytes > MAX_HELD.1 {
             return Some(write);
         }

@@ -1,0 +1,21 @@
+//! The cache of the Redis and HTTP ports.
+
+use clap::Args;
+
+use crate::client::Client;
+use crate::report::units::parse_bytes;
+use crate::wire::Rpc;
+
+#[derive(Debug, Args)]
+pub(super) struct PortCache {
+    /// Memory in which the ports keep keys that are read often; 0 turns that off. Such reads are never stale
+    #[arg(long, value_name = "SIZE", default_value = "16MiB", env = "ROUNDTABLE_READ_CACHE", hide_env_values = true, value_parser = parse_bytes)]
+    read_cache: u64,
+}
+
+impl PortCache {
+    /// The client for all ports of this process.
+    pub(super) fn client<R: Rpc>(&self, client: &Client<R>) -> Client<R> {
+        client.cached(usize::try_from(self.read_cache).unwrap_or(usize::MAX))
+    }
+}

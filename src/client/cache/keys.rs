@@ -1,0 +1,198 @@
+//! The keys of a cache, and which ones are worth a place in it.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::time::Duration;
+
+use super::leases::safe_share;
+use crate::id::Version;
+use crate::mutation::{Mutation, planted};
+use crate::state_machine::{CacheGrant, Entry, Fingerprint, Key, Kind};
+use crate::time::Timestamp;
+
+/// A key gains a point with each read that finds it unchanged, and loses this many with each change. It is cached while
+/// it has points: each change of a cached key costs its writer a round trip.
+const CHANGE_COST: i8 = 3;
+/// Most points of a key, and most debts.
+const MAX_POINTS: i8 = 12;
+/// The memory of a [`KnownKey`] in its map, and of a [`KeyCopy`] without name and value.
+const KNOWN_BYTES: usize = 80;
+const COPY_BYTES: usize = 192;
+/// A cache has room for at least so many keys; it keeps no larger ones.
+const MIN_KEYS: usize = 8;
+
+/// A key that was granted.
+pub(super) struct KeyCopy {
+    pub(super) key: Key,
+    pub(super) grant: CacheGrant,
+    /// The number of the read that brought it, and when that began.
+    pub(super) read: u64,
+    asked: Timestamp,
+    /// From then on its time to live may be over.
+    until: Timestamp,
+}
+
+impl KeyCopy {
+    pub(super) fn entry(&self, now: Timestamp) -> Option<Entry> {
+        let entry = self.grant.entry.clone()?;
+        let age_ms = now.as_millis().saturating_sub(self.asked.as_millis());
+        Some(Entry { ttl_ms: entry.ttl_ms.map(|ttl_ms| ttl_ms.saturating_sub(age_ms).max(1)), ..entry })
+    }
+}
+
+#[derive(Default)]
+enum Holding {
+    #[default]
+    Nothing,
+    /// Reads with this number ask for a grant. A recall may overtake their answers: it ends this state, and so voids them.
+    Asking(u64),
+    Copy(Box<KeyCopy>),
+}
+
+impl Holding {
+    /// Takes this one's place, and keeps the cache's `bytes` right.
+    fn replace(&mut self, next: Self, bytes: &mut usize) -> Self {
+        let size = |holding: &Self| match holding {
+            Self::Copy(copy) => copy_bytes(&copy.key, copy.grant.entry.as_ref()),
+            Self::Nothing | Self::Asking(_) => 0,
+        };
+        *bytes = *bytes + size(&next) - size(self);
+        std::mem::replace(self, next)
+    }
+}
+
+fn copy_bytes(key: &Key, entry: Option<&Entry>) -> usize {
+    COPY_BYTES + key.name.len() + entry.map_or(0, |entry| entry.value.len())
+}
+
+/// Whether a key is absent or has a string.
+pub(super) fn is_plain(entry: Option<&Entry>) -> bool {
+    entry.is_none_or(|entry| entry.kind == Kind::String)
+}
+
+/// A key that was read lately.
+#[derive(Default)]
+struct KnownKey {
+    holding: Holding,
+    /// What the last read found; 0 for an absent key. `None`: nothing to compare with.
+    version: Option<Version>,
+    points: i8,
+    /// It was read again since the eviction last passed it.
+    is_used: bool,
+}
+
+impl KnownKey {
+    fn gain(&mut self, points: i8) {
+        self.points = (self.points + points).clamp(-MAX_POINTS, MAX_POINTS);
+        self.is_used = true;
+    }
+}
+
+/// Evicts by the CLOCK algorithm.
+pub(super) struct CachedKeys {
+    known: BTreeMap<Fingerprint, KnownKey>,
+    copied_bytes: usize,
+    limit: usize,
+    hand: Fingerprint,
+    last_read: u64,
+}
+
+impl CachedKeys {
+    pub(super) fn new(limit: usize) -> Self {
+        Self { known: BTreeMap::new(), copied_bytes: 0, limit, hand: Fingerprint::MAX, last_read: 0 }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.known.len() * KNOWN_BYTES + self.copied_bytes
+    }
+
+    fn fits(&self, key: &Key, entry: Option<&Entry>) -> bool {
+        is_plain(entry) && copy_bytes(key, entry) <= self.limit / MIN_KEYS
+    }
+
+    /// The copy of a key, which is current if its lease runs.
+    pub(super) fn copy(&mut self, id: Fingerprint, key: &Key, now: Timestamp) -> Option<&KeyCopy> {
+        let known = self.known.get_mut(&id).filter(|known| matches!(known.holding, Holding::Copy(_)))?;
+        known.gain(1);
+        match &known.holding {
+            Holding::Copy(copy) if copy.key == *key && now < copy.until => Some(copy),
+            _ => None,
+        }
+    }
+
+    /// The number for a read that asks for a grant. `None`: the key isn't worth one.
+    pub(super) fn expect_grant(&mut self, id: Fingerprint) -> Option<u64> {
+        let known = self.known.get_mut(&id).filter(|known| known.points > 0)?;
+        if let Holding::Asking(read) = known.holding {
+            return Some(read);
+        }
+        self.last_read += 1;
+        known.holding.replace(Holding::Asking(self.last_read), &mut self.copied_bytes);
+        Some(self.last_read)
+    }
+
+    /// Learns from a leader's answer how often a key changes.
+    pub(super) fn note_read(&mut self, key: &Key, entry: Option<&Entry>) {
+        let (version, fits) = (entry.map_or(Version(0), |entry| entry.version), self.fits(key, entry));
+        let known = self.known.entry(Fingerprint::of(key)).or_default();
+        let has_copy = matches!(known.holding, Holding::Copy(_));
+        match known.version.replace(version) {
+            None => {}
+            // `copy` has counted this read.
+            Some(before) if before == version => known.gain(i8::from(!has_copy)),
+            Some(_) if has_copy => {
+                known.gain(-1 - CHANGE_COST);
+                known.holding.replace(Holding::Nothing, &mut self.copied_bytes);
+            }
+            Some(_) => known.gain(-CHANGE_COST),
+        }
+        if !fits {
+            known.points = 0;
+        }
+    }
+
+    /// Keeps what was granted to a read, unless the key was recalled since that began.
+    pub(super) fn keep(&mut self, key: &Key, read: u64, grant: CacheGrant, asked: Timestamp) {
+        let fits = self.fits(key, grant.entry.as_ref());
+        let Some(known) = self.known.get_mut(&Fingerprint::of(key)).filter(|_| fits) else { return };
+        if matches!(known.holding, Holding::Asking(number) if number == read)
+            || planted(Mutation::LateGrantKept)
+        {
+            let ttl_ms = grant
+                .entry
+                .as_ref()
+                .and_then(|entry| entry.ttl_ms)
+                .filter(|_| !planted(Mutation::CachedBeyondTtl));
+            // The partition's last millisecond may have been almost over.
+            let lives = ttl_ms.map(|ttl_ms| safe_share(Duration::from_millis(ttl_ms.saturating_sub(1))));
+            let until = lives.map_or(Timestamp::NEVER, |lives| asked + lives);
+            let copy = KeyCopy { key: key.clone(), grant, read, asked, until };
+            known.holding.replace(Holding::Copy(Box::new(copy)), &mut self.copied_bytes);
+        }
+    }
+
+    pub(super) fn recall(&mut self, id: Fingerprint) {
+        if let Some(known) = self.known.get_mut(&id)
+            && !matches!(known.holding.replace(Holding::Nothing, &mut self.copied_bytes), Holding::Nothing)
+        {
+            // Also a write that changes nothing has waited.
+            known.gain(-CHANGE_COST);
+            known.version = None;
+        }
+    }
+
+    /// Forgets keys, up to the next one with a copy. `None`: the cache is within its limit.
+    pub(super) fn evict(&mut self) -> Option<Box<KeyCopy>> {
+        while self.bytes() > self.limit {
+            let mut ahead = self.known.range((Bound::Excluded(self.hand), Bound::Unbounded));
+            self.hand = *ahead.next().or_else(|| self.known.first_key_value())?.0;
+            if !std::mem::take(&mut self.known.get_mut(&self.hand)?.is_used)
+                && let Holding::Copy(copy) =
+                    self.known.remove(&self.hand)?.holding.replace(Holding::Nothing, &mut self.copied_bytes)
+            {
+                return Some(copy);
+            }
+        }
+        None
+    }
+}

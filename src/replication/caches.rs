@@ -1,0 +1,276 @@
+//! Which caches have which keys of the partitions that this node leads.
+//!
+//! **Rule.** When the leader proposes a change of a key, no cache can answer for that key (Gray and Cheriton, *Leases*,
+//! 1989; Burrows, *Chubby*, 2006).
+//!
+//! **Method.** A read may come with a *grant*: the leader notes that the cache has the key. The cache answers with it only
+//! while its *lease* on the partition runs. Only a *renewal* lets a lease run, and its answer brings all *recalls* that
+//! the cache has not confirmed. So a write recalls its keys, and waits until each recall is confirmed, or until the end
+//! that the lease had at the time of the recall. A lease that has lapsed costs writers nothing, and can be renewed later.
+//!
+//! A closed link ends nothing here: the cache's process may still run. `group::cache_leases` keeps other leaders from
+//! writing under these leases.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use rand::RngExt as _;
+use rand::rngs::StdRng;
+
+use crate::id::PartitionId;
+use crate::invariant::{Checked, ensure};
+use crate::state_machine::{CacheRecall, CacheRenewal, CacheRenewed, Fingerprint, MAX_CACHE_LIST};
+use crate::time::Timestamp;
+
+/// Most grants, leases and recalls of a node: about 16 MiB.
+const MAX_ENTRIES: usize = 256 * 1024;
+/// A node has at most one of them for so many bytes of its memory limit.
+const LIMIT_PER_ENTRY: usize = 2048;
+/// A cache itself counts as so many.
+const ENTRIES_PER_HOLDER: usize = 8;
+/// A cache that renews nothing for this long is forgotten.
+const FORGET_AFTER: Duration = Duration::from_secs(60);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A cache, as the node knows it.
+#[derive(Debug, Default)]
+struct Holder {
+    renewed_at: Timestamp,
+    /// Those that it has not confirmed, oldest first.
+    recalls: VecDeque<CacheRecall>,
+    waiting: Option<WaitingRenewal>,
+}
+
+#[derive(Debug)]
+struct WaitingRenewal {
+    request: u64,
+    arrived: Timestamp,
+    due: Timestamp,
+    partitions: BTreeSet<PartitionId>,
+}
+
+#[derive(Debug)]
+struct CacheLease {
+    number: u64,
+    until: Timestamp,
+}
+
+/// What the driver must do for a renewal that has arrived.
+pub(super) struct RenewalTasks {
+    /// Refuse the holder's earlier request.
+    pub(super) replaced: Option<u64>,
+    /// Look at the writes that wait in these partitions.
+    pub(super) confirmed: Vec<PartitionId>,
+    /// Renew the leader's own lease in these.
+    pub(super) leased: BTreeSet<PartitionId>,
+}
+
+/// Caches go by their numbers as holders.
+#[derive(Debug, Default)]
+pub(super) struct CacheTable {
+    holders: BTreeMap<u64, Holder>,
+    // Invariant: each has a holder.
+    leases: BTreeMap<(PartitionId, u64), CacheLease>,
+    /// Each with the number of the holder's latest read of the key.
+    // Invariant: each has a lease.
+    grants: BTreeMap<(PartitionId, Fingerprint, u64), u64>,
+    // Invariant: the sum over holders of recalls.len().
+    recalls: usize,
+    /// The unconfirmed recalls that writes must wait for, each until this time.
+    awaited: BTreeMap<CacheRecall, Timestamp>,
+    // Invariant: exactly the holders with a waiting renewal.
+    due: BTreeSet<(Timestamp, u64)>,
+    /// The last number of a lease or recall. It begins at random, so that none means anything to another process.
+    last_number: u64,
+    next_sweep: Timestamp,
+}
+
+fn grants_of(
+    partition: PartitionId,
+    key: Option<Fingerprint>,
+) -> RangeInclusive<(PartitionId, Fingerprint, u64)> {
+    (partition, key.unwrap_or_default(), 0)..=(partition, key.unwrap_or(Fingerprint::MAX), u64::MAX)
+}
+
+/// Removes the entries in a range.
+fn take<K: Ord + Copy, V>(map: &mut BTreeMap<K, V>, range: RangeInclusive<K>) -> Vec<(K, V)> {
+    let keys: Vec<K> = map.range(range).map(|(key, _)| *key).collect();
+    keys.iter().filter_map(|key| map.remove_entry(key)).collect()
+}
+
+impl CacheTable {
+    pub(super) fn is_empty(&self) -> bool {
+        self.holders.is_empty()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.holders.len() * ENTRIES_PER_HOLDER + self.leases.len() + self.grants.len() + self.recalls
+    }
+
+    pub(super) fn has_room(&self, memory_limit: usize) -> bool {
+        self.len() < MAX_ENTRIES.min(memory_limit / LIMIT_PER_ENTRY)
+    }
+
+    pub(super) fn check_invariants(&self) -> Checked {
+        ensure!(self.leases.keys().all(|(_, holder)| self.holders.contains_key(holder)));
+        ensure!(
+            self.grants.keys().all(|(partition, _, holder)| self.leases.contains_key(&(*partition, *holder)))
+        );
+        ensure!(self.recalls == self.holders.values().map(|holder| holder.recalls.len()).sum::<usize>());
+        let waiting =
+            self.holders.iter().filter_map(|(id, holder)| Some((holder.waiting.as_ref()?.due, *id)));
+        ensure!(self.due == waiting.collect());
+        Ok(())
+    }
+
+    /// Notes that a holder has a key by the read with this number. Returns the number of its lease.
+    pub(super) fn grant(
+        &mut self,
+        (partition, key): (PartitionId, Fingerprint),
+        (holder, read): (u64, u64),
+        now: Timestamp,
+        rng: &mut StdRng,
+    ) -> u64 {
+        if self.last_number == 0 {
+            self.last_number = rng.random_range(1..1 << 63);
+        }
+        self.holders.entry(holder).or_insert_with(|| Holder { renewed_at: now, ..Holder::default() });
+        let latest = self.grants.entry((partition, key, holder)).or_default();
+        *latest = read.max(*latest);
+        let lease = self.leases.entry((partition, holder)).or_insert_with(|| {
+            self.last_number += 1;
+            CacheLease { number: self.last_number, until: Timestamp::ZERO }
+        });
+        lease.number
+    }
+
+    /// Recalls a key from all caches. Returns the time until which one of them may still answer for it.
+    pub(super) fn recall(&mut self, partition: PartitionId, key: Fingerprint, now: Timestamp) -> Timestamp {
+        for ((.., holder), _) in take(&mut self.grants, grants_of(partition, Some(key))) {
+            self.send_recall(holder, (partition, Some(key)), self.leases[&(partition, holder)].until, now);
+        }
+        self.awaited_until(partition, None, None).max(self.awaited_until(partition, Some(key), Some(key)))
+    }
+
+    /// Ends all leases on a partition. Returns the time until which a cache may still answer for any of its keys.
+    pub(super) fn recall_all(&mut self, partition: PartitionId, now: Timestamp) -> Timestamp {
+        take(&mut self.grants, grants_of(partition, None));
+        for ((_, holder), lease) in take(&mut self.leases, (partition, 0)..=(partition, u64::MAX)) {
+            self.send_recall(holder, (partition, None), lease.until, now);
+        }
+        self.awaited_until(partition, None, Some(Fingerprint::MAX))
+    }
+
+    fn awaited_until(
+        &self,
+        partition: PartitionId,
+        from: Option<Fingerprint>,
+        to: Option<Fingerprint>,
+    ) -> Timestamp {
+        let bound = |key, number| CacheRecall { partition, key, number };
+        self.awaited
+            .range(bound(from, 0)..=bound(to, u64::MAX))
+            .map(|(_, until)| *until)
+            .max()
+            .unwrap_or_default()
+    }
+
+    fn send_recall(
+        &mut self,
+        id: u64,
+        (partition, key): (PartitionId, Option<Fingerprint>),
+        until: Timestamp,
+        now: Timestamp,
+    ) {
+        self.last_number += 1;
+        let recall = CacheRecall { partition, key, number: self.last_number };
+        let holder = self.holders.get_mut(&id).expect("each lease has a holder");
+        holder.recalls.push_back(recall);
+        self.recalls += 1;
+        if now < until {
+            self.awaited.insert(recall, until);
+            if let Some(waiting) = &mut holder.waiting {
+                self.due.remove(&(std::mem::replace(&mut waiting.due, now), id));
+                self.due.insert((now, id));
+            }
+        }
+    }
+
+    /// Takes a renewal, which [`answer_due`](Self::answer_due) answers. `None`: the holder is unknown.
+    pub(super) fn renew(
+        &mut self,
+        request: u64,
+        renewal: CacheRenewal,
+        now: Timestamp,
+    ) -> Option<RenewalTasks> {
+        let id = renewal.holder;
+        let holder = self.holders.get_mut(&id)?;
+        let last = holder.recalls.iter().position(|recall| Some(recall.number) == renewal.confirmed);
+        let done = holder.recalls.drain(..last.map_or(0, |at| at + 1));
+        self.recalls -= done.len();
+        let confirmed =
+            done.filter_map(|recall| self.awaited.remove(&recall).map(|_| recall.partition)).collect();
+        for (partition, key, read) in renewal.evicted {
+            // A later read may have overtaken this request.
+            if self.grants.get(&(partition, key, id)).is_some_and(|latest| *latest <= read) {
+                self.grants.remove(&(partition, key, id));
+            }
+        }
+        let has_lease = |partition: &PartitionId| self.leases.contains_key(&(*partition, id));
+        let leased: BTreeSet<_> = renewal.partitions.into_iter().filter(has_lease).collect();
+        let due = if renewal.waits && holder.recalls.is_empty() { now + CacheRenewal::INTERVAL } else { now };
+        let earlier =
+            holder.waiting.replace(WaitingRenewal { request, arrived: now, due, partitions: leased.clone() });
+        if let Some(earlier) = &earlier {
+            self.due.remove(&(earlier.due, id));
+        }
+        self.due.insert((due, id));
+        Some(RenewalTasks { replaced: earlier.map(|earlier| earlier.request), confirmed, leased })
+    }
+
+    pub(super) fn next_due(&self) -> Timestamp {
+        self.due.first().map_or(Timestamp::NEVER, |(due, _)| *due)
+    }
+
+    /// The next request that is due, and its answer. `promise` says until when a lease on a partition may run.
+    pub(super) fn answer_due(
+        &mut self,
+        now: Timestamp,
+        mut promise: impl FnMut(PartitionId) -> Option<Timestamp>,
+    ) -> Option<(u64, CacheRenewed)> {
+        if now < self.next_due() {
+            return None;
+        }
+        let (_, id) = self.due.pop_first()?;
+        let holder = self.holders.get_mut(&id)?;
+        let WaitingRenewal { request, arrived, partitions, .. } = holder.waiting.take()?;
+        holder.renewed_at = now;
+        let has_all_recalls = holder.recalls.len() <= MAX_CACHE_LIST;
+        let renew = |partition| {
+            let lease = self.leases.get_mut(&(partition, id))?;
+            let until = promise(partition).filter(|_| has_all_recalls).unwrap_or_default();
+            lease.until = lease.until.max(until);
+            Some((lease.number, u32::try_from(until.since(arrived).as_micros()).unwrap_or(0)))
+        };
+        let leases = partitions.into_iter().filter_map(renew).collect();
+        let recalls = holder.recalls.iter().copied().take(MAX_CACHE_LIST).collect();
+        Some((request, CacheRenewed { recalls, leases }))
+    }
+
+    /// Forgets the caches that are no longer in use. Their leases are long over.
+    pub(super) fn expire(&mut self, now: Timestamp) {
+        if now < self.next_sweep {
+            return;
+        }
+        self.next_sweep = now + SWEEP_INTERVAL;
+        self.awaited.retain(|_, until| now < *until);
+        let before = self.holders.len();
+        self.holders.retain(|_, holder| holder.waiting.is_some() || now < holder.renewed_at + FORGET_AFTER);
+        if self.holders.len() < before {
+            self.recalls = self.holders.values().map(|holder| holder.recalls.len()).sum();
+            self.leases.retain(|(_, holder), _| self.holders.contains_key(holder));
+            self.grants.retain(|(.., holder), _| self.holders.contains_key(holder));
+        }
+    }
+}

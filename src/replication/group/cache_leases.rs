@@ -1,0 +1,125 @@
+//! The leader's part in cached reads: `caches` has the table.
+//!
+//! **Rule.** A cache's lease ends before anybody but this leader can change a key. It lies within the leader's own lease,
+//! so the vote guards of a majority cover it; the leader takes such a guard, too. A transfer, a change of voters and a
+//! split get past those guards, so they wait until no lease runs.
+
+use std::time::Duration;
+
+use super::leases::ClientWrite;
+use super::proposals::MAX_UNCOMMITTED_BYTES;
+use super::{Group, GroupContext};
+use crate::mutation::{Mutation, planted};
+use crate::replication::Refusal;
+use crate::state_machine::{Answer, CacheGrant, Fingerprint, Operation, Query};
+use crate::time::Timestamp;
+
+/// Most writes of one group that wait for caches.
+const MAX_WAITING: usize = 4096;
+/// How long a leader that is about to hand something over grants nothing. Its caller tries again sooner.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// What keeps a leader from granting keys.
+#[derive(Debug, Default)]
+pub(super) struct CacheWaits {
+    /// The writes that wait for recalls, each with its size.
+    writes: Vec<(ClientWrite, usize)>,
+    paused_until: Timestamp,
+}
+
+impl Group {
+    /// Adds a grant to an answer, if the query asks for one and no change of its key is under way.
+    pub(super) fn with_grant(&self, query: &Query, answer: Answer, cx: &mut GroupContext) -> Answer {
+        let (Query::GetCached { key, holder, read }, Some(lead)) = (query, &self.lead) else { return answer };
+        let mut key = Fingerprint::of(key);
+        let may_change = !lead.caches.writes.is_empty() || self.proposals.may_change(key);
+        let grants = self.may_promise(cx.now)
+            && (!may_change || planted(Mutation::GrantBesideWrite))
+            && cx.caches.has_room(cx.memory.usage().limit);
+        match answer {
+            Answer::Entry(entry) if grants => {
+                if entry.is_none() && planted(Mutation::AbsenceNotRecalled) {
+                    key = Fingerprint::MAX;
+                }
+                let lease = cx.caches.grant((self.partition, key), (*holder, *read), cx.now, &mut cx.rng);
+                Answer::Granted(Box::new(CacheGrant { entry, node: cx.me, partition: self.partition, lease }))
+            }
+            answer => answer,
+        }
+    }
+
+    fn may_promise(&self, now: Timestamp) -> bool {
+        self.holds_lease(now)
+            && self.quorum_linked
+            && !self.is_changing()
+            && self.machine.sealed().is_none()
+            && self.lead.as_ref().is_some_and(|lead| lead.caches.paused_until <= now)
+    }
+
+    /// The time until which a cache's lease may run. This replica supports no other leader until then.
+    pub(in crate::replication) fn promise_to_cache(&mut self, now: Timestamp) -> Option<Timestamp> {
+        let until = self.lead.as_ref().filter(|_| self.may_promise(now))?.lease_until;
+        if !planted(Mutation::LeaderWithoutGuard) {
+            self.election.guard_until(until);
+        }
+        Some(until)
+    }
+
+    /// Ends all leases of caches, and grants none for a while. Returns whether the last one is over.
+    pub(super) fn drain_caches(&mut self, cx: &mut GroupContext) -> bool {
+        if planted(Mutation::HandOverUnderCaches) {
+            return true;
+        }
+        let is_drained = cx.caches.recall_all(self.partition, cx.now) <= cx.now;
+        if let Some(lead) = self.lead.as_mut().filter(|_| !is_drained) {
+            lead.caches.paused_until = cx.now + PAUSE;
+        }
+        is_drained
+    }
+
+    /// This replica can no longer answer for its keys.
+    pub(super) fn close_caches(&mut self, refusal: Refusal, cx: &mut GroupContext) {
+        let Some(lead) = &mut self.lead else { return };
+        cx.caches.recall_all(self.partition, cx.now);
+        lead.caches.writes.drain(..).for_each(|(write, _)| cx.refuse(write.request, refusal));
+    }
+
+    /// Returns a write if no cache answers for its keys. Otherwise keeps it for [`Group::propose_recalled`].
+    pub(super) fn pass_caches(&mut self, write: ClientWrite, cx: &mut GroupContext) -> Option<ClientWrite> {
+        let waits = !cx.caches.is_empty() && !self.recall(&write.operation, cx);
+        let Some(lead) = self.lead.as_mut().filter(|_| waits) else { return Some(write) };
+        let (writes, bytes) = (&mut lead.caches.writes, write.bytes());
+        let held: usize = writes.iter().map(|(_, bytes)| bytes).sum();
+        if writes.len() < MAX_WAITING && held + bytes <= MAX_UNCOMMITTED_BYTES {
+            writes.push((write, bytes));
+        } else {
+            cx.refuse(write.request, Refusal::Overloaded);
+        }
+        None
+    }
+
+    /// Recalls what an operation changes. Returns whether that is done; if not, a pass follows when it is.
+    fn recall(&self, operation: &Operation, cx: &mut GroupContext) -> bool {
+        let until = match operation.uncached() {
+            Some(keys) => {
+                keys.map(|key| cx.caches.recall(self.partition, key, cx.now)).max().unwrap_or_default()
+            }
+            None => cx.caches.recall_all(self.partition, cx.now),
+        };
+        if cx.now < until {
+            cx.timers.insert((until, self.partition));
+        }
+        until <= cx.now
+    }
+
+    /// Proposes the writes whose recalls are done.
+    pub(super) fn propose_recalled(&mut self, cx: &mut GroupContext) {
+        let Some(lead) = self.lead.as_mut().filter(|lead| !lead.caches.writes.is_empty()) else { return };
+        for (write, bytes) in std::mem::take(&mut lead.caches.writes) {
+            match (self.recall(&write.operation, cx), &mut self.lead) {
+                (false, Some(lead)) => lead.caches.writes.push((write, bytes)),
+                _ => self.propose_now(write, cx),
+            }
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! The link of a cached reader, which is slow at the worst moments.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+use tokio::time::sleep;
+
+use super::super::library::SimulatedRpc;
+use super::super::world::MAX_GAIN_PPM;
+use crate::access::Rights;
+use crate::client::Client;
+use crate::id::NodeId;
+use crate::state_machine::Answer;
+use crate::sync::lock;
+use crate::wire::{Refusal, Request, Response, Rpc, RpcError};
+
+/// The chances that an answer takes longer than any lease.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Delays {
+    pub(super) grants: f64,
+    pub(super) renewals: f64,
+    pub(super) recalls: f64,
+}
+
+#[derive(Default)]
+pub(super) struct LinkState {
+    pub(super) delays: Delays,
+    pub(super) is_revoked: bool,
+    /// The number of requests so far.
+    pub(super) sent: u64,
+}
+
+#[derive(Clone)]
+pub(super) struct ReaderLink {
+    rpc: SimulatedRpc,
+    rng: Arc<Mutex<StdRng>>,
+    pub(super) state: Arc<Mutex<LinkState>>,
+}
+
+impl ReaderLink {
+    pub(super) fn new(rpc: &SimulatedRpc, rng: &mut StdRng, delays: Delays) -> Self {
+        let state = Arc::new(Mutex::new(LinkState { delays, ..LinkState::default() }));
+        Self { rpc: rpc.clone(), rng: Arc::new(Mutex::new(StdRng::from_rng(rng))), state }
+    }
+
+    /// A client with a cache, on a machine whose clock drifts.
+    pub(super) fn client(&self, bytes: usize) -> Client {
+        let mut rng = StdRng::from_rng(&mut *lock(&self.rng));
+        let clock = self.rpc.clock(rng.random_range(-MAX_GAIN_PPM..=MAX_GAIN_PPM));
+        Client::new(self.clone(), clock, rng).erased().cached(bytes)
+    }
+
+    fn delay_of(&self, answer: &Answer) -> Option<Duration> {
+        let (delays, mut rng) = (lock(&self.state).delays, lock(&self.rng));
+        let chance = match answer {
+            Answer::Granted(_) => delays.grants,
+            Answer::CacheRenewed(renewed) if renewed.recalls.is_empty() => delays.renewals,
+            Answer::CacheRenewed(_) => delays.recalls,
+            _ => 0.0,
+        };
+        rng.random_bool(chance).then(|| Duration::from_millis(rng.random_range(150..400)))
+    }
+}
+
+impl Rpc for ReaderLink {
+    async fn call(&self, to: NodeId, request: Request, limit: Duration) -> Result<Response, RpcError> {
+        lock(&self.state).sent += 1;
+        if lock(&self.state).is_revoked {
+            return Ok(Response::Refused(Refusal::Denied(Rights::Member)));
+        }
+        let response = self.rpc.call(to, request, limit).await?;
+        if let Response::Answer { answer, .. } = &response
+            && let Some(delay) = self.delay_of(answer)
+        {
+            sleep(delay).await;
+        }
+        Ok(response)
+    }
+
+    fn linked(&self) -> Vec<NodeId> {
+        self.rpc.linked()
+    }
+
+    fn request_link(&self, _: NodeId, _: &[String]) {}
+}

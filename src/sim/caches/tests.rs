@@ -1,0 +1,149 @@
+//! Each mistake that a cache could make is found, and a cache costs what it promises.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::super::library::TICK;
+use super::super::network::LinkConditions;
+use super::super::run::{Failure, Options, Simulation};
+use super::handovers::Handover;
+use super::link::{Delays, ReaderLink};
+use crate::client::Client;
+use crate::future::boxed;
+use crate::mutation::{Mutation, finds, planted};
+use crate::sync::lock;
+
+fn small_swarm(seed: u64) -> Simulation {
+    let mut run = Simulation::new(seed, &Options::default());
+    run.create_small().unwrap();
+    run
+}
+
+/// Without the fault, nothing is violated. With it, some seed has a stale read.
+fn causes_a_stale_read(mutation: Mutation, part: impl Fn(&mut Simulation) -> Result<(), Failure>) {
+    finds(mutation, || {
+        if !planted(mutation) {
+            return part(&mut small_swarm(0)).unwrap();
+        }
+        for failure in (0..20).filter_map(|seed| part(&mut small_swarm(seed)).err()) {
+            assert_ne!(failure.property, "cached reads are linearizable");
+        }
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_checker_finds_each_mistake_of_a_cache() {
+    for mutation in [
+        Mutation::LateGrantKept,
+        Mutation::GrantBesideWrite,
+        Mutation::OnlyPlainWritesRecall,
+        Mutation::CachedBeyondTtl,
+        Mutation::AbsenceNotRecalled,
+        Mutation::LeaseCountedFromAnswer,
+    ] {
+        causes_a_stale_read(mutation, |run| {
+            for disk in run.world.machines.values_mut().filter_map(|machine| machine.disk.as_mut()) {
+                disk.latency_us = (1_000, 30_000);
+            }
+            run.start_program("hits", super::read_and_write);
+            run.run_for(Duration::from_secs(15))?;
+            run.end_programs()
+        });
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_handover_gets_past_the_lease_of_a_cache() {
+    for (mutation, handover) in [
+        (Mutation::OnlyPlainWritesRecall, Handover::Flush),
+        (Mutation::RefusalRenews, Handover::Revocation),
+        (Mutation::HandOverUnderCaches, Handover::Transfer),
+        (Mutation::HandOverUnderCaches, Handover::Split),
+        (Mutation::LeaderWithoutGuard, Handover::Recovery),
+    ] {
+        causes_a_stale_read(mutation, |run| run.write_after(handover));
+    }
+}
+
+/// A swarm with exact clocks in which a round trip takes 2 ms, the link of a reader, and a writer.
+fn steady_swarm() -> (Simulation, ReaderLink, Client) {
+    let mut run = Simulation::new(0, &Options::default());
+    run.world.setting.gain_ppm = 0;
+    run.world.network.conditions = LinkConditions { latency_us: (1000, 1000), ..LinkConditions::fair() };
+    run.create_small().unwrap();
+    for disk in run.world.machines.values_mut().filter_map(|machine| machine.disk.as_mut()) {
+        disk.latency_us = (0, 0);
+    }
+    run.run_for(Duration::from_secs(5)).unwrap();
+    let (rpc, rng) = (run.library_rpc(), &mut run.world.rng);
+    let (link, writer) = (ReaderLink::new(&rpc, rng, Delays::default()), rpc.client(rng).0);
+    (run, link, writer)
+}
+
+fn ms_to_put(run: &mut Simulation, writer: &Client, key: &'static str) -> u64 {
+    let writer = writer.clone();
+    let put = async move {
+        let began = writer.now();
+        writer.put(key, "new").await.unwrap();
+        Ok(writer.now().as_millis() - began.as_millis())
+    };
+    run.run_task(boxed(put)).unwrap()
+}
+
+#[test]
+fn a_write_waits_for_one_round_trip_or_once_for_the_lease() {
+    let (mut run, link, writer) = steady_swarm();
+    run.keep_cached("{k}1", &link.client(1 << 20), &writer).unwrap();
+    assert_eq!(ms_to_put(&mut run, &writer, "{k}2"), 4);
+    assert_eq!(ms_to_put(&mut run, &writer, "{k}1"), 6);
+
+    run.run_for(Duration::from_millis(500)).unwrap();
+    lock(&link.state).delays = Delays { grants: 1.0, renewals: 1.0, recalls: 1.0 };
+    let waited = ms_to_put(&mut run, &writer, "{k}1") - 4;
+    assert!((50..=120).contains(&waited), "{waited}");
+    assert_eq!(ms_to_put(&mut run, &writer, "{k}1"), 4);
+}
+
+#[test]
+fn an_idle_cache_sends_nothing_and_delays_nobody() {
+    let (mut run, link, writer) = steady_swarm();
+    let reader = link.client(1 << 20);
+    run.keep_cached("k", &reader, &writer).unwrap();
+    run.end_programs().unwrap();
+    run.run_for(Duration::from_millis(500)).unwrap();
+    let sent = lock(&link.state).sent;
+    assert_eq!(ms_to_put(&mut run, &writer, "k"), 4);
+    run.run_for(Duration::from_secs(2)).unwrap();
+    assert_eq!(lock(&link.state).sent, sent);
+    let read = async move {
+        assert_eq!(reader.get("k").await.unwrap().unwrap().value, b"new");
+        Ok(0)
+    };
+    run.run_task(boxed(read)).unwrap();
+}
+
+#[test]
+fn a_cache_keeps_no_busy_key_and_stays_within_its_size() {
+    let (mut run, link, writer) = steady_swarm();
+    let reader = link.client(8000);
+    let work = async move {
+        writer.put("large", vec![0; 2000]).await.unwrap();
+        for _ in 0..50 {
+            writer.increment("busy", 1).await.unwrap();
+            reader.get("busy").await.unwrap();
+            reader.get("large").await.unwrap();
+            sleep(TICK).await;
+        }
+        let stats = reader.cache_stats();
+        assert_eq!((stats.hits, stats.misses, stats.recalls), (0, 100, 0));
+        for read in 0..1000 {
+            reader.get(format!("k{}", read / 10)).await.unwrap();
+            assert!(reader.cache_stats().bytes <= 8000);
+        }
+        Ok(reader.cache_stats().hits)
+    };
+    assert!(run.run_task(boxed(work)).unwrap() > 600);
+}

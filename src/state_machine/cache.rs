@@ -1,0 +1,121 @@
+//! What caches and leaders say to each other. `replication::caches` has the rules.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Database, Entry, Key, Operation, Target};
+use crate::codec::at_most;
+use crate::id::{NodeId, PartitionId};
+use crate::mutation::{Mutation, planted};
+
+/// Maximum length of each list in a [`CacheRenewal`] and in its answer.
+pub(crate) const MAX_CACHE_LIST: usize = 4096;
+
+/// Stands for a key. Two keys with the same fingerprint only displace each other from a cache.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Fingerprint(u64);
+
+impl Fingerprint {
+    pub(crate) const MAX: Self = Self(u64::MAX);
+
+    fn new(database: Database, name: &[u8]) -> Self {
+        Self((database.index() as u64) << 32 | u64::from(crc32c::crc32c(name)))
+    }
+
+    pub(crate) fn of(key: &Key) -> Self {
+        Self::new(key.database, &key.name)
+    }
+}
+
+/// A set of keys in 64 bits, which may seem to have others, too.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct KeyFilter(u64);
+
+impl KeyFilter {
+    /// The keys that an operation may change.
+    pub(crate) fn of(operation: &Operation) -> Self {
+        Self(operation.uncached().map_or(u64::MAX, |keys| keys.fold(0, |bits, key| bits | Self::bit(key))))
+    }
+
+    fn bit(key: Fingerprint) -> u64 {
+        1 << (key.0 % 64)
+    }
+
+    pub(crate) fn may_have(self, key: Fingerprint) -> bool {
+        self.0 & Self::bit(key) != 0
+    }
+}
+
+impl Operation {
+    /// The keys that no cache may answer for when this is proposed. `None`: all keys of the partition.
+    pub(crate) fn uncached(&self) -> Option<impl Iterator<Item = Fingerprint>> {
+        let (one, part) = match self.effect().target {
+            Target::Key { key, .. } => (Some(Fingerprint::new(Database::FIRST, key)), None),
+            _ if planted(Mutation::OnlyPlainWritesRecall) => (None, None),
+            Target::Collection(key, _) => (Some(Fingerprint::of(key)), None),
+            Target::Part(part, _) => (None, Some(part)),
+            Target::AllKeys(_) | Target::Imported(_) => return None,
+            // Clients go on in another swarm, which may have the keys that are absent here.
+            Target::Records if matches!(self, Self::Seal { .. }) => return None,
+            // Held keys were recalled when they were prepared, and nobody could read them since.
+            Target::Held(_) | Target::Lock(_) | Target::Dataset { .. } | Target::Records => (None, None),
+        };
+        let changes = part.into_iter().flat_map(|part| &part.changes);
+        Some(one.into_iter().chain(changes.map(|(key, _)| Fingerprint::of(key))))
+    }
+}
+
+/// An entry that a cache may keep, and answer with while this lease runs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CacheGrant {
+    pub(crate) entry: Option<Entry>,
+    /// The leader, which renews the lease.
+    pub(crate) node: NodeId,
+    pub(crate) partition: PartitionId,
+    pub(crate) lease: u64,
+}
+
+/// A cache asks a node for its recalls, and for more time.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CacheRenewal {
+    /// The cache's random number.
+    pub(crate) holder: u64,
+    /// The number of the last recall that the cache has carried out.
+    pub(crate) confirmed: Option<u64>,
+    /// The partitions whose leases are to be renewed.
+    #[serde(deserialize_with = "at_most::<_, _, MAX_CACHE_LIST>")]
+    pub(crate) partitions: Vec<PartitionId>,
+    /// Keys that the cache has evicted, each with the number of the read that brought it.
+    #[serde(deserialize_with = "at_most::<_, _, MAX_CACHE_LIST>")]
+    pub(crate) evicted: Vec<(PartitionId, Fingerprint, u64)>,
+    /// Whether the request stays at the node until there is a recall, or the next renewal is due.
+    pub(crate) waits: bool,
+}
+
+impl CacheRenewal {
+    /// How long a request stays at the node at most.
+    pub(crate) const INTERVAL: std::time::Duration = std::time::Duration::from_millis(25);
+
+    pub(crate) fn held_bytes(&self) -> usize {
+        size_of_val(self.partitions.as_slice()) + size_of_val(self.evicted.as_slice())
+    }
+}
+
+/// The answer to a [`CacheRenewal`]. Its leases hold only for a cache that has carried out its recalls.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CacheRenewed {
+    /// Those that the cache has not confirmed, oldest first.
+    #[serde(deserialize_with = "at_most::<_, _, MAX_CACHE_LIST>")]
+    pub(crate) recalls: Vec<CacheRecall>,
+    /// Each lease that was asked for and exists, with the microseconds from the request's arrival to its end.
+    #[serde(deserialize_with = "at_most::<_, _, MAX_CACHE_LIST>")]
+    pub(crate) leases: Vec<(u64, u32)>,
+}
+
+/// Tells a cache to forget something.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct CacheRecall {
+    pub(crate) partition: PartitionId,
+    /// `None`: the lease, and so all keys of the partition.
+    pub(crate) key: Option<Fingerprint>,
+    pub(crate) number: u64,
+}
