@@ -22,13 +22,15 @@ use crate::table::middle;
 /// Whether servers run on machines of their own.
 pub(crate) static APART: LazyLock<bool> = LazyLock::new(|| std::env::var_os("PEERS_APART").is_some());
 
-const PEERS: [Peer; 4] = [Peer::Roundtable, Peer::Redis, Peer::RoundtableDisk, Peer::Etcd];
+const PEERS: [Peer; 5] =
+    [Peer::Roundtable, Peer::RoundtableCached, Peer::Redis, Peer::RoundtableDisk, Peer::Etcd];
 const NODES: [usize; 2] = [3, 9];
 const CLIENTS: [usize; 2] = [1, 64];
 /// Each with its name, and the number of requests in one step.
-const OPS: [(Op, &str, f64); 4] = [
+const OPS: [(Op, &str, f64); 5] = [
     (Op::Get, "get", 1.0),
     (Op::Put, "put", 1.0),
+    (Op::Day, "mixed day", 1.0),
     (Op::OneKey, "transaction", 1.0),
     (Op::LockDistinct, "lock or release", 2.0),
 ];

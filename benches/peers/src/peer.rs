@@ -44,6 +44,8 @@ pub(crate) enum Peer {
     Redlock,
     /// Roundtable, three nodes in memory
     Roundtable,
+    /// The same, for clients that share a cache
+    RoundtableCached,
     /// Roundtable, three nodes that keep their data on disk
     RoundtableDisk,
     /// Roundtable, three nodes in memory, through their ports for Redis clients
@@ -64,6 +66,7 @@ impl Peer {
             Self::RedisDisk => "Redis Cluster, disk",
             Self::Redlock => "Redlock",
             Self::Roundtable => "Roundtable, memory",
+            Self::RoundtableCached => "Roundtable, memory, cached client",
             Self::RoundtableDisk => "Roundtable, disk",
             Self::RoundtableRedis => "Roundtable, memory, Redis port",
             Self::RoundtableRedisDisk => "Roundtable, disk, Redis port",
@@ -126,9 +129,12 @@ impl Peer {
             (Self::ZooKeeper, Mode::Locks | Mode::Transactions) => {
                 "on the disk of two of three; waiters in order; a growing number that the holder may use to fence"
             }
+            (Self::RoundtableCached, _) => {
+                "put: in the memory of two of three; get: linearizable, from the client's cache if it has the key"
+            }
             (Self::RoundtableRedis, _) => {
                 "SET: in the memory of two of three; GET: linearizable; each client talks to one node, which asks the \
-                 key's leader; encrypted between nodes"
+                 key's leader or its own cache; encrypted between nodes"
             }
             (Self::RoundtableRedisDisk, _) => {
                 "on the disk of two of three; failover loses nothing; encrypted between nodes"
@@ -156,7 +162,7 @@ impl Peer {
             Self::Redis => mode != Mode::Locks,
             Self::Nats | Self::RedisDisk => matches!(mode, Mode::Kv | Mode::Failover | Mode::Idle),
             // The other rows have the same servers.
-            Self::RedisShared => matches!(mode, Mode::Kv | Mode::Day),
+            Self::RedisShared | Self::RoundtableCached => matches!(mode, Mode::Kv | Mode::Day),
             Self::Redlock => mode == Mode::Locks,
         }
     }
@@ -169,6 +175,7 @@ impl Peer {
             | Self::ZooKeeper
             | Self::Nats
             | Self::Roundtable
+            | Self::RoundtableCached
             | Self::RoundtableDisk
             | Self::RoundtableRedis
             | Self::RoundtableRedisDisk => 3,
@@ -201,6 +208,9 @@ impl Peer {
             Self::RedisDisk => Running::Redis(redis(Durability::Flushed, Connections::Own).await?),
             Self::Redlock => Running::Redlock(Redlock::start(setup, strace).await?),
             Self::Roundtable => Running::Roundtable(Roundtable::start(setup, false, strace).await?),
+            Self::RoundtableCached => {
+                Running::Roundtable(Roundtable::start(setup, false, strace).await?.cached())
+            }
             Self::RoundtableRedis | Self::RoundtableRedisDisk => {
                 Running::Roundtable(Roundtable::start_for_redis(setup, self.durable()).await?)
             }

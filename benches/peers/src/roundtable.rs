@@ -37,6 +37,7 @@ pub(crate) struct Roundtable {
     shape: Shape,
     /// Where the nodes answer Redis clients, if these make the load.
     redis_ports: Vec<u16>,
+    is_cached: bool,
 }
 
 /// The output of `roundtable status`.
@@ -155,7 +156,12 @@ impl Roundtable {
                 Ok(status.whole(shape.nodes) && ring.settled(shape.nodes))
             })
             .await?;
-        Ok(Self { servers, binary, runtime_dir, shape, redis_ports })
+        Ok(Self { servers, binary, runtime_dir, shape, redis_ports, is_cached: false })
+    }
+
+    /// Lets the clients share a cache.
+    pub(crate) fn cached(self) -> Self {
+        Self { is_cached: true, ..self }
     }
 
     pub(crate) fn servers(&self) -> &Servers {
@@ -217,6 +223,7 @@ impl Roundtable {
             "--seconds",
             &task.duration.as_secs().to_string(),
         ]);
+        bench.args(self.is_cached.then_some("--cached"));
         // With `--keep`, the process ends when its measurement ends.
         bench.arg("--keep").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
 

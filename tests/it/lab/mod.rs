@@ -15,6 +15,7 @@ mod backup;
 mod bank;
 mod bounds;
 mod browser;
+mod cache;
 mod chaos;
 mod chat;
 mod command;
