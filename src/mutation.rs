@@ -128,7 +128,7 @@ pub enum Mutation {
     GrantBesideWrite,
     /// A leader transfers its leadership, changes voters or splits while the leases of caches run.
     HandOverUnderCaches,
-    /// A leader that has renewed the lease of a cache votes, or is recovered, at once.
+    /// A leader that has renewed the lease of a cache steps down, and votes at once.
     LeaderWithoutGuard,
     /// Transactions, flushes and restores recall nothing from caches.
     OnlyPlainWritesRecall,

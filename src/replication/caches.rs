@@ -77,7 +77,8 @@ pub(super) struct CacheTable {
     grants: BTreeMap<(PartitionId, Fingerprint, u64), u64>,
     // Invariant: the sum over holders of recalls.len().
     recalls: usize,
-    /// The unconfirmed recalls that writes must wait for, each until this time.
+    /// The unconfirmed recalls that writes must wait for, each until this time. They outlast the leadership, so they also
+    /// bind a replica that is recovered here.
     awaited: BTreeMap<CacheRecall, Timestamp>,
     // Invariant: exactly the holders with a waiting renewal.
     due: BTreeSet<(Timestamp, u64)>,

@@ -27,7 +27,7 @@ const CLEANUP: Duration = Duration::from_secs(2);
 /// A transaction after a cancelled one takes at most this long: less than a lease, or a lock that is left behind.
 const AFTER_CANCEL: Duration = Duration::from_millis(300);
 /// More polls than most transactions need.
-const MAX_POLLS: u32 = 16;
+const MAX_POLLS: u32 = 24;
 
 /// One client, which counts its transfers in a key of its own.
 struct Teller {
@@ -171,10 +171,8 @@ impl Simulation {
         let [mut hasty, mut next] = [(); 2].map(|()| Teller::new(&rpc, &mut self.world.rng));
         let cancel_each = async move {
             for polls in 1..=MAX_POLLS {
-                // So it takes leases, too.
-                for account in ACCOUNTS {
-                    hasty.client.note_contended(account.as_bytes());
-                }
+                // A conflict at its first key makes it take leases.
+                hasty.client.note_contended(hasty.counter.as_bytes());
                 hasty.transfer(polls, AFTER_CANCEL).await?;
                 if let Some(Err(error)) = next.transfer(u32::MAX, AFTER_CANCEL).await? {
                     return Err(Violation::new("nothing starves", error.to_string()));

@@ -260,8 +260,7 @@ impl Group {
         &mut self,
         cx: &mut GroupContext,
     ) -> Result<Survivor, RecoverError> {
-        // Caches may still rely on a leader that has just lost its quorum.
-        if !self.is_stranded(cx) || self.election.in_vote_guard(cx.now) {
+        if !self.is_stranded(cx) {
             return Err(RecoverError::HasQuorum);
         }
         if !self.initialised {

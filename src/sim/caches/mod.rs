@@ -4,6 +4,8 @@
 
 mod handovers;
 mod link;
+#[cfg(all(test, feature = "mutations"))]
+mod planted;
 #[cfg(test)]
 mod tests;
 

@@ -1,4 +1,4 @@
-//! Each mistake that a cache could make is found, and a cache costs what it promises.
+//! A cache costs what it promises.
 
 use std::time::Duration;
 
@@ -6,67 +6,11 @@ use tokio::time::sleep;
 
 use super::super::library::TICK;
 use super::super::network::LinkConditions;
-use super::super::run::{Failure, Options, Simulation};
-use super::handovers::Handover;
+use super::super::run::{Options, Simulation};
 use super::link::{Delays, ReaderLink};
 use crate::client::Client;
 use crate::future::boxed;
-use crate::mutation::{Mutation, finds, planted};
 use crate::sync::lock;
-
-fn small_swarm(seed: u64) -> Simulation {
-    let mut run = Simulation::new(seed, &Options::default());
-    run.create_small().unwrap();
-    run
-}
-
-/// Without the fault, nothing is violated. With it, some seed has a stale read.
-fn causes_a_stale_read(mutation: Mutation, part: impl Fn(&mut Simulation) -> Result<(), Failure>) {
-    finds(mutation, || {
-        if !planted(mutation) {
-            return part(&mut small_swarm(0)).unwrap();
-        }
-        for failure in (0..20).filter_map(|seed| part(&mut small_swarm(seed)).err()) {
-            assert_ne!(failure.property, "cached reads are linearizable");
-        }
-    });
-}
-
-#[test]
-#[ignore = "slow"]
-fn the_checker_finds_each_mistake_of_a_cache() {
-    for mutation in [
-        Mutation::LateGrantKept,
-        Mutation::GrantBesideWrite,
-        Mutation::OnlyPlainWritesRecall,
-        Mutation::CachedBeyondTtl,
-        Mutation::AbsenceNotRecalled,
-        Mutation::LeaseCountedFromAnswer,
-    ] {
-        causes_a_stale_read(mutation, |run| {
-            for disk in run.world.machines.values_mut().filter_map(|machine| machine.disk.as_mut()) {
-                disk.latency_us = (1_000, 30_000);
-            }
-            run.start_program("hits", super::read_and_write);
-            run.run_for(Duration::from_secs(15))?;
-            run.end_programs()
-        });
-    }
-}
-
-#[test]
-#[ignore = "slow"]
-fn no_handover_gets_past_the_lease_of_a_cache() {
-    for (mutation, handover) in [
-        (Mutation::OnlyPlainWritesRecall, Handover::Flush),
-        (Mutation::RefusalRenews, Handover::Revocation),
-        (Mutation::HandOverUnderCaches, Handover::Transfer),
-        (Mutation::HandOverUnderCaches, Handover::Split),
-        (Mutation::LeaderWithoutGuard, Handover::Recovery),
-    ] {
-        causes_a_stale_read(mutation, |run| run.write_after(handover));
-    }
-}
 
 /// A swarm with exact clocks in which a round trip takes 2 ms, the link of a reader, and a writer.
 fn steady_swarm() -> (Simulation, ReaderLink, Client) {
