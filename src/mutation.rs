@@ -50,6 +50,12 @@ pub enum Mutation {
     PieceOutOfOrder,
     /// A home commits whatever it holds of a staged transaction.
     HalfPartCommitted,
+    /// A late abort releases the remaining pieces of a committed part.
+    DecidedTwice,
+    /// A backup or a recovery leaves out the remaining pieces of a committed part.
+    PiecesLeftOver,
+    /// A snapshot has the remaining pieces of a part, but not that it is committed.
+    SnapshotLacksDecision,
     /// A leader proposes an entry of its program's level before the upgrade is finished.
     EntryBeforeFinish,
     /// A home answers that a transaction is aborted because it expires too far ahead, and commits it later.

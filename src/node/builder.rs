@@ -415,6 +415,7 @@ impl NodeBuilder {
             discovery_window: self.window(&reach, registered.is_some()),
             replace_after: self.replace_after,
             ignores_time_off: self.ignores_time_off,
+            pacing: super::runtime::background::pacing(),
             addresses,
             ticket,
             durable: data.is_some(),

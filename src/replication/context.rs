@@ -12,6 +12,7 @@ use super::group::{FullDisk, Group, WallClock};
 use super::listings::Listings;
 use super::memory::NodeMemory;
 use super::message::GroupMessage;
+use super::pacer::Pacer;
 use super::snapshot::TransferTotals;
 use super::{DriverConfig, Outcome, Output, Refusal};
 use crate::id::{KeyRule, NodeId, PartitionId, Version};
@@ -43,6 +44,7 @@ pub(super) struct GroupContext {
     pub(super) incoming: TransferTotals,
     pub(super) listings: Listings,
     pub(super) caches: CacheTable,
+    pub(super) pacer: Pacer,
     pub(super) dropped: u64,
     /// The minimum for the numbers of a new generation of a group: see `group::recovery`.
     pub(super) clock_floor: u64,
@@ -87,6 +89,7 @@ impl GroupContext {
             incoming: TransferTotals::default(),
             listings: Listings::default(),
             caches: CacheTable::default(),
+            pacer: Pacer::default(),
             dropped: 0,
             clock_floor: 0,
             wall_clocks: BTreeMap::new(),

@@ -38,6 +38,7 @@ mod listings;
 mod log;
 mod memory;
 mod message;
+mod pacer;
 mod partitions;
 mod snapshot;
 #[cfg(test)]
@@ -55,6 +56,7 @@ pub use message::{
     Body, GroupMessage, LogEntry, MAX_FRAME_MESSAGES, MAX_MESSAGE_ENTRIES, RaftKind, RaftMessage,
     SnapshotAck, SnapshotChunk, SnapshotState,
 };
+pub(crate) use pacer::Pacing;
 
 use crate::id::{NodeId, PartitionId, ReplicaId, SwarmId};
 use crate::state_machine::{Answer, Frozen, Reply};

@@ -201,6 +201,7 @@ pub(super) struct Simulation {
 impl Simulation {
     pub(super) fn new(seed: u64, options: &Options) -> Self {
         let setting = Setting {
+            has_short_slices: seed & STAGES != 0,
             partitions: 8,
             replace_after: Duration::from_secs(30),
             gain_ppm: MAX_GAIN_PPM,

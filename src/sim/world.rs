@@ -21,6 +21,7 @@ use crate::id::{NodeId, PartitionId, SwarmId};
 use crate::level::Level;
 use crate::node::core::{Core, CoreConfig, Creation, NodeEvent, Output};
 use crate::node::pace::DiskPace;
+use crate::replication::Pacing;
 use crate::report::health::Health;
 use crate::report::layout::Layout;
 use crate::ring::{Host, PartitionCount, ReplicaCount, Ring, Span};
@@ -138,6 +139,8 @@ pub(in crate::node) struct Setting {
     pub(in crate::node) gain_ppm: i64,
     /// How long a new node needs for the link with each other one, least and most, in milliseconds.
     pub(in crate::node) linking_ms: (u64, u64),
+    /// Whether even small transactions wait for their slices, on some nodes.
+    pub(in crate::node) has_short_slices: bool,
 }
 
 /// A record of what happened, to read and to compare with other runs.
@@ -301,7 +304,7 @@ impl World {
     }
 
     fn boot(&mut self, me: NodeId, joining: bool) {
-        let seed = self.rng.random();
+        let seed: u64 = self.rng.random();
         let (now, partitions) = (self.now, self.partition_count());
         let Some(machine) = self.machines.get_mut(&me) else { return };
         let config = CoreConfig {
@@ -317,6 +320,11 @@ impl World {
             discovery_window: Duration::from_secs(2),
             replace_after: self.setting.replace_after,
             ignores_time_off: false,
+            pacing: if self.setting.has_short_slices && seed.is_multiple_of(2) {
+                Pacing { slice_us: 16, ..Pacing::default() }
+            } else {
+                Pacing::default()
+            },
             addresses: vec![me.to_string()],
             ticket: String::new().into(),
             durable: machine.is_durable(),

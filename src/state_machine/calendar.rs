@@ -45,7 +45,7 @@ impl StateMachine {
     /// Whether a transaction with this lock or an older one will set a time to live.
     pub(crate) fn has_prepared_ttl(&self, up_to: Version) -> bool {
         let held = self.key_locks.iter().filter(|(_, held)| held.lock <= up_to);
-        held.flat_map(|(_, held)| &held.part.changes).any(|(_, change)| change.ttl_ms().is_some())
+        held.flat_map(|(_, held)| held.changes()).any(|(_, change)| change.ttl_ms().is_some())
     }
 
     /// The date at partition time 0, in milliseconds of Unix time; `None`: no leader has noted it.

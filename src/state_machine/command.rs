@@ -429,6 +429,12 @@ pub enum Operation {
         /// Milliseconds to take off.
         by_ms: u64,
     },
+    /// Apply or release the next piece of a staged part that is decided. Proposed by the leader. Answered by
+    /// [`Reply::Advanced`].
+    FinishPiece {
+        /// The transaction.
+        id: TransactionId,
+    },
 }
 
 impl Operation {
@@ -521,6 +527,7 @@ impl Operation {
             | Self::Recall { .. }
             | Self::Stage { .. }
             | Self::AgePrepared { .. }
+            | Self::FinishPiece { .. }
             | Self::RaiseLevel { .. } => (0, Ok(())),
         }
     }

@@ -47,7 +47,7 @@ pub(crate) enum Target<'a> {
     AllKeys(&'a [u8]),
     /// The keys of a transaction in this partition.
     Part(&'a Part, Step<'a>),
-    /// The keys that transactions hold: it releases them, and changes those of the commits among these decisions.
+    /// The keys that transactions hold: it releases them, and changes those of commits, such as these decisions.
     Held(&'a [Decision]),
     /// The keys of a backup.
     Imported(&'a [Imported]),
@@ -127,6 +127,7 @@ impl Operation {
             Self::Stage { part, .. } => third(Coordinator, Target::Part(part, Step::Prepare)),
             Self::CommitStaged { own, .. } => third(Coordinator, Target::Held(std::slice::from_ref(own))),
             Self::AgePrepared { .. } => third(Leader, Target::Records),
+            Self::FinishPiece { .. } => third(Leader, Target::Held(&[])),
             Self::Abandon { .. } => first(Coordinator, Target::Held(&[])),
             Self::Decide { decisions } => first(Member, Target::Held(decisions)),
             Self::Import { items, .. } => first(Admin, Target::Imported(items)),

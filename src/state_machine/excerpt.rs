@@ -62,11 +62,9 @@ impl Excerpt {
         let known = self.names.len();
         self.names.extend(state.registrations.iter().map(|(key, _)| key.name.clone()));
         state.keys = std::mem::take(&mut self.keys);
-        for (_, id) in state.undecided().collect::<Vec<_>>() {
-            // Holding the keys anew suspends their expiry.
-            let Some(prepared) = state.release(&id) else { continue };
-            self.names.extend(prepared.part.keys().map(<[u8]>::to_vec));
-            state.hold(id, prepared);
+        for key in state.key_locks.keys() {
+            self.names.insert(key.name.clone());
+            state.keys[key.database].suspend_expiry(&key.name);
         }
         (self.names.len() == known).then_some(state)
     }

@@ -360,6 +360,25 @@ impl LockTable {
         }
     }
 
+    /// The claims whose leases are over at a time.
+    pub(super) fn due_by(&self, now: PartitionTime) -> impl Iterator<Item = Claim> {
+        self.due.iter().take_while(move |(due, _)| *due <= now).map(|(_, claim)| *claim)
+    }
+
+    /// A part of [`LockTable::expire`] that grants nothing: among the first claims that are due, removes those that are
+    /// alone at their locks. Returns their number.
+    pub(super) fn expire_lone(&mut self, now: PartitionTime, most: usize) -> usize {
+        let before = self.len();
+        for claim in self.due_by(now).take(most).collect::<Vec<_>>() {
+            let name = &self.claims[&claim].name;
+            if self.by_name.get(name).is_some_and(|lock| lock.holders.len() + lock.waiters.len() == 1) {
+                self.by_name.remove(name);
+                self.remove(claim, Version(0));
+            }
+        }
+        before - self.len()
+    }
+
     fn insert(&mut self, claim: Claim, entry: ClaimEntry) {
         self.bytes += entry.bytes();
         self.due.insert((entry.expiry, claim));
@@ -482,14 +501,15 @@ impl LockTable {
 
     /// Returns the locks of the upper half, with their queues and leases.
     pub(super) fn split_off(&mut self, cut: Cut) -> Self {
-        let by_name = self.by_name.extract_if(.., |name, _| cut.moves(name)).collect();
-        let mut upper = Self { by_name, last_token: self.last_token, ..Self::default() };
-        for (claim, entry) in self.claims.extract_if(.., |_, entry| cut.moves(&entry.name)) {
-            self.due.remove(&(entry.expiry, claim));
-            upper.insert(claim, entry);
-        }
-        self.bytes -= upper.bytes;
-        upper
+        let by_name: BTreeMap<_, _> = self.by_name.extract_if(.., |name, _| cut.moves(name)).collect();
+        let holders = by_name.values().flat_map(|lock| &lock.holders).map(|(_, claim)| claim);
+        let waiters = by_name.values().flat_map(|lock| &lock.waiters).map(|(_, claim)| claim);
+        let moving: BTreeSet<Claim> = holders.chain(waiters).copied().collect();
+        let claims: BTreeMap<_, _> = self.claims.extract_if(.., |claim, _| moving.contains(claim)).collect();
+        let due = self.due.extract_if(.., |(_, claim)| moving.contains(claim)).collect();
+        let bytes = claims.values().map(ClaimEntry::bytes).sum();
+        self.bytes -= bytes;
+        Self { by_name, claims, due, bytes, last_token: self.last_token }
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Claim, &ClaimEntry)> {

@@ -29,6 +29,7 @@ mod excerpt;
 mod fence;
 #[cfg(test)]
 mod fence_tests;
+mod flush;
 #[cfg(test)]
 mod fuzz;
 mod garbage;
@@ -63,6 +64,7 @@ mod testing;
 #[cfg(test)]
 mod tests;
 mod transaction;
+mod work;
 
 pub use cache::{CacheGrant, CacheRenewal, CacheRenewed};
 pub(crate) use cache::{CacheRecall, Fingerprint, KeyFilter, MAX_CACHE_LIST};
@@ -108,6 +110,7 @@ pub use transaction::{
     TransactionId, Verdict,
 };
 pub(crate) use transaction::{MAX_STAGED_BYTES, MAX_STAGED_KEYS};
+pub(crate) use work::SLICE_US;
 
 use serde::{Deserialize, Serialize};
 
@@ -116,7 +119,7 @@ use crate::id::{FencingToken, SwarmId, Version};
 use crate::invariant::{Checked, ensure};
 use crate::level::Level;
 use calendar::Calendar;
-use collection::Collection;
+use collection::{Collection, Precomputed};
 use datasets::Datasets;
 use fence::Fences;
 use kv::{Databases, KeyMap, KeySlot};
@@ -163,6 +166,8 @@ pub struct StateMachine {
     import: Option<ImportState>,
     /// A large collection that a restore or a snapshot is bringing, until it is whole and its key appears.
     staged: Collection,
+    /// Results that the next command need not compute. Not replicated.
+    precomputed: Precomputed,
     // Invariant: a sealed partition holds no key, lock, dataset or fencing token.
     sealed: Option<Seal>,
 }
@@ -198,6 +203,7 @@ impl StateMachine {
     pub fn apply(&mut self, index: u64, command: Command) -> Reply {
         let offset = self.version_offset;
         let reply = self.apply_with(index, command, |_, operation| operation);
+        self.precomputed = Precomputed::default();
         debug_assert!(self.version_offset >= offset);
         reply
     }
@@ -212,14 +218,7 @@ impl StateMachine {
         self.time = self.time.max(command.time);
         self.applied = index;
         let version = self.version_at(index);
-        while let Some((key, token)) = self.keys.pop_due(self.calendar.for_keys(self.time)) {
-            if let Some(token) = token {
-                self.fences.remember(&key, token);
-            }
-        }
-        for key in self.lapsed(self.time).collect::<Vec<_>>() {
-            self.delete(&key);
-        }
+        self.expire_keys(self.time, usize::MAX);
         self.locks.expire(version, self.time);
         self.sessions.expire(self.time);
         self.decisions.expire(self.time);
@@ -248,6 +247,24 @@ impl StateMachine {
             self.sessions.remember(origin, reply.clone());
         }
         reply
+    }
+
+    /// Removes the first keys that are due at a time, at most so many. Returns their number.
+    fn expire_keys(&mut self, time: PartitionTime, most: usize) -> usize {
+        let mut count = 0;
+        while count < most
+            && let Some((key, token)) = self.keys.pop_due(self.calendar.for_keys(time))
+        {
+            if let Some(token) = token {
+                self.fences.remember(&key, token);
+            }
+            count += 1;
+        }
+        for key in self.lapsed(time).take(most - count).collect::<Vec<_>>() {
+            self.delete(&key);
+            count += 1;
+        }
+        count
     }
 
     /// Reads the whole state: see `invariant`.
@@ -392,7 +409,7 @@ impl StateMachine {
             Operation::Transact { part } => Reply::Transaction(self.transact(&part, version)),
             Operation::Prepare { id, part } => Reply::Transaction(self.prepare(id, part, version)),
             Operation::Abandon { id } => {
-                self.release(&id);
+                self.conclude(&id, None);
                 Reply::Transaction(Transacted::Done)
             }
             Operation::Commit { id, part, participants } => self.commit(id, &part, participants, version),
@@ -400,10 +417,14 @@ impl StateMachine {
                 self.stage_piece(id, after, part, version).unwrap_or_else(Transacted::Aborted),
             ),
             Operation::CommitStaged { own, participants } => self.commit_staged(own, participants, version),
+            Operation::FinishPiece { id } => {
+                self.finish_piece(&id);
+                Reply::Advanced
+            }
             Operation::AgePrepared { up_to, by_ms } => self.age_prepared(up_to, by_ms),
             Operation::Refuse { id } => self.refuse(id),
             Operation::Decide { decisions } => {
-                self.decide(decisions, version);
+                self.decide(decisions);
                 Reply::Transaction(Transacted::Done)
             }
             Operation::Inquire { id, from } => {
@@ -481,7 +502,7 @@ impl StateMachine {
             };
         }
         let slot = KeySlot { token: slot.token.max(known), ..slot };
-        match self.enlarged(slot) {
+        match Collection::enlarged(slot.kind, slot.value, self.level) {
             Some(empty) if empty.len() == 0 => {
                 self.keys.insert(key, KeySlot { value: &empty.flat(), ..slot });
             }
@@ -499,25 +520,6 @@ impl StateMachine {
             self.fences.remember(key, token);
         }
         Reply::Deleted { existed }
-    }
-
-    /// Removes the keys of a database; `None`: of all.
-    fn clear(&mut self, only: Option<Database>) -> Reply {
-        let is_chosen = |database: &Database| only.is_none_or(|only| only == *database);
-        let chosen: Vec<_> = self.keys.each().map(|(database, _)| database).filter(is_chosen).collect();
-        if is_chosen(&Database::FIRST) {
-            self.registrations = Registrations::default();
-        }
-        let before = self.keys.len();
-        for database in chosen {
-            let keys = self.keys[database].clear();
-            for (name, token) in
-                keys.iter().filter_map(|(name, slot)| Some((name, slot.token?))).take(keys.fenced())
-            {
-                self.fences.remember(&database.key(name), token);
-            }
-        }
-        Reply::Deleted { existed: self.keys.len() < before }
     }
 
     /// `Err`: a write with this token must not be applied; this is its reply.

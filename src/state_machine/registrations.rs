@@ -100,12 +100,13 @@ impl Registrations {
 
     /// Returns the registrations of the upper half.
     pub(super) fn split_off(&mut self, cut: Cut) -> Self {
-        let mut upper = Self::default();
-        for (key, lease) in std::mem::take(self).by_key {
-            let half = if cut.moves(&key.name) { &mut upper } else { &mut *self };
-            half.insert(key, lease);
-        }
-        upper
+        let by_key: BTreeMap<_, _> = self.by_key.extract_if(.., |key, _| cut.moves(&key.name)).collect();
+        let claims: BTreeSet<_> = by_key.values().map(|lease| lease.claim).collect();
+        let by_claim = self.by_claim.extract_if(.., |claim, _| claims.contains(claim)).collect();
+        let due = self.due.extract_if(.., |(_, claim)| claims.contains(claim)).collect();
+        let bytes = by_key.keys().map(|key| 2 * key.name.len()).sum();
+        self.bytes -= bytes;
+        Self { by_key, by_claim, due, bytes }
     }
 }
 

@@ -149,8 +149,9 @@ impl StateMachine {
             self.level = self.level.max(Level::TWO);
             // What is undecided here was decided before the split, and that is lost with the other entries.
             for (_, id) in self.undecided().collect::<Vec<_>>() {
-                self.release(&id);
+                self.conclude(&id, None);
             }
+            self.finish_decided();
             let upper = self.cut_off(Cut::before(child, rule));
             if span.before(self.depth) == child {
                 self = upper;

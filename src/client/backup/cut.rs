@@ -113,6 +113,7 @@ impl Completion {
             let operation = Operation::Decide { decisions };
             state.apply(cut.saturating_add(1), Command { time: state.time(), origin: None, operation });
         }
+        state.finish_decided();
         for (_, id, open) in state.unconfirmed(Version(0)) {
             for (participant, lock) in open {
                 self.0
@@ -165,6 +166,28 @@ mod tests {
         StateMachine::default()
             .page_of(log.iter().map(|(index, command)| (*index, &command[..])), to)
             .commands
+    }
+
+    #[test]
+    fn a_staged_part_is_whole_at_any_cut() {
+        crate::mutation::finds(Mutation::PiecesLeftOver, || {
+            let id = TransactionId { expiry: PartitionTime(1), home: HOME, generation: 0, random: 0 };
+            let stage = |number: u8| {
+                let changes = vec![([number].into(), Change::Increment { by: 1 })];
+                let after = (number > 0).then_some(Version(number.into()));
+                Operation::Stage { id, after, part: Part { conditions: Vec::new(), changes } }
+            };
+            let own = Decision { id, verdict: Verdict::Commit { lock: Version(3) } };
+            let end =
+                [Operation::CommitStaged { own, participants: Vec::new() }, Operation::FinishPiece { id }];
+            let mut state = StateMachine::default();
+            for (cut, operation) in (1..).zip((0..3).map(stage).chain(end)) {
+                state.apply(cut, Command { time: PartitionTime(0), origin: None, operation });
+                let mut restored = state.clone();
+                Completion::default().complete(HOME, &mut restored, cut);
+                assert_eq!(restored.len(), if cut > 3 { 3 } else { 0 });
+            }
+        });
     }
 
     #[test]

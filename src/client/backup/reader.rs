@@ -268,7 +268,10 @@ impl<'a, R: AsyncRead + AsyncSeek + Unpin> Reader<'a, R> {
         mut state: StateMachine,
     ) -> Result<StateMachine, FileError> {
         let cut = match self.contents.method {
-            BackupMethod::Snapshots => return Ok(state),
+            BackupMethod::Snapshots => {
+                state.finish_decided();
+                return Ok(state);
+            }
             BackupMethod::Stale => state.applied(),
             BackupMethod::Causes | BackupMethod::Moment => index.cut.ok_or(NOT_AS_WRITTEN)?,
         };

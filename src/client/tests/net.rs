@@ -399,6 +399,9 @@ impl World {
                 self.run(participant, None, Operation::Decide { decisions: vec![decision] });
                 self.run(home, None, Operation::Settle { confirmed: vec![(id, participant)] });
             }
+            while let Some(operation) = self.partitions[home.0 as usize].next_piece() {
+                self.run(home, None, operation);
+            }
             let asked = self.partitions[home.0 as usize].undecided();
             let asked: Vec<_> = asked.filter(|(lock, _)| lock.0 + PATIENCE < self.index).collect();
             for (lock, id) in asked {

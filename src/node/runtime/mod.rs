@@ -14,6 +14,7 @@
 
 mod access;
 mod audit;
+pub(super) mod background;
 mod renewals;
 
 use std::pin::Pin;

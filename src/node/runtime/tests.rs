@@ -42,6 +42,7 @@ fn config_of_a_node() -> CoreConfig {
         discovery_window: Duration::ZERO,
         replace_after: Duration::ZERO,
         ignores_time_off: false,
+        pacing: background::pacing(),
         addresses: Vec::new(),
         ticket: String::new().into(),
         durable: false,

@@ -49,6 +49,7 @@ struct Scenario {
 impl Scenario {
     fn new(seed: u64) -> Self {
         let setting = Setting {
+            has_short_slices: false,
             partitions: PARTITIONS,
             replace_after: Duration::from_secs(30),
             gain_ppm: 0,

@@ -15,7 +15,7 @@ use super::group::{DamagedReplica, FullDisk, Group, Survivor, WallClock, clock_f
 use super::message::{Body, FRAME_BYTES, GroupMessage, RaftKind};
 use super::partitions::{PartitionMap, PartitionSet};
 use super::{
-    Change, ChangeError, DriverConfig, GroupStatus, MemoryUse, Outcome, Output, RecoverError, Refusal,
+    Change, ChangeError, DriverConfig, GroupStatus, MemoryUse, Outcome, Output, Pacing, RecoverError, Refusal,
 };
 use crate::id::{NodeId, PartitionId, ReplicaId, Version};
 use crate::invariant::{CheckBudget, Checked, ENTRY_BYTES, ensure};
@@ -189,6 +189,10 @@ impl Driver {
         self.cx.memory.container_limit = bytes;
     }
 
+    pub(crate) fn set_pacing(&mut self, pacing: Pacing) {
+        self.cx.pacer.pacing = pacing;
+    }
+
     /// Sets whether another member has a higher weight than this node.
     pub(crate) fn set_light(&mut self, is_light: bool) {
         self.cx.memory.is_light = is_light;
@@ -344,6 +348,14 @@ impl Driver {
         self.ticking.clear();
         self.cx.outbox.clear();
         self.cx.timers.clear();
+        self.end_queries(true);
+    }
+
+    /// Answers the queries that have ended in the background, or `all` of them.
+    fn end_queries(&mut self, all: bool) {
+        for (request, outcome) in self.cx.pacer.outcomes(all) {
+            self.cx.outcome(request, outcome);
+        }
     }
 
     fn advance_to(&mut self, now: Timestamp) {
@@ -659,7 +671,7 @@ impl Driver {
             Some((at, _)) => self.next_active_tick().min(self.split_at).min(*at),
             None => self.next_active_tick().min(self.split_at),
         };
-        of_groups.min(self.cx.caches.next_due())
+        of_groups.min(self.cx.caches.next_due()).min(self.cx.pacer.next_deadline())
     }
 
     /// The next tick with something to do.
@@ -683,6 +695,12 @@ impl Driver {
         {
             self.cx.timers.pop_first();
             self.with(partition, Group::on_timer);
+        }
+        if self.cx.pacer.next_deadline() <= now {
+            self.end_queries(false);
+            for partition in self.cx.pacer.begin_slice(now) {
+                self.with(partition, |group, _| group.admit());
+            }
         }
         if self.split_at <= now {
             self.pursue_splits();

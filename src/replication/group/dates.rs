@@ -143,7 +143,7 @@ impl Group {
     /// This entry is about to be applied: logs the keys that expire with it, if that is by the time off.
     pub(super) fn report_time_off(&self, index: u64, time: PartitionTime) {
         if let Some(lead) = self.lead.as_ref().filter(|lead| lead.dates.counted_at == index)
-            && let keys @ 1.. = self.machine.keys_due(time).count()
+            && let keys @ 1.. = self.committed.expired() + self.machine.keys_due(time).count()
         {
             let (partition, seconds) = (self.partition, lead.dates.off_ms / 1000);
             tracing::warn!(%partition, keys, seconds, "keys have expired while the partition was off, by the wall clock");
@@ -152,9 +152,10 @@ impl Group {
 
     /// Whether the state may have keys that expired while the partition was off.
     pub(super) fn awaits_time_off(&self, now: Timestamp) -> bool {
-        self.lead
-            .as_ref()
-            .is_some_and(|lead| self.applied() < lead.dates.counted_at && now < lead.since + MAX_READ_DELAY)
+        self.lead.as_ref().is_some_and(|lead| {
+            self.applied() < lead.dates.counted_at
+                && (now < lead.since + MAX_READ_DELAY || !self.committed.is_empty())
+        })
     }
 
     /// Notes the epoch again if it has moved. Keys don't age by that.

@@ -61,6 +61,8 @@ pub(super) struct LeaderState {
     pub(super) splitting: SplitProgress,
     /// An entry that advances the time or raises the level is not applied yet.
     pub(super) advancing: bool,
+    /// The index of the last entry that this leader proposed to finish a piece of a transaction.
+    pub(super) piece_at: u64,
     /// The commit index when followers were last told.
     pub(super) commit_sent: u64,
     /// The part of `commit_sent` that all linked followers had: a follower cannot commit more than its log has.

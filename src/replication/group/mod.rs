@@ -7,6 +7,7 @@
 //! - `clock`: carries the partition's time from one leader to the next;
 //! - `dates`: counts for keys the time without a leader, by wall clocks;
 //! - `numbers`: keeps versions and fencing tokens comparable across partitions;
+//! - `committed`: entries that wait until the node has time for them;
 //! - `reads`: decides when the state is recent enough to be read;
 //! - `watchers`: clients that wait for a change of one key or lock;
 //! - `recent`: which keys changed, for clients that watch a prefix;
@@ -30,6 +31,7 @@ mod blocked_clients;
 mod cache_leases;
 mod changes;
 mod clock;
+mod committed;
 mod dates;
 mod disk_full;
 mod elections;
@@ -65,6 +67,7 @@ use crate::state_machine::StateMachine;
 use crate::time::Timestamp;
 #[cfg(test)]
 pub(crate) use blocked_clients::BlockedClients;
+use committed::CommittedEntries;
 pub(super) use dates::WallClock;
 pub(super) use disk_full::FullDisk;
 use elections::Election;
@@ -108,6 +111,7 @@ pub(super) struct Group {
     /// The partition's time, as far as leaders have reported it.
     reported_time: clock::ReportedTime,
     proposals: Proposals,
+    committed: CommittedEntries,
     readability: Readability,
     snapshots: SnapshotTransfers,
     persistence: Persistence,
@@ -190,6 +194,7 @@ impl Group {
             lead: None,
             reported_time: clock::ReportedTime::default(),
             proposals: Proposals::default(),
+            committed: CommittedEntries::default(),
             readability: Readability::default(),
             snapshots: SnapshotTransfers::default(),
             persistence: Persistence::default(),

@@ -75,8 +75,16 @@ impl Group {
         loop {
             self.follow_role(cx);
             self.append_queued(cx);
-            while self.raw.has_ready() && !self.must_delete {
-                self.handle_ready(cx);
+            let mut has_waiting = !self.committed.is_empty();
+            while !self.must_delete {
+                // What is ready goes first: it may be a snapshot that replaces the entries that wait.
+                if self.raw.has_ready() {
+                    self.handle_ready(cx);
+                } else if std::mem::take(&mut has_waiting) {
+                    self.apply_and_report(Vec::new(), cx);
+                } else {
+                    break;
+                }
                 self.resign_without_vote();
                 self.follow_role(cx);
             }
@@ -86,6 +94,7 @@ impl Group {
             let has_begun_round = self.finish_round(cx);
             self.propose_recalled(cx);
             self.serve_leases(cx);
+            self.propose_piece(cx);
             // Serving may have queued proposals: the time, or the writes that waited for a lease.
             if !has_begun_round && self.proposals.queued() == 0 {
                 break;
@@ -115,13 +124,16 @@ impl Group {
         self.raw.advance_append_async(ready);
         self.route(messages, cx);
         self.hold_back(number, cx.write_count() > writes, dependent, cx);
-        self.apply(committed, cx);
-        if self.must_delete {
-            return;
-        }
-        self.report_applied();
+        self.apply_and_report(committed, cx);
         for state in read_states {
             self.confirm_round(&state.request_ctx, state.index, cx);
+        }
+    }
+
+    fn apply_and_report(&mut self, committed: Vec<eraftpb::Entry>, cx: &mut GroupContext) {
+        self.apply(committed, cx);
+        if !self.must_delete {
+            self.report_applied();
         }
     }
 

@@ -20,7 +20,7 @@ use raft::eraftpb::{self, EntryType};
 use super::disk_full::ProposalsPaused;
 use super::leases::{ClientWrite, awaited_key};
 use super::{Group, GroupContext};
-use crate::codec::{self, DecodeError};
+use crate::codec;
 use crate::invariant::{Checked, ensure};
 use crate::level::Level;
 use crate::mutation::{Mutation, planted};
@@ -294,17 +294,13 @@ impl Group {
     }
 
     pub(super) fn apply(&mut self, entries: Vec<eraftpb::Entry>, cx: &mut GroupContext) {
-        for entry in entries {
+        self.committed.extend(entries);
+        while let Some(entry) = self.next_committed(cx) {
             let (index, term) = (entry.index, entry.term);
             if self.readability.unreadable.is_some_and(|unreadable| index >= unreadable) {
-                return;
+                continue;
             }
-            let reply = if entry.get_entry_type() == EntryType::EntryNormal {
-                let Ok(reply) = self.apply_command(index, &entry.data, cx) else {
-                    return self.halt_before(index, cx);
-                };
-                reply
-            } else {
+            let reply = if entry.get_entry_type() != EntryType::EntryNormal {
                 if self.apply_config(index, &entry.context, cx).is_err() {
                     return self.halt_before(index, cx);
                 }
@@ -312,6 +308,16 @@ impl Group {
                 // replica could ask for the vote of one that is gone for good.
                 self.persist_commit(cx);
                 None
+            } else if entry.data.is_empty() {
+                None
+            } else {
+                let Ok(command) = codec::decode(&entry.data) else { return self.halt_before(index, cx) };
+                if !self.prepare_for(&command, cx) {
+                    return self.committed.put_back(entry);
+                }
+                let reply = self.apply_command(index, command, &entry.data, cx);
+                self.end_preparation(index, cx);
+                Some(reply)
             };
             #[cfg(any(test, feature = "sim"))]
             self.report_to_simulator(&entry, cx);
@@ -412,17 +418,14 @@ impl Group {
         }
     }
 
-    /// An error means that the entry cannot be read; nothing was changed.
+    /// `data` is the encoded command.
     fn apply_command(
         &mut self,
         index: u64,
+        mut command: Command,
         data: &[u8],
         cx: &mut GroupContext,
-    ) -> Result<Option<Reply>, DecodeError> {
-        if data.is_empty() {
-            return Ok(None);
-        }
-        let mut command: Command = codec::decode(data)?;
+    ) -> Reply {
         if planted(Mutation::ExpiryByOwnClock) {
             command.time = command.time.max(PartitionTime(cx.now.as_millis()));
         }
@@ -479,6 +482,6 @@ impl Group {
         if locks && self.lead.is_some() {
             cx.outputs.push_back(Output::Transactions { partition: self.partition });
         }
-        Ok(Some(reply))
+        reply
     }
 }

@@ -82,7 +82,8 @@ impl Group {
         query: &Query,
         cx: &GroupContext,
     ) -> Option<Answer> {
-        self.may_answer(cx).then(|| self.answer_now(query, cx))?
+        let is_quick = !self.machine.is_slow(query, cx.pacer.pacing.slice_us);
+        (is_quick && self.may_answer(cx)).then(|| self.answer_now(query, cx))?
     }
 
     fn may_answer(&self, cx: &GroupContext) -> bool {
@@ -286,6 +287,14 @@ impl Group {
             }
             ReadRequest::QueryAfter(_, Query::Names { database, prefix, after, .. }) => {
                 self.begin_listing(request, database, &prefix, &after, cx);
+            }
+            ReadRequest::Query(query) if self.machine.is_slow(&query, cx.pacer.pacing.slice_us) => {
+                let now = self.stamp(cx).unwrap_or_else(|| self.machine.time());
+                if let Err(refusal) =
+                    cx.pacer.spawn_query(request, self.machine.answer_later(query, now), cx.now)
+                {
+                    cx.refuse(request, refusal);
+                }
             }
             ReadRequest::Query(query) | ReadRequest::QueryAfter(_, query) => {
                 let answer = self.answer_now(&query, cx).map(|answer| self.with_grant(&query, answer, cx));

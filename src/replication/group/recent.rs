@@ -140,7 +140,7 @@ impl RecentChanges {
         while (self.by_key.len() > MAX_KEYS || self.bytes > MAX_BYTES)
             && let Some((index, key)) = self.by_index.pop_first()
         {
-            self.from = index;
+            self.from = self.from.max(index);
             self.bytes -= key.len();
             self.by_key.remove(&key);
         }
@@ -273,8 +273,12 @@ impl Group {
         }
         let is_due = |wait: &mut ChangeWait| keys.iter().any(|(key, _)| wait.wanted.concerns(key));
         let due: Vec<ChangeWait> = lead.change_waits.extract_if(.., is_due).collect();
+        // So many keys would only push each other out.
+        if keys.iter().filter(|(key, _)| key.is_plain()).count() > MAX_KEYS {
+            recent.from = index;
+        }
         for (key, event) in keys {
-            if key.is_plain() {
+            if key.is_plain() && recent.from < index {
                 recent.note(index, key.name.clone());
             }
             recent.events.note(index, key, event);
@@ -289,7 +293,7 @@ impl Group {
     }
 
     /// Ends the record: more has changed than it can hold. Its watchers list the keys again.
-    fn forget_changes(&mut self, index: u64, cx: &mut GroupContext) {
+    pub(super) fn forget_changes(&mut self, index: u64, cx: &mut GroupContext) {
         let Some(lead) = &mut self.lead else { return };
         lead.recent = None;
         for ChangeWait { request, wanted, .. } in lead.change_waits.drain(..) {

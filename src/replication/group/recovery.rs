@@ -202,7 +202,9 @@ impl Group {
         // were read.
         drop(stored);
         group.offer_child(cx);
+        group.committed.is_replay = true;
         group.run_pass(cx);
+        group.committed.is_replay = false;
         group.raw.mut_store().unshare();
         Ok(group)
     }

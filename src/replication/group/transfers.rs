@@ -424,6 +424,7 @@ impl Group {
         self.roster = header.roster;
         self.initialised = true;
         self.readability = Readability::default();
+        self.committed = super::CommittedEntries::default();
         self.node_hints.retain(|id, _| !self.roster.replicas.contains_key(id));
         self.raw.mut_store().install(header.index, header.term, &self.voting);
         match saved_as {

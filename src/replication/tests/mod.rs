@@ -12,6 +12,7 @@ mod leases;
 mod log_readers;
 mod memory;
 mod numbers;
+mod pacer;
 mod recent;
 mod recovery;
 mod saving;

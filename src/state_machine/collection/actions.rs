@@ -172,7 +172,7 @@ impl Collection {
         }
     }
 
-    fn ranks(&self, span: Span<'_>, reverse: bool) -> Range<usize> {
+    pub(super) fn ranks(&self, span: Span<'_>, reverse: bool) -> Range<usize> {
         let len = self.len();
         match span {
             Span::Ranks(first, last) => {
@@ -215,7 +215,12 @@ impl Collection {
         whole(records.map(|record| self.element(record)), most)
     }
 
-    fn positions(&self, element: &[u8], reverse: bool, within: u64) -> impl Iterator<Item = usize> {
+    pub(super) fn positions(
+        &self,
+        element: &[u8],
+        reverse: bool,
+        within: u64,
+    ) -> impl Iterator<Item = usize> {
         let all = self.records.range(0..self.len(), reverse).take(size(within)).enumerate();
         all.filter(move |(_, other)| *other == element)
             .map(move |(at, _)| if reverse { self.len() - 1 - at } else { at })
@@ -379,7 +384,7 @@ impl When {
     }
 }
 
-fn size(number: u64) -> usize {
+pub(super) fn size(number: u64) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }
 

@@ -243,7 +243,7 @@ impl<'a> Action<'a> {
         })
     }
 
-    fn named(&self) -> usize {
+    pub(super) fn named(&self) -> usize {
         match self {
             Self::Find(names) | Self::Delete(names) | Self::Put { elements: names, .. } => {
                 strings(names).count()

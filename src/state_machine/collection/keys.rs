@@ -8,7 +8,7 @@ use crate::state_machine::kv::KeySlot;
 use crate::state_machine::{Key, MAX_VALUE_BYTES, PartitionTime, StateMachine};
 
 /// A flat collection with more bytes becomes a large one. A large one becomes flat again at a quarter of this size.
-const MAX_FLAT_BYTES: usize = 4096;
+pub(super) const MAX_FLAT_BYTES: usize = 4096;
 
 /// What blocked clients need to know of a key.
 #[derive(Debug, Clone, Copy)]
@@ -17,6 +17,47 @@ pub(crate) struct Outline {
     pub(crate) length: usize,
     /// The id of a stream's last element.
     pub(crate) last_id: Option<u128>,
+}
+
+/// What a key holds after actions.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum NewValue {
+    Unchanged,
+    Absent,
+    Flat(Kind, Vec<u8>),
+    Large(Collection),
+}
+
+impl Collection {
+    /// Runs actions on the value of a key.
+    pub(super) fn edited(mut self, edits: &Edits, was_large: bool) -> (Edited, NewValue) {
+        let edited = self.run_all(edits, MAX_RESULT_BYTES);
+        let value = if !edited.has_changed && !was_large {
+            NewValue::Unchanged
+        } else if self.is_absent() {
+            NewValue::Absent
+        } else if self.fits(if was_large { MAX_FLAT_BYTES / 4 } else { MAX_FLAT_BYTES }) {
+            NewValue::Flat(self.kind, self.flat())
+        } else {
+            self.build_index();
+            NewValue::Large(self)
+        };
+        (edited, value)
+    }
+
+    /// The large collection that takes the place of a flat value in a partition of this level, if that is too long.
+    pub(in crate::state_machine) fn enlarged(kind: Kind, flat: &[u8], level: Level) -> Option<Self> {
+        if kind == Kind::String || flat.len() <= MAX_FLAT_BYTES || level < Level::TWO {
+            return None;
+        }
+        let mut collection = Self::from_flat(kind, flat);
+        // Clients of level 1 can write any bytes as a hash, and read them again.
+        if flat.len() <= MAX_VALUE_BYTES && collection.fits(flat.len() - 1) {
+            return None;
+        }
+        collection.build_index();
+        Some(collection)
+    }
 }
 
 impl StateMachine {
@@ -37,36 +78,34 @@ impl StateMachine {
 
     /// Runs actions on a key, which keeps its time to live. Returns the result of the first.
     pub(in crate::state_machine) fn edit(&mut self, key: &Key, edits: &Edits, version: Version) -> Edited {
-        let mut collection = self.collection(key);
         let old = self.keys.get(key).map(|slot| (slot.large.is_some(), slot.bare()));
+        let known = self.precomputed.take_edited(key, old.map(|(_, old)| old.version));
         let (was_large, old) = old.unwrap_or((false, KeySlot::new(&[], version)));
-        if was_large {
-            // Drops the key's reference first: otherwise each change would copy the tree's nodes.
-            self.keys.insert(key, old);
-        }
-        let edited = collection.run_all(edits, MAX_RESULT_BYTES);
-        let has_changed = edited.has_changed;
-        let slot = KeySlot {
-            kind: collection.kind(),
-            version: if has_changed { version } else { old.version },
-            ..old
-        };
-        if !has_changed && !was_large {
-            return edited;
-        }
-        if collection.is_absent() {
-            self.delete(key);
-        } else if collection.fits(if was_large { MAX_FLAT_BYTES / 4 } else { MAX_FLAT_BYTES }) {
-            self.insert(key, KeySlot { value: &collection.flat(), ..slot });
-        } else {
-            collection.build_index();
-            self.insert(key, KeySlot { large: Some(&collection), ..slot });
+        let (edited, value) = known.unwrap_or_else(|| {
+            let collection = self.collection(key);
+            if was_large {
+                // Drops the key's reference first: otherwise each change would copy the tree's nodes.
+                self.keys.insert(key, old);
+            }
+            collection.edited(edits, was_large)
+        });
+        let slot = KeySlot { version: if edited.has_changed { version } else { old.version }, ..old };
+        match &value {
+            NewValue::Unchanged => {}
+            NewValue::Absent => drop(self.delete(key)),
+            NewValue::Flat(kind, value) => drop(self.insert(key, KeySlot { kind: *kind, value, ..slot })),
+            NewValue::Large(large) => {
+                self.insert(key, KeySlot { kind: large.kind, large: Some(large), ..slot });
+            }
         }
         edited
     }
 
     /// The number that [`StateMachine::edit`] would return. `None`: it would fail.
     pub(in crate::state_machine) fn examine_edits(&self, key: &Key, edits: &Edits) -> Option<i64> {
+        if let Some(edited) = self.precomputed.edited(key, || self.keys.get(key).map(|slot| slot.version)) {
+            return Some(edited.result.as_ref().ok()?.number.unwrap_or(0));
+        }
         // The first action alone decides both.
         let (kind, action) = edits.iter().next()?;
         let (returned, _) = self.collection(key).run(kind, action, MAX_RESULT_BYTES).ok()?;
@@ -98,20 +137,6 @@ impl StateMachine {
             all.push(edited);
         }
         all
-    }
-
-    /// The large collection that takes the place of a flat value, if that is too long.
-    pub(in crate::state_machine) fn enlarged(&self, slot: KeySlot<'_>) -> Option<Collection> {
-        if slot.kind == Kind::String || slot.value.len() <= MAX_FLAT_BYTES || self.level < Level::TWO {
-            return None;
-        }
-        let mut collection = Collection::from_flat(slot.kind, slot.value);
-        // Clients of level 1 can write any bytes as a hash, and read them again.
-        if slot.value.len() <= MAX_VALUE_BYTES && collection.fits(slot.value.len() - 1) {
-            return None;
-        }
-        collection.build_index();
-        Some(collection)
     }
 
     /// Adds a piece to the large collection that a snapshot or a restore is bringing.

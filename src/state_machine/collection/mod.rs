@@ -9,6 +9,7 @@
 //! - `edit`: the actions, as the log has them;
 //! - `actions`: what each does, and `bulk`: to many elements at once;
 //! - `keys`: how a partition keeps and changes collections;
+//! - `precomputed`: changes that take long, made beside the partition;
 //! - `any_entry`: a key of any kind, and its form in messages;
 //! - `text`: scores and ids as people write them.
 
@@ -17,6 +18,7 @@ mod any_entry;
 mod bulk;
 mod edit;
 mod keys;
+mod precomputed;
 mod sequence;
 #[cfg(test)]
 mod tests;
@@ -32,6 +34,8 @@ pub(crate) use edit::{
 };
 pub use edit::{Edited, Edits};
 pub(crate) use keys::Outline;
+pub(super) use precomputed::Computation;
+pub(crate) use precomputed::Precomputed;
 use sequence::Sequence;
 pub(crate) use text::{id_text, parse_id};
 

@@ -201,8 +201,8 @@ impl Chunks {
         let chunk = Arc::make_mut(&mut self.edges[at].chunk);
         // The only check of a partition that is too large to be read as a whole.
         debug_assert_eq!(chunk.check_invariants(), Ok(()));
-        let right = Chunk::new(chunk.items.split_off(cut));
-        *chunk = Chunk::new(mem::take(&mut chunk.items));
+        let right = Chunk::with_heads(chunk.items.split_off(cut), chunk.heads.split_off(cut), chunk.shared);
+        *chunk = Chunk::with_heads(mem::take(&mut chunk.items), mem::take(&mut chunk.heads), chunk.shared);
         // The shortest beginning of the first key that is above all keys before it.
         let (last, first) = (chunk.items[cut - 1].key(), right.items[0].key());
         let first = first[..=common(last, first)].into();
@@ -264,12 +264,20 @@ impl Default for Chunk {
 impl Chunk {
     /// A chunk with these items.
     fn new(items: Vec<PackedItem>) -> Self {
+        Self::with_heads(items, Vec::new(), usize::MAX)
+    }
+
+    /// Keeps the heads, which follow so many shared bytes, if they still fit. New ones fetch each key from memory.
+    fn with_heads(items: Vec<PackedItem>, heads: Vec<u64>, were_shared: usize) -> Self {
         let bytes = items.iter().map(PackedItem::bytes).sum();
         let ends = items.first().zip(items.last());
         let shared = ends.map_or(0, |(first, last)| common(first.key(), last.key()));
-        let mut chunk =
-            Self { blocks: [0; _], heads: Vec::new(), items, shared, bytes, checksums: OnceLock::new() };
-        chunk.rebuild_heads();
+        let mut chunk = Self { blocks: [0; _], heads, items, shared, bytes, checksums: OnceLock::new() };
+        if shared == were_shared {
+            chunk.rebuild_blocks();
+        } else {
+            chunk.rebuild_heads();
+        }
         chunk
     }
 

@@ -206,10 +206,11 @@ enum Record<'a> {
         key: &'a [u8],
         lease: KeyLease,
     },
-    /// A further piece of the [`Record::Prepared`] before it, whose part is too large for one record.
+    /// The [`Record::Prepared`] before it is decided.
+    Decided { id: TransactionId, commits: bool },
+    /// A further piece of a [`Record::Prepared`]. In the order of ids, after all decisions.
     PreparedPiece {
         id: TransactionId,
-        lock: Version,
         number: u64,
         #[serde(borrow, with = "serde_bytes")]
         part: &'a [u8],

@@ -17,7 +17,7 @@ use crate::level::Level;
 use crate::state_machine::collection::Collection;
 use crate::state_machine::kv::{Databases, KeySlot};
 use crate::state_machine::lock::{Claim, ClaimEntry};
-use crate::state_machine::transaction::{Part, Prepared, TransactionId};
+use crate::state_machine::transaction::TransactionId;
 use crate::state_machine::{Database, Half, MAX_SESSIONS, MAX_VERSION_FLOOR, Reply, StateMachine};
 
 /// Longest record. Each has at most the data of one command, which is part of a message.
@@ -286,13 +286,12 @@ impl Restoring {
                 self.format >= FORMAT_WITH_TRANSACTIONS
             }
             Record::Prepared { id, lock, part, results } => {
-                let part: Part = decode(part)?;
-                let fits =
-                    part.check().is_ok() && part.level() <= state.level && !state.key_locks.refuses(&part);
-                state.hold(id, Prepared { lock, part, results });
-                fits
+                state.restore_part(id, lock, decode(part)?, &results)
             }
-            Record::PreparedPiece { id, lock, part, .. } => state.restore_piece(id, lock, decode(part)?),
+            Record::Decided { id, commits } => {
+                state.level >= Level::THREE && state.key_locks.decide(&id, commits)
+            }
+            Record::PreparedPiece { id, part, .. } => state.restore_piece(id, decode(part)?),
             Record::Decision { id, record } => {
                 state.decisions.record(id, record, state.time);
                 true
@@ -375,8 +374,10 @@ enum RecordOrder<B> {
     Session(SessionId, Option<u64>),
     Dataset(B),
     Transactions,
-    Prepared(TransactionId, u64),
+    /// The transaction itself, then that it is decided.
+    Prepared(TransactionId, bool),
     Decision(TransactionId),
+    PreparedPiece(TransactionId, u64),
     Half(u64),
 }
 
@@ -396,7 +397,8 @@ impl<B> RecordOrder<B> {
             Self::Session(id, sequence) => RecordOrder::Session(*id, *sequence),
             Self::Dataset(name) => RecordOrder::Dataset(convert(name)),
             Self::Transactions => RecordOrder::Transactions,
-            Self::Prepared(id, piece) => RecordOrder::Prepared(*id, *piece),
+            Self::Prepared(id, is_decided) => RecordOrder::Prepared(*id, *is_decided),
+            Self::PreparedPiece(id, number) => RecordOrder::PreparedPiece(*id, *number),
             Self::Decision(id) => RecordOrder::Decision(*id),
         }
     }
@@ -428,8 +430,9 @@ fn order_of<'a>(record: &Record<'a>, last: Option<RecordOrder<&[u8]>>) -> Option
         }
         (Record::Dataset { name, .. }, _) => Some(RecordOrder::Dataset(name)),
         (Record::Transactions { .. }, _) => Some(RecordOrder::Transactions),
-        (Record::Prepared { id, .. }, _) => Some(RecordOrder::Prepared(*id, 0)),
-        (Record::PreparedPiece { id, number, .. }, _) => Some(RecordOrder::Prepared(*id, *number)),
+        (Record::Prepared { id, .. }, _) => Some(RecordOrder::Prepared(*id, false)),
+        (Record::Decided { id, .. }, _) => Some(RecordOrder::Prepared(*id, true)),
+        (Record::PreparedPiece { id, number, .. }, _) => Some(RecordOrder::PreparedPiece(*id, *number)),
         (Record::Decision { id, .. }, _) => Some(RecordOrder::Decision(*id)),
         (Record::Header { .. } | Record::Answer { .. }, _) => None,
     }

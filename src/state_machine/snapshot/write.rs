@@ -20,7 +20,7 @@ use crate::state_machine::collection::{Collection, PIECE_BYTES};
 use crate::state_machine::kv::{Chunk, KeyMap, KeySlot};
 use crate::state_machine::lock::ClaimEntry;
 use crate::state_machine::logged::Kind;
-use crate::state_machine::transaction::Prepared;
+use crate::state_machine::transaction::{Part, Prepared, TransactionId};
 use crate::state_machine::{Database, Key, Reply, StateMachine, garbage};
 
 /// Approximate bytes of a key's record in addition to key and value.
@@ -31,7 +31,7 @@ const STEP_BYTES: usize = 64 * 1024;
 /// A partition's state at one log index, which is encoded piece by piece. The partition may change in the meantime.
 ///
 /// It shares the keys with the partition, and holds a copy of those that have changed since, until they are encoded.
-/// Everything else is bounded, and encoded at once.
+/// So it does with staged parts. Everything else is bounded, and encoded at once.
 #[derive(Clone)]
 pub struct Frozen {
     /// The keys that are not encoded yet.
@@ -45,9 +45,11 @@ pub struct Frozen {
     /// A snapshot of level 1 has no calendar: this calendar converts its expiries to partition time.
     left_out: Calendar,
     /// The records after the keys.
-    others: Vec<u8>,
+    others: Box<[u8]>,
     /// Bytes of `others` that are encoded.
     others_read: usize,
+    /// The further pieces of staged parts that are not encoded yet, each with its number.
+    pieces: Box<vec::IntoIter<(TransactionId, u64, Arc<Part>)>>,
     /// The half of a split, until it is encoded: its term, and how many bytes of it are.
     half: Option<Box<(u64, u64, Self)>>,
     /// Encoded, and not taken yet.
@@ -107,14 +109,18 @@ impl Frozen {
             |(database, keys): (_, &KeyMap)| keys.share(&[]).into_iter().map(move |chunk| (database, chunk));
         let chunks = state.keys.each().flat_map(shared).collect::<Vec<_>>().into_iter();
         let staged = (!state.staged.is_absent()).then(|| Box::new(state.staged.clone()));
+        let pieces = state.key_locks.iter().flat_map(|(id, held)| {
+            (0..).zip(&held.pieces).skip(1).map(|(number, piece)| (*id, number, Arc::clone(piece)))
+        });
         Self {
             chunks,
             done: (0, 0),
             staged,
             level,
             left_out,
-            others: others(state, level),
+            others: others(state, level).into(),
             others_read: 0,
+            pieces: Box::new(pieces.collect::<Vec<_>>().into_iter()),
             half: None,
             buffer,
             hash,
@@ -155,6 +161,8 @@ impl Frozen {
             let next = &rest[..rest.len().min(STEP_BYTES)];
             self.buffer.extend_from_slice(next);
             self.others_read += next.len();
+        } else if let Some((id, number, piece)) = self.pieces.next() {
+            push(&mut self.buffer, &Record::PreparedPiece { id, number, part: &encode(&*piece) });
         } else if let Some((term, offset, half)) = self.half.as_deref_mut() {
             let bytes = half.next_piece(STEP_BYTES);
             push(&mut self.buffer, &Record::Half { term: *term, offset: *offset, bytes: &bytes });
@@ -228,7 +236,7 @@ pub(in crate::state_machine) fn write(state: &StateMachine) -> Vec<u8> {
 
 /// Whether a value is no string, or could become one by a transaction that is not decided.
 fn has_kinds(state: &StateMachine) -> bool {
-    let changes = || state.key_locks.iter().flat_map(|(_, prepared)| &prepared.part.changes);
+    let changes = || state.key_locks.iter().flat_map(|(_, prepared)| prepared.changes());
     state.keys.sum(KeyMap::typed) > 0 || changes().any(|(_, change)| change.needs_kinds())
 }
 
@@ -299,15 +307,11 @@ fn others(state: &StateMachine, level: Level) -> Vec<u8> {
         let (prepared, decisions) = (state.key_locks.len() as u64, state.decisions.len() as u64);
         push(&mut out, &Record::Transactions { generation: state.generation, prepared, decisions });
     }
-    for (id, Prepared { lock, part, results }) in state.key_locks.iter() {
+    for (id, Prepared { lock, pieces, results, commits, .. }) in state.key_locks.iter() {
         let (id, lock, results) = (*id, *lock, results.clone());
-        let pieces = if part.check().is_ok() { Vec::new() } else { part.clone().into_pieces(1) };
-        push(
-            &mut out,
-            &Record::Prepared { id, lock, part: &encode(pieces.first().unwrap_or(part)), results },
-        );
-        for (number, piece) in (0..).zip(&pieces).skip(1) {
-            push(&mut out, &Record::PreparedPiece { id, lock, number, part: &encode(piece) });
+        push(&mut out, &Record::Prepared { id, lock, part: &encode(&*pieces[0]), results });
+        if let Some(commits) = commits.filter(|_| !planted(Mutation::SnapshotLacksDecision)) {
+            push(&mut out, &Record::Decided { id, commits });
         }
     }
     for (id, record) in state.decisions.iter() {

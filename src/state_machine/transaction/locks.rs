@@ -3,15 +3,17 @@
 //! A key that a transaction changes is locked for others: reads wait, writes are refused. A key that it only has a
 //! condition on may be read, also by other transactions, but not written.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
+use std::sync::Arc;
 
 use super::{Change, Condition, Part, TransactionId};
 use crate::id::Version;
 use crate::invariant::{Checked, ensure};
 use crate::level::Level;
 use crate::mutation::{Mutation, planted};
-use crate::state_machine::{Edits, Key, LeaseMode};
+use crate::state_machine::{Key, LeaseMode};
 
 /// Maximum number of transactions that are prepared in one partition.
 const MAX_PREPARED: usize = 65_536;
@@ -20,34 +22,49 @@ const PREPARED_BYTES: usize = 512;
 /// Bytes of each of its conditions and changes, which stand in the part and in the table of locks.
 const LOCK_BYTES: usize = 2 * (size_of::<(Key, Change)>() + size_of::<(Key, Condition)>());
 
-/// A transaction that waits for its home's decision.
+/// A transaction that waits for its home's decision, or has pieces left after it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::state_machine) struct Prepared {
     /// The version of the entry that prepared it, which no other entry has. So a decision for this lock never meets a
     /// later one of the same transaction.
     pub(in crate::state_machine) lock: Version,
-    pub(in crate::state_machine) part: Part,
+    /// Its part. Snapshots share the pieces.
+    // Invariant: not empty.
+    pub(in crate::state_machine) pieces: VecDeque<Arc<Part>>,
     pub(in crate::state_machine) results: Vec<i64>,
+    /// `None`: it is undecided.
+    pub(in crate::state_machine) commits: Option<bool>,
+    // Invariant: the sums over `pieces` of len() and of bytes().
+    pub(super) size: (usize, usize),
 }
 
 impl Prepared {
     /// The level that a program needs to read it.
     pub(in crate::state_machine) fn level(&self) -> Level {
-        if self.part.check().is_ok() { self.part.level() } else { Level::THREE }
+        if self.pieces.len() == 1 && self.commits.is_none() { self.pieces[0].level() } else { Level::THREE }
+    }
+
+    pub(in crate::state_machine) fn changes(&self) -> impl Iterator<Item = &(Key, Change)> {
+        self.pieces.iter().flat_map(|piece| &piece.changes)
     }
 
     fn bytes(&self) -> usize {
-        let keys = self.part.conditions.len() + self.part.changes.len();
-        PREPARED_BYTES + keys * LOCK_BYTES + 2 * self.part.bytes() + size_of_val(self.results.as_slice())
+        PREPARED_BYTES + self.size.0 * LOCK_BYTES + 2 * self.size.1 + size_of_val(self.results.as_slice())
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum KeyLock {
-    /// One transaction changes it.
-    Changed,
-    /// This many conditions of transactions are about it.
-    Read(u32),
+/// How many pieces need a key.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct KeyLock {
+    /// All are of one transaction.
+    changes: u32,
+    conditions: u32,
+}
+
+impl KeyLock {
+    fn count(&mut self, is_changed: bool) -> &mut u32 {
+        if is_changed { &mut self.changes } else { &mut self.conditions }
+    }
 }
 
 /// All prepared transactions of a partition, and the keys that they lock.
@@ -58,6 +75,8 @@ pub(in crate::state_machine) struct KeyLocks {
     keys: BTreeMap<Key, KeyLock>,
     // Invariant: exactly the locks of all prepared parts.
     by_lock: BTreeSet<(Version, TransactionId)>,
+    // Invariant: exactly those of `by_lock` that are decided.
+    decided: BTreeSet<(Version, TransactionId)>,
     // Invariant: bytes == sum over `prepared` of bytes().
     bytes: usize,
 }
@@ -89,8 +108,16 @@ impl KeyLocks {
 
     pub(in crate::state_machine) fn check_invariants(&self) -> Checked {
         let mut rebuilt = Self::default();
-        self.iter().for_each(|(id, prepared)| rebuilt.lock(*id, prepared.clone(), |_| {}));
-        ensure!(self.keys == rebuilt.keys, self.by_lock == rebuilt.by_lock, self.bytes == rebuilt.bytes);
+        for (id, held) in self.iter() {
+            let mut results = &held.results[..];
+            for piece in &held.pieces {
+                rebuilt.lock(*id, held.lock, Arc::clone(piece), std::mem::take(&mut results), |_| {});
+            }
+            if let Some(commits) = held.commits {
+                rebuilt.decide(id, commits);
+            }
+        }
+        ensure!(*self == rebuilt);
         Ok(())
     }
 
@@ -99,11 +126,18 @@ impl KeyLocks {
         self.by_lock.iter().copied()
     }
 
+    /// The oldest transaction that is decided, and has pieces left.
+    pub(super) fn first_decided(&self) -> Option<TransactionId> {
+        self.decided.first().map(|(_, id)| *id)
+    }
+
+    pub(in crate::state_machine) fn keys(&self) -> impl Iterator<Item = &Key> {
+        self.keys.keys()
+    }
+
     pub(in crate::state_machine) fn names(&self) -> impl Iterator<Item = (&[u8], LeaseMode)> {
-        self.keys.iter().map(|(key, lock)| match lock {
-            KeyLock::Changed => (&key.name[..], LeaseMode::Exclusive),
-            KeyLock::Read(_) => (&key.name[..], LeaseMode::Shared),
-        })
+        let mode = |lock: &KeyLock| if lock.changes > 0 { LeaseMode::Exclusive } else { LeaseMode::Shared };
+        self.keys.iter().map(move |(key, lock)| (&key.name[..], mode(lock)))
     }
 
     /// Whether a plain write of this key must wait.
@@ -113,14 +147,14 @@ impl KeyLocks {
 
     /// Whether a read of this key must wait.
     pub(in crate::state_machine) fn refuses_read(&self, key: &Key) -> bool {
-        self.keys.get(key) == Some(&KeyLock::Changed)
+        self.keys.get(key).is_some_and(|lock| lock.changes > 0)
     }
 
     /// The first key of the first database, from `from` on, that cannot be read.
     pub(super) fn first_unreadable(&self, from: Bound<&[u8]>) -> Option<&[u8]> {
         let mut keys =
             self.keys.range((from.map(Key::from), Bound::Unbounded)).take_while(|(key, _)| key.is_plain());
-        keys.find(|(_, lock)| **lock == KeyLock::Changed).map(|(key, _)| &key.name[..])
+        keys.find(|(_, lock)| lock.changes > 0).map(|(key, _)| &key.name[..])
     }
 
     /// Whether another transaction holds a key that this part needs.
@@ -130,104 +164,91 @@ impl KeyLocks {
                 || part.conditions.iter().any(|(key, _)| self.refuses_read(key)))
     }
 
-    /// Locks the keys of a transaction. Calls `locked` for each key that was free before.
-    pub(in crate::state_machine) fn lock(
+    /// Adds a piece to a transaction, or begins one, under a new lock. Calls `locked` for each of its keys.
+    pub(super) fn lock(
         &mut self,
         id: TransactionId,
-        prepared: Prepared,
-        locked: impl FnMut(&Key),
+        lock: Version,
+        piece: Arc<Part>,
+        results: &[i64],
+        mut locked: impl FnMut(&Key),
     ) {
-        self.lock_from((0, 0), id, prepared, locked);
+        for (key, is_changed) in locked_by(&piece) {
+            *self.keys.entry(key.clone()).or_default().count(is_changed) += 1;
+            locked(key);
+        }
+        let new =
+            || Prepared { lock, pieces: VecDeque::new(), results: Vec::new(), commits: None, size: (0, 0) };
+        let mut held = self.take(&id).unwrap_or_else(new);
+        held.lock = lock;
+        held.size = (held.size.0 + piece.len(), held.size.1 + piece.bytes());
+        held.pieces.push_back(piece);
+        held.results.extend(results);
+        self.put(id, held);
     }
 
-    /// Adds a piece to a transaction, after the actions that continue its last change.
-    pub(super) fn extend(
-        &mut self,
-        id: TransactionId,
-        continued: &Edits,
-        piece: Prepared,
-        locked: impl FnMut(&Key),
-    ) {
-        let Some(mut held) = self.take(&id) else { return };
-        let from = (held.part.changes.len(), held.part.conditions.len());
-        if let Some((_, Change::Edit { edits, .. })) = held.part.changes.last_mut() {
-            edits.append(continued);
-        }
-        held.lock = piece.lock;
-        held.part.changes.extend(piece.part.changes);
-        held.part.conditions.extend(piece.part.conditions);
-        held.results.extend(piece.results);
-        self.lock_from(from, id, held, locked);
+    /// Notes whether a transaction commits. `false`: it holds nothing, or is decided already.
+    pub(in crate::state_machine) fn decide(&mut self, id: &TransactionId, commits: bool) -> bool {
+        let is_open = |held: &&mut Prepared| held.commits.is_none() || planted(Mutation::DecidedTwice);
+        let Some(held) = self.prepared.get_mut(id).filter(is_open) else { return false };
+        held.commits = Some(commits);
+        self.decided.insert((held.lock, *id));
+        true
     }
 
     /// Shortens the times to live in the transactions with this lock or an older one.
     pub(in crate::state_machine) fn age(&mut self, up_to: Version, by_ms: u64) {
         for held in self.prepared.values_mut().filter(|held| held.lock <= up_to) {
             self.bytes -= held.bytes();
-            held.part.changes.iter_mut().for_each(|(_, change)| change.age(by_ms));
+            for piece in &mut held.pieces {
+                Arc::make_mut(piece).changes.iter_mut().for_each(|(_, change)| change.age(by_ms));
+            }
+            held.size.1 = held.pieces.iter().map(|piece| piece.bytes()).sum();
             self.bytes += held.bytes();
         }
     }
 
     /// Removes a transaction, but leaves its keys locked.
     fn take(&mut self, id: &TransactionId) -> Option<Prepared> {
-        let prepared = self.prepared.remove(id)?;
-        self.by_lock.remove(&(prepared.lock, *id));
-        self.bytes -= prepared.bytes();
-        Some(prepared)
+        let held = self.prepared.remove(id)?;
+        self.by_lock.remove(&(held.lock, *id));
+        self.decided.remove(&(held.lock, *id));
+        self.bytes -= held.bytes();
+        Some(held)
     }
 
-    /// Adds a transaction of which so many changes and conditions are locked already.
-    fn lock_from(
-        &mut self,
-        from: (usize, usize),
-        id: TransactionId,
-        prepared: Prepared,
-        mut locked: impl FnMut(&Key),
-    ) {
-        let part = &prepared.part;
-        for (key, _) in &part.changes[from.0..] {
-            self.keys.insert(key.clone(), KeyLock::Changed);
-            locked(key);
-        }
-        for (key, _) in conditions_alone(part, from.1) {
-            match self.keys.get_mut(key) {
-                Some(KeyLock::Read(count)) => *count += 1,
-                Some(KeyLock::Changed) => {}
-                None => {
-                    self.keys.insert(key.clone(), KeyLock::Read(1));
-                    locked(key);
-                }
-            }
-        }
-        self.bytes += prepared.bytes();
-        self.by_lock.insert((prepared.lock, id));
-        self.prepared.insert(id, prepared);
+    fn put(&mut self, id: TransactionId, held: Prepared) {
+        self.bytes += held.bytes();
+        self.by_lock.insert((held.lock, id));
+        self.decided.extend(held.commits.map(|_| (held.lock, id)));
+        self.prepared.insert(id, held);
     }
 
-    /// Releases the keys of a transaction. Returns its part, and calls `free` for each key that is free now.
-    pub(super) fn release(&mut self, id: &TransactionId, mut free: impl FnMut(&Key)) -> Option<Prepared> {
-        let prepared = self.take(id)?;
-        for (key, _) in &prepared.part.changes {
-            self.keys.remove(key);
-            free(key);
-        }
-        for (key, _) in conditions_alone(&prepared.part, 0) {
-            match self.keys.get_mut(key) {
-                Some(KeyLock::Read(count)) if *count > 1 => *count -= 1,
-                Some(KeyLock::Read(_)) => {
-                    self.keys.remove(key);
-                    free(key);
-                }
-                Some(KeyLock::Changed) | None => {}
+    /// Drops the first piece of a transaction. Calls `released` for each of its keys, with whether that is free now.
+    pub(super) fn release_piece(&mut self, id: &TransactionId, mut released: impl FnMut(&Key, bool)) {
+        let Some(mut held) = self.take(id) else { return };
+        let Some(piece) = held.pieces.pop_front() else { return };
+        for (key, is_changed) in locked_by(&piece) {
+            let Entry::Occupied(mut lock) = self.keys.entry(key.clone()) else { continue };
+            *lock.get_mut().count(is_changed) -= 1;
+            let is_free = *lock.get() == KeyLock::default();
+            if is_free {
+                lock.remove();
             }
+            released(key, is_free);
         }
-        Some(prepared)
+        if !held.pieces.is_empty() {
+            held.size = (held.size.0 - piece.len(), held.size.1 - piece.bytes());
+            self.put(*id, held);
+        }
     }
 }
 
-/// The conditions on keys that the transaction does not change.
-fn conditions_alone(part: &Part, from: usize) -> impl Iterator<Item = &(Key, Condition)> {
-    let conditions = part.conditions[from..].iter().filter(|_| !planted(Mutation::ConditionsNotLocked));
-    conditions.filter(|(key, _)| !part.changes(key))
+/// The keys that a piece locks, each with whether it changes it.
+fn locked_by(piece: &Part) -> impl Iterator<Item = (&Key, bool)> {
+    let read = piece
+        .conditions
+        .iter()
+        .filter(|(key, _)| !piece.changes(key) && !planted(Mutation::ConditionsNotLocked));
+    piece.changes.iter().map(|(key, _)| (key, true)).chain(read.map(|(key, _)| (key, false)))
 }

@@ -58,8 +58,12 @@ impl StateMachine {
         part: Part,
         version: Version,
     ) -> Transacted {
-        if let Some(Prepared { lock, results, .. }) = self.key_locks.get(&id) {
-            return Transacted::Prepared { lock: *lock, results: results.clone() };
+        match self.key_locks.get(&id) {
+            Some(Prepared { commits: Some(_), .. }) => return Transacted::Aborted(Abort::TooLate),
+            Some(Prepared { lock, results, .. }) => {
+                return Transacted::Prepared { lock: *lock, results: results.clone() };
+            }
+            None => {}
         }
         if self.key_locks.is_full() {
             return Transacted::Aborted(Abort::TooMany);
@@ -69,21 +73,39 @@ impl StateMachine {
         }
         match self.validate(&part) {
             Ok(results) => {
-                self.hold(id, Prepared { lock: version, part, results: results.clone() });
+                self.hold(id, version, part, &results);
                 Transacted::Prepared { lock: version, results }
             }
             Err(abort) => Transacted::Aborted(abort),
         }
     }
 
-    /// Locks the keys of a transaction. They do not expire meanwhile.
-    pub(in crate::state_machine) fn hold(&mut self, id: TransactionId, prepared: Prepared) {
-        self.key_locks.lock(id, prepared, |key| self.keys[key.database].suspend_expiry(&key.name));
+    /// Locks the keys of a part, or of its next piece. They do not expire meanwhile.
+    pub(in crate::state_machine) fn hold(
+        &mut self,
+        id: TransactionId,
+        lock: Version,
+        piece: Part,
+        results: &[i64],
+    ) {
+        self.key_locks
+            .lock(id, lock, piece.into(), results, |key| self.keys[key.database].suspend_expiry(&key.name));
     }
 
-    /// Releases the keys of a transaction. Returns it, if it held any.
-    pub(in crate::state_machine) fn release(&mut self, id: &TransactionId) -> Option<Prepared> {
-        self.key_locks.release(id, |key| self.keys[key.database].resume_expiry(&key.name))
+    /// Ends a prepared part, or its first piece. It commits if it is held by the lock `committed`. Returns whether it does.
+    pub(in crate::state_machine) fn conclude(
+        &mut self,
+        id: &TransactionId,
+        committed: Option<Version>,
+    ) -> bool {
+        let held = self.key_locks.get(id).zip(committed);
+        let commits =
+            held.is_some_and(|(held, lock)| held.lock == lock || planted(Mutation::HalfPartCommitted));
+        let is_new = self.key_locks.decide(id, commits);
+        if is_new {
+            self.finish_piece(id);
+        }
+        is_new && commits
     }
 
     /// Decides a transaction, as its home. `participants` have locked its other keys, each with the given lock.
@@ -167,16 +189,11 @@ impl StateMachine {
     }
 
     /// Does what the homes of these transactions have decided.
-    pub(in crate::state_machine) fn decide(&mut self, decisions: Vec<Decision>, version: Version) {
+    pub(in crate::state_machine) fn decide(&mut self, decisions: Vec<Decision>) {
         for Decision { id, verdict } in decisions {
             match verdict {
-                Verdict::Commit { lock } => {
-                    let held = self.release(&id);
-                    if let Some(held) = held.filter(|held| held.lock == lock) {
-                        self.change(&held.part, version);
-                    }
-                }
-                Verdict::Abort => drop(self.release(&id)),
+                Verdict::Commit { lock } => drop(self.conclude(&id, Some(lock))),
+                Verdict::Abort => drop(self.conclude(&id, None)),
                 Verdict::Later => {}
             }
         }
@@ -246,7 +263,9 @@ impl StateMachine {
                 }
                 Change::PutKind { kind, value, ttl_ms, token } => {
                     let slot = KeySlot { kind: *kind, token: *token, ..KeySlot::new(value, version) };
-                    self.set(key, slot, *ttl_ms);
+                    let large = self.precomputed.take_enlarged(key);
+                    let enlarged = KeySlot { large: large.as_ref(), ..slot.bare() };
+                    self.set(key, if large.is_some() { enlarged } else { slot }, *ttl_ms);
                 }
                 Change::Splice { at, removed, inserted } => {
                     let Some(slot) = self.keys.get(key) else { continue };
@@ -292,10 +311,7 @@ impl StateMachine {
             }
             Target::Collection(key, edits) => vec![(key.clone(), edits.event())],
             Target::Part(part, Step::Whole | Step::Commit(_)) => changes(part),
-            Target::Held(decisions) => {
-                let held = decisions.iter().filter_map(|decision| self.key_locks.get(&decision.id));
-                held.flat_map(|held| changes(&held.part)).collect()
-            }
+            Target::Held(_) => self.pieces_ended_by(operation).flat_map(changes).collect(),
             Target::Imported(items) => {
                 items.iter().filter_map(Imported::whole_key).map(|key| (key, None)).collect()
             }
@@ -341,7 +357,7 @@ impl StateMachine {
         }
     }
 
-    /// Transactions that wait for a decision, oldest first.
+    /// Transactions that wait for a decision, or have pieces left after it, oldest first.
     pub fn undecided(&self) -> impl Iterator<Item = (Version, TransactionId)> {
         self.key_locks.by_age()
     }

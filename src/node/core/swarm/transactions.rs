@@ -234,7 +234,11 @@ impl JoinedSwarm {
 
     fn propose_about_transactions(&mut self, now: Timestamp) {
         for (partition, decisions) in std::mem::take(&mut self.transactions.decided) {
-            for decisions in decisions.chunks(MAX_NOTICES) {
+            let mut rest = &decisions[..];
+            while let Some(state) = self.driver.state(partition)
+                && let count = state.decisions_per_entry(&rest[..rest.len().min(MAX_NOTICES)])
+                && let Some(decisions) = rest.split_off(..count)
+            {
                 let is_commit = |decision: &&Decision| matches!(decision.verdict, Verdict::Commit { .. });
                 let commits = decisions.iter().filter(is_commit).map(|decision| decision.id).collect();
                 let proposed = Proposed::Decisions { participant: partition, commits };

@@ -1,0 +1,24 @@
+//! Threads for the core's long computations.
+
+use tokio::sync::Semaphore;
+
+use crate::replication::Pacing;
+
+/// Computations of a process that run at a time. More would take the processors from the node's task.
+static RUNNING: Semaphore = Semaphore::const_new(2);
+
+pub(in crate::node) fn pacing() -> Pacing {
+    Pacing { spawn, ..Pacing::default() }
+}
+
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the task ends with its computation, and the core awaits the result"
+)]
+fn spawn(work: Box<dyn FnOnce() + Send>) {
+    tokio::spawn(async {
+        let _permit = RUNNING.acquire().await;
+        // The core notices a panic by the missing result.
+        drop(tokio::task::spawn_blocking(work).await);
+    });
+}

@@ -1,0 +1,146 @@
+//! Committed entries that wait until the node has time for them: see `pacer`.
+//!
+//! **Rule.** Entries are applied in order, so later writes of the partition wait, too. Reads under the lease go on: no entry
+//! that waits is acknowledged.
+
+use std::collections::VecDeque;
+use std::mem;
+
+use raft::eraftpb;
+
+use super::{Group, GroupContext};
+use crate::invariant::ENTRY_BYTES;
+use crate::replication::pacer::Background;
+use crate::state_machine::Command;
+use crate::state_machine::collection::Precomputed;
+
+/// With more bytes of waiting entries, a group applies them at once: a slow follower must not fall behind without limit.
+const MAX_WAITING_BYTES: usize = 32 * 1024 * 1024;
+
+/// The entries that the core has handed over, and that are not applied yet.
+#[derive(Debug, Default)]
+pub(super) struct CommittedEntries {
+    entries: VecDeque<eraftpb::Entry>,
+    bytes: usize,
+    first: Preparation,
+    /// The node is starting, and has nothing else to do.
+    pub(super) is_replay: bool,
+}
+
+/// What is done for the first entry.
+#[derive(Debug, Default)]
+struct Preparation {
+    /// The group waits for a slice.
+    is_queued: bool,
+    /// It has got one.
+    is_admitted: bool,
+    /// The number of keys that have expired ahead; `None`: no lock has either.
+    expired: Option<usize>,
+    results: Option<Background<Precomputed>>,
+}
+
+impl CommittedEntries {
+    pub(super) fn extend(&mut self, entries: Vec<eraftpb::Entry>) {
+        self.bytes += entries.iter().map(|entry| ENTRY_BYTES + entry.data.len()).sum::<usize>();
+        self.entries.extend(entries);
+    }
+
+    /// Returns the entry that [`Group::next_committed`] has taken.
+    pub(super) fn put_back(&mut self, entry: eraftpb::Entry) {
+        self.bytes += ENTRY_BYTES + entry.data.len();
+        self.entries.push_front(entry);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// The number of keys that have expired ahead of the first entry.
+    pub(super) fn expired(&self) -> usize {
+        self.first.expired.unwrap_or(0)
+    }
+
+    fn may_wait(&self) -> bool {
+        !self.is_replay && self.bytes <= MAX_WAITING_BYTES
+    }
+}
+
+impl Group {
+    /// The group has time in this slice. Its next pass goes on.
+    pub(in crate::replication) fn admit(&mut self) {
+        let first = &mut self.committed.first;
+        first.is_admitted = mem::take(&mut first.is_queued);
+    }
+
+    /// Takes the first entry, unless it still waits.
+    pub(super) fn next_committed(&mut self, cx: &mut GroupContext) -> Option<eraftpb::Entry> {
+        if self.committed.may_wait() {
+            if self.committed.first.results.as_ref().is_some_and(|results| !results.has_ended()) {
+                self.wait_for_slice(0, cx);
+            }
+            if self.committed.first.is_queued {
+                return None;
+            }
+        }
+        let entry = self.committed.entries.pop_front()?;
+        self.committed.bytes -= ENTRY_BYTES + entry.data.len();
+        Some(entry)
+    }
+
+    /// Does some work ahead of the first entry's command. `true`: apply it now, then call [`Group::end_preparation`].
+    pub(super) fn prepare_for(&mut self, command: &Command, cx: &mut GroupContext) -> bool {
+        if self.committed.may_wait() {
+            let (first, slice_us) = (&mut self.committed.first, cx.pacer.pacing.slice_us);
+            let work = self.machine.work(command, slice_us);
+            let mut is_ready = mem::take(&mut first.is_admitted) || cx.pacer.take(work.micros, cx.now);
+            if is_ready
+                && work.expires_ahead
+                && let Some(keys) = self.machine.expire_ahead(command.time, slice_us)
+            {
+                (first.expired, is_ready) = (Some(first.expired.unwrap_or(0) + keys), false);
+            }
+            if is_ready && work.precomputes && first.results.is_none() {
+                (first.results, is_ready) =
+                    (Some(cx.pacer.spawn(self.machine.precompute(&command.operation))), false);
+            }
+            if !is_ready {
+                self.wait_for_slice(work.micros, cx);
+                return false;
+            }
+        }
+        if let Some(results) = self.committed.first.results.take().and_then(Background::result) {
+            self.machine.use_precomputed(results);
+        }
+        true
+    }
+
+    /// The first entry is applied. Tells the watchers of what has expired ahead of it.
+    pub(super) fn end_preparation(&mut self, index: u64, cx: &mut GroupContext) {
+        if let (Some(keys), Some(lead)) = (mem::take(&mut self.committed.first).expired, &mut self.lead) {
+            lead.watchers.notify(None, &self.machine, cx);
+            if keys > 0 {
+                self.forget_changes(index, cx);
+            }
+        }
+    }
+
+    fn wait_for_slice(&mut self, micros: usize, cx: &mut GroupContext) {
+        if !mem::replace(&mut self.committed.first.is_queued, true) {
+            cx.pacer.enqueue(self.partition, micros, cx.now);
+        }
+    }
+
+    /// Proposes the next piece of a decided transaction, once the one before it is applied.
+    pub(super) fn propose_piece(&mut self, cx: &mut GroupContext) {
+        if let Some(operation) = self.machine.next_piece()
+            && self.lead.as_ref().is_some_and(|lead| lead.piece_at <= self.applied())
+            && self.raw.raft.lead_transferee.is_none()
+            && self.proposals_paused(cx).is_none()
+            && self.enqueue(None, None, operation, cx).is_ok()
+            && let index = self.last_index() + self.proposals.queued() as u64
+            && let Some(lead) = &mut self.lead
+        {
+            lead.piece_at = index;
+        }
+    }
+}
