@@ -19,8 +19,8 @@ thread_local! {
 }
 
 /// Two partitions of level 3. On the node with this number, a few keys fill a slice.
-fn paced_cluster(count: u8, paced: usize) -> (Sim, Vec<NodeId>) {
-    let (mut sim, nodes) = cluster(1, 2, count);
+fn paced_cluster(paced: usize) -> (Sim, Vec<NodeId>) {
+    let (mut sim, nodes) = cluster(1, 2, 3);
     sim.keep_outcomes = true;
     let now = sim.now;
     for partition in [P, OTHER] {
@@ -63,7 +63,7 @@ fn assert_equal(sim: &mut Sim, nodes: &[NodeId]) {
 
 #[test]
 fn reads_and_other_partitions_go_on_during_long_computations() {
-    let (mut sim, nodes) = paced_cluster(3, 0);
+    let (mut sim, nodes) = paced_cluster(0);
     let (leader, now, tried) = (nodes[0], sim.now, 1 << 32);
     let query =
         Query::Try { key: "set".into(), version: None, before: Edits::default(), each: vec![many_members()] };
@@ -86,7 +86,7 @@ fn reads_and_other_partitions_go_on_during_long_computations() {
 
 #[test]
 fn a_snapshot_replaces_the_entries_that_wait() {
-    let (mut sim, nodes) = paced_cluster(3, 2);
+    let (mut sim, nodes) = paced_cluster(2);
     sim.propose(nodes[0], P, Operation::Edit { key: "set".into(), edits: many_members() });
     sim.run(ms(100));
     sim.link(nodes[0], nodes[2], false, (0, 0));
@@ -104,7 +104,7 @@ fn a_snapshot_replaces_the_entries_that_wait() {
 
 #[test]
 fn partitions_take_turns_at_expiring_many_keys_and_watchers_learn_of_it() {
-    let (mut sim, nodes) = paced_cluster(1, 0);
+    let (mut sim, nodes) = paced_cluster(0);
     let node = nodes[0];
     for partition in [P, OTHER] {
         sim.propose(node, partition, Operation::Transact { part: puts(Some(1000)) });
@@ -139,7 +139,7 @@ fn partitions_take_turns_at_expiring_many_keys_and_watchers_learn_of_it() {
 
 #[test]
 fn writes_get_between_the_pieces_of_a_transaction_and_the_next_leader_finishes_it() {
-    let (mut sim, nodes) = paced_cluster(3, 0);
+    let (mut sim, nodes) = paced_cluster(0);
     let (id, mut after) =
         (TransactionId { expiry: PartitionTime(60_000), home: P, generation: 0, random: 1 }, None);
     let write = |sim: &mut Sim, operation| {
