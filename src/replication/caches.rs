@@ -85,6 +85,8 @@ pub(super) struct CacheTable {
     /// The last number of a lease or recall. It begins at random, so that none means anything to another process.
     last_number: u64,
     next_sweep: Timestamp,
+    /// The partition that a sweep recalled last.
+    swept: Option<PartitionId>,
 }
 
 fn grants_of(
@@ -260,7 +262,9 @@ impl CacheTable {
     }
 
     /// Forgets the caches that are no longer in use. Their leases are long over.
-    pub(super) fn expire(&mut self, now: Timestamp) {
+    ///
+    /// A full table also recalls the next partition: notices of evictions may be lost, and other caches want a share.
+    pub(super) fn sweep(&mut self, memory_limit: usize, now: Timestamp) {
         if now < self.next_sweep {
             return;
         }
@@ -272,6 +276,13 @@ impl CacheTable {
             self.recalls = self.holders.values().map(|holder| holder.recalls.len()).sum();
             self.leases.retain(|(_, holder), _| self.holders.contains_key(holder));
             self.grants.retain(|(.., holder), _| self.holders.contains_key(holder));
+        }
+        let leased = self.leases.keys().map(|(partition, _)| *partition);
+        if !self.has_room(memory_limit)
+            && let Some(next) = leased.min_by_key(|partition| Some(*partition) <= self.swept)
+        {
+            self.swept = Some(next);
+            self.recall_all(next, now);
         }
     }
 }

@@ -56,6 +56,8 @@ impl Operation {
             Target::AllKeys(_) | Target::Imported(_) => return None,
             // Clients go on in another swarm, which may have the keys that are absent here.
             Target::Records if matches!(self, Self::Seal { .. }) => return None,
+            // Keys expire sooner than their times to live have said.
+            Target::Records if matches!(self, Self::SetDate { off_ms: 1.., .. }) => return None,
             // Held keys were recalled when they were prepared, and nobody could read them since.
             Target::Held(_) | Target::Lock(_) | Target::Dataset { .. } | Target::Records => (None, None),
         };

@@ -15,6 +15,10 @@ use crate::time::Timestamp;
 const PAID_AHEAD: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(250));
 /// A lease that no read has needed for this long is not renewed with the others.
 const UNUSED_AFTER: Duration = Duration::from_secs(1);
+/// A renewal that takes this long leaves almost nothing of its leases, while writers would wait for them.
+const SLOW_RENEWAL: Duration = Duration::from_millis(75);
+/// After so many slow renewals in a row, the cache renews nothing at that node for this long.
+const BACK_OFF: (u8, Duration) = (3, Duration::from_secs(10));
 
 /// How much of a leader's duration this machine may count: its clock may be slower.
 pub(super) fn safe_share(duration: Duration) -> Duration {
@@ -34,6 +38,8 @@ struct NodeRenewals {
     /// Whether a task sends them.
     are_running: bool,
     paid_until: Timestamp,
+    slow_in_a_row: u8,
+    backs_off_until: Timestamp,
     /// Until then, writes at the node may wait for this cache.
     awaited_until: Timestamp,
     /// What the next request says, apart from its partitions.
@@ -41,6 +47,16 @@ struct NodeRenewals {
     /// When the last request was made, and the leases that it names.
     sent_at: Timestamp,
     sent: Vec<(PartitionId, u64)>,
+}
+
+impl NodeRenewals {
+    fn note_pace(&mut self, answered: Timestamp) {
+        let is_slow = answered.since(self.sent_at) > SLOW_RENEWAL;
+        self.slow_in_a_row = if is_slow { self.slow_in_a_row.saturating_add(1) } else { 0 };
+        if self.slow_in_a_row >= BACK_OFF.0 {
+            (self.paid_until, self.backs_off_until) = (answered, answered + BACK_OFF.1);
+        }
+    }
 }
 
 #[derive(Default)]
@@ -71,7 +87,10 @@ impl CacheLeases {
         let lease = self.leases.get_mut(&grant.partition).filter(|lease| lease.number == grant.lease)?;
         lease.used_at = now;
         let renewals = self.nodes.get_mut(&lease.node)?;
-        renewals.paid_until = (renewals.paid_until.max(now) + CacheRenewal::INTERVAL).min(now + PAID_AHEAD.1);
+        if renewals.backs_off_until <= now {
+            renewals.paid_until =
+                (renewals.paid_until.max(now) + CacheRenewal::INTERVAL).min(now + PAID_AHEAD.1);
+        }
         let begins = !renewals.are_running && renewals.paid_until >= now + PAID_AHEAD.0;
         renewals.are_running |= begins;
         Some((now < lease.until, begins.then_some(lease.node)))
@@ -108,6 +127,7 @@ impl CacheLeases {
         let Some(renewals) = self.nodes.get_mut(&node) else { return };
         (renewals.next.confirmed, renewals.next.waits) =
             (renewed.recalls.last().map(|last| last.number), true);
+        renewals.note_pace(now);
         let from = if planted(Mutation::LeaseCountedFromAnswer) { now } else { renewals.sent_at };
         let lasting: BTreeMap<_, _> = renewed
             .leases

@@ -709,7 +709,7 @@ impl Driver {
             return;
         }
         self.cx.listings.expire(now);
-        self.cx.caches.expire(now);
+        self.cx.caches.sweep(self.cx.memory.usage().limit, now);
         let tick = self.cx.config.tick;
         // After a pause, missed ticks are not repeated: continue at the next heartbeat, and from the current time.
         let mut passed = 1;

@@ -27,12 +27,18 @@ pub(super) struct CacheWaits {
     paused_until: Timestamp,
 }
 
+impl CacheWaits {
+    pub(super) fn has_writes(&self) -> bool {
+        !self.writes.is_empty()
+    }
+}
+
 impl Group {
     /// Adds a grant to an answer, if the query asks for one and no change of its key is under way.
     pub(super) fn with_grant(&self, query: &Query, answer: Answer, cx: &mut GroupContext) -> Answer {
         let (Query::GetCached { key, holder, read }, Some(lead)) = (query, &self.lead) else { return answer };
         let mut key = Fingerprint::of(key);
-        let may_change = !lead.caches.writes.is_empty() || self.proposals.may_change(key);
+        let may_change = lead.caches.has_writes() || self.proposals.may_change(key);
         let grants = self.may_promise(cx.now)
             && (!may_change || planted(Mutation::GrantBesideWrite))
             && cx.caches.has_room(cx.memory.usage().limit);
@@ -114,7 +120,7 @@ impl Group {
 
     /// Proposes the writes whose recalls are done.
     pub(super) fn propose_recalled(&mut self, cx: &mut GroupContext) {
-        let Some(lead) = self.lead.as_mut().filter(|lead| !lead.caches.writes.is_empty()) else { return };
+        let Some(lead) = self.lead.as_mut().filter(|lead| lead.caches.has_writes()) else { return };
         for (write, bytes) in std::mem::take(&mut lead.caches.writes) {
             match (self.recall(&write.operation, cx), &mut self.lead) {
                 (false, Some(lead)) => lead.caches.writes.push((write, bytes)),

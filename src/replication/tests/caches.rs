@@ -5,7 +5,9 @@ use super::{P, cluster};
 use crate::id::NodeId;
 use crate::mutation::{Mutation, finds};
 use crate::replication::{Body, Change, ChangeError, GroupMessage, Outcome, RaftKind, RaftMessage};
-use crate::state_machine::{Answer, CacheRenewal, CacheRenewed, Fingerprint, Imported, Operation, Query};
+use crate::state_machine::{
+    Answer, CacheRenewal, CacheRenewed, Fingerprint, Imported, LeaseRequest, Operation, Query, Watch,
+};
 
 const REQUEST: u64 = 1 << 40;
 
@@ -134,6 +136,30 @@ fn a_leader_grants_what_its_memory_allows_and_forgets_silent_caches() {
     sim.driver(nodes[0]).set_memory_limit(100 * 2048);
     let granted = (0..200).filter(|number| is_granted(&mut sim, nodes[0], &number.to_string(), 6)).count();
     assert_eq!(granted, 90);
-    sim.run(ms(66_000));
+    sim.run(ms(6_000));
     assert!(is_granted(&mut sim, nodes[0], "another", 7));
+    sim.run(ms(60_000));
+    let now = sim.now;
+    sim.driver(nodes[0]).renew_cache(REQUEST, CacheRenewal::default(), now);
+    sim.settle(nodes[0]);
+    assert!(matches!(sim.outcomes[&REQUEST], Outcome::Refused(_)));
+}
+
+#[test]
+fn nothing_is_granted_before_the_time_off_is_counted() {
+    let (mut sim, nodes) = with_cached_key();
+    sim.run(ms(200));
+    assert!(is_granted(&mut sim, nodes[0], "key", 6));
+    sim.propose(nodes[0], P, Operation::SetDate { epoch_ms: 1, off_ms: 1000 });
+    assert!(!is_granted(&mut sim, nodes[0], "key", 7));
+}
+
+#[test]
+fn a_backup_gets_its_lease_after_the_writes_that_wait_for_caches() {
+    let (mut sim, nodes) = with_cached_key();
+    let (put, now) = (sim.put(nodes[0], P, b"key", b"new"), sim.now);
+    sim.driver(nodes[0]).wait(P, REQUEST, Watch::Lease(LeaseRequest::of_partition(1, 100)), now);
+    sim.settle(nodes[0]);
+    sim.run_while(ms(200), |sim| !sim.outcomes.contains_key(&REQUEST));
+    assert!(sim.outcomes.contains_key(&put));
 }

@@ -91,3 +91,15 @@ fn a_cache_keeps_no_busy_key_and_stays_within_its_size() {
     };
     assert!(run.run_task(boxed(work)).unwrap() > 600);
 }
+
+#[test]
+fn a_distant_cache_stops_delaying_writers() {
+    let (mut run, link, writer) = steady_swarm();
+    run.keep_cached("k", &link.client(1 << 20), &writer).unwrap();
+    lock(&link.state).delays = Delays { grants: 0.0, renewals: 1.0, recalls: 1.0 };
+    run.run_for(Duration::from_secs(2)).unwrap();
+    for _ in 0..10 {
+        assert_eq!(ms_to_put(&mut run, &writer, "k"), 4);
+        run.run_for(Duration::from_millis(500)).unwrap();
+    }
+}

@@ -81,7 +81,8 @@ impl Group {
             self.propose_now(write, cx);
         }
         let (mark, proposed) = (self.mark(), self.last_index() + self.proposals.queued() as u64);
-        let Some(lead) = &mut self.lead else { return };
+        // A write that waits for a cache would land under the new lease.
+        let Some(lead) = self.lead.as_mut().filter(|lead| !lead.caches.has_writes()) else { return };
         for (request, answer) in lead.leases.grants(&self.machine, mark, proposed, cx.now) {
             cx.answer(request, answer);
         }
