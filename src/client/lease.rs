@@ -112,6 +112,8 @@ impl Leases {
     pub(super) fn end(&mut self) -> Boxed<'static, ()> {
         let (client, holder) = (self.client.with_deadline(END_TIMEOUT), self.holder);
         let (places, turn) = (take(&mut self.places), self.turn.take());
+        // Leaders take another request with that number for a late one.
+        self.holder = holder.checked_add(1).unwrap_or(1);
         finish_anyway(boxed(async move {
             let ends = places.into_iter().map(|place| client.ask_leader(place, Watch::EndLease { holder }));
             join_all(PARALLEL, ends).await;

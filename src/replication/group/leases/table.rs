@@ -1,6 +1,6 @@
 //! The leases of one partition, and the writes that wait for them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use crate::invariant::{Checked, ensure};
@@ -19,6 +19,8 @@ const HOLD: Duration = Duration::from_millis(500);
 const MAX_HELD: (usize, usize) = (1024, 4 * 1024 * 1024);
 /// Most leases of one group, running or waiting, and most keys of them all.
 const MAX_LEASES: (usize, usize) = (4096, 65_536);
+/// Most holders of one group whose end is remembered.
+const MAX_ENDED: usize = 64;
 
 /// Keys by the checksums of their names. Two keys with the same checksum only wait for each other without need.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -130,6 +132,8 @@ pub(crate) struct LeaseTable {
     leases: Vec<Lease>,
     // Invariant: ordered by rank.
     held: Vec<HeldWrite>,
+    /// Holders that have lately ended their lease. If they were cancelled, their request for it may still arrive.
+    ended: VecDeque<u32>,
     /// Leases or held writes have come or gone since the last grants.
     has_changed: bool,
 }
@@ -165,7 +169,7 @@ impl LeaseTable {
         highest.map_or(0, |rank| rank.saturating_add(1))
     }
 
-    /// Queues a lease, in the place of its holder's earlier one. Returns the request for that one, if it is still open.
+    /// Queues a lease, in the place of its holder's earlier one. Returns a request that the caller must refuse.
     /// A new rank is at least `unix_us`, so that the ranks of different leaders compare.
     pub(crate) fn ask(
         &mut self,
@@ -173,6 +177,11 @@ impl LeaseTable {
         asked: &LeaseRequest,
         unix_us: u64,
     ) -> Result<Option<u64>, TableFull> {
+        if let Some(at) = self.ended.iter().position(|holder| *holder == asked.holder) {
+            // A holder that does want another lease asks again.
+            self.ended.remove(at);
+            return Ok(Some(request));
+        }
         let earlier = self.find(asked.holder, None);
         let rank = asked.rank.or(earlier.map(|at| self.leases[at].rank));
         let lease = Lease {
@@ -232,6 +241,8 @@ impl LeaseTable {
 
     /// Ends a holder's lease. Returns the request for it, if that is still open.
     pub(crate) fn end(&mut self, holder: u32) -> Option<u64> {
+        self.ended.truncate(MAX_ENDED - 1);
+        self.ended.push_front(holder);
         self.remove(self.find(holder, None)?)
     }
 
