@@ -1,5 +1,7 @@
 //! How long the largest entry of each kind occupies a node:
 //! `cargo test --release --lib longest_entries -- --ignored --nocapture`. Only an optimised build has a limit.
+//!
+//! Preload jemalloc (`LD_PRELOAD`), which the command uses: with glibc, one entry pays for all that the test has freed.
 
 use std::ops::Range;
 use std::time::Duration;

@@ -172,9 +172,10 @@ impl Chunks {
         let replaced = chunk.insert(key, slot);
         self.len += usize::from(replaced.is_none());
         if chunk.is_full() {
-            // Keys often arrive in order: then the chunk stays full, and the next one begins.
+            // Keys often arrive in order: then the chunk stays nearly full, and the next one begins. Without the
+            // room, a large transaction would later split a chunk for each of its keys.
             let last = chunk.items.len() - 1;
-            let cut = if chunk.items[last].key() == key { last } else { chunk.middle() };
+            let cut = if chunk.items[last].key() == key { last - last / 16 } else { chunk.middle() };
             self.split(at, cut);
         }
         replaced
@@ -438,7 +439,7 @@ mod tests {
             chunks.insert(format!("user:{number:012}").as_bytes(), slot(b""));
         }
         check(&chunks);
-        assert_eq!(chunks.edges.len(), 10_000_usize.div_ceil(MAX_ITEMS - 1));
+        assert_eq!(chunks.edges.len(), 10_000_usize.div_ceil(MAX_ITEMS - MAX_ITEMS / 16));
     }
 
     #[test]
