@@ -15,6 +15,7 @@ const MAX_REPLY_BYTES: usize = 16 << 20;
 const MAX_LINE_BYTES: u64 = 4096;
 /// Most arrays within each other.
 const MAX_NESTING: u8 = 8;
+const SHORT_BYTES: usize = 16;
 const BUFFER_BYTES: usize = 64 * 1024;
 
 /// What the server answers.
@@ -87,13 +88,24 @@ impl RedisLink {
     }
 
     pub(super) fn send(&mut self, command: &str, arguments: &[&[u8]]) -> io::Result<()> {
-        write!(self.output, "*{}\r\n", arguments.len() + 1)?;
+        self.send_length(b'*', arguments.len() + 1)?;
         for word in [command.as_bytes()].iter().chain(arguments) {
-            write!(self.output, "${}\r\n", word.len())?;
+            self.send_length(b'$', word.len())?;
             self.output.write_all(word)?;
             self.output.write_all(b"\r\n")?;
         }
         Ok(())
+    }
+
+    fn send_length(&mut self, mark: u8, length: usize) -> io::Result<()> {
+        // Nearly all are short, and formatting them would take a tenth of this thread's time.
+        match u8::try_from(length) {
+            Ok(length @ ..10) => self.output.write_all(&[mark, b'0' + length, b'\r', b'\n']),
+            Ok(length @ ..100) => {
+                self.output.write_all(&[mark, b'0' + length / 10, b'0' + length % 10, b'\r', b'\n'])
+            }
+            _ => write!(self.output, "{}{length}\r\n", char::from(mark)),
+        }
     }
 
     pub(super) fn receive(&mut self) -> io::Result<ServerReply> {
@@ -134,7 +146,7 @@ fn reply(input: &mut impl BufRead, bytes: &mut usize, nesting: u8) -> io::Result
             if *bytes > MAX_REPLY_BYTES {
                 io::copy(&mut input.by_ref().take(length as u64), &mut io::sink())?;
             } else {
-                text = vec![0; length];
+                text.resize(length, 0);
                 input.read_exact(&mut text)?;
             }
             input.read_exact(&mut [0; 2])?;
@@ -154,7 +166,20 @@ fn reply(input: &mut impl BufRead, bytes: &mut usize, nesting: u8) -> io::Result
 
 /// The first byte of a line, and the rest without its end.
 fn line(input: &mut impl BufRead) -> io::Result<(u8, Vec<u8>)> {
-    let (mut mark, mut rest) = ([0], Vec::new());
+    // Most lines are short, and have arrived. The capacity is for the string that may follow.
+    let (mut mark, mut rest) = ([0], Vec::with_capacity(SHORT_BYTES));
+    let arrived = match input.fill_buf() {
+        Err(error) if error.kind() == io::ErrorKind::Interrupted => &[][..],
+        other => other?,
+    };
+    if let [mark, buffered @ ..] = arrived
+        && let Some(end) = buffered.windows(2).take(SHORT_BYTES).position(|pair| pair == b"\r\n")
+    {
+        let mark = *mark;
+        rest.extend_from_slice(&buffered[..end]);
+        input.consume(end + 3);
+        return Ok((mark, rest));
+    }
     input.read_exact(&mut mark)?;
     input.take(MAX_LINE_BYTES).read_until(b'\n', &mut rest)?;
     rest.truncate(rest.strip_suffix(b"\r\n").ok_or_else(no_redis)?.len());

@@ -167,25 +167,31 @@ struct DatabaseCopy<'a> {
 impl DatabaseCopy<'_> {
     fn all(&mut self, number: u32) -> io::Result<()> {
         let database = u8::try_from(number).ok().and_then(|number| Database::try_from(number).ok());
-        let (mut cursor, mut count) = (b"0".to_vec(), 1);
-        loop {
-            let (next, names) =
-                self.link.ask("SCAN", &[&cursor, b"COUNT", count.to_string().as_bytes()])?.headed()?;
-            if let Some(database) = database {
+        let mut count = 1;
+        let mut page = Some(self.link.ask("SCAN", &[b"0", b"COUNT", b"1"])?);
+        while let Some(reply) = page.take() {
+            let (cursor, names) = reply.headed()?;
+            let asked = if let Some(database) = database {
                 let others = self.strings(database, &names)?;
-                self.collections(others)?;
+                self.ask_for_elements(others)?
             } else {
                 let why =
                     format!("it is in database {number}, and the last one here is {}", Database::COUNT - 1);
                 names.into_iter().try_for_each(|name| self.give(Found::LeftOut(name.into(), why.clone())))?;
-            }
-            if next == b"0" {
-                return Ok(());
-            }
+                Vec::new()
+            };
             let is_long = std::mem::take(&mut self.link.received) > PAGE_BYTES;
-            (cursor, count) =
-                (next, usize::clamp(if is_long { count / 2 } else { count * 2 }, 1, MAX_PAGE_KEYS));
+            count = usize::clamp(if is_long { count / 2 } else { count * 2 }, 1, MAX_PAGE_KEYS);
+            // The server finds the next keys while this thread reads the elements.
+            let goes_on = cursor != b"0";
+            if goes_on {
+                self.link.send("SCAN", &[&cursor, b"COUNT", count.to_string().as_bytes()])?;
+            }
+            let large = self.small_collections(asked)?;
+            page = goes_on.then(|| self.link.receive()).transpose()?;
+            large.into_iter().try_for_each(|pages| self.large(pages))?;
         }
+        Ok(())
     }
 
     /// Copies the strings among these keys, and returns the others.
@@ -212,9 +218,13 @@ impl DatabaseCopy<'_> {
         Ok(others)
     }
 
-    fn collections(&mut self, keys: Vec<(Key, RedisTtl)>) -> io::Result<()> {
+    /// Asks for the first page of each collection among these keys.
+    fn ask_for_elements(
+        &mut self,
+        keys: Vec<(Key, RedisTtl)>,
+    ) -> io::Result<Vec<(CollectionPages, RedisTtl)>> {
         keys.iter().try_for_each(|(key, _)| self.link.send("TYPE", &[&key.name]))?;
-        let (mut known, mut large) = (Vec::new(), Vec::new());
+        let mut known = Vec::new();
         for (key, ttl) in keys {
             let name = self.link.receive()?.text()?;
             match Kind::named(&name) {
@@ -228,7 +238,16 @@ impl DatabaseCopy<'_> {
             }
         }
         known.iter().try_for_each(|(pages, _)| pages.ask(self.link))?;
-        for (mut pages, ttl) in known {
+        Ok(known)
+    }
+
+    /// Copies the collections that have only that page, and returns the others.
+    fn small_collections(
+        &mut self,
+        asked: Vec<(CollectionPages, RedisTtl)>,
+    ) -> io::Result<Vec<CollectionPages>> {
+        let mut large = Vec::new();
+        for (mut pages, ttl) in asked {
             match pages.receive(self.link)? {
                 PageOutcome::Gone => {}
                 PageOutcome::Elements(record) if !record.is_open => {
@@ -238,7 +257,7 @@ impl DatabaseCopy<'_> {
                 _ => large.push(CollectionPages::new(pages.key, pages.kind)),
             }
         }
-        large.into_iter().try_for_each(|pages| self.large(pages))
+        Ok(large)
     }
 
     /// Copies a collection of several pages. If it can't be completed, its beginning is deleted.
