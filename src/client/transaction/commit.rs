@@ -11,7 +11,7 @@ use rand::RngExt as _;
 use super::TransactionError;
 use super::coordinator::{Coordinator, Next, Parts, keys_with_results};
 use crate::client::call::{self, Action, Call, unexpected};
-use crate::client::{Client, Error, PartitionRef};
+use crate::client::{Client, Error, Map, PartitionRef};
 use crate::future::{ALL_AT_ONCE, boxed, finish_anyway, join_all};
 use crate::id::{PartitionId, SwarmId};
 use crate::mutation::{Mutation, planted};
@@ -41,20 +41,42 @@ pub(super) type Results = BTreeMap<Key, i64>;
 /// Which conditions of a transaction went into each part, to say which one failed.
 type Numbers = BTreeMap<Span, Vec<usize>>;
 
-fn divide(
+/// Lets other tasks run between the parts of a long computation.
+#[derive(Default)]
+pub(super) struct Yielder(usize);
+
+impl Yielder {
+    /// About a millisecond of work, in bytes that are copied.
+    const SLICE: usize = 1024 * 1024;
+    /// What each key adds to that.
+    const KEY: usize = 512;
+
+    /// Notes the work on one key.
+    pub(super) async fn after(&mut self, bytes: usize) {
+        self.0 += Self::KEY + bytes;
+        if self.0 > Self::SLICE {
+            self.0 = 0;
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
+async fn divide(
     conditions: &[(Key, Condition)],
     changes: &[(Key, logged::Change)],
-    partition_of: impl Fn(&[u8]) -> Span,
+    view: &Map,
 ) -> (Parts, Numbers) {
-    let (mut parts, mut numbers) = (Parts::new(), Numbers::new());
+    let (mut parts, mut numbers, mut yielder) = (Parts::new(), Numbers::new(), Yielder::default());
     for (number, (key, condition)) in conditions.iter().enumerate() {
-        let partition = partition_of(&key.name);
+        let partition = view.place_of(&key.name).span;
         parts.entry(partition).or_default().conditions.push((key.clone(), condition.clone().into()));
         numbers.entry(partition).or_default().push(number);
+        yielder.after(key.name.len()).await;
     }
     for (key, change) in changes {
-        let part = parts.entry(partition_of(&key.name)).or_default();
+        let part = parts.entry(view.place_of(&key.name).span).or_default();
         part.changes.push((key.clone(), change.clone()));
+        yielder.after(key.name.len() + change.bytes()).await;
     }
     for part in parts.values_mut() {
         part.changes.sort_by(|(one, _), (other, _)| one.cmp(other));
@@ -80,7 +102,7 @@ impl Client {
         loop {
             let view = self.known_view().await?;
             let (swarm, client) = (view.swarm, self.until(until));
-            let (parts, numbers) = divide(conditions, changes, |key| view.place_of(key).span);
+            let (parts, numbers) = divide(conditions, changes, &view).await;
             let fits = check_size(conditions.len().max(changes.len()))
                 .and_then(|()| parts.values().try_for_each(Part::check));
             let places = parts

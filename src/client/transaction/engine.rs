@@ -14,7 +14,7 @@ use std::time::Duration;
 use rand::RngExt as _;
 
 use super::TransactionError;
-use super::commit::Results;
+use super::commit::{Results, Yielder};
 use crate::client::lease::Leases;
 use crate::client::{Client, Error};
 use crate::future::{Boxed, boxed};
@@ -221,7 +221,11 @@ impl Engine {
                     self.client.note_contended(key);
                 }
             }
-            self.lease(draft.keys());
+            let mut yielder = Yielder::default();
+            for (name, mode) in draft.keys().collect::<Vec<_>>() {
+                self.lease([(name, mode)]);
+                yielder.after(name.len()).await;
+            }
             None
         })
     }
