@@ -41,6 +41,12 @@ struct TopicCounts {
     revision: u64,
 }
 
+impl Default for Topics {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Topics {
     pub(crate) fn new() -> Self {
         let (state, changed, told) = (Mutex::default(), Notify::new(), watch::Sender::new(0));

@@ -171,6 +171,28 @@ mod tests {
         }
     }
 
+    #[test]
+    fn the_redis_port_reads_top_down() {
+        let rows = include_str!("../redis/mod.rs").lines().filter(|line| line.starts_with("//! | `"));
+        let order: Vec<&str> = rows.flat_map(|row| row.split('`').skip(1).step_by(2)).collect();
+        for file in files(&module("redis")).into_iter().filter(|file| !is_for_tests(file)) {
+            let path = file.strip_prefix(module("redis")).unwrap().with_extension("");
+            let names: Vec<_> = path.iter().filter(|name| *name != "mod").collect();
+            let Some(name) = names.first() else { continue };
+            let at = order.iter().position(|it| it == name).expect("redis/mod.rs lists each module");
+            let text = fs::read_to_string(&file).unwrap();
+            let code = text.split("mod tests {").next().unwrap();
+            let code = code.replace(&"super::".repeat(names.len()), "crate::redis::");
+            for above in &order[..at] {
+                assert!(
+                    !code.contains(&format!("crate::redis::{above}")),
+                    "{} uses `{above}`",
+                    path.display()
+                );
+            }
+        }
+    }
+
     /// Tests may use any module.
     fn is_for_tests(file: &Path) -> bool {
         let path = file.strip_prefix(module("")).unwrap().to_str().unwrap();

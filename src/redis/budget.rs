@@ -10,6 +10,10 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::reply::Reply;
 
+/// Longest command: its arguments and [`ARGUMENT_BYTES`] for each.
+pub(super) const MAX_COMMAND_BYTES: usize = 64 * 1024 * 1024;
+/// Memory of an argument beside its bytes.
+pub(super) const ARGUMENT_BYTES: usize = 32;
 /// Memory of all shares of a server.
 const MAX_BYTES: usize = 320 * 1024 * 1024;
 /// Requests get no more memory when this much is taken.
@@ -141,7 +145,6 @@ impl Drop for Share {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::redis::request::MAX_COMMAND_BYTES;
 
     #[test]
     fn reads_under_way_are_limited_and_each_pipeline_has_one() {

@@ -8,9 +8,10 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::connection;
 use super::lock_tests::answer;
-use super::session::{ServerState, Session};
-use super::{channels, connection};
+use super::server::ServerState;
+use super::session::Session;
 use crate::client::Client;
 use crate::client::tests::Net;
 use crate::time::Timestamp;
@@ -24,9 +25,9 @@ struct Server {
 
 impl Server {
     fn start(client: Client) -> Self {
-        let shared = Arc::new(ServerState::new(None, ([127, 0, 0, 1], 6379).into(), 10, Timestamp::ZERO));
+        let shared = Arc::new(ServerState::new(None, ([127, 0, 0, 1], 6379).into(), 10));
         let mut tasks = JoinSet::new();
-        tasks.spawn(channels::run(client.clone(), Arc::clone(&shared.channels)));
+        tasks.spawn(Arc::clone(&shared).run(client.clone()));
         Self { client, shared, tasks }
     }
 

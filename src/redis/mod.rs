@@ -4,14 +4,21 @@
 //! that know nothing of it.
 //!
 //! **Guarantee.** Each command that names its keys is atomic and linearizable, whichever member it is sent to. The commands
-//! of a connection take effect in their order (`pipeline`), and an answer means
-//! what the [`Client`] promises. An error says whether something changed (`store`). One thing ends at this port: the
+//! of a connection take effect in their order, and an answer means
+//! what the [`Client`] promises. An error says whether something changed (`failure`). One thing ends at this port: the
 //! protocol has no number by which to recognise a repeated command, so a client that loses its connection and sends a
 //! write again may apply it twice. See [`docs::redis`](crate::docs::redis).
 //!
-//! **Method.** `request` cuts the input into commands. `commands` turns each into a `plan`: mostly a pure function
-//! of the keys that it names (`update`). `store` runs plans through a client. It knows of no node, so the same server
-//! runs in a member and beside an application:
+//! **Method.** A module uses only those after it; a test checks that.
+//!
+//! | modules | job |
+//! |---|---|
+//! | `connection` `request` | read commands, and write their answers |
+//! | `commands` `session` | turn each command into a plan: mostly a pure function of the keys that it names |
+//! | `execution` | runs plans through a client |
+//! | `server` `plan` `failure` `scripts` `budget` `reply` | shared state and types, and the interpreter |
+//!
+//! None of them knows of a node, so the same server runs in a member and beside an application:
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -31,47 +38,29 @@
 //! # }
 //! ```
 
-mod blocking;
 mod budget;
 #[cfg(test)]
 mod channel_tests;
-mod channels;
-mod clients;
 mod commands;
 mod connection;
 #[cfg(test)]
 mod database_tests;
-mod databases;
-mod elements;
-mod execute;
-mod failover;
-mod glob;
-mod group_commit;
-mod info;
-mod listeners;
-mod lock;
+mod execution;
+mod failure;
 #[cfg(test)]
 mod lock_tests;
-mod notices;
-mod operations;
 #[cfg(test)]
 mod order_tests;
-mod pipeline;
 mod plan;
 mod reply;
 mod request;
 mod scripts;
-mod sentinel;
-mod server_commands;
+mod server;
 mod session;
-mod slot;
-mod store;
 #[cfg(test)]
 mod tests;
-mod transaction;
 #[cfg(test)]
 mod transaction_tests;
-mod update;
 
 use std::io;
 use std::net::SocketAddr;
@@ -80,13 +69,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use scripts::scripts_over_limit;
-pub use session::Password;
+pub(crate) use execution::scripts_over_limit;
+pub use server::Password;
 
 use crate::client::Client;
 use crate::future::boxed;
@@ -95,7 +84,8 @@ use crate::tcp;
 use crate::time::Clock;
 use crate::tls::{self, Certificate};
 use crate::wire::Rpc;
-use session::{ServerState, Session};
+use server::ServerState;
+use session::Session;
 
 /// The port of Redis.
 pub const DEFAULT_PORT: u16 = 6379;
@@ -128,12 +118,8 @@ impl Listener {
         if password.is_none() && !address.is_loopback() {
             return Err(BindError::NoPassword(address));
         }
-        match address.listen().await {
-            Ok((socket, address)) => {
-                Ok(Self { socket, address, password, timeout: DEFAULT_TIMEOUT, certificate: None })
-            }
-            Err(source) => Err(BindError::Io { address, source }),
-        }
+        let (socket, address) = address.listen().await.map_err(|source| BindError::Io { address, source })?;
+        Ok(Self { socket, address, password, timeout: DEFAULT_TIMEOUT, certificate: None })
     }
 
     /// The longest that a command takes before it fails; at most a minute. Keep it below the timeout of your clients.
@@ -207,25 +193,20 @@ impl Server {
 
 async fn accept(listener: Listener, client: Client, stop: CancellationToken) {
     let Listener { socket, address, password, certificate, .. } = listener;
-    let shared =
-        Arc::new(ServerState::new(password, address, LinkBudget::of_this_process().redis, Clock.now()));
+    let shared = Arc::new(ServerState::new(password, address, LinkBudget::of_this_process().redis));
     let mut connections = JoinSet::new();
     // Ends with this function.
-    let mut receiver = JoinSet::new();
-    receiver.spawn(boxed(channels::run(client.clone(), Arc::clone(&shared.channels))));
-    receiver.spawn(boxed(notices::run(client.clone(), Arc::clone(&shared.channels))));
-    receiver.spawn(boxed(failover::run(client.clone(), Arc::clone(&shared))));
+    let mut background = JoinSet::new();
+    background.spawn(boxed(Arc::clone(&shared).run(client.clone())));
     if let Some(certificate) = &certificate {
-        receiver.spawn(boxed(certificate.clone().follow()));
+        background.spawn(boxed(certificate.clone().follow()));
     }
     let mut close = stop.child_token();
     loop {
+        shared.counters.clients.store(connections.len(), Ordering::Relaxed);
         let accepted = tokio::select! {
             accepted = socket.accept() => accepted,
-            Some(_) = connections.join_next() => {
-                shared.clients.store(connections.len(), Ordering::Relaxed);
-                continue;
-            }
+            Some(_) = connections.join_next() => continue,
             () = shared.failover.close_all.notified() => {
                 std::mem::replace(&mut close, stop.child_token()).cancel();
                 continue;
@@ -234,26 +215,24 @@ async fn accept(listener: Listener, client: Client, stop: CancellationToken) {
         };
         match accepted {
             Ok((stream, peer)) if connections.len() < shared.max_clients => {
-                shared.traffic.connections.fetch_add(1, Ordering::Relaxed);
+                shared.counters.connections.fetch_add(1, Ordering::Relaxed);
                 let local = stream.local_addr().unwrap_or(address);
                 let session = Session::new(Arc::clone(&shared), peer, local, Clock.now());
-                connections.spawn(boxed(serve(
-                    stream,
-                    certificate.clone(),
-                    session,
-                    client.clone(),
-                    close.clone(),
-                )));
-                shared.clients.store(connections.len(), Ordering::Relaxed);
+                let (certificate, client, close) = (certificate.clone(), client.clone(), close.clone());
+                connections.spawn(boxed(async move {
+                    tcp::prepare(&stream, KEEPALIVE);
+                    let handshake = tls::accept(certificate.as_ref(), stream);
+                    let Some(Ok(stream)) = close.run_until_cancelled(handshake).await else { return };
+                    // A connection that breaks is the client's business.
+                    drop(connection::serve(stream, session, client, close).await);
+                }));
             }
             Ok((mut stream, _)) => {
                 ClientPort::Redis.note_refusal();
                 if certificate.is_none() {
                     // Best effort: it may not wait.
-                    drop(
-                        timeout(Duration::ZERO, stream.write_all(b"-ERR max number of clients reached\r\n"))
-                            .await,
-                    );
+                    let refuse = stream.write_all(b"-ERR max number of clients reached\r\n");
+                    drop(timeout(Duration::ZERO, refuse).await);
                 }
             }
             Err(error) => {
@@ -264,18 +243,4 @@ async fn accept(listener: Listener, client: Client, stop: CancellationToken) {
     }
     drop(socket);
     connections.join_all().await;
-}
-
-async fn serve(
-    stream: TcpStream,
-    certificate: Option<Certificate>,
-    session: Session,
-    client: Client,
-    stop: CancellationToken,
-) {
-    tcp::prepare(&stream, KEEPALIVE);
-    let handshake = tls::accept(certificate.as_ref(), stream);
-    let Some(Ok(stream)) = stop.run_until_cancelled(handshake).await else { return };
-    // A connection that breaks is the client's business.
-    drop(connection::serve(stream, session, client, stop).await);
 }

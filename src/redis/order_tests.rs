@@ -6,7 +6,8 @@ use std::sync::Arc;
 use futures::future::join_all;
 use tokio::time::sleep;
 
-use super::session::{ServerState, Session};
+use super::server::ServerState;
+use super::session::Session;
 use super::tests::{answers_in, session};
 use super::transaction_tests::said;
 use crate::client::Client;
@@ -138,7 +139,7 @@ async fn said_to(server: &Arc<ServerState>, client: &Client, input: &[u8]) -> St
 #[tokio::test(start_paused = true)]
 async fn transactions_that_meet_at_a_server_commit_together() {
     let net = Net::new();
-    let servers = [1, 2].map(|seed| (session(None).shared, net.client_drawing(seed)));
+    let servers = [1, 2].map(|seed| (session(None).shared.clone(), net.client_drawing(seed)));
     let work = servers.iter().cycle().take(32).map(async |(server, client)| {
         let mut lengths = Vec::new();
         for _ in 0..10 {
@@ -160,7 +161,7 @@ async fn transactions_that_meet_at_a_server_commit_together() {
 #[tokio::test(start_paused = true)]
 async fn pipelines_of_many_clients_commit_together_and_keep_their_own_answers() {
     let net = Net::new();
-    let servers = [1, 2].map(|seed| (session(None).shared, net.client_drawing(seed)));
+    let servers = [1, 2].map(|seed| (session(None).shared.clone(), net.client_drawing(seed)));
     let work = servers.iter().cycle().take(40).enumerate().map(async |(own, (server, client))| {
         for round in 1..=10 {
             let sets = (0..8).map(|key| format!("set k{} {own}\n", (own * round + key * 7) % 100));
@@ -186,7 +187,7 @@ async fn a_pipeline_of_reads_asks_each_leader_twice() {
 
 #[tokio::test(start_paused = true)]
 async fn a_long_command_waits_for_memory_and_short_ones_go_on() {
-    let (client, server) = (Net::new().client(), session(None).shared);
+    let (client, server) = (Net::new().client(), session(None).shared.clone());
     let taken = server.budget.share();
     taken.resize(1 << 30);
     let input = [with_keys("set", 0..1, &[&"v".repeat(100_000)]), b"set k v\n".to_vec()].concat();
@@ -204,7 +205,7 @@ async fn a_long_list_of_clients_needs_memory() {
     let (client, first) = (Net::new().client(), session(None));
     let others =
         (0..100).map(|_| Session::new(Arc::clone(&first.shared), first.peer, first.local, first.now));
-    let _listed: Vec<_> = others.map(|other| other.list()).collect();
+    let _listed: Vec<_> = others.inspect(Session::describe).collect();
     assert!(said_to(&first.shared, &client, b"client list\n").await.starts_with('$'));
     let taken = first.shared.budget.share();
     taken.resize(1 << 30);

@@ -1,11 +1,14 @@
 //! Replies, and their encoding in both versions of the protocol.
 
+use std::fmt::Display;
+use std::io::Write as _;
+
 /// The version of the protocol that a client has chosen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum Protocol {
     #[default]
-    Resp2,
-    Resp3,
+    Resp2 = 2,
+    Resp3 = 3,
 }
 
 /// What a string takes beside its bytes. A hash may have many short ones.
@@ -73,6 +76,11 @@ impl Reply {
         Self::Bulk(bytes.into())
     }
 
+    /// A map of named fields.
+    pub(super) fn fields<'a>(fields: impl IntoIterator<Item = (&'a str, Self)>) -> Self {
+        Self::Map(fields.into_iter().map(|(name, value)| (Self::bulk(name), value)).collect())
+    }
+
     /// A count; `Nil` and errors have none.
     pub(super) fn count(count: impl TryInto<i64>) -> Self {
         Self::Integer(count.try_into().unwrap_or(i64::MAX))
@@ -105,21 +113,20 @@ impl Reply {
         let is_new = protocol == Protocol::Resp3;
         match self {
             Self::Status(status) => line(out, b'+', status),
-            Self::Error(error) => line(out, b'-', &error.replace(['\r', '\n'], " ")),
-            Self::Integer(number) => line(out, b':', &number.to_string()),
-            Self::Bulk(bytes) => string(out, b'$', &[bytes]),
+            Self::Error(error) => line(out, b'-', error.replace(['\r', '\n'], " ")),
+            Self::Integer(number) => line(out, b':', number),
+            Self::Bulk(bytes) => string(out, b'$', bytes),
             Self::Nil | Self::NilArray if is_new => out.extend(b"_\r\n"),
             Self::NilArray => out.extend(b"*-1\r\n"),
             Self::Nil => out.extend(b"$-1\r\n"),
             Self::Double(number) if is_new => line(out, b',', number),
-            Self::Double(number) => string(out, b'$', &[number.as_bytes()]),
             Self::Array(items) | Self::Push(items) | Self::Set(items) => {
                 let kind = match self {
                     Self::Push(_) if is_new => b'>',
                     Self::Set(_) if is_new => b'~',
                     _ => b'*',
                 };
-                line(out, kind, &items.len().to_string());
+                line(out, kind, items.len());
                 for item in items {
                     item.encode(protocol, out);
                 }
@@ -129,7 +136,7 @@ impl Reply {
                 let is_map = is_new && !matches!(self, Self::Pairs(_));
                 let is_nested = !is_map && (is_new || matches!(self, Self::Keyed(_)));
                 let length = if is_map || is_nested { entries.len() } else { 2 * entries.len() };
-                line(out, if is_map { b'%' } else { b'*' }, &length.to_string());
+                line(out, if is_map { b'%' } else { b'*' }, length);
                 for (key, value) in entries {
                     if is_nested {
                         line(out, b'*', "2");
@@ -138,8 +145,8 @@ impl Reply {
                     value.encode(protocol, out);
                 }
             }
-            Self::Text(text) if is_new => string(out, b'=', &[b"txt:", text.as_bytes()]),
-            Self::Text(text) => string(out, b'$', &[text.as_bytes()]),
+            Self::Text(text) if is_new => string(out, b'=', format!("txt:{text}")),
+            Self::Text(text) | Self::Double(text) => string(out, b'$', text),
             Self::Script(reply) => reply.encode(protocol, out),
         }
     }
@@ -155,29 +162,28 @@ impl ScriptReply {
     fn encode(&self, protocol: Protocol, out: &mut Vec<u8>) {
         let is_new = protocol == Protocol::Resp3;
         match self {
-            Self::Status(text) => line(out, b'+', &text.replace(['\r', '\n'], " ")),
+            Self::Status(text) => line(out, b'+', text.replace(['\r', '\n'], " ")),
             Self::Boolean(value) if is_new => line(out, b'#', if *value { "t" } else { "f" }),
-            Self::Boolean(value) => line(out, b':', if *value { "1" } else { "0" }),
+            Self::Boolean(value) => line(out, b':', u8::from(*value)),
             Self::BigNumber(number) if is_new => line(out, b'(', number),
-            Self::BigNumber(number) => string(out, b'$', &[number.as_bytes()]),
-            Self::Verbatim(format, text) if is_new => string(out, b'=', &[format.as_bytes(), b":", text]),
-            Self::Verbatim(_, text) => string(out, b'$', &[text]),
+            Self::BigNumber(number) => string(out, b'$', number),
+            Self::Verbatim(format, text) if is_new => {
+                string(out, b'=', [format.as_bytes(), b":", text].concat());
+            }
+            Self::Verbatim(_, text) => string(out, b'$', text),
         }
     }
 }
 
-fn line(out: &mut Vec<u8>, kind: u8, text: &str) {
+fn line(out: &mut Vec<u8>, kind: u8, text: impl Display) {
     out.push(kind);
-    out.extend(text.as_bytes());
-    out.extend(b"\r\n");
+    // Writing to a `Vec` cannot fail.
+    let _ = write!(out, "{text}\r\n");
 }
 
-fn string(out: &mut Vec<u8>, kind: u8, parts: &[&[u8]]) {
-    let length: usize = parts.iter().map(|part| part.len()).sum();
-    line(out, kind, &length.to_string());
-    for part in parts {
-        out.extend(*part);
-    }
+fn string(out: &mut Vec<u8>, kind: u8, bytes: impl AsRef<[u8]>) {
+    line(out, kind, bytes.as_ref().len());
+    out.extend(bytes.as_ref());
     out.extend(b"\r\n");
 }
 

@@ -3,23 +3,17 @@
 //! A command may arrive in any number of pieces. An argument gets its memory, or is refused, by the length that
 //! the client announces.
 
-use std::fmt;
-
 use bytes::{Buf, BytesMut};
 
-use super::budget::{Share, no_memory};
-use super::commands::takes_long_arguments;
+use super::budget::{ARGUMENT_BYTES, MAX_COMMAND_BYTES, Share, no_memory};
+use super::commands;
 use super::reply::Reply;
-use crate::state_machine::{LimitError, MAX_VALUE_BYTES, integer};
+use crate::state_machine::integer;
 
 /// Longest line: a typed command, or a number with its sign.
 const MAX_LINE_BYTES: usize = 64 * 1024;
 /// Maximum number of arguments of a command.
 const MAX_ARGUMENTS: usize = 1024 * 1024;
-/// Longest command: its arguments and [`ARGUMENT_BYTES`] for each.
-pub(super) const MAX_COMMAND_BYTES: usize = 64 * 1024 * 1024;
-/// Memory of an argument beside its bytes.
-pub(super) const ARGUMENT_BYTES: usize = 32;
 /// Maximum number of arguments, and longest argument in bytes, before a client has given the password.
 const MAX_UNTRUSTED: (usize, usize) = (10, 16 * 1024);
 
@@ -44,7 +38,7 @@ pub(super) enum Next {
     NeedsMemory,
 }
 
-/// A command that has arrived in part.
+/// A command that has arrived in part. It is not `Debug`: an argument may be a password.
 pub(super) struct Parser {
     arguments: Vec<Vec<u8>>,
     /// Number of arguments still to come.
@@ -63,13 +57,6 @@ pub(super) struct Parser {
     memory: Share,
 }
 
-impl fmt::Debug for Parser {
-    /// Without the arguments: one may be a password.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Parser({} of {} arguments)", self.arguments.len(), self.arguments.len() + self.missing)
-    }
-}
-
 impl Parser {
     pub(super) fn new(memory: Share) -> Self {
         let (arguments, announced, refusal) = (Vec::new(), None, None);
@@ -83,8 +70,8 @@ impl Parser {
                 match input.first() {
                     None => return Ok(Next::Incomplete),
                     Some(b'*') => {
-                        let Some(line) = header(input)? else { return Ok(Next::Incomplete) };
-                        self.missing = self.begin(&line, trusted)?;
+                        let Some((_, count)) = header(input)? else { return Ok(Next::Incomplete) };
+                        self.missing = self.begin(count, trusted)?;
                     }
                     Some(_) => match typed(input)? {
                         None => return Ok(Next::Incomplete),
@@ -106,7 +93,7 @@ impl Parser {
                     length
                 } else {
                     let Some(line) = header(input)? else { return Ok(Next::Incomplete) };
-                    self.begin_argument(&line, trusted)?
+                    self.begin_argument(line, trusted)?
                 };
                 if self.refusal.is_none() {
                     if !self.memory.try_hold_requests(self.earlier + self.bytes) {
@@ -168,9 +155,9 @@ impl Parser {
     }
 
     /// `*3`: returns the number of arguments.
-    fn begin(&self, line: &[u8], trusted: bool) -> Result<usize, ProtocolError> {
+    fn begin(&self, count: Option<i64>, trusted: bool) -> Result<usize, ProtocolError> {
         debug_assert!(self.arguments.is_empty());
-        let Some(count) = integer(&line[1..]) else { return broken("invalid multibulk length") };
+        let Some(count) = count else { return broken("invalid multibulk length") };
         match usize::try_from(count) {
             Ok(count) if count > MAX_ARGUMENTS => broken("invalid multibulk length"),
             Ok(count) if count > MAX_UNTRUSTED.0 && !trusted => broken("unauthenticated multibulk length"),
@@ -181,12 +168,11 @@ impl Parser {
     }
 
     /// `$5`: returns the length of the argument.
-    fn begin_argument(&mut self, line: &[u8], trusted: bool) -> Result<usize, ProtocolError> {
-        let Some(number) = line.strip_prefix(b"$") else {
-            let found = line.first().map_or(' ', |byte| char::from(*byte));
-            return broken(format!("expected '$', got '{found}'"));
-        };
-        let length = integer(number).and_then(|length| usize::try_from(length).ok());
+    fn begin_argument(&mut self, (mark, length): Header, trusted: bool) -> Result<usize, ProtocolError> {
+        if mark != '$' {
+            return broken(format!("expected '$', got '{mark}'"));
+        }
+        let length = length.and_then(|length| usize::try_from(length).ok());
         let Some(length) = length.filter(|length| *length <= MAX_COMMAND_BYTES) else {
             return broken("invalid bulk length");
         };
@@ -197,22 +183,24 @@ impl Parser {
         if self.bytes > MAX_COMMAND_BYTES {
             return broken("invalid bulk length");
         }
-        if length > MAX_VALUE_BYTES && !takes_long_arguments(&self.arguments) {
-            let error = LimitError::TooLarge { what: "value", size: length, limit: MAX_VALUE_BYTES };
-            self.refuse(Reply::error(error.to_string()));
+        if let Err(refusal) = commands::check_size(&self.arguments, self.missing, length) {
+            self.refuse(refusal);
         }
         Ok(length)
     }
 }
 
-/// Takes a line that ends with `\r\n`, without its end.
-fn header(input: &mut BytesMut) -> Result<Option<BytesMut>, ProtocolError> {
+/// The first character of a line, and the number after it.
+type Header = (char, Option<i64>);
+
+/// Takes a line that ends with `\r\n`.
+fn header(input: &mut BytesMut) -> Result<Option<Header>, ProtocolError> {
     match memchr::memchr(b'\r', &input[..input.len().min(MAX_LINE_BYTES)]) {
         Some(end) if input.len() < end + 2 => Ok(None),
         Some(end) => {
-            let line = input.split_to(end);
-            input.advance(2);
-            Ok(Some(line))
+            let header = if end == 0 { (' ', None) } else { (input[0].into(), integer(&input[1..end])) };
+            input.advance(end + 2);
+            Ok(Some(header))
         }
         None if input.len() >= MAX_LINE_BYTES => broken("too big count string"),
         None => Ok(None),
@@ -222,13 +210,10 @@ fn header(input: &mut BytesMut) -> Result<Option<BytesMut>, ProtocolError> {
 /// Takes a command that was typed.
 fn typed(input: &mut BytesMut) -> Result<Option<Vec<Vec<u8>>>, ProtocolError> {
     match memchr::memchr(b'\n', &input[..input.len().min(MAX_LINE_BYTES)]) {
-        Some(end) => {
-            let line = input.split_to(end + 1);
-            match split(&line) {
-                Some(arguments) => Ok(Some(arguments)),
-                None => broken("unbalanced quotes in request"),
-            }
-        }
+        Some(end) => match split(&input.split_to(end + 1)) {
+            None => broken("unbalanced quotes in request"),
+            arguments => Ok(arguments),
+        },
         None if input.len() >= MAX_LINE_BYTES => broken("too big inline request"),
         None => Ok(None),
     }
@@ -248,52 +233,30 @@ fn split(line: &[u8]) -> Option<Vec<Vec<u8>>> {
 
 /// The first word of a line, and what follows it.
 fn word(mut rest: &[u8]) -> Option<(Vec<u8>, &[u8])> {
-    let mut word = Vec::new();
-    let mut quote = None;
+    let (mut word, mut quote) = (Vec::new(), None);
+    let digit = |byte: &u8| (byte & 15) + if *byte > b'9' { 9 } else { 0 };
+    let is_end = |rest: &[u8]| rest.first().is_none_or(u8::is_ascii_whitespace);
     loop {
-        match (quote, rest) {
-            (Some(_), []) => return None,
-            (None, []) => return Some((word, rest)),
-            (None, [byte, ..]) if byte.is_ascii_whitespace() => return Some((word, rest)),
+        let (byte, length) = match (quote, rest) {
+            (None, _) if is_end(rest) => return Some((word, rest)),
             (None, [byte @ (b'"' | b'\''), after @ ..]) => {
-                quote = Some(*byte);
-                rest = after;
+                (quote, rest) = (Some(*byte), after);
+                continue;
             }
-            (Some(open), [byte, after @ ..]) if open == *byte => {
-                // A closing quote ends the word.
-                let is_end = after.first().is_none_or(u8::is_ascii_whitespace);
-                return is_end.then_some((word, after));
+            // A closing quote ends the word.
+            (Some(open), [byte, rest @ ..]) if open == *byte => return is_end(rest).then_some((word, rest)),
+            (Some(b'"'), [b'\\', b'x', high, low, ..]) if rest[2..4].iter().all(u8::is_ascii_hexdigit) => {
+                (digit(high) << 4 | digit(low), 4)
             }
-            (Some(b'"'), [b'\\', b'x', high, low, after @ ..]) if is_hexadecimal(*high, *low) => {
-                let digit = |byte: u8| (byte & 15) + if byte > b'9' { 9 } else { 0 };
-                word.push(digit(*high) << 4 | digit(*low));
-                rest = after;
+            (Some(b'"'), [b'\\', byte, ..]) => {
+                (b"nrtba".iter().position(|it| it == byte).map_or(*byte, |at| b"\n\r\t\x08\x07"[at]), 2)
             }
-            (Some(b'"'), [b'\\', byte, after @ ..]) => {
-                word.push(match byte {
-                    b'n' => b'\n',
-                    b'r' => b'\r',
-                    b't' => b'\t',
-                    b'b' => 8,
-                    b'a' => 7,
-                    other => *other,
-                });
-                rest = after;
-            }
-            (Some(b'\''), [b'\\', b'\'', after @ ..]) => {
-                word.push(b'\'');
-                rest = after;
-            }
-            (_, [byte, after @ ..]) => {
-                word.push(*byte);
-                rest = after;
-            }
-        }
+            (Some(b'\''), [b'\\', b'\'', ..]) => (b'\'', 2),
+            _ => (*rest.first()?, 1),
+        };
+        word.push(byte);
+        rest = &rest[length..];
     }
-}
-
-fn is_hexadecimal(high: u8, low: u8) -> bool {
-    high.is_ascii_hexdigit() && low.is_ascii_hexdigit()
 }
 
 #[cfg(test)]
@@ -394,6 +357,17 @@ mod tests {
         let refusal = Reply::error("the value is 62914560 bytes long, at most 1048576 are allowed");
         assert_eq!(parser.next(&mut input, true), Ok(Next::Refused(refusal)));
         assert_eq!(parser.next(&mut input, true), Ok(Next::Command(words(&["ping"]))));
+    }
+
+    #[test]
+    fn too_many_keys_take_no_memory() {
+        let mut parser = Parser::new(Budget::default().share());
+        let mut input =
+            BytesMut::from(&*format!("*200003\r\n$4\r\nmset\r\n{}", "$1\r\nk\r\n".repeat(200_001)));
+        assert_eq!(parser.next(&mut input, true), Ok(Next::Incomplete));
+        assert!(parser.arguments.is_empty() && !parser.holds_memory());
+        input.extend(b"$1\r\nv\r\n");
+        assert!(matches!(parser.next(&mut input, true), Ok(Next::Refused(_))));
     }
 
     proptest! {

@@ -1,134 +1,29 @@
 //! What the server knows of a connection.
+//!
+//! A connection plans its commands before they run, and `SELECT` decides what the next ones mean. So planning waits in two
+//! cases. Until the server knows that the swarm has databases, it asks before each `SELECT`. And after an `EXEC` with a
+//! `SELECT`, the connection must know whether that has run.
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use rand::RngExt;
-use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
-use super::blocking::Blocked;
-use super::budget::{Budget, Reads, Share, no_memory};
-use super::channels::{Channels, Subscriber};
-use super::clients::Descriptions;
-use super::databases::Selected;
-use super::failover::Failover;
-use super::group_commit::CommitQueues;
-use super::info::Traffic;
+use super::budget::{ARGUMENT_BYTES, Budget, MAX_COMMAND_BYTES, Share, no_memory};
+use super::plan::{HasRun, Watched};
 use super::reply::{Protocol, Reply};
-use super::request::{ARGUMENT_BYTES, MAX_COMMAND_BYTES};
-use super::scripts::Scripts;
-use super::transaction::{HasRun, Watched};
+use super::server::{Description, Password, ServerState, Subscriber};
 use crate::access::AccessList;
 use crate::client::Bearer;
 use crate::net::Ticket;
-use crate::time::{Clock, Timestamp};
+use crate::state_machine::Database;
+use crate::sync::lock;
+use crate::time::Timestamp;
 
 /// Time in which a client must give the password.
 const LOGIN_LIMIT: Duration = Duration::from_secs(10);
-/// Longest file with a password.
-const MAX_PASSWORD_FILE_BYTES: usize = 64 * 1024;
-
-/// The password of a server. Only its hash is kept, and compared.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Password([u8; 32]);
-
-impl Password {
-    /// A password that clients give with `AUTH`.
-    pub fn new(password: impl AsRef<[u8]>) -> Self {
-        Self(Sha256::digest(password).into())
-    }
-
-    /// Reads a password from a file, without the space and line ends around it.
-    ///
-    /// # Errors
-    /// If the file cannot be read, is longer than 64 KiB or holds no password.
-    pub fn from_file(path: &Path) -> std::io::Result<Self> {
-        let wrong = |why: &str| std::io::Error::new(std::io::ErrorKind::InvalidData, why.to_owned());
-        let text = crate::text::Reader::new(std::fs::File::open(path)?)?.bytes(MAX_PASSWORD_FILE_BYTES)?;
-        match text.trim_ascii() {
-            [] => Err(wrong("the file is empty: write a password into it")),
-            password => Ok(Self::new(password)),
-        }
-    }
-}
-
-impl std::fmt::Debug for Password {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Password(..)")
-    }
-}
-
-/// What all connections of a server share.
-#[derive(Debug)]
-pub(super) struct ServerState {
-    pub(super) password: Option<Password>,
-    /// Identifies this run of the server, in 40 hexadecimal digits.
-    pub(super) run_id: String,
-    /// Where it listens.
-    pub(super) address: SocketAddr,
-    pub(super) max_clients: usize,
-    pub(super) started: Timestamp,
-    pub(super) clients: AtomicUsize,
-    pub(super) failover: Failover,
-    pub(super) traffic: Arc<Traffic>,
-    pub(super) descriptions: Descriptions,
-    pub(super) budget: Budget,
-    pub(super) reads: Reads,
-    pub(super) queues: Arc<CommitQueues>,
-    pub(super) blocked: Blocked,
-    pub(super) channels: Arc<Channels>,
-    pub(super) scripts: Scripts,
-    /// The swarm is known to have the level for all databases.
-    pub(super) has_databases: AtomicBool,
-    /// Until when it is taken to have level 1, in microseconds by the client's clock; 0: it never was.
-    pub(super) older_until: AtomicU64,
-    next_id: AtomicU64,
-    /// The latest time that a client was told.
-    unix_ms: AtomicU64,
-}
-
-impl ServerState {
-    pub(super) fn new(
-        password: Option<Password>,
-        address: SocketAddr,
-        max_clients: usize,
-        started: Timestamp,
-    ) -> Self {
-        let digits = [0; 5].map(|_| format!("{:08x}", rand::rng().random::<u32>()));
-        let budget = Budget::default();
-        Self {
-            password,
-            run_id: digits.concat(),
-            address,
-            max_clients,
-            reads: Reads::of_server(),
-            started,
-            clients: AtomicUsize::new(0),
-            failover: Failover::default(),
-            traffic: Arc::default(),
-            descriptions: Descriptions::default(),
-            channels: Arc::new(Channels::new(budget.clone())),
-            budget,
-            queues: Arc::default(),
-            scripts: Scripts::default(),
-            has_databases: AtomicBool::new(false),
-            older_until: AtomicU64::new(0),
-            blocked: Blocked::default(),
-            next_id: AtomicU64::new(1),
-            unix_ms: AtomicU64::new(0),
-        }
-    }
-
-    /// Milliseconds since 1970. If the machine's clock is set back, this stands still until it has caught up.
-    pub(super) fn unix_ms(&self) -> u64 {
-        let now = Clock::unix_ms();
-        self.unix_ms.fetch_max(now, Ordering::Relaxed).max(now)
-    }
-}
 
 /// Commands that wait for `EXEC`.
 #[derive(Debug)]
@@ -149,17 +44,19 @@ impl Queue {
     /// Adds a command. All together may take [`MAX_COMMAND_BYTES`].
     pub(super) fn push(&mut self, words: Vec<Vec<u8>>) -> Result<(), Reply> {
         self.bytes += words.iter().map(|word| word.len() + ARGUMENT_BYTES).sum::<usize>();
-        let refusal = if self.bytes > MAX_COMMAND_BYTES {
-            Reply::error("the commands of a transaction are too long together")
-        } else if !self.memory.try_hold_requests(self.bytes) {
-            no_memory()
-        } else {
-            self.commands.push(words);
-            return Ok(());
-        };
-        self.refused = true;
-        Err(refusal)
+        if self.bytes > MAX_COMMAND_BYTES {
+            return Err(Reply::error("the commands of a transaction are too long together"));
+        }
+        self.memory.try_hold_requests(self.bytes).then(|| self.commands.push(words)).ok_or_else(no_memory)
     }
+}
+
+/// What the `SELECT`s of a connection have done.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Selected {
+    pub(super) database: Database,
+    /// The last one has failed.
+    pub(super) has_failed: bool,
 }
 
 /// A connection, as its client has set it up.
@@ -205,7 +102,7 @@ pub(super) struct Session {
 impl Session {
     pub(super) fn new(shared: Arc<ServerState>, peer: SocketAddr, local: SocketAddr, now: Timestamp) -> Self {
         Self {
-            id: shared.next_id.fetch_add(1, Ordering::Relaxed),
+            id: shared.counters.sessions.fetch_add(1, Ordering::Relaxed) + 1,
             watched_memory: shared.budget.share(),
             running: Vec::new(),
             selected: Selected::default(),
@@ -233,8 +130,7 @@ impl Session {
 
     /// What the commands of a script take for their connection.
     pub(super) fn of_script(shared: Arc<ServerState>) -> Self {
-        let address = shared.address;
-        let now = shared.started;
+        let (address, now) = (shared.address, shared.started);
         Self::new(shared, address, address, now)
     }
 
@@ -243,7 +139,7 @@ impl Session {
         if self.seeks_sentinel.is_none() && !["auth", "hello", "ping"].contains(&name) {
             self.seeks_sentinel = Some(name == "sentinel");
         }
-        self.shared.traffic.commands.fetch_add(1, Ordering::Relaxed);
+        self.shared.counters.commands.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Whether the client may use the data.
@@ -293,6 +189,59 @@ impl Session {
         self.selected = Selected::default();
     }
 
+    /// Selects a database. After an error, no command uses data.
+    pub(super) fn select(&mut self, database: Result<Database, Reply>) -> Result<(), Reply> {
+        self.selected.has_failed = true;
+        let database = database?;
+        if let Some(refusal) =
+            self.no_databases.as_ref().filter(|_| database != Database::FIRST && !self.has_databases())
+        {
+            return Err(refusal.clone());
+        }
+        self.selected = Selected { database, has_failed: false };
+        Ok(())
+    }
+
+    /// Whether the server knows that the swarm has all databases.
+    pub(super) fn has_databases(&self) -> bool {
+        self.shared.has_databases.load(Ordering::Relaxed)
+    }
+
+    /// The last `EXEC` is answered.
+    pub(super) fn end_selecting(&mut self) {
+        let Some((selected, has_run)) = self.selecting.take() else { return };
+        match has_run.get() {
+            Some(true) => self.selected = selected,
+            Some(false) => {}
+            // Redis would have run it, so the client may have sent its next commands for the new database.
+            None => self.selected.has_failed = true,
+        }
+        self.describe();
+    }
+
+    /// Shows other clients what the connection is like now, with all fields that Redis has: some clients want each.
+    pub(super) fn describe(&self) {
+        let Self { id, peer, local, began, protocol, selected, .. } = *self;
+        let [name, library, version] =
+            [&self.name, &self.library[0], &self.library[1]].map(|it| String::from_utf8_lossy(it));
+        let [channels, shards, patterns] = self.subscriptions();
+        let (is_subscriber, database, protocol) =
+            (self.subscriber.is_some(), selected.database, protocol as u8);
+        let flags = if is_subscriber { 'P' } else { 'N' };
+        let rest = format!(
+            "idle=0 flags={flags} db={database} sub={channels} psub={patterns} ssub={shards} multi=-1 qbuf=0 qbuf-free=0 \
+             argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r cmd=client|info user=default \
+             redir=-1 resp={protocol} lib-name={library} lib-ver={version}"
+        );
+        let fields = [format!("id={id} addr={peer} laddr={local} fd=0 name={name}"), rest];
+        lock(&self.shared.descriptions).insert(id, Description { began, is_subscriber, fields });
+    }
+
+    /// As [`Subscriber::counts`].
+    pub(super) fn subscriptions(&self) -> [usize; 3] {
+        self.subscriber.as_ref().map_or([0; 3], Subscriber::counts)
+    }
+
     /// Stops watching keys, and returns them.
     pub(super) fn unwatch(&mut self) -> Watched {
         self.watched_memory.resize(0);
@@ -302,6 +251,12 @@ impl Session {
     /// Whether the client can send only few commands: it listens, and could not tell other answers from messages.
     pub(super) fn only_listens(&self) -> bool {
         self.subscriber.is_some() && self.protocol == Protocol::Resp2
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        lock(&self.shared.descriptions).remove(&self.id);
     }
 }
 

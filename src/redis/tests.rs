@@ -9,26 +9,22 @@ use tokio_util::sync::CancellationToken;
 
 use super::commands::plan;
 use super::connection;
+use super::execution::Store;
 use super::reply::Reply;
-use super::session::{Password, ServerState, Session};
-use super::store::Store;
+use super::server::{Password, ServerState};
+use super::session::Session;
 use crate::client::Client;
 use crate::client::tests::{MS, Net, NodeBehaviour};
 use crate::report::layout::Layout;
 use crate::report::location::KeyLocation;
-use crate::time::{Clock, Timestamp};
+use crate::time::Clock;
 use crate::wire::Refusal;
 
 /// A buffer between client and server.
 const BUFFER: usize = 1 << 20;
 
 pub(super) fn session(password: Option<&str>) -> Session {
-    let shared = Arc::new(ServerState::new(
-        password.map(Password::new),
-        ([127, 0, 0, 1], 6379).into(),
-        10,
-        Timestamp::ZERO,
-    ));
+    let shared = Arc::new(ServerState::new(password.map(Password::new), ([127, 0, 0, 1], 6379).into(), 10));
     let address = "127.0.0.1:1".parse().unwrap();
     Session::new(shared, address, address, Clock.now())
 }
@@ -138,7 +134,7 @@ async fn clients_that_change_a_key_at_once_lose_no_change() {
 #[tokio::test(start_paused = true)]
 async fn clients_that_meet_at_a_hash_take_turns() {
     let net = Net::new();
-    let server = session(None).shared;
+    let server = session(None).shared.clone();
     let clients = (0..30).map(|field| {
         let store = Store::new(&net.client_drawing(field), &server);
         async move {

@@ -2,14 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::server::unknown_part;
-use super::{Arguments, Command, at_once, open, server};
+use super::{Arguments, Command, Planned, answer, at_once, open, server, shown};
 use crate::redis::budget::no_memory;
-use crate::redis::clients::Description;
-use crate::redis::plan::Plan;
 use crate::redis::reply::{Protocol, Reply};
+use crate::redis::server::Description;
 use crate::redis::session::{Session, is_ticket};
 use crate::state_machine::integer;
+use crate::sync::lock;
 
 pub(super) const COMMANDS: &[Command] = &[
     server("ping", -1, ping),
@@ -23,16 +22,12 @@ pub(super) const COMMANDS: &[Command] = &[
 ];
 
 /// The version of Redis whose commands these are. Some clients use others with a later one.
-pub(in crate::redis) const REDIS_VERSION: &str = "7.2.4";
+pub(super) const REDIS_VERSION: &str = "7.2.4";
 
 /// Longest name of a client, or of its library.
 const MAX_NAME_BYTES: usize = 1024;
 
-pub(super) fn answer(reply: Reply) -> Result<Plan, Reply> {
-    Ok(Plan::Answer(reply))
-}
-
-fn ping(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
+fn ping(session: &mut Session, mut arguments: Arguments) -> Planned {
     let message = arguments.words.next();
     arguments.end()?;
     if session.only_listens() {
@@ -41,31 +36,28 @@ fn ping(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> 
     answer(message.map_or(Reply::Status("PONG"), Reply::Bulk))
 }
 
-fn select(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
+fn select(session: &mut Session, mut arguments: Arguments) -> Planned {
     session.select(super::database(&arguments.word()))?;
     answer(Reply::OK)
 }
 
-fn quit(session: &mut Session, _: Arguments) -> Result<Plan, Reply> {
+fn quit(session: &mut Session, _: Arguments) -> Planned {
     session.ends = true;
     answer(Reply::OK)
 }
 
-fn reset(session: &mut Session, _: Arguments) -> Result<Plan, Reply> {
+fn reset(session: &mut Session, _: Arguments) -> Planned {
     session.reset();
     answer(Reply::Status("RESET"))
 }
 
-fn wrong_password() -> Reply {
-    Reply::Error("WRONGPASS invalid username-password pair or user is disabled.".to_owned())
-}
-
 /// There is one user, called `default`.
 fn log_in(session: &mut Session, user: &[u8], password: &[u8]) -> Result<(), Reply> {
-    if user == b"default" && session.log_in(password) { Ok(()) } else { Err(wrong_password()) }
+    let wrong = || Reply::Error("WRONGPASS invalid username-password pair or user is disabled.".to_owned());
+    (user == b"default" && session.log_in(password)).then_some(()).ok_or_else(wrong)
 }
 
-fn auth(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
+fn auth(session: &mut Session, mut arguments: Arguments) -> Planned {
     let (first, second) = (arguments.word(), arguments.words.next());
     if arguments.words.next().is_some() {
         return Err(Reply::syntax_error());
@@ -82,7 +74,7 @@ fn auth(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> 
     answer(Reply::OK)
 }
 
-fn hello(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
+fn hello(session: &mut Session, mut arguments: Arguments) -> Planned {
     let protocol = match arguments.words.next().map(|version| integer(&version)) {
         None => session.protocol,
         Some(Some(2)) => Protocol::Resp2,
@@ -93,17 +85,11 @@ fn hello(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply>
     let mut name = None;
     while let Some(word) = arguments.words.next() {
         match word.to_ascii_lowercase().as_slice() {
-            b"auth" if arguments.words.len() >= 2 => {
-                let (user, password) = (arguments.word(), arguments.word());
-                log_in(session, &user, &password)?;
-            }
+            b"auth" if arguments.words.len() >= 2 => log_in(session, &arguments.word(), &arguments.word())?,
             b"setname" if arguments.words.len() >= 1 => {
                 name = Some(checked_name(arguments.word(), "Client names")?);
             }
-            _ => {
-                let option = String::from_utf8_lossy(&word).into_owned();
-                return Err(Reply::error(format!("Syntax error in HELLO option '{option}'")));
-            }
+            _ => return Err(Reply::error(format!("Syntax error in HELLO option '{}'", shown(&word)))),
         }
     }
     if !session.is_trusted() {
@@ -113,20 +99,15 @@ fn hello(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply>
     }
     session.protocol = protocol;
     session.name = name.unwrap_or_else(|| std::mem::take(&mut session.name));
-    let number = if protocol == Protocol::Resp3 { 3 } else { 2 };
-    answer(Reply::Map(
-        [
-            ("server", Reply::bulk("redis")),
-            ("version", Reply::bulk(REDIS_VERSION)),
-            ("proto", Reply::Integer(number)),
-            ("id", Reply::count(session.id)),
-            ("mode", Reply::bulk("standalone")),
-            ("role", Reply::bulk("master")),
-            ("modules", Reply::Array(Vec::new())),
-        ]
-        .map(|(key, value)| (Reply::bulk(key), value))
-        .into(),
-    ))
+    answer(Reply::fields([
+        ("server", Reply::bulk("redis")),
+        ("version", Reply::bulk(REDIS_VERSION)),
+        ("proto", Reply::Integer(protocol as i64)),
+        ("id", Reply::count(session.id)),
+        ("mode", Reply::bulk("standalone")),
+        ("role", Reply::bulk("master")),
+        ("modules", Reply::Array(Vec::new())),
+    ]))
 }
 
 /// A name that can be shown in a list.
@@ -140,13 +121,13 @@ fn checked_name(name: Vec<u8>, what: &str) -> Result<Vec<u8>, Reply> {
     Err(Reply::error(format!("{what} cannot contain spaces, newlines or special characters.")))
 }
 
-fn client(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
+fn client(session: &mut Session, mut arguments: Arguments) -> Planned {
     let word = arguments.word();
     let reply = match (word.to_ascii_lowercase().as_slice(), arguments.words.len()) {
         (b"id", 0) => Reply::count(session.id),
         (b"getname", 0) if session.name.is_empty() => Reply::Nil,
         (b"getname", 0) => Reply::bulk(session.name.clone()),
-        (b"info", 0) => Reply::Text(Description::of(session).line(session.now)),
+        (b"info", 0) => Reply::Text(described(session, |id, _| id == session.id)),
         (b"list", _) => match list(session, arguments)? {
             list if session.shared.budget.has_room_for(list.len()) => Reply::Text(list),
             _ => no_memory(),
@@ -160,41 +141,45 @@ fn client(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply
             match what.to_ascii_lowercase().as_slice() {
                 b"lib-name" => session.library[0] = checked_name(value, "lib-name")?,
                 b"lib-ver" => session.library[1] = checked_name(value, "lib-ver")?,
-                _ => {
-                    let what = String::from_utf8_lossy(&what).into_owned();
-                    return Err(Reply::error(format!("Unrecognized option '{what}'")));
-                }
+                _ => return Err(Reply::error(format!("Unrecognized option '{}'", shown(&what)))),
             }
             Reply::OK
         }
         // Nothing is evicted, and no time of the last use is kept.
         (b"no-evict" | b"no-touch", 1) => Reply::OK,
-        (b"id" | b"getname" | b"info" | b"setname" | b"setinfo" | b"no-evict" | b"no-touch", _) => {
-            let word = String::from_utf8_lossy(&word).to_lowercase();
-            return Err(super::wrong_number(&format!("client|{word}")));
+        _ => {
+            let known = ["id", "getname", "info", "setname", "setinfo", "no-evict", "no-touch"];
+            return Err(arguments.wrong_subcommand(&word, &known));
         }
-        _ => return Err(unknown_part("CLIENT", &word)),
     };
     answer(reply)
 }
 
 /// `CLIENT LIST [TYPE type | ID id ...]`: the clients of this server.
 fn list(session: &Session, mut arguments: Arguments) -> Result<String, Reply> {
-    let clients = &session.shared.descriptions;
     match (arguments.option().as_deref(), arguments.words.len()) {
-        (None, _) => Ok(clients.list(session.now, |_, _| true)),
+        (None, _) => Ok(described(session, |_, _| true)),
         (Some(b"type"), 1) => match arguments.option().unwrap_or_default().as_slice() {
-            b"normal" => Ok(clients.list(session.now, |_, listens| !listens)),
-            b"pubsub" => Ok(clients.list(session.now, |_, listens| listens)),
+            b"normal" => Ok(described(session, |_, listens| !listens)),
+            b"pubsub" => Ok(described(session, |_, listens| listens)),
             b"master" | b"replica" | b"slave" => Ok(String::new()),
-            other => Err(Reply::error(format!("Unknown client type '{}'", super::shown(other)))),
+            other => Err(Reply::error(format!("Unknown client type '{}'", shown(other)))),
         },
         (Some(b"id"), 1..) => {
             let ids = arguments.words.map(|id| u64::try_from(integer(&id)?).ok());
             let ids: BTreeSet<_> =
                 ids.collect::<Option<_>>().ok_or_else(|| Reply::error("Invalid client ID"))?;
-            Ok(clients.list(session.now, |id, _| ids.contains(&id)))
+            Ok(described(session, |id, _| ids.contains(&id)))
         }
         _ => Err(Reply::syntax_error()),
     }
+}
+
+/// One line for each connection that is wanted, by its id and by whether it listens to channels.
+fn described(session: &Session, is_wanted: impl Fn(u64, bool) -> bool) -> String {
+    let line = |(id, Description { began, is_subscriber, fields: [first, rest] }): (&u64, &Description)| {
+        let age = session.now.since(*began).as_secs();
+        is_wanted(*id, *is_subscriber).then(|| format!("{first} age={age} {rest}\n"))
+    };
+    lock(&session.shared.descriptions).iter().filter_map(line).collect()
 }

@@ -1,12 +1,8 @@
 //! Commands on the time that keys have left.
 
-use std::cmp::Ordering;
-
-use super::{Arguments, Command, ONE_KEY, not_an_integer, read, write};
-use crate::redis::plan::Plan;
+use super::{Arguments, Command, ONE_KEY, Planned, not_an_integer, read, shown, write};
+use crate::redis::plan::{Plan, Slot, Update};
 use crate::redis::reply::Reply;
-use crate::redis::slot::Slot;
-use crate::redis::update::Update;
 use crate::state_machine::integer;
 use crate::state_machine::logged::Change;
 
@@ -82,45 +78,21 @@ fn invalid_time(arguments: &Arguments) -> Reply {
     Reply::error(format!("invalid expire time in '{}' command", arguments.command))
 }
 
-/// On which conditions a time to live is changed.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Conditions {
-    /// Whether the key must have one already.
-    has_one: Option<bool>,
-    /// Whether the new one must be longer or shorter. A key without one lives longest.
-    order: Option<Ordering>,
-}
-
-impl Conditions {
-    fn read(arguments: &mut Arguments) -> Result<Self, Reply> {
-        let options: Vec<_> = arguments.words.by_ref().collect();
-        let has = |option: &[u8]| options.iter().any(|word| word.eq_ignore_ascii_case(option));
-        let known = [&b"nx"[..], b"xx", b"gt", b"lt"];
-        if let Some(word) = options.iter().find(|word| !known.contains(&word.to_ascii_lowercase().as_slice()))
-        {
-            return Err(Reply::error(format!("Unsupported option {}", String::from_utf8_lossy(word))));
-        }
-        if has(b"nx") && options.iter().any(|word| !word.eq_ignore_ascii_case(b"nx")) {
-            return Err(Reply::error("NX and XX, GT or LT options at the same time are not compatible"));
-        }
-        if has(b"gt") && has(b"lt") {
-            return Err(Reply::error("GT and LT options at the same time are not compatible"));
-        }
-        let has_one = if has(b"nx") { Some(false) } else { has(b"xx").then_some(true) };
-        let order = if has(b"gt") { Some(Ordering::Greater) } else { has(b"lt").then_some(Ordering::Less) };
-        Ok(Self { has_one, order })
-    }
-
-    fn hold(self, current: Option<u64>, left: i64) -> bool {
-        let order = current.map_or(Ordering::Less, |current| i128::from(left).cmp(&i128::from(current)));
-        self.has_one.is_none_or(|has_one| has_one == current.is_some())
-            && self.order.is_none_or(|wanted| wanted == order)
-    }
-}
-
-fn expire(mut arguments: Arguments) -> Result<Plan, Reply> {
+/// `EXPIRE key time [NX | XX] [GT | LT]`, and the same in other units.
+fn expire(mut arguments: Arguments) -> Planned {
     let (key, number) = (arguments.key(), arguments.word());
-    let conditions = Conditions::read(&mut arguments)?;
+    let mut given = [false; 4];
+    for word in arguments.words.by_ref() {
+        let option = [b"nx", b"xx", b"gt", b"lt"].iter().position(|it| word.eq_ignore_ascii_case(*it));
+        given[option.ok_or_else(|| Reply::error(format!("Unsupported option {}", shown(&word))))?] = true;
+    }
+    let [has_none, has_one, longer, shorter] = given;
+    if has_none && (has_one || longer || shorter) {
+        return Err(Reply::error("NX and XX, GT or LT options at the same time are not compatible"));
+    }
+    if longer && shorter {
+        return Err(Reply::error("GT and LT options at the same time are not compatible"));
+    }
     let number = integer(&number).ok_or_else(not_an_integer)?;
     let unit: &[u8] = match arguments.command {
         "expire" => b"ex",
@@ -135,27 +107,30 @@ fn expire(mut arguments: Arguments) -> Result<Plan, Reply> {
         _ => Change::Expire { ttl_ms: Some(ttl_ms) },
     };
     let update = Update::one(key, move |slot| {
-        let changes = slot.exists() && conditions.hold(slot.ttl_ms(), left);
+        let holds = match slot.ttl_ms().map(|current| i128::from(left).cmp(&current.into())) {
+            // A key without a time to live lives longest.
+            None => !has_one && !longer,
+            Some(order) => !has_none && (!longer || order.is_gt()) && (!shorter || order.is_lt()),
+        };
+        let changes = slot.exists() && holds;
         if changes {
             Life::Ms(ttl_ms).set(slot);
         }
-        Reply::Integer(i64::from(changes))
+        Ok(Reply::count(changes))
     });
-    Ok(Plan::Update(if conditions == Conditions::default() { update.or(shortcut) } else { update }))
+    Ok(Plan::Update(if given == [false; 4] { update.or(shortcut) } else { update }))
 }
 
-fn persist(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn persist(mut arguments: Arguments) -> Planned {
     Ok(Plan::one(arguments.key(), |slot| {
         let changes = slot.ttl_ms().is_some();
-        if changes {
-            slot.expire(None);
-        }
-        Reply::Integer(i64::from(changes))
+        Life::Forever.set(slot);
+        Ok(Reply::count(changes))
     }))
 }
 
 /// `TTL`, `PTTL`, `EXPIRETIME` and `PEXPIRETIME`.
-fn ttl(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn ttl(mut arguments: Arguments) -> Planned {
     let key = arguments.key();
     let since = if arguments.command.ends_with("time") { arguments.now_ms } else { 0 };
     let in_ms = arguments.command.starts_with('p');

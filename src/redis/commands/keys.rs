@@ -3,18 +3,14 @@
 use std::collections::BTreeSet;
 
 use super::{
-    ALL_KEYS, Arguments, Command, CommandKind, NO_KEY, ONE_KEY, alone, database, not_an_integer, read,
-    server, sum, write,
+    ALL_KEYS, Arguments, Command, CommandKind, NO_KEY, ONE_KEY, Planned, alone, checked_pattern, database,
+    read, server, sum, write,
 };
 use crate::access::AUDIT;
-use crate::redis::glob;
-use crate::redis::plan::{Plan, ServerCommand};
+use crate::redis::plan::{Plan, ServerCommand, Slot, Update};
 use crate::redis::reply::Reply;
 use crate::redis::session::Session;
-use crate::redis::slot::Slot;
-use crate::redis::update::Update;
 use crate::state_machine::logged::{Change, Kind};
-use crate::state_machine::{Key, integer};
 
 pub(super) const COMMANDS: &[Command] = &[
     write("del", -2, ALL_KEYS, delete),
@@ -23,15 +19,12 @@ pub(super) const COMMANDS: &[Command] = &[
     read("touch", -2, ALL_KEYS, count),
     read("type", 2, ONE_KEY, kind),
     write("rename", 3, (1, 2, 1), rename),
-    write("renamenx", 3, (1, 2, 1), rename_new),
+    write("renamenx", 3, (1, 2, 1), rename),
     write("copy", -3, (1, 2, 1), copy),
-    write("move", 3, ONE_KEY, move_to),
+    write("move", 3, ONE_KEY, copy),
     alone(read("scan", -2, NO_KEY, scan)),
-    alone(read("keys", 2, NO_KEY, |mut arguments| {
-        Ok(Plan::Server(ServerCommand::Keys {
-            database: arguments.database,
-            pattern: glob::checked(arguments.word())?,
-        }))
+    alone(read("keys", 2, NO_KEY, |mut it| {
+        Ok(Plan::Server(ServerCommand::Keys { database: it.database, pattern: checked_pattern(it.word())? }))
     })),
     alone(read("randomkey", 1, NO_KEY, |it| Ok(Plan::Server(ServerCommand::RandomKey(it.database))))),
     alone(read("dbsize", 1, NO_KEY, |it| Ok(Plan::Server(ServerCommand::Size(it.database))))),
@@ -39,12 +32,12 @@ pub(super) const COMMANDS: &[Command] = &[
     alone(Command { kind: CommandKind::Write, ..server("flushall", -1, flush) }),
 ];
 
-fn delete(arguments: Arguments) -> Result<Plan, Reply> {
+fn delete(arguments: Arguments) -> Planned {
     let part = |key| {
         let update = Update::one(key, |slot| {
             let existed = slot.exists();
             slot.delete();
-            Reply::Integer(i64::from(existed))
+            Ok(Reply::count(existed))
         });
         update.or(Change::Delete { token: None })
     };
@@ -52,75 +45,31 @@ fn delete(arguments: Arguments) -> Result<Plan, Reply> {
     Ok(Plan::Split { parts: keys.into_iter().map(part).collect(), join: sum })
 }
 
-fn count(arguments: Arguments) -> Result<Plan, Reply> {
-    let part = |key| Update::read(key, |slot| Ok(Reply::Integer(i64::from(slot.exists()))));
+fn count(arguments: Arguments) -> Planned {
+    let part = |key| Update::one(key, |slot| Ok(Reply::count(slot.exists()))).only_reading();
     Ok(Plan::Split { parts: arguments.keys().map(part).collect(), join: sum })
 }
 
-fn kind(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn kind(mut arguments: Arguments) -> Planned {
     Ok(Plan::read(arguments.key(), |slot| Ok(Reply::Status(slot.kind().map_or("none", Kind::name)))))
 }
 
-fn no_such_key() -> Reply {
-    Reply::error("no such key")
-}
-
-fn rename(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (from, to) = (arguments.key(), arguments.key());
-    if from == to {
-        return Ok(Plan::one(from, |slot| if slot.exists() { Reply::OK } else { no_such_key() }));
-    }
-    Ok(two(from, to, |slots| {
-        if !copy_first(slots)? {
-            return Err(no_such_key());
+/// `RENAME` and `RENAMENX`.
+fn rename(mut arguments: Arguments) -> Planned {
+    let (mut keys, replaces) = (vec![arguments.key(), arguments.key()], arguments.command == "rename");
+    keys.dedup();
+    Ok(Plan::Update(Update::several(keys, move |slots| {
+        if !slots[0].exists() {
+            return Err(Reply::error("no such key"));
         }
-        slots[0].delete();
-        Ok(Reply::OK)
-    }))
+        transfer(slots, replaces, true).map(|moved| if replaces { Reply::OK } else { moved })
+    })))
 }
 
-fn rename_new(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (from, to) = (arguments.key(), arguments.key());
-    if from == to {
-        return Ok(Plan::one(from, |slot| if slot.exists() { Reply::Integer(0) } else { no_such_key() }));
-    }
-    Ok(two(from, to, |slots| if slots[0].exists() { move_first(slots) } else { Err(no_such_key()) }))
-}
-
-/// A plan for two keys that differ. `Err` is an answer, too.
-fn two(
-    from: Key,
-    to: Key,
-    run: impl Fn(&mut [Slot]) -> Result<Reply, Reply> + Send + Sync + 'static,
-) -> Plan {
-    Plan::Update(Update::several(vec![from, to], move |slots| run(slots).unwrap_or_else(|refusal| refusal)))
-}
-
-fn same_key() -> Reply {
-    Reply::error("source and destination objects are the same")
-}
-
-fn move_to(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let from = arguments.key();
-    let to = Key { database: database(&arguments.word())?, ..from.clone() };
-    if from == to {
-        return Err(same_key());
-    }
-    Ok(two(from, to, move_first))
-}
-
-/// Moves the first key to the second, unless that exists. Answers whether it did.
-fn move_first(slots: &mut [Slot]) -> Result<Reply, Reply> {
-    let moves = !slots[1].exists() && copy_first(slots)?;
-    if moves {
-        slots[0].delete();
-    }
-    Ok(Reply::Integer(i64::from(moves)))
-}
-
-fn copy(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (from, mut to) = (arguments.key(), arguments.key());
-    let mut replaces = false;
+/// `COPY key key [DB database] [REPLACE]` and `MOVE key database`.
+fn copy(mut arguments: Arguments) -> Planned {
+    let (from, moves, mut replaces) = (arguments.key(), arguments.command == "move", false);
+    let mut to = if moves { database(&arguments.word())?.key(from.name.clone()) } else { arguments.key() };
     while let Some(option) = arguments.option() {
         match option.as_slice() {
             b"replace" => replaces = true,
@@ -129,52 +78,34 @@ fn copy(mut arguments: Arguments) -> Result<Plan, Reply> {
         }
     }
     if from == to {
-        return Err(same_key());
+        return Err(Reply::error("source and destination objects are the same"));
     }
-    Ok(two(from, to, move |slots| {
-        let copies = (replaces || !slots[1].exists()) && copy_first(slots)?;
-        Ok(Reply::Integer(i64::from(copies)))
-    }))
+    Ok(Plan::Update(Update::several(vec![from, to], move |slots| transfer(slots, replaces, moves))))
 }
 
-/// Copies the first key to the second, with its time to live. `false`: it is absent.
-fn copy_first(slots: &mut [Slot]) -> Result<bool, Reply> {
-    let (from, to) = slots.split_at_mut(1);
-    to[0].copy(&mut from[0])
+/// Copies or moves the first key to the second, with its time to live. Answers whether it did.
+fn transfer(slots: &mut [Slot], replaces: bool, moves: bool) -> Result<Reply, Reply> {
+    let [from, to] = slots else { return Ok(Reply::Integer(0)) };
+    let copies = (replaces || !to.exists()) && to.copy(from)?;
+    if copies && moves {
+        from.delete();
+    }
+    Ok(Reply::count(copies))
 }
 
-fn scan(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn scan(mut arguments: Arguments) -> Planned {
     let cursor = std::str::from_utf8(&arguments.word()).ok().and_then(|cursor| cursor.parse().ok());
     let cursor: u64 = cursor.ok_or_else(|| Reply::error("invalid cursor"))?;
-    let (mut count, mut pattern, mut kind) = (10, None, None);
-    while let Some(option) = arguments.option() {
-        match option.as_slice() {
-            b"count" => {
-                let number = integer(&arguments.value()?).ok_or_else(not_an_integer)?;
-                count = usize::try_from(number)
-                    .ok()
-                    .filter(|count| *count > 0)
-                    .ok_or_else(Reply::syntax_error)?;
-            }
-            b"match" => pattern = Some(glob::checked(arguments.value()?)?),
-            b"type" => kind = Some(Kind::named(&arguments.value()?)),
-            _ => return Err(Reply::syntax_error()),
-        }
-    }
+    let (database, (count, pattern, kind)) = (arguments.database, arguments.scan_options()?);
+    let (pattern, kind) = (pattern.unwrap_or_else(|| b"*".to_vec()), kind.map(|kind| Kind::named(&kind)));
     if kind == Some(None) {
         // There are no values of this type.
         return Ok(Plan::Answer(Reply::Array(vec![Reply::bulk("0"), Reply::Array(Vec::new())])));
     }
-    Ok(Plan::Server(ServerCommand::Scan {
-        database: arguments.database,
-        cursor,
-        count,
-        pattern,
-        kind: kind.flatten(),
-    }))
+    Ok(Plan::Server(ServerCommand::Scan { database, cursor, count, pattern, kind: kind.flatten() }))
 }
 
-fn flush(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
+fn flush(session: &mut Session, mut arguments: Arguments) -> Planned {
     let option = arguments.option();
     let is_known = option.is_none_or(|option| [&b"sync"[..], b"async"].contains(&option.as_slice()));
     if !is_known || arguments.option().is_some() {

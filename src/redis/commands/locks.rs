@@ -1,12 +1,19 @@
 //! Roundtable's own commands: fair locks with fencing tokens, writes that they protect, and where a key is.
+//!
+//! **Problem.** What most clients use for a lock, `SET ... NX PX`, is neither fair nor safe: whoever asks at the right
+//! moment gets it, and a holder that was paused writes after its time. The swarm's own locks have a queue, and fencing
+//! tokens.
+//!
+//! **Method.** As in Redis, the client names the lock's *owner*, a word that only it knows, and how long it needs the
+//! lock. The same owner can ask again through any member: it gets the same token, and its time begins again. So a client
+//! that sends a command again, as most do after their connection broke, takes the lock once.
 
 use std::time::Duration;
 
 use super::expiry::{Life, life};
-use super::{Arguments, Command, ONE_KEY, alone, not_an_integer, read, server, write};
+use super::{Arguments, Command, ONE_KEY, Planned, alone, not_an_integer, read, server, write};
 use crate::client::{ClaimTerms, DEFAULT_LEASE, claim_of};
 use crate::id::FencingToken;
-use crate::redis::lock::{LockCommand, MAX_WAIT};
 use crate::redis::plan::{Plan, ServerCommand};
 use crate::redis::reply::Reply;
 use crate::redis::session::Session;
@@ -16,13 +23,14 @@ pub(super) const COMMANDS: &[Command] = &[
     alone(server("rt.lock", -3, take)),
     alone(server("rt.unlock", 3, release)),
     write("rt.set", -5, ONE_KEY, set),
-    alone(read("rt.where", 2, ONE_KEY, |mut arguments| {
-        Ok(Plan::Server(ServerCommand::Where { key: arguments.word() }))
-    })),
+    alone(read("rt.where", 2, ONE_KEY, |mut it| Ok(Plan::Server(ServerCommand::Where { key: it.word() })))),
 ];
 
+/// The longest that a client can wait for a lock.
+const MAX_WAIT: Duration = Duration::from_secs(60 * 60);
+
 /// `RT.LOCK name owner [EX seconds | PX milliseconds] [WAIT milliseconds]`
-fn take(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
+fn take(session: &mut Session, mut arguments: Arguments) -> Planned {
     let (name, owner) = (arguments.word(), arguments.word());
     let (mut lease, mut wait) = (DEFAULT_LEASE, Duration::ZERO);
     while let Some(option) = arguments.option() {
@@ -48,17 +56,16 @@ fn take(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> 
     // Others see who holds the lock.
     let note = session.name.clone();
     let claim = claim_of(&name, &owner);
-    Ok(Plan::Lock(LockCommand::Take(ClaimTerms { name, claim, lease, wait, note, is_own: false })))
+    Ok(Plan::Lock(ClaimTerms { name, claim, lease, wait, note, is_own: false }))
 }
 
-fn release(_: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
+fn release(_: &mut Session, mut arguments: Arguments) -> Planned {
     let (name, owner) = (arguments.word(), arguments.word());
-    let claim = claim_of(&name, &owner);
-    Ok(Plan::Lock(LockCommand::Release { name, claim }))
+    Ok(Plan::Unlock { claim: claim_of(&name, &owner), name })
 }
 
 /// `RT.SET key value TOKEN token [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds]`
-fn set(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn set(mut arguments: Arguments) -> Planned {
     let (key, value) = (arguments.key(), arguments.word());
     let (mut token, mut lives) = (None, None);
     while let Some(option) = arguments.option() {
@@ -73,12 +80,10 @@ fn set(mut arguments: Arguments) -> Result<Plan, Reply> {
             return Err(Reply::syntax_error());
         }
     }
-    let (Some(token), lives) = (token, lives.unwrap_or(Life::Forever)) else {
-        return Err(Reply::syntax_error());
-    };
+    let (token, lives) = (token.ok_or_else(Reply::syntax_error)?, lives.unwrap_or(Life::Forever));
     Ok(Plan::one(key, move |slot| {
         lives.put(slot, value.clone());
-        slot.fence(token);
-        Reply::OK
+        slot.token = slot.token.max(Some(token));
+        Ok(Reply::OK)
     }))
 }

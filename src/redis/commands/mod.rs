@@ -11,6 +11,7 @@ mod channels;
 mod collections;
 mod connection;
 mod expiry;
+mod info;
 mod keys;
 mod locks;
 mod numbers;
@@ -23,13 +24,13 @@ mod transactions;
 
 use std::fmt::Write as _;
 
+use super::failure::{refusal, too_much};
 use super::plan::Plan;
 use super::reply::Reply;
 use super::session::Session;
 use crate::access::Need;
-use crate::state_machine::{Database, Key, integer};
-pub(super) use connection::REDIS_VERSION;
-pub(super) use scripts::{called, not_for_scripts};
+use crate::channels::glob::MAX_PATTERN_BYTES;
+use crate::state_machine::{Database, Key, LimitError, MAX_STAGED_KEYS, MAX_VALUE_BYTES, integer};
 
 /// All commands, by purpose.
 const GROUPS: &[&[Command]] = &[
@@ -99,11 +100,14 @@ enum CommandKind {
     },
 }
 
+/// The plan for a command. `Err` is an answer, too.
+type Planned = Result<Plan, Reply>;
+
 /// What a command means.
 #[derive(Debug, Clone, Copy)]
 enum Function {
-    Data(fn(Arguments) -> Result<Plan, Reply>),
-    Session(fn(&mut Session, Arguments) -> Result<Plan, Reply>),
+    Data(fn(Arguments) -> Planned),
+    Session(fn(&mut Session, Arguments) -> Planned),
 }
 
 const ONE_KEY: (i8, i8, i8) = (1, 1, 1);
@@ -111,41 +115,23 @@ const ALL_KEYS: (i8, i8, i8) = (1, -1, 1);
 const NO_KEY: (i8, i8, i8) = (0, 0, 0);
 
 /// A command that only reads.
-const fn read(
-    name: &'static str,
-    words: i8,
-    keys: (i8, i8, i8),
-    plan: fn(Arguments) -> Result<Plan, Reply>,
-) -> Command {
+const fn read(name: &'static str, words: i8, keys: (i8, i8, i8), plan: fn(Arguments) -> Planned) -> Command {
     Command { name, words, kind: CommandKind::Read, keys, queued: Queued::Yes, plan: Function::Data(plan) }
 }
 
 /// A command that may change something.
-const fn write(
-    name: &'static str,
-    words: i8,
-    keys: (i8, i8, i8),
-    plan: fn(Arguments) -> Result<Plan, Reply>,
-) -> Command {
+const fn write(name: &'static str, words: i8, keys: (i8, i8, i8), plan: fn(Arguments) -> Planned) -> Command {
     Command { name, words, kind: CommandKind::Write, keys, queued: Queued::Yes, plan: Function::Data(plan) }
 }
 
 /// A command about the connection or the server.
-const fn server(
-    name: &'static str,
-    words: i8,
-    plan: fn(&mut Session, Arguments) -> Result<Plan, Reply>,
-) -> Command {
+const fn server(name: &'static str, words: i8, plan: fn(&mut Session, Arguments) -> Planned) -> Command {
     let kind = CommandKind::Server { open: false };
     Command { name, words, kind, keys: NO_KEY, queued: Queued::Yes, plan: Function::Session(plan) }
 }
 
 /// A command about the connection that is allowed before the client has given the password.
-const fn open(
-    name: &'static str,
-    words: i8,
-    plan: fn(&mut Session, Arguments) -> Result<Plan, Reply>,
-) -> Command {
+const fn open(name: &'static str, words: i8, plan: fn(&mut Session, Arguments) -> Planned) -> Command {
     Command { kind: CommandKind::Server { open: true }, ..server(name, words, plan) }
 }
 
@@ -159,8 +145,8 @@ const fn alone(command: Command) -> Command {
     Command { queued: Queued::Never, ..command }
 }
 
-/// The plan for a command that a client sent at `now_ms` by the wall clock. `Err` is an answer, too.
-pub(super) fn plan(session: &mut Session, words: Vec<Vec<u8>>, now_ms: u64) -> Result<Plan, Reply> {
+/// The plan for a command that a client sent at `now_ms` by the wall clock.
+pub(super) fn plan(session: &mut Session, words: Vec<Vec<u8>>, now_ms: u64) -> Planned {
     let admitted = admit(session, &words);
     if let Ok(command) = admitted {
         session.note_command(command.name);
@@ -168,17 +154,11 @@ pub(super) fn plan(session: &mut Session, words: Vec<Vec<u8>>, now_ms: u64) -> R
     if admitted.is_err() && selects_other(&words, session.selected.database) {
         session.selected.has_failed = true;
     }
-    if let Some(queue) = &mut session.queue {
-        match admitted {
-            Ok(Command { queued: Queued::No, .. }) => {}
-            Ok(_) => return queue.push(words).map(|()| Plan::Answer(Reply::Status("QUEUED"))),
-            Err(refusal) => {
-                queue.refused = true;
-                return Err(refusal);
-            }
-        }
+    let command = admitted.map_err(|refusal| refused(session, refusal))?;
+    if let Some(queue) = session.queue.as_mut().filter(|_| command.queued != Queued::No) {
+        queue.push(words).map_err(|refusal| refused(session, refusal))?;
+        return Ok(Plan::Answer(Reply::Status("QUEUED")));
     }
-    let command = admitted?;
     let plan = run(command, session, words, now_ms);
     if ["client", "hello", "reset", "select"].contains(&command.name) || command.name.ends_with("subscribe") {
         session.describe();
@@ -186,8 +166,8 @@ pub(super) fn plan(session: &mut Session, words: Vec<Vec<u8>>, now_ms: u64) -> R
     plan
 }
 
-/// The answer to a command that was refused before it was read.
-pub(super) fn skipped(session: &mut Session, refusal: Reply) -> Reply {
+/// The answer to a command that is refused before it has a plan. Its transaction will not run.
+pub(super) fn refused(session: &mut Session, refusal: Reply) -> Reply {
     if let Some(queue) = &mut session.queue {
         queue.refused = true;
     }
@@ -215,12 +195,18 @@ fn database(word: &[u8]) -> Result<Database, Reply> {
     number.and_then(|number| number.try_into().ok()).ok_or_else(|| Reply::error("DB index is out of range"))
 }
 
-/// Whether a command can use an argument that is longer than any value.
-pub(super) fn takes_long_arguments(words: &[Vec<u8>]) -> bool {
-    is_named(words, &["eval", "eval_ro", "evalsha", "evalsha_ro", "echo", "ping"])
+/// Refuses a command before the rest of it takes memory. So many words are `missing`, and the next has this `length`.
+pub(super) fn check_size(words: &[Vec<u8>], missing: usize, length: usize) -> Result<(), Reply> {
+    let takes_long_words = || is_named(words, &["eval", "eval_ro", "evalsha", "evalsha_ro", "echo", "ping"]);
+    if length > MAX_VALUE_BYTES && !takes_long_words() {
+        let error = LimitError::TooLarge { what: "value", size: length, limit: MAX_VALUE_BYTES };
+        return Err(Reply::error(error.to_string()));
+    }
+    let has_too_many_keys = missing > 2 * MAX_STAGED_KEYS && is_named(words, &["mset", "msetnx"]);
+    if has_too_many_keys { Err(refusal(&too_much())) } else { Ok(()) }
 }
 
-fn is_named(words: &[Vec<u8>], names: &[&str]) -> bool {
+pub(super) fn is_named(words: &[Vec<u8>], names: &[&str]) -> bool {
     words.first().is_some_and(|first| names.iter().any(|name| first.eq_ignore_ascii_case(name.as_bytes())))
 }
 
@@ -248,10 +234,13 @@ fn admit(session: &Session, words: &[Vec<u8>]) -> Result<&'static Command, Reply
         return Err(Reply::Error("NOAUTH Authentication required.".to_owned()));
     }
     if let Some(bearer) = &session.bearer {
-        bearer.check(need(command, words)).map_err(|error| super::store::refusal(&error))?;
+        bearer.check(need(command, words)).map_err(|error| refusal(&error))?;
     }
-    if let Some(refusal) = channels::refusal(session, command.name) {
-        return Err(refusal);
+    let name = command.name;
+    if session.only_listens() && !name.ends_with("subscribe") && !["ping", "quit", "reset"].contains(&name) {
+        return Err(Reply::error(format!(
+            "Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
+        )));
     }
     check_database(session, command)?;
     if session.queue.is_some() && command.queued == Queued::Never {
@@ -273,7 +262,7 @@ fn need(command: &Command, words: &[Vec<u8>]) -> Need<'static> {
     }
 }
 
-fn run(command: &Command, session: &mut Session, words: Vec<Vec<u8>>, now_ms: u64) -> Result<Plan, Reply> {
+fn run(command: &Command, session: &mut Session, words: Vec<Vec<u8>>, now_ms: u64) -> Planned {
     let mut words = words.into_iter();
     words.next();
     let arguments = Arguments { command: command.name, words, database: session.selected.database, now_ms };
@@ -356,9 +345,53 @@ impl Arguments {
         if self.words.next().is_some() { Err(wrong_number(self.command)) } else { Ok(()) }
     }
 
-    fn wrong_number(&self) -> Reply {
-        wrong_number(self.command)
+    /// The error for a subcommand that is not `known`, or has another number of arguments.
+    fn wrong_subcommand(&self, word: &[u8], known: &[&str]) -> Reply {
+        let (command, word) = (self.command, shown(word));
+        match known.iter().find(|known| known.eq_ignore_ascii_case(&word)) {
+            Some(known) => wrong_number(&format!("{command}|{known}")),
+            None => {
+                Reply::error(format!("unknown subcommand '{word}'. Try {} HELP.", command.to_uppercase()))
+            }
+        }
     }
+
+    /// Refuses an odd number of further words.
+    fn check_pairs(&self) -> Result<(), Reply> {
+        if self.words.len().is_multiple_of(2) { Ok(()) } else { Err(wrong_number(self.command)) }
+    }
+
+    /// Reads `[MATCH pattern] [COUNT count]`, and for `SCAN` also `[TYPE type]`.
+    fn scan_options(mut self) -> Result<ScanOptions, Reply> {
+        let (mut count, mut pattern, mut kind) = (10, None, None);
+        while let Some(option) = self.option() {
+            match option.as_slice() {
+                b"count" => match integer(&self.value()?).ok_or_else(not_an_integer)? {
+                    given @ 1.. => count = given.try_into().unwrap_or(usize::MAX),
+                    _ => return Err(Reply::syntax_error()),
+                },
+                b"match" => pattern = Some(checked_pattern(self.value()?)?),
+                b"type" if self.command == "scan" => kind = Some(self.value()?),
+                _ => return Err(Reply::syntax_error()),
+            }
+        }
+        Ok((count, pattern, kind))
+    }
+}
+
+/// The count, the pattern and the type.
+type ScanOptions = (usize, Option<Vec<u8>>, Option<Vec<u8>>);
+
+/// Refuses a pattern that is too long.
+fn checked_pattern(pattern: Vec<u8>) -> Result<Vec<u8>, Reply> {
+    if pattern.len() > MAX_PATTERN_BYTES {
+        return Err(Reply::error(format!("the pattern is longer than {MAX_PATTERN_BYTES} bytes")));
+    }
+    Ok(pattern)
+}
+
+fn answer(reply: Reply) -> Planned {
+    Ok(Plan::Answer(reply))
 }
 
 fn not_an_integer() -> Reply {

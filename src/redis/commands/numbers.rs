@@ -1,10 +1,11 @@
 //! Commands on values that are numbers.
 
-use super::{Arguments, Command, ONE_KEY, not_an_integer, write};
-use crate::redis::plan::Plan;
+use super::{Arguments, Command, ONE_KEY, Planned, not_an_integer, write};
+use crate::redis::failure::answer_to;
+use crate::redis::plan::{Plan, Update};
 use crate::redis::reply::Reply;
-use crate::redis::update::Update;
-use crate::state_machine::logged::Change;
+use crate::state_machine::collection::Fault;
+use crate::state_machine::logged::{Change, Kind};
 use crate::state_machine::{Key, integer};
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -16,33 +17,26 @@ pub(super) const COMMANDS: &[Command] = &[
 ];
 
 fn add(key: Key, by: i64) -> Plan {
-    let update = Update::typed(key, move |slot| {
+    let update = Update::one(key, move |slot| {
         let value = slot.string()?.map_or(Some(0), integer).ok_or_else(not_an_integer)?;
-        let sum = value.checked_add(by).ok_or_else(overflow)?;
+        let sum = value.checked_add(by).ok_or_else(|| answer_to(Fault::Overflow, Kind::String))?;
         slot.replace(sum.to_string().into_bytes());
         Ok(Reply::Integer(sum))
     });
     Plan::Update(update.or(Change::Increment { by }))
 }
 
-fn overflow() -> Reply {
-    Reply::error("increment or decrement would overflow")
-}
-
-fn subtract(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn subtract(mut arguments: Arguments) -> Planned {
     let (key, by) = (arguments.key(), arguments.number()?);
     let by = by.checked_neg().ok_or_else(|| Reply::error("decrement would overflow"))?;
     Ok(add(key, by))
 }
 
-fn add_decimal(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn add_decimal(mut arguments: Arguments) -> Planned {
     let (key, by) = (arguments.key(), arguments.word());
-    Ok(Plan::typed(key, move |slot| {
-        let (Some(value), Some(by)) =
-            (slot.string()?.map_or(Some(Number::ZERO), Number::read), Number::read(&by))
-        else {
-            return Err(not_a_float());
-        };
+    Ok(Plan::one(key, move |slot| {
+        let value = slot.string()?.map_or(Some(Number::ZERO), Number::read);
+        let (value, by) = value.zip(Number::read(&by)).ok_or_else(not_a_float)?;
         let sum = value.plus(by).ok_or_else(infinite)?;
         slot.replace(sum.clone().into_bytes());
         Ok(Reply::bulk(sum))
@@ -88,13 +82,8 @@ impl Number {
         if let Some(sum) = exact {
             let (sign, sum) = (if sum < 0 { "-" } else { "" }, sum.unsigned_abs());
             let unit = 10_u128.pow(PLACES);
-            let places = format!("{:017}", sum % unit);
-            return Some(
-                format!("{sign}{}.{places}", sum / unit)
-                    .trim_end_matches('0')
-                    .trim_end_matches('.')
-                    .to_owned(),
-            );
+            let text = format!("{sign}{}.{:017}", sum / unit, sum % unit);
+            return Some(text.trim_end_matches('0').trim_end_matches('.').to_owned());
         }
         let sum = self.float + other.float;
         sum.is_finite().then(|| sum.to_string())

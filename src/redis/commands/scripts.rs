@@ -2,14 +2,15 @@
 
 use std::sync::{Arc, OnceLock};
 
-use super::server::unknown_part;
 use super::{
-    Arguments, Command, CommandKind, Queued, alone, check_database, find, run, server, shown, wrong_number,
+    Arguments, Command, CommandKind, Planned, Queued, alone, check_database, find, run, server, shown,
 };
-use crate::redis::plan::Plan;
+use crate::redis::plan::{Plan, PlanCall, Planner};
 use crate::redis::reply::Reply;
-use crate::redis::scripts::{self, Invocation, ScriptCommand, ScriptHash};
+use crate::redis::scripts::{IS_BUILT_IN, Invocation, ScriptCommand, ScriptHash, no_script};
+use crate::redis::server::ServerState;
 use crate::redis::session::Session;
+use crate::state_machine::Database;
 
 pub(super) const COMMANDS: &[Command] = &[
     server("eval", -3, eval),
@@ -19,26 +20,13 @@ pub(super) const COMMANDS: &[Command] = &[
     alone(server("script", -2, script)),
 ];
 
-/// Commands about a connection or the server, which a script cannot call.
-const NOT_FOR_SCRIPTS: [&str; 13] = [
-    "auth",
-    "client",
-    "cluster",
-    "config",
-    "eval",
-    "eval_ro",
-    "evalsha",
-    "evalsha_ro",
-    "hello",
-    "readonly",
-    "readwrite",
-    "role",
-    "unwatch",
-];
+/// The commands about a connection or the server that a script can call.
+const FOR_SCRIPTS: [&str; 10] =
+    ["command", "echo", "info", "ping", "publish", "pubsub", "select", "spublish", "time", "wait"];
 
 /// Refuses scripts if this program cannot run them.
 fn check_feature() -> Result<(), Reply> {
-    if scripts::IS_BUILT_IN {
+    if IS_BUILT_IN {
         return Ok(());
     }
     Err(Reply::error(
@@ -47,34 +35,27 @@ fn check_feature() -> Result<(), Reply> {
 }
 
 /// `EVAL script numkeys [key ...] [arg ...]`, and the same with the hash of a script.
-fn eval(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
+fn eval(session: &mut Session, mut arguments: Arguments) -> Planned {
     check_feature()?;
     let (text, count) = (arguments.word(), arguments.number()?);
-    let Ok(count) = usize::try_from(count) else {
-        return Err(Reply::error("Number of keys can't be negative"));
-    };
+    let count = usize::try_from(count).map_err(|_| Reply::error("Number of keys can't be negative"))?;
     if count > arguments.words.len() {
         return Err(Reply::error("Number of keys can't be greater than number of args"));
     }
     let (hash, script) = if arguments.command.starts_with("evalsha") {
-        (ScriptHash::read(&text).ok_or_else(scripts::no_script)?, OnceLock::new())
+        (ScriptHash::read(&text).ok_or_else(no_script)?, OnceLock::new())
     } else {
         let script = session.shared.scripts.remember(text)?;
-        (script.hash(), OnceLock::from(script))
+        (script.hash, OnceLock::from(script))
     };
-    Ok(Plan::Script(Invocation {
-        database: arguments.database,
-        hash,
-        script,
-        keys: arguments.words.by_ref().take(count).collect(),
-        is_read_only: arguments.command.ends_with("_ro"),
-        seed: rand::random(),
-        shared: Arc::clone(&session.shared),
-        arguments: arguments.words.collect(),
-    }))
+    let Arguments { command, mut words, database, .. } = arguments;
+    let (keys, arguments) = (words.by_ref().take(count).collect(), words.collect());
+    let (is_read_only, seed) = (command.ends_with("_ro"), rand::random());
+    let invocation = Invocation { database, hash, script, keys, arguments, is_read_only, seed };
+    Ok(Plan::Script(invocation, session.shared.clone()))
 }
 
-fn script(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
+fn script(session: &mut Session, mut arguments: Arguments) -> Planned {
     check_feature()?;
     let word = arguments.word();
     let plan = match (word.to_ascii_lowercase().as_slice(), arguments.words.len()) {
@@ -89,26 +70,21 @@ fn script(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply
         },
         // A script that takes too long ends by itself.
         (b"kill", 0) => return Err(Reply::Error("NOTBUSY No scripts in execution right now.".to_owned())),
-        (b"load" | b"exists" | b"kill", _) => {
-            return Err(wrong_number(&format!("script|{}", String::from_utf8_lossy(&word).to_lowercase())));
-        }
-        _ => return Err(unknown_part("SCRIPT", &word)),
+        _ => return Err(arguments.wrong_subcommand(&word, &["load", "exists", "kill"])),
     };
     Ok(Plan::Scripts(plan))
 }
 
-/// The refusal of a command that only clients can send.
-pub(in crate::redis) fn not_for_scripts() -> Reply {
-    Reply::error("This Redis command is not allowed from script")
+impl Planner for ServerState {
+    fn begin(self: Arc<Self>, database: Database, is_read_only: bool) -> PlanCall {
+        let mut session = Session::of_script(self);
+        session.selected.database = database;
+        Box::new(move |words, now_ms| called(&mut session, words, now_ms, is_read_only))
+    }
 }
 
 /// The plan for a command that a script calls.
-pub(in crate::redis) fn called(
-    session: &mut Session,
-    words: Vec<Vec<u8>>,
-    now_ms: u64,
-    is_read_only: bool,
-) -> Result<Plan, Reply> {
+fn called(session: &mut Session, words: Vec<Vec<u8>>, now_ms: u64, is_read_only: bool) -> Planned {
     let Some(command) = words.first().and_then(|name| find(name)) else {
         let name = words.first().map(|name| shown(name)).unwrap_or_default();
         return Err(Reply::error(format!("Unknown Redis command called from script: '{name}'")));
@@ -116,9 +92,12 @@ pub(in crate::redis) fn called(
     if !command.takes(words.len()) {
         return Err(Reply::error("Wrong number of args calling Redis command from script"));
     }
-    let is_allowed = command.queued == Queued::Yes || ["keys", "scan"].contains(&command.name);
-    if !is_allowed || NOT_FOR_SCRIPTS.contains(&command.name) {
-        return Err(not_for_scripts());
+    let is_allowed = match command.kind {
+        CommandKind::Server { .. } => FOR_SCRIPTS.contains(&command.name),
+        _ => command.queued == Queued::Yes || ["keys", "scan"].contains(&command.name),
+    };
+    if !is_allowed {
+        return Err(Reply::error("This Redis command is not allowed from script"));
     }
     check_database(session, command)?;
     if is_read_only && (command.kind == CommandKind::Write || command.name.ends_with("publish")) {

@@ -1,20 +1,17 @@
 //! Commands on the server, as far as clients use them.
 
-use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
-use super::connection::answer;
-use super::{Arguments, Command, CommandKind, GROUPS, alone, find, server};
-use crate::redis::glob;
-use crate::redis::info::own_sections;
-use crate::redis::notices::Selection;
-use crate::redis::plan::{Plan, ServerCommand};
+use super::{Arguments, Command, CommandKind, GROUPS, Planned, alone, answer, checked_pattern, find, server};
+use crate::channels::glob;
+use crate::redis::plan::{About, Plan, Sentinel, ServerCommand};
 use crate::redis::reply::Reply;
-use crate::redis::sentinel::{About, Sentinel};
+use crate::redis::server::Selection;
 use crate::redis::session::Session;
 use crate::state_machine::{Database, MAX_VALUE_BYTES};
 
 pub(super) const COMMANDS: &[Command] = &[
-    server("info", -1, info),
+    server("info", -1, super::info::info),
     server("config", -2, config),
     server("command", -1, command),
     server("time", 1, time),
@@ -29,43 +26,21 @@ pub(super) const COMMANDS: &[Command] = &[
 /// Most names that `COMMAND INFO` takes: a description is far longer than its name.
 const MAX_DESCRIBED: usize = 1024;
 
-/// The error for a second word that a command does not have.
-pub(super) fn unknown_part(command: &str, part: &[u8]) -> Reply {
-    let part = super::shown(part);
-    Reply::error(format!("unknown subcommand '{part}'. Try {command} HELP."))
-}
-
-fn no_cluster(_: &mut Session, _: Arguments) -> Result<Plan, Reply> {
+fn no_cluster(_: &mut Session, _: Arguments) -> Planned {
     Err(Reply::error("This instance has cluster support disabled"))
 }
 
-fn role(session: &mut Session, _: Arguments) -> Result<Plan, Reply> {
-    answer(Reply::Array(if session.shared.failover.is_demoted() {
-        // A replica that has not found its master.
-        vec![
-            Reply::bulk("slave"),
-            Reply::bulk("?"),
+fn role(session: &mut Session, _: Arguments) -> Planned {
+    if !session.shared.failover.is_demoted.load(Relaxed) {
+        return answer(Reply::Array(vec![
+            Reply::bulk("master"),
             Reply::Integer(0),
-            Reply::bulk("connect"),
-            Reply::Integer(-1),
-        ]
-    } else {
-        vec![Reply::bulk("master"), Reply::Integer(0), Reply::Array(Vec::new())]
-    }))
-}
-
-fn info(session: &mut Session, arguments: Arguments) -> Result<Plan, Reply> {
-    let wanted: Vec<_> = arguments.words.map(|word| word.to_ascii_lowercase()).collect();
-    let all = [&b"default"[..], b"all", b"everything"];
-    let wants = |section: &str| {
-        wanted.is_empty() || wanted.iter().any(|word| word == section.as_bytes() || all.contains(&&word[..]))
-    };
-    let text = own_sections(session, wants);
-    let (memory, keyspace) = (wants("memory"), wants("keyspace"));
-    if memory || keyspace {
-        return Ok(Plan::Server(ServerCommand::Info { text, memory, keyspace }));
+            Reply::Array(Vec::new()),
+        ]));
     }
-    answer(Reply::Text(text))
+    // A replica that has not found its master.
+    let [role, host, state] = ["slave", "?", "connect"].map(Reply::bulk);
+    answer(Reply::Array(vec![role, host, Reply::Integer(0), state, Reply::Integer(-1)]))
 }
 
 /// The setting that clients can change.
@@ -87,11 +62,11 @@ fn settings(session: &Session) -> [(&'static str, String); 9] {
     ]
 }
 
-fn config(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
+fn config(session: &mut Session, mut arguments: Arguments) -> Planned {
     let word = arguments.word();
     match word.to_ascii_lowercase().as_slice() {
         b"get" if arguments.words.len() > 0 => {
-            let patterns = arguments.words.map(|pattern| glob::checked(pattern.to_ascii_lowercase()));
+            let patterns = arguments.words.map(|pattern| checked_pattern(pattern.to_ascii_lowercase()));
             let patterns: Vec<_> = patterns.collect::<Result<_, _>>()?;
             let fits = |name: &str| patterns.iter().any(|pattern| glob::matches(pattern, name.as_bytes()));
             let found = settings(session).into_iter().filter(|(name, _)| fits(name));
@@ -102,16 +77,14 @@ fn config(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply
                 answer(Reply::Map(found))
             }
         }
-        b"get" => Err(super::wrong_number("config|get")),
         b"set" if arguments.words.len() >= 2 => set_config(session, arguments),
-        b"set" => Err(super::wrong_number("config|set")),
         b"resetstat" => answer(Reply::OK),
-        _ => Err(unknown_part("CONFIG", &word)),
+        _ => Err(arguments.wrong_subcommand(&word, &["get", "set"])),
     }
 }
 
 /// `CONFIG SET notify-keyspace-events flags` concerns the clients of this server.
-fn set_config(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
+fn set_config(session: &mut Session, mut arguments: Arguments) -> Planned {
     let (name, value) = (arguments.word(), arguments.word());
     if !name.eq_ignore_ascii_case(NOTIFY.as_bytes()) || arguments.words.len() > 0 {
         let name = String::from_utf8_lossy(&name).into_owned();
@@ -122,14 +95,11 @@ fn set_config(session: &mut Session, mut arguments: Arguments) -> Result<Plan, R
             "CONFIG SET failed (possibly related to argument '{NOTIFY}') - Invalid event class character. Use 'Ag$lshzxeKEtmdn'."
         )));
     };
-    let channels = Arc::clone(&session.shared.channels);
+    let channels = &session.shared.channels;
     channels.select(selection);
     // From the answer on, clients that listen already are told.
-    Ok(if *channels.wants_events.borrow() {
-        Plan::Subscribed { channels, events: true, reply: Reply::OK }
-    } else {
-        Plan::Answer(Reply::OK)
-    })
+    let events = *channels.wants_events.borrow();
+    if events { Ok(Plan::Subscribed { events, reply: Reply::OK }) } else { answer(Reply::OK) }
 }
 
 /// A command, as `COMMAND` describes it.
@@ -140,24 +110,14 @@ fn description(command: &Command) -> Reply {
         CommandKind::Server { open: true } => "no_auth",
         CommandKind::Server { open: false } => "loading",
     };
-    let (first, last, step) = command.keys;
-    let number = |number: i8| Reply::Integer(i64::from(number));
-    let none = || Reply::Array(Vec::new());
-    Reply::Array(vec![
-        Reply::bulk(command.name),
-        number(command.words),
-        Reply::Array(vec![Reply::Status(flag)]),
-        number(first),
-        number(last),
-        number(step),
-        none(),
-        none(),
-        none(),
-        none(),
-    ])
+    let flags = Reply::Array(vec![Reply::Status(flag)]);
+    let mut fields = vec![Reply::bulk(command.name), Reply::count(command.words), flags];
+    fields.extend(<[i8; 3]>::from(command.keys).map(Reply::count));
+    fields.extend(vec![Reply::Array(Vec::new()); 4]);
+    Reply::Array(fields)
 }
 
-fn command(_: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
+fn command(_: &mut Session, mut arguments: Arguments) -> Planned {
     let all = || GROUPS.iter().copied().flatten();
     let Some(word) = arguments.words.next() else {
         return answer(Reply::Array(all().map(description).collect()));
@@ -172,16 +132,16 @@ fn command(_: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
             let names = arguments.words;
             answer(Reply::Array(names.map(|name| find(&name).map_or(Reply::Nil, description)).collect()))
         }
-        _ => Err(unknown_part("COMMAND", &word)),
+        _ => Err(arguments.wrong_subcommand(&word, &[])),
     }
 }
 
-fn time(_: &mut Session, arguments: Arguments) -> Result<Plan, Reply> {
+fn time(_: &mut Session, arguments: Arguments) -> Planned {
     let (seconds, ms) = (arguments.now_ms / 1000, arguments.now_ms % 1000);
     answer(Reply::Array(vec![Reply::bulk(seconds.to_string()), Reply::bulk((ms * 1000).to_string())]))
 }
 
-fn wait(_: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
+fn wait(_: &mut Session, mut arguments: Arguments) -> Planned {
     let (_replicas, timeout) = (arguments.number()?, arguments.number()?);
     if timeout < 0 {
         return Err(Reply::error("timeout is negative"));
@@ -189,14 +149,14 @@ fn wait(_: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
     Ok(Plan::Server(ServerCommand::Replicas))
 }
 
-fn sentinel(session: &mut Session, mut arguments: Arguments) -> Result<Plan, Reply> {
+fn sentinel(session: &mut Session, mut arguments: Arguments) -> Planned {
     let word = arguments.word().to_ascii_lowercase();
     let about = match word.as_slice() {
         b"get-master-addr-by-name" => About::Address,
         b"master" | b"masters" => About::Master,
         b"sentinels" => About::Sentinels,
         b"replicas" | b"slaves" => About::Replicas,
-        _ => return Err(unknown_part("SENTINEL", &word)),
+        _ => return Err(arguments.wrong_subcommand(&word, &[])),
     };
     if arguments.words.len() != usize::from(word != b"masters") {
         return Err(super::wrong_number(&format!("sentinel|{}", super::shown(&word))));

@@ -3,29 +3,26 @@
 use std::collections::BTreeMap;
 
 use super::expiry::{Life, life};
-use super::{ALL_KEYS, Arguments, Command, ONE_KEY, read, write};
-use crate::redis::plan::Plan;
+use super::{ALL_KEYS, Arguments, Command, ONE_KEY, Planned, read, write};
+use crate::redis::plan::{Plan, Slot, Update};
 use crate::redis::reply::Reply;
-use crate::redis::slot::Slot;
-use crate::redis::transaction::too_much;
-use crate::redis::update::Update;
-use crate::state_machine::{Key, MAX_STAGED_KEYS, MAX_VALUE_BYTES};
+use crate::state_machine::{Key, MAX_VALUE_BYTES};
 
 pub(super) const COMMANDS: &[Command] = &[
     read("get", 2, ONE_KEY, get),
     write("set", -3, ONE_KEY, set),
-    write("setnx", 3, ONE_KEY, set_new),
+    write("setnx", 3, ONE_KEY, set_many),
     write("setex", 4, ONE_KEY, set_for),
     write("psetex", 4, ONE_KEY, set_for),
-    write("getset", 3, ONE_KEY, get_and_set),
+    write("getset", 3, ONE_KEY, set),
     write("getdel", 2, ONE_KEY, get_and_delete),
     write("getex", -2, ONE_KEY, get_and_expire),
     write("delex", -2, ONE_KEY, delete_if),
     read("mget", -2, ALL_KEYS, get_many),
     write("mset", -3, (1, -1, 2), set_many),
-    write("msetnx", -3, (1, -1, 2), set_many_new),
+    write("msetnx", -3, (1, -1, 2), set_many),
     write("append", 3, ONE_KEY, append),
-    read("strlen", 2, ONE_KEY, length),
+    read("strlen", 2, ONE_KEY, |mut it| Ok(length(it.key()))),
     read("getrange", 4, ONE_KEY, range),
     read("substr", 4, ONE_KEY, range),
     write("setrange", 4, ONE_KEY, set_range),
@@ -36,8 +33,10 @@ fn value_of(slot: &Slot) -> Result<Reply, Reply> {
     Ok(slot.string()?.map_or(Reply::Nil, Reply::bulk))
 }
 
-fn get(mut arguments: Arguments) -> Result<Plan, Reply> {
-    Ok(Plan::read(arguments.key(), value_of))
+fn get(mut arguments: Arguments) -> Planned {
+    let mut update = Update::one(arguments.key(), |slot| value_of(slot)).only_reading();
+    update.is_get = true;
+    Ok(Plan::Update(update))
 }
 
 /// On which condition a key is changed.
@@ -74,9 +73,11 @@ impl SetCondition {
     }
 }
 
-fn set(mut arguments: Arguments) -> Result<Plan, Reply> {
+/// `SET` and `GETSET`.
+fn set(mut arguments: Arguments) -> Planned {
     let (key, value) = (arguments.key(), arguments.word());
-    let (mut condition, mut lives, mut returns_old) = (SetCondition::Always, None, false);
+    let (mut condition, mut lives) = (SetCondition::Always, None);
+    let mut returns_old = arguments.command == "getset";
     while let Some(option) = arguments.option() {
         if option == b"get" {
             returns_old = true;
@@ -96,7 +97,7 @@ fn set(mut arguments: Arguments) -> Result<Plan, Reply> {
         }
     }
     let lives = lives.and_then(|(_, life)| life).unwrap_or(Life::Forever);
-    Ok(Plan::typed(key, move |slot| {
+    Ok(Plan::one(key, move |slot| {
         let old = if returns_old { Some(value_of(slot)?) } else { None };
         let holds = condition.holds(slot)?;
         if holds {
@@ -106,47 +107,23 @@ fn set(mut arguments: Arguments) -> Result<Plan, Reply> {
     }))
 }
 
-fn set_new(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (key, value) = (arguments.key(), arguments.word());
-    Ok(Plan::one(key, move |slot| {
-        if slot.exists() {
-            return Reply::Integer(0);
-        }
-        slot.put(value.clone(), None);
-        Reply::Integer(1)
-    }))
-}
-
 /// `SETEX` and `PSETEX`.
-fn set_for(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn set_for(mut arguments: Arguments) -> Planned {
     let key = arguments.key();
     let unit: &[u8] = if arguments.command == "setex" { b"ex" } else { b"px" };
     let lives = life(unit, &mut arguments)?.unwrap_or(Life::Forever);
     let value = arguments.word();
     Ok(Plan::one(key, move |slot| {
         lives.put(slot, value.clone());
-        Reply::OK
+        Ok(Reply::OK)
     }))
 }
 
-fn get_and_set(mut arguments: Arguments) -> Result<Plan, Reply> {
-    let (key, value) = (arguments.key(), arguments.word());
-    Ok(Plan::typed(key, move |slot| {
-        let old = value_of(slot)?;
-        slot.put(value.clone(), None);
-        Ok(old)
-    }))
+fn get_and_delete(mut arguments: Arguments) -> Planned {
+    Ok(Plan::one(arguments.key(), |slot| value_of(slot).inspect(|_| slot.delete())))
 }
 
-fn get_and_delete(mut arguments: Arguments) -> Result<Plan, Reply> {
-    Ok(Plan::typed(arguments.key(), |slot| {
-        let old = value_of(slot)?;
-        slot.delete();
-        Ok(old)
-    }))
-}
-
-fn get_and_expire(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn get_and_expire(mut arguments: Arguments) -> Planned {
     let key = arguments.key();
     let mut lives = None;
     while let Some(option) = arguments.option() {
@@ -156,7 +133,7 @@ fn get_and_expire(mut arguments: Arguments) -> Result<Plan, Reply> {
         }
         lives = given;
     }
-    Ok(Plan::typed(key, move |slot| {
+    Ok(Plan::one(key, move |slot| {
         let value = value_of(slot)?;
         if let Some(lives) = lives.filter(|_| slot.exists()) {
             lives.set(slot);
@@ -165,7 +142,7 @@ fn get_and_expire(mut arguments: Arguments) -> Result<Plan, Reply> {
     }))
 }
 
-fn delete_if(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn delete_if(mut arguments: Arguments) -> Planned {
     let key = arguments.key();
     let condition = match arguments.option() {
         Some(option) => match SetCondition::read(&option, &mut arguments)? {
@@ -175,7 +152,7 @@ fn delete_if(mut arguments: Arguments) -> Result<Plan, Reply> {
         None => SetCondition::Always,
     };
     arguments.end()?;
-    Ok(Plan::typed(key, move |slot| {
+    Ok(Plan::one(key, move |slot| {
         let deletes = slot.exists() && condition.holds(slot)?;
         if deletes {
             slot.delete();
@@ -184,74 +161,52 @@ fn delete_if(mut arguments: Arguments) -> Result<Plan, Reply> {
     }))
 }
 
-fn get_many(arguments: Arguments) -> Result<Plan, Reply> {
-    let value = |slot: &Slot| Ok(value_of(slot).unwrap_or(Reply::Nil));
-    let parts = arguments.keys().map(|key| Update::read(key, value)).collect();
+fn get_many(arguments: Arguments) -> Planned {
+    let value = |slot: &mut Slot| Ok(value_of(slot).unwrap_or(Reply::Nil));
+    let parts = arguments.keys().map(|key| Update::one(key, value).only_reading()).collect();
     Ok(Plan::Split { parts, join: Reply::Array })
 }
 
-/// Pairs of key and value; of several values of a key, the last one.
-fn pairs(mut arguments: Arguments) -> Result<BTreeMap<Key, Vec<u8>>, Reply> {
-    if !arguments.words.len().is_multiple_of(2) {
-        return Err(arguments.wrong_number());
-    }
-    if arguments.words.len() / 2 > MAX_STAGED_KEYS {
-        return Err(Reply::error(too_much().to_string()));
-    }
-    let mut pairs = BTreeMap::new();
-    while arguments.words.len() > 0 {
-        pairs.insert(arguments.key(), arguments.word());
-    }
-    Ok(pairs)
-}
-
-fn set_many(arguments: Arguments) -> Result<Plan, Reply> {
-    let (keys, values): (Vec<_>, Vec<_>) = pairs(arguments)?.into_iter().unzip();
+/// `MSET`, `MSETNX` and `SETNX`. Of several values of a key, the last one counts.
+fn set_many(mut arguments: Arguments) -> Planned {
+    arguments.check_pairs()?;
+    let only_new = arguments.command.ends_with("nx");
+    let pairs = (0..arguments.words.len() / 2).map(|_| (arguments.key(), arguments.word()));
+    let (keys, values): (Vec<_>, Vec<_>) = pairs.collect::<BTreeMap<_, _>>().into_iter().unzip();
     Ok(Plan::Update(Update::several(keys, move |slots| {
-        put_all(slots, &values);
-        Reply::OK
-    })))
-}
-
-fn put_all(slots: &mut [Slot], values: &[Vec<u8>]) {
-    for (slot, value) in slots.iter_mut().zip(values) {
-        slot.put(value.clone(), None);
-    }
-}
-
-fn set_many_new(arguments: Arguments) -> Result<Plan, Reply> {
-    let (keys, values): (Vec<_>, Vec<_>) = pairs(arguments)?.into_iter().unzip();
-    Ok(Plan::Update(Update::several(keys, move |slots| {
-        if slots.iter().any(Slot::exists) {
-            return Reply::Integer(0);
+        if only_new && slots.iter().any(Slot::exists) {
+            return Ok(Reply::Integer(0));
         }
-        put_all(slots, &values);
-        Reply::Integer(1)
+        slots.iter_mut().zip(&values).for_each(|(slot, value)| slot.put(value.clone(), None));
+        Ok(if only_new { Reply::Integer(1) } else { Reply::OK })
     })))
 }
 
-fn too_long() -> Reply {
-    Reply::error("string exceeds maximum allowed size (proto-max-bulk-len)")
-}
-
-fn append(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn append(mut arguments: Arguments) -> Planned {
     let (key, end) = (arguments.key(), arguments.word());
-    Ok(Plan::typed(key, move |slot| {
-        let value = [slot.string()?.unwrap_or_default(), &end[..]].concat();
-        let length = value.len();
-        if length > MAX_VALUE_BYTES {
-            return Err(too_long());
-        }
-        slot.replace(value);
-        Ok(Reply::count(length))
-    }))
+    Ok(Plan::one(key, move |slot| write_at(slot, None, &end)))
 }
 
-fn length(mut arguments: Arguments) -> Result<Plan, Reply> {
-    Ok(Plan::read(arguments.key(), |slot| Ok(Reply::count(slot.string()?.map_or(0, <[u8]>::len)))))
+/// Writes a part of a value, at an offset or at its end. Answers the new length.
+fn write_at(slot: &mut Slot, offset: Option<usize>, part: &[u8]) -> Result<Reply, Reply> {
+    let old = slot.string()?.unwrap_or_default();
+    let offset = offset.unwrap_or(old.len());
+    let length = offset.saturating_add(part.len()).max(old.len());
+    if length > MAX_VALUE_BYTES {
+        return Err(Reply::error("string exceeds maximum allowed size (proto-max-bulk-len)"));
+    }
+    let mut value = vec![0; length];
+    value[..old.len()].copy_from_slice(old);
+    value[offset..offset + part.len()].copy_from_slice(part);
+    slot.replace(value);
+    Ok(Reply::count(length))
 }
 
-fn range(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn length(key: Key) -> Plan {
+    Plan::read(key, |slot| Ok(Reply::count(slot.string()?.map_or(0, <[u8]>::len))))
+}
+
+fn range(mut arguments: Arguments) -> Planned {
     let (key, first, last) = (arguments.key(), arguments.number()?, arguments.number()?);
     Ok(Plan::read(key, move |slot| Ok(Reply::bulk(slice(slot.string()?.unwrap_or_default(), first, last)))))
 }
@@ -268,23 +223,12 @@ fn slice(value: &[u8], first: i64, last: i64) -> &[u8] {
     value.get(at(first)..at(end)).unwrap_or_default()
 }
 
-fn set_range(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn set_range(mut arguments: Arguments) -> Planned {
     let (key, offset, part) = (arguments.key(), arguments.number()?, arguments.word());
     let Ok(offset) = usize::try_from(offset) else { return Err(Reply::error("offset is out of range")) };
-    Ok(Plan::typed(key, move |slot| {
-        let old = slot.string()?.unwrap_or_default();
-        if part.is_empty() {
-            return Ok(Reply::count(old.len()));
-        }
-        let end = offset.saturating_add(part.len());
-        if end > MAX_VALUE_BYTES {
-            return Err(too_long());
-        }
-        let mut value = old.to_vec();
-        value.resize(value.len().max(end), 0);
-        value[offset..end].copy_from_slice(&part);
-        let length = value.len();
-        slot.replace(value);
-        Ok(Reply::count(length))
-    }))
+    Ok(if part.is_empty() {
+        length(key)
+    } else {
+        Plan::one(key, move |slot| write_at(slot, Some(offset), &part))
+    })
 }

@@ -3,10 +3,9 @@
 use super::*;
 use crate::client::tests::Net;
 use crate::id::Version;
-use crate::redis::slot::Slot;
-use crate::redis::store::Store;
+use crate::redis::execution::Store;
+use crate::redis::plan::Slot;
 use crate::redis::tests::{answers, converse, session};
-use crate::state_machine::Operation;
 use crate::state_machine::collection::AnyEntry;
 use crate::state_machine::logged::{Change, Kind};
 
@@ -432,10 +431,10 @@ async fn a_shortcut_answers_as_the_function_of_its_command() {
                 Plan::Split { mut parts, .. } => parts.remove(0),
                 other => panic!("{other:?}"),
             };
-            assert!(update.shortcut().is_some());
+            assert!(update.shortcut.is_some());
             let entry = value.map(|value| {
                 let kind = Kind::String;
-                AnyEntry { value: value.into(), kind, length: None, version: Version(1), ttl_ms: None }.into()
+                AnyEntry { value: value.into(), kind, length: None, version: Version(1), ttl_ms: None }
             });
             let expected = update.run(&mut [Slot::read(entry)]);
             assert_eq!(
@@ -458,11 +457,9 @@ fn a_command_that_changes_only_the_time_to_live_writes_no_value() {
         let words = command.split(' ').map(|word| word.as_bytes().to_vec()).collect();
         let Ok(Plan::Update(update)) = plan(&mut session(None), words, 0) else { panic!("{command}") };
         let (value, kind, version) = (b"v".to_vec(), Kind::String, Version(1));
-        let mut slot =
-            Slot::read(Some(AnyEntry { value, kind, length: None, version, ttl_ms: Some(100) }.into()));
+        let mut slot = Slot::read(Some(AnyEntry { value, kind, length: None, version, ttl_ms: Some(100) }));
         update.run(std::slice::from_mut(&mut slot));
-        assert_eq!(slot.clone().into_change(), Some(Change::Expire { ttl_ms }), "{command}");
-        assert!(matches!(slot.into_operation("k".into()), Some(Operation::Transact { .. })));
+        assert_eq!(slot.into_change(), Some(Change::Expire { ttl_ms }), "{command}");
     }
 }
 

@@ -3,13 +3,11 @@
 use std::mem::replace;
 use std::sync::Arc;
 
-use super::connection::answer;
-use super::{ALL_KEYS, Arguments, Command, at_once, plan, server};
+use super::{ALL_KEYS, Arguments, Command, Planned, answer, at_once, plan, server};
 use crate::redis::budget::no_memory;
-use crate::redis::plan::Plan;
+use crate::redis::plan::{Plan, Transaction, Watched};
 use crate::redis::reply::Reply;
 use crate::redis::session::{Queue, Session};
-use crate::redis::transaction::{Transaction, Watched};
 use crate::state_machine::{Key, MAX_STAGED_BYTES, MAX_TRANSACTION_KEYS};
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -23,7 +21,7 @@ pub(super) const COMMANDS: &[Command] = &[
 /// Memory of a watched key beside its name.
 const WATCHED_BYTES: usize = 96;
 
-fn multi(session: &mut Session, _: Arguments) -> Result<Plan, Reply> {
+fn multi(session: &mut Session, _: Arguments) -> Planned {
     if session.queue.is_some() {
         return Err(Reply::error("MULTI calls can not be nested"));
     }
@@ -31,7 +29,7 @@ fn multi(session: &mut Session, _: Arguments) -> Result<Plan, Reply> {
     answer(Reply::OK)
 }
 
-fn exec(session: &mut Session, arguments: Arguments) -> Result<Plan, Reply> {
+fn exec(session: &mut Session, arguments: Arguments) -> Planned {
     let Some(queue) = session.queue.take() else { return Err(Reply::error("EXEC without MULTI")) };
     let watched = session.unwatch();
     if queue.refused {
@@ -60,25 +58,18 @@ fn exec(session: &mut Session, arguments: Arguments) -> Result<Plan, Reply> {
     Ok(Plan::Transaction { transaction: Arc::new(Transaction { steps, watched, is_merged: false }), has_run })
 }
 
-fn discard(session: &mut Session, _: Arguments) -> Result<Plan, Reply> {
-    if session.queue.take().is_none() {
-        return Err(Reply::error("DISCARD without MULTI"));
-    }
-    session.unwatch();
-    answer(Reply::OK)
+fn discard(session: &mut Session, arguments: Arguments) -> Planned {
+    session.queue.take().ok_or_else(|| Reply::error("DISCARD without MULTI"))?;
+    unwatch(session, arguments)
 }
 
-fn watch(session: &mut Session, arguments: Arguments) -> Result<Plan, Reply> {
+fn watch(session: &mut Session, arguments: Arguments) -> Planned {
     if session.queue.is_some() {
         return Err(Reply::error("WATCH inside MULTI is not allowed"));
     }
-    let mut new = Watched::new();
-    for key in arguments.keys() {
-        // Watching a key again changes nothing.
-        if !session.watched.contains_key(&key) {
-            new.entry(key).or_default();
-        }
-    }
+    // Watching a key again changes nothing.
+    let new = arguments.keys().filter(|key| !session.watched.contains_key(key));
+    let new: Watched = new.map(|key| (key, Arc::default())).collect();
     if session.watched.len() + new.len() > MAX_TRANSACTION_KEYS {
         return Err(Reply::error(format!("a client can watch {MAX_TRANSACTION_KEYS} keys")));
     }
@@ -89,11 +80,11 @@ fn watch(session: &mut Session, arguments: Arguments) -> Result<Plan, Reply> {
         session.watched.insert(Key::default(), Arc::default());
         return Err(no_memory());
     }
-    session.watched.extend(new.iter().map(|(key, seen)| (key.clone(), Arc::clone(seen))));
+    session.watched.extend(new.clone());
     Ok(Plan::Watch(new))
 }
 
-fn unwatch(session: &mut Session, _: Arguments) -> Result<Plan, Reply> {
+fn unwatch(session: &mut Session, _: Arguments) -> Planned {
     session.unwatch();
     answer(Reply::OK)
 }

@@ -3,21 +3,16 @@
 //! **Problem.** Most libraries for locks, rate limits and caches are written as such scripts. Redis runs a script while
 //! nothing else happens.
 //!
-//! **Method.** A script is a function of keys, like every other command (`update`), and a step of a
-//! [`transaction`](super::transaction). It runs over what was read, without changing anything. If it needs a key that was
-//! not read, it waits while its connection reads the key, or many at once (`lookahead`). What it has written is committed if
+//! **Method.** A script is a function of keys, like every other command, and a step of a
+//! transaction. It runs over what was read, without changing anything. If it needs a key that was
+//! not read, it waits while its connection reads the key, or many at once. What it has written is committed if
 //! nothing that it depends on has changed; otherwise it runs again. So a script is atomic over all partitions, needs not
 //! declare its keys, and only its effects are replicated.
 //!
-//! `lua` runs a script, `call` its commands, `threads` has the threads for both, and `swarm` keeps the texts of scripts where
-//! every member finds them.
+//! `lua` runs a script on one of the `threads`. Its commands, and the texts that the swarm stores, belong to `execution`.
 
-mod call;
-mod limits;
-mod lookahead;
 #[cfg_attr(not(feature = "lua"), path = "no_lua.rs")]
 mod lua;
-mod swarm;
 #[cfg(test)]
 #[cfg(feature = "lua")]
 mod tests;
@@ -25,25 +20,20 @@ mod threads;
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use sha1::{Digest, Sha1};
 
 use super::reply::Reply;
-use super::session::ServerState;
 use crate::state_machine::Database;
 use crate::sync::lock;
-pub(super) use call::ScriptThread;
-pub(super) use limits::note_limits;
-pub(crate) use limits::scripts_over_limit;
-pub(super) use lookahead::Lookahead;
-pub(super) use lua::IS_BUILT_IN;
+pub(super) use lua::{IS_BUILT_IN, Interpreter};
 pub(super) use threads::{Interrupted, Threads};
 
 /// Longest text of a script, in bytes.
-const MAX_SCRIPT_BYTES: usize = 1024 * 1024;
+pub(super) const MAX_SCRIPT_BYTES: usize = 1024 * 1024;
 /// Scripts that a server remembers.
 const MAX_KNOWN: usize = 1000;
 /// Their texts, in bytes.
@@ -52,7 +42,7 @@ const MAX_KNOWN_BYTES: usize = 16 * 1024 * 1024;
 const NEEDLESS_OPTIONS: [&str; 4] = ["allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
 
 /// The SHA-1 of a script's text, by which clients name it.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct ScriptHash([u8; 20]);
 
 impl ScriptHash {
@@ -72,24 +62,18 @@ impl fmt::Display for ScriptHash {
     }
 }
 
-impl fmt::Debug for ScriptHash {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
-
 /// The text of a script.
 #[derive(Debug)]
 pub(super) struct Script {
-    hash: ScriptHash,
-    text: Vec<u8>,
+    pub(super) hash: ScriptHash,
+    pub(super) text: Vec<u8>,
     /// Length of a first line with options, which is not Lua.
     options: usize,
-    is_read_only: bool,
+    pub(super) is_read_only: bool,
     /// The swarm has it.
-    is_kept: AtomicBool,
+    pub(super) is_kept: AtomicBool,
     /// The log has a warning that it exceeded a limit.
-    is_reported: AtomicBool,
+    pub(super) is_reported: AtomicBool,
 }
 
 impl Script {
@@ -98,18 +82,7 @@ impl Script {
             return Err(Reply::error(format!("a script can have {MAX_SCRIPT_BYTES} bytes")));
         }
         let (options, is_read_only) = options(&text).map_err(Reply::error)?;
-        Ok(Self {
-            hash,
-            text,
-            options,
-            is_read_only,
-            is_kept: AtomicBool::new(false),
-            is_reported: AtomicBool::new(false),
-        })
-    }
-
-    pub(super) fn hash(&self) -> ScriptHash {
-        self.hash
+        Ok(Self { hash, text, options, is_read_only, is_kept: false.into(), is_reported: false.into() })
     }
 
     /// What Lua runs. It begins with a line end if there were options, so that its lines keep their numbers.
@@ -163,7 +136,6 @@ pub(super) struct Invocation {
     /// Seeds the script's random numbers, so that a retry draws the same ones.
     #[cfg_attr(not(feature = "lua"), expect(dead_code, reason = "there is no interpreter"))]
     pub(super) seed: u64,
-    pub(super) shared: Arc<ServerState>,
 }
 
 /// What `SCRIPT` does.
@@ -182,23 +154,16 @@ pub(super) fn no_script() -> Reply {
 /// The scripts of a server, and the threads that run them.
 #[derive(Debug, Default)]
 pub(super) struct Scripts {
-    known: Mutex<Known>,
+    /// Each with the number of its last use.
+    known: Mutex<HashMap<ScriptHash, (Arc<Script>, u64)>>,
+    uses: AtomicU64,
     pub(super) threads: Threads,
     /// Scripts in the swarm when this server last counted them, and those that it has added since.
-    stored: AtomicUsize,
+    pub(super) stored: AtomicUsize,
     /// When it counts them again, in microseconds by the client's clock.
-    count_after: AtomicU64,
+    pub(super) count_after: AtomicU64,
     /// When it tries again to add one, in microseconds by the client's clock.
-    add_after: AtomicU64,
-}
-
-#[derive(Debug, Default)]
-struct Known {
-    /// Each with the number of its last use.
-    scripts: HashMap<ScriptHash, (Arc<Script>, u64)>,
-    uses: u64,
-    // Invariant: the sum of the texts' lengths.
-    bytes: usize,
+    pub(super) add_after: AtomicU64,
 }
 
 impl Scripts {
@@ -209,43 +174,31 @@ impl Scripts {
             return Ok(known);
         }
         let script = Arc::new(Script::new(hash, text)?);
-        lock(&self.known).add(&script);
+        let mut known = lock(&self.known);
+        known.insert(hash, (Arc::clone(&script), self.uses.fetch_add(1, Ordering::Relaxed)));
+        let mut bytes: usize = known.values().map(|(script, _)| script.text.len()).sum();
+        while (known.len() > MAX_KNOWN || bytes > MAX_KNOWN_BYTES)
+            && let Some((oldest, _)) = known.values().min_by_key(|(_, used)| *used).cloned()
+        {
+            bytes -= oldest.text.len();
+            known.remove(&oldest.hash);
+        }
         Ok(script)
     }
 
     pub(super) fn known(&self, hash: ScriptHash) -> Option<Arc<Script>> {
-        let mut known = lock(&self.known);
-        known.uses += 1;
-        let now = known.uses;
-        known.scripts.get_mut(&hash).map(|(script, used)| {
-            *used = now;
+        lock(&self.known).get_mut(&hash).map(|(script, used)| {
+            *used = self.uses.fetch_add(1, Ordering::Relaxed);
             Arc::clone(script)
         })
     }
 
     /// Forgets a text that is no program.
-    fn forget(&self, hash: ScriptHash) {
-        let mut known = lock(&self.known);
-        if let Some((script, _)) = known.scripts.remove(&hash) {
-            known.bytes -= script.text.len();
-        }
+    pub(super) fn forget(&self, hash: ScriptHash) {
+        lock(&self.known).remove(&hash);
     }
 
-    fn forget_all(&self) {
-        *lock(&self.known) = Known::default();
-    }
-}
-
-impl Known {
-    fn add(&mut self, script: &Arc<Script>) {
-        let added = self.scripts.insert(script.hash, (Arc::clone(script), self.uses));
-        self.bytes += script.text.len() - added.map_or(0, |(same, _)| same.text.len());
-        while (self.scripts.len() > MAX_KNOWN || self.bytes > MAX_KNOWN_BYTES)
-            && let Some((_, oldest)) =
-                self.scripts.iter().map(|(hash, (_, used))| (*used, *hash)).min_by_key(|it| it.0)
-            && let Some((forgotten, _)) = self.scripts.remove(&oldest)
-        {
-            self.bytes -= forgotten.text.len();
-        }
+    pub(super) fn forget_all(&self) {
+        lock(&self.known).clear();
     }
 }

@@ -18,11 +18,11 @@ fn missing() -> Reply {
 
 #[expect(clippy::unused_self, clippy::unnecessary_wraps, reason = "in place of what has something")]
 impl Interpreter {
-    pub(super) fn check(&mut self, _script: &Script) -> Result<(), Reply> {
+    pub(in crate::redis) fn check(&mut self, _script: &Script) -> Result<(), Reply> {
         Err(missing())
     }
 
-    pub(super) fn run(
+    pub(in crate::redis) fn run(
         &mut self,
         _script: &Script,
         _invocation: &Invocation,

@@ -37,7 +37,7 @@ fn patient_client() -> Client {
 #[tokio::test]
 async fn answers_are_those_of_redis_to_the_byte() {
     let client = patient_client();
-    let server = session(None).shared;
+    let server = session(None).shared.clone();
     // Storing so many takes long.
     server.scripts.add_after.store(u64::MAX, Ordering::Relaxed);
     for protocol in [2, 3] {
@@ -196,7 +196,7 @@ async fn a_script_is_known_to_all_members_until_it_is_removed() {
 #[tokio::test]
 async fn a_script_is_stored_again_when_another_server_removed_it() {
     let client = patient_client();
-    let (one, other) = (session(None).shared, session(None).shared);
+    let (one, other) = (session(None).shared.clone(), session(None).shared.clone());
     let ask = async |server, line: &str| {
         answers_in(Session::of_script(Arc::clone(server)), &client, format!("{line}\r\n").as_bytes()).await
     };
@@ -241,7 +241,7 @@ async fn a_script_that_writes_without_end_is_refused() {
         let said = said(&client, &[&eval(script)]).await;
         assert!(said.contains("read and write too much"), "{script}: {said}");
     }
-    assert!(super::scripts_over_limit() >= 3);
+    assert!(crate::redis::scripts_over_limit() >= 3);
 }
 
 #[tokio::test]
@@ -309,13 +309,12 @@ fn run(interpreter: &mut Interpreter, text: &str, must_stop: bool) -> Option<Rep
     let script = Script::new(ScriptHash::of(text.as_bytes()), text.into()).unwrap();
     let invocation = Invocation {
         database: crate::state_machine::Database::FIRST,
-        hash: script.hash(),
+        hash: script.hash,
         script: std::sync::OnceLock::new(),
         keys: Vec::new(),
         arguments: Vec::new(),
         is_read_only: false,
         seed: 1,
-        shared: session(None).shared,
     };
     interpreter.run(&script, &invocation, &Arc::new(AtomicBool::new(must_stop)), &mut |_| None)
 }
@@ -582,11 +581,12 @@ async fn when_all_threads_are_stuck_scripts_are_refused() {
     let mut held = Vec::new();
     for _ in 0..4 {
         let (free, wait) = channel::<()>();
-        let stuck = threads.run(Duration::from_millis(50), move |_, _| wait.recv().is_ok()).await;
+        let stuck =
+            threads.run(tokio::time::sleep(Duration::from_millis(50)), move |_, _| wait.recv().is_ok()).await;
         assert_eq!(stuck, Err(Interrupted::TooLong));
         held.push(free);
     }
-    let run = |limit| threads.run(Duration::from_millis(limit), |_, _| 7);
+    let run = |limit| threads.run(tokio::time::sleep(Duration::from_millis(limit)), |_, _| 7);
     assert_eq!(run(50).await, Err(Interrupted::Busy));
     held.pop();
     assert_eq!(run(300_000).await, Ok(7));
@@ -599,16 +599,16 @@ fn only_the_scripts_used_last_are_remembered() {
     for number in 0..super::MAX_KNOWN - 1 {
         scripts.remember(format!("return {number}").into_bytes()).unwrap();
     }
-    assert!(scripts.known(first.hash()).is_some());
+    assert!(scripts.known(first.hash).is_some());
     scripts.remember(b"return 'last'".to_vec()).unwrap();
-    assert!(scripts.known(first.hash()).is_some());
+    assert!(scripts.known(first.hash).is_some());
     assert!(scripts.known(ScriptHash::of(b"return 0")).is_none());
     // A long one takes the place of many.
     let long = |number: u8| vec![number; super::MAX_SCRIPT_BYTES];
     for number in 0..20 {
         scripts.remember(long(number)).unwrap();
     }
-    assert!(scripts.known(first.hash()).is_none() && scripts.known(ScriptHash::of(&long(19))).is_some());
+    assert!(scripts.known(first.hash).is_none() && scripts.known(ScriptHash::of(&long(19))).is_some());
     assert!(scripts.remember(vec![b' '; super::MAX_SCRIPT_BYTES + 1]).is_err());
 }
 
@@ -678,4 +678,37 @@ async fn a_script_moves_more_than_one_log_entry_holds() {
         assert!(said == expected && requests < 100, "{script}: {said} after {requests} requests");
     }
     assert!(net.is_free());
+}
+
+#[tokio::test]
+async fn neighbouring_scripts_commit_together_and_fail_alone() {
+    let net = crate::client::tests::Net::new().upgraded();
+    let (client, server) = (net.client().with_deadline(MAX_DEADLINE), session(None).shared.clone());
+    server.scripts.add_after.store(u64::MAX, Ordering::Relaxed);
+    let send = async |input: String| {
+        answers_in(Session::of_script(Arc::clone(&server)), &client, input.as_bytes()).await
+    };
+    let count = "eval \"return redis.call('incr', KEYS[1])\" 1 n\n";
+    assert!(send(count.repeat(50)).await.lines().eq((1..=50).map(|sum| format!(":{sum}"))));
+    assert!(net.asked() < 10, "{}", net.asked());
+    let refused = eval("redis.call('incr', 'n') redis.call('set', '', 1)");
+    let said = send(format!("{count}{refused}\n{count}")).await;
+    assert!(said.starts_with(":51\n-ERR ") && said.ends_with("\n:52\n"), "{said}");
+}
+
+#[tokio::test]
+async fn a_script_pops_from_a_list_that_is_too_long_to_fetch() {
+    let net = crate::client::tests::Net::new().upgraded();
+    cost(&net, "for i = 1, 5000 do redis.call('rpush', 'l', i .. string.rep(' ', 500)) end").await;
+    let pop = "local sum = 0 for i = 1, 4000 do sum = sum + redis.call('lpop', 'l') end return sum";
+    let (said, requests) = cost(&net, pop).await;
+    assert!(said == ":8002000\n" && requests < 100, "{said} after {requests} requests");
+    assert_eq!(cost(&net, "return redis.call('lpop', 'l') + redis.call('llen', 'l')").await.0, ":5000\n");
+}
+
+#[tokio::test]
+async fn a_script_may_return_the_backlog_that_it_has_moved() {
+    let net = crate::client::tests::Net::new().upgraded();
+    let script = "local all = {} for i = 1, 35 do all[i] = string.rep('x', 1e6) redis.call('rpush', 'l', all[i]) end return all";
+    assert_eq!(cost(&net, script).await.0.lines().next(), Some("*35"));
 }

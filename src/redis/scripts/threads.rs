@@ -7,10 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::Duration;
 
 use tokio::sync::{Semaphore, oneshot};
-use tokio::time::timeout;
 
 use super::lua::Interpreter;
 use crate::sync::lock;
@@ -66,10 +64,10 @@ impl Drop for StopOnDrop {
 }
 
 impl Threads {
-    /// Does work on one of the threads, within this time. The work must end soon after its second argument is `true`.
+    /// Does work on one of the threads, until the time has `expired`. The work must end soon after its second argument is `true`.
     pub(in crate::redis) async fn run<T: Send + 'static>(
         &self,
-        limit: Duration,
+        expired: impl Future<Output = ()>,
         work: impl FnOnce(&mut Interpreter, &Arc<AtomicBool>) -> T + Send + 'static,
     ) -> Result<T, Interrupted> {
         let mut has_thread = false;
@@ -77,9 +75,7 @@ impl Threads {
         let _stop_on_drop = StopOnDrop(Arc::clone(&stop));
         let working = async {
             // Never closed.
-            let Ok(permit) = Arc::clone(&self.permits).acquire_owned().await else {
-                return Err(Interrupted::Busy);
-            };
+            let permit = Arc::clone(&self.permits).acquire_owned().await;
             has_thread = true;
             let (answer, answered) = oneshot::channel();
             self.give(Box::new(move |interpreter, become_idle| {
@@ -92,16 +88,16 @@ impl Threads {
             }))?;
             answered.await.map_err(|_| Interrupted::Failed)
         };
-        let result = timeout(limit, working).await;
-        result.unwrap_or(Err(if has_thread { Interrupted::TooLong } else { Interrupted::Busy }))
+        tokio::select! {
+            biased;
+            result = working => result,
+            () = expired => Err(if has_thread { Interrupted::TooLong } else { Interrupted::Busy }),
+        }
     }
 
     fn give(&self, work: Work) -> Result<(), Interrupted> {
         let idle = lock(&self.idle).pop();
-        let thread = match idle {
-            Some(thread) => thread,
-            None => self.start()?,
-        };
+        let thread = idle.map_or_else(|| self.start(), Ok)?;
         // The thread is idle, so it takes the job at once.
         let job = Job { work, thread: thread.clone() };
         thread.send(job).map_err(|_| Interrupted::Failed)

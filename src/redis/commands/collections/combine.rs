@@ -2,12 +2,11 @@
 
 use std::collections::HashMap;
 
-use super::super::{ALL_KEYS, Arguments, Command, NO_KEY, ONE_KEY, read, write};
+use super::super::{ALL_KEYS, Arguments, Command, NO_KEY, ONE_KEY, Planned, read, write};
 use super::lists::or_all;
 use super::{Taken, at_least, bulks, found, listed, number, several};
-use crate::redis::plan::Plan;
+use crate::redis::plan::{Plan, Slot};
 use crate::redis::reply::Reply;
-use crate::redis::slot::Slot;
 use crate::state_machine::collection::{Action, Score};
 use crate::state_machine::logged::Kind;
 use crate::state_machine::{Key, joined, strings};
@@ -44,7 +43,7 @@ struct Options {
 }
 
 /// The name of each of these commands says all: `[sz](union|inter|diff)(store|card)?`.
-fn combine(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn combine(mut arguments: Arguments) -> Planned {
     let name = arguments.command;
     let kind = if name.starts_with('z') { Kind::SortedSet } else { Kind::Set };
     let destination = name.ends_with("store").then(|| arguments.key());

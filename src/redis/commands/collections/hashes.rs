@@ -1,11 +1,10 @@
 //! Commands on hashes: fields in the order in which they were created, each with a value.
 
 use super::super::numbers::{Number, infinite, not_a_float};
-use super::super::{Arguments, Command, ONE_KEY, read, write};
+use super::super::{Arguments, Command, ONE_KEY, Planned, read, write};
 use super::{counting, delete, exists, find, found, length, listed, number, one, pairs, random, scan};
-use crate::redis::plan::Plan;
+use crate::redis::plan::{Plan, Update};
 use crate::redis::reply::Reply;
-use crate::redis::update::Update;
 use crate::state_machine::collection::{Action, When};
 use crate::state_machine::logged::Kind::Hash;
 use crate::state_machine::{Edits, joined};
@@ -41,11 +40,9 @@ fn value(found: Option<&[u8]>) -> Reply {
     found.map_or(Reply::Nil, Reply::bulk)
 }
 
-fn set(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn set(mut arguments: Arguments) -> Planned {
     let key = arguments.key();
-    if !arguments.words.len().is_multiple_of(2) {
-        return Err(arguments.wrong_number());
-    }
+    arguments.check_pairs()?;
     let elements = &joined(arguments.words.as_slice().chunks(2).map(joined));
     let when = When { exists: (arguments.command == "hsetnx").then_some(false), higher: None };
     let edits = Edits::of(Hash, Action::Put { elements, when, counts_changes: false });
@@ -53,19 +50,19 @@ fn set(mut arguments: Arguments) -> Result<Plan, Reply> {
     Ok(Plan::Update(Update::edit(key, Hash, edits, answer).by_number()))
 }
 
-fn values(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn values(mut arguments: Arguments) -> Planned {
     one(arguments.key(), Hash, Action::ALL, |all| {
         Reply::Array(pairs(Hash, &all.strings).into_iter().map(|(_, value)| value).collect())
     })
 }
 
-fn add_decimal(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn add_decimal(mut arguments: Arguments) -> Planned {
     let (key, field) = (arguments.key(), arguments.word());
     let by = Number::read(&arguments.word()).ok_or_else(not_a_float)?;
     if !by.is_finite() {
         return Err(Reply::error("value is NaN or Infinity"));
     }
-    Ok(Plan::typed(key, move |slot| {
+    Ok(Plan::one(key, move |slot| {
         let old = slot.run(Hash, Action::Find(&joined([&field])))?;
         let value = found(&old).next().flatten().map_or(Some(Number::ZERO), Number::read);
         let value = value.ok_or_else(|| Reply::error("hash value is not a float"))?;

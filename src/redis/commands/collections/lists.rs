@@ -1,13 +1,12 @@
 //! Commands on lists.
 
-use super::super::{Arguments, Command, NO_KEY, ONE_KEY, not_an_integer, read, write};
+use super::super::{Arguments, Command, NO_KEY, ONE_KEY, Planned, not_an_integer, read, write, wrong_number};
 use super::{
     at_least, blocking, bulks, count_of_pop, counting, first_bulk, is_second, length, one, pop_blocking,
     pop_many, seconds, several, signed,
 };
-use crate::redis::plan::Plan;
+use crate::redis::plan::{Plan, Update};
 use crate::redis::reply::Reply;
-use crate::redis::update::Update;
 use crate::state_machine::collection::{Action, Span};
 use crate::state_machine::logged::Kind::List;
 use crate::state_machine::{Edits, integer, joined, strings};
@@ -46,15 +45,8 @@ pub(in crate::redis::commands) const COMMANDS: &[Command] = &[
     }),
     write("lrem", 4, ONE_KEY, |mut it| {
         let (key, count) = (it.key(), signed(&it.word())?);
-        counting(
-            key,
-            List,
-            Action::RemoveEqual {
-                element: &it.word(),
-                reverse: count < 0,
-                limit: or_all(count.unsigned_abs()),
-            },
-        )
+        let (element, limit) = (&it.word(), or_all(count.unsigned_abs()));
+        counting(key, List, Action::RemoveEqual { element, reverse: count < 0, limit })
     }),
     write("ltrim", 4, ONE_KEY, |mut it| {
         let (key, span) = (it.key(), Span::Ranks(it.number()?, it.number()?));
@@ -71,15 +63,15 @@ pub(super) fn or_all(limit: u64) -> u64 {
     if limit == 0 { u64::MAX } else { limit }
 }
 
-fn push(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn push(mut arguments: Arguments) -> Planned {
     let (key, front) = (arguments.key(), arguments.command.starts_with('l'));
     let elements = &if front { joined(arguments.words.rev()) } else { joined(arguments.words) };
     counting(key, List, Action::Push { elements, front, creates: !arguments.command.ends_with('x') })
 }
 
-fn pop(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn pop(mut arguments: Arguments) -> Planned {
     if arguments.words.len() > 2 {
-        return Err(arguments.wrong_number());
+        return Err(wrong_number(arguments.command));
     }
     let (key, count) = (arguments.key(), count_of_pop(&mut arguments)?);
     let action = Action::Take { reverse: arguments.command == "rpop", count: count.unwrap_or(1) };
@@ -98,7 +90,7 @@ fn key_and_elements(key: Reply, taken: &[u8]) -> Reply {
     Reply::Array(vec![key, Reply::Array(bulks(taken))])
 }
 
-fn move_one(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn move_one(mut arguments: Arguments) -> Planned {
     let keys = vec![arguments.key(), arguments.key()];
     let (reverse, front) = if arguments.command.ends_with("move") {
         (is_second(&arguments.word(), ENDS)?, !is_second(&arguments.word(), ENDS)?)
@@ -126,7 +118,7 @@ fn move_one(mut arguments: Arguments) -> Result<Plan, Reply> {
 }
 
 /// `LPOS key element [RANK rank] [COUNT count] [MAXLEN length]`
-fn positions(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn positions(mut arguments: Arguments) -> Planned {
     let (key, element) = (arguments.key(), &arguments.word());
     let (mut rank, mut count, mut within) = (1, None, 0);
     while let Some(option) = arguments.option() {

@@ -15,14 +15,11 @@ mod tests;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{Arguments, not_an_integer};
-use crate::redis::blocking::{Awaited, BlockedOn};
-use crate::redis::elements::answer_to;
-use crate::redis::glob;
-use crate::redis::plan::Plan;
+use super::{Arguments, Planned, not_an_integer};
+use crate::channels::glob;
+use crate::redis::failure::answer_to;
+use crate::redis::plan::{Awaited, BlockedOn, MAX_RANGE_BYTES, Plan, Slot, Update, memory_of};
 use crate::redis::reply::Reply;
-use crate::redis::slot::{MAX_RANGE_BYTES, Slot, memory_of};
-use crate::redis::update::Update;
 use crate::state_machine::collection::{Action, Fault, Returned, Score};
 use crate::state_machine::logged::Kind;
 use crate::state_machine::{Edits, Key, integer, joined, strings};
@@ -33,18 +30,21 @@ const MAX_SCAN_STEPS: usize = 64 * 1024 * 1024;
 /// To go through elements takes about so many times as long as to copy their bytes.
 const ELEMENT_PASSES: usize = 64;
 
+/// Makes an answer of the name of a key, and the elements that were taken from it.
+type OfTaken = fn(Reply, &[u8]) -> Reply;
+
 /// The plan of one action.
 fn one(
     key: Key,
     kind: Kind,
     action: Action<'_>,
     answer: impl Fn(Returned) -> Reply + Send + Sync + 'static,
-) -> Result<Plan, Reply> {
+) -> Planned {
     Ok(Plan::Update(Update::edit(key, kind, Edits::of(kind, action), answer)))
 }
 
 /// The plan of one action whose number is the answer.
-fn counting(key: Key, kind: Kind, action: Action<'_>) -> Result<Plan, Reply> {
+fn counting(key: Key, kind: Kind, action: Action<'_>) -> Planned {
     Ok(Plan::Update(Update::edit(key, kind, Edits::of(kind, action), number).by_number()))
 }
 
@@ -63,8 +63,7 @@ fn several(
     let positions: Vec<_> = keys.into_iter().map(position).collect();
     // It may go through a key as often as it names it.
     let passes = ELEMENT_PASSES * (positions.len() - distinct.len() + 1);
-    Update::several(distinct, move |slots| run(slots, &positions).unwrap_or_else(|refusal| refusal))
-        .with_passes(passes)
+    Update::several(distinct, move |slots| run(slots, &positions)).with_passes(passes)
 }
 
 /// The memory that a command has taken for the elements of several keys.
@@ -128,12 +127,7 @@ fn found(returned: &Returned) -> impl Iterator<Item = Option<&[u8]>> {
 }
 
 /// A command that looks up names. `many`: its answer is an array.
-fn find(
-    mut arguments: Arguments,
-    kind: Kind,
-    many: bool,
-    answer: fn(Option<&[u8]>) -> Reply,
-) -> Result<Plan, Reply> {
+fn find(mut arguments: Arguments, kind: Kind, many: bool, answer: fn(Option<&[u8]>) -> Reply) -> Planned {
     one(arguments.key(), kind, Action::Find(&joined(arguments.words)), move |returned| {
         let mut answers = found(&returned).map(answer);
         if many { Reply::Array(answers.collect()) } else { answers.next().unwrap_or(Reply::Nil) }
@@ -144,11 +138,11 @@ fn exists(found: Option<&[u8]>) -> Reply {
     Reply::Integer(found.is_some().into())
 }
 
-fn length(mut arguments: Arguments, kind: Kind) -> Result<Plan, Reply> {
+fn length(mut arguments: Arguments, kind: Kind) -> Planned {
     counting(arguments.key(), kind, Action::COUNT)
 }
 
-fn delete(mut arguments: Arguments, kind: Kind) -> Result<Plan, Reply> {
+fn delete(mut arguments: Arguments, kind: Kind) -> Planned {
     counting(arguments.key(), kind, Action::Delete(&joined(arguments.words)))
 }
 
@@ -174,19 +168,13 @@ fn signed(word: &[u8]) -> Result<i64, Reply> {
 }
 
 /// `... key [count [option]]`: some elements by chance. A negative count allows the same one again.
-fn random(mut arguments: Arguments, kind: Kind, option: &[u8]) -> Result<Plan, Reply> {
+fn random(mut arguments: Arguments, kind: Kind, option: &[u8]) -> Planned {
     let (key, seed) = (arguments.key(), rand::random());
     let Some(count) = arguments.words.next() else {
-        return one(
-            key,
-            kind,
-            Action::Random { seed, count: 1, repeats: false, with_values: false },
-            move |returned| {
-                strings(&returned.strings)
-                    .next()
-                    .map_or(Reply::Nil, |element| Reply::bulk(parts(kind, element).0))
-            },
-        );
+        let action = Action::Random { seed, count: 1, repeats: false, with_values: false };
+        return one(key, kind, action, move |it| {
+            pairs(kind, &it.strings).pop().map_or(Reply::Nil, |it| it.0)
+        });
     };
     let count = signed(&count)?;
     let with_values = match arguments.option() {
@@ -202,18 +190,18 @@ fn random(mut arguments: Arguments, kind: Kind, option: &[u8]) -> Result<Plan, R
 }
 
 /// `... key cursor [MATCH pattern] [COUNT count]`
-fn scan(mut arguments: Arguments, kind: Kind) -> Result<Plan, Reply> {
+fn scan(mut arguments: Arguments, kind: Kind) -> Planned {
     let (key, cursor) = (arguments.key(), arguments.word());
     let digits = str::from_utf8(cursor.strip_prefix(b"-").unwrap_or(&cursor)).ok();
     let cursor =
         digits.and_then(|digits| digits.parse().ok()).ok_or_else(|| Reply::error("invalid cursor"))?;
     // Redis looks at the key first.
-    let options = options_of_scan(arguments);
+    let options = arguments.scan_options();
     let (count, passes) =
-        options.as_ref().map_or((1, 0), |(count, pattern)| (*count, pattern.as_ref().map_or(0, Vec::len)));
+        options.as_ref().map_or((1, 0), |it| (it.0 as u64, it.1.as_ref().map_or(0, Vec::len)));
     let answer = move |Returned { number, strings: elements }| {
         let pattern = match &options {
-            Ok((_, pattern)) => pattern.as_ref(),
+            Ok((_, pattern, _)) => pattern.as_ref(),
             Err(_) if elements.is_empty() => None,
             Err(refusal) => return refusal.clone(),
         };
@@ -232,25 +220,8 @@ fn scan(mut arguments: Arguments, kind: Kind) -> Result<Plan, Reply> {
     Ok(Plan::Update(update.with_passes(passes)))
 }
 
-/// The count and the pattern.
-fn options_of_scan(mut arguments: Arguments) -> Result<(u64, Option<Vec<u8>>), Reply> {
-    let (mut count, mut pattern) = (10, None);
-    while let Some(option) = arguments.option() {
-        match option.as_slice() {
-            b"match" => pattern = Some(glob::checked(arguments.value()?)?),
-            b"count" => {
-                let number = integer(&arguments.value()?).ok_or_else(not_an_integer)?;
-                count =
-                    u64::try_from(number).ok().filter(|count| *count > 0).ok_or_else(Reply::syntax_error)?;
-            }
-            _ => return Err(Reply::syntax_error()),
-        }
-    }
-    Ok((count, pattern))
-}
-
-/// Takes elements from the first of these keys that has any. `answer` gets its name, and them.
-fn take_first(keys: Vec<Key>, kind: Kind, action: Action<'_>, answer: fn(Reply, &[u8]) -> Reply) -> Update {
+/// Takes elements from the first of these keys that has any.
+fn take_first(keys: Vec<Key>, kind: Kind, action: Action<'_>, answer: OfTaken) -> Update {
     let edits = Edits::of(kind, action);
     let names: Vec<_> = keys.iter().map(|key| Reply::bulk(&key.name[..])).collect();
     if let [key] = &keys[..] {
@@ -269,24 +240,14 @@ fn take_first(keys: Vec<Key>, kind: Kind, action: Action<'_>, answer: fn(Reply, 
 }
 
 /// `... key [key ...] timeout`
-fn pop_blocking(
-    mut arguments: Arguments,
-    kind: Kind,
-    reverse: bool,
-    answer: fn(Reply, &[u8]) -> Reply,
-) -> Result<Plan, Reply> {
+fn pop_blocking(mut arguments: Arguments, kind: Kind, reverse: bool, answer: OfTaken) -> Planned {
     let timeout = seconds(&arguments.words.next_back().unwrap_or_default())?;
     let update = take_first(arguments.keys().collect(), kind, Action::Take { reverse, count: 1 }, answer);
     Ok(blocking(update, kind, usize::MAX, timeout))
 }
 
 /// `... [timeout] numkeys key [key ...] end [COUNT count]`, where `ends` are the words for the first and the last.
-fn pop_many(
-    mut arguments: Arguments,
-    kind: Kind,
-    ends: [&[u8]; 2],
-    answer: fn(Reply, &[u8]) -> Reply,
-) -> Result<Plan, Reply> {
+fn pop_many(mut arguments: Arguments, kind: Kind, ends: [&[u8]; 2], answer: OfTaken) -> Planned {
     let timeout = arguments.command.starts_with('b').then(|| arguments.word());
     let keys = at_least(&arguments.word(), 1, "numkeys should be greater than 0")?;
     let keys = arguments.some_keys(keys).ok_or_else(Reply::syntax_error)?;
@@ -313,8 +274,8 @@ fn is_second(word: &[u8], both: [&[u8]; 2]) -> Result<bool, Reply> {
 
 /// Lets a command wait for an element at its first `keys`.
 fn blocking(update: Update, kind: Kind, keys: usize, timeout: Option<Duration>) -> Plan {
-    let awaited = update.keys().iter().take(keys).map(|key| (key.clone(), Awaited::Element(kind))).collect();
-    Plan::Update(update.blocking(BlockedOn { awaited, timeout }))
+    let awaited = update.keys.iter().take(keys).map(|key| (key.clone(), Awaited::Element(kind))).collect();
+    Plan::Blocking(update, BlockedOn { awaited, timeout })
 }
 
 /// The timeout of a command that waits. `None`: for ever.

@@ -1,6 +1,6 @@
 //! Commands on a range of a sorted set: by rank, by score, or by name.
 
-use super::super::{Arguments, Command, ONE_KEY, not_an_integer, read, write};
+use super::super::{Arguments, Command, ONE_KEY, Planned, not_an_integer, read, write};
 use super::{counting, listed, one, several};
 use crate::redis::plan::Plan;
 use crate::redis::reply::Reply;
@@ -65,12 +65,12 @@ fn bound(by: By, word: &[u8], is_end: bool) -> Result<Option<Vec<u8>>, Reply> {
     }
 }
 
-fn count(mut arguments: Arguments, by: By) -> Result<Plan, Reply> {
+fn count(mut arguments: Arguments, by: By) -> Planned {
     let key = arguments.key();
     with_span(by, &arguments.word(), &arguments.word(), |span| counting(key, SortedSet, Action::Count(span)))
 }
 
-fn remove(mut arguments: Arguments, by: By) -> Result<Plan, Reply> {
+fn remove(mut arguments: Arguments, by: By) -> Planned {
     let key = arguments.key();
     with_span(by, &arguments.word(), &arguments.word(), |span| {
         counting(key, SortedSet, Action::Remove { span, limit: u64::MAX })
@@ -79,7 +79,7 @@ fn remove(mut arguments: Arguments, by: By) -> Result<Plan, Reply> {
 
 /// `... [destination] key min max [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]`. The older commands have
 /// their order in their names.
-fn range(mut arguments: Arguments, named: Option<By>, mut reverse: bool) -> Result<Plan, Reply> {
+fn range(mut arguments: Arguments, named: Option<By>, mut reverse: bool) -> Planned {
     let destination = (arguments.command == "zrangestore").then(|| arguments.key());
     let (key, mut min, mut max) = (arguments.key(), arguments.word(), arguments.word());
     let (mut by, mut with_scores, mut offset, mut count) = (named, false, 0, -1);

@@ -1,6 +1,6 @@
 //! Commands on one set, or from one to another.
 
-use super::super::{Arguments, Command, ONE_KEY, read, write};
+use super::super::{Arguments, Command, ONE_KEY, Planned, read, write};
 use super::{
     bulks, count_of_pop, counting, delete, exists, find, first_bulk, found, length, one, random, scan,
     several,
@@ -26,7 +26,7 @@ pub(in crate::redis::commands) const COMMANDS: &[Command] = &[
     write("smove", 4, (1, 2, 1), move_one),
 ];
 
-fn pop(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn pop(mut arguments: Arguments) -> Planned {
     if arguments.words.len() > 2 {
         return Err(Reply::syntax_error());
     }
@@ -36,7 +36,7 @@ fn pop(mut arguments: Arguments) -> Result<Plan, Reply> {
     })
 }
 
-fn move_one(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn move_one(mut arguments: Arguments) -> Planned {
     let (keys, member) = (vec![arguments.key(), arguments.key()], joined(arguments.words));
     Ok(Plan::Update(several(keys, move |slots, at| {
         if !slots[at[0]].holds(Set)? {

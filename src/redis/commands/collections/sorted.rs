@@ -1,12 +1,11 @@
 //! Commands on the members of a sorted set. Those on its ranges are in [`ranges`](super::ranges).
 
 use super::super::numbers::not_a_float;
-use super::super::{Arguments, Command, NO_KEY, ONE_KEY, read, write};
+use super::super::{Arguments, Command, NO_KEY, ONE_KEY, Planned, read, write};
 use super::{
     count_of_pop, counting, delete, find, length, number, one, pairs, parts, pop_blocking, pop_many, random,
     scan,
 };
-use crate::redis::plan::Plan;
 use crate::redis::reply::Reply;
 use crate::state_machine::collection::{Action, Returned, Score, When};
 use crate::state_machine::logged::Kind::SortedSet;
@@ -43,7 +42,7 @@ fn first_score(returned: &Returned) -> Reply {
 }
 
 /// `ZADD key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]`
-fn add(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn add(mut arguments: Arguments) -> Planned {
     const OPTIONS: [&[u8]; 6] = [b"nx", b"xx", b"gt", b"lt", b"ch", b"incr"];
     let (key, mut given) = (arguments.key(), [false; 6]);
     let mut words = arguments.words.as_slice();
@@ -76,13 +75,13 @@ fn add(mut arguments: Arguments) -> Result<Plan, Reply> {
     counting(key, SortedSet, Action::Put { elements: &elements, when, counts_changes })
 }
 
-fn add_score(key: Key, by: &[u8], name: &[u8], when: When) -> Result<Plan, Reply> {
+fn add_score(key: Key, by: &[u8], name: &[u8], when: When) -> Planned {
     let by = Score::parse(by).ok_or_else(not_a_float)?.number();
     one(key, SortedSet, Action::AddScore { name, by, when }, |sum| first_score(&sum))
 }
 
 /// `ZRANK key member [WITHSCORE]`
-fn rank(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn rank(mut arguments: Arguments) -> Planned {
     let (key, name, option) = (arguments.key(), &arguments.word(), arguments.option());
     arguments.end()?;
     if option.as_ref().is_some_and(|option| option != b"withscore") {
@@ -97,7 +96,7 @@ fn rank(mut arguments: Arguments) -> Result<Plan, Reply> {
     })
 }
 
-fn pop(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn pop(mut arguments: Arguments) -> Planned {
     if arguments.words.len() > 2 {
         return Err(Reply::syntax_error());
     }

@@ -3,15 +3,11 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use super::super::server::unknown_part;
-use super::super::{Arguments, Command, NO_KEY, ONE_KEY, read, write};
+use super::super::{Arguments, Command, NO_KEY, ONE_KEY, Planned, read, write, wrong_number};
 use super::lists::or_all;
 use super::{Taken, at_least, bulks, counting, length, one, several};
-use crate::redis::blocking::{Awaited, BlockedOn};
-use crate::redis::plan::Plan;
+use crate::redis::plan::{Awaited, BlockedOn, Plan, Slot, Update};
 use crate::redis::reply::Reply;
-use crate::redis::slot::Slot;
-use crate::redis::update::Update;
 use crate::state_machine::collection::{Action, Head, NewId, Span, id_text, parse_id, split_id};
 use crate::state_machine::logged::Kind::Stream;
 use crate::state_machine::{Edits, integer, joined, strings};
@@ -111,7 +107,7 @@ fn not_negative(word: &[u8], option: &str) -> Result<i64, Reply> {
     if number < 0 { Err(Reply::error(format!("The {option} argument must be >= 0."))) } else { Ok(number) }
 }
 
-fn add(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn add(mut arguments: Arguments) -> Planned {
     let (key, (trims, creates)) = (arguments.key(), trimming(&mut arguments)?);
     let word = arguments.word();
     let new = match word.strip_suffix(b"-*").and_then(|ms| str::from_utf8(ms).ok()?.parse().ok()) {
@@ -120,7 +116,7 @@ fn add(mut arguments: Arguments) -> Result<Plan, Reply> {
         None => NewId::Exactly(id(&word, 0)?),
     };
     if arguments.words.len() == 0 || !arguments.words.len().is_multiple_of(2) {
-        return Err(arguments.wrong_number());
+        return Err(wrong_number(arguments.command));
     }
     if matches!(new, NewId::Exactly(0)) {
         return Err(Reply::error("The ID specified in XADD must be greater than 0-0"));
@@ -132,14 +128,14 @@ fn add(mut arguments: Arguments) -> Result<Plan, Reply> {
     })))
 }
 
-fn trim(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn trim(mut arguments: Arguments) -> Planned {
     let (key, (edits, _)) = (arguments.key(), trimming(&mut arguments)?);
     let edits = edits.filter(|_| arguments.words.len() == 0).ok_or_else(Reply::syntax_error)?;
     Ok(Plan::Update(Update::edit(key, Stream, edits, super::number).by_number()))
 }
 
 /// `XSETID key id [ENTRIESADDED count] [MAXDELETEDID id]`
-fn set_id(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn set_id(mut arguments: Arguments) -> Planned {
     let (key, last) = (arguments.key(), id(&arguments.word(), 0)?);
     let (mut added, mut deleted) = (None, None);
     while let Some(option) = arguments.option() {
@@ -176,7 +172,7 @@ fn end(word: &[u8], is_last: bool) -> Result<u128, Reply> {
 }
 
 /// `XRANGE key first last [COUNT count]`
-fn range(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn range(mut arguments: Arguments) -> Planned {
     let (key, one, other) = (arguments.key(), arguments.word(), arguments.word());
     let reverse = arguments.command == "xrevrange";
     let (first, last) = if reverse { (other, one) } else { (one, other) };
@@ -193,7 +189,7 @@ fn range(mut arguments: Arguments) -> Result<Plan, Reply> {
 }
 
 /// `XREAD [COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]`
-fn read_after(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn read_after(mut arguments: Arguments) -> Planned {
     let (mut limit, mut timeout) = (u64::MAX, None);
     loop {
         match arguments.option().filter(|_| arguments.words.len() > 0).as_deref() {
@@ -238,24 +234,21 @@ fn read_after(mut arguments: Arguments) -> Result<Plan, Reply> {
         }
         Ok(if found.is_empty() { Reply::NilArray } else { Reply::Keyed(found) })
     });
-    Ok(Plan::Update(match timeout {
-        Some(timeout) => update
-            .only_reading()
-            .blocking(BlockedOn { awaited, timeout: Some(timeout).filter(|it| !it.is_zero()) }),
-        None => update.only_reading(),
-    }))
+    let Some(timeout) = timeout else { return Ok(Plan::Update(update.only_reading())) };
+    let timeout = Some(timeout).filter(|it| !it.is_zero());
+    Ok(Plan::Blocking(update.only_reading(), BlockedOn { awaited, timeout }))
 }
 
 /// `XINFO STREAM key`
-fn info(mut arguments: Arguments) -> Result<Plan, Reply> {
+fn info(mut arguments: Arguments) -> Planned {
     let word = arguments.word();
     if !word.eq_ignore_ascii_case(b"stream") {
-        return Err(unknown_part("XINFO", &word));
+        return Err(arguments.wrong_subcommand(&word, &[]));
     }
     if arguments.words.len() != 1 {
         return Err(Reply::error("XINFO STREAM takes a key, and no options"));
     }
-    Ok(Plan::Update(Update::typed(arguments.key(), describe).only_reading()))
+    Ok(Plan::read(arguments.key(), describe))
 }
 
 fn describe(slot: &mut Slot) -> Result<Reply, Reply> {
@@ -267,7 +260,7 @@ fn describe(slot: &mut Slot) -> Result<Reply, Reply> {
     let (returned, first, last) = (head?, first?.strings, last?.strings);
     let head = strings(&returned.strings).next().and_then(Head::decode).unwrap_or_default();
     let (first, last) = (strings(&first).next(), strings(&last).next());
-    let entries = [
+    Ok(Reply::fields([
         ("length", super::number(returned)),
         ("last-generated-id", Reply::bulk(id_text(head.last))),
         ("max-deleted-entry-id", Reply::bulk(id_text(head.deleted))),
@@ -276,6 +269,5 @@ fn describe(slot: &mut Slot) -> Result<Reply, Reply> {
         ("groups", Reply::Integer(0)),
         ("first-entry", first.map_or(Reply::Nil, entry)),
         ("last-entry", last.map_or(Reply::Nil, entry)),
-    ];
-    Ok(Reply::Map(entries.map(|(name, value)| (Reply::bulk(name), value)).into()))
+    ]))
 }

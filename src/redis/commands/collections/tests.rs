@@ -10,7 +10,8 @@ use tokio_util::sync::CancellationToken;
 use crate::client::tests::{MS, Net};
 use crate::client::{Client, Error};
 use crate::redis::connection;
-use crate::redis::session::{ServerState, Session};
+use crate::redis::server::ServerState;
+use crate::redis::session::Session;
 use crate::redis::tests::{answers, converse, session};
 
 /// A connection that has sent a line, and stays open.
@@ -38,7 +39,7 @@ async fn heard(connection: &mut DuplexStream) -> String {
 #[tokio::test(start_paused = true)]
 async fn those_who_wait_are_served_in_order_and_one_who_has_left_takes_nothing() {
     let net = Net::new().upgraded();
-    let (client, server) = (net.client(), session(None).shared);
+    let (client, server) = (net.client(), session(None).shared.clone());
     let gone = sent(&server, &client, &format!("brpop jobs 0{}", "\nping".repeat(20_000))).await;
     let mut waiting = Vec::new();
     for line in
@@ -65,7 +66,7 @@ async fn those_who_wait_are_served_in_order_and_one_who_has_left_takes_nothing()
 
 #[tokio::test(start_paused = true)]
 async fn a_new_entry_wakes_all_readers_of_a_stream() {
-    let (client, server) = (Net::new().upgraded().client(), session(None).shared);
+    let (client, server) = (Net::new().upgraded().client(), session(None).shared.clone());
     converse(&client, &[("xadd s 1-1 a b", "$3|1-1")]).await;
     let mut readers = [
         sent(&server, &client, "xread block 0 streams s $").await,

@@ -61,12 +61,12 @@ pub(in crate::redis) struct Interpreter(Option<LuaState>);
 
 impl Interpreter {
     /// Compiles a script. The error is the answer to the client.
-    pub(super) fn check(&mut self, script: &Script) -> Result<(), Reply> {
+    pub(in crate::redis) fn check(&mut self, script: &Script) -> Result<(), Reply> {
         self.compile(script).map(drop)
     }
 
     /// Runs a script. `None`: it was stopped.
-    pub(super) fn run(
+    pub(in crate::redis) fn run(
         &mut self,
         script: &Script,
         invocation: &Invocation,
@@ -79,7 +79,7 @@ impl Interpreter {
         };
         let state = self.0.as_ref()?;
         state.control.begin(invocation.seed, stop);
-        let result = state.run(script.hash(), function, invocation, call);
+        let result = state.run(script.hash, function, invocation, call);
         state.lua.remove_hook();
         let was_stopped = state.control.must_stop();
         if !state.is_clean() {
@@ -109,14 +109,14 @@ impl Interpreter {
             Some(state) => state,
             none => none.insert(LuaState::new()?),
         };
-        if let Some(compiled) = state.compiled.get(&script.hash()) {
+        if let Some(compiled) = state.compiled.get(&script.hash) {
             return Ok(compiled.clone());
         }
         if state.compiled.len() >= MAX_COMPILED {
             state.compiled.clear();
         }
         let function = state.load(script.lua())?;
-        state.compiled.insert(script.hash(), function.clone());
+        state.compiled.insert(script.hash, function.clone());
         Ok(function)
     }
 }

@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use mlua::{IntoLua, Lua, LuaString, MultiValue, Table, Value};
 
 use super::{CommandError, Control, text_of};
+use crate::redis::budget::MAX_COMMAND_BYTES;
 use crate::redis::reply::{Protocol, Reply, ScriptReply};
-use crate::redis::request::MAX_COMMAND_BYTES;
 use crate::redis::scripts::ScriptHash;
 
 /// The name of `prelude.lua` in a call stack.

@@ -9,21 +9,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures::TryStreamExt;
-use tokio::time::timeout;
+use futures::TryStreamExt as _;
+use tokio::time::{sleep, timeout};
 
-use super::{MAX_SCRIPT_BYTES, Script, ScriptCommand, ScriptHash, Scripts};
+use super::store::Store;
 use crate::blocks::DatasetError;
 use crate::client::{Client, Error};
-use crate::dataset::Format;
+use crate::dataset::{Format, SCRIPT_PREFIX};
 use crate::future::try_join_all;
+use crate::redis::failure::Failure;
+use crate::redis::plan::Transaction;
 use crate::redis::reply::Reply;
-use crate::redis::store::{Failure, Store, refusal};
-use crate::redis::transaction::Transaction;
+use crate::redis::scripts::{MAX_SCRIPT_BYTES, Script, ScriptCommand, ScriptHash};
 use crate::time::Timestamp;
 
-/// Prefix of the names of datasets that are scripts; the hash follows.
-const PREFIX: &str = crate::dataset::SCRIPT_PREFIX;
 /// Bytes per record of such a dataset.
 const RECORD_BYTES: usize = 64 * 1024;
 /// A server adds no more scripts when the swarm has this many. Only a program that writes a new text for each call
@@ -41,13 +40,7 @@ const ADD_PAUSE: Duration = Duration::from_secs(10);
 const PARALLEL: usize = 16;
 
 fn name(hash: ScriptHash) -> String {
-    format!("{PREFIX}{hash}")
-}
-
-impl Scripts {
-    fn pause_adding(&self, now: Timestamp) {
-        self.add_after.store((now + ADD_PAUSE).as_micros(), Ordering::Relaxed);
-    }
+    format!("{SCRIPT_PREFIX}{hash}")
 }
 
 impl Store<'_> {
@@ -57,8 +50,8 @@ impl Store<'_> {
     }
 
     /// Finds the texts of scripts that a client named by their hashes.
-    pub(in crate::redis) async fn find_scripts(&self, transaction: &Transaction) -> Result<(), Error> {
-        for invocation in transaction.scripts() {
+    pub(super) async fn find_scripts(&self, transaction: &Transaction) -> Result<(), Error> {
+        for invocation in transaction.scripts().collect::<Vec<_>>() {
             if invocation.script.get().is_none()
                 && let Some(script) = self.find_script(invocation.hash).await?
             {
@@ -79,10 +72,7 @@ impl Store<'_> {
             Err(_) => return Ok(None),
         };
         let script = self.shared.scripts.remember(text).ok().filter(|script| script.hash == hash);
-        if let Some(script) = &script {
-            script.is_kept.store(true, Ordering::Relaxed);
-        }
-        Ok(script)
+        Ok(script.inspect(|script| script.is_kept.store(true, Ordering::Relaxed)))
     }
 
     async fn read_script(&self, hash: ScriptHash) -> Result<Vec<u8>, DatasetError> {
@@ -97,16 +87,8 @@ impl Store<'_> {
         Ok(text)
     }
 
-    /// Adds the scripts that have run in a transaction to the swarm, unless they are there.
-    pub(in crate::redis) async fn keep_scripts(&self, transaction: &Transaction) {
-        for invocation in transaction.scripts() {
-            if let Some(script) = invocation.script.get() {
-                self.keep_script(script).await;
-            }
-        }
-    }
-
-    async fn keep_script(&self, script: &Script) {
+    /// Adds a script to the swarm, unless it is there.
+    pub(super) async fn keep_script(&self, script: &Script) {
         let now = self.client.now();
         let is_program = || self.shared.scripts.known(script.hash).is_some();
         let is_paused = now.as_micros() < self.shared.scripts.add_after.load(Ordering::Relaxed);
@@ -120,7 +102,7 @@ impl Store<'_> {
         match timeout(self.client.deadline() / ADD_SHARE, self.add_script(script)).await {
             Ok(Ok(())) => script.is_kept.store(true, Ordering::Relaxed),
             failed => {
-                self.shared.scripts.pause_adding(now);
+                self.shared.scripts.add_after.store((now + ADD_PAUSE).as_micros(), Ordering::Relaxed);
                 tracing::debug!(script = %script.hash, ?failed, "a script is known to this node only");
             }
         }
@@ -165,65 +147,46 @@ impl Store<'_> {
     }
 
     /// The answer to `SCRIPT`.
-    pub(in crate::redis) async fn script_command(&self, command: &ScriptCommand) -> Reply {
+    pub(super) async fn script_command(&self, command: &ScriptCommand) -> Result<Reply, Failure> {
+        let scripts = &self.shared.scripts;
         match command {
-            ScriptCommand::Load(script) => self.load_script(Arc::clone(script)).await,
+            ScriptCommand::Load(script) => {
+                let (checked, expired) = (Arc::clone(script), sleep(self.client()?.deadline()));
+                let check = scripts.threads.run(expired, move |interpreter, _| interpreter.check(&checked));
+                if let Err(refusal) = check.await.map_err(Failure::Interrupted)? {
+                    scripts.forget(script.hash);
+                    return Ok(refusal);
+                }
+                // Another server may have removed it.
+                script.is_kept.store(false, Ordering::Relaxed);
+                self.keep_script(script).await;
+                Ok(Reply::bulk(script.hash.to_string()))
+            }
             ScriptCommand::Exist(hashes) => {
                 let look = |hash: Option<ScriptHash>| async move {
                     let Some(hash) = hash else { return Ok(Reply::Integer(0)) };
-                    let exists = self.shared.scripts.known(hash).is_some()
+                    let exists = scripts.known(hash).is_some()
                         || self.keeper()?.dataset(name(hash)).info().await?.is_some();
-                    Ok::<_, Error>(Reply::Integer(i64::from(exists)))
+                    Ok::<_, Error>(Reply::count(exists))
                 };
-                let found = try_join_all(PARALLEL, hashes.clone().into_iter().map(look)).await;
-                found.map_or_else(|error| refusal(&error), Reply::Array)
+                Ok(Reply::Array(try_join_all(PARALLEL, hashes.clone().into_iter().map(look)).await?))
             }
-            ScriptCommand::Flush => match self.remove_scripts().await {
-                Ok(()) => Reply::OK,
-                Err(error) => refusal(&error),
-            },
-        }
-    }
-
-    async fn load_script(&self, script: Arc<Script>) -> Reply {
-        let limit = match self.client() {
-            Ok(client) => client.deadline(),
-            Err(error) => return refusal(&error),
-        };
-        let checked = Arc::clone(&script);
-        match self.shared.scripts.threads.run(limit, move |interpreter, _| interpreter.check(&checked)).await
-        {
-            Ok(Ok(())) => {}
-            Ok(Err(refused)) => {
-                self.shared.scripts.forget(script.hash);
-                return refused;
+            ScriptCommand::Flush => {
+                scripts.forget_all();
+                let remove = |name| async { self.keeper()?.dataset(name).remove().await };
+                try_join_all(PARALLEL, self.script_names().await?.into_iter().map(remove)).await?;
+                scripts.stored.store(0, Ordering::Relaxed);
+                Ok(Reply::OK)
             }
-            Err(interrupted) => return Failure::from(interrupted).into_reply(),
         }
-        // Another server may have removed it.
-        script.is_kept.store(false, Ordering::Relaxed);
-        self.keep_script(&script).await;
-        Reply::bulk(script.hash.to_string())
     }
 
     /// The names of all datasets that are scripts.
     async fn script_names(&self) -> Result<Vec<Vec<u8>>, Error> {
-        let mut datasets = pin!(self.keeper()?.datasets());
-        let mut names = Vec::new();
-        while let Some((name, _)) = datasets.try_next().await? {
-            if name.starts_with(PREFIX.as_bytes()) {
-                names.push(name);
-            }
-        }
-        Ok(names)
-    }
-
-    async fn remove_scripts(&self) -> Result<(), Error> {
-        self.shared.scripts.forget_all();
-        let names = self.script_names().await?;
-        let remove = |name| async { self.keeper()?.dataset(name).remove().await };
-        try_join_all(PARALLEL, names.into_iter().map(remove)).await?;
-        self.shared.scripts.stored.store(0, Ordering::Relaxed);
-        Ok(())
+        let names = self.keeper()?.datasets().map_ok(|(name, _)| name);
+        names
+            .try_filter(|name| std::future::ready(name.starts_with(SCRIPT_PREFIX.as_bytes())))
+            .try_collect()
+            .await
     }
 }

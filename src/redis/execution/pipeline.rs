@@ -3,7 +3,7 @@
 //! **Problem.** One command after the other would cost a round trip each. All at once would let `GET counter` overtake
 //! `SET lock NX`, since their keys are in different partitions.
 //!
-//! **Method.** Neighbouring commands on keys run as one transaction: they travel together, and happen at one moment.
+//! **Method.** Neighbouring commands on keys, or scripts, run as one transaction: they travel together.
 //! That is only a faster way. If it meets other clients, or one of the commands is refused, nothing has happened, and the
 //! commands run in smaller groups, at last one by one.
 
@@ -12,10 +12,11 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc;
 
-use super::plan::Plan;
-use super::reply::Reply;
-use super::store::{Failure, Store};
-use super::transaction::Transaction;
+use super::store::Store;
+use crate::redis::failure::Failure;
+use crate::redis::plan::{Plan, Transaction};
+use crate::redis::reply::Reply;
+use crate::redis::scripts::Interrupted;
 
 /// Fewer commands than this are faster one by one. A group that has failed is cut into this many.
 const MIN_GROUP: usize = 4;
@@ -27,16 +28,15 @@ type Group = Vec<Arc<Plan>>;
 /// they need no log, and their answers need not wait.
 fn groups(plans: Vec<Plan>) -> VecDeque<Group> {
     let mut groups = VecDeque::<Group>::new();
-    let (mut is_open, mut changes) = (false, false);
-    for plan in plans {
-        let is_on_keys = plan.updates().is_some();
-        let joins = is_open && is_on_keys && (changes || plan.only_reads());
-        if !joins {
-            (is_open, changes) = (is_on_keys, !plan.only_reads());
-        }
+    for plan in plans.into_iter().map(Arc::new) {
+        let joins = |first: &Plan| match (first, &*plan) {
+            (Plan::Script(..), Plan::Script(..)) => true,
+            _ if first.only_reads() => plan.only_reads(),
+            _ => first.updates().is_some() && plan.updates().is_some(),
+        };
         match groups.back_mut() {
-            Some(group) if joins => group.push(Arc::new(plan)),
-            _ => groups.push_back(vec![Arc::new(plan)]),
+            Some(group) if joins(&group[0]) => group.push(plan),
+            _ => groups.push_back(vec![plan]),
         }
     }
     groups
@@ -44,38 +44,39 @@ fn groups(plans: Vec<Plan>) -> VecDeque<Group> {
 
 impl Store<'_> {
     /// Sends each answer as soon as it is there; `answers` has capacity for all.
-    pub(super) async fn run_all(&self, plans: Vec<Plan>, answers: mpsc::Sender<Reply>) {
+    pub(in crate::redis) async fn run_all(&self, plans: Vec<Plan>, answers: mpsc::Sender<Reply>) {
         // Fails only if the client is gone.
         let answer = |reply| drop(answers.try_send(reply));
         let mut groups = groups(plans);
         while let Some(group) = groups.pop_front() {
-            if group.iter().filter(|plan| !matches!(***plan, Plan::Answer(_))).count() < MIN_GROUP {
+            // Each script is a transaction anyway.
+            let are_scripts = matches!(*group[0], Plan::Script(..));
+            let requests = group.iter().filter(|plan| !matches!(***plan, Plan::Answer(_))).count();
+            if requests < if are_scripts { 2 } else { MIN_GROUP } {
                 for plan in group {
                     answer(self.run(plan).await);
                 }
                 continue;
             }
-            match Box::pin(self.run_together(Transaction::merged(group.clone()))).await {
-                Ok(replies) => replies.into_iter().for_each(answer),
+            match Box::pin(self.transact(&Arc::new(Transaction::merged(group.clone())))).await {
+                Ok(replies) => replies.into_iter().flatten().for_each(answer),
                 Err(failure) if failure.is_of_the_swarm() => {
                     let refusal = failure.into_reply();
                     for plan in group {
                         answer(if let Plan::Answer(reply) = &*plan { reply } else { &refusal }.clone());
                     }
                 }
-                Err(_) => {
-                    for part in group.chunks(group.len() / MIN_GROUP).rev() {
+                Err(failure) => {
+                    if matches!(failure, Failure::Interrupted(Interrupted::TooLong)) {
+                        // One of them has used up the time of those before it.
+                        self.extend();
+                    }
+                    for part in group.chunks(if are_scripts { 1 } else { group.len() / MIN_GROUP }).rev() {
                         groups.push_front(part.to_vec());
                     }
                 }
             }
         }
-    }
-
-    async fn run_together(&self, transaction: Transaction) -> Result<Vec<Reply>, Failure> {
-        let effects = self.change_pipelined(&Arc::new(transaction)).await?;
-        self.extend();
-        Ok(effects.map(|effects| effects.replies).unwrap_or_default())
     }
 }
 

@@ -4,21 +4,20 @@
 
 use std::collections::BTreeMap;
 
-use super::plan::Plan;
-use super::reply::Reply;
-use super::slot::Slot;
-use super::transaction::Transaction;
-use super::update::Update;
+use crate::redis::plan::{Output, Slot, Transaction, Update};
+use crate::redis::reply::Reply;
 use crate::state_machine::collection::Returned;
 use crate::state_machine::logged::Change;
-use crate::state_machine::{Key, MAX_STAGED_KEYS};
+use crate::state_machine::{Key, MAX_TRANSACTION_KEYS};
 
 impl Transaction {
     /// The change of each key. `None`: the commands must run over what was read, or lose nothing by that.
     pub(super) fn operations(&self) -> Option<BTreeMap<Key, Change>> {
         let updates: Vec<_> = self.steps.iter().map(|step| step.updates()).collect::<Option<_>>()?;
         let updates = || updates.iter().copied().flatten();
-        if !self.watched.is_empty() || updates().all(|update| operation(update).is_none()) {
+        // The commands of a larger transaction run on another thread.
+        let is_large = updates().flat_map(|update| &update.keys).count() > MAX_TRANSACTION_KEYS;
+        if is_large || !self.watched.is_empty() || updates().all(|update| operation(update).is_none()) {
             return None;
         }
         let mut changes = BTreeMap::new();
@@ -29,44 +28,38 @@ impl Transaction {
                 add(key, change)?;
                 continue;
             }
-            for (key, slot) in update.keys().iter().zip(unread(update).1) {
-                if slot.is_missing() || slot.is_fenced() {
+            for (key, slot) in update.keys.iter().zip(unread(update).1) {
+                if slot.is_missing() || slot.token.is_some() {
                     return None;
                 }
                 add(key, slot.into_change()?)?;
             }
         }
-        (changes.len() <= MAX_STAGED_KEYS).then_some(changes)
+        Some(changes)
     }
 
     /// The answers of the commands, when their [`Transaction::operations`] are committed.
-    pub(super) fn answers_to(&self, results: &BTreeMap<Key, i64>) -> Vec<Reply> {
+    pub(super) fn answers_to(&self, results: &BTreeMap<Key, i64>) -> Vec<Output> {
         let answer = |update: &Update| match operation(update) {
             // For a delete, the number of keys that it has found.
-            Some((key, _)) => match (results.get(key).copied(), update.single()) {
+            Some((key, _)) => match (results.get(key).copied(), &update.single) {
                 (number, Some(single)) => (single.answer)(Returned { number, strings: Vec::new() }),
                 (number, None) => number.map_or(Reply::Nil, Reply::Integer),
             },
             None => unread(update).0,
         };
-        let answers = self.steps.iter().map(|step| match &**step {
-            Plan::Update(update) => answer(update),
-            Plan::Split { parts, join, .. } => join(parts.iter().map(answer).collect()),
-            Plan::Answer(reply) => reply.clone(),
-            _ => Reply::Nil,
-        });
-        answers.collect()
+        self.steps.iter().map(|step| Output(step.answer(answer), Vec::new())).collect()
     }
 }
 
 /// The change that does what a command does, and whose result is its answer.
 fn operation(update: &Update) -> Option<(&Key, Change)> {
-    let change = update.shortcut().filter(|change| change.has_result())?;
-    Some((update.keys().first()?, change.clone()))
+    let change = update.shortcut.as_ref().filter(|change| change.has_result())?;
+    Some((update.keys.first()?, change.clone()))
 }
 
 /// Runs a command on keys that were not read.
 fn unread(update: &Update) -> (Reply, Vec<Slot>) {
-    let mut slots = vec![Slot::default(); update.keys().len()];
+    let mut slots = vec![Slot::default(); update.keys.len()];
     (update.run(&mut slots), slots)
 }

@@ -1,4 +1,4 @@
-//! Commands that wait for an element.
+//! Commands that wait for an element, or for a lock.
 //!
 //! **Method.** The connection waits at the leaders of its keys, which wake one client for each element. Then it runs the
 //! command as if it didn't wait, and waits again if another one was faster. So waiting takes nothing, and a client that has
@@ -6,20 +6,22 @@
 
 use std::io;
 use std::pin::pin;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
-use super::plan::Plan;
-use super::reply::Reply;
-use super::store::{Store, refusal};
-use super::update::Update;
+use super::dispatch::{take_lock, try_again};
+use super::store::Store;
 use crate::client::{Client, Error, MAX_DEADLINE};
 use crate::future::{ALL_AT_ONCE, boxed, join_all};
+use crate::redis::failure::refusal;
+use crate::redis::plan::{Awaited, BlockedOn, Plan, Slot, Update};
+use crate::redis::reply::Reply;
 use crate::state_machine::collection::{Action, Head};
 use crate::state_machine::logged::Kind;
 use crate::state_machine::{Edits, Key, Want, strings};
@@ -31,33 +33,11 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Time to tell the leaders that a client waits no longer. They would find out by themselves.
 const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What a command waits for while its answer would be nil.
-#[derive(Debug)]
-pub(super) struct BlockedOn {
-    pub(super) awaited: Vec<(Key, Awaited)>,
-    /// `None`: for ever.
-    pub(super) timeout: Option<Duration>,
-}
-
-#[derive(Debug)]
-pub(super) enum Awaited {
-    Element(Kind),
-    /// An entry after this id. While it is empty: after the stream's last one.
-    After(Arc<OnceLock<u128>>),
-}
-
-/// The clients of a server that wait.
-#[derive(Debug, Default)]
-pub(super) struct Blocked {
-    pub(super) count: AtomicUsize,
-    /// When the last one began, in microseconds. No two have the same.
-    last_us: AtomicU64,
-}
-
 /// A client's places at its keys. Dropping it gives them up.
 struct Places<'a> {
     client: Client,
-    blocked: &'a Blocked,
+    /// The number of the server's clients that wait.
+    blocked: &'a AtomicUsize,
     wants: Vec<(Key, Want)>,
     place: (u64, u32),
     /// Whether a leader may know of it.
@@ -65,8 +45,31 @@ struct Places<'a> {
 }
 
 impl Store<'_> {
-    /// Runs a command that waits. Ends with an error when the client is `gone`, unless it is taking an element then.
-    pub(super) async fn block(
+    /// Runs a command that may wait. `Err`: the client has `left`, or the server stops.
+    pub(in crate::redis) async fn wait(
+        &self,
+        plan: Plan,
+        left: impl Future<Output = io::Error>,
+        stop: &CancellationToken,
+    ) -> io::Result<Reply> {
+        let left = stop.run_until_cancelled(left);
+        match plan {
+            Plan::Blocking(update, blocks) => {
+                self.block(update, blocks, left.map(|it| it.unwrap_or(io::ErrorKind::Interrupted.into())))
+                    .await
+            }
+            Plan::Lock(terms) => tokio::select! {
+                biased;
+                reply = take_lock(&self.client, terms) => Ok(reply),
+                // Its place in the queue remains for one lease, as it may ask again over another connection.
+                left = left => left.map_or(Ok(try_again("the server stops")), Err),
+            },
+            plan => Ok(self.run(plan).await),
+        }
+    }
+
+    /// Waits for an element. Ends with an error when the client is `gone`, unless it is taking an element then.
+    async fn block(
         &self,
         update: Update,
         blocks: BlockedOn,
@@ -78,7 +81,7 @@ impl Store<'_> {
             Err(reply) => return Ok(reply),
         };
         // A leader sees it take the element, and has nothing to be told.
-        let is_single = update.single().is_some();
+        let is_single = update.single.is_some();
         let (plan, mut gone) = (Arc::new(Plan::Update(update)), pin!(gone));
         // Waiting first is fair. But of several keys, the first one that has elements counts, not the first to answer.
         let (mut runs, mut is_late) = (places.wants.len() > 1, false);
@@ -112,7 +115,8 @@ impl Store<'_> {
                     // It may have been too short for a leader to answer.
                     is_late = true;
                     self.extend();
-                    self.any_exists(&places.wants).await
+                    let keys = places.wants.iter().map(|(key, _)| key.clone()).collect();
+                    self.read_all(keys).await.map(|read| read.values().any(Slot::exists))
                 }
                 woken = places.wait() => woken.map(|()| true),
             };
@@ -137,10 +141,9 @@ impl Store<'_> {
             };
             wants.push((key, want));
         }
-        let (blocked, now_us) = (&self.shared.blocked, self.shared.unix_ms() * 1000);
-        blocked.last_us.fetch_max(now_us, Ordering::Relaxed);
-        blocked.count.fetch_add(1, Ordering::Relaxed);
-        let place = self.client.place_since(blocked.last_us.fetch_add(1, Ordering::Relaxed));
+        let blocked = &self.shared.counters.blocked_clients;
+        blocked.fetch_add(1, Ordering::Relaxed);
+        let place = self.client.place_since(self.shared.unix_us());
         // A wait outlives every failover.
         let client = self.client.with_deadline(MAX_DEADLINE).with_attempt_timeout(MAX_DEADLINE);
         Ok(Places { client, blocked, wants, place, is_known: false })
@@ -155,27 +158,17 @@ impl Store<'_> {
             refusal => Err(refusal),
         }
     }
-
-    async fn any_exists(&self, wants: &[(Key, Want)]) -> Result<bool, Error> {
-        let read = self.read_all(wants.iter().map(|(key, _)| key.clone()).collect()).await?;
-        Ok(read.values().any(Option::is_some))
-    }
 }
 
 impl Places<'_> {
     /// Waits until a leader wakes the client.
     async fn wait(&self) -> Result<(), Error> {
+        use Error::{Denied, Limit, Refused, Revoked, Unfinished};
         let at_key = |(key, want): (Key, Want)| async move {
             loop {
                 match self.client.wait_for_elements(key.clone(), Some(want), self.place).await {
                     Ok(true) => return Ok(()),
-                    Err(
-                        error @ (Error::Limit(_)
-                        | Error::Refused(_)
-                        | Error::Unfinished
-                        | Error::Denied(_)
-                        | Error::Revoked),
-                    ) => return Err(error),
+                    Err(it @ (Limit(_) | Refused(_) | Unfinished | Denied(_) | Revoked)) => return Err(it),
                     Ok(false) | Err(_) => {}
                 }
             }
@@ -190,7 +183,7 @@ impl Places<'_> {
 
 impl Drop for Places<'_> {
     fn drop(&mut self) {
-        self.blocked.count.fetch_sub(1, Ordering::Relaxed);
+        self.blocked.fetch_sub(1, Ordering::Relaxed);
         let Some(runtime) = tokio::runtime::Handle::try_current().ok().filter(|_| self.is_known) else {
             return;
         };

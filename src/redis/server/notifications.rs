@@ -8,16 +8,15 @@
 //! leader or is split, or when more happens at once than a leader remembers.
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::channels::{Channels, nobody};
 use crate::client::{Client, Error, PartitionRef};
 use crate::state_machine::logged::Kind;
 use crate::state_machine::{Key, KeyEvent, Verb, Watch};
@@ -40,11 +39,11 @@ pub(super) fn is_named(name: &[u8]) -> bool {
 /// Which events clients are told, as `CONFIG SET notify-keyspace-events` selects them: classes, and `K` and `E` for the
 /// two kinds of channels.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Selection(String);
+pub(in crate::redis) struct Selection(String);
 
 impl Selection {
     /// Reads flags in any order. `None`: one is unknown.
-    pub(super) fn read(flags: &[u8]) -> Option<Self> {
+    pub(in crate::redis) fn read(flags: &[u8]) -> Option<Self> {
         let flags = std::str::from_utf8(flags).ok()?;
         let all = CLASSES.trim_end_matches('n');
         let given = flags.replace('A', all);
@@ -111,26 +110,13 @@ pub(super) fn messages(
     [by_key, by_name].into_iter().flatten()
 }
 
-/// Tells the clients of a server what happens, while any of them listens to it.
-pub(super) async fn run(client: Client, channels: Arc<Channels>) {
-    let client = client.telling_unfinished();
-    let mut wanted = channels.wants_events.subscribe();
+/// Listens to all partitions, until the swarm is another one. It is `ready` when all have begun.
+pub(super) async fn listen(client: &Client, ready: &watch::Sender<bool>, tell: &impl Fn(&Key, KeyEvent)) {
     // A wait outlives every failover.
-    let client = client.with_attempt_timeout(client.deadline());
-    while wanted.wait_for(|wanted| *wanted).await.is_ok() {
-        tokio::select! {
-            () = listen(&client, &channels) => {}
-            () = nobody(&mut wanted) => {}
-        }
-        channels.has_events.send_replace(false);
-    }
-}
-
-/// Listens to all partitions, until the swarm is another one.
-async fn listen(client: &Client, channels: &Channels) {
+    let client = &client.with_attempt_timeout(client.deadline()).telling_unfinished();
     let Ok(view) = client.known_view().await else { return sleep(PAUSE).await };
     let missing = AtomicUsize::new(view.partitions as usize);
-    let follow = |place| follow(client, place, channels, &missing);
+    let follow = |place| follow(client, place, (&missing, ready), tell);
     let mut partitions: FuturesUnordered<_> = view.places().map(follow).collect();
     while let Some(Some(halves)) = partitions.next().await {
         partitions.extend(halves.map(follow));
@@ -142,8 +128,8 @@ async fn listen(client: &Client, channels: &Channels) {
 async fn follow(
     client: &Client,
     place: PartitionRef,
-    channels: &Channels,
-    missing: &AtomicUsize,
+    (missing, ready): (&AtomicUsize, &watch::Sender<bool>),
+    tell: &impl Fn(&Key, KeyEvent),
 ) -> Option<[PartitionRef; 2]> {
     let (mut position, mut older_until) = (None, client.now());
     loop {
@@ -153,11 +139,11 @@ async fn follow(
         match client.events_at(place, position, watch).await {
             Ok((next, events)) => {
                 if position.is_none() && next.is_some() && missing.fetch_sub(1, Ordering::Relaxed) == 1 {
-                    channels.has_events.send_replace(true);
+                    ready.send_replace(true);
                 }
                 position = next;
                 for (key, event) in events {
-                    channels.tell(&key, event);
+                    tell(&key, event);
                 }
             }
             Err(Error::Split) => {

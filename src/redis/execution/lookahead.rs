@@ -24,9 +24,9 @@ pub(super) type Shape = (u32, usize);
 
 /// What the runs of one attempt at a transaction know of each other.
 #[derive(Debug, Default)]
-pub(in crate::redis) struct Lookahead {
+pub(super) struct Lookahead {
     /// Round trips of the present script.
-    pub(in crate::redis) trips: usize,
+    pub(super) trips: usize,
     /// Guesses that it has left; `None`: it waits for what it lacks.
     left: Option<usize>,
     samples: BTreeMap<Shape, Reply>,
@@ -39,18 +39,17 @@ pub(in crate::redis) struct Lookahead {
 }
 
 impl Lookahead {
-    pub(in crate::redis) fn is_guessing(&self) -> bool {
+    pub(super) fn is_guessing(&self) -> bool {
         self.left.is_some()
     }
 
     /// From now on, commands wait again for what they lack.
-    pub(in crate::redis) fn reset(&mut self) {
+    pub(super) fn reset(&mut self) {
         (self.trips, self.left) = (0, None);
     }
 
     /// Begins the script at this step of the transaction. Returns its time.
     pub(super) fn begin(&mut self, step: usize, now_ms: u64) -> u64 {
-        self.reset();
         *self.began_ms.entry(step).or_insert(now_ms)
     }
 

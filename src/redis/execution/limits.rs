@@ -2,12 +2,12 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::Interrupted;
+use super::attempt::Executed;
 use crate::client::{Error, TransactionError};
-use crate::redis::plan::Plan;
+use crate::redis::failure::Failure;
+use crate::redis::plan::{Plan, Transaction};
 use crate::redis::reply::Reply;
-use crate::redis::store::Failure;
-use crate::redis::transaction::{Effects, Transaction};
+use crate::redis::scripts::Interrupted;
 
 static OVER_LIMIT: AtomicU64 = AtomicU64::new(0);
 
@@ -17,25 +17,18 @@ pub(crate) fn scripts_over_limit() -> u64 {
 }
 
 /// Counts the scripts of a transaction that have failed for their size or time, and warns once of each.
-pub(in crate::redis) fn note_limits(transaction: &Transaction, result: &Result<Option<Effects>, Failure>) {
+pub(super) fn note_limits(transaction: &Transaction, result: &Executed) {
     for (number, step) in transaction.steps.iter().enumerate() {
-        let Plan::Script(invocation) = &**step else { continue };
+        let Plan::Script(invocation, _) = &**step else { continue };
         let limit = match result {
+            // Its scripts run again, each by itself.
+            Err(_) if transaction.is_merged => return,
             Err(Failure::Swarm(TransactionError::Store(error @ (Error::Limit(_) | Error::Refused(_))))) => {
                 error.to_string()
             }
-            Err(Failure::Refused(Reply::Error(why))) if *why == Interrupted::TooLong.to_string() => {
-                why.clone()
-            }
+            Err(Failure::Interrupted(why @ Interrupted::TooLong)) => why.to_string(),
             // Lua and commands report these to the script.
-            Ok(Some(effects)) => match effects.replies.get(number) {
-                Some(Reply::Error(why))
-                    if why.contains("not enough memory") || why.contains("would be too long") =>
-                {
-                    "64 MiB of memory".to_owned()
-                }
-                _ => continue,
-            },
+            Ok(Some(outputs)) if is_out_of_memory(&outputs[number].0) => "64 MiB of memory".to_owned(),
             _ => continue,
         };
         OVER_LIMIT.fetch_add(1, Ordering::Relaxed);
@@ -45,4 +38,8 @@ pub(in crate::redis) fn note_limits(transaction: &Transaction, result: &Result<O
             tracing::warn!(script = %invocation.hash, %key, limit, "a script exceeds a limit: its queue may stand still");
         }
     }
+}
+
+fn is_out_of_memory(reply: &Reply) -> bool {
+    matches!(reply, Reply::Error(why) if why.contains("not enough memory") || why.contains("would be too long"))
 }

@@ -1,0 +1,214 @@
+//! Runs a transaction through the client's [`Engine`]: reads what its commands need, and turns their effects into a draft.
+
+use std::collections::BTreeSet;
+use std::mem::take;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+
+use super::store::{PARALLEL_KEYS, Read, Store};
+use super::view::{Effects, Known, Missing, Question, Thread, Unfinished, View};
+use crate::client::{Basis, Draft, Engine, Error, TransactionError};
+use crate::redis::failure::{Failure, too_much};
+use crate::redis::plan::{Output, Remote, Slot, Transaction};
+use crate::state_machine::logged::Change;
+use crate::state_machine::{Edited, Key, MAX_KEY_BYTES, MAX_STAGED_KEYS};
+use crate::time::Timestamp;
+
+/// Most runs of a script in one attempt because it has seen the time too early. It may name other keys each time.
+const MAX_LATE_RUNS: usize = 3;
+/// Bytes of results after which commands run again before a leader tries more steps: those may come from wrong guesses.
+const MAX_TRIED_BYTES: usize = 4 * 1024 * 1024;
+/// Commands that have got more bytes than this from remote collections run on another thread.
+const QUICK_TRIED_BYTES: usize = 256 * 1024;
+
+/// The output of each command. `None`: a key that the client watches has changed, and nothing happened.
+pub(super) type Executed = Result<Option<Vec<Output>>, Failure>;
+
+/// Time that a transaction gets beyond the timeout: a second for 5000 keys, and one for 5 MB.
+fn extra_time(keys: usize, bytes: usize) -> Duration {
+    Duration::from_micros((keys.min(MAX_STAGED_KEYS) * 200 + bytes / 5) as u64)
+}
+
+impl Store<'_> {
+    /// Runs the commands and changes the keys. None of the memory that this takes stays counted.
+    pub(super) async fn execute(&self, transaction: &Arc<Transaction>, engine: &mut Engine) -> Executed {
+        let (before, due) = (self.memory.bytes(), self.due());
+        if let Some(outputs) = self.execute_unread(transaction, engine).await? {
+            return Ok(Some(outputs));
+        }
+        let result = engine.run(|_| Attempt { store: self, transaction, before, due }.draft()).await;
+        self.memory.resize(before);
+        match result? {
+            (None, _) | (_, Err(TransactionError::Condition { .. })) => Ok(None),
+            (outputs, outcome) => Ok(outcome.map(|_| outputs)?),
+        }
+    }
+
+    /// Sends the operations themselves, if the partitions can give all answers. `None`: they cannot.
+    async fn execute_unread(&self, transaction: &Transaction, engine: &mut Engine) -> Executed {
+        let Some(changes) = transaction.operations().map(Vec::from_iter) else { return Ok(None) };
+        let has_edits = changes.iter().any(|(_, change)| matches!(change, Change::Edit { .. }));
+        if has_edits && self.is_older() {
+            return Ok(None);
+        }
+        let extra_time = extra_time(changes.len(), changes.iter().map(|(_, change)| change.bytes()).sum());
+        let draft = || Draft { changes: changes.clone(), extra_time, ..Draft::default() };
+        match engine.run(|_| std::future::ready(Ok::<_, Failure>(((), draft())))).await?.1 {
+            Ok(results) => Ok(Some(transaction.answers_to(&results))),
+            // That command answers an error, and the others run.
+            Err(TransactionError::Store(Error::NotAnInteger)) => Ok(None),
+            Err(TransactionError::Store(Error::Unfinished)) if has_edits => {
+                self.note_older();
+                Ok(None)
+            }
+            Err(TransactionError::Store(Error::Refused(_) | Error::Limit(_))) if has_edits => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Asks the leader what would come of the steps that commands want to make.
+    async fn try_steps(&self, (key, mut remote): (Key, Remote)) -> Result<(), Failure> {
+        let (_under_way, mut all) = (self.reads.begin(&self.shared.reads).await, 0);
+        loop {
+            let (before, each) = remote.question();
+            let tried = match remote.foresee(&before) {
+                Some(foreseen) => foreseen,
+                None => self.client()?.try_edits(key.clone(), Some(remote.version), before, each).await?,
+            };
+            if tried.is_empty() {
+                return Err(Failure::Changed(key.name));
+            }
+            let bytes = size_of_val(&tried[..]) + tried.iter().map(Edited::bytes).sum::<usize>();
+            self.count(bytes)?;
+            all += bytes;
+            if !remote.learn(tried) || all > MAX_TRIED_BYTES {
+                return Ok(());
+            }
+        }
+    }
+}
+
+/// One attempt at a transaction.
+struct Attempt<'a> {
+    store: &'a Store<'a>,
+    transaction: &'a Arc<Transaction>,
+    /// The store's memory before the transaction.
+    before: usize,
+    /// The deadline without extra time.
+    due: Timestamp,
+}
+
+impl Attempt<'_> {
+    async fn draft(self) -> Result<(Option<Vec<Output>>, Draft), Failure> {
+        let Self { store, before, due, .. } = self;
+        store.memory.resize(before);
+        let Effects { outputs, draft, bytes, .. } = match self.effects().await {
+            Err(Failure::Changed(name)) => {
+                let draft = Draft { basis: Basis::Outdated(name), ..Draft::default() };
+                Effects { draft, ..Effects::default() }
+            }
+            effects => effects?,
+        };
+        let keys = draft.conditions.len() + draft.changes.len();
+        store.postpone(due + extra_time(keys, store.memory.bytes() + bytes));
+        store.memory.resize(before);
+        store.count(bytes)?;
+        Ok((outputs, Draft { extra_time: store.due().since(due), ..draft }))
+    }
+
+    /// Runs the commands to their end, and fetches what they need.
+    async fn effects(&self) -> Result<Effects, Failure> {
+        let (mut known, mut late_runs) = (Known::default(), 0);
+        known.read = self.fetch(Missing { keys: self.declared_keys(), steps: Vec::new() }, 0).await?;
+        loop {
+            match self.run_commands(&mut known).await? {
+                Ok(effects) if effects.is_late && late_runs < MAX_LATE_RUNS => late_runs += 1,
+                Ok(effects) => return Ok(effects),
+                Err(Unfinished::Missing(mut missing)) => {
+                    let is_guess = known.lookahead.is_guessing();
+                    if is_guess {
+                        missing.keys.truncate((2 * MAX_STAGED_KEYS).saturating_sub(known.read.len()));
+                    }
+                    match self.fetch(missing, known.read.len()).await {
+                        // The script may never ask for what has failed.
+                        Err(failure @ Failure::Swarm(_)) if is_guess && !failure.is_of_the_swarm() => {}
+                        found => known.read.append(&mut found?),
+                    }
+                }
+                Err(Unfinished::TooMuch | Unfinished::TooLong) => return Err(too_much().into()),
+            }
+        }
+    }
+
+    /// The keys that scripts declare, as far as they can be keys. A script that finds them there runs only once.
+    fn declared_keys(&self) -> Vec<Key> {
+        let keys = self.transaction.scripts().flat_map(|script| {
+            let names = script.keys.iter().filter(|name| (1..=MAX_KEY_BYTES).contains(&name.len()));
+            names.map(|name| script.database.key(name.clone()))
+        });
+        keys.collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    /// Reads keys and tries steps, after so many keys were `read`. The transaction gets more time for all of that.
+    async fn fetch(&self, Missing { keys, steps }: Missing, read: usize) -> Result<Read, Failure> {
+        let store = self.store;
+        store.postpone(self.due + extra_time(read + keys.len(), store.memory.bytes()));
+        let tried = stream::iter(steps).map(|steps| store.try_steps(steps));
+        tried.buffer_unordered(PARALLEL_KEYS).try_collect::<()>().await?;
+        Ok(store.read_all(keys).await?)
+    }
+
+    /// Runs the commands once. On another thread, they can ask for what they lack.
+    async fn run_commands(&self, known: &mut Known) -> Result<Result<Effects, Unfinished>, Failure> {
+        let Self { store, transaction, before, .. } = *self;
+        let has_many_elements =
+            store.memory.bytes() > before + QUICK_TRIED_BYTES && known.read.values().any(Slot::is_remote);
+        if transaction.scripts().next().is_none() && !has_many_elements {
+            match View::run(transaction, known, None) {
+                // It has much work: other tasks go on meanwhile.
+                Err(Unfinished::TooLong) => {}
+                result => return Ok(result),
+            }
+        }
+        // Fails if no time is left.
+        store.client()?;
+        let expired = async {
+            while let Ok(client) = store.client() {
+                sleep(client.deadline()).await;
+            }
+        };
+        let (transaction, server, mut lent) =
+            (Arc::clone(transaction), Arc::clone(store.shared), take(known));
+        let (read, (connection, questions)) = (lent.read.len(), mpsc::channel(1));
+        let run = store.shared.scripts.threads.run(expired, move |interpreter, stop| {
+            let thread = Thread { interpreter, stop, server: &server, connection: &connection };
+            (View::run(&transaction, &mut lent, Some(thread)), lent)
+        });
+        let (result, lent) = tokio::select! {
+            biased;
+            ran = run => ran.map_err(Failure::Interrupted)?,
+            Err(failure) = self.answer(questions, read) => return Err(failure),
+        };
+        *known = lent;
+        Ok(result)
+    }
+
+    async fn answer(&self, mut questions: mpsc::Receiver<Question>, read: usize) -> Result<(), Failure> {
+        // Answering fails if the thread no longer waits.
+        while let Some(question) = questions.recv().await {
+            match question {
+                Question::Fetch(missing, answer) => drop(answer.try_send(self.fetch(missing, read).await?)),
+                Question::Server(command, answer) => {
+                    let before = self.store.memory.bytes();
+                    drop(answer.try_send(self.store.server_command(command).await?));
+                    self.store.memory.resize(before);
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,23 @@
+//! Runs plans on a swarm. A command has two routes: one request that its partition understands, or the client's engine
+//! for transactions.
+//!
+//! `pipeline` and `blocking` hand single plans to `dispatch`, which chooses the route. A transaction waits for others in
+//! `group_commit`. Then `attempt` fetches what its commands need in their `view`. All requests go through a `store`.
+
+mod attempt;
+mod blocking;
+mod dispatch;
+mod group_commit;
+mod keyspace;
+mod limits;
+mod lookahead;
+mod pipeline;
+mod sentinel;
+mod server_commands;
+mod store;
+mod stored_scripts;
+mod unread;
+mod view;
+
+pub(crate) use limits::scripts_over_limit;
+pub(super) use store::Store;

@@ -1,0 +1,91 @@
+//! The queues in which transactions wait for a group commit.
+
+use std::collections::{HashMap, VecDeque};
+use std::mem::take;
+use std::sync::{Arc, Mutex};
+
+use tokio::sync::oneshot;
+
+use crate::client::{Error, Rights};
+use crate::redis::failure::Failure;
+use crate::redis::plan::{Output, Transaction};
+use crate::sync::lock;
+
+/// Commands of others that join a transaction: no more once it has this many.
+const MAX_STEPS: usize = 1024;
+
+/// The queues of a server, by name. A queue exists while one of its transactions runs.
+#[derive(Debug, Clone, Default)]
+pub(in crate::redis) struct CommitQueues(Arc<Mutex<HashMap<Vec<u8>, VecDeque<Waiting>>>>);
+
+#[derive(Debug)]
+pub(in crate::redis) struct Waiting {
+    pub(in crate::redis) transaction: Arc<Transaction>,
+    rights: Rights,
+    /// Telling fails only if it was cancelled.
+    pub(in crate::redis) tell: oneshot::Sender<Dequeued>,
+}
+
+#[derive(Debug)]
+pub(in crate::redis) enum Dequeued {
+    /// It is the first of the queue now.
+    Head(QueueHead),
+    /// It ran with others.
+    Done(Result<Vec<Output>, Failure>),
+    /// It must run by itself.
+    Alone,
+}
+
+/// The first place of the queue with this name. Dropping it passes it on.
+#[derive(Debug)]
+pub(in crate::redis) struct QueueHead(CommitQueues, Vec<u8>);
+
+impl CommitQueues {
+    pub(in crate::redis) fn has(&self, name: &[u8]) -> bool {
+        lock(&self.0).contains_key(name)
+    }
+
+    pub(in crate::redis) async fn wait(
+        &self,
+        name: &[u8],
+        own: &Arc<Transaction>,
+        rights: Rights,
+    ) -> Dequeued {
+        let (tell, told) = oneshot::channel();
+        {
+            let mut queues = lock(&self.0);
+            let Some(queue) = queues.get_mut(name) else {
+                queues.insert(name.to_vec(), VecDeque::new());
+                return Dequeued::Head(QueueHead(self.clone(), name.to_vec()));
+            };
+            queue.push_back(Waiting { transaction: Arc::clone(own), rights, tell });
+        }
+        // The one that ran it was cancelled.
+        told.await.unwrap_or_else(|_| Dequeued::Done(Err(Error::Unknown.into())))
+    }
+}
+
+impl QueueHead {
+    /// Takes the next ones out of the queue, as long as they have these rights.
+    pub(in crate::redis) fn take_others(&self, rights: &Rights) -> Vec<Waiting> {
+        let (mut others, mut steps) = (Vec::new(), 0);
+        if let Some(queue) = lock(&self.0.0).get_mut(&self.1) {
+            while steps < MAX_STEPS && queue.front().is_some_and(|next| next.rights == *rights) {
+                steps += queue[0].transaction.steps.len();
+                others.extend(queue.pop_front());
+            }
+        }
+        others
+    }
+}
+
+impl Drop for QueueHead {
+    fn drop(&mut self) {
+        let mut queues = lock(&self.0.0);
+        let mut waiting = std::iter::from_fn(|| queues.get_mut(&self.1)?.pop_front());
+        let Some(next) = waiting.find(|it| !it.tell.is_closed()) else { return drop(queues.remove(&self.1)) };
+        drop(queues);
+        // If it was cancelled just now, its place is dropped in turn.
+        drop(next.tell.send(Dequeued::Head(Self(self.0.clone(), take(&mut self.1)))));
+    }
+}
