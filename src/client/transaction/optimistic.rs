@@ -9,11 +9,14 @@ use std::time::Duration;
 use super::{Change, Draft, Engine, TransactionError, check_size, draft_of, ttl_ms};
 use crate::client::{AnyRpc, Client, Entry, Error, Kind, Via};
 use crate::sync::lock;
+use crate::time::Timestamp;
 use crate::wire::Rpc;
 
 /// One run of the function given to [`Client::transact`]: what it reads and what it will write. Clones are the same run.
 pub struct Attempt<R = AnyRpc> {
     client: Client,
+    /// The deadline of the whole transaction.
+    until: Timestamp,
     rpc: Via<R>,
     keys: Arc<Mutex<Keys>>,
 }
@@ -69,8 +72,9 @@ impl<R: Rpc> Client<R> {
         E: From<TransactionError>,
         F: Future<Output = Result<T, E>>,
     {
-        let compute = move |client| {
-            let attempt = Attempt { client, rpc: PhantomData, keys: Arc::default() };
+        let compute = move |client: Client| {
+            let until = client.now() + client.deadline();
+            let attempt = Attempt { client, until, rpc: PhantomData, keys: Arc::default() };
             let running = work(attempt.clone());
             async move {
                 let result = running.await;
@@ -116,7 +120,11 @@ impl<R: Rpc> Attempt<R> {
                 return string(known.as_ref());
             }
         }
-        let entry = self.client.get(key.as_slice()).await?;
+        let left = self.until.since(self.client.now());
+        if left.is_zero() {
+            return Err(Error::TimedOut.into());
+        }
+        let entry = self.client.with_deadline(left).get(key.as_slice()).await?;
         // Of two reads at the same time, both return what the first one saw: only that is checked.
         let mut keys = lock(&self.keys);
         let seen = keys.read.entry(key).or_insert(entry);
@@ -154,7 +162,12 @@ impl<R: Rpc> Attempt<R> {
 
 impl<R> Clone for Attempt<R> {
     fn clone(&self) -> Self {
-        Self { client: self.client.clone(), rpc: PhantomData, keys: Arc::clone(&self.keys) }
+        Self {
+            client: self.client.clone(),
+            until: self.until,
+            rpc: PhantomData,
+            keys: Arc::clone(&self.keys),
+        }
     }
 }
 
