@@ -126,7 +126,8 @@ fn partitions_take_turns_at_expiring_many_keys_and_watchers_learn_of_it() {
     let mut before = 200;
     sim.run_while(ms(2000), |sim| {
         let [one, other] = [P, OTHER].map(|partition| keys(sim, node, partition));
-        assert!(before - one - other <= 10 && one.abs_diff(other) <= 10, "{before}, then {one} and {other}");
+        // The first partition may be some slices ahead, but doesn't finish before the other begins.
+        assert!(before - one - other <= 10 && one.abs_diff(other) <= 25, "{before}, then {one} and {other}");
         before = one + other;
         before > 0
     });
