@@ -410,7 +410,7 @@ pub enum Operation {
         id: TransactionId,
         /// The lock that the piece before it got; `None`: this is the first.
         after: Option<Version>,
-        /// The piece.
+        /// The piece. Any but the first may be empty: the new lock postpones the inquiry.
         part: Part,
     },
     /// [`Commit`](Self::Commit) for a transaction whose home has staged its part.
@@ -468,6 +468,11 @@ impl Operation {
             | Target::AllKeys(_)
             | Target::Held(_) => Ok(()),
             Target::Collection(_, edits) => edits.check(),
+            Target::Part(part, _)
+                if part.len() == 0 && matches!(self, Self::Stage { after: Some(_), .. }) =>
+            {
+                Ok(())
+            }
             Target::Part(part, _) => part.check(),
             Target::Imported(items) => check_items(items),
             Target::Lock(_) | Target::Dataset { .. } | Target::Records => self.own_limits().1,

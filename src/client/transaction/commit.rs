@@ -35,6 +35,9 @@ const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
 /// piece for a second asks the home, which then aborts the transaction.
 const ROUND: (usize, usize) = (1024 * 1024, 4096);
 
+/// A transaction with more bytes goes in pieces if it may, even if each part would fit one entry.
+const MAX_UNSTAGED_BYTES: usize = 4 * 1024 * 1024;
+
 /// The results of deletes, increments and edits, by key.
 pub(super) type Results = BTreeMap<Key, i64>;
 
@@ -96,7 +99,7 @@ impl Client {
         &self,
         conditions: &[(Key, Condition)],
         changes: &[(Key, logged::Change)],
-        may_stage: bool,
+        mut may_stage: bool,
     ) -> Result<(Results, Vec<PartitionRef>), TransactionError> {
         let until = self.now() + self.deadline();
         loop {
@@ -105,16 +108,12 @@ impl Client {
             let (parts, numbers) = divide(conditions, changes, &view).await;
             let fits = check_size(conditions.len().max(changes.len()))
                 .and_then(|()| parts.values().try_for_each(Part::check));
-            let places = parts
-                .keys()
-                .filter(|_| fits.is_ok())
-                .map(|span| PartitionRef { swarm, span: *span })
-                .collect();
+            let bytes: usize = parts.values().map(Part::bytes).sum();
+            let stages = may_stage && (fits.is_err() || bytes > MAX_UNSTAGED_BYTES);
+            let places =
+                parts.keys().filter(|_| !stages).map(|span| PartitionRef { swarm, span: *span }).collect();
             let result = match fits {
-                Ok(()) if parts.len() == 1 => client.commit_alone(swarm, parts, &numbers).await,
-                Ok(()) => client.commit_in_steps(swarm, parts, numbers, None).await,
-                Err(limit) if may_stage => {
-                    let bytes: usize = parts.values().map(Part::bytes).sum();
+                _ if stages => {
                     let rounds =
                         bytes.div_ceil(ROUND.0).max((conditions.len() + changes.len()).div_ceil(ROUND.1));
                     match client
@@ -122,7 +121,10 @@ impl Client {
                         .commit_in_steps(swarm, parts, numbers, Some(rounds))
                         .await
                     {
-                        Err(TransactionError::Store(Error::Unfinished)) => Err(Error::from(limit).into()),
+                        Err(TransactionError::Store(Error::Unfinished)) => {
+                            may_stage = false;
+                            continue;
+                        }
                         // Changes are checked before conditions there, so one may have met a key that has changed.
                         Err(error) if error == unfit() && !conditions.is_empty() => {
                             Err(TransactionError::Contended)
@@ -130,6 +132,8 @@ impl Client {
                         result => result,
                     }
                 }
+                Ok(()) if parts.len() == 1 => client.commit_alone(swarm, parts, &numbers).await,
+                Ok(()) => client.commit_in_steps(swarm, parts, numbers, None).await,
                 Err(limit) => Err(Error::from(limit).into()),
             };
             if result != Err(TransactionError::Store(Error::Split)) {

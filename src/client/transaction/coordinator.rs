@@ -17,6 +17,9 @@ use crate::state_machine::{
     Abort, Decision, Key, LimitError, Operation, Part, Transacted, TransactionId, Verdict,
 };
 
+/// A round takes no further piece once it has this many bytes: other requests wait behind it, on links and disks.
+const FULL_ROUND_BYTES: usize = 3 * 512 * 1024;
+
 /// The parts of a transaction, by partition.
 pub(crate) type Parts = BTreeMap<Span, Part>;
 
@@ -84,13 +87,17 @@ impl Coordinator {
     }
 
     /// The requests of the next round, each with its partition. All parts end in the last round, so that no partition
-    /// waits long for the commit.
+    /// waits long for the commit. If the round is full, a partition that has begun gets an empty piece.
     pub(crate) fn prepares(&mut self) -> Vec<(Span, Operation)> {
         let (id, rounds) = (self.id, self.unsent.values().map(Vec::len).max());
-        let mut requests = Vec::new();
-        for (span, pieces) in self.unsent.iter_mut().filter(|(_, pieces)| Some(pieces.len()) == rounds) {
+        let (mut requests, mut bytes) = (Vec::new(), 0);
+        for (span, pieces) in &mut self.unsent {
             let after = self.prepared.get(span).map(|(lock, _)| *lock);
-            requests.extend(pieces.pop().map(|part| match self.at_home {
+            let is_next =
+                Some(pieces.len()) == rounds && (bytes < FULL_ROUND_BYTES || self.at_home.is_some());
+            let piece = if is_next { pieces.pop() } else { after.map(|_| Part::default()) };
+            bytes += piece.as_ref().map_or(0, Part::bytes);
+            requests.extend(piece.map(|part| match self.at_home {
                 Some(_) => (*span, Operation::Prepare { id, part }),
                 None => (*span, Operation::Stage { id, after, part }),
             }));
@@ -151,4 +158,40 @@ impl Coordinator {
 /// The keys of a part's deletes, increments and edits.
 pub(super) fn keys_with_results(part: &Part) -> Vec<Key> {
     part.changes.iter().filter(|(_, change)| change.has_result()).map(|(key, _)| key.clone()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ring::Division;
+    use crate::state_machine::logged::Change;
+    use crate::state_machine::{Command, MAX_VALUE_BYTES, PartitionTime, Reply, StateMachine};
+
+    #[test]
+    fn large_values_go_two_at_a_time_and_each_round_renews_all_locks() {
+        let put = |key: &str| (key.into(), Change::Replace { value: vec![7; MAX_VALUE_BYTES] });
+        let part = Part { conditions: Vec::new(), changes: vec![put("a"), put("b")] };
+        let parts: Parts = Division::of(6, 0).unwrap().spans().map(|span| (span, part.clone())).collect();
+        let home = Coordinator::home_of(&parts).unwrap();
+        let id = TransactionId { expiry: PartitionTime(1), home: home.id(), generation: 0, random: 0 };
+        let mut coordinator = Coordinator::staged(id, home, parts, 12).unwrap();
+        let mut states = BTreeMap::<Span, StateMachine>::new();
+        let mut apply = |span, index, operation: Operation| {
+            operation.check().unwrap();
+            let state = states.entry(span).or_default();
+            let reply = state.apply(index, Command { time: PartitionTime(0), origin: None, operation });
+            assert!(state.undecided().all(|(lock, _)| lock.0 == index.min(6)));
+            if let Reply::Transaction(reply) = reply { reply } else { Transacted::Done }
+        };
+        for (round, begun) in (1..).zip([2, 4, 6, 6, 6, 6]) {
+            let requests = coordinator.prepares();
+            assert_eq!((requests.len(), requests.iter().filter_map(|(_, it)| it.key()).count()), (begun, 2));
+            for (span, operation) in requests {
+                coordinator.prepared(span, apply(span, round, operation));
+            }
+        }
+        apply(home, 7, coordinator.commit());
+        apply(home, 8, Operation::FinishPiece { id });
+        assert_eq!((states[&home].len(), states[&home].next_piece()), (2, None));
+    }
 }

@@ -182,7 +182,9 @@ impl KeyLocks {
         let mut held = self.take(&id).unwrap_or_else(new);
         held.lock = lock;
         held.size = (held.size.0 + piece.len(), held.size.1 + piece.bytes());
-        held.pieces.push_back(piece);
+        if piece.len() > 0 || held.pieces.is_empty() {
+            held.pieces.push_back(piece);
+        }
         held.results.extend(results);
         self.put(id, held);
     }
