@@ -71,7 +71,7 @@ pub(super) async fn serve(
     session.tickets = client.rpc().access();
     while !session.ends && !session.bearer.as_ref().is_some_and(Bearer::is_revoked) {
         let client = client.on_behalf_of(session.bearer.as_ref());
-        let Some(wait) = batch.fill(&mut parser, &mut socket.input.bytes, &mut session) else {
+        let Some(wait) = batch.fill(&mut parser, &mut socket.input.bytes, &mut session).await else {
             tracing::warn!(peer = %session.peer, "closed a Redis connection that spoke HTTP: a web page may be attacking this machine");
             return Ok(());
         };
@@ -161,7 +161,12 @@ enum Wait {
 
 impl Batch {
     /// Takes the commands that have arrived completely. `None`: the connection must be closed at once.
-    fn fill(&mut self, parser: &mut Parser, input: &mut BytesMut, session: &mut Session) -> Option<Wait> {
+    async fn fill(
+        &mut self,
+        parser: &mut Parser,
+        input: &mut BytesMut,
+        session: &mut Session,
+    ) -> Option<Wait> {
         session.now = Clock.now();
         // A batch runs with the rights that its client had before it.
         let ticket = |session: &Session| session.bearer.as_ref().map(|bearer| bearer.id);
@@ -185,7 +190,12 @@ impl Batch {
                         self.next = Some(words);
                         return Some(if must_look { Wait::Databases } else { Wait::Input });
                     }
-                    commands::plan(session, words, Clock::unix_ms()).unwrap_or_else(Plan::Answer)
+                    let mut planned = commands::plan(session, words, Clock::unix_ms());
+                    while let Some(rest) = session.planning.take() {
+                        tokio::task::yield_now().await;
+                        planned = commands::plan_more(session, *rest);
+                    }
+                    planned.unwrap_or_else(Plan::Answer)
                 }
                 Ok(Next::Refused(refusal)) => Plan::Answer(commands::refused(session, refusal)),
                 Err(error) => {

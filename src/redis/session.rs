@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::budget::{ARGUMENT_BYTES, Budget, MAX_COMMAND_BYTES, Share, no_memory};
-use super::plan::{HasRun, Watched};
+use super::plan::{HasRun, Plan, Watched};
 use super::reply::{Protocol, Reply};
 use super::server::{Description, Password, ServerState, Subscriber};
 use crate::access::AccessList;
@@ -51,6 +51,20 @@ impl Queue {
     }
 }
 
+/// An `EXEC` whose commands are being planned.
+#[derive(Debug)]
+pub(super) struct Planning {
+    pub(super) commands: std::vec::IntoIter<Vec<Vec<u8>>>,
+    pub(super) steps: Vec<Arc<Plan>>,
+    pub(super) watched: Watched,
+    /// What was selected before the first command.
+    pub(super) before: Selected,
+    /// Times to live count from then.
+    pub(super) now_ms: u64,
+    pub(super) memory: Share,
+    pub(super) most_bytes: usize,
+}
+
 /// What the `SELECT`s of a connection have done.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Selected {
@@ -84,6 +98,7 @@ pub(super) struct Session {
     untrusted_since: Timestamp,
     /// What was sent since `MULTI`.
     pub(super) queue: Option<Queue>,
+    pub(super) planning: Option<Box<Planning>>,
     pub(super) watched: Watched,
     pub(super) watched_memory: Share,
     /// Memory of transactions that were planned, and are not answered yet.
@@ -122,6 +137,7 @@ impl Session {
             bearer: None,
             untrusted_since: now,
             queue: None,
+            planning: None,
             watched: Watched::new(),
             subscriber: None,
             ends: false,

@@ -198,3 +198,30 @@ async fn transactions_have_a_limit() {
     assert_eq!(said, "-ERR a transaction has 1 to 10000 conditions and changes\n");
     assert_eq!(client.get("10001").await, Ok(None));
 }
+
+#[tokio::test]
+async fn a_long_transaction_reads_its_keys_together_and_keeps_its_database_and_watch() {
+    let net = Net::new().upgraded();
+    let client = net.client().with_deadline(crate::state_machine::MAX_DEADLINE);
+    let mut input = "multi\nselect 1\n".to_owned();
+    for key in 0..10_001 {
+        let _ = writeln!(input, "hset {key} field value");
+    }
+    let spoilt = format!("watch w\nset w 1\nmulti\n{}exec\n", "unwatch\n".repeat(3000));
+    let said = answers(&client, None, format!("{input}exec\ndbsize\n{spoilt}").as_bytes()).await;
+    assert!(said.contains(&format!("*10002\n+OK\n{}:10001\n", ":1\n".repeat(10_001))));
+    assert!(said.ends_with("+QUEUED\n*-1\n"));
+    assert!(net.asked() < 2000, "{}", net.asked());
+}
+
+#[tokio::test]
+async fn large_values_in_many_partitions_commit_with_and_without_pieces() {
+    for net in [Net::new(), Net::new().upgraded()] {
+        let client = net.client().with_deadline(crate::state_machine::MAX_DEADLINE);
+        let mut input = "*41\r\n$4\r\nmset\r\n".to_owned();
+        for key in 10..30 {
+            let _ = write!(input, "$2\r\n{key}\r\n$250000\r\n{}\r\n", "v".repeat(250_000));
+        }
+        assert_eq!(answers(&client, None, format!("{input}dbsize\n").as_bytes()).await, "+OK\n:20\n");
+    }
+}

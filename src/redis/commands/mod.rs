@@ -31,6 +31,7 @@ use super::session::Session;
 use crate::access::Need;
 use crate::channels::glob::MAX_PATTERN_BYTES;
 use crate::state_machine::{Database, Key, LimitError, MAX_STAGED_KEYS, MAX_VALUE_BYTES, integer};
+pub(super) use transactions::plan_more;
 
 /// All commands, by purpose.
 const GROUPS: &[&[Command]] = &[

@@ -7,7 +7,7 @@ use super::{ALL_KEYS, Arguments, Command, Planned, answer, at_once, plan, server
 use crate::redis::budget::no_memory;
 use crate::redis::plan::{Plan, Transaction, Watched};
 use crate::redis::reply::Reply;
-use crate::redis::session::{Queue, Session};
+use crate::redis::session::{Planning, Queue, Session};
 use crate::state_machine::{Key, MAX_STAGED_BYTES, MAX_TRANSACTION_KEYS};
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -20,6 +20,8 @@ pub(super) const COMMANDS: &[Command] = &[
 
 /// Memory of a watched key beside its name.
 const WATCHED_BYTES: usize = 96;
+/// Commands that are planned before other tasks may run: some milliseconds.
+const PLANNED_AT_ONCE: usize = 2048;
 
 fn multi(session: &mut Session, _: Arguments) -> Planned {
     if session.queue.is_some() {
@@ -35,26 +37,41 @@ fn exec(session: &mut Session, arguments: Arguments) -> Planned {
     if queue.refused {
         return Err(Reply::Error("EXECABORT Transaction discarded because of previous errors.".to_owned()));
     }
-    let before = session.selected;
-    let most = queue.memory.bytes() + MAX_STAGED_BYTES;
-    let step = |words| {
-        // Times to live count from now. A command that cannot run answers its error, and the others run.
-        let step = plan(session, words, arguments.now_ms).unwrap_or_else(Plan::Answer);
-        let bytes = queue.memory.bytes() + step.answer_bytes();
-        (bytes <= most && queue.memory.try_resize(bytes)).then(|| Arc::new(step))
-    };
-    let steps: Option<_> = queue.commands.into_iter().map(step).collect();
+    let Queue { commands, memory, .. } = queue;
+    let (before, now_ms, most_bytes) =
+        (session.selected, arguments.now_ms, memory.bytes() + MAX_STAGED_BYTES);
+    let steps = Vec::with_capacity(commands.len());
+    plan_more(
+        session,
+        Planning { commands: commands.into_iter(), steps, watched, before, now_ms, memory, most_bytes },
+    )
+}
+
+/// Plans the next commands of an `EXEC`. If it leaves others in [`Session::planning`], its result means nothing.
+pub(in crate::redis) fn plan_more(session: &mut Session, mut planning: Planning) -> Result<Plan, Reply> {
+    let fits = planning.commands.by_ref().take(PLANNED_AT_ONCE).all(|words| {
+        // A command that cannot run answers its error, and the others run.
+        let step = plan(session, words, planning.now_ms).unwrap_or_else(Plan::Answer);
+        let bytes = planning.memory.bytes() + step.answer_bytes();
+        planning.steps.push(Arc::new(step));
+        bytes <= planning.most_bytes && planning.memory.try_resize(bytes)
+    });
+    if fits && !planning.commands.as_slice().is_empty() {
+        session.planning = Some(Box::new(planning));
+        return answer(Reply::Nil);
+    }
+    let Planning { steps, watched, before, memory, .. } = planning;
     let (after, has_run) = (replace(&mut session.selected, before), Arc::default());
     if after != before {
         session.selecting = Some((after, Arc::clone(&has_run)));
         session.describe();
     }
-    let Some(steps) = steps else {
+    if !fits {
         return Err(Reply::Error(
             "EXECABORT Transaction discarded because its answers are too long.".to_owned(),
         ));
-    };
-    session.running.push(queue.memory);
+    }
+    session.running.push(memory);
     Ok(Plan::Transaction { transaction: Arc::new(Transaction { steps, watched, is_merged: false }), has_run })
 }
 

@@ -134,7 +134,9 @@ impl View<'_> {
         thread: Option<Thread<'_>>,
     ) -> Result<Effects, Unfinished> {
         let (Known { read, lookahead }, work_left) = (take(known), thread.is_none().then_some(QUICK_WORK));
-        let connection = thread.as_ref().map(|thread| thread.connection);
+        // Commands name their keys, so their first run only collects those: each would cost a round trip.
+        let may_ask = !read.is_empty() || transaction.scripts().next().is_some();
+        let connection = thread.as_ref().filter(|_| may_ask).map(|thread| thread.connection);
         let mut view = View { read, lookahead, connection, work_left, ..View::default() };
         let result = view.steps(transaction, thread).map(|outputs| view.effects(transaction, outputs));
         *known = Known { read: view.read, lookahead: view.lookahead };
