@@ -28,8 +28,8 @@ use crate::wire::ChannelMessage;
 
 /// Work that other tasks can wait for: bytes that commands go through, as each looks at all that its keys hold.
 const QUICK_WORK: usize = 16 * 1024 * 1024;
-/// What each key adds to that.
-const KEY_WORK: usize = 2048;
+/// What each key adds to that. A read of 10,000 short values needs no thread.
+const KEY_WORK: usize = 1024;
 /// A thread waits this long for keys. Then it serves others, and the commands begin again when the keys are there.
 const FETCH_TIMEOUT: Duration = Duration::from_millis(200);
 /// Most messages that a script sends.
