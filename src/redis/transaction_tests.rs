@@ -204,14 +204,14 @@ async fn a_long_transaction_reads_its_keys_together_and_keeps_its_database_and_w
     let net = Net::new().upgraded();
     let client = net.client().with_deadline(crate::state_machine::MAX_DEADLINE);
     let mut input = "multi\nselect 1\n".to_owned();
-    for key in 0..10_001 {
+    for key in 0..17_000 {
         let _ = writeln!(input, "hset {key} field value");
     }
     let spoilt = format!("watch w\nset w 1\nmulti\n{}exec\n", "unwatch\n".repeat(3000));
     let said = answers(&client, None, format!("{input}exec\ndbsize\n{spoilt}").as_bytes()).await;
-    assert!(said.contains(&format!("*10002\n+OK\n{}:10001\n", ":1\n".repeat(10_001))));
+    assert!(said.contains(&format!("*17001\n+OK\n{}:17000\n", ":1\n".repeat(17_000))));
     assert!(said.ends_with("+QUEUED\n*-1\n"));
-    assert!(net.asked() < 2000, "{}", net.asked());
+    assert!(net.asked() < 3400, "{}", net.asked());
 }
 
 #[tokio::test]
