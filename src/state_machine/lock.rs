@@ -505,8 +505,12 @@ impl LockTable {
         let holders = by_name.values().flat_map(|lock| &lock.holders).map(|(_, claim)| claim);
         let waiters = by_name.values().flat_map(|lock| &lock.waiters).map(|(_, claim)| claim);
         let moving: BTreeSet<Claim> = holders.chain(waiters).copied().collect();
-        let claims: BTreeMap<_, _> = self.claims.extract_if(.., |claim, _| moving.contains(claim)).collect();
-        let due = self.due.extract_if(.., |(_, claim)| moving.contains(claim)).collect();
+        // Both sides are in order, so no claim needs a search.
+        let mut moving = moving.iter().peekable();
+        let claims: BTreeMap<_, _> =
+            self.claims.extract_if(.., |claim, _| moving.next_if_eq(&claim).is_some()).collect();
+        let due: BTreeSet<_> = claims.iter().map(|(claim, entry)| (entry.expiry, *claim)).collect();
+        self.due = &self.due - &due;
         let bytes = claims.values().map(ClaimEntry::bytes).sum();
         self.bytes -= bytes;
         Self { by_name, claims, due, bytes, last_token: self.last_token }
