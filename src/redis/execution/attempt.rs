@@ -13,7 +13,7 @@ use super::store::{PARALLEL_KEYS, Read, Store};
 use super::view::{Effects, Known, Missing, Question, Thread, Unfinished, View};
 use crate::client::{Basis, Draft, Engine, Error, TransactionError};
 use crate::redis::failure::{Failure, too_much};
-use crate::redis::plan::{Output, Remote, Slot, Transaction};
+use crate::redis::plan::{MAX_RANGE_BYTES, Output, Remote, Slot, Transaction};
 use crate::state_machine::logged::Change;
 use crate::state_machine::{Edited, Key, MAX_KEY_BYTES, MAX_STAGED_KEYS};
 use crate::time::Timestamp;
@@ -67,27 +67,6 @@ impl Store<'_> {
             }
             Err(TransactionError::Store(Error::Refused(_) | Error::Limit(_))) if has_edits => Ok(None),
             Err(error) => Err(error.into()),
-        }
-    }
-
-    /// Asks the leader what would come of the steps that commands want to make.
-    async fn try_steps(&self, (key, mut remote): (Key, Remote)) -> Result<(), Failure> {
-        let (_under_way, mut all) = (self.reads.begin(&self.shared.reads).await, 0);
-        loop {
-            let (before, each) = remote.question();
-            let tried = match remote.foresee(&before) {
-                Some(foreseen) => foreseen,
-                None => self.client()?.try_edits(key.clone(), Some(remote.version), before, each).await?,
-            };
-            if tried.is_empty() {
-                return Err(Failure::Changed(key.name));
-            }
-            let bytes = size_of_val(&tried[..]) + tried.iter().map(Edited::bytes).sum::<usize>();
-            self.count(bytes)?;
-            all += bytes;
-            if !remote.learn(tried) || all > MAX_TRIED_BYTES {
-                return Ok(());
-            }
         }
     }
 }
@@ -157,9 +136,35 @@ impl Attempt<'_> {
     async fn fetch(&self, Missing { keys, steps }: Missing, read: usize) -> Result<Read, Failure> {
         let store = self.store;
         store.postpone(self.due + extra_time(read + keys.len(), store.memory.bytes()));
-        let tried = stream::iter(steps).map(|steps| store.try_steps(steps));
+        let tried = stream::iter(steps).map(|steps| self.try_steps(steps));
         tried.buffer_unordered(PARALLEL_KEYS).try_collect::<()>().await?;
         Ok(store.read_all(keys).await?)
+    }
+
+    /// Asks the leader what would come of the steps that commands want to make.
+    async fn try_steps(&self, (key, mut remote): (Key, Remote)) -> Result<(), Failure> {
+        let store = self.store;
+        let (_under_way, mut all) = (store.reads.begin(&store.shared.reads).await, 0);
+        loop {
+            let (before, each) = remote.question();
+            let is_lone = each.len() == 1;
+            let tried = match remote.foresee(&before) {
+                Some(foreseen) => foreseen,
+                None => store.client()?.try_edits(key.clone(), Some(remote.version), before, each).await?,
+            };
+            if tried.is_empty() {
+                return Err(Failure::Changed(key.name));
+            }
+            let bytes = size_of_val(&tried[..]) + tried.iter().map(Edited::bytes).sum::<usize>();
+            store.count(bytes)?;
+            all += bytes;
+            store.postpone(self.due + extra_time(0, store.memory.bytes()));
+            let has_more = remote.learn(tried) && all <= MAX_TRIED_BYTES;
+            // Otherwise the command would join all earlier pages again for each one.
+            if !(has_more || (is_lone && all <= MAX_RANGE_BYTES && remote.turn_page())) {
+                return Ok(());
+            }
+        }
     }
 
     /// Runs the commands once. On another thread, they can ask for what they lack.

@@ -95,6 +95,14 @@ impl Remote {
         !self.wanted.is_empty() && self.used < self.patience
     }
 
+    /// Wants the next page, if the last step has returned only a part of a range. Returns whether it has.
+    pub(in crate::redis) fn turn_page(&mut self) -> bool {
+        let rest =
+            lock(&self.tried).last().and_then(|(edits, it)| next_page(edits, it.result.as_ref().ok()?));
+        self.wanted = Vec::from_iter(rest);
+        !self.wanted.is_empty()
+    }
+
     /// What comes of the first wanted steps, while all only push to a list. That needs no leader, so it has no limit.
     pub(in crate::redis) fn foresee(&self, before: &Edits) -> Option<Vec<Edited>> {
         let pushed = |edits: &Edits| -> Option<u64> {
@@ -115,4 +123,12 @@ impl Remote {
         };
         Some(self.wanted.iter().map_while(step).collect::<Vec<_>>()).filter(|all| !all.is_empty())
     }
+}
+
+/// The step that continues a range of which only this `page` has fitted a message.
+pub(super) fn next_page(edits: &Edits, page: &Returned) -> Option<Edits> {
+    let count = page.number?.unsigned_abs();
+    let (kind, Action::Range { span, reverse, skip, limit }) = edits.iter().next()? else { return None };
+    let (skip, limit) = (skip.saturating_add(count), limit.saturating_sub(count));
+    Some(Edits::of(kind, Action::Range { span, reverse, skip, limit }))
 }

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use super::remote::Remote;
+use super::remote::{Remote, next_page};
 use crate::id::FencingToken;
 use crate::redis::failure::answer_to;
 use crate::redis::reply::Reply;
@@ -147,12 +147,9 @@ impl Slot {
     /// Runs encoded actions, and joins the pages of a long range.
     pub(in crate::redis) fn edit(&mut self, kind: Kind, edits: &Edits) -> Result<Returned, Reply> {
         let mut all = self.step(kind, edits)?;
-        let Some((_, Action::Range { span, reverse, mut skip, mut limit })) = edits.iter().next() else {
-            return Ok(all);
-        };
-        while let Some(count) = all.number.take().map(i64::unsigned_abs) {
-            (skip, limit) = (skip.saturating_add(count), limit.saturating_sub(count));
-            let page = self.step(kind, &Edits::of(kind, Action::Range { span, reverse, skip, limit }))?;
+        let mut asked = None;
+        while let Some(rest) = next_page(asked.as_ref().unwrap_or(edits), &all) {
+            let page = self.step(kind, asked.insert(rest))?;
             all.strings.extend(page.strings);
             all.number = page.number;
             if memory_of(&all.strings) > MAX_RANGE_BYTES {

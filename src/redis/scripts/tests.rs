@@ -700,6 +700,8 @@ async fn neighbouring_scripts_commit_together_and_fail_alone() {
 async fn a_script_pops_from_a_list_that_is_too_long_to_fetch() {
     let net = crate::client::tests::Net::new().upgraded();
     cost(&net, "for i = 1, 5000 do redis.call('rpush', 'l', i .. string.rep(' ', 500)) end").await;
+    let range = "local all = redis.call('lrange', 'l', 1, -2) return #all + all[1] + all[#all]";
+    assert_eq!(cost(&net, range).await.0, ":9999\n");
     let pop = "local sum = 0 for i = 1, 4000 do sum = sum + redis.call('lpop', 'l') end return sum";
     let (said, requests) = cost(&net, pop).await;
     assert!(said == ":8002000\n" && requests < 100, "{said} after {requests} requests");
