@@ -290,7 +290,8 @@ async fn scripts_that_run_at_once_lose_no_change() {
     let client = patient_client();
     said(&client, &["mset a 100 b 100 c 100"]).await;
     let transfer = |client: Client, from: &'static str, to: &'static str| async move {
-        let lines = vec![format!("eval \"{TRANSFER}\" 2 {from} {to}"); 15];
+        // Without `PING` between them, they would be one transaction.
+        let lines = vec![format!("eval \"{TRANSFER}\" 2 {from} {to}\nping"); 15];
         let lines: Vec<_> = lines.iter().map(String::as_str).collect();
         let said = said(&client, &lines).await;
         assert!(!said.contains('-'), "{said}");
