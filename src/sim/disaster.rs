@@ -84,7 +84,8 @@ impl Simulation {
             for (partition, known) in partitions.iter().rev() {
                 if !known.has_majority() {
                     recover(&mut self.world, *partition);
-                    if self.world.growth().depth() > 0 {
+                    // Children go first, also if the restarted nodes believe that the swarm still grows.
+                    if self.world.growth().target() > 0 {
                         self.run_for(ANNOUNCED)?;
                     }
                 }
