@@ -27,6 +27,10 @@ const PIPELINES: &[u8] = &[];
 const PIPELINE_ATTEMPTS: u32 = 3;
 /// After a partition has failed them, pipelines run apart for this long: many of them don't need it.
 const APART: Duration = Duration::from_secs(10);
+/// So many pipelines with so many commands in one commit are a crowd, which counts for this long.
+const CROWD: (usize, usize, Duration) = (8, 256, Duration::from_millis(50));
+/// The commit after a crowd waits this long for its clients. Otherwise they would take turns in two halves.
+const GATHER: Duration = Duration::from_millis(1);
 
 impl Store<'_> {
     /// [`Store::execute`], together with others at the same key. Neighbours in a pipeline give up soon if they meet other
@@ -50,7 +54,9 @@ impl Store<'_> {
         let (alone, together) = if is_pipeline { (1, PIPELINE_ATTEMPTS) } else { (u32::MAX, u32::MAX) };
         // Scripts at the same key nearly always spoil each other's attempts.
         let must_queue = own.scripts().any(|script| !script.is_read_only && !script.keys.is_empty());
+        let is_crowded = || is_pipeline && self.client.now() < *lock(&self.shared.crowded_until);
         if !must_queue
+            && !is_crowded()
             && !self.client.is_contended(name)
             && !queues.has(name)
             && let Ok(_permit) = self.shared.lone_pipelines.try_acquire_many(is_pipeline.into())
@@ -65,6 +71,9 @@ impl Store<'_> {
             Dequeued::Done(result) => return result.map(Some),
             Dequeued::Alone => return self.execute(own, &mut self.engine(alone)?).await,
         };
+        if is_crowded() {
+            tokio::time::sleep(GATHER).await;
+        }
         let (mut engine, is_contended) = (self.engine(together)?, self.client.is_contended(name));
         if is_contended && !is_pipeline {
             // The others have its first key, too. More of them arrive while it waits for other servers.
@@ -80,6 +89,9 @@ impl Store<'_> {
         let mut result = self.execute(&all, &mut engine).await.map(Option::unwrap_or_default);
         if engine.has_lost() {
             self.client.note_contended(name);
+        }
+        if is_pipeline && others.len() >= CROWD.0 && all.steps.len() >= CROWD.1 {
+            *lock(&self.shared.crowded_until) = self.client.now() + CROWD.2;
         }
         drop(head);
         let (apart, is_of_some) = match &result {

@@ -100,6 +100,8 @@ pub(super) struct ServerState {
     pub(super) lone_pipelines: Semaphore,
     /// Until when pipelines don't commit together.
     pub(super) apart_until: Mutex<Timestamp>,
+    /// Until when pipelines wait for each other, because there are many.
+    pub(super) crowded_until: Mutex<Timestamp>,
     pub(super) channels: Arc<Channels>,
     pub(super) scripts: Scripts,
     /// The swarm is known to have the level for all databases.
@@ -129,6 +131,7 @@ impl ServerState {
             queues: CommitQueues::default(),
             lone_pipelines: Semaphore::new(MAX_LONE_PIPELINES),
             apart_until: Mutex::default(),
+            crowded_until: Mutex::default(),
             scripts: Scripts::default(),
             has_databases: AtomicBool::new(false),
             older_until: Mutex::default(),
