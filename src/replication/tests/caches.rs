@@ -3,6 +3,7 @@
 use super::sim::{Sim, ms};
 use super::{P, cluster};
 use crate::id::NodeId;
+use crate::level::Level;
 use crate::mutation::{Mutation, finds};
 use crate::replication::{Body, Change, ChangeError, GroupMessage, Outcome, RaftKind, RaftMessage};
 use crate::state_machine::{
@@ -148,6 +149,9 @@ fn a_leader_grants_what_its_memory_allows_and_forgets_silent_caches() {
 #[test]
 fn nothing_is_granted_before_the_time_off_is_counted() {
     let (mut sim, nodes) = with_cached_key();
+    let now = sim.now;
+    sim.driver(nodes[0]).raise_level(P, Level::TWO, now);
+    sim.settle(nodes[0]);
     sim.run(ms(200));
     assert!(is_granted(&mut sim, nodes[0], "key", 6));
     sim.propose(nodes[0], P, Operation::SetDate { epoch_ms: 1, off_ms: 1000 });
