@@ -79,8 +79,8 @@ impl Simulation {
     }
 
     pub(super) fn write_after(&mut self, handover: Handover) -> Result<(), Failure> {
+        self.end_growth()?;
         self.settle(CONVERGED)?;
-        self.world.learn_splits();
         let child = self.world.division_at(0).with_id(FIRST).and_then(|span| Some(span.halves()?[1]));
         let moves =
             |key: &String| child.is_some_and(|child| child.holds(RingPosition::of_key(key.as_bytes())));
