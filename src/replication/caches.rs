@@ -97,9 +97,8 @@ fn grants_of(
 }
 
 /// Removes the entries in a range.
-fn take<K: Ord + Copy, V>(map: &mut BTreeMap<K, V>, range: RangeInclusive<K>) -> Vec<(K, V)> {
-    let keys: Vec<K> = map.range(range).map(|(key, _)| *key).collect();
-    keys.iter().filter_map(|key| map.remove_entry(key)).collect()
+fn take<K: Ord, V>(map: &mut BTreeMap<K, V>, range: RangeInclusive<K>) -> Vec<(K, V)> {
+    map.extract_if(range, |_, _| true).collect()
 }
 
 impl CacheTable {
