@@ -4,17 +4,19 @@ use std::pin::pin;
 
 use futures::TryStreamExt;
 
-use crate::client::{Client, Error};
+use super::DatasetError;
+use super::transfer::BlockTransfer;
+use crate::client::Client;
 use crate::dataset::BlockId;
-use crate::id::{NodeId, SwarmId};
-use crate::wire::{BlockRequest, BlockResponse, MAX_ASKED_BLOCKS, Request, Response, Rpc};
+use crate::id::NodeId;
+use crate::wire::MAX_ASKED_BLOCKS;
 
 /// The name of a dataset with a block that none of these nodes has, if there is one.
 pub(crate) async fn incomplete_on(
     client: &Client,
-    swarm: SwarmId,
     nodes: &[NodeId],
-) -> Result<Option<Vec<u8>>, Error> {
+) -> Result<Option<Vec<u8>>, DatasetError> {
+    let transfer = BlockTransfer::new(client.clone()).await?;
     let mut datasets = pin!(client.datasets());
     while let Some((name, _)) = datasets.try_next().await? {
         let Some(manifest) = client.dataset(name.clone()).manifest().await? else { continue };
@@ -24,25 +26,9 @@ pub(crate) async fn incomplete_on(
             let mut unasked = nodes.iter();
             while !missing.is_empty() {
                 let Some(node) = unasked.next() else { return Ok(Some(name)) };
-                missing = lacking(client, swarm, *node, missing).await?;
+                missing = transfer.lacking(*node, missing).await?;
             }
         }
     }
     Ok(None)
-}
-
-/// Those of the blocks that a node lacks.
-async fn lacking(
-    client: &Client,
-    swarm: SwarmId,
-    node: NodeId,
-    blocks: Vec<BlockId>,
-) -> Result<Vec<BlockId>, Error> {
-    let request = BlockRequest::Held { blocks: blocks.clone() };
-    match client.rpc().call(node, Request::Blocks { swarm, request }, client.deadline()).await {
-        Ok(Response::Blocks(BlockResponse::Held(held))) if held.len() == blocks.len() => {
-            Ok(blocks.into_iter().zip(held).filter(|(_, is_held)| !is_held).map(|(block, _)| block).collect())
-        }
-        _ => Err(Error::TimedOut),
-    }
 }

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{Blocks, Repair};
+use super::{Blocks, Repair, incomplete_on};
 use crate::client::Client;
 use crate::client::tests::{Net, client_over, node};
 use crate::dataset::{BlockId, Format};
@@ -172,6 +172,16 @@ async fn a_member_that_was_away_gets_the_blocks_that_it_lacks() {
     let _repairing = members.repair();
     members.set_away(3, false);
     members.wait_until(|members| members.holders(block).len() == 3).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn counting_copies_waits_for_a_member_that_has_not_opened_its_blocks() {
+    let mut members = Members::new();
+    write(&members.client(), "text", "one\n").await;
+    let unopened = BlockStore::new(BlockLocation::Kept(members.directory.path().join("new")), 1 << 30);
+    Arc::make_mut(&mut members.blocks).insert(node(3), Blocks::new(unopened));
+    let _repairing = members.repair();
+    assert_eq!(incomplete_on(&members.client(), &[node(3), node(1)]).await.unwrap(), None);
 }
 
 #[tokio::test(start_paused = true)]

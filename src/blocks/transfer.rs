@@ -81,7 +81,7 @@ impl BlockTransfer {
                 .map(|node| {
                     let (name, bytes) = (name.to_vec(), bytes.clone());
                     let request = BlockRequest::Put { block, name, checksum, bytes };
-                    self.put_at(&placement, *node, request, until)
+                    self.ask_until(&placement, *node, request, until)
                 })
                 .collect();
             let (mut stored, mut reason) = (0, None);
@@ -111,8 +111,29 @@ impl BlockTransfer {
         }
     }
 
-    /// Sends a block to one node, until it answers or the time is over.
-    async fn put_at(
+    /// Those of the blocks that a node lacks.
+    pub(super) async fn lacking(
+        &self,
+        node: NodeId,
+        blocks: Vec<BlockId>,
+    ) -> Result<Vec<BlockId>, DatasetError> {
+        let placement = self.placement(false).await?;
+        let request = BlockRequest::Held { blocks: blocks.clone() };
+        match self.ask_until(&placement, node, request, self.client.now() + self.client.deadline()).await {
+            Answered::Yes(BlockResponse::Held(held)) if held.len() == blocks.len() => Ok(blocks
+                .into_iter()
+                .zip(held)
+                .filter(|(_, is_held)| !is_held)
+                .map(|(block, _)| block)
+                .collect()),
+            Answered::Denied(rights) => Err(Error::Denied(rights).into()),
+            Answered::NotNow => Err(Error::TimedOut.into()),
+            Answered::Yes(_) | Answered::Never => Err(Error::NotServing.into()),
+        }
+    }
+
+    /// Asks one node until it answers or the time is over. A node that has just joined opens its blocks within a second.
+    async fn ask_until(
         &self,
         placement: &Placement,
         node: NodeId,

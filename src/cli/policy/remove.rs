@@ -84,7 +84,7 @@ async fn check_copies(
         return Err(Failure::new(Code::NoQuorum, message));
     }
     let others: Vec<NodeId> = statuses.iter().map(|status| status.node).collect();
-    let Some(dataset) = incomplete_on(client, view.swarm, &others).await? else { return Ok(()) };
+    let Some(dataset) = incomplete_on(client, &others).await? else { return Ok(()) };
     Err(Failure::other(format!(
         "not removed: {} may have the last copy of a part of the dataset `{}`; start it again and let it `leave`; if \
          that is impossible, `roundtable dataset del` gives the dataset up",
