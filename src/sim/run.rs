@@ -439,6 +439,8 @@ impl Simulation {
         if self.upgrades()
             && let Some(node) = self.world.up().pop()
         {
+            // A node refuses to finish while it has a link to an older program, also to one that has ended unnoticed.
+            self.run_for(Duration::from_millis(super::network::SILENCE_MS.1))?;
             self.world.finish(node);
             self.run_for(FINISHED)?;
         }
