@@ -18,8 +18,10 @@ use crate::time::Timestamp;
 
 /// The shortest time from one slice to the next.
 const INTERVAL: Duration = Duration::from_millis(1);
-/// An entry that needs at most this fraction (1/32) of a slice never waits for one.
+/// An entry that needs at most this fraction (1/32) of a slice waits for one only in a backlog.
 const SMALL: usize = 32;
+/// Microseconds that the smallest entry takes.
+const ENTRY_US: usize = 3;
 /// Maximum number of a node's queries that are answered in the background.
 const MAX_QUERIES: usize = 64;
 
@@ -73,14 +75,14 @@ impl Pacer {
         self.next_slice.unwrap_or(Timestamp::NEVER)
     }
 
-    /// Takes time from this slice. `false`: it is used up.
-    pub(super) fn take(&mut self, micros: usize, now: Timestamp) -> bool {
-        if micros <= self.pacing.slice_us / SMALL {
+    /// Takes time for an entry from this slice. `false`: it is used up.
+    pub(super) fn take(&mut self, micros: usize, is_backlog: bool, now: Timestamp) -> bool {
+        if !is_backlog && micros <= self.pacing.slice_us / SMALL {
             return true;
         }
         self.next_slice.get_or_insert(now + INTERVAL);
         let has_room = self.used_us < self.pacing.slice_us;
-        self.used_us += micros;
+        self.used_us += micros.max(ENTRY_US);
         has_room
     }
 

@@ -23,6 +23,8 @@ pub(super) struct CommittedEntries {
     entries: VecDeque<eraftpb::Entry>,
     bytes: usize,
     first: Preparation,
+    /// These have piled up behind an entry that waited, so even small ones add up.
+    is_backlog: bool,
     /// The node is starting, and has nothing else to do.
     pub(super) is_replay: bool,
 }
@@ -41,6 +43,7 @@ struct Preparation {
 
 impl CommittedEntries {
     pub(super) fn extend(&mut self, entries: Vec<eraftpb::Entry>) {
+        self.is_backlog &= !self.is_empty();
         self.bytes += entries.iter().map(|entry| ENTRY_BYTES + entry.data.len()).sum::<usize>();
         self.entries.extend(entries);
     }
@@ -49,6 +52,11 @@ impl CommittedEntries {
     pub(super) fn put_back(&mut self, entry: eraftpb::Entry) {
         self.bytes += ENTRY_BYTES + entry.data.len();
         self.entries.push_front(entry);
+        self.is_backlog = true;
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -92,7 +100,8 @@ impl Group {
         if self.committed.may_wait() {
             let (first, slice_us) = (&mut self.committed.first, cx.pacer.pacing.slice_us);
             let work = self.machine.work(command, slice_us);
-            let mut is_ready = mem::take(&mut first.is_admitted) || cx.pacer.take(work.micros, cx.now);
+            let mut is_ready = mem::take(&mut first.is_admitted)
+                || cx.pacer.take(work.micros, self.committed.is_backlog, cx.now);
             if is_ready
                 && work.expires_ahead
                 && let Some(keys) = self.machine.expire_ahead(command.time, slice_us)

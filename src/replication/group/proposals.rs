@@ -33,7 +33,7 @@ use crate::time::Timestamp;
 
 /// Maximum number of proposals of one group that are not applied yet.
 const MAX_PROPOSALS: usize = 4096;
-/// Maximum bytes of entries of one group that are not committed yet.
+/// Maximum bytes of entries of one group that are not committed yet, or wait for the pacer.
 pub(super) const MAX_UNCOMMITTED_BYTES: usize = 16 * 1024 * 1024;
 /// Longest encoded command: a transaction with the most keys and bytes, and space for the other fields.
 const MAX_COMMAND_BYTES: usize = MAX_PART_BYTES + 512 * 1024;
@@ -232,7 +232,8 @@ impl Group {
         if data.len() > MAX_COMMAND_BYTES || codec::decode::<Command>(&data).is_err() {
             return Err(Refusal::TooLarge);
         }
-        let uncommitted = self.raw.raft.uncommitted_size() + self.proposals.queued_bytes;
+        let uncommitted =
+            self.raw.raft.uncommitted_size() + self.proposals.queued_bytes + self.committed.bytes();
         if self.proposals.len() >= MAX_PROPOSALS || uncommitted + data.len() > MAX_UNCOMMITTED_BYTES {
             return Err(Refusal::Overloaded);
         }

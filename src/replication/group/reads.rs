@@ -64,7 +64,7 @@ pub(super) enum ReadRequest {
 pub(super) struct ReadRound {
     pub(super) attempts: VecDeque<(u64, Timestamp)>,
     pub(super) reads: VecDeque<PendingRead>,
-    /// A quorum has confirmed the round: the reads wait until this index is applied.
+    /// A quorum has confirmed the round: without a lease, the reads wait until this index is applied.
     pub(super) confirmed: Option<u64>,
 }
 
@@ -233,18 +233,20 @@ impl Group {
         round.confirmed = Some(round.confirmed.map_or(index, |earlier| earlier.max(index)));
     }
 
-    /// Answers the reads whose round is confirmed and whose index is applied. Returns whether it started a new round.
+    /// Answers the reads of a confirmed round once its index is applied. Under the lease the round ends at once, so that an
+    /// entry that waits for the pacer doesn't block the next renewal. Returns whether it started a new round.
     pub(super) fn finish_round(&mut self, cx: &mut GroupContext) -> bool {
         let (applied, waits) = (self.applied(), self.awaits_time_off(cx.now));
+        let has_lease = self.holds_lease(cx.now);
         let Some(lead) = self.lead.as_mut().filter(|_| !waits) else { return false };
         let confirmed = lead.round.as_ref().and_then(|round| round.confirmed);
-        if confirmed.is_some_and(|index| index <= applied) {
+        if confirmed.is_some_and(|index| index <= applied || has_lease) {
             let reads = lead.round.take().map(|round| round.reads).unwrap_or_default();
             for read in reads {
                 self.serve(read, cx);
             }
         }
-        if self.holds_lease(cx.now) {
+        if has_lease {
             let waiting = self.lead.as_mut().map(|lead| std::mem::take(&mut lead.waiting));
             for read in waiting.unwrap_or_default() {
                 self.serve(read, cx);

@@ -85,6 +85,48 @@ fn reads_and_other_partitions_go_on_during_long_computations() {
 }
 
 #[test]
+fn the_lease_is_renewed_while_an_entry_waits() {
+    let (mut sim, nodes) = paced_cluster(0);
+    sim.propose(nodes[0], P, Operation::Edit { key: "set".into(), edits: many_members() });
+    for _ in 0..5 {
+        sim.run(ms(200));
+        let read = sim.get(nodes[0], P, b"key");
+        sim.run(ms(20));
+        assert!(matches!(sim.outcomes.get(&read), Some(Outcome::Answer { .. })));
+    }
+    run_background(&mut sim, 1);
+}
+
+#[test]
+fn later_writes_do_not_force_a_long_computation_onto_the_task() {
+    let (mut sim, nodes) = paced_cluster(0);
+    let edit = sim.propose(nodes[0], P, Operation::Edit { key: "set".into(), edits: many_members() });
+    for _ in 0..40 {
+        sim.propose(nodes[0], P, Operation::Put { key: vec![1], value: vec![0; 1_000_000], ttl_ms: None });
+        sim.run(ms(50));
+    }
+    assert!(!sim.outcomes.contains_key(&edit));
+    run_background(&mut sim, 1);
+}
+
+#[test]
+fn small_entries_that_have_waited_share_slices() {
+    let (mut sim, nodes) = paced_cluster(0);
+    sim.propose(nodes[0], P, Operation::Edit { key: "set".into(), edits: many_members() });
+    for number in 0..100 {
+        sim.put(nodes[0], P, &[number], b"value");
+    }
+    sim.run(ms(100));
+    BACKGROUND.take().into_iter().for_each(|work| work());
+    let mut before = 0;
+    sim.run_while(ms(1000), |sim| {
+        let now = keys(sim, nodes[0], P);
+        assert!(now - std::mem::replace(&mut before, now) <= 20);
+        now < 101
+    });
+}
+
+#[test]
 fn a_snapshot_replaces_the_entries_that_wait() {
     let (mut sim, nodes) = paced_cluster(2);
     sim.propose(nodes[0], P, Operation::Edit { key: "set".into(), edits: many_members() });
