@@ -342,9 +342,6 @@ impl LockTable {
 
     /// Removes the claims whose leases end by `now`, then grants their locks to the waiters.
     pub(super) fn expire(&mut self, index: Version, now: PartitionTime) {
-        if self.next_due().is_none_or(|due| due > now) {
-            return;
-        }
         let mut names = BTreeSet::new();
         // Remove all of them first: an expired waiter must not get the lock.
         while let Some((due, claim)) = self.due.first().copied()

@@ -132,12 +132,13 @@ impl Partition {
 
     fn measure_claims(&mut self, what: &str, claim: impl Fn(usize) -> Operation) {
         self.fill(Part::default());
-        self.measure(&format!("{what}: add"), (0..MAX_CLAIMS).map(claim));
-        let (full, mut keys) = (self.state.clone(), usize::MAX);
+        self.measure(&format!("{what}: add"), (0..MAX_CLAIMS).map(&claim));
+        let mut keys = usize::MAX;
         let cut = Cut::before(Division::of(2, 1).unwrap().spans().last().unwrap(), KeyRule::Tag);
         self.state.prepare_split(cut, &mut keys);
         self.measure(&format!("{what}: split the most"), [Operation::Split { cut, term: 1 }]);
-        self.state = full;
+        self.fill(Part::default());
+        self.measure(&format!("{what}: add again"), (0..MAX_CLAIMS).map(claim));
         self.measure_expiry(&format!("{what}: the most expire"));
     }
 

@@ -112,6 +112,8 @@ pub use transaction::{
 pub(crate) use transaction::{MAX_STAGED_BYTES, MAX_STAGED_KEYS};
 pub(crate) use work::SLICE_US;
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use crate::codec::DecodeError;
@@ -156,7 +158,8 @@ pub struct StateMachine {
     generation: u64,
     keys: Databases,
     fences: Fences,
-    locks: LockTable,
+    /// Shared while a thread divides it for a split.
+    locks: Arc<LockTable>,
     registrations: Registrations,
     datasets: Datasets,
     sessions: Sessions,
@@ -208,6 +211,10 @@ impl StateMachine {
         reply
     }
 
+    fn locks_mut(&mut self) -> &mut LockTable {
+        Arc::make_mut(&mut self.locks)
+    }
+
     /// Applies a command. If its operation is executed, `replace` may first exchange it for another one.
     fn apply_with(
         &mut self,
@@ -219,7 +226,9 @@ impl StateMachine {
         self.applied = index;
         let version = self.version_at(index);
         self.expire_keys(self.time, usize::MAX);
-        self.locks.expire(version, self.time);
+        if self.locks.next_due().is_some_and(|due| due <= self.time) {
+            Arc::make_mut(&mut self.locks).expire(version, self.time);
+        }
         self.sessions.expire(self.time);
         self.decisions.expire(self.time);
         if let Some(Seal { into, epoch, .. }) = self.sealed
@@ -338,19 +347,16 @@ impl StateMachine {
     }
 
     fn execute(&mut self, version: Version, operation: Operation) -> Reply {
+        let now = self.time;
         match operation {
             Operation::Put { key, value, ttl_ms } => {
                 self.set(&key.into(), KeySlot::new(&value, version), ttl_ms)
             }
             Operation::Delete { key } => self.delete(&key.into()),
-            Operation::CompareAndSwap { key, expected, value, ttl_ms } => {
-                let found = self.version(&key);
-                if found == expected {
-                    self.set(&key.into(), KeySlot::new(&value, version), ttl_ms)
-                } else {
-                    Reply::Conflict { version: found }
-                }
-            }
+            Operation::CompareAndSwap { key, expected, value, ttl_ms } => match self.version(&key) {
+                found if found == expected => self.set(&key.into(), KeySlot::new(&value, version), ttl_ms),
+                found => Reply::Conflict { version: found },
+            },
             Operation::CompareAndDelete { key, expected } => match self.version(&key) {
                 Some(found) if found == expected => self.delete(&key.into()),
                 found => Reply::Conflict { version: found },
@@ -384,17 +390,21 @@ impl StateMachine {
             Operation::Dissolve { attempt, epoch } => self.dissolve(attempt, epoch),
             Operation::RaiseVersions { above } => self.raise(above),
             Operation::Import { backup, number, items } => self.import(backup, number, items, version),
-            Operation::Acquire { name, claim, mode, lease_ms, wait, note } => {
-                let request = LockRequest { name, claim, mode, lease_ms, note };
-                self.locks.acquire(request, wait, version, self.time)
-            }
+            Operation::Acquire { name, claim, mode, lease_ms, wait, note } => self.locks_mut().acquire(
+                LockRequest { name, claim, mode, lease_ms, note },
+                wait,
+                version,
+                now,
+            ),
             Operation::Renew { session, numbers, .. } => self.renew(session, &numbers),
             Operation::Register { key, value, claim, lease_ms, when } => {
                 self.register(key.into(), KeySlot::new(&value, version), (claim, lease_ms), when)
             }
             Operation::Unregister { key, claim } => self.unregister(&key.into(), claim),
-            Operation::Release { name, claim } => self.locks.release(&name, claim, version, self.time),
-            Operation::SetNote { name, claim, note } => self.locks.set_note(&name, claim, note, version),
+            Operation::Release { name, claim } => self.locks_mut().release(&name, claim, version, now),
+            Operation::SetNote { name, claim, note } => {
+                self.locks_mut().set_note(&name, claim, note, version)
+            }
             Operation::PutFenced { key, value, ttl_ms, token } => {
                 let (key, slot) =
                     (key.into(), KeySlot { token: Some(token), ..KeySlot::new(&value, version) });

@@ -167,7 +167,8 @@ impl StateMachine {
         let (keys, locks): (Vec<u64>, Vec<u64>) = numbers
             .iter()
             .partition(|&&number| self.registrations.renew(Claim { session, number }, self.time));
-        let mut reply = self.locks.renew(session, &locks, self.time);
+        let now = self.time;
+        let mut reply = self.locks_mut().renew(session, &locks, now);
         if let Reply::Renewed { alive } = &mut reply {
             alive.extend(keys.into_iter().map(|number| (number, Some(FencingToken::default()))));
         }

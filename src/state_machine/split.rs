@@ -6,10 +6,15 @@
 //! **What moves.** Keys, fences, locks and datasets go by their names. The child continues the time, versions and tokens.
 //! Both keep all sessions: the retry of a write is recognised by either. Decisions stay, so every home stays valid.
 
+use std::mem::take;
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 use super::collection::Collection;
-use super::{Reply, StateMachine, TransactionId};
+use super::lock::LockTable;
+use super::registrations::Registrations;
+use super::{Operation, Reply, StateMachine, TransactionId};
 use crate::id::KeyRule;
 use crate::level::Level;
 use crate::mutation::{Mutation, planted};
@@ -49,6 +54,26 @@ impl Half {
     /// The index at which the child's log begins.
     pub(crate) fn index(&self) -> u64 {
         self.state.applied
+    }
+}
+
+/// The locks and registrations of the lower and the upper half.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct SplitClaims([(Arc<LockTable>, Registrations); 2]);
+
+impl SplitClaims {
+    fn new(mut locks: Arc<LockTable>, mut registrations: Registrations, cut: Cut) -> Self {
+        let moved = if planted(Mutation::LocksStayBehind) {
+            LockTable::default()
+        } else {
+            Arc::make_mut(&mut locks).split_off(cut)
+        };
+        let upper = (Arc::new(moved), registrations.split_off(cut));
+        Self([(locks, registrations), upper])
+    }
+
+    fn len(&self) -> usize {
+        self.0.iter().map(|(locks, registrations)| locks.len() + registrations.len()).sum()
     }
 }
 
@@ -97,11 +122,28 @@ impl StateMachine {
         Reply::Advanced
     }
 
+    /// If an operation is a split: divides a copy of the claims, as a function for any thread.
+    pub(super) fn split_claims(
+        &self,
+        operation: &Operation,
+    ) -> Option<impl FnOnce() -> SplitClaims + Send + use<>> {
+        let Operation::Split { cut, .. } = *operation else { return None };
+        let (locks, registrations) = (Arc::clone(&self.locks), self.registrations.clone());
+        Some(move || SplitClaims::new(locks, registrations, cut))
+    }
+
     /// Removes and returns the upper half.
     fn cut_off(&mut self, cut: Cut) -> Self {
         self.depth = cut.depth;
         // A backup is cut into other parts for more partitions, so its restore cannot go on.
         (self.import, self.staged) = (None, Collection::default());
+        let (locks, registrations) = (take(&mut self.locks), take(&mut self.registrations));
+        let SplitClaims([lower, (locks, registrations)]) = match self.precomputed.claims.take() {
+            // Only an expiry can have changed them since.
+            Some(ahead) if ahead.len() == locks.len() + registrations.len() => *ahead,
+            _ => SplitClaims::new(locks, registrations, cut),
+        };
+        (self.locks, self.registrations) = lower;
         let mut child = Self {
             level: self.level,
             depth: self.depth,
@@ -111,14 +153,12 @@ impl StateMachine {
             version_offset: self.version_offset,
             generation: self.generation,
             fences: self.fences.split_off(cut),
-            registrations: self.registrations.split_off(cut),
+            locks,
+            registrations,
             ..Self::default()
         };
         for (database, keys) in super::Database::all().zip(self.keys.each_mut()) {
             child.keys[database] = keys.split_off(cut);
-        }
-        if !planted(Mutation::LocksStayBehind) {
-            child.locks = self.locks.split_off(cut);
         }
         if !planted(Mutation::DatasetsStayBehind) {
             child.datasets = self.datasets.split_off(cut);

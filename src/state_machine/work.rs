@@ -53,12 +53,15 @@ impl StateMachine {
         // A flush must find the keys with fencing tokens, after all that is due has gone.
         let is_long_flush = matches!(operation.effect().target, Target::AllKeys(_))
             && self.keys.each().any(|(_, keys)| keys.fenced() > 0 && KEY_US * keys.len() > slice_us);
+        let is_long_split = matches!(operation, Operation::Split { .. })
+            && KEY_US * (self.locks.len() + self.registered()) > slice_us;
+        let is_long = is_long_flush || is_long_split;
         // Each piece brings the next one, so even the smallest must count.
         let least = if matches!(operation, Operation::FinishPiece { .. }) { slice_us / 16 } else { 0 };
         Work {
             micros: expiry + keys.max(least) + collections.unwrap_or(0),
-            expires_ahead: expiry > if is_long_flush { 0 } else { KEY_US * slice_us },
-            precomputes: (collections.is_none() || is_long_flush) && !self.is_locked_for(operation),
+            expires_ahead: expiry > if is_long { 0 } else { KEY_US * slice_us },
+            precomputes: (collections.is_none() || is_long) && !self.is_locked_for(operation),
         }
     }
 
@@ -67,7 +70,7 @@ impl StateMachine {
     pub(crate) fn expire_ahead(&mut self, time: PartitionTime, slice_us: usize) -> Option<usize> {
         let (time, most) = (self.time.max(time), slice_us.div_ceil(2));
         let keys = self.expire_keys(time, most);
-        (keys + self.locks.expire_lone(time, most - keys) > 0).then_some(keys)
+        (keys + self.locks_mut().expire_lone(time, most - keys) > 0).then_some(keys)
     }
 
     /// Whether a query takes so long that it should go through [`StateMachine::answer_later`].
@@ -136,12 +139,13 @@ mod tests {
     use rand::{RngExt as _, SeedableRng as _};
 
     use super::*;
-    use crate::id::{FencingToken, PartitionId, SessionId};
+    use crate::id::{FencingToken, KeyRule, PartitionId, SessionId};
     use crate::level::Level;
+    use crate::ring::Division;
     use crate::state_machine::collection::{Action, Span};
     use crate::state_machine::logged::Kind;
     use crate::state_machine::{
-        Claim, Decision, Edits, LockMode, RegisterIf, TransactionId, Verdict, joined,
+        Claim, Cut, Decision, Edits, LockMode, RegisterIf, TransactionId, Verdict, joined,
     };
 
     fn any_edits(rng: &mut StdRng) -> Edits {
@@ -174,7 +178,11 @@ mod tests {
         let id =
             TransactionId { expiry: state.time, home: PartitionId(0), generation: 0, random: rng.random() };
         let claim = Claim { session: SessionId(1), number: state.applied };
+        let cut = Cut::before(Division::of(2, 1).unwrap().spans().last().unwrap(), KeyRule::Tag);
         match rng.random_range(0..8) {
+            _ if state.applied > 200 && state.depth == 0 && state.key_locks.is_empty() => {
+                Operation::Split { cut, term: 1 }
+            }
             0 if rng.random() => Operation::Clear { key },
             0 => Operation::Edit { key: key.into(), edits: any_edits(rng) },
             1 | 2 => Operation::Transact { part },

@@ -13,6 +13,7 @@ use crate::id::Version;
 use crate::state_machine::fence::Fences;
 use crate::state_machine::kind::Kind;
 use crate::state_machine::kv::KeySlot;
+use crate::state_machine::split::SplitClaims;
 use crate::state_machine::{Key, Operation, StateMachine};
 
 /// Microseconds of an action, and of each element that it searches for.
@@ -110,6 +111,8 @@ pub(crate) struct Precomputed {
     enlarged: BTreeMap<Key, Collection>,
     /// Of a flush, with the number of keys that the partition had.
     fences: Option<Box<(usize, Fences)>>,
+    /// Of a split.
+    pub(in crate::state_machine) claims: Option<Box<SplitClaims>>,
 }
 
 impl Precomputed {
@@ -153,7 +156,9 @@ impl StateMachine {
             edits.push((key.clone(), old, actions));
         }
         let (keys, fences) = (self.keys.len(), self.flushed_fences(operation));
+        let claims = self.split_claims(operation);
         move || {
+            let claims = claims.map(|compute| Box::new(compute()));
             let fences = fences.map(|compute| Box::new((keys, compute())));
             let edited = edits.into_iter().map(|(key, old, actions)| {
                 let (version, collection, was_large) = match old {
@@ -168,7 +173,7 @@ impl StateMachine {
             let enlarged = flats
                 .into_iter()
                 .filter_map(|(key, kind, flat)| Some((key, Collection::enlarged(kind, &flat, level)?)));
-            Precomputed { edited: edited.collect(), enlarged: enlarged.collect(), fences }
+            Precomputed { edited: edited.collect(), enlarged: enlarged.collect(), fences, claims }
         }
     }
 

@@ -191,7 +191,7 @@ impl Restoring {
         };
         self.state =
             StateMachine { time, applied, version_offset, import, sealed, ..StateMachine::at(level) };
-        self.state.locks.restore_last_token(last_token);
+        self.state.locks_mut().restore_last_token(last_token);
         self.counts = Some(HeaderCounts { keys, fences, claims, sessions, ..HeaderCounts::default() });
         Ok(())
     }
@@ -259,13 +259,13 @@ impl Restoring {
                 true
             }
             Record::Lock { name, changed } => {
-                state.locks.restore_lock(name.to_vec(), changed);
+                state.locks_mut().restore_lock(name.to_vec(), changed);
                 true
             }
             Record::ClaimEntry { claim, name, mode, lease_ms, expiry, note, arrival, token } => {
                 let (name, note) = (name.to_vec(), note.to_vec());
                 let entry = ClaimEntry { name, mode, lease_ms, expiry, note, arrival, token };
-                state.locks.restore_claim(claim, entry)
+                state.locks_mut().restore_claim(claim, entry)
             }
             Record::Registration { key, lease } => state.restore_registration(key.into(), lease),
             Record::Session { id, floor, seen } => {
