@@ -86,8 +86,8 @@ impl Coordinator {
         Ok(staged)
     }
 
-    /// The requests of the next round, each with its partition. All parts end in the last round, so that no partition
-    /// waits long for the commit. If the round is full, a partition that has begun gets an empty piece.
+    /// The requests of the next round, each with its partition. The parts with the most pieces left go first. A
+    /// partition that has begun and gets no piece gets an empty one, which renews its lock.
     pub(crate) fn prepares(&mut self) -> Vec<(Span, Operation)> {
         let (id, rounds) = (self.id, self.unsent.values().map(Vec::len).max());
         let (mut requests, mut bytes) = (Vec::new(), 0);

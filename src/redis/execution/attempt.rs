@@ -16,7 +16,7 @@ use crate::redis::failure::{Failure, too_much};
 use crate::redis::plan::{MAX_RANGE_BYTES, Output, Remote, Slot, Transaction};
 use crate::state_machine::logged::Change;
 use crate::state_machine::{Edited, Key, MAX_KEY_BYTES, MAX_STAGED_KEYS};
-use crate::time::Timestamp;
+use crate::time::{Clock, Timestamp};
 
 /// Most runs of a script in one attempt because it has seen the time too early. It may name other keys each time.
 const MAX_LATE_RUNS: usize = 3;
@@ -40,7 +40,9 @@ impl Store<'_> {
         if let Some(outputs) = self.execute_unread(transaction, engine).await? {
             return Ok(Some(outputs));
         }
-        let result = engine.run(|_| Attempt { store: self, transaction, before, due }.draft()).await;
+        let result = engine
+            .run(|_| Attempt { store: self, transaction, before, began: Clock.now(), due }.draft())
+            .await;
         self.memory.resize(before);
         match result? {
             (None, _) | (_, Err(TransactionError::Condition { .. })) => Ok(None),
@@ -77,6 +79,8 @@ struct Attempt<'a> {
     transaction: &'a Arc<Transaction>,
     /// The store's memory before the transaction.
     before: usize,
+    /// By the machine's clock, which the threads of scripts can read.
+    began: Timestamp,
     /// The deadline without extra time.
     due: Timestamp,
 }
@@ -189,8 +193,10 @@ impl Attempt<'_> {
         let (transaction, server, mut lent) =
             (Arc::clone(transaction), Arc::clone(store.shared), take(known));
         let (read, (connection, questions)) = (lent.read.len(), mpsc::channel(1));
+        let half_time = self.began + store.client.deadline() / 2;
         let run = store.shared.scripts.threads.run(expired, move |interpreter, stop| {
-            let thread = Thread { interpreter, stop, server: &server, connection: &connection };
+            let is_slow = &|| Clock.now() > half_time;
+            let thread = Thread { interpreter, stop, is_slow, server: &server, connection: &connection };
             (View::run(&transaction, &mut lent, Some(thread)), lent)
         });
         let (result, lent) = tokio::select! {

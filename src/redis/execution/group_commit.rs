@@ -17,7 +17,7 @@ use super::store::Store;
 use crate::client::{Engine, Error, TransactionError};
 use crate::redis::failure::Failure;
 use crate::redis::plan::{Plan, Transaction};
-use crate::redis::server::Dequeued;
+use crate::redis::server::{Deadline, Dequeued};
 use crate::state_machine::{LeaseMode, MAX_KEY_BYTES};
 use crate::sync::lock;
 
@@ -66,10 +66,14 @@ impl Store<'_> {
                 result => return result,
             }
         }
-        let head = match queues.wait(name, own, self.client.rights().clone()).await {
-            Dequeued::Head(head) => head,
+        let dequeued = queues.wait(name, own, self.client.rights().clone()).await;
+        if let Dequeued::Head(_, Deadline::Renewed) | Dequeued::Alone(Deadline::Renewed) = dequeued {
+            self.extend();
+        }
+        let head = match dequeued {
+            Dequeued::Head(head, _) => head,
             Dequeued::Done(result) => return result.map(Some),
-            Dequeued::Alone => return self.execute(own, &mut self.engine(alone)?).await,
+            Dequeued::Alone(_) => return self.execute(own, &mut self.engine(alone)?).await,
         };
         if is_crowded() {
             tokio::time::sleep(GATHER).await;
@@ -93,13 +97,15 @@ impl Store<'_> {
         if is_pipeline && others.len() >= CROWD.0 && all.steps.len() >= CROWD.1 {
             *lock(&self.shared.crowded_until) = self.client.now() + CROWD.2;
         }
-        drop(head);
         let (apart, is_of_some) = match &result {
             Err(Failure::Swarm(TransactionError::Contended)) => (Some(APART / 10), true),
             Err(failure) if failure.error() == Some(&Error::NoQuorum) => (Some(APART), is_pipeline),
             Err(failure) if failure.is_of_the_swarm() => (Some(APART), false),
             result => (None, result.is_err()),
         };
+        let ran_scripts = apart.is_none() && all.scripts().next().is_some();
+        let deadline = if ran_scripts { Deadline::Renewed } else { Deadline::Kept };
+        head.pass_on(deadline);
         if let Some(time) = apart.filter(|_| is_pipeline) {
             *lock(&self.shared.apart_until) = self.client.now() + time;
         }
@@ -108,7 +114,10 @@ impl Store<'_> {
         for other in others.into_iter().rev() {
             let theirs = result.as_mut().map(|all| all.split_off(all.len() - other.transaction.steps.len()));
             let done = Dequeued::Done(theirs.map_err(|failure| failure.clone()));
-            drop(other.tell.send(if disbands { Dequeued::Alone } else { done }));
+            drop(other.tell.send(if disbands { Dequeued::Alone(deadline) } else { done }));
+        }
+        if disbands && ran_scripts {
+            self.extend();
         }
         if disbands && let Ok(mut engine) = self.engine(alone) {
             return self.execute(own, &mut engine).await;

@@ -67,8 +67,10 @@ impl Store<'_> {
                     }
                 }
                 Err(failure) => {
-                    if matches!(failure, Failure::Interrupted(Interrupted::TooLong)) {
-                        // One of them has used up the time of those before it.
+                    if matches!(failure, Failure::Interrupted(Interrupted::TooLong))
+                        || (are_scripts && failure.is_of_size())
+                    {
+                        // Together they have used up the time of the first one.
                         self.extend();
                     }
                     for part in group.chunks(if are_scripts { 1 } else { group.len() / MIN_GROUP }).rev() {

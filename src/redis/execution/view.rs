@@ -49,6 +49,8 @@ pub(super) struct Thread<'a> {
     pub(super) interpreter: &'a mut Interpreter,
     /// Set when the caller no longer waits for the result.
     pub(super) stop: &'a Arc<AtomicBool>,
+    /// Whether merged scripts have used so much of their time that they had better run one by one.
+    pub(super) is_slow: &'a dyn Fn() -> bool,
     pub(super) server: &'a ServerState,
     pub(super) connection: &'a mpsc::Sender<Question>,
 }
@@ -152,6 +154,9 @@ impl View<'_> {
         self.lookahead.reset();
         for (number, step) in all.steps.iter().enumerate() {
             let reply = match (&**step, &mut thread) {
+                (Plan::Script(..), Some(thread)) if all.is_merged && (thread.is_slow)() => {
+                    return Err(Unfinished::TooMuch);
+                }
                 (Plan::Script(script, planner), Some(thread)) => self.script(number, script, planner, thread),
                 (step, _) => self.plan(step),
             };
@@ -367,15 +372,13 @@ impl View<'_> {
         let ask = |command| self.ask(Duration::MAX, |answer| Question::Server(command, answer));
         match command.clone() {
             ServerCommand::Keys { database, pattern } => {
-                self.with_own_writes(database, ask(command)?, |key, _| glob::matches(&pattern, key))
+                self.with_own_writes(database, ask(command)?, true, |key, _| glob::matches(&pattern, key))
             }
             ServerCommand::Scan { database, cursor, pattern, kind, .. } => {
                 let Reply::Array(page) = ask(command)? else { return None };
                 let [next, found] = page.try_into().ok()?;
-                // What the script has written comes with the first page.
-                let fits =
-                    |key: &[u8], of| cursor == 0 && kind.unwrap_or(of) == of && glob::matches(&pattern, key);
-                Some(Reply::Array(vec![next, self.with_own_writes(database, found, fits)?]))
+                let fits = |key: &[u8], of| kind.unwrap_or(of) == of && glob::matches(&pattern, key);
+                Some(Reply::Array(vec![next, self.with_own_writes(database, found, cursor == 0, fits)?]))
             }
             ServerCommand::Publish(message) => {
                 let channel = (message.channel.clone(), message.sharded);
@@ -394,18 +397,23 @@ impl View<'_> {
         }
     }
 
-    /// Names that the swarm has, without those that the transaction has changed, and with those of them that exist and fit.
+    /// Names that the swarm has, without those that the transaction has deleted, or changed so that they don't fit.
+    /// The first page gets all written keys that fit. Later pages keep theirs: the first may be from before the write.
     fn with_own_writes(
         &self,
         of: Database,
         names: Reply,
+        is_first: bool,
         fits: impl Fn(&[u8], Kind) -> bool,
     ) -> Option<Reply> {
         let Reply::Array(mut names) = names else { return None };
-        let is_written = |key: Key| self.slots.get(&key).is_some_and(|slot| slot.written().is_some());
-        names.retain(|name| !matches!(name, Reply::Bulk(key) if is_written(of.key(&key[..]))));
+        let is_replaced = |name: &[u8]| {
+            let written = self.slots.get(&of.key(name)).and_then(Slot::written);
+            written.is_some_and(|kind| kind.is_none_or(|kind| is_first || !fits(name, kind)))
+        };
+        names.retain(|name| !matches!(name, Reply::Bulk(key) if is_replaced(key)));
         let own = self.slots.iter().filter_map(|(key, slot)| Some((key, slot.written()??)));
-        let own = own.filter(|(key, kind)| key.database == of && fits(&key.name, *kind));
+        let own = own.filter(|(key, kind)| is_first && key.database == of && fits(&key.name, *kind));
         names.extend(own.map(|(key, _)| Reply::bulk(key.name.clone())));
         Some(Reply::Array(names))
     }

@@ -698,6 +698,34 @@ async fn neighbouring_scripts_commit_together_and_fail_alone() {
 }
 
 #[tokio::test]
+async fn a_later_page_has_the_keys_that_a_neighbour_has_changed() {
+    let client = patient_client();
+    let fill = eval("for i = 1, 3000 do redis.call('set', i, 1) end");
+    let page = eval("return #redis.call('scan', redis.call('scan', 0)[1])[2]");
+    said(&client, &[&fill]).await;
+    let alone = said(&client, &[&page]).await;
+    assert_eq!(said(&client, &[&fill, &page]).await, format!("$-1|{alone}"));
+}
+
+#[tokio::test]
+async fn a_script_keeps_its_time_while_it_waits_for_an_endless_one() {
+    let (client, server) = (patient_client(), session(None).shared.clone());
+    server.scripts.add_after.store(u64::MAX, Ordering::Relaxed);
+    let send = async |seconds, script: &str| {
+        let (client, input) =
+            (client.with_deadline(Duration::from_secs(seconds)), format!("eval \"{script}\" 1 n\n"));
+        answers_in(Session::of_script(Arc::clone(&server)), &client, input.as_bytes()).await
+    };
+    let quick = async {
+        while !server.queues.has(b"n") {
+            tokio::task::yield_now().await;
+        }
+        send(3, "return redis.call('incr', 'n')").await
+    };
+    assert_eq!(tokio::join!(send(4, "while true do end"), quick).1, ":1\n");
+}
+
+#[tokio::test]
 async fn a_script_pops_from_a_list_that_is_too_long_to_fetch() {
     let net = crate::client::tests::Net::new().upgraded();
     cost(&net, "for i = 1, 5000 do redis.call('rpush', 'l', i .. string.rep(' ', 500)) end").await;

@@ -29,16 +29,25 @@ pub(in crate::redis) struct Waiting {
 #[derive(Debug)]
 pub(in crate::redis) enum Dequeued {
     /// It is the first of the queue now.
-    Head(QueueHead),
+    Head(QueueHead, Deadline),
     /// It ran with others.
     Done(Result<Vec<Output>, Failure>),
     /// It must run by itself.
-    Alone,
+    Alone(Deadline),
 }
 
-/// The first place of the queue with this name. Dropping it passes it on.
+/// What becomes of the deadline of a transaction that has waited.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::redis) enum Deadline {
+    /// The wait counts, so that an outage is reported in time.
+    Kept,
+    /// It begins again: the time went to the scripts of other clients.
+    Renewed,
+}
+
+/// The first place of the queue with this name. Dropping it passes it on, with this rule for the next one.
 #[derive(Debug)]
-pub(in crate::redis) struct QueueHead(CommitQueues, Vec<u8>);
+pub(in crate::redis) struct QueueHead(CommitQueues, Vec<u8>, Deadline);
 
 impl CommitQueues {
     pub(in crate::redis) fn has(&self, name: &[u8]) -> bool {
@@ -56,7 +65,10 @@ impl CommitQueues {
             let mut queues = lock(&self.0);
             let Some(queue) = queues.get_mut(name) else {
                 queues.insert(name.to_vec(), VecDeque::new());
-                return Dequeued::Head(QueueHead(self.clone(), name.to_vec()));
+                return Dequeued::Head(
+                    QueueHead(self.clone(), name.to_vec(), Deadline::Kept),
+                    Deadline::Kept,
+                );
             };
             queue.push_back(Waiting { transaction: Arc::clone(own), rights, tell });
         }
@@ -77,6 +89,10 @@ impl QueueHead {
         }
         others
     }
+
+    pub(in crate::redis) fn pass_on(mut self, deadline: Deadline) {
+        self.2 = deadline;
+    }
 }
 
 impl Drop for QueueHead {
@@ -86,6 +102,6 @@ impl Drop for QueueHead {
         let Some(next) = waiting.find(|it| !it.tell.is_closed()) else { return drop(queues.remove(&self.1)) };
         drop(queues);
         // If it was cancelled just now, its place is dropped in turn.
-        drop(next.tell.send(Dequeued::Head(Self(self.0.clone(), take(&mut self.1)))));
+        drop(next.tell.send(Dequeued::Head(Self(self.0.clone(), take(&mut self.1), Deadline::Kept), self.2)));
     }
 }
