@@ -174,8 +174,9 @@ async fn event(listener: &mut Redis) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn who_listens_is_told_what_happens_to_a_key_whoever_does_it() {
     let machine = machine();
-    let nodes = [start(on(&machine)).await, start(on(&machine)).await];
-    let servers = [serve(&nodes[0]).await, serve(&nodes[1]).await];
+    // The second node takes no partition: a change of leader may lose events.
+    let nodes = [start(on(&machine)).await, start(on(&machine).weight(0)).await];
+    let servers = [serve(&nodes[1]).await, serve(&nodes[0]).await];
     let mut listener = Redis::connect(&servers[0].address().to_string()).await;
     assert_eq!(listener.ask(&["PSUBSCRIBE", "__keyevent@0__:*"]).await.as_deref(), Some("*3"));
     while listener.line().await.unwrap() != ":1" {}
