@@ -7,7 +7,8 @@
 //! transaction. Each sees what those before it have written, and all were sent before it began, so no client can tell. If
 //! that is refused for the sake of one of them, each runs by itself.
 //!
-//! All [pipelines](super::pipeline) share one queue: each would cost two log entries in each of its partitions.
+//! All [pipelines](super::pipeline) share one queue: each would cost two log entries in each of its partitions. If
+//! those of different servers meet, the servers take turns: one lease costs less than one in each partition.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +24,10 @@ use crate::sync::lock;
 
 /// The name of the queue of pipelines. No key is empty.
 const PIPELINES: &[u8] = &[];
+/// The key that servers lease to take turns with their pipelines. Nothing is stored there.
+const TURN: &[u8] = b"\0pipelines";
+/// Longest wait for that lease: most of the deadline must be left for the commands.
+const MAX_TURN_WAIT: Duration = Duration::from_millis(500);
 /// Attempts of pipelines together, before each runs by itself.
 const PIPELINE_ATTEMPTS: u32 = 3;
 /// After a partition has failed them, pipelines run apart for this long: many of them don't need it.
@@ -47,6 +52,13 @@ impl Store<'_> {
 
     fn engine(&self, attempts: u32) -> Result<Engine, Error> {
         Ok(Engine::new(&self.client()?).staging().with_attempts(attempts))
+    }
+
+    /// This server's turn, which ends when it is dropped. `None`: its partition has no quorum, or another server hangs.
+    async fn take_turn(&self) -> Option<Engine> {
+        let mut turn = Engine::new(&self.client.with_deadline(MAX_TURN_WAIT.min(self.client.deadline() / 4)));
+        turn.lease([(TURN, LeaseMode::Exclusive)]);
+        turn.begin().await.ok().map(|()| turn)
     }
 
     async fn commit_in_queue(&self, name: &[u8], own: &Arc<Transaction>) -> Executed {
@@ -75,10 +87,12 @@ impl Store<'_> {
             Dequeued::Done(result) => return result.map(Some),
             Dequeued::Alone(_) => return self.execute(own, &mut self.engine(alone)?).await,
         };
-        if is_crowded() {
+        let is_contended = self.client.is_contended(name);
+        let turn = if is_contended && is_pipeline { self.take_turn().await } else { None };
+        if is_crowded() && turn.is_none() {
             tokio::time::sleep(GATHER).await;
         }
-        let (mut engine, is_contended) = (self.engine(together)?, self.client.is_contended(name));
+        let mut engine = self.engine(together)?;
         if is_contended && !is_pipeline {
             // The others have its first key, too. More of them arrive while it waits for other servers.
             own.lease_keys(&mut engine);
@@ -87,13 +101,12 @@ impl Store<'_> {
         let (others, mut steps) = (head.take_others(self.client.rights()), own.steps.clone());
         steps.extend(others.iter().flat_map(|other| other.transaction.steps.clone()));
         let all = if others.is_empty() { Arc::clone(own) } else { Arc::new(Transaction::merged(steps)) };
-        if is_contended && is_pipeline {
-            all.lease_keys(&mut engine);
-        }
         let mut result = self.execute(&all, &mut engine).await.map(Option::unwrap_or_default);
-        if engine.has_lost() {
+        // Without a turn, the next ones would meet again.
+        if engine.has_lost() || (turn.is_some() && !others.is_empty()) {
             self.client.note_contended(name);
         }
+        drop(turn);
         if is_pipeline && others.len() >= CROWD.0 && all.steps.len() >= CROWD.1 {
             *lock(&self.shared.crowded_until) = self.client.now() + CROWD.2;
         }
