@@ -2,7 +2,7 @@
 # What a member costs as the swarm grows, with real nodes on this machine.
 #   benches/members.sh idle [SIZE...]      links, CPU, traffic and memory of an idle member; 3 10 30 100 200 by default
 #   benches/members.sh kills [SIZE COUNT]  kills 20 of 200 nodes, each when the replicas of the last one are rebuilt
-# ROUNDTABLE_BEFORE names another program, to measure it in turn. benches/members.awk draws the output of `idle`.
+# ROUNDTABLE_BEFORE names another program, to measure it in turn.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=/dev/null

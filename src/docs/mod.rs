@@ -62,7 +62,6 @@ pub mod comparison {}
 #[doc = include_str!("links.md")]
 #[doc = include_str!("performance.md")]
 #[cfg_attr(doc, doc = "## Charts\n")]
-#[cfg_attr(doc, doc = include_str!("members.svg"))]
 #[cfg_attr(doc, doc = include_str!("scaling-nodes.svg"))]
 #[cfg_attr(doc, doc = include_str!("scaling-partitions.svg"))]
 #[cfg_attr(doc, doc = include_str!("scaling-keys.svg"))]
