@@ -16,6 +16,7 @@ use super::run::{Failure, Simulation};
 use super::transactors::{KEYS, key};
 use crate::client::backup::{Completion, Cutter, LogEnds};
 use crate::id::PartitionId;
+use crate::replication::Role;
 use crate::ring::{RingPosition, Span};
 use crate::state_machine::{Answer, LeaseRequest, LogPage, PartitionMark, Query, StateMachine, Watch};
 
@@ -178,11 +179,14 @@ impl Simulation {
         })
     }
 
-    /// The export of a replica that has applied this index, as a client reads it.
+    /// The export of a leader that has applied this index, as a client reads it. Only leaders export: a follower may
+    /// have applied a write that the leader's reads don't show yet.
     fn export(&mut self, partition: Span, index: u64) -> Option<StateMachine> {
         self.world.machines.values_mut().find_map(|machine| {
             let driver = machine.core.as_mut()?.serving()?.driver();
-            driver.group(partition.id()).filter(|group| group.applied >= index)?;
+            driver
+                .group(partition.id())
+                .filter(|group| group.role == Role::Leader && group.applied >= index)?;
             let state = driver.state(partition.id()).filter(|state| state.depth() == partition.depth())?;
             let snapshot = state.export().next_piece(usize::MAX);
             Some(StateMachine::restore(&snapshot).expect("an export can be read"))
