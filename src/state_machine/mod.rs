@@ -382,9 +382,8 @@ impl StateMachine {
             }
             Operation::Seal { into, attempt, epoch } => self.seal(into, attempt, epoch.unwrap_or(version)),
             Operation::Unseal { attempt } => {
-                if self.sealed_by(attempt).is_some_and(|seal| !seal.dissolved) {
-                    self.sealed = None;
-                }
+                let may_unseal = self.sealed_by(attempt).is_some_and(|seal| !seal.dissolved);
+                self.sealed.take_if(|_| may_unseal);
                 Reply::Unsealed
             }
             Operation::Dissolve { attempt, epoch } => self.dissolve(attempt, epoch),
