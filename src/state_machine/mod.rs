@@ -382,19 +382,18 @@ impl StateMachine {
             }
             Operation::Seal { into, attempt, epoch } => self.seal(into, attempt, epoch.unwrap_or(version)),
             Operation::Unseal { attempt } => {
-                let may_unseal = self.sealed_by(attempt).is_some_and(|seal| !seal.dissolved);
-                self.sealed.take_if(|_| may_unseal);
+                if self.sealed_by(attempt).is_some_and(|seal| !seal.dissolved) {
+                    self.sealed = None;
+                }
                 Reply::Unsealed
             }
             Operation::Dissolve { attempt, epoch } => self.dissolve(attempt, epoch),
             Operation::RaiseVersions { above } => self.raise(above),
             Operation::Import { backup, number, items } => self.import(backup, number, items, version),
-            Operation::Acquire { name, claim, mode, lease_ms, wait, note } => self.locks_mut().acquire(
-                LockRequest { name, claim, mode, lease_ms, note },
-                wait,
-                version,
-                now,
-            ),
+            Operation::Acquire { name, claim, mode, lease_ms, wait, note } => {
+                let request = LockRequest { name, claim, mode, lease_ms, note };
+                self.locks_mut().acquire(request, wait, version, now)
+            }
             Operation::Renew { session, numbers, .. } => self.renew(session, &numbers),
             Operation::Register { key, value, claim, lease_ms, when } => {
                 self.register(key.into(), KeySlot::new(&value, version), (claim, lease_ms), when)
