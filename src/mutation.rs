@@ -130,6 +130,10 @@ pub enum Mutation {
     ReplicaIgnoresRoom,
     /// A cache keeps a key whose grant arrives after its recall.
     LateGrantKept,
+    /// The put of a cache doesn't recall what that cache was granted after sending it.
+    LatePutRecallsNothing,
+    /// A cache keeps the value of its put, although the key was recalled before the answer came.
+    RecalledPutKept,
     /// A leader grants a key to a cache while a write of it waits or is proposed.
     GrantBesideWrite,
     /// A leader transfers its leadership, changes voters or splits while the leases of caches run.

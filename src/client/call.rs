@@ -142,7 +142,7 @@ enum NextStep {
     Fail(Error),
     /// Ask another node at once.
     Hop,
-    /// Ask another partition at once.
+    /// Ask at once, of another partition or in another form.
     Move,
     /// Retry after a pause.
     Pause,
@@ -669,6 +669,12 @@ impl<'a> Call<'a> {
             // Only a request for a piece of an export gets this answer.
             Refusal::NoExport => NextStep::Fail(unexpected()),
             Refusal::Unfinished => {
+                // It keeps its number: a newer leader may have applied an earlier attempt.
+                if let Action::Write(operation) = &mut self.action
+                    && operation.make_plain_put()
+                {
+                    return NextStep::Move;
+                }
                 router.distrust(swarm);
                 NextStep::Fail(self.options.unfinished())
             }

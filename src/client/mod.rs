@@ -540,9 +540,14 @@ impl<R: Rpc> Client<R> {
     }
 
     /// Writes to the partition of the operation's key.
-    pub(crate) async fn write(&self, operation: Operation) -> Result<Reply, Error> {
+    pub(crate) async fn write(&self, mut operation: Operation) -> Result<Reply, Error> {
         operation.check()?;
-        Call::new(self, Action::Write(operation)).run().await?.reply()
+        let put = self.options.cache.as_ref().and_then(|cache| cache::OwnPut::begin(cache, &mut operation));
+        let reply = Call::new(self, Action::Write(operation)).run().await?.reply()?;
+        if let (Some(put), Reply::Written { version }) = (put, &reply) {
+            put.finish(*version);
+        }
+        Ok(reply)
     }
 
     /// Writes what is about several names of a partition. [`Error::Split`]: they may not belong together any more.

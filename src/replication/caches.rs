@@ -7,6 +7,7 @@
 //! while its *lease* on the partition runs. Only a *renewal* lets a lease run, and its answer brings all *recalls* that
 //! the cache has not confirmed. So a write recalls its keys, and waits until each recall is confirmed, or until the end
 //! that the lease had at the time of the recall. A lease that has lapsed costs writers nothing, and can be renewed later.
+//! A cache that puts a key drops its copy by itself, and so gets no recall.
 //!
 //! A closed link ends nothing here: the cache's process may still run. `group::cache_leases` keeps other leaders from
 //! writing under these leases.
@@ -20,6 +21,7 @@ use rand::rngs::StdRng;
 
 use crate::id::PartitionId;
 use crate::invariant::{Checked, ensure};
+use crate::mutation::{Mutation, planted};
 use crate::state_machine::{CacheRecall, CacheRenewal, CacheRenewed, Fingerprint, MAX_CACHE_LIST};
 use crate::time::Timestamp;
 
@@ -148,8 +150,24 @@ impl CacheTable {
     }
 
     /// Recalls a key from all caches. Returns the time until which one of them may still answer for it.
-    pub(super) fn recall(&mut self, partition: PartitionId, key: Fingerprint, now: Timestamp) -> Timestamp {
-        for ((.., holder), _) in take(&mut self.grants, grants_of(partition, Some(key))) {
+    ///
+    /// `writer` is a holder that has dropped the key, and the number of its next read. It keeps an earlier grant for the
+    /// value that it writes. A later one is recalled: the write may arrive long after its sender gave it up.
+    pub(super) fn recall(
+        &mut self,
+        (partition, key): (PartitionId, Fingerprint),
+        writer: Option<(u64, u64)>,
+        now: Timestamp,
+    ) -> Timestamp {
+        let stays = |holder, read| {
+            writer.is_some_and(|(id, next)| {
+                id == holder && (read < next || planted(Mutation::LatePutRecallsNothing))
+            })
+        };
+        let grants = grants_of(partition, Some(key));
+        let recalled: Vec<_> =
+            self.grants.extract_if(grants, |(.., holder), read| !stays(*holder, *read)).collect();
+        for ((.., holder), _) in recalled {
             self.send_recall(holder, (partition, Some(key)), self.leases[&(partition, holder)].until, now);
         }
         self.awaited_until(partition, None, None).max(self.awaited_until(partition, Some(key), Some(key)))

@@ -17,7 +17,7 @@ pub(crate) struct Fingerprint(u64);
 impl Fingerprint {
     pub(crate) const MAX: Self = Self(u64::MAX);
 
-    fn new(database: Database, name: &[u8]) -> Self {
+    pub(crate) fn new(database: Database, name: &[u8]) -> Self {
         Self((database.index() as u64) << 32 | u64::from(crc32c::crc32c(name)))
     }
 
@@ -46,6 +46,13 @@ impl KeyFilter {
 }
 
 impl Operation {
+    /// Turns the put of a cache into a plain one, and returns whether it was one.
+    pub(crate) fn make_plain_put(&mut self) -> bool {
+        let Self::PutCached { key, value, .. } = self else { return false };
+        *self = Self::Put { key: std::mem::take(key), value: std::mem::take(value), ttl_ms: None };
+        true
+    }
+
     /// The keys that no cache may answer for when this is proposed. `None`: all keys of the partition.
     pub(crate) fn uncached(&self) -> Option<impl Iterator<Item = Fingerprint>> {
         let (one, part) = match self.effect().target {

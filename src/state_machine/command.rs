@@ -435,6 +435,19 @@ pub enum Operation {
         /// The transaction.
         id: TransactionId,
     },
+    /// [`Put`](Self::Put) by a cache that has dropped its copy, and so needs no recall. The leader logs a plain `Put`.
+    PutCached {
+        /// The key.
+        #[serde(with = "crate::codec::bytes")]
+        key: Vec<u8>,
+        /// Its new value, which never expires.
+        #[serde(with = "crate::codec::bytes")]
+        value: Vec<u8>,
+        /// The cache's random number.
+        holder: u64,
+        /// The cache has dropped what its reads with lower numbers were granted.
+        read: u64,
+    },
 }
 
 impl Operation {
@@ -500,6 +513,7 @@ impl Operation {
             Self::CommitStaged { participants, .. } => (size_of_val(participants.as_slice()), Ok(())),
             Self::Settle { confirmed } => (size_of_val(confirmed.as_slice()), Ok(())),
             Self::Put { .. }
+            | Self::PutCached { .. }
             | Self::Delete { .. }
             | Self::CompareAndSwap { .. }
             | Self::Increment { .. }

@@ -106,7 +106,7 @@ impl Operation {
             Self::Expire { key, ttl_ms } => {
                 first(Client, on(key, KeyWrite::Expire { ttl_ms: *ttl_ms }, None))
             }
-            Self::Register { key, value, .. } => {
+            Self::Register { key, value, .. } | Self::PutCached { key, value, .. } => {
                 third(Client, on(key, KeyWrite::Set { value, ttl_ms: None }, None))
             }
             Self::Unregister { key, .. } => third(Client, on(key, KeyWrite::Delete, None)),

@@ -349,12 +349,11 @@ impl StateMachine {
     fn execute(&mut self, version: Version, operation: Operation) -> Reply {
         let now = self.time;
         match operation {
-            Operation::Put { key, value, ttl_ms } => {
-                self.set(&key.into(), KeySlot::new(&value, version), ttl_ms)
-            }
+            Operation::Put { key, value, ttl_ms } => self.put(key, &value, version, ttl_ms),
+            Operation::PutCached { key, value, .. } => self.put(key, &value, version, None),
             Operation::Delete { key } => self.delete(&key.into()),
             Operation::CompareAndSwap { key, expected, value, ttl_ms } => match self.version(&key) {
-                found if found == expected => self.set(&key.into(), KeySlot::new(&value, version), ttl_ms),
+                found if found == expected => self.put(key, &value, version, ttl_ms),
                 found => Reply::Conflict { version: found },
             },
             Operation::CompareAndDelete { key, expected } => match self.version(&key) {
@@ -446,6 +445,10 @@ impl StateMachine {
             Operation::ForgetHalf { depth } => self.forget_half(depth),
             Operation::Recall { transaction } => self.recall(transaction),
         }
+    }
+
+    fn put(&mut self, key: Vec<u8>, value: &[u8], version: Version, ttl_ms: Option<u64>) -> Reply {
+        self.set(&key.into(), KeySlot::new(value, version), ttl_ms)
     }
 
     fn seal(&mut self, into: SwarmId, attempt: u128, epoch: Version) -> Reply {

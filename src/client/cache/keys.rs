@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::leases::safe_share;
 use crate::id::Version;
 use crate::mutation::{Mutation, planted};
-use crate::state_machine::{CacheGrant, Entry, Fingerprint, Key, Kind};
+use crate::state_machine::{CacheGrant, Database, Entry, Fingerprint, Key, Kind};
 use crate::time::Timestamp;
 
 /// A key gains a point with each read that finds it unchanged, and loses this many with each change. It is cached while
@@ -15,6 +15,8 @@ use crate::time::Timestamp;
 const CHANGE_COST: i8 = 3;
 /// Most points of a key, and most debts.
 const MAX_POINTS: i8 = 12;
+/// So many of a key's first gains and losses also count for the keys that the cache doesn't know yet.
+const TRIAL_LENGTH: u8 = 3;
 /// The memory of a [`KnownKey`] in its map, and of a [`KeyCopy`] without name and value.
 const KNOWN_BYTES: usize = 80;
 const COPY_BYTES: usize = 192;
@@ -77,15 +79,25 @@ struct KnownKey {
     /// What the last read found; 0 for an absent key. `None`: nothing to compare with.
     version: Option<Version>,
     points: i8,
+    /// How often the points have changed, up to [`TRIAL_LENGTH`].
+    age: u8,
     /// It was read again since the eviction last passed it.
     is_used: bool,
 }
 
 impl KnownKey {
-    fn gain(&mut self, points: i8) {
-        self.points = (self.points + points).clamp(-MAX_POINTS, MAX_POINTS);
+    fn gain(&mut self, points: i8, new_key_points: &mut i8) {
+        add_points(&mut self.points, points);
+        if self.age < TRIAL_LENGTH {
+            self.age += 1;
+            add_points(new_key_points, points);
+        }
         self.is_used = true;
     }
+}
+
+fn add_points(sum: &mut i8, points: i8) {
+    *sum = (*sum + points).clamp(-MAX_POINTS, MAX_POINTS);
 }
 
 /// Evicts by the CLOCK algorithm.
@@ -95,11 +107,20 @@ pub(super) struct CachedKeys {
     limit: usize,
     hand: Fingerprint,
     last_read: u64,
+    /// How new keys have done lately. With more than half of [`MAX_POINTS`], a key is cached from its first read.
+    new_key_points: i8,
 }
 
 impl CachedKeys {
     pub(super) fn new(limit: usize) -> Self {
-        Self { known: BTreeMap::new(), copied_bytes: 0, limit, hand: Fingerprint::MAX, last_read: 0 }
+        Self {
+            known: BTreeMap::new(),
+            copied_bytes: 0,
+            limit,
+            hand: Fingerprint::MAX,
+            last_read: 0,
+            new_key_points: 0,
+        }
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -113,7 +134,7 @@ impl CachedKeys {
     /// The copy of a key, which is current if its lease runs.
     pub(super) fn copy(&mut self, id: Fingerprint, key: &Key, now: Timestamp) -> Option<&KeyCopy> {
         let known = self.known.get_mut(&id).filter(|known| matches!(known.holding, Holding::Copy(_)))?;
-        known.gain(1);
+        known.gain(1, &mut self.new_key_points);
         match &known.holding {
             Holding::Copy(copy) if copy.key == *key && now < copy.until => Some(copy),
             _ => None,
@@ -122,7 +143,11 @@ impl CachedKeys {
 
     /// The number for a read that asks for a grant. `None`: the key isn't worth one.
     pub(super) fn expect_grant(&mut self, id: Fingerprint) -> Option<u64> {
-        let known = self.known.get_mut(&id).filter(|known| known.points > 0)?;
+        let points = i8::from(self.new_key_points > MAX_POINTS / 2);
+        let known = self.known.entry(id).or_insert_with(|| KnownKey { points, ..KnownKey::default() });
+        if known.points <= 0 {
+            return None;
+        }
         if let Holding::Asking(read) = known.holding {
             return Some(read);
         }
@@ -139,12 +164,13 @@ impl CachedKeys {
         match known.version.replace(version) {
             None => {}
             // `copy` has counted this read.
-            Some(before) if before == version => known.gain(i8::from(!has_copy)),
+            Some(before) if before == version && has_copy => {}
+            Some(before) if before == version => known.gain(1, &mut self.new_key_points),
             Some(_) if has_copy => {
-                known.gain(-1 - CHANGE_COST);
+                known.gain(-1 - CHANGE_COST, &mut self.new_key_points);
                 known.holding.replace(Holding::Nothing, &mut self.copied_bytes);
             }
-            Some(_) => known.gain(-CHANGE_COST),
+            Some(_) => known.gain(-CHANGE_COST, &mut self.new_key_points),
         }
         if !fits {
             known.points = 0;
@@ -171,12 +197,36 @@ impl CachedKeys {
         }
     }
 
+    /// Takes out the copy of a key that this cache is about to put. Its `read` then voids all earlier grants.
+    pub(super) fn take_copy(&mut self, name: &[u8]) -> Option<Box<KeyCopy>> {
+        let has_copy =
+            |known: &KnownKey| matches!(&known.holding, Holding::Copy(copy) if copy.key.name == name);
+        let known =
+            self.known.get_mut(&Fingerprint::new(Database::FIRST, name)).filter(|known| has_copy(known))?;
+        self.last_read += 1;
+        let before = known.holding.replace(Holding::Asking(self.last_read), &mut self.copied_bytes);
+        let Holding::Copy(mut copy) = before else { return None };
+        // This change costs no recall, and so no points.
+        (copy.read, known.version) = (self.last_read, None);
+        Some(copy)
+    }
+
+    /// Keeps the entry that a put has written, under the grant of the copy that was taken out for it.
+    pub(super) fn put_back(&mut self, copy: KeyCopy, entry: Entry) {
+        let Some(known) = self.known.get_mut(&Fingerprint::of(&copy.key)) else { return };
+        known.version = Some(entry.version);
+        if planted(Mutation::RecalledPutKept) {
+            known.holding.replace(Holding::Asking(copy.read), &mut self.copied_bytes);
+        }
+        self.keep(&copy.key, copy.read, CacheGrant { entry: Some(entry), ..copy.grant }, copy.asked);
+    }
+
     pub(super) fn recall(&mut self, id: Fingerprint) {
         if let Some(known) = self.known.get_mut(&id)
             && !matches!(known.holding.replace(Holding::Nothing, &mut self.copied_bytes), Holding::Nothing)
         {
             // Also a write that changes nothing has waited.
-            known.gain(-CHANGE_COST);
+            known.gain(-CHANGE_COST, &mut self.new_key_points);
             known.version = None;
         }
     }
@@ -186,10 +236,14 @@ impl CachedKeys {
         while self.bytes() > self.limit {
             let mut ahead = self.known.range((Bound::Excluded(self.hand), Bound::Unbounded));
             self.hand = *ahead.next().or_else(|| self.known.first_key_value())?.0;
-            if !std::mem::take(&mut self.known.get_mut(&self.hand)?.is_used)
-                && let Holding::Copy(copy) =
-                    self.known.remove(&self.hand)?.holding.replace(Holding::Nothing, &mut self.copied_bytes)
-            {
+            if std::mem::take(&mut self.known.get_mut(&self.hand)?.is_used) {
+                continue;
+            }
+            let mut known = self.known.remove(&self.hand)?;
+            if known.age == 0 {
+                add_points(&mut self.new_key_points, -1);
+            }
+            if let Holding::Copy(copy) = known.holding.replace(Holding::Nothing, &mut self.copied_bytes) {
                 return Some(copy);
             }
         }

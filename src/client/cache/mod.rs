@@ -13,12 +13,12 @@ use rand::RngExt as _;
 use super::{Client, ClientState, Entry, Error, unexpected};
 use crate::access::Need;
 use crate::future::{Boxed, boxed, finish_anyway};
-use crate::id::NodeId;
-use crate::state_machine::{Answer, CacheRenewal, CacheRenewed, Fingerprint, Key, Query};
+use crate::id::{NodeId, Version};
+use crate::state_machine::{Answer, CacheRenewal, CacheRenewed, Fingerprint, Key, Kind, Operation, Query};
 use crate::sync::lock;
 use crate::time::Timestamp;
 use crate::wire::{Consistency, Request, Response, Rpc};
-use keys::CachedKeys;
+use keys::{CachedKeys, KeyCopy};
 use leases::CacheLeases;
 
 /// After this time without an answer, a cache gives up its leases at a node. They have lapsed long before.
@@ -75,6 +75,7 @@ impl ReadCache {
             return (Lookup::Plain, renew_at);
         }
         let read = self.keys.expect_grant(id).filter(|_| self.asks_from <= now);
+        self.evict();
         let ask = |read| Lookup::Ask(Query::GetCached { key: key.clone(), holder: self.holder, read });
         (read.map_or(Lookup::Plain, ask), None)
     }
@@ -97,10 +98,14 @@ impl ReadCache {
             self.leases.note_grant(&grant, asked);
             self.keys.keep(key, read, *grant, asked);
         }
+        self.evict();
+        Ok(entry)
+    }
+
+    fn evict(&mut self) {
         while let Some(copy) = self.keys.evict() {
             self.leases.note_evicted(&copy);
         }
-        Ok(entry)
     }
 
     /// The recalls and the leases take effect together, under the cache's lock.
@@ -111,13 +116,43 @@ impl ReadCache {
     }
 }
 
+/// A put of a key that the writer's own cache has. The copy is out of the cache until the put has succeeded.
+pub(super) struct OwnPut<'a> {
+    cache: &'a SharedCache,
+    copy: Box<KeyCopy>,
+    value: Vec<u8>,
+}
+
+impl<'a> OwnPut<'a> {
+    /// If the operation is such a put, makes it tell the leader that this cache needs no recall.
+    pub(super) fn begin(cache: &'a SharedCache, operation: &mut Operation) -> Option<Self> {
+        let Operation::Put { key, value, ttl_ms: None } = operation else { return None };
+        let (holder, copy) = {
+            let mut cache = lock(cache);
+            (cache.holder, cache.keys.take_copy(key)?)
+        };
+        let (key, value) = (std::mem::take(key), std::mem::take(value));
+        *operation = Operation::PutCached { key, value: value.clone(), holder, read: copy.read };
+        Some(Self { cache, copy, value })
+    }
+
+    pub(super) fn finish(self, version: Version) {
+        let mut cache = lock(self.cache);
+        cache
+            .keys
+            .put_back(*self.copy, Entry { value: self.value, kind: Kind::String, version, ttl_ms: None });
+        cache.evict();
+    }
+}
+
 impl<R: Rpc> Client<R> {
     /// A clone with a cache of at most `bytes`, which its own clones share; 0: without one. [`Client::get`] answers from it
     /// without a round trip, and is still linearizable.
     ///
     /// It keeps strings and absent keys that it reads several times for each change, and works while it gets some 40
-    /// such reads a second for a node. A write of a cached key, by any client, first takes it back: that costs a round
-    /// trip, or up to 120 ms once if this process is paused or dead. An idle cache sends nothing and delays nobody.
+    /// such reads a second for a node. A write of a cached key first takes it back: that costs a round trip, or up to
+    /// 120 ms once if this process is paused or dead. Only this client's own [`Client::put`] updates the cache instead. An
+    /// idle cache sends nothing and delays nobody.
     ///
     /// ```no_run
     /// # async fn example(client: roundtable::Client) -> Result<(), roundtable::client::Error> {

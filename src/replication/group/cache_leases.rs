@@ -106,10 +106,15 @@ impl Group {
 
     /// Recalls what an operation changes. Returns whether that is done; if not, a pass follows when it is.
     fn recall(&self, operation: &Operation, cx: &mut GroupContext) -> bool {
+        let writer = match operation {
+            Operation::PutCached { holder, read, .. } => Some((*holder, *read)),
+            _ => None,
+        };
         let until = match operation.uncached() {
-            Some(keys) => {
-                keys.map(|key| cx.caches.recall(self.partition, key, cx.now)).max().unwrap_or_default()
-            }
+            Some(keys) => keys
+                .map(|key| cx.caches.recall((self.partition, key), writer, cx.now))
+                .max()
+                .unwrap_or_default(),
             None => cx.caches.recall_all(self.partition, cx.now),
         };
         if cx.now < until {

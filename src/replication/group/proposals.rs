@@ -160,6 +160,7 @@ impl Group {
         let Some(ClientWrite { origin, holder, mut operation, .. }) = self.pass_caches(write, cx) else {
             return;
         };
+        operation.make_plain_put();
         let is_drained =
             matches!(operation, Operation::Prepare { .. } | Operation::Stage { after: None, .. })
                 && self.is_draining(cx);

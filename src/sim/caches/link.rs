@@ -11,8 +11,9 @@ use super::super::library::SimulatedRpc;
 use super::super::world::MAX_GAIN_PPM;
 use crate::access::Rights;
 use crate::client::Client;
+use crate::future::{boxed, finish_anyway};
 use crate::id::NodeId;
-use crate::state_machine::Answer;
+use crate::state_machine::{Answer, Operation};
 use crate::sync::lock;
 use crate::wire::{Refusal, Request, Response, Rpc, RpcError};
 
@@ -22,12 +23,16 @@ pub(super) struct Delays {
     pub(super) grants: f64,
     pub(super) renewals: f64,
     pub(super) recalls: f64,
+    /// For the put of a cached key. Its request is as often late, and arrives even if its sender has given up.
+    pub(super) puts: f64,
 }
 
 #[derive(Default)]
 pub(super) struct LinkState {
     pub(super) delays: Delays,
     pub(super) is_revoked: bool,
+    /// The put of a cached key meets a node that doesn't know it.
+    pub(super) is_older: bool,
     /// The number of requests so far.
     pub(super) sent: u64,
 }
@@ -52,15 +57,11 @@ impl ReaderLink {
         Client::new(self.clone(), clock, rng).erased().cached(bytes)
     }
 
-    fn delay_of(&self, answer: &Answer) -> Option<Duration> {
-        let (delays, mut rng) = (lock(&self.state).delays, lock(&self.rng));
-        let chance = match answer {
-            Answer::Granted(_) => delays.grants,
-            Answer::CacheRenewed(renewed) if renewed.recalls.is_empty() => delays.renewals,
-            Answer::CacheRenewed(_) => delays.recalls,
-            _ => 0.0,
-        };
-        rng.random_bool(chance).then(|| Duration::from_millis(rng.random_range(150..400)))
+    async fn delay(&self, chance: f64) {
+        if lock(&self.rng).random_bool(chance) {
+            let ms = lock(&self.rng).random_range(150..400);
+            sleep(Duration::from_millis(ms)).await;
+        }
     }
 }
 
@@ -70,11 +71,30 @@ impl Rpc for ReaderLink {
         if lock(&self.state).is_revoked {
             return Ok(Response::Refused(Refusal::Denied(Rights::Member)));
         }
+        if matches!(request, Request::Write { operation: Operation::PutCached { .. }, .. }) {
+            if lock(&self.state).is_older {
+                return Ok(Response::Refused(Refusal::Unfinished));
+            }
+            let (link, chance) = (self.clone(), lock(&self.state).delays.puts);
+            let put = async move {
+                link.delay(chance).await;
+                let response = link.rpc.call(to, request, limit).await;
+                link.delay(chance).await;
+                response
+            };
+            return finish_anyway(boxed(put)).await;
+        }
         let response = self.rpc.call(to, request, limit).await?;
-        if let Response::Answer { answer, .. } = &response
-            && let Some(delay) = self.delay_of(answer)
-        {
-            sleep(delay).await;
+        if let Response::Answer { answer, .. } = &response {
+            let delays = lock(&self.state).delays;
+            match answer {
+                Answer::Granted(_) => self.delay(delays.grants).await,
+                Answer::CacheRenewed(renewed) if renewed.recalls.is_empty() => {
+                    self.delay(delays.renewals).await
+                }
+                Answer::CacheRenewed(_) => self.delay(delays.recalls).await,
+                _ => {}
+            }
         }
         Ok(response)
     }

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::checker::{Op, Pending, Recorder, Ret, Verdict};
@@ -42,7 +42,7 @@ struct Users {
 
 /// Returns how many reads the caches have answered.
 pub(super) async fn read_and_write(rpc: SimulatedRpc, mut rng: StdRng, closing: CancellationToken) -> Seen {
-    let delays = Delays { grants: 0.2, renewals: 0.02, recalls: 0.3 };
+    let delays = Delays { grants: 0.2, renewals: 0.02, recalls: 0.3, puts: 0.4 };
     let readers = CACHE_BYTES.map(|bytes| ReaderLink::new(&rpc, &mut rng, delays).client(bytes));
     // The second writer has the keys in its own cache.
     let writers = [rpc.client(&mut rng).0, readers[0].clone()];
@@ -109,7 +109,7 @@ impl Users {
             sleep(Duration::from_millis(rng.random_range(10..300))).await;
             let at = rng.random_range(0..KEYS.len());
             let (key, value) = (KEYS[at], rng.random::<u32>().to_string().into_bytes());
-            match rng.random_range(0..6) {
+            match rng.random_range(0..7) {
                 0 => self.get(user, client, key).await,
                 1 => {
                     let pending = self.invoke(user, key, Op::Delete);
@@ -124,7 +124,10 @@ impl Users {
                 3 => self.write_both(user, client, [key, KEYS[(at + 1) % KEYS.len()]], &value).await,
                 _ => {
                     let pending = self.invoke(user, key, Op::Put(value.clone()));
-                    self.settle(key, pending, client.put(key, value).await.map(Ret::Written));
+                    let patience = Duration::from_millis(if rng.random_bool(0.2) { 100 } else { 60_000 });
+                    let written =
+                        timeout(patience, client.put(key, value)).await.unwrap_or(Err(Error::Unknown));
+                    self.settle(key, pending, written.map(Ret::Written));
                 }
             }
         }

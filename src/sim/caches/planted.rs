@@ -26,6 +26,8 @@ fn cause_stale_reads(mutations: &[Mutation], part: impl Fn(&mut Simulation) -> R
 fn the_checker_finds_each_mistake_of_a_cache() {
     let mutations = [
         Mutation::LateGrantKept,
+        Mutation::LatePutRecallsNothing,
+        Mutation::RecalledPutKept,
         Mutation::GrantBesideWrite,
         Mutation::OnlyPlainWritesRecall,
         Mutation::CachedBeyondTtl,

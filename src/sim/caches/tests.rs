@@ -8,7 +8,7 @@ use super::super::library::TICK;
 use super::super::network::LinkConditions;
 use super::super::run::{Options, Simulation};
 use super::link::{Delays, ReaderLink};
-use crate::client::Client;
+use crate::client::{CacheStats, Client};
 use crate::future::boxed;
 use crate::sync::lock;
 
@@ -45,10 +45,50 @@ fn a_write_waits_for_one_round_trip_or_once_for_the_lease() {
     assert_eq!(ms_to_put(&mut run, &writer, "{k}1"), 6);
 
     run.run_for(Duration::from_millis(500)).unwrap();
-    lock(&link.state).delays = Delays { grants: 1.0, renewals: 1.0, recalls: 1.0 };
+    lock(&link.state).delays = Delays { grants: 1.0, renewals: 1.0, recalls: 1.0, puts: 0.0 };
     let waited = ms_to_put(&mut run, &writer, "{k}1") - 4;
     assert!((50..=120).contains(&waited), "{waited}");
     assert_eq!(ms_to_put(&mut run, &writer, "{k}1"), 4);
+}
+
+#[test]
+fn the_own_put_of_a_cache_waits_for_no_recall_and_leaves_the_key_cached() {
+    let (mut run, link, writer) = steady_swarm();
+    let reader = link.client(1 << 20);
+    run.keep_cached("k", &reader, &writer).unwrap();
+    run.end_programs().unwrap();
+    assert_eq!(ms_to_put(&mut run, &reader, "k"), 4);
+    let work = async move {
+        let before = reader.cache_stats();
+        assert_eq!(reader.get("k").await, writer.get("k").await);
+        assert_eq!(reader.cache_stats(), CacheStats { hits: before.hits + 1, recalls: 0, ..before });
+
+        lock(&link.state).is_older = true;
+        reader.put("k", "plain").await.unwrap();
+        assert_eq!(reader.cache_stats().recalls, 1);
+        assert_eq!(reader.get("k").await.unwrap().unwrap().value, b"plain");
+        Ok(0)
+    };
+    run.run_task(boxed(work)).unwrap();
+}
+
+#[test]
+fn new_keys_are_cached_from_their_first_read_only_while_that_pays() {
+    let (mut run, link, writer) = steady_swarm();
+    let reader = link.client(1 << 20);
+    run.keep_cached("{k}", &reader, &writer).unwrap();
+    let work = async move {
+        for read in 0..500 {
+            reader.get(format!("{{k}}{}", read / 5)).await.unwrap();
+        }
+        assert!(reader.cache_stats().misses < 125, "{:?}", reader.cache_stats());
+        for number in 100..200 {
+            reader.get(format!("{{k}}{number}")).await.unwrap();
+            writer.put(format!("{{k}}{number}"), "new").await.unwrap();
+        }
+        Ok(reader.cache_stats().recalls)
+    };
+    assert_eq!(run.run_task(boxed(work)).unwrap(), 2);
 }
 
 #[test]
@@ -96,7 +136,7 @@ fn a_cache_keeps_no_busy_key_and_stays_within_its_size() {
 fn a_distant_cache_stops_delaying_writers() {
     let (mut run, link, writer) = steady_swarm();
     run.keep_cached("k", &link.client(1 << 20), &writer).unwrap();
-    lock(&link.state).delays = Delays { grants: 0.0, renewals: 1.0, recalls: 1.0 };
+    lock(&link.state).delays = Delays { grants: 0.0, renewals: 1.0, recalls: 1.0, puts: 0.0 };
     run.run_for(Duration::from_secs(2)).unwrap();
     for _ in 0..10 {
         assert_eq!(ms_to_put(&mut run, &writer, "k"), 4);
