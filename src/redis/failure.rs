@@ -34,6 +34,10 @@ impl Failure {
         if let Self::Swarm(TransactionError::Store(error)) = self { Some(error) } else { None }
     }
 
+    pub(super) fn is_contended(&self) -> bool {
+        matches!(self, Self::Swarm(TransactionError::Contended))
+    }
+
     /// Whether fewer commands at a time would not help, or must not be tried because these may have happened.
     pub(super) fn is_of_the_swarm(&self) -> bool {
         use Error::{Dissolved, NoQuorum, NotServing, TimedOut, Unknown, Unreachable};

@@ -15,10 +15,10 @@ use std::time::Duration;
 
 use super::attempt::Executed;
 use super::store::Store;
-use crate::client::{Engine, Error, TransactionError};
+use crate::client::{Engine, Error};
 use crate::redis::failure::Failure;
 use crate::redis::plan::{Plan, Transaction};
-use crate::redis::server::{Deadline, Dequeued};
+use crate::redis::server::{Deadline, Dequeued, Waiting};
 use crate::state_machine::{LeaseMode, MAX_KEY_BYTES};
 use crate::sync::lock;
 
@@ -44,14 +44,86 @@ impl Store<'_> {
         let is_pipeline = own.is_merged && own.scripts().next().is_none() && !own.has_one_key();
         let is_apart = || self.client.now() < *lock(&self.shared.apart_until);
         match own.queue_name() {
-            Some(name) if !is_pipeline => self.commit_in_queue(&name, own).await,
-            Some(_) if !is_apart() => self.commit_in_queue(PIPELINES, own).await,
+            Some(name) if !is_pipeline => self.commit_at_key(&name, own).await,
+            Some(_) if !is_apart() => self.commit_pipeline(own).await,
             _ => self.execute(own, &mut self.engine(if is_pipeline { 1 } else { u32::MAX })?).await,
         }
     }
 
-    fn engine(&self, attempts: u32) -> Result<Engine, Error> {
-        Ok(Engine::new(&self.client()?).staging().with_attempts(attempts))
+    /// Commits with those that have the same first key.
+    async fn commit_at_key(&self, name: &[u8], own: &Arc<Transaction>) -> Executed {
+        // Scripts at the same key nearly always spoil each other's attempts.
+        let must_queue = own.scripts().any(|script| !script.is_read_only && !script.keys.is_empty());
+        if !must_queue && let Some(result) = self.try_unqueued(name, own).await {
+            return result;
+        }
+        let head = match self.wait_in_queue(name, own).await {
+            Dequeued::Head(head, _) => head,
+            Dequeued::Done(result) => return result.map(Some),
+            Dequeued::Alone(_) => return self.execute(own, &mut self.engine(u32::MAX)?).await,
+        };
+        let mut engine = self.engine(u32::MAX)?;
+        if self.client.is_contended(name) {
+            // The others have its first key, too. More of them arrive while it waits for other servers.
+            own.lease_keys(&mut engine);
+            engine.begin().await?;
+        }
+        let (all, others) = head.merge(own, self.client.rights());
+        let result = self.execute(&all, &mut engine).await;
+        if engine.has_lost() {
+            self.client.note_contended(name);
+        }
+        let was_held_up = result.as_ref().is_err_and(|it| it.is_contended() || it.is_of_the_swarm());
+        let ran_scripts = !was_held_up && all.scripts().next().is_some();
+        let deadline = if ran_scripts { Deadline::Renewed } else { Deadline::Kept };
+        head.pass_on(deadline);
+        match result {
+            Err(failure) if !failure.is_of_the_swarm() => {
+                self.disband(own, others, failure, deadline, u32::MAX).await
+            }
+            result => share(result, others),
+        }
+    }
+
+    /// Commits with the other pipelines of this server.
+    async fn commit_pipeline(&self, own: &Arc<Transaction>) -> Executed {
+        let is_crowded = || self.client.now() < *lock(&self.shared.crowded_until);
+        if !is_crowded()
+            && let Ok(_permit) = self.shared.lone_pipelines.try_acquire()
+            && let Some(result) = self.try_unqueued(PIPELINES, own).await
+        {
+            return result;
+        }
+        let head = match self.wait_in_queue(PIPELINES, own).await {
+            Dequeued::Head(head, _) => head,
+            Dequeued::Done(result) => return result.map(Some),
+            Dequeued::Alone(_) => return self.execute(own, &mut self.engine(1)?).await,
+        };
+        let turn = if self.client.is_contended(PIPELINES) { self.take_turn().await } else { None };
+        if is_crowded() && turn.is_none() {
+            tokio::time::sleep(GATHER).await;
+        }
+        let mut engine = self.engine(PIPELINE_ATTEMPTS)?;
+        let (all, others) = head.merge(own, self.client.rights());
+        let result = self.execute(&all, &mut engine).await;
+        // Without a turn, the next ones would meet again.
+        if engine.has_lost() || (turn.is_some() && !others.is_empty()) {
+            self.client.note_contended(PIPELINES);
+        }
+        drop(turn);
+        if others.len() >= CROWD.0 && all.steps.len() >= CROWD.1 {
+            *lock(&self.shared.crowded_until) = self.client.now() + CROWD.2;
+        }
+        drop(head);
+        let Err(failure) = result else { return share(result, others) };
+        if failure.is_contended() || failure.is_of_the_swarm() {
+            let time = if failure.is_contended() { APART / 10 } else { APART };
+            *lock(&self.shared.apart_until) = self.client.now() + time;
+        }
+        if failure.is_of_the_swarm() && failure.error() != Some(&Error::NoQuorum) {
+            return share(Err(failure), others);
+        }
+        self.disband(own, others, failure, Deadline::Kept, 1).await
     }
 
     /// This server's turn, which ends when it is dropped. `None`: its partition has no quorum, or another server hangs.
@@ -61,82 +133,58 @@ impl Store<'_> {
         turn.begin().await.ok().map(|()| turn)
     }
 
-    async fn commit_in_queue(&self, name: &[u8], own: &Arc<Transaction>) -> Executed {
-        let (queues, is_pipeline) = (&self.shared.queues, name == PIPELINES);
-        let (alone, together) = if is_pipeline { (1, PIPELINE_ATTEMPTS) } else { (u32::MAX, u32::MAX) };
-        // Scripts at the same key nearly always spoil each other's attempts.
-        let must_queue = own.scripts().any(|script| !script.is_read_only && !script.keys.is_empty());
-        let is_crowded = || is_pipeline && self.client.now() < *lock(&self.shared.crowded_until);
-        if !must_queue
-            && !is_crowded()
-            && !self.client.is_contended(name)
-            && !queues.has(name)
-            && let Ok(_permit) = self.shared.lone_pipelines.try_acquire_many(is_pipeline.into())
-        {
-            match self.execute(own, &mut self.engine(1)?).await {
-                Err(Failure::Swarm(TransactionError::Contended)) => self.client.note_contended(name),
-                result => return result,
-            }
+    /// Makes one attempt if no others are known to be at this name. `None`: it must queue.
+    async fn try_unqueued(&self, name: &[u8], own: &Arc<Transaction>) -> Option<Executed> {
+        if self.client.is_contended(name) || self.shared.queues.has(name) {
+            return None;
         }
-        let dequeued = queues.wait(name, own, self.client.rights().clone()).await;
+        match async { self.execute(own, &mut self.engine(1)?).await }.await {
+            Err(failure) if failure.is_contended() => self.client.note_contended(name),
+            result => return Some(result),
+        }
+        None
+    }
+
+    async fn wait_in_queue(&self, name: &[u8], own: &Arc<Transaction>) -> Dequeued {
+        let dequeued = self.shared.queues.wait(name, own, self.client.rights().clone()).await;
         if let Dequeued::Head(_, Deadline::Renewed) | Dequeued::Alone(Deadline::Renewed) = dequeued {
             self.extend();
         }
-        let head = match dequeued {
-            Dequeued::Head(head, _) => head,
-            Dequeued::Done(result) => return result.map(Some),
-            Dequeued::Alone(_) => return self.execute(own, &mut self.engine(alone)?).await,
-        };
-        let is_contended = self.client.is_contended(name);
-        let turn = if is_contended && is_pipeline { self.take_turn().await } else { None };
-        if is_crowded() && turn.is_none() {
-            tokio::time::sleep(GATHER).await;
+        dequeued
+    }
+
+    /// Lets each of a group run by itself, after a failure that has changed nothing and may concern only some.
+    async fn disband(
+        &self,
+        own: &Arc<Transaction>,
+        others: Vec<Waiting>,
+        failure: Failure,
+        deadline: Deadline,
+        attempts: u32,
+    ) -> Executed {
+        if others.is_empty() {
+            return Err(failure);
         }
-        let mut engine = self.engine(together)?;
-        if is_contended && !is_pipeline {
-            // The others have its first key, too. More of them arrive while it waits for other servers.
-            own.lease_keys(&mut engine);
-            engine.begin().await?;
-        }
-        let (others, mut steps) = (head.take_others(self.client.rights()), own.steps.clone());
-        steps.extend(others.iter().flat_map(|other| other.transaction.steps.clone()));
-        let all = if others.is_empty() { Arc::clone(own) } else { Arc::new(Transaction::merged(steps)) };
-        let mut result = self.execute(&all, &mut engine).await.map(Option::unwrap_or_default);
-        // Without a turn, the next ones would meet again.
-        if engine.has_lost() || (turn.is_some() && !others.is_empty()) {
-            self.client.note_contended(name);
-        }
-        drop(turn);
-        if is_pipeline && others.len() >= CROWD.0 && all.steps.len() >= CROWD.1 {
-            *lock(&self.shared.crowded_until) = self.client.now() + CROWD.2;
-        }
-        let (apart, is_of_some) = match &result {
-            Err(Failure::Swarm(TransactionError::Contended)) => (Some(APART / 10), true),
-            Err(failure) if failure.error() == Some(&Error::NoQuorum) => (Some(APART), is_pipeline),
-            Err(failure) if failure.is_of_the_swarm() => (Some(APART), false),
-            result => (None, result.is_err()),
-        };
-        let ran_scripts = apart.is_none() && all.scripts().next().is_some();
-        let deadline = if ran_scripts { Deadline::Renewed } else { Deadline::Kept };
-        head.pass_on(deadline);
-        if let Some(time) = apart.filter(|_| is_pipeline) {
-            *lock(&self.shared.apart_until) = self.client.now() + time;
-        }
-        // Nothing has happened then, and each runs by itself.
-        let disbands = is_of_some && !others.is_empty();
-        for other in others.into_iter().rev() {
-            let theirs = result.as_mut().map(|all| all.split_off(all.len() - other.transaction.steps.len()));
-            let done = Dequeued::Done(theirs.map_err(|failure| failure.clone()));
-            drop(other.tell.send(if disbands { Dequeued::Alone(deadline) } else { done }));
-        }
-        if disbands && ran_scripts {
+        others.into_iter().rev().for_each(|other| drop(other.tell.send(Dequeued::Alone(deadline))));
+        if deadline == Deadline::Renewed {
             self.extend();
         }
-        if disbands && let Ok(mut engine) = self.engine(alone) {
-            return self.execute(own, &mut engine).await;
-        }
-        result.map(Some)
+        self.execute(own, &mut self.engine(attempts).or(Err(failure))?).await
     }
+
+    fn engine(&self, attempts: u32) -> Result<Engine, Error> {
+        Ok(Engine::new(&self.client()?).staging().with_attempts(attempts))
+    }
+}
+
+/// Sends the others of a group their parts of its result, and returns that of the head.
+fn share(result: Executed, others: Vec<Waiting>) -> Executed {
+    let mut result = result.map(Option::unwrap_or_default);
+    for other in others.into_iter().rev() {
+        let theirs = result.as_mut().map(|all| all.split_off(all.len() - other.transaction.steps.len()));
+        drop(other.tell.send(Dequeued::Done(theirs.map_err(|failure| failure.clone()))));
+    }
+    result.map(Some)
 }
 
 impl Transaction {

@@ -78,8 +78,12 @@ impl CommitQueues {
 }
 
 impl QueueHead {
-    /// Takes the next ones out of the queue, as long as they have these rights.
-    pub(in crate::redis) fn take_others(&self, rights: &Rights) -> Vec<Waiting> {
+    /// Takes the next ones out of the queue, as long as they have these rights. Their commands follow the head's `own`.
+    pub(in crate::redis) fn merge(
+        &self,
+        own: &Arc<Transaction>,
+        rights: &Rights,
+    ) -> (Arc<Transaction>, Vec<Waiting>) {
         let (mut others, mut steps) = (Vec::new(), 0);
         if let Some(queue) = lock(&self.0.0).get_mut(&self.1) {
             while steps < MAX_STEPS && queue.front().is_some_and(|next| next.rights == *rights) {
@@ -87,7 +91,11 @@ impl QueueHead {
                 others.extend(queue.pop_front());
             }
         }
-        others
+        if others.is_empty() {
+            return (Arc::clone(own), others);
+        }
+        let steps = own.steps.iter().chain(others.iter().flat_map(|other| &other.transaction.steps));
+        (Arc::new(Transaction::merged(steps.cloned().collect())), others)
     }
 
     pub(in crate::redis) fn pass_on(mut self, deadline: Deadline) {

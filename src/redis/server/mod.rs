@@ -20,7 +20,7 @@ use super::scripts::Scripts;
 use crate::client::Client;
 use crate::time::{Clock, Timestamp};
 pub(super) use channels::{Channels, SWITCH_MASTER, Subscriber};
-pub(super) use commit_queue::{CommitQueues, Deadline, Dequeued};
+pub(super) use commit_queue::{CommitQueues, Deadline, Dequeued, Waiting};
 pub(super) use failover::{Failover, ip_of, reachable};
 pub(super) use notifications::Selection;
 
