@@ -4,6 +4,7 @@
 //! `SCAN` or `FLUSHALL` would find. A client must expect that a script is forgotten, and then sends it again. So what cannot be
 //! stored is no error: this server remembers it for a while.
 
+use std::collections::HashSet;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -51,11 +52,15 @@ impl Store<'_> {
 
     /// Finds the texts of scripts that a client named by their hashes.
     pub(super) async fn find_scripts(&self, transaction: &Transaction) -> Result<(), Error> {
+        let mut unknown = HashSet::new();
         for invocation in transaction.scripts().collect::<Vec<_>>() {
-            if invocation.script.get().is_none()
-                && let Some(script) = self.find_script(invocation.hash).await?
-            {
+            if invocation.script.get().is_some() || unknown.contains(&invocation.hash) {
+                continue;
+            }
+            if let Some(script) = self.find_script(invocation.hash).await? {
                 invocation.script.get_or_init(|| script);
+            } else {
+                unknown.insert(invocation.hash);
             }
         }
         Ok(())

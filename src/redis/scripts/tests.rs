@@ -698,6 +698,17 @@ async fn neighbouring_scripts_commit_together_and_fail_alone() {
 }
 
 #[tokio::test]
+async fn neighbours_look_for_an_unknown_script_once() {
+    let requests = async |scripts| {
+        let (net, line) = (crate::client::tests::Net::new().upgraded(), format!("evalsha {:040} 0", 0));
+        let said = said(&net.client().with_deadline(MAX_DEADLINE), &vec![&*line; scripts]).await;
+        assert_eq!(said.matches("-NOSCRIPT").count(), scripts, "{said}");
+        net.asked()
+    };
+    assert_eq!(requests(50).await, requests(1).await);
+}
+
+#[tokio::test]
 async fn a_later_page_has_the_keys_that_a_neighbour_has_changed() {
     let client = patient_client();
     let fill = eval("for i = 1, 3000 do redis.call('set', i, 1) end");
