@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::commands::plan;
 use super::connection;
 use super::execution::Store;
+use super::plan::Transaction;
 use super::reply::Reply;
 use super::server::{Password, ServerState};
 use super::session::Session;
@@ -27,6 +28,14 @@ pub(super) fn session(password: Option<&str>) -> Session {
     let shared = Arc::new(ServerState::new(password.map(Password::new), ([127, 0, 0, 1], 6379).into(), 10));
     let address = "127.0.0.1:1".parse().unwrap();
     Session::new(shared, address, address, Clock.now())
+}
+
+/// These commands as neighbours in a pipeline.
+pub(super) fn merged(lines: impl IntoIterator<Item: AsRef<str>>) -> Arc<Transaction> {
+    let mut session = session(None);
+    let commands = lines.into_iter().map(|line| line.as_ref().split(' ').map(Into::into).collect());
+    let steps = commands.map(|words| Arc::new(plan(&mut session, words, 0).unwrap()));
+    Arc::new(Transaction::merged(steps.collect()))
 }
 
 /// What a new connection answers to this input, until it closes.

@@ -223,3 +223,28 @@ impl Attempt<'_> {
         Ok(())
     }
 }
+
+#[cfg(all(test, feature = "lua"))]
+mod tests {
+    use super::*;
+    use crate::client::MAX_DEADLINE;
+    use crate::client::tests::Net;
+    use crate::redis::tests::{merged, session};
+
+    #[tokio::test]
+    async fn only_merged_scripts_give_up_at_half_time() {
+        let (client, server) = (Net::new().upgraded().client(), session(None).shared.clone());
+        for (is_merged, deadline, gives_up) in
+            [(true, Duration::ZERO, true), (false, Duration::ZERO, false), (true, MAX_DEADLINE, false)]
+        {
+            // Extra time doesn't move half time.
+            let store = Store::new(&client.with_deadline(deadline), &server);
+            store.postpone(client.now() + MAX_DEADLINE);
+            let mut scripts = merged(["eval return 1 k"; 2]);
+            Arc::get_mut(&mut scripts).unwrap().is_merged = is_merged;
+            let result = store.execute(&scripts, &mut Engine::new(&store.client().unwrap())).await;
+            // After a failure of size, each runs by itself.
+            assert_eq!(result.err().map(|failure| failure.is_of_size()), gives_up.then_some(true));
+        }
+    }
+}

@@ -220,3 +220,71 @@ impl Transaction {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures::future::join_all;
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+    use crate::client::tests::{MS, Net};
+    use crate::redis::tests::{merged, session};
+
+    /// Commits a pipeline on keys of its own, and returns when that was done.
+    async fn pipeline(store: &Store<'_>, number: usize) -> Instant {
+        let sets = (0..CROWD.1 / CROWD.0).map(|key| format!("set {number}:{key} v"));
+        store.commit(&merged(sets)).await.unwrap();
+        Instant::now()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pipelines_that_have_met_others_wait_for_their_turn_but_not_for_long() {
+        for (has_met, held, expected) in [(false, 100, 0), (true, 100, 100), (true, 400, 250)] {
+            let (net, servers) = (Net::new().upgraded(), [(); 2].map(|()| session(None).shared.clone()));
+            let ours = Store::new(&net.client_drawing(1).with_deadline(1000 * MS), &servers[0]);
+            let turn = Store::new(&net.client_drawing(2), &servers[1]).take_turn().await.unwrap();
+            if has_met {
+                ours.client.note_contended(PIPELINES);
+            }
+            let hold = async {
+                sleep(held * MS).await;
+                drop(turn);
+            };
+            let began = Instant::now();
+            let took = tokio::join!(pipeline(&ours, 0), hold).0 - began;
+            assert!(took.abs_diff(expected * MS) < 20 * MS, "{took:?}, not {expected} ms");
+            sleep(10 * MS).await;
+            assert!(net.is_free());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_server_takes_turns_for_as_long_as_its_pipelines_queue() {
+        let server = session(None).shared.clone();
+        let store = Store::new(&Net::new().upgraded().client(), &server);
+        store.client.note_contended(PIPELINES);
+        for clients in [2, 1] {
+            for _ in 0..10 {
+                join_all((0..clients).map(|number| pipeline(&store, number))).await;
+                sleep(100 * MS).await;
+            }
+            assert_eq!(store.client.is_contended(PIPELINES), clients > 1);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn after_a_crowd_pipelines_gather_for_one_commit() {
+        let (net, server) = (Net::new().upgraded(), session(None).shared.clone());
+        let store = Store::new(&net.client(), &server);
+        let requests = async |clients| {
+            let before = net.asked();
+            join_all((0..clients).map(|number| pipeline(&store, number))).await;
+            net.asked() - before
+        };
+        requests(2 * CROWD.0).await;
+        // One for each partition.
+        assert_eq!(requests(2 * CROWD.0).await, net.states().len());
+        sleep(CROWD.2).await;
+        assert!(requests(2).await > net.states().len());
+    }
+}
