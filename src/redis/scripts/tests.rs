@@ -307,6 +307,16 @@ async fn scripts_that_run_at_once_lose_no_change() {
 
 /// Runs a script by itself. `None`: it was stopped.
 fn run(interpreter: &mut Interpreter, text: &str, must_stop: bool) -> Option<Reply> {
+    run_with(interpreter, text, must_stop, || None)
+}
+
+/// Each command of the script gets the next `reply`.
+fn run_with(
+    interpreter: &mut Interpreter,
+    text: &str,
+    must_stop: bool,
+    mut reply: impl FnMut() -> Option<Reply>,
+) -> Option<Reply> {
     let script = Script::new(ScriptHash::of(text.as_bytes()), text.into()).unwrap();
     let invocation = Invocation {
         database: crate::state_machine::Database::FIRST,
@@ -317,7 +327,17 @@ fn run(interpreter: &mut Interpreter, text: &str, must_stop: bool) -> Option<Rep
         is_read_only: false,
         seed: 1,
     };
-    interpreter.run(&script, &invocation, &Arc::new(AtomicBool::new(must_stop)), &mut |_| None)
+    interpreter.run(&script, &invocation, &Arc::new(AtomicBool::new(must_stop)), &mut |_| reply())
+}
+
+#[test]
+fn a_script_stops_within_the_reply_to_a_command() {
+    let (script, mut calls) = ("pcall(redis.call, 'keys', '*') redis.call('ping')", 0);
+    let answer = run_with(&mut Interpreter::default(), script, true, || {
+        calls += 1;
+        Some(Reply::Array(vec![Reply::bulk("key")]))
+    });
+    assert_eq!((answer, calls), (None, 1));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use mlua::{IntoLua, Lua, LuaString, MultiValue, Table, Value};
 
-use super::{CommandError, Control, text_of};
+use super::{CommandError, Control, check_stop, text_of};
 use crate::redis::budget::MAX_COMMAND_BYTES;
 use crate::redis::reply::{Protocol, Reply, ScriptReply};
 use crate::redis::scripts::ScriptHash;
@@ -89,7 +89,8 @@ pub(super) fn value(lua: &Lua, reply: &Reply, protocol: Protocol) -> mlua::Resul
         table.raw_set(name, value)?;
         Ok(Value::Table(table))
     };
-    let string = |text: &[u8]| lua.create_string(text).map(Value::String);
+    // Lua hashes at most 32 bytes of a string, so many similar ones take quadratic time.
+    let string = |text: &[u8]| check_stop(lua).and_then(|()| lua.create_string(text)).map(Value::String);
     match reply {
         Reply::Status(text) => field("ok", string(text.as_bytes())?),
         Reply::Error(text) => field("err", string(text.as_bytes())?),
