@@ -523,10 +523,16 @@ impl Lab {
                             && count("learners") == Some(0)
                             && replica["leader"].is_string()
                     };
-                    !held.is_empty() && held.iter().all(whole)
+                    if held.is_empty() { self.share(*node, id) == Some(0) } else { held.iter().all(whole) }
                 })
                 .then_some(())
         });
+    }
+
+    /// How many replicas the ring gives node `i`. With few partitions, it may give it none.
+    fn share(&self, node: usize, id: &str) -> Option<u64> {
+        let ring = self.json(self.host_of(node), &["ring"])?;
+        ring["members"].as_array()?.iter().find(|member| member["node"] == id)?["holds"].as_u64()
     }
 
     /// Starts the nodes `0..n` of an open swarm at once, and waits until every partition has its replicas.

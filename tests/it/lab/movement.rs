@@ -72,6 +72,17 @@ fn three_nodes_leave_down_to_one() {
     lab.gone(0);
 }
 
+#[test]
+fn a_swarm_with_more_nodes_than_replicas_settles() {
+    let mut lab = Lab::this_machine();
+    for node in 0..4 {
+        lab.up(node, &["--partitions", "1"]);
+        lab.ready(node);
+    }
+    lab.settled();
+    balanced(&lab, 0);
+}
+
 /// Checks, by the ring, that no member holds more replicas than the bound allows.
 fn balanced(lab: &Lab, node: usize) {
     let ring = within(LIMIT, "the ring tells who leads each partition", || {
