@@ -71,8 +71,10 @@ use process::Process;
 
 /// Time limit of every step, for a slow machine with other work; not a wait.
 const LIMIT: Duration = Duration::from_secs(300);
-/// Interval between checks of a condition.
+/// The shortest pause between checks of a condition.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// The longest pause between checks of a condition.
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// The round trip between two hosts, as on an ordinary network.
 const ROUND_TRIP: Duration = Duration::from_millis(1);
 /// The port on which a node listens by default, if it is free.
@@ -94,14 +96,26 @@ fn since(moment: Duration) -> Duration {
 
 /// Polls until the condition is met.
 fn within<T>(limit: Duration, what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-    let end = now() + limit;
+    let began = now();
     loop {
+        let looked = now();
         if let Some(found) = condition() {
             return found;
         }
-        assert!(now() < end, "not within {limit:?}: {what}");
-        std::thread::sleep(LOOK_EVERY);
+        assert!(since(began) < limit, "not within {limit:?}: {what}");
+        pause_after_check(since(looked), since(began));
     }
+}
+
+/// A check that runs commands takes processor time from the nodes, so a long wait repeats it less often.
+fn pause_after_check(took: Duration, waited: Duration) {
+    let pause = if is_strict() { LOOK_EVERY } else { (took * 5).min(waited / 4) };
+    std::thread::sleep(pause.clamp(LOOK_EVERY, LONGEST_PAUSE));
+}
+
+/// Whether measured times must be within their limits.
+fn is_strict() -> bool {
+    setting("ROUNDTABLE_LAB_STRICT").is_some()
 }
 
 /// Prints a result, past the capture of the test harness.
@@ -122,8 +136,7 @@ fn rounds(default: usize) -> usize {
 /// Prints a measured time, and, if the lab is strict, asserts its limit.
 fn measured(what: &str, took: Duration, limit: Duration) {
     say(&format!("{what}: {:.3} s (limit {:.1} s)", took.as_secs_f64(), limit.as_secs_f64()));
-    let strict = setting("ROUNDTABLE_LAB_STRICT").is_some();
-    assert!(!strict || took <= limit, "{what} took {took:?}, the limit is {limit:?}");
+    assert!(!is_strict() || took <= limit, "{what} took {took:?}, the limit is {limit:?}");
 }
 
 /// The result of a command.
@@ -470,8 +483,9 @@ impl Lab {
         let nodes: Vec<usize> = self.nodes.keys().copied().collect();
         let mut ids: Vec<String> = nodes.iter().map(|&node| self.id(node)).collect();
         ids.sort();
-        let end = now() + limit;
+        let began = now();
         loop {
+            let looked = now();
             // Ask all at once, so that one late answer does not make the others look late.
             let views: Vec<Option<Members>> = std::thread::scope(|scope| {
                 let asked: Vec<_> = nodes
@@ -496,8 +510,8 @@ impl Lab {
             if agree.count() == nodes.len() {
                 return;
             }
-            assert!(now() < end, "no one view within {limit:?}: {views:#?}");
-            std::thread::sleep(LOOK_EVERY);
+            assert!(since(began) < limit, "no one view within {limit:?}: {views:#?}");
+            pause_after_check(since(looked), since(began));
         }
     }
 
