@@ -143,6 +143,8 @@ pub(super) struct Runtime {
     forwards: JoinSet<()>,
     relays: JoinSet<()>,
     attempts: JoinSet<()>,
+    /// The swarm that the last of the attempts was to seal.
+    sealing: Option<SwarmId>,
 }
 
 impl Runtime {
@@ -177,6 +179,7 @@ impl Runtime {
             forwards: JoinSet::new(),
             relays: JoinSet::new(),
             attempts: JoinSet::new(),
+            sealing: None,
         }
     }
 
@@ -546,11 +549,13 @@ impl Runtime {
                 let _ = done.send(());
             }
         }
+        // An attempt that began for one swarm must not continue in another.
+        if self.sealing.take_if(|swarm| Some(*swarm) != self.core.swarm_id()).is_some() {
+            self.attempts.abort_all();
+        }
         let swarm = self.core.joined_swarm();
         if std::mem::replace(&mut self.swarm, swarm) != swarm {
             self.signals.swarm.send_replace(swarm);
-            // An attempt that began for one swarm must not continue in another.
-            self.attempts.abort_all();
             self.core.set_ticket(self.ticket());
             self.rpc.invitations.set_swarm(&self.name, swarm);
         }
@@ -621,6 +626,7 @@ impl Runtime {
             return;
         }
         let rpc = self.rpc.clone();
+        self.sealing = Some(from);
         self.attempts.spawn(async move {
             let attempt = Attempt { rpc: &rpc, from, partitions, into, id: attempt };
             let result = match purpose {

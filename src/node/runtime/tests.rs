@@ -233,6 +233,30 @@ async fn a_stalled_disk_stops_neither_reads_nor_messages() {
     running.join_next().await.unwrap().unwrap();
 }
 
+#[tokio::test]
+async fn an_attempt_to_dissolve_outlasts_the_join_of_its_swarm() {
+    let (inlet, inbox) = inlet();
+    let config = NetConfig::new(Identity::generate(), "test");
+    let (net, net_events) = Net::start(config, Arc::new(inlet.clone())).await.unwrap();
+    let mut runtime = runtime(inbox, rpc(&inlet, &net), net_events);
+    for number in [2, 1] {
+        let (peer, now) = (NodeId::from_public_key([number; 32]), Clock.now());
+        let state = SwarmState::Created { swarm: SwarmId(number.into()), partitions: 8 };
+        let hello = Hello { state, empty: true, issued: crate::id::Version(0) };
+        runtime.core.link_up(peer, Level::LATEST, now);
+        runtime.core.message(peer, Message::Hello(hello), now);
+        while runtime.core.swarm_id().is_none() {
+            runtime.core.poll_output(now).unwrap();
+        }
+    }
+    runtime.carry_out().unwrap();
+    assert_eq!(runtime.swarm, Some(SwarmId(2)));
+    tokio::select! {
+        ended = runtime.attempts.join_next() => panic!("no request for a seal: {ended:?}"),
+        input = runtime.inbox.inputs.recv() => assert!(input.is_some()),
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_last_message_of_a_link_is_handled() {
     let (inlet, inbox) = inlet();
