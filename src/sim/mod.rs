@@ -60,3 +60,9 @@ pub(super) mod world;
 #[cfg(feature = "mutations")]
 pub use run::seeds_for;
 pub use run::{Failure, Options, Report, growing_seed, simulate};
+pub use {
+    policy::{FIVE_REPLICAS, OPERATED},
+    registry::REGISTRY,
+    run::{FROM_LEVEL_TWO, LARGE_SWARM, PAIR, STAGES},
+    visitors::VISITED,
+};

@@ -11,9 +11,9 @@ use crate::ring::{PlacementPolicy, PolicyChange, ReplicaCount};
 use crate::wire::Member as _;
 
 /// Seeds with this bit create their swarms with five replicas.
-pub(super) const FIVE_REPLICAS: u64 = 1 << 10;
+pub const FIVE_REPLICAS: u64 = 1 << 10;
 /// Seeds with these bits have the operator.
-pub(super) const OPERATED: u64 = 1 << 7 | 1 << 5;
+pub const OPERATED: u64 = 1 << 7 | 1 << 5;
 /// The most removals in one run.
 const MAX_REMOVALS: u64 = 3;
 

@@ -21,7 +21,7 @@ use crate::future::{ALL_AT_ONCE, try_join_all};
 use crate::id::Version;
 
 /// Seeds with these bits have a registry.
-pub(super) const REGISTRY: u64 = 1 << 7 | 1 << 3;
+pub const REGISTRY: u64 = 1 << 7 | 1 << 3;
 const SERVERS: usize = 4;
 const LEASE: Duration = Duration::from_secs(2);
 /// What changes of leaders and slow clocks may add to a lease, beside the time without a leader.

@@ -48,14 +48,14 @@ const BACKS_UP: f64 = 0.5;
 const LONGEST_STORM: Duration = Duration::from_secs(180);
 
 /// Seeds with these bits have so many nodes that they link on need, or soon will.
-pub(super) const LARGE_SWARM: u64 = 0b100_0010;
+pub const LARGE_SWARM: u64 = 0b100_0010;
 
 /// Seeds with this bit upgrade from level 2 instead of 1, if they upgrade.
-pub(super) const FROM_LEVEL_TWO: u64 = 1 << 7;
+pub const FROM_LEVEL_TWO: u64 = 1 << 7;
 /// Seeds with this bit have transactions that take leases, and go in pieces.
-pub(super) const STAGES: u64 = 1 << 7;
+pub const STAGES: u64 = 1 << 7;
 /// Seeds with these bits begin with two durable nodes, which often stop.
-pub(super) const PAIR: u64 = 1 << 9 | 1 << 2;
+pub const PAIR: u64 = 1 << 9 | 1 << 2;
 
 /// The options of a run.
 #[derive(Debug, Clone)]

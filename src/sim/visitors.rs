@@ -10,7 +10,7 @@ use crate::level::Level;
 use crate::node::core::{Core, TakesData};
 
 /// Seeds with this bit have visitors during the storm.
-pub(super) const VISITED: u64 = 1 << 8;
+pub const VISITED: u64 = 1 << 8;
 /// The most that are up at once: enough to turn a small swarm into one that links on need.
 const MAX_VISITORS: usize = 14;
 

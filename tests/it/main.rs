@@ -38,6 +38,11 @@ mod redis_queues;
 #[cfg(feature = "lua")]
 mod redis_scripts;
 mod released;
+#[cfg(feature = "mutations")]
+#[path = "../../src/seeds.rs"]
+mod seeds;
+#[cfg(feature = "mutations")]
+mod simulated;
 mod skew;
 mod sorting;
 mod sparse;
