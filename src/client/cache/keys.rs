@@ -212,7 +212,7 @@ impl CachedKeys {
     }
 
     /// Keeps the entry that a put has written, under the grant of the copy that was taken out for it.
-    pub(super) fn put_back(&mut self, copy: KeyCopy, entry: Entry) {
+    pub(super) fn put_back(&mut self, copy: &KeyCopy, entry: Entry) {
         let Some(known) = self.known.get_mut(&Fingerprint::of(&copy.key)) else { return };
         known.version = Some(entry.version);
         if planted(Mutation::RecalledPutKept) {

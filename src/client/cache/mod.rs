@@ -140,7 +140,7 @@ impl<'a> OwnPut<'a> {
         let mut cache = lock(self.cache);
         cache
             .keys
-            .put_back(*self.copy, Entry { value: self.value, kind: Kind::String, version, ttl_ms: None });
+            .put_back(&self.copy, Entry { value: self.value, kind: Kind::String, version, ttl_ms: None });
         cache.evict();
     }
 }

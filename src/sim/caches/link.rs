@@ -90,7 +90,7 @@ impl Rpc for ReaderLink {
             match answer {
                 Answer::Granted(_) => self.delay(delays.grants).await,
                 Answer::CacheRenewed(renewed) if renewed.recalls.is_empty() => {
-                    self.delay(delays.renewals).await
+                    self.delay(delays.renewals).await;
                 }
                 Answer::CacheRenewed(_) => self.delay(delays.recalls).await,
                 _ => {}
