@@ -27,8 +27,9 @@ const MIN_KEYS: usize = 8;
 pub(super) struct KeyCopy {
     pub(super) key: Key,
     pub(super) grant: CacheGrant,
-    /// The number of the read that brought it, and when that began.
+    /// The number of the read or put that brought it.
     pub(super) read: u64,
+    /// When the read for its grant began.
     asked: Timestamp,
     /// From then on its time to live may be over.
     until: Timestamp,
@@ -107,7 +108,8 @@ pub(super) struct CachedKeys {
     limit: usize,
     hand: Fingerprint,
     last_read: u64,
-    /// How new keys have done lately. With more than half of [`MAX_POINTS`], a key is cached from its first read.
+    /// What young keys have earned. A new key takes one of these points, and is then cached from its first read. So keys
+    /// that are read only once soon use them up.
     new_key_points: i8,
 }
 
@@ -143,8 +145,11 @@ impl CachedKeys {
 
     /// The number for a read that asks for a grant. `None`: the key isn't worth one.
     pub(super) fn expect_grant(&mut self, id: Fingerprint) -> Option<u64> {
-        let points = i8::from(self.new_key_points > MAX_POINTS / 2);
-        let known = self.known.entry(id).or_insert_with(|| KnownKey { points, ..KnownKey::default() });
+        let known = self.known.entry(id).or_insert_with(|| {
+            let points = i8::from(self.new_key_points > 0);
+            self.new_key_points -= points;
+            KnownKey { points, ..KnownKey::default() }
+        });
         if known.points <= 0 {
             return None;
         }
@@ -161,6 +166,9 @@ impl CachedKeys {
         let (version, fits) = (entry.map_or(Version(0), |entry| entry.version), self.fits(key, entry));
         let known = self.known.entry(Fingerprint::of(key)).or_default();
         let has_copy = matches!(known.holding, Holding::Copy(_));
+        if !fits {
+            known.age = TRIAL_LENGTH;
+        }
         match known.version.replace(version) {
             None => {}
             // `copy` has counted this read.
@@ -197,16 +205,20 @@ impl CachedKeys {
         }
     }
 
-    /// Takes out the copy of a key that this cache is about to put. Its `read` then voids all earlier grants.
+    /// Takes out the copy of a key that this cache is about to put. Answers to earlier reads become void.
     pub(super) fn take_copy(&mut self, name: &[u8]) -> Option<Box<KeyCopy>> {
         let has_copy =
             |known: &KnownKey| matches!(&known.holding, Holding::Copy(copy) if copy.key.name == name);
         let known =
             self.known.get_mut(&Fingerprint::new(Database::FIRST, name)).filter(|known| has_copy(known))?;
+        // This change needs no recall, so the key may owe the points for one.
+        add_points(&mut known.points, -CHANGE_COST);
+        if known.points < -CHANGE_COST {
+            return None;
+        }
         self.last_read += 1;
         let before = known.holding.replace(Holding::Asking(self.last_read), &mut self.copied_bytes);
         let Holding::Copy(mut copy) = before else { return None };
-        // This change costs no recall, and so no points.
         (copy.read, known.version) = (self.last_read, None);
         Some(copy)
     }
@@ -214,7 +226,9 @@ impl CachedKeys {
     /// Keeps the entry that a put has written, under the grant of the copy that was taken out for it.
     pub(super) fn put_back(&mut self, copy: &KeyCopy, entry: Entry) {
         let Some(known) = self.known.get_mut(&Fingerprint::of(&copy.key)) else { return };
-        known.version = Some(entry.version);
+        if matches!(known.holding, Holding::Asking(read) if read == copy.read) {
+            known.version = Some(entry.version);
+        }
         if planted(Mutation::RecalledPutKept) {
             known.holding.replace(Holding::Asking(copy.read), &mut self.copied_bytes);
         }
@@ -240,9 +254,6 @@ impl CachedKeys {
                 continue;
             }
             let mut known = self.known.remove(&self.hand)?;
-            if known.age == 0 {
-                add_points(&mut self.new_key_points, -1);
-            }
             if let Holding::Copy(copy) = known.holding.replace(Holding::Nothing, &mut self.copied_bytes) {
                 return Some(copy);
             }

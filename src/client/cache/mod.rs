@@ -151,7 +151,7 @@ impl<R: Rpc> Client<R> {
     ///
     /// It keeps strings and absent keys that it reads several times for each change, and works while it gets some 40
     /// such reads a second for a node. A write of a cached key first takes it back: that costs a round trip, or up to
-    /// 120 ms once if this process is paused or dead. Only this client's own [`Client::put`] updates the cache instead. An
+    /// 120 ms once if this process is paused or dead. A [`Client::put`] through this cache updates its copy instead. An
     /// idle cache sends nothing and delays nobody.
     ///
     /// ```no_run

@@ -73,6 +73,23 @@ fn the_own_put_of_a_cache_waits_for_no_recall_and_leaves_the_key_cached() {
 }
 
 #[test]
+fn a_cache_gives_up_a_key_that_it_puts_as_often_as_it_reads() {
+    let (mut run, link, writer) = steady_swarm();
+    let reader = link.client(1 << 20);
+    run.keep_cached("k", &reader, &writer).unwrap();
+    run.end_programs().unwrap();
+    let work = async move {
+        let before = reader.cache_stats().hits;
+        for _ in 0..50 {
+            reader.put("k", "new").await.unwrap();
+            reader.get("k").await.unwrap();
+        }
+        Ok(reader.cache_stats().hits - before)
+    };
+    assert!(run.run_task(boxed(work)).unwrap() < 10);
+}
+
+#[test]
 fn new_keys_are_cached_from_their_first_read_only_while_that_pays() {
     let (mut run, link, writer) = steady_swarm();
     let reader = link.client(1 << 20);
@@ -84,11 +101,13 @@ fn new_keys_are_cached_from_their_first_read_only_while_that_pays() {
         assert!(reader.cache_stats().misses < 125, "{:?}", reader.cache_stats());
         for number in 100..200 {
             reader.get(format!("{{k}}{number}")).await.unwrap();
+        }
+        for number in 100..200 {
             writer.put(format!("{{k}}{number}"), "new").await.unwrap();
         }
         Ok(reader.cache_stats().recalls)
     };
-    assert_eq!(run.run_task(boxed(work)).unwrap(), 2);
+    assert_eq!(run.run_task(boxed(work)).unwrap(), 12);
 }
 
 #[test]
