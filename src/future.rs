@@ -88,6 +88,27 @@ fn run_while_true(limit: usize, steps: Vec<Boxed<'_, bool>>) -> Boxed<'_, bool> 
     boxed(stream::iter(steps).buffer_unordered(limit).all(std::future::ready))
 }
 
+/// Lets other tasks run between the parts of a long computation. Awaiting this node's own core is not enough: while
+/// two tasks wake each other, tokio rarely polls the sockets.
+#[derive(Default)]
+pub(crate) struct Yielder(usize);
+
+impl Yielder {
+    /// About a millisecond of work, in bytes that are copied.
+    const SLICE: usize = 1024 * 1024;
+    /// What each key adds to that.
+    const KEY: usize = 512;
+
+    /// Notes the work on one key.
+    pub(crate) async fn after(&mut self, bytes: usize) {
+        self.0 += Self::KEY + bytes;
+        if self.0 > Self::SLICE {
+            self.0 = 0;
+            tokio::task::yield_now().await;
+        }
+    }
+}
+
 #[cfg(test)]
 #[tokio::test(start_paused = true)]
 async fn joins_keep_order_and_limit_and_end_at_the_first_error() {

@@ -12,7 +12,7 @@ use super::TransactionError;
 use super::coordinator::{Coordinator, Next, Parts, keys_with_results};
 use crate::client::call::{self, Action, Call, unexpected};
 use crate::client::{Client, Error, Map, PartitionRef};
-use crate::future::{ALL_AT_ONCE, boxed, finish_anyway, join_all};
+use crate::future::{ALL_AT_ONCE, Yielder, boxed, finish_anyway, join_all};
 use crate::id::{PartitionId, SwarmId};
 use crate::mutation::{Mutation, planted};
 use crate::ring::Span;
@@ -43,26 +43,6 @@ pub(super) type Results = BTreeMap<Key, i64>;
 
 /// Which conditions of a transaction went into each part, to say which one failed.
 type Numbers = BTreeMap<Span, Vec<usize>>;
-
-/// Lets other tasks run between the parts of a long computation.
-#[derive(Default)]
-pub(super) struct Yielder(usize);
-
-impl Yielder {
-    /// About a millisecond of work, in bytes that are copied.
-    const SLICE: usize = 1024 * 1024;
-    /// What each key adds to that.
-    const KEY: usize = 512;
-
-    /// Notes the work on one key.
-    pub(super) async fn after(&mut self, bytes: usize) {
-        self.0 += Self::KEY + bytes;
-        if self.0 > Self::SLICE {
-            self.0 = 0;
-            tokio::task::yield_now().await;
-        }
-    }
-}
 
 async fn divide(
     conditions: &[(Key, Condition)],

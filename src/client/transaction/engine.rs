@@ -14,10 +14,10 @@ use std::time::Duration;
 use rand::RngExt as _;
 
 use super::TransactionError;
-use super::commit::{Results, Yielder};
+use super::commit::Results;
 use crate::client::lease::Leases;
 use crate::client::{Client, Error};
-use crate::future::{Boxed, boxed};
+use crate::future::{Boxed, Yielder, boxed};
 use crate::state_machine::{Condition, Key, LeaseMode, logged};
 use crate::sync::lock;
 use crate::time::Timestamp;

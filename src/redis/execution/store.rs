@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::client::{Client, Error, failure, unexpected};
+use crate::future::Yielder;
 use crate::id::Version;
 use crate::redis::budget::{Reads, Share};
 use crate::redis::plan::Slot;
@@ -91,7 +92,7 @@ impl<'a> Store<'a> {
     }
 
     async fn read_batches(&self, keys: Vec<Key>) -> Result<Read, Error> {
-        let (mut read, mut rest) = (Read::new(), Vec::new());
+        let (mut read, mut rest, mut yielder) = (Read::new(), Vec::new(), Yielder::default());
         for keys in keys.chunks(MAX_TRANSACTION_KEYS) {
             // Values are counted when they have come, so a large batch needs room before.
             let room = self.shared.budget.share();
@@ -103,6 +104,7 @@ impl<'a> Store<'a> {
             };
             drop(room);
             for (key, answer) in keys.iter().cloned().zip(answers) {
+                yielder.after(key.name.len()).await;
                 match answer {
                     Some(Answer::Entry(entry)) if entry.as_ref().is_none_or(|it| it.ttl_ms != Some(0)) => {
                         read.insert(key, Slot::read(self.counted(entry)?));
@@ -205,4 +207,26 @@ pub(super) fn operation(whole: Key, expected: Option<Version>, change: Change) -
             Operation::Transact { part: Part { conditions, changes: vec![(key, change)] } }
         }
     }
+}
+
+#[cfg(test)]
+#[tokio::test(start_paused = true)]
+async fn a_read_of_many_keys_lets_other_tasks_run() {
+    use crate::redis::tests::{merged, session};
+
+    let (client, server) =
+        (crate::client::tests::Net::new().upgraded().client(), session(None).shared.clone());
+    let sets = merged((0..6000).map(|key| format!("set {key} v")));
+    Store::new(&client, &server).commit(&sets).await.unwrap();
+    let store = Store::new(&client, &server);
+    let keys = (0..6000).map(|key| Database::FIRST.key(key.to_string().into_bytes()));
+    let (mut reading, mut most_at_once) = (Box::pin(store.read_all(keys.collect())), 0);
+    let read = std::future::poll_fn(|context| {
+        let before = store.memory.bytes();
+        let polled = reading.as_mut().poll(context);
+        most_at_once = most_at_once.max(store.memory.bytes() - before);
+        polled
+    });
+    assert_eq!(read.await.unwrap().len(), 6000);
+    assert!(most_at_once < store.memory.bytes() / 2, "{most_at_once} of {}", store.memory.bytes());
 }
