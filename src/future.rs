@@ -4,12 +4,14 @@
 //! tasks and `FuturesUnordered` anew for each type of future, about 30 KB each time. So the entrances to a layer return
 //! a [`Boxed`], tasks are spawned as one, and concurrent requests go through [`join_all`].
 
+use std::any::Any;
 use std::pin::Pin;
 use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll};
 
 use futures::future::BoxFuture;
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, TryFutureExt as _, stream};
+use tokio::task::JoinError;
 
 /// A limit for futures whose number is bounded already.
 pub(crate) const ALL_AT_ONCE: usize = usize::MAX;
@@ -28,6 +30,14 @@ impl<T> Future for Boxed<'_, T> {
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
         self.get_mut().0.get_mut().unwrap_or_else(PoisonError::into_inner).as_mut().poll(context)
     }
+}
+
+/// tokio's `spawn_blocking`, with one type of task for all work. The work starts at once.
+pub(crate) fn spawn_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = Result<T, JoinError>> {
+    let work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send> = Box::new(|| Box::new(work()));
+    tokio::task::spawn_blocking(work).map_ok(|output| *output.downcast().expect("the work returns a `T`"))
 }
 
 /// A future that goes on as a task if it is dropped before its end. Without a runtime, it just ends.

@@ -17,6 +17,7 @@ use super::transfer::BLOCK_LIMIT;
 use super::{Blocks, Placement};
 use crate::client::Client;
 use crate::dataset::BlockId;
+use crate::future::spawn_blocking;
 use crate::id::{DatasetId, NodeId, SwarmId};
 use crate::membership::SMALL_SWARM;
 use crate::report::layout::Layout;
@@ -90,7 +91,7 @@ impl Repair {
         if self.blocks.store().swarm() != Some(view.swarm) {
             *known = Known::default();
             let (store, swarm) = (Arc::clone(self.blocks.store()), view.swarm);
-            let entered = tokio::task::spawn_blocking(move || store.enter(swarm)).await;
+            let entered = spawn_blocking(move || store.enter(swarm)).await;
             if let Ok(Err(error)) = entered {
                 tracing::warn!(%error, "cannot read the stored blocks");
                 return;
@@ -283,7 +284,7 @@ impl Repair {
             return true;
         }
         let blocks = Arc::clone(&self.blocks);
-        let Ok(Ok((checksum, bytes))) = tokio::task::spawn_blocking(move || blocks.get(block)).await else {
+        let Ok(Ok((checksum, bytes))) = spawn_blocking(move || blocks.get(block)).await else {
             // Damaged, and noted by `get`; or deleted meanwhile.
             return false;
         };
@@ -312,7 +313,7 @@ impl Repair {
     async fn in_store(&self, work: impl FnOnce(&BlockStore) + Send + 'static) {
         let store = Arc::clone(self.blocks.store());
         // This only fails when the node stops; the next start repeats it.
-        drop(tokio::task::spawn_blocking(move || work(&store)).await);
+        drop(spawn_blocking(move || work(&store)).await);
     }
 
     async fn ask(&self, swarm: SwarmId, node: NodeId, request: BlockRequest) -> Option<BlockResponse> {

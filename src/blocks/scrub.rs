@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Blocks;
 use crate::dataset::BlockId;
+use crate::future::spawn_blocking;
 use crate::time::{Clock, Timestamp};
 
 /// Time between two blocks of at most 1 MiB: a node with 16 GiB of blocks takes four and a half hours.
@@ -70,7 +71,7 @@ impl Scrub {
         let Some(block) = rounds.next(Clock.now(), |read| store.next_after(read)) else { return };
         let blocks = Arc::clone(&self.blocks);
         // `get` has logged and noted any damage.
-        let _ = tokio::task::spawn_blocking(move || drop(blocks.get(block))).await;
+        let _ = spawn_blocking(move || drop(blocks.get(block))).await;
     }
 }
 

@@ -13,7 +13,7 @@ use tokio_util::task::TaskTracker;
 
 use super::older::Wanted;
 use crate::dataset::BlockId;
-use crate::future::boxed;
+use crate::future::{boxed, spawn_blocking};
 use crate::id::{DatasetId, SwarmId};
 use crate::level::Level;
 use crate::storage::{BlockError, BlockStore};
@@ -161,7 +161,7 @@ impl Blocks {
             drop(permit);
             response
         };
-        match tokio::task::spawn_blocking(work).await {
+        match spawn_blocking(work).await {
             Ok(response) => Response::Blocks(response),
             Err(_) => Response::Refused(Refusal::NotServing),
         }

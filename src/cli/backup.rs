@@ -145,15 +145,15 @@ impl Backup {
     async fn write_to(
         &self,
         session: &Session,
-        file: &mut (impl AsyncWrite + Unpin + Send),
+        mut file: &mut (dyn AsyncWrite + Unpin + Send),
         progress: impl FnMut(BackupProgress) + Send,
     ) -> Result<BackupSummary, BackupError> {
         if self.stale {
-            session.client.backup_stale(file, !self.no_datasets, progress).await
+            session.client.backup_stale(&mut file, !self.no_datasets, progress).await
         } else if self.no_datasets {
-            session.client.backup_without_datasets(file, progress).await
+            session.client.backup_without_datasets(&mut file, progress).await
         } else {
-            session.client.backup(file, progress).await
+            session.client.backup(&mut file, progress).await
         }
     }
 }

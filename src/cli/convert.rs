@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::{Buf as _, Bytes};
 use futures::StreamExt as _;
 use tokio::sync::mpsc;
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::JoinSet;
 
 use super::connect::Client;
 use super::copy::interrupted;
@@ -18,6 +18,7 @@ use super::progress::copying;
 use super::render::note;
 use crate::blocks::DatasetError;
 use crate::dataset::Format;
+use crate::future::{boxed, spawn_blocking};
 use crate::jobs::Rows;
 use crate::table::Converter;
 use crate::text::Encoding;
@@ -142,7 +143,7 @@ impl BlockingDataset {
     fn of(client: Client, name: Vec<u8>, failed: Arc<OnceLock<DatasetError>>) -> Self {
         let (sender, fetched) = mpsc::channel(WAITING_PIECES);
         let mut fetching = JoinSet::new();
-        fetching.spawn(async move {
+        fetching.spawn(boxed(async move {
             let fetch = async {
                 let mut blocks = pin!(client.dataset(name).read().await?.blocks());
                 while let Some(block) = blocks.next().await {
@@ -156,7 +157,7 @@ impl BlockingDataset {
                 Ok(()) => drop(sender.send(Bytes::new()).await),
                 Err(error) => drop(failed.set(error)),
             }
-        });
+        }));
         Self { fetched, block: Bytes::new(), has_ended: false, _fetching: fetching }
     }
 }

@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 
 use tokio::io::AsyncWriteExt as _;
 
+use crate::future::spawn_blocking;
+
 /// Suffix of the file's name until the file is complete.
 const PARTIAL: &str = ".partial";
 /// Most links in a row, as in Linux.
@@ -66,13 +68,13 @@ impl Partial {
     /// [`create`](Self::create), on another thread.
     pub(super) async fn begin(whole: &Path) -> io::Result<Self> {
         let whole = whole.to_owned();
-        tokio::task::spawn_blocking(move || Self::create(&whole)).await?
+        spawn_blocking(move || Self::create(&whole)).await?
     }
 
     /// [`create_private`](Self::create_private), on another thread.
     pub(super) async fn begin_private(whole: &Path) -> io::Result<Self> {
         let whole = whole.to_owned();
-        tokio::task::spawn_blocking(move || Self::create_private(&whole)).await?
+        spawn_blocking(move || Self::create_private(&whole)).await?
     }
 
     /// Whether it is a pipe or a device, which takes each write at once and cannot be synced.

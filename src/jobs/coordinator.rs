@@ -14,6 +14,7 @@ use super::plan::{Attempt, GivenUp, Made, Parts, Plan, Progress};
 use crate::blocks::{BlockTransfer, DatasetError, Placement};
 use crate::client::{Client, Error};
 use crate::dataset::{BlockId, Manifest};
+use crate::future::boxed;
 use crate::id::{JobId, NodeId};
 use crate::time::Timestamp;
 use crate::wire::{
@@ -103,10 +104,10 @@ pub(super) async fn carry_out<W: Work>(
         for attempt in workers.assign(client, &placement, plan, now) {
             let request = work.request(attempt, plan);
             let (client, placement) = (client.clone(), Arc::clone(&placement));
-            running.spawn(async move {
+            running.spawn(boxed(async move {
                 let result = ask(&client, &placement, attempt.node, request).await;
                 (attempt, result)
-            });
+            }));
         }
         if running.is_empty() {
             workers.check(now)?;

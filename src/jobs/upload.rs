@@ -106,5 +106,5 @@ async fn checked(component: Vec<u8>) -> Result<Vec<u8>, ProgramError> {
         // This machine cannot compile it, but nodes may.
         Err(_) => Ok(component),
     };
-    tokio::task::spawn_blocking(check).await.map_err(ProgramError::component)?
+    crate::future::spawn_blocking(check).await.map_err(ProgramError::component)?
 }

@@ -22,6 +22,7 @@ use super::{Node, Parts};
 use crate::access::{AccessList, Rights};
 use crate::blocks::Blocks;
 use crate::compute::Program;
+use crate::future::spawn_blocking;
 use crate::hidden::Hidden;
 use crate::id::NodeId;
 use crate::jobs::{MIN_JOB_MEMORY, Programs, ProgramsError, WorkQueue};
@@ -661,7 +662,7 @@ impl NodeBuilder {
                 }
             })
         };
-        match tokio::task::spawn_blocking(open).await {
+        match spawn_blocking(open).await {
             Ok(Ok(OpenedData { swarm: Some(kept), .. }))
                 if self.weight == Some(0) && !kept.resume.stored.replicas.is_empty() =>
             {

@@ -15,6 +15,7 @@ use super::follow::{follow, is_at};
 use super::new_client;
 use super::rendezvous::{LocalSecret, RegisteredStage, Registration, Rendezvous, meant};
 use crate::client::Client;
+use crate::future::boxed;
 use crate::hidden::Hidden;
 use crate::id::NodeId;
 use crate::net::{
@@ -152,7 +153,7 @@ impl ConnectionBuilder {
             Net::start(config, Arc::new(ClientInbound { linked: Arc::clone(&linked) })).await?;
         let mut following = JoinSet::new();
         if let Some(Ticket { name, swarm: Some(id), .. }) = followed {
-            following.spawn(follow(net.clone(), name, id));
+            following.spawn(boxed(follow(net.clone(), name, id)));
         }
         let mut reasons = Vec::new();
         let reach = async {

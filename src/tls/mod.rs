@@ -68,7 +68,7 @@ impl Certificate {
             tokio::time::sleep(RENEW_INTERVAL).await;
             let files = Arc::clone(&self.0);
             // It fails only when the runtime ends.
-            drop(tokio::task::spawn_blocking(move || files.renew()).await);
+            drop(crate::future::spawn_blocking(move || files.renew()).await);
         }
     }
 }

@@ -13,7 +13,7 @@ use super::Finding;
 use crate::cli::connect::{Target, connection};
 use crate::cli::may_stop::statuses;
 use crate::cli::{state, units};
-use crate::future::{ALL_AT_ONCE, join_all};
+use crate::future::{ALL_AT_ONCE, join_all, spawn_blocking};
 use crate::time::Clock;
 
 /// Bytes of each write, as in a node's log.
@@ -69,12 +69,12 @@ async fn of_nodes(target: &Target) -> Option<Vec<PathBuf>> {
         let mut disks = BTreeSet::new();
         paths.into_iter().filter(|path| disk(path).is_some_and(|disk| disks.insert(disk))).collect()
     };
-    tokio::task::spawn_blocking(here).await.ok()
+    spawn_blocking(here).await.ok()
 }
 
 async fn check_one(directory: PathBuf) -> Finding {
     let place = existing(&directory).to_owned();
-    let reading = tokio::task::spawn_blocking(move || read(&place));
+    let reading = spawn_blocking(move || read(&place));
     let reading = match timeout(LIMIT, reading).await {
         Ok(reading) => reading.unwrap_or_else(|error| Err(io::Error::other(error))),
         Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {LIMIT:?}"))),

@@ -19,6 +19,7 @@ use crate::cli::exit::Failure;
 use crate::cli::progress::counting;
 use crate::cli::render::Output;
 use crate::cli::signals::Signals;
+use crate::future::spawn_blocking;
 use crate::report::plural::counted;
 
 /// Write the keys of a file, or copy those of a Redis
@@ -59,8 +60,7 @@ impl Command for Import {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
         let (if_absent, timeout) = (self.if_absent, target.timeout);
-        let opened =
-            tokio::task::spawn_blocking(move || self.open(timeout)).await.map_err(io::Error::from)?;
+        let opened = spawn_blocking(move || self.open(timeout)).await.map_err(io::Error::from)?;
         let (queue, total) = opened.map_err(|why| Failure::other(format!("not imported: {why}")))?;
         let writer = ImportWriter::new(&session.client, if_absent, counting("imported", total));
         let ImportTally { written, kept, left_out, incomplete, failure } =

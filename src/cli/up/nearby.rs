@@ -17,6 +17,7 @@ use super::events::EventPrinter;
 use crate::cli::code::redeemed;
 use crate::cli::exit::{Code as Exit, Failure};
 use crate::cli::render::{Output, note};
+use crate::future::spawn_blocking;
 use crate::hidden::Hidden;
 use crate::id::SwarmId;
 use crate::invite::{Code, SwarmNearby, look_for, swarm_at};
@@ -165,7 +166,7 @@ async fn typed() -> io::Result<String> {
         io::stdin().read_line(&mut line)?;
         Ok(line)
     };
-    tokio::task::spawn_blocking(ask).await.unwrap_or_else(|error| Err(io::Error::other(error)))
+    spawn_blocking(ask).await.unwrap_or_else(|error| Err(io::Error::other(error)))
 }
 
 fn print_question() -> io::Result<()> {

@@ -33,7 +33,7 @@ pub(crate) use queue::{Assignments, WorkQueue};
 
 use crate::blocks::{BlockTransfer, Blocks, DatasetError};
 use crate::client::Client;
-use crate::future::boxed;
+use crate::future::{boxed, spawn_blocking};
 use crate::id::{JobId, NodeId, SwarmId};
 use crate::wire::{InputRef, MAX_PART_BYTES, Refusal, Response, WorkError, WorkRequest, WorkResponse};
 use map::MapPart;
@@ -186,7 +186,7 @@ impl Service {
             };
             local.iter().map(read).collect()
         };
-        let local = tokio::task::spawn_blocking(read).await.map_err(|_| WorkError::Ended)?;
+        let local = spawn_blocking(read).await.map_err(|_| WorkError::Ended)?;
         let mut transfer: Option<Arc<BlockTransfer>> = None;
         let (mut found, mut fetched) = (Vec::with_capacity(requested.len()), 0);
         for (requested, local) in requested.iter().zip(local) {
@@ -223,6 +223,6 @@ impl Service {
             drop(processor);
             result
         };
-        tokio::task::spawn_blocking(work).await.map_err(|_| WorkError::Ended)
+        spawn_blocking(work).await.map_err(|_| WorkError::Ended)
     }
 }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
+use crate::future::spawn_blocking;
 use crate::id::JobId;
 use crate::sort::{Run, RunPart};
 use crate::storage::{BlockStore, is_full};
@@ -142,7 +143,7 @@ impl Runs {
             file.read_exact(&mut bytes)?;
             Ok(bytes.into())
         };
-        match tokio::task::spawn_blocking(read).await {
+        match spawn_blocking(read).await {
             Ok(read) => read.map_err(|error| WorkError::Disk(error.to_string())),
             Err(_) => Err(WorkError::Ended),
         }

@@ -9,6 +9,7 @@ use tokio::time::{sleep, timeout};
 
 use super::Runtime;
 use crate::access::{AccessList, ListError};
+use crate::future::boxed;
 use crate::id::NodeId;
 use crate::membership::MemberState;
 use crate::net::Net;
@@ -64,11 +65,11 @@ impl Runtime {
                 match list.merge(theirs, &self.members().unwrap_or_default(), rand::random()) {
                     Ok(()) => {
                         let saved = self.adopt(list, None);
-                        self.access.answering.spawn(async move {
+                        self.access.answering.spawn(boxed(async move {
                             if timeout(TELL_TIMEOUT, saved).await.is_ok() {
                                 respond.send(Response::Access(AccessResponse::Merged));
                             }
-                        });
+                        }));
                     }
                     Err(error) => respond.send(Response::Refused(error.into())),
                 }
@@ -78,11 +79,11 @@ impl Runtime {
                     let limit = Duration::from_millis(timeout_ms.min(MAX_WAIT_MS).into());
                     let saved = self.adopt(list, Some(caller));
                     let (net, ticket) = (self.net.clone(), self.ticket());
-                    self.access.answering.spawn(async move {
+                    self.access.answering.spawn(boxed(async move {
                         let unconfirmed = unconfirmed(&net, members, saved, limit).await;
                         respond.send(Response::Access(AccessResponse::Changed { ticket, unconfirmed }));
                         net.close_if_shut_out(caller);
-                    });
+                    }));
                 }
                 Err(refusal) => respond.send(Response::Refused(refusal)),
             },

@@ -2,6 +2,7 @@
 
 use tokio::sync::Semaphore;
 
+use crate::future::{boxed, spawn_blocking};
 use crate::replication::Pacing;
 
 /// Computations of a process that run at a time. More would take the processors from the node's task.
@@ -16,9 +17,9 @@ pub(in crate::node) fn pacing() -> Pacing {
     reason = "the task ends with its computation, and the core awaits the result"
 )]
 fn spawn(work: Box<dyn FnOnce() + Send>) {
-    tokio::spawn(async {
+    tokio::spawn(boxed(async {
         let _permit = RUNNING.acquire().await;
         // The core notices a panic by the missing result.
-        drop(tokio::task::spawn_blocking(work).await);
-    });
+        drop(spawn_blocking(work).await);
+    }));
 }

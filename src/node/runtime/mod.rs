@@ -35,6 +35,7 @@ use super::dissolve::{Attempt, AttemptResult};
 use super::inbox::{Inbox, Input, MAX_HELD, RenewalBatch, Respond};
 use super::pace::DiskPace;
 use super::rpc::NodeRpc;
+use crate::future::boxed;
 use crate::hidden::Hidden;
 use crate::id::{NodeId, SwarmId};
 use crate::level::Level;
@@ -392,7 +393,7 @@ impl Runtime {
             },
             Input::Relay { request, respond } => {
                 self.audit(&request.request, Some(request.to), &respond, now);
-                self.relays.spawn(request.pass_on(self.net.clone(), respond));
+                self.relays.spawn(boxed(request.pass_on(self.net.clone(), respond)));
                 while self.relays.try_join_next().is_some() {}
             }
             Input::MayCreate(may_create) => self.core.set_may_create(may_create),
@@ -585,7 +586,7 @@ impl Runtime {
         };
         let timeout = FORWARD_TIMEOUT + Duration::from_millis(u64::from(asked));
         let net = self.net.clone();
-        self.forwards.spawn(async move {
+        self.forwards.spawn(boxed(async move {
             let first = if let Respond::There(responder) = &respond { Some(responder) } else { None };
             let answer = net.ask(to, &request, (timeout, timeout + FORWARD_BULK_TIMEOUT), first);
             drop(request);
@@ -595,18 +596,18 @@ impl Runtime {
                 Err(_) => Response::Refused(Refusal::NotLeader { leader: None }),
             };
             respond.send(response);
-        });
+        }));
     }
 
     fn ask_for_disk(&mut self, node: NodeId) {
         let (net, inputs) = (self.net.clone(), self.rpc.inputs.clone());
-        self.forwards.spawn(async move {
+        self.forwards.spawn(boxed(async move {
             let answer = net.ask(node, &Status.into(), (FORWARD_TIMEOUT, FORWARD_TIMEOUT), None).await;
             if let Some(status) = answer.ok().and_then(Status::answer_in) {
                 // The node may have ended.
                 drop(inputs.send(Input::HasDisk { node, is_durable: status.storage.is_some() }).await);
             }
-        });
+        }));
     }
 
     fn renew(&mut self, request_id: u64, span: Span, request: Request) {
@@ -615,7 +616,7 @@ impl Runtime {
             return respond.send(Response::Refused(Refusal::Overloaded));
         };
         let renewed = renewals::renew(self.rpc.clone(), swarm, span, request);
-        self.forwards.spawn(async move { respond.send(renewed.await) });
+        self.forwards.spawn(boxed(async move { respond.send(renewed.await) }));
     }
 
     fn seal(&mut self, from: SwarmId, partitions: u32, into: SwarmId, attempt: u128, purpose: SealPurpose) {
@@ -627,14 +628,14 @@ impl Runtime {
         }
         let rpc = self.rpc.clone();
         self.sealing = Some(from);
-        self.attempts.spawn(async move {
+        self.attempts.spawn(boxed(async move {
             let attempt = Attempt { rpc: &rpc, from, partitions, into, id: attempt };
             let result = match purpose {
                 SealPurpose::Dissolve => attempt.dissolve().await,
                 SealPurpose::Break => attempt.break_seals().await,
             };
             drop(rpc.inputs.send(Input::AttemptEnded { from, into, result }).await);
-        });
+        }));
     }
 
     /// The string that lets others join.
