@@ -210,6 +210,7 @@ pub mod redis;
 #[cfg_attr(doc, doc(hidden))]
 pub mod replication;
 mod report;
+mod request_map;
 #[cfg_attr(doc, doc(hidden))]
 pub mod ring;
 #[cfg(test)]
@@ -222,7 +223,6 @@ pub mod state_machine;
 pub mod storage;
 mod sync;
 mod table;
-mod tags;
 #[cfg_attr(doc, doc(hidden))]
 pub mod tcp;
 mod text;

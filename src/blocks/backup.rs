@@ -6,7 +6,7 @@ use futures::TryStreamExt as _;
 use tokio::io::{AsyncRead, AsyncSeek, AsyncWrite};
 
 use super::{Dataset, DatasetError};
-use crate::client::backup::{Reader, Section, Writer, fetch_copies, fetch_keys, restore_keys};
+use crate::client::backup::{BackupReader, Section, Writer, fetch_copies, fetch_keys, restore_keys};
 use crate::client::{
     BackupError, BackupProgress, BackupSummary, Client, FileError, RestoreError, RestoreProgress,
     RestoreSummary,
@@ -37,7 +37,7 @@ impl<R: Rpc> Client<R> {
     /// [`Client::backup`] without datasets. Scripts are included.
     ///
     /// # Errors
-    /// As there.
+    /// As [`Client::backup`].
     pub async fn backup_without_datasets<W: AsyncWrite + Unpin + Send>(
         &self,
         file: &mut W,
@@ -92,7 +92,7 @@ impl<R: Rpc> Client<R> {
         file: &mut F,
         progress: impl FnMut(RestoreProgress) + Send,
     ) -> Result<RestoreSummary, RestoreError> {
-        let (client, mut reader) = (&self.erased(), Reader::begin(file).await?);
+        let (client, mut reader) = (&self.erased(), BackupReader::begin(file).await?);
         let summary = restore_keys(client, &mut reader, progress).await?;
         let (keys, of) = (summary.keys, summary.keys);
         let interrupted = |error| RestoreError::Interrupted { keys, of, error: Box::new(error) };
@@ -200,7 +200,7 @@ async fn copy_one<W: AsyncWrite + Unpin + Send>(
 /// Creates the datasets and scripts of a verified file. One whose name exists stays as it is.
 async fn restore<F: AsyncRead + AsyncSeek + Unpin + Send>(
     client: &Client,
-    reader: &mut Reader<'_, F>,
+    reader: &mut BackupReader<'_, F>,
 ) -> Result<Copied, RestoreError> {
     let mut copied = Copied::default();
     for at in std::mem::take(&mut reader.index.datasets) {

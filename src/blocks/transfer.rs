@@ -200,8 +200,8 @@ impl BlockTransfer {
     pub(crate) fn holders(&self, placement: &Placement, block: BlockId) -> Vec<NodeId> {
         let rpc = self.client.rpc();
         let mut nodes = placement.replicas(block).to_vec();
-        let turn = block.number as usize % nodes.len().max(1);
-        nodes.rotate_left(turn);
+        let offset = block.number as usize % nodes.len().max(1);
+        nodes.rotate_left(offset);
         if let Some(at) = rpc.home().and_then(|home| nodes.iter().position(|node| *node == home)) {
             nodes.swap(0, at);
         }

@@ -35,7 +35,7 @@ struct WaitingRequest {
 #[derive(Debug)]
 pub(super) struct Bundle {
     to: NodeId,
-    envelopes: Vec<WaitingRequest>,
+    requests: Vec<WaitingRequest>,
 }
 
 impl RenewalOutbox {
@@ -64,15 +64,15 @@ impl RenewalOutbox {
     /// Takes all waiting requests, bundled by node as far as they fit into one message.
     pub(super) fn take(&self) -> Vec<Bundle> {
         let mut by_node: BTreeMap<(NodeId, Option<SwarmId>), Vec<Bundle>> = BTreeMap::new();
-        for envelope in std::mem::take(&mut *lock(&self.waiting)) {
-            let to = envelope.to;
-            let swarm = Renewal::of(&envelope.request).map(|(swarm, _)| swarm);
+        for waiting in std::mem::take(&mut *lock(&self.waiting)) {
+            let to = waiting.to;
+            let swarm = Renewal::of(&waiting.request).map(|(swarm, _)| swarm);
             let bundles = by_node.entry((to, swarm)).or_default();
             match bundles.last_mut() {
-                Some(bundle) if swarm.is_some() && bundle.envelopes.len() < MAX_RENEWALS => {
-                    bundle.envelopes.push(envelope);
+                Some(bundle) if swarm.is_some() && bundle.requests.len() < MAX_RENEWALS => {
+                    bundle.requests.push(waiting);
                 }
-                _ => bundles.push(Bundle { to, envelopes: vec![envelope] }),
+                _ => bundles.push(Bundle { to, requests: vec![waiting] }),
             }
         }
         by_node.into_values().flatten().collect()
@@ -83,10 +83,10 @@ impl Bundle {
     /// Sends the bundle and distributes the answers.
     pub(super) async fn deliver(self, rpc: AnyRpc) {
         let renewals: Vec<_> =
-            self.envelopes.iter().filter_map(|envelope| Renewal::of(&envelope.request)).collect();
+            self.requests.iter().filter_map(|waiting| Renewal::of(&waiting.request)).collect();
         // Each caller also enforces its own timeout.
-        let timeout = self.envelopes.iter().map(|envelope| envelope.timeout).max().unwrap_or_default();
-        let request = match (&self.envelopes[..], renewals.first()) {
+        let timeout = self.requests.iter().map(|waiting| waiting.timeout).max().unwrap_or_default();
+        let request = match (&self.requests[..], renewals.first()) {
             ([alone], _) => alone.request.clone(),
             (_, Some(&(swarm, _))) => {
                 Request::Renew { swarm, renewals: renewals.into_iter().map(|(_, renewal)| renewal).collect() }
@@ -95,14 +95,14 @@ impl Bundle {
         };
         let answer = rpc.call(self.to, request, timeout).await;
         let answers = match answer {
-            Ok(Response::Renewals(answers)) if answers.len() == self.envelopes.len() => {
+            Ok(Response::Renewals(answers)) if answers.len() == self.requests.len() => {
                 answers.into_iter().map(|answer| Ok(answer.into())).collect()
             }
-            answer => vec![answer; self.envelopes.len()],
+            answer => vec![answer; self.requests.len()],
         };
-        for (envelope, answer) in self.envelopes.into_iter().zip(answers) {
+        for (waiting, answer) in self.requests.into_iter().zip(answers) {
             // The caller may have timed out.
-            drop(envelope.answer.send(answer));
+            drop(waiting.answer.send(answer));
         }
     }
 }

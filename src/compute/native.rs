@@ -182,16 +182,16 @@ impl Instance for Running {
 
     fn reduce_long(&mut self, group: &mut LongGroup<'_>) -> Result<(), ProgramError> {
         let Some(reduce) = &self.functions.reduce else { return Ok(()) };
-        let (key, pieces, taker) = group.split();
+        let (key, pieces, receiver) = group.split();
         let mut next = |piece: &mut Groups| pieces.next(piece);
         let values = AllValues(Origin::Pieces { next: &mut next, piece: Arc::default(), at: 0 });
         let mut out = Records::default();
-        let mut take = |records: &mut Records| taker.take(records);
+        let mut take = |records: &mut Records| receiver.take(records);
         let mut sink =
             RecordSink { out: &mut out, arguments: &self.arguments, take: Some(&mut take), failed: None };
         caught(|| reduce(key, values, &mut sink))?;
         sink.failed.map_or(Ok(()), Err)?;
-        taker.take(&mut out);
+        receiver.take(&mut out);
         Ok(())
     }
 }

@@ -62,15 +62,15 @@ impl Net {
     }
 
     /// Replaces the access list. The links that it does not allow are cut before any task can read it, so they never
-    /// carry a new secret. That with `spared` carries answers until
+    /// carry a new secret. The link with `still_answered` carries answers until
     /// [`close_if_shut_out`](Self::close_if_shut_out).
-    pub(crate) fn set_access(&self, new: AccessList, spared: Option<NodeId>) {
+    pub(crate) fn set_access(&self, new: AccessList, still_answered: Option<NodeId>) {
         let NetState { access, registry, .. } = &*self.shared;
         access.list.send_modify(|list| {
             for link in registry.links() {
                 match link.peer.rights(&new) {
                     Ok(_) => {}
-                    Err(_) if Some(link.node) == spared => link.refuse_requests(),
+                    Err(_) if Some(link.node) == still_answered => link.refuse_requests(),
                     Err(_) => link.cut(SHUT_OUT),
                 }
             }

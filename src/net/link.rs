@@ -34,8 +34,8 @@ use crate::future::boxed;
 use crate::id::NodeId;
 use crate::level::Level;
 use crate::pace::{SMALL_BYTES, allowance};
+use crate::request_map::RequestMap;
 use crate::sync::lock;
-use crate::tags::TagMap;
 use crate::time::Clock;
 
 /// Why a link ends.
@@ -157,7 +157,7 @@ struct Pending {
     /// The last call or request for this link.
     last_used: Option<Instant>,
     last_id: u64,
-    callers: TagMap<Caller>,
+    callers: RequestMap<Caller>,
 }
 
 impl Pending {

@@ -46,14 +46,14 @@ pub(super) async fn resolve(address: &Multiaddr) -> io::Result<Vec<SocketAddr>> 
 /// On a thread of its own: a lookup can't be interrupted, and tokio would wait for it before the process ends.
 async fn look_up(name: String, port: u16) -> io::Result<Vec<SocketAddr>> {
     static LOOKUPS: Semaphore = Semaphore::const_new(MAX_LOOKUPS);
-    let turn = LOOKUPS.acquire().await.map_err(io::Error::other)?;
+    let permit = LOOKUPS.acquire().await.map_err(io::Error::other)?;
     let (tell, told) = oneshot::channel();
     std::thread::Builder::new().name("lookup".to_owned()).spawn(move || {
         let found = (name.as_str(), port).to_socket_addrs();
         let found = found.inspect_err(|error| tracing::debug!(name, %error, "lookup failed"));
         // The caller may have given up.
         drop(tell.send(found.into_iter().flatten().collect()));
-        drop(turn);
+        drop(permit);
     })?;
     told.await.map_err(io::Error::other)
 }

@@ -40,7 +40,7 @@ pub(super) enum AttemptResult {
 }
 
 /// One attempt to dissolve a swarm into another, or to undo an unfinished one.
-pub(super) struct Attempt<'a, R> {
+pub(super) struct DissolveAttempt<'a, R> {
     /// Reaches the partitions through this node.
     pub(super) rpc: &'a R,
     /// The swarm of this node.
@@ -53,7 +53,7 @@ pub(super) struct Attempt<'a, R> {
     pub(super) id: u128,
 }
 
-impl<R: Rpc> Attempt<'_, R> {
+impl<R: Rpc> DissolveAttempt<'_, R> {
     /// Tries to dissolve the swarm.
     pub(super) async fn dissolve(&self) -> AttemptResult {
         let mut epoch = None;

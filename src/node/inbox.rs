@@ -116,7 +116,7 @@ pub(super) struct RenewalBatch(Mutex<Answers>);
 
 #[derive(Debug)]
 struct Answers {
-    // Invariant: one entry for each renewal of the request.
+    /// One entry for each renewal of the request.
     known: Vec<Option<Renewed>>,
     /// Taken when all are known.
     respond: Option<Respond>,

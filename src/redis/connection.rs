@@ -16,8 +16,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::budget::{MAX_COMMAND_BYTES, Share, no_memory};
 use super::commands;
-use super::execution::Store;
-use super::failure::Failure;
+use super::execution::PipelineStore;
+use super::failure::ExecFailure;
 use super::plan::Plan;
 use super::reply::{Protocol, Reply};
 use super::request::{Next, Parser};
@@ -65,7 +65,7 @@ pub(super) async fn serve(
     let (server, memory) = (Arc::clone(&session.shared), session.shared.budget.share());
     let (mut parser, mut batch) = (Parser::new(server.budget.share()), Batch::default());
     let input = Input { reader, bytes: BytesMut::new(), memory, ended: false, most_ahead: 0, server };
-    let mut socket = Socket { input, writer, output: Vec::new() };
+    let mut socket = BufferedSocket { input, writer, output: Vec::new() };
     let (mut stopped, mut lacks_memory_since) = (pin!(stop.cancelled()), None);
     session.describe();
     session.tickets = client.rpc().access();
@@ -83,7 +83,7 @@ pub(super) async fn serve(
         let has_run = !batch.plans.is_empty();
         if has_run {
             // The store holds its share of the memory until the answers are written.
-            socket.answer(&Store::new(&client, &session.shared), &mut batch).await?;
+            socket.answer(&PipelineStore::new(&client, &session.shared), &mut batch).await?;
             lacks_memory_since = None;
             parser.release();
             session.running.clear();
@@ -92,7 +92,7 @@ pub(super) async fn serve(
         }
         match wait {
             Wait::Command(plan) => {
-                let store = Store::new(&client, &session.shared);
+                let store = PipelineStore::new(&client, &session.shared);
                 tokio::select! {
                     reply = Box::pin(store.wait(*plan, socket.input.left(), &stop)) => {
                         reply?.encode(session.protocol, &mut socket.output);
@@ -109,8 +109,9 @@ pub(super) async fn serve(
                 _ => parser.refuse(no_memory()),
             },
             Wait::Databases => {
-                let looked = Box::pin(Store::new(&client, &session.shared).look_for_databases()).await;
-                (session.no_databases, batch.has_looked) = (looked.err().map(Failure::into_reply), true);
+                let looked =
+                    Box::pin(PipelineStore::new(&client, &session.shared).look_for_databases()).await;
+                (session.no_databases, batch.has_looked) = (looked.err().map(ExecFailure::into_reply), true);
             }
             Wait::Input if socket.input.ended => return Ok(()),
             Wait::Input => {
@@ -215,15 +216,15 @@ impl Batch {
 }
 
 /// Both directions of a connection, with their buffers.
-struct Socket<S> {
+struct BufferedSocket<S> {
     input: Input<ReadHalf<S>>,
     writer: WriteHalf<S>,
     output: Vec<u8>,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> BufferedSocket<S> {
     /// Runs the commands of a batch, and writes their answers: at once, unless some take long.
-    async fn answer(&mut self, store: &Store<'_>, batch: &mut Batch) -> io::Result<()> {
+    async fn answer(&mut self, store: &PipelineStore<'_>, batch: &mut Batch) -> io::Result<()> {
         store.memory.resize(take(&mut batch.known_bytes));
         // Most clients send one command at a time, which needs no groups.
         if batch.plans.len() == 1 {

@@ -13,7 +13,7 @@ use crate::state_machine::{LimitError, MAX_PART_BYTES, MAX_STAGED_BYTES, MAX_STA
 
 /// Why a command did not happen.
 #[derive(Debug, Clone)]
-pub(super) enum Failure {
+pub(super) enum ExecFailure {
     Swarm(TransactionError),
     /// For a reason of its own.
     Refused(Reply),
@@ -22,13 +22,13 @@ pub(super) enum Failure {
     Changed(Vec<u8>),
 }
 
-impl<E: Into<TransactionError>> From<E> for Failure {
+impl<E: Into<TransactionError>> From<E> for ExecFailure {
     fn from(error: E) -> Self {
         Self::Swarm(error.into())
     }
 }
 
-impl Failure {
+impl ExecFailure {
     /// The error of the request that has failed.
     pub(super) fn error(&self) -> Option<&Error> {
         if let Self::Swarm(TransactionError::Store(error)) = self { Some(error) } else { None }
@@ -80,14 +80,16 @@ pub(super) fn refusal(error: &Error) -> Reply {
 }
 
 /// The answers to the parts of a command that deletes. A part that answers 0 has found nothing.
-pub(super) fn all_deleted(results: Vec<Result<Reply, Error>>) -> Result<Vec<Reply>, Failure> {
+pub(super) fn all_deleted(results: Vec<Result<Reply, Error>>) -> Result<Vec<Reply>, ExecFailure> {
     let is_maybe_done = |result: &Result<Reply, Error>| match result {
         Ok(reply) => *reply != Reply::Integer(0),
         Err(error) => error.outcome() == Outcome::MayBeApplied,
     };
     let partly = results.iter().any(is_maybe_done);
     match results.into_iter().collect::<Result<Vec<_>, _>>() {
-        Err(error) if partly => Err(Failure::Refused(Reply::error(format!("maybe partly done: {error}")))),
+        Err(error) if partly => {
+            Err(ExecFailure::Refused(Reply::error(format!("maybe partly done: {error}"))))
+        }
         replies => Ok(replies?),
     }
 }

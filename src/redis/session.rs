@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use super::budget::{ARGUMENT_BYTES, Budget, MAX_COMMAND_BYTES, Share, no_memory};
 use super::plan::{HasRun, Plan, Watched};
 use super::reply::{Protocol, Reply};
-use super::server::{Description, Password, ServerState, Subscriber};
+use super::server::{ClientInfo, Password, ServerState, Subscriber};
 use crate::access::AccessList;
 use crate::client::Bearer;
 use crate::net::Ticket;
@@ -250,7 +250,7 @@ impl Session {
              redir=-1 resp={protocol} lib-name={library} lib-ver={version}"
         );
         let fields = [format!("id={id} addr={peer} laddr={local} fd=0 name={name}"), rest];
-        lock(&self.shared.descriptions).insert(id, Description { began, is_subscriber, fields });
+        lock(&self.shared.descriptions).insert(id, ClientInfo { began, is_subscriber, fields });
     }
 
     /// As [`Subscriber::counts`].

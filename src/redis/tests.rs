@@ -9,8 +9,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::commands::plan;
 use super::connection;
-use super::execution::Store;
-use super::plan::Transaction;
+use super::execution::PipelineStore;
+use super::plan::CommandBatch;
 use super::reply::Reply;
 use super::server::{Password, ServerState};
 use super::session::Session;
@@ -31,11 +31,11 @@ pub(super) fn session(password: Option<&str>) -> Session {
 }
 
 /// These commands as neighbours in a pipeline.
-pub(super) fn merged(lines: impl IntoIterator<Item: AsRef<str>>) -> Arc<Transaction> {
+pub(super) fn merged(lines: impl IntoIterator<Item: AsRef<str>>) -> Arc<CommandBatch> {
     let mut session = session(None);
     let commands = lines.into_iter().map(|line| line.as_ref().split(' ').map(Into::into).collect());
     let steps = commands.map(|words| Arc::new(plan(&mut session, words, 0).unwrap()));
-    Arc::new(Transaction::merged(steps.collect()))
+    Arc::new(CommandBatch::merged(steps.collect()))
 }
 
 /// What a new connection answers to this input, until it closes.
@@ -145,7 +145,7 @@ async fn clients_that_meet_at_a_hash_take_turns() {
     let net = Net::new();
     let server = session(None).shared.clone();
     let clients = (0..30).map(|field| {
-        let store = Store::new(&net.client_drawing(field), &server);
+        let store = PipelineStore::new(&net.client_drawing(field), &server);
         async move {
             for count in 1..=5 {
                 let words = format!("hincrby h field{field} 1").split(' ').map(Into::into).collect();

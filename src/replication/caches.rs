@@ -22,7 +22,7 @@ use rand::rngs::StdRng;
 use crate::id::PartitionId;
 use crate::invariant::{Checked, ensure};
 use crate::mutation::{Mutation, planted};
-use crate::state_machine::{CacheRecall, CacheRenewal, CacheRenewed, Fingerprint, MAX_CACHE_LIST};
+use crate::state_machine::{CacheRecall, CacheRenewal, CacheRenewed, KeyFingerprint, MAX_CACHE_LIST};
 use crate::time::Timestamp;
 
 /// Most grants, leases and recalls of a node: about 16 MiB.
@@ -37,9 +37,9 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A cache, as the node knows it.
 #[derive(Debug, Default)]
-struct Holder {
+struct CacheHolder {
     renewed_at: Timestamp,
-    /// Those that it has not confirmed, oldest first.
+    /// The recalls that the cache has not confirmed, oldest first.
     recalls: VecDeque<CacheRecall>,
     waiting: Option<WaitingRenewal>,
 }
@@ -71,12 +71,12 @@ pub(super) struct RenewalTasks {
 /// Caches go by their numbers as holders.
 #[derive(Debug, Default)]
 pub(super) struct CacheTable {
-    holders: BTreeMap<u64, Holder>,
+    holders: BTreeMap<u64, CacheHolder>,
     // Invariant: each has a holder.
     leases: BTreeMap<(PartitionId, u64), CacheLease>,
     /// Each with the number of the holder's latest read of the key.
     // Invariant: each has a lease.
-    grants: BTreeMap<(PartitionId, Fingerprint, u64), u64>,
+    grants: BTreeMap<(PartitionId, KeyFingerprint, u64), u64>,
     // Invariant: the sum over holders of recalls.len().
     recalls: usize,
     /// The unconfirmed recalls that writes must wait for, each until this time. They outlast the leadership, so they also
@@ -93,9 +93,9 @@ pub(super) struct CacheTable {
 
 fn grants_of(
     partition: PartitionId,
-    key: Option<Fingerprint>,
-) -> RangeInclusive<(PartitionId, Fingerprint, u64)> {
-    (partition, key.unwrap_or_default(), 0)..=(partition, key.unwrap_or(Fingerprint::MAX), u64::MAX)
+    key: Option<KeyFingerprint>,
+) -> RangeInclusive<(PartitionId, KeyFingerprint, u64)> {
+    (partition, key.unwrap_or_default(), 0)..=(partition, key.unwrap_or(KeyFingerprint::MAX), u64::MAX)
 }
 
 /// Removes the entries in a range.
@@ -131,7 +131,7 @@ impl CacheTable {
     /// Notes that a holder has a key by the read with this number. Returns the number of its lease.
     pub(super) fn grant(
         &mut self,
-        (partition, key): (PartitionId, Fingerprint),
+        (partition, key): (PartitionId, KeyFingerprint),
         (holder, read): (u64, u64),
         now: Timestamp,
         rng: &mut StdRng,
@@ -139,7 +139,9 @@ impl CacheTable {
         if self.last_number == 0 {
             self.last_number = rng.random_range(1..1 << 63);
         }
-        self.holders.entry(holder).or_insert_with(|| Holder { renewed_at: now, ..Holder::default() });
+        self.holders
+            .entry(holder)
+            .or_insert_with(|| CacheHolder { renewed_at: now, ..CacheHolder::default() });
         let latest = self.grants.entry((partition, key, holder)).or_default();
         *latest = read.max(*latest);
         let lease = self.leases.entry((partition, holder)).or_insert_with(|| {
@@ -155,7 +157,7 @@ impl CacheTable {
     /// value that it writes. A later one is recalled: the write may arrive long after its sender gave it up.
     pub(super) fn recall(
         &mut self,
-        (partition, key): (PartitionId, Fingerprint),
+        (partition, key): (PartitionId, KeyFingerprint),
         writer: Option<(u64, u64)>,
         now: Timestamp,
     ) -> Timestamp {
@@ -179,14 +181,14 @@ impl CacheTable {
         for ((_, holder), lease) in take(&mut self.leases, (partition, 0)..=(partition, u64::MAX)) {
             self.send_recall(holder, (partition, None), lease.until, now);
         }
-        self.awaited_until(partition, None, Some(Fingerprint::MAX))
+        self.awaited_until(partition, None, Some(KeyFingerprint::MAX))
     }
 
     fn awaited_until(
         &self,
         partition: PartitionId,
-        from: Option<Fingerprint>,
-        to: Option<Fingerprint>,
+        from: Option<KeyFingerprint>,
+        to: Option<KeyFingerprint>,
     ) -> Timestamp {
         let bound = |key, number| CacheRecall { partition, key, number };
         self.awaited
@@ -199,7 +201,7 @@ impl CacheTable {
     fn send_recall(
         &mut self,
         id: u64,
-        (partition, key): (PartitionId, Option<Fingerprint>),
+        (partition, key): (PartitionId, Option<KeyFingerprint>),
         until: Timestamp,
         now: Timestamp,
     ) {

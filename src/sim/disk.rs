@@ -157,8 +157,8 @@ impl Disk {
 
     /// The machine loses power. Some first batches of the unwritten ones may survive.
     pub(super) fn lose_unwritten(&mut self, rng: &mut StdRng) {
-        let spared = rng.random_range(0..=self.under_way.len());
-        for (_, writes) in std::mem::take(&mut self.under_way).into_iter().take(spared) {
+        let surviving = rng.random_range(0..=self.under_way.len());
+        for (_, writes) in std::mem::take(&mut self.under_way).into_iter().take(surviving) {
             self.write(writes);
         }
         self.saving.clear();
@@ -298,7 +298,7 @@ impl World {
         }
     }
 
-    /// Checks whether a disk keeps up, as the runtime does between two turns.
+    /// Checks whether a disk keeps up, as the runtime does between two iterations.
     pub(super) fn look_at_disk(&mut self, node: NodeId) {
         let now = self.now;
         let Some(machine) = self.machines.get_mut(&node) else { return };

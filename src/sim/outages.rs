@@ -22,7 +22,7 @@ use crate::state_machine::{Answer, Operation, Origin, Query, Reply};
 /// The nodes on each machine.
 const SIZES: [&[usize]; 7] =
     [&[1, 1, 1], &[2, 2, 2], &[2, 2, 2], &[2, 2, 1], &[3, 3, 1], &[2, 2], &[2, 1, 1, 2]];
-/// The same with five replicas.
+/// The nodes on each machine, in swarms with five replicas.
 const SIZES_FOR_FIVE: [&[usize]; 5] = [&[1; 5], &[2, 1, 1, 1, 1], &[2, 2, 2], &[2, 2, 1], &[3, 3]];
 /// Machines of a swarm with zones; two are in each.
 const IN_ZONES: &[usize] = &[1, 1, 2, 1, 1, 1];

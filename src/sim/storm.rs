@@ -283,9 +283,9 @@ impl Storm {
         world.restart_in(node, after);
     }
 
-    /// Loses a node for good, if it can be spared; a new node replaces it.
+    /// Loses a node for good, if the swarm survives that; a new node replaces it.
     fn lose(&mut self, world: &mut World, node: NodeId, power: bool) {
-        if world.machines[&node].is_leaving || !can_be_spared(world, node) {
+        if world.machines[&node].is_leaving || !may_be_lost(world, node) {
             return;
         }
         world.count(if world.machines[&node].is_durable() { "wipes" } else { "nodes lost" });
@@ -303,9 +303,9 @@ impl Storm {
     /// Loses a disk at the worst moment: while another node is behind after a cut. When that node is back, a third
     /// one, which may lead, is paused.
     fn wipe(&mut self, world: &mut World, up: &[NodeId]) {
-        let spared = |node: &&NodeId| world.machines[*node].is_durable();
-        let durable: Vec<NodeId> = up.iter().filter(spared).copied().collect();
-        let Some(lost) = durable.into_iter().find(|node| can_be_spared(world, *node)) else { return };
+        let is_durable = |node: &&NodeId| world.machines[*node].is_durable();
+        let durable: Vec<NodeId> = up.iter().filter(is_durable).copied().collect();
+        let Some(lost) = durable.into_iter().find(|node| may_be_lost(world, *node)) else { return };
         let mut others: Vec<NodeId> = up.iter().copied().filter(|node| *node != lost).collect();
         others.shuffle(&mut world.rng);
         if let [behind, leading, ..] = others[..] {
@@ -496,7 +496,7 @@ fn stall(world: &mut World, node: NodeId) {
 fn damage(world: &mut World, up: &[NodeId]) {
     let is_durable = |node: &&NodeId| world.machines[*node].is_durable() && !world.machines[*node].is_leaving;
     let durable: Vec<NodeId> = up.iter().filter(is_durable).copied().collect();
-    let Some(node) = durable.into_iter().find(|node| can_be_spared(world, *node)) else { return };
+    let Some(node) = durable.into_iter().find(|node| may_be_lost(world, *node)) else { return };
     world.count("damaged disks");
     let power = world.rng.random();
     world.crash(node, power);
@@ -566,7 +566,7 @@ fn leader_of(world: &mut World, partition: PartitionId) -> Option<NodeId> {
 
 /// Whether every group continues without the node: its leader with the highest term says so, and the others have had
 /// time to learn and to persist who votes.
-fn can_be_spared(world: &mut World, node: NodeId) -> bool {
+fn may_be_lost(world: &mut World, node: NodeId) -> bool {
     let now = world.now;
     // A child that no node has founded yet is a part of its parent.
     let exists = |partition: &PartitionId| {

@@ -12,9 +12,9 @@ pub(crate) const MAX_CACHE_LIST: usize = 4096;
 
 /// Stands for a key. Two keys with the same fingerprint only displace each other from a cache.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Fingerprint(u64);
+pub(crate) struct KeyFingerprint(u64);
 
-impl Fingerprint {
+impl KeyFingerprint {
     pub(crate) const MAX: Self = Self(u64::MAX);
 
     pub(crate) fn new(database: Database, name: &[u8]) -> Self {
@@ -36,11 +36,11 @@ impl KeyFilter {
         Self(operation.uncached().map_or(u64::MAX, |keys| keys.fold(0, |bits, key| bits | Self::bit(key))))
     }
 
-    fn bit(key: Fingerprint) -> u64 {
+    fn bit(key: KeyFingerprint) -> u64 {
         1 << (key.0 % 64)
     }
 
-    pub(crate) fn may_have(self, key: Fingerprint) -> bool {
+    pub(crate) fn may_have(self, key: KeyFingerprint) -> bool {
         self.0 & Self::bit(key) != 0
     }
 }
@@ -54,11 +54,11 @@ impl Operation {
     }
 
     /// The keys that no cache may answer for when this is proposed. `None`: all keys of the partition.
-    pub(crate) fn uncached(&self) -> Option<impl Iterator<Item = Fingerprint>> {
+    pub(crate) fn uncached(&self) -> Option<impl Iterator<Item = KeyFingerprint>> {
         let (one, part) = match self.effect().target {
-            Target::Key { key, .. } => (Some(Fingerprint::new(Database::FIRST, key)), None),
+            Target::Key { key, .. } => (Some(KeyFingerprint::new(Database::FIRST, key)), None),
             _ if planted(Mutation::OnlyPlainWritesRecall) => (None, None),
-            Target::Collection(key, _) => (Some(Fingerprint::of(key)), None),
+            Target::Collection(key, _) => (Some(KeyFingerprint::of(key)), None),
             Target::Part(part, _) => (None, Some(part)),
             Target::AllKeys(_) | Target::Imported(_) => return None,
             // Clients go on in another swarm, which may have the keys that are absent here.
@@ -69,7 +69,7 @@ impl Operation {
             Target::Held(_) | Target::Lock(_) | Target::Dataset { .. } | Target::Records => (None, None),
         };
         let changes = part.into_iter().flat_map(|part| &part.changes);
-        Some(one.into_iter().chain(changes.map(|(key, _)| Fingerprint::of(key))))
+        Some(one.into_iter().chain(changes.map(|(key, _)| KeyFingerprint::of(key))))
     }
 }
 
@@ -95,7 +95,7 @@ pub struct CacheRenewal {
     pub(crate) partitions: Vec<PartitionId>,
     /// Keys that the cache has evicted, each with the number of the read that brought it.
     #[serde(deserialize_with = "at_most::<_, _, MAX_CACHE_LIST>")]
-    pub(crate) evicted: Vec<(PartitionId, Fingerprint, u64)>,
+    pub(crate) evicted: Vec<(PartitionId, KeyFingerprint, u64)>,
     /// Whether the request stays at the node until there is a recall, or the next renewal is due.
     pub(crate) waits: bool,
 }
@@ -112,7 +112,7 @@ impl CacheRenewal {
 /// The answer to a [`CacheRenewal`]. Its leases hold only for a cache that has carried out its recalls.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CacheRenewed {
-    /// Those that the cache has not confirmed, oldest first.
+    /// The recalls that the cache has not confirmed, oldest first.
     #[serde(deserialize_with = "at_most::<_, _, MAX_CACHE_LIST>")]
     pub(crate) recalls: Vec<CacheRecall>,
     /// Each lease that was asked for and exists, with the microseconds from the request's arrival to its end.
@@ -125,6 +125,6 @@ pub struct CacheRenewed {
 pub(crate) struct CacheRecall {
     pub(crate) partition: PartitionId,
     /// `None`: the lease, and so all keys of the partition.
-    pub(crate) key: Option<Fingerprint>,
+    pub(crate) key: Option<KeyFingerprint>,
     pub(crate) number: u64,
 }

@@ -67,7 +67,7 @@ mod transaction;
 mod work;
 
 pub use cache::{CacheGrant, CacheRenewal, CacheRenewed};
-pub(crate) use cache::{CacheRecall, Fingerprint, KeyFilter, MAX_CACHE_LIST};
+pub(crate) use cache::{CacheRecall, KeyFilter, KeyFingerprint, MAX_CACHE_LIST};
 pub use collection::{Edited, Edits};
 pub use command::{
     Command, LimitError, MAX_KEY_BYTES, MAX_VALUE_BYTES, Operation, Origin, PartitionTime, Reply,
@@ -152,7 +152,7 @@ pub struct StateMachine {
     calendar: Calendar,
     /// Index of the command applied last.
     applied: u64,
-    // Added to log indexes to make versions. Invariant: at most MAX_VERSION_FLOOR; never decreases.
+    // Added to log indexes to make versions, and only ever raised. Invariant: at most MAX_VERSION_FLOOR.
     version_offset: u64,
     /// The offset after the last recovery without a majority; 0: there was none.
     generation: u64,

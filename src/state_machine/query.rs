@@ -478,7 +478,7 @@ pub enum Watch {
     Lease(LeaseRequest),
     /// Ends the caller's lease in the partition, if it has one. Answered by [`Answer::Lease`].
     EndLease {
-        /// As in its request.
+        /// The holder that asked for the lease.
         holder: u32,
     },
 }

@@ -19,7 +19,7 @@ const RESTORED_PER_US: usize = 16;
 
 /// What to do next about a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Work {
+pub(crate) struct NextWork {
     /// Estimated microseconds of the node's task.
     pub(crate) micros: usize,
     /// Whether so much is due that [`StateMachine::expire_ahead`] should come first.
@@ -30,7 +30,7 @@ pub(crate) struct Work {
 
 impl StateMachine {
     /// Estimates the next command, for a node that works for about `slice_us` at a time.
-    pub(crate) fn work(&self, command: &Command, slice_us: usize) -> Work {
+    pub(crate) fn work(&self, command: &Command, slice_us: usize) -> NextWork {
         let (time, operation) = (self.time.max(command.time), &command.operation);
         let due = self.keys_due(time).map(drop).chain(self.locks.due_by(time).map(drop));
         let expiry = KEY_US * due.take(slice_us + 1).count();
@@ -58,7 +58,7 @@ impl StateMachine {
         let is_long = is_long_flush || is_long_split;
         // Each piece brings the next one, so even the smallest must count.
         let least = if matches!(operation, Operation::FinishPiece { .. }) { slice_us / 16 } else { 0 };
-        Work {
+        NextWork {
             micros: expiry + keys.max(least) + collections.unwrap_or(0),
             expires_ahead: expiry > if is_long { 0 } else { KEY_US * slice_us },
             precomputes: (collections.is_none() || is_long) && !self.is_locked_for(operation),

@@ -20,7 +20,7 @@ const LOCK_FILE: &str = "lock";
 /// What the root of a new ext4 file system contains.
 const LOST_AND_FOUND: &str = "lost+found";
 /// Suffix of a file that is being written.
-pub(super) const UNFINISHED: &str = ".tmp";
+pub(super) const TEMP_SUFFIX: &str = ".tmp";
 /// Suffix of a swarm's directory that is being removed.
 const REMOVED: &str = ".removed";
 /// Suffix of a swarm's directory that is kept until the user decides.
@@ -79,7 +79,7 @@ impl DataDir {
         for name in names {
             if name.ends_with(REMOVED) {
                 dir.inner.disk.remove_dir(&path.join(name)).map_err(io)?;
-            } else if name.ends_with(UNFINISHED) && (has_format || name != FORMAT_UNFINISHED) {
+            } else if name.ends_with(TEMP_SUFFIX) && (has_format || name != FORMAT_UNFINISHED) {
                 dir.inner.disk.remove(&path.join(name)).map_err(io)?;
             }
         }
@@ -316,7 +316,7 @@ pub(super) fn load(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, File
 
 /// Replaces a small file durably and atomically.
 pub(super) fn replace(disk: &dyn Disk, dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
-    let unfinished = dir.join(format!("{name}{UNFINISHED}"));
+    let unfinished = dir.join(format!("{name}{TEMP_SUFFIX}"));
     let written = disk.create(&unfinished).and_then(|file| {
         file.write_all_at(bytes, 0)?;
         file.sync()

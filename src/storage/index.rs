@@ -12,7 +12,7 @@ use crate::id::{PartitionId, ReplicaId};
 pub(super) struct SegmentIndex {
     pub(super) summary: Summary,
     /// For each replica, the segments of its entries.
-    // Invariant: index and segment both increase.
+    // Invariant: `first` increases, and `segment` never decreases.
     extents: BTreeMap<PartitionId, VecDeque<Extent>>,
     /// Snapshot files that are no longer referenced.
     obsolete: Vec<String>,

@@ -60,7 +60,7 @@ pub(super) struct OpenSegment {
     /// Offset of the next record.
     pub(super) offset: u64,
     /// Up to this offset, the file's blocks are allocated.
-    // Invariant: offset <= filled. Otherwise allocating would overwrite records with zeros.
+    // Invariant: offset <= allocated. Otherwise allocating would overwrite records with zeros.
     pub(super) allocated: u64,
     /// Offset after the summary that begins the segment.
     pub(super) begin: u64,

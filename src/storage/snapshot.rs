@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use std::path::Path;
 
 use super::StoreStats;
-use super::dir::UNFINISHED;
+use super::dir::TEMP_SUFFIX;
 use super::disk::{Disk, File, SYNC_BYTES};
 use super::format::{self, SnapshotFile, StateDescription};
 use super::segment::WriteError;
@@ -24,7 +24,7 @@ pub(super) fn write_snapshot<'d>(
     let StateDescription { partition, replica, index, term, .. } = *description;
     let named = SnapshotFile { index, term, sequence, bytes: 0, checksum: 0 };
     let name = named.name(partition, replica);
-    let unfinished = dir.join(format!("{name}{UNFINISHED}"));
+    let unfinished = dir.join(format!("{name}{TEMP_SUFFIX}"));
     let written = disk.create(&unfinished).map_err(WriteError::of).and_then(|file| {
         let (bytes, checksum) = fill(&*file, description, stats, next)?;
         Ok(SnapshotFile { bytes, checksum, ..named })

@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::dir::{self, FileError, UNFINISHED};
+use super::dir::{self, FileError, TEMP_SUFFIX};
 use super::disk::{BLOCK_BYTES, Disk, is_full};
 use super::format::{self, Data, End, LoggedWrite, RecordKind, SnapshotFile, StateDescription, Summary};
 use super::index::SegmentIndex;
@@ -182,7 +182,7 @@ impl LogWriter {
         let used: BTreeSet<String> = self.index.state_files().collect();
         let live: BTreeSet<u64> = self.segments.iter().map(|segment| segment.number).collect();
         for name in names {
-            let unused = name.ends_with(UNFINISHED)
+            let unused = name.ends_with(TEMP_SUFFIX)
                 || (name.ends_with(STATE_SUFFIX) && !used.contains(name))
                 || segment_number(name)
                     .is_some_and(|number| number != self.current.number && !live.contains(&number));

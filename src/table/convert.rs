@@ -12,7 +12,7 @@ use super::rows::{Cut, LineEnd, READ_BYTES, Row, Rows, Syntax};
 use super::{InputKind, Keying, Purpose, Reading, Tally, shown};
 use crate::dataset::{Format, MAX_RECORD_BYTES};
 use crate::sort::Key;
-use crate::text::{self, Decoder, Encoding, Reader};
+use crate::text::{self, Encoding, Reader, TextDecoder};
 
 type Source<'a> = Rows<Box<dyn Read + 'a>>;
 
@@ -244,7 +244,7 @@ impl Converter {
                     .then(|| self.charset.code_page(rows.lines_ahead(), is_table))
                 {
                     Some(Some(page)) => {
-                        let decoded = Box::new(Decoder::new(rows.into_rest(), page));
+                        let decoded = Box::new(TextDecoder::new(rows.into_rest(), page));
                         Ok((Source::new(decoded)?, Encoding::CodePage(page), None))
                     }
                     _ => Ok((rows, encoding, mark_bytes)),

@@ -92,7 +92,7 @@ impl DateNotation {
     /// If the cell is no date, can be read in two ways, or is written in another way than those before it.
     pub(super) fn read(&mut self, cell: &[u8]) -> Result<[u8; 12], String> {
         let wrong = |why: &str| format!("{} {why}", shown(cell));
-        let written = Written::of(cell).ok_or_else(|| wrong("is not a date or a time"))?;
+        let written = DateParts::of(cell).ok_or_else(|| wrong("is not a date or a time"))?;
         let date = match (written.fixed_order(), self.order) {
             (Some(DateOrder::Dmy), Some(DateOrder::Ymd)) if written.has_short_year() => {
                 written.date(DateOrder::Ymd)
@@ -144,7 +144,7 @@ impl DateNotation {
 /// Whether a cell is a date or a time, with the day or the month first.
 pub(super) fn is_date(cell: &[u8]) -> bool {
     let reads = |order| DateNotation { order: Some(order), ..DateNotation::default() }.read(cell).is_ok();
-    Written::of(cell).is_some() && (reads(DateOrder::Dmy) || reads(DateOrder::Mdy))
+    DateParts::of(cell).is_some() && (reads(DateOrder::Dmy) || reads(DateOrder::Mdy))
 }
 
 /// Whether dates like this one are in order as text: the year comes first, and all numbers have their full length.
@@ -158,7 +158,7 @@ pub(super) fn sorts_as_text(date: &[u8]) -> bool {
 
 /// The parts of a cell.
 #[derive(Default)]
-struct Written {
+struct DateParts {
     /// The numbers of the date, each with its count of digits. None if there is only a time.
     numbers: Vec<(u32, usize)>,
     /// The month, if it has a name. It is then the second of the numbers.
@@ -167,7 +167,7 @@ struct Written {
     zone: Option<FixedOffset>,
 }
 
-impl Written {
+impl DateParts {
     fn of(cell: &[u8]) -> Option<Self> {
         let cell = str::from_utf8(cell.trim_ascii()).ok().filter(|cell| cell.len() <= MAX_DATE_BYTES)?;
         let mut text: String = cell.chars().map(narrow).flat_map(char::to_lowercase).collect();

@@ -7,7 +7,7 @@ use memchr::memchr_iter;
 use super::{READ_BYTES, invalid};
 
 /// Fails on what [`Encoder`](super::Encoder) would not write back byte for byte.
-pub(crate) struct Decoder<R> {
+pub(crate) struct TextDecoder<R> {
     source: R,
     has_ended: bool,
     state: encoding_rs::Decoder,
@@ -17,7 +17,7 @@ pub(crate) struct Decoder<R> {
     line: usize,
 }
 
-impl<R: Read> Decoder<R> {
+impl<R: Read> TextDecoder<R> {
     pub(crate) fn new(source: R, encoding: &'static encoding_rs::Encoding) -> Self {
         let state = encoding.new_decoder_without_bom_handling();
         Self { source, has_ended: false, state, decoded: Cursor::default(), waiting: Vec::new(), line: 1 }
@@ -51,7 +51,7 @@ impl<R: Read> Decoder<R> {
     }
 }
 
-impl<R: Read> Read for Decoder<R> {
+impl<R: Read> Read for TextDecoder<R> {
     fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         loop {
             let count = self.decoded.read(bytes)?;

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
 
-use super::Decoder;
+use super::TextDecoder;
 
 /// Most words from which a code page is guessed.
 const MAX_GUESSED_WORDS: usize = 4096;
@@ -98,6 +98,6 @@ pub(crate) fn guess(lines: &[u8]) -> Option<CodePage> {
     }
     let likeliest = detector.guess(None, Utf8Detection::Deny);
     let extended = (likeliest == encoding_rs::GBK).then_some(encoding_rs::GB18030);
-    let fits = |page: &CodePage| io::copy(&mut Decoder::new(lines, page), &mut io::sink()).is_ok();
+    let fits = |page: &CodePage| io::copy(&mut TextDecoder::new(lines, page), &mut io::sink()).is_ok();
     std::iter::once(likeliest).chain(extended).find(fits)
 }

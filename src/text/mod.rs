@@ -2,7 +2,7 @@
 //!
 //! Everything that reads a user's text reads it through a [`Reader`], and so gets the same bytes for all these forms.
 //! Text in a code page passes unchanged: its line ends, separators and digits are those of ASCII. A caller that knows
-//! or [guesses](guess) the code page adds a [`Decoder`].
+//! or [guesses](guess) the code page adds a [`TextDecoder`].
 
 mod decoder;
 mod encoder;
@@ -16,7 +16,7 @@ use std::path::Path;
 
 use flate2::read::MultiGzDecoder;
 
-pub(crate) use decoder::Decoder;
+pub(crate) use decoder::TextDecoder;
 pub(crate) use encoder::Encoder;
 pub(crate) use encoding::{CodePage, Encoding, guess};
 
@@ -63,8 +63,8 @@ impl<'a> Reader<'a> {
         let head = head.strip_prefix(encoding.mark()).unwrap_or(&head).to_vec();
         let text = Cursor::new(head).chain(source);
         let decoded: Box<dyn Read + Send + 'a> = match encoding {
-            Encoding::Utf16Le => Box::new(Decoder::new(text, encoding_rs::UTF_16LE)),
-            Encoding::Utf16Be => Box::new(Decoder::new(text, encoding_rs::UTF_16BE)),
+            Encoding::Utf16Le => Box::new(TextDecoder::new(text, encoding_rs::UTF_16LE)),
+            Encoding::Utf16Be => Box::new(TextDecoder::new(text, encoding_rs::UTF_16BE)),
             _ => Box::new(text),
         };
         Ok(Self { decoded: BufReader::with_capacity(READ_BYTES, decoded), encoding, is_packed })

@@ -80,7 +80,7 @@ fn a_code_page_is_guessed_read_in_pieces_of_any_size_and_written_back() {
         let bytes = Encoder::new(encoding, false).encode(text.as_bytes()).unwrap();
         assert_eq!(guess(&bytes), Some(page), "{text}");
         for piece in [1, 2, 3, 1000] {
-            assert_eq!(io::read_to_string(Decoder::new(Trickle(&bytes, piece), page)).unwrap(), text);
+            assert_eq!(io::read_to_string(TextDecoder::new(Trickle(&bytes, piece), page)).unwrap(), text);
         }
     }
     for bytes in [&b"ASCII"[..], "Zoë".as_bytes(), b"Zo\xc3\xab\nZ\xc3\xbcrich\nZo\xeb"] {
@@ -93,7 +93,7 @@ fn a_code_page_is_guessed_read_in_pieces_of_any_size_and_written_back() {
 fn what_a_code_page_would_not_write_back_is_refused_with_its_line() {
     // No character, half of one, and the second code of one.
     for bytes in [&b"a\n\x83\x41\n\x83 \n"[..], b"a\nb\n\x83", b"a\nb\n\x87\x90\n"] {
-        let error = io::read_to_string(Decoder::new(bytes, encoding_rs::SHIFT_JIS)).unwrap_err();
+        let error = io::read_to_string(TextDecoder::new(bytes, encoding_rs::SHIFT_JIS)).unwrap_err();
         assert!(error.to_string().starts_with("line 3 is not in Shift_JIS"), "{error}");
     }
 }

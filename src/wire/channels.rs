@@ -44,7 +44,7 @@ pub enum ChannelRequest {
         #[serde(deserialize_with = "at_most::<_, _, MAX_TOPICS>")]
         topics: Vec<Topic>,
     },
-    /// The same for one topic, with those who listen to a pattern that fits it.
+    /// Counts the subscribers of one topic, including those of patterns that match it.
     Receivers {
         /// The server that asks. Its own clients are left out.
         server: u128,

@@ -531,7 +531,7 @@ pub enum Message {
         #[serde(with = "crate::codec::bytes")]
         bytes: Vec<u8>,
     },
-    /// Raft messages: those of all groups in one turn, in one message.
+    /// Raft messages: those of all groups in one pass, in one message.
     Groups {
         /// Members of other swarms ignore the message.
         swarm: SwarmId,

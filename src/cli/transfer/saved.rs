@@ -14,7 +14,7 @@ use crate::cli::exit::Failure;
 use crate::cli::progress::copying;
 use crate::cli::render::{Output, note, visible};
 use crate::client::FileError;
-use crate::client::backup::{BackupContents, BackupMethod, Reader};
+use crate::client::backup::{BackupContents, BackupMethod, BackupReader};
 use crate::dataset::SCRIPT_PREFIX;
 use crate::report::plural::counted;
 use crate::state_machine::logged::Kind;
@@ -139,9 +139,9 @@ async fn open(path: &Path) -> Result<File, Failure> {
     File::open(path).await.map_err(|error| unreadable(path, &error.into()))
 }
 
-async fn verified(file: &mut File) -> Result<Reader<'_, File>, FileError> {
+async fn verified(file: &mut File) -> Result<BackupReader<'_, File>, FileError> {
     let bar = copying(Some(file.metadata().await?.len()));
-    let mut reader = Reader::begin(file).await?;
+    let mut reader = BackupReader::begin(file).await?;
     reader.verify(|bytes| bar.set_position(bytes)).await?;
     Ok(reader)
 }

@@ -46,7 +46,7 @@ const MAX_MOMENTS: u32 = 20;
 const MOMENT_PAUSE: Duration = Duration::from_millis(200);
 /// The lease for which writers wait if the client dies. A leader ends it at its next tick, up to 50 ms later.
 const LEASE_MS: u32 = 45;
-/// Tries with that lease. Later ones last as long as the fastest try took, and half as long again: the leaders are far.
+/// Tries with [`LEASE_MS`]. After them the leaders count as distant, and a lease lasts 1.5 times the fastest try.
 const SHORT_MOMENTS: u32 = 3;
 /// Rounds in search of a cut before the backup fails. It usually takes three.
 const MAX_ROUNDS: u32 = 100;
@@ -99,7 +99,7 @@ pub struct BackupSummary {
 }
 
 impl BackupSummary {
-    /// Without what follows the partitions.
+    /// Summarizes the header and the partitions, but not the later sections.
     pub(super) fn of(header: Header, contents: &BackupContents, snapshots: &[Verified]) -> Self {
         Self {
             swarm: header.swarm,

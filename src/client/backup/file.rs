@@ -100,7 +100,7 @@ pub(crate) struct BackupContents {
 }
 
 impl BackupContents {
-    /// Of a backup that is taken now.
+    /// The contents of a backup that is taken now.
     pub(super) fn new(method: BackupMethod) -> Self {
         Self { taken_ms: Some(Clock::unix_ms()), method, order: Vec::new(), missing: Vec::new() }
     }

@@ -21,6 +21,6 @@ pub use restore::{RESTORE_LEAP, RestoreError, RestoreProgress, RestoreSummary};
 pub(crate) use cut::{Completion, Cutter, LogEnds};
 pub(crate) use fetch::fetch_keys;
 pub(crate) use file::{BackupContents, BackupMethod, MAGIC, Section, Writer};
-pub(crate) use reader::Reader;
+pub(crate) use reader::BackupReader;
 pub(crate) use restore::restore_keys;
 pub(crate) use stale::fetch_copies;

@@ -62,7 +62,7 @@ struct SecondPass {
 }
 
 /// Reads a backup: [`verify`](Self::verify) it, then read it partition by partition, as often as needed.
-pub(crate) struct Reader<'a, R> {
+pub(crate) struct BackupReader<'a, R> {
     inner: &'a mut R,
     /// Where the backup begins in the file, and how far it is read from there.
     begin: u64,
@@ -78,7 +78,7 @@ pub(crate) struct Reader<'a, R> {
     completion: Completion,
 }
 
-impl<'a, R: AsyncRead + AsyncSeek + Unpin> Reader<'a, R> {
+impl<'a, R: AsyncRead + AsyncSeek + Unpin> BackupReader<'a, R> {
     pub(crate) async fn begin(inner: &'a mut R) -> Result<Self, FileError> {
         let mut reader = Self {
             begin: inner.stream_position().await?,

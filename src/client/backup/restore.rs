@@ -18,7 +18,7 @@ use tokio::io::{AsyncRead, AsyncSeek};
 use super::super::call::{Action, Call, unexpected};
 use super::super::{Client, Error, Map, PartitionRef};
 use super::file::{BackupMethod, FileError};
-use super::reader::Reader;
+use super::reader::BackupReader;
 use crate::future::try_join_all;
 use crate::id::{FencingToken, PartitionId, SwarmId, Version};
 use crate::state_machine::{
@@ -139,7 +139,7 @@ impl Verified {
 /// Verifies a backup, and restores its partitions. The summary lacks what follows them.
 pub(crate) async fn restore_keys<F: AsyncRead + AsyncSeek + Unpin + Send>(
     client: &Client,
-    reader: &mut Reader<'_, F>,
+    reader: &mut BackupReader<'_, F>,
     mut progress: impl FnMut(RestoreProgress) + Send,
 ) -> Result<RestoreSummary, RestoreError> {
     let mut done = RestoreProgress::default();
@@ -226,7 +226,7 @@ fn interrupted(error: RestoreError, done: RestoreProgress) -> RestoreError {
 
 /// Reads the whole file.
 async fn verify<F: AsyncRead + AsyncSeek + Unpin + Send>(
-    reader: &mut Reader<'_, F>,
+    reader: &mut BackupReader<'_, F>,
     progress: impl FnMut(u64) + Send,
 ) -> Result<Verified, RestoreError> {
     let mut keys = 0;

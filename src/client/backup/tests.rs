@@ -36,7 +36,7 @@ async fn put_back(client: &Client, file: &[u8]) -> Result<RestoreSummary, Restor
 async fn read_both_ways(file: &[u8]) -> BTreeMap<Key, Imported> {
     let named = |item: Imported| Some((item.whole_key().filter(|_| item.has_value())?, item));
     let (mut file, mut whole, mut streamed) = (Cursor::new(file), BTreeMap::new(), Vec::new());
-    let mut reader = Reader::begin(&mut file).await.unwrap();
+    let mut reader = BackupReader::begin(&mut file).await.unwrap();
     reader.verify(|_| {}).await.unwrap();
     while let Some(state) = reader.next().await.unwrap() {
         whole.extend(state.imports().filter_map(named));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::leases::safe_share;
 use crate::id::Version;
 use crate::mutation::{Mutation, planted};
-use crate::state_machine::{CacheGrant, Database, Entry, Fingerprint, Key, Kind};
+use crate::state_machine::{CacheGrant, Database, Entry, Key, KeyFingerprint, Kind};
 use crate::time::Timestamp;
 
 /// A key gains a point with each read that finds it unchanged, and loses this many with each change. It is cached while
@@ -103,10 +103,10 @@ fn add_points(sum: &mut i8, points: i8) {
 
 /// Evicts by the CLOCK algorithm.
 pub(super) struct CachedKeys {
-    known: BTreeMap<Fingerprint, KnownKey>,
+    known: BTreeMap<KeyFingerprint, KnownKey>,
     copied_bytes: usize,
     limit: usize,
-    hand: Fingerprint,
+    hand: KeyFingerprint,
     last_read: u64,
     /// What young keys have earned. A new key takes one of these points, and is then cached from its first read. So keys
     /// that are read only once soon use them up.
@@ -119,7 +119,7 @@ impl CachedKeys {
             known: BTreeMap::new(),
             copied_bytes: 0,
             limit,
-            hand: Fingerprint::MAX,
+            hand: KeyFingerprint::MAX,
             last_read: 0,
             new_key_points: 0,
         }
@@ -134,7 +134,7 @@ impl CachedKeys {
     }
 
     /// The copy of a key, which is current if its lease runs.
-    pub(super) fn copy(&mut self, id: Fingerprint, key: &Key, now: Timestamp) -> Option<&KeyCopy> {
+    pub(super) fn copy(&mut self, id: KeyFingerprint, key: &Key, now: Timestamp) -> Option<&KeyCopy> {
         let known = self.known.get_mut(&id).filter(|known| matches!(known.holding, Holding::Copy(_)))?;
         known.gain(1, &mut self.new_key_points);
         match &known.holding {
@@ -144,7 +144,7 @@ impl CachedKeys {
     }
 
     /// The number for a read that asks for a grant. `None`: the key isn't worth one.
-    pub(super) fn expect_grant(&mut self, id: Fingerprint) -> Option<u64> {
+    pub(super) fn expect_grant(&mut self, id: KeyFingerprint) -> Option<u64> {
         let known = self.known.entry(id).or_insert_with(|| {
             let points = i8::from(self.new_key_points > 0);
             self.new_key_points -= points;
@@ -164,7 +164,7 @@ impl CachedKeys {
     /// Learns from a leader's answer how often a key changes.
     pub(super) fn note_read(&mut self, key: &Key, entry: Option<&Entry>) {
         let (version, fits) = (entry.map_or(Version(0), |entry| entry.version), self.fits(key, entry));
-        let known = self.known.entry(Fingerprint::of(key)).or_default();
+        let known = self.known.entry(KeyFingerprint::of(key)).or_default();
         let has_copy = matches!(known.holding, Holding::Copy(_));
         if !fits {
             known.age = TRIAL_LENGTH;
@@ -188,7 +188,7 @@ impl CachedKeys {
     /// Keeps what was granted to a read, unless the key was recalled since that began.
     pub(super) fn keep(&mut self, key: &Key, read: u64, grant: CacheGrant, asked: Timestamp) {
         let fits = self.fits(key, grant.entry.as_ref());
-        let Some(known) = self.known.get_mut(&Fingerprint::of(key)).filter(|_| fits) else { return };
+        let Some(known) = self.known.get_mut(&KeyFingerprint::of(key)).filter(|_| fits) else { return };
         if matches!(known.holding, Holding::Asking(number) if number == read)
             || planted(Mutation::LateGrantKept)
         {
@@ -209,8 +209,10 @@ impl CachedKeys {
     pub(super) fn take_copy(&mut self, name: &[u8]) -> Option<Box<KeyCopy>> {
         let has_copy =
             |known: &KnownKey| matches!(&known.holding, Holding::Copy(copy) if copy.key.name == name);
-        let known =
-            self.known.get_mut(&Fingerprint::new(Database::FIRST, name)).filter(|known| has_copy(known))?;
+        let known = self
+            .known
+            .get_mut(&KeyFingerprint::new(Database::FIRST, name))
+            .filter(|known| has_copy(known))?;
         // This change needs no recall, so the key may owe the points for one.
         add_points(&mut known.points, -CHANGE_COST);
         if known.points < -CHANGE_COST {
@@ -225,7 +227,7 @@ impl CachedKeys {
 
     /// Keeps the entry that a put has written, under the grant of the copy that was taken out for it.
     pub(super) fn put_back(&mut self, copy: &KeyCopy, entry: Entry) {
-        let Some(known) = self.known.get_mut(&Fingerprint::of(&copy.key)) else { return };
+        let Some(known) = self.known.get_mut(&KeyFingerprint::of(&copy.key)) else { return };
         if matches!(known.holding, Holding::Asking(read) if read == copy.read) {
             known.version = Some(entry.version);
         }
@@ -235,7 +237,7 @@ impl CachedKeys {
         self.keep(&copy.key, copy.read, CacheGrant { entry: Some(entry), ..copy.grant }, copy.asked);
     }
 
-    pub(super) fn recall(&mut self, id: Fingerprint) {
+    pub(super) fn recall(&mut self, id: KeyFingerprint) {
         if let Some(known) = self.known.get_mut(&id)
             && !matches!(known.holding.replace(Holding::Nothing, &mut self.copied_bytes), Holding::Nothing)
         {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::keys::KeyCopy;
 use crate::id::{NodeId, PartitionId};
 use crate::mutation::{Mutation, planted};
-use crate::state_machine::{CacheGrant, CacheRenewal, CacheRenewed, Fingerprint, MAX_CACHE_LIST};
+use crate::state_machine::{CacheGrant, CacheRenewal, CacheRenewed, KeyFingerprint, MAX_CACHE_LIST};
 use crate::time::Timestamp;
 
 /// Renewals begin when reads have paid for this long, and are never paid further ahead than that.
@@ -101,7 +101,7 @@ impl CacheLeases {
         if let Some(NodeRenewals { next, .. }) = self.nodes.get_mut(&copy.grant.node)
             && next.evicted.len() < MAX_CACHE_LIST
         {
-            next.evicted.push((copy.grant.partition, Fingerprint::of(&copy.key), copy.read));
+            next.evicted.push((copy.grant.partition, KeyFingerprint::of(&copy.key), copy.read));
         }
     }
 

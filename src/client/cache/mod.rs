@@ -14,7 +14,7 @@ use super::{Client, ClientState, Entry, Error, unexpected};
 use crate::access::Need;
 use crate::future::{Boxed, boxed, finish_anyway};
 use crate::id::{NodeId, Version};
-use crate::state_machine::{Answer, CacheRenewal, CacheRenewed, Fingerprint, Key, Kind, Operation, Query};
+use crate::state_machine::{Answer, CacheRenewal, CacheRenewed, Key, KeyFingerprint, Kind, Operation, Query};
 use crate::sync::lock;
 use crate::time::Timestamp;
 use crate::wire::{Consistency, Request, Response, Rpc};
@@ -51,7 +51,7 @@ pub(super) struct ReadCache {
 }
 
 /// How to answer a read.
-enum Lookup {
+enum CacheLookup {
     Hit(Option<Entry>),
     /// By this query, which asks for a grant.
     Ask(Query),
@@ -59,25 +59,25 @@ enum Lookup {
 }
 
 impl ReadCache {
-    /// Also returns a node at which renewals are to begin.
-    fn look_up(&mut self, key: &Key, now: Timestamp) -> (Lookup, Option<NodeId>) {
-        let id = Fingerprint::of(key);
+    /// Returns how to answer a read, and the node at which renewals must begin, if any.
+    fn look_up(&mut self, key: &Key, now: Timestamp) -> (CacheLookup, Option<NodeId>) {
+        let id = KeyFingerprint::of(key);
         let found = self
             .keys
             .copy(id, key, now)
             .and_then(|copy| Some((copy, self.leases.note_use(&copy.grant, now)?)));
         if let Some((copy, (true, renew_at))) = found {
             self.stats.hits += 1;
-            return (Lookup::Hit(copy.entry(now)), renew_at);
+            return (CacheLookup::Hit(copy.entry(now)), renew_at);
         }
         self.stats.misses += 1;
         if let Some((_, (_, renew_at))) = found {
-            return (Lookup::Plain, renew_at);
+            return (CacheLookup::Plain, renew_at);
         }
         let read = self.keys.expect_grant(id).filter(|_| self.asks_from <= now);
         self.evict();
-        let ask = |read| Lookup::Ask(Query::GetCached { key: key.clone(), holder: self.holder, read });
-        (read.map_or(Lookup::Plain, ask), None)
+        let ask = |read| CacheLookup::Ask(Query::GetCached { key: key.clone(), holder: self.holder, read });
+        (read.map_or(CacheLookup::Plain, ask), None)
     }
 
     /// Learns from the answer to a read that began at `asked`, and had this number if it asked for a grant.
@@ -202,9 +202,9 @@ impl<R: Rpc> Client<R> {
             drop(finish_anyway(renew_while_read(Arc::clone(&self.shared), Arc::clone(cache), node)));
         }
         let asking = match lookup {
-            Lookup::Hit(entry) => return Ok(entry),
-            Lookup::Ask(query) => Some(query),
-            Lookup::Plain => None,
+            CacheLookup::Hit(entry) => return Ok(entry),
+            CacheLookup::Ask(query) => Some(query),
+            CacheLookup::Plain => None,
         };
         self.erased().read_missed(cache, key, asking, plain, now).await
     }

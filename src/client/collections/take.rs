@@ -1,6 +1,6 @@
 //! Takes an element from a list, and may wait for one.
 //!
-//! The client waits at the list's leader, in one line with blocked Redis clients. Waiting takes nothing: the leader wakes
+//! The client waits at the list's leader, in one queue with blocked Redis clients. Waiting takes nothing: the leader wakes
 //! one client for each element, which then takes it with an ordinary write.
 
 use std::time::Duration;
@@ -55,7 +55,7 @@ impl Take {
         if !self.wait.is_zero() {
             let began = client.now();
             let place = client.place_since(Clock::unix_ms().saturating_mul(1000));
-            let _waiting = Waiting { list: &self.list, place };
+            let _waiting = ListWait { list: &self.list, place };
             let element = Watch::Elements { key: key.clone(), want: Some(Want::Element(Kind::List)), place };
             while let Some(left) = self.wait.checked_sub(client.now().since(began))
                 && let Ok(woken) = timeout(left, client.wait_until(&element)).await
@@ -89,12 +89,12 @@ impl IntoFuture for Take {
 }
 
 /// A place among the clients that wait for a list. Dropping it gives the place up, so that no element waits for it.
-struct Waiting<'a> {
+struct ListWait<'a> {
     list: &'a KeyHandle,
     place: (u64, u32),
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for ListWait<'_> {
     fn drop(&mut self) {
         let (KeyHandle { client, key, .. }, place) = (self.list.clone(), self.place);
         let leave = async move { drop(client.wait_for_elements(key, None, place).await) };

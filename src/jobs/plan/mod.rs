@@ -29,7 +29,7 @@ const ATTEMPTS: u32 = 16;
 const LEFT_TO_OTHERS: Duration = Duration::from_secs(2);
 /// A task is a straggler only if it takes longer than this.
 const STRAGGLER_AFTER: Duration = Duration::from_secs(3);
-/// And longer than the usual duration times this.
+/// A straggler takes more than this multiple of the usual duration.
 const STRAGGLER_TIMES: u32 = 2;
 
 const _: () = assert!(MAX_ATTEMPTS < ATTEMPTS);

@@ -37,7 +37,7 @@ impl MergeRange {
         }
         let opened = service.open(self.job)?;
         let merging = async {
-            let _turn = service.merges.acquire().await.map_err(|_| WorkError::Ended)?;
+            let _permit = service.merges.acquire().await.map_err(|_| WorkError::Ended)?;
             let _memory = service.memory(memory::of_merging(&self.runs)).await?;
             self.merge(service).await
         };

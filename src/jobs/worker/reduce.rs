@@ -36,7 +36,7 @@ impl ReduceRange {
         let _guard = stop.clone().drop_guard();
         let program = Execution::prepare(service, self.call.clone(), stop).await?;
         let reducing = async {
-            let _turn = service.merges.acquire().await.map_err(|_| WorkError::Ended)?;
+            let _permit = service.merges.acquire().await.map_err(|_| WorkError::Ended)?;
             let needed = memory::of_reducing(&self.runs, program.own_memory());
             let _memory = service.memory(needed).await?;
             self.reduce(service, program).await

@@ -61,15 +61,15 @@ impl Fetching {
         let moved = Arc::new(AtomicU64::new(0));
         let mut tasks = JoinSet::new();
         let mut sources = Vec::with_capacity(runs.len());
-        let turns = Arc::new(Semaphore::new(MAX_ASKED_PARTS));
+        let permits = Arc::new(Semaphore::new(MAX_ASKED_PARTS));
         let limit = part_bytes(runs.len());
         for run in runs {
             let (sender, receiver) = mpsc::channel(READ_AHEAD);
             let is_remote = run.node != service.me;
-            let (rpc, turns) = (service.client.rpc().clone(), Arc::clone(&turns));
+            let (rpc, permits) = (service.client.rpc().clone(), Arc::clone(&permits));
             let moved = is_remote.then(|| Arc::clone(&moved));
             tasks.spawn(boxed(
-                RangeFetch { rpc, swarm, job, range, run: *run, limit, turns, moved }.run(sender),
+                RangeFetch { rpc, swarm, job, range, run: *run, limit, permits, moved }.run(sender),
             ));
             sources.push(RunParts { parts: receiver, left: run.bytes });
         }
@@ -103,7 +103,7 @@ struct RangeFetch {
     run: RunRef,
     /// Bytes of a part.
     limit: u32,
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     /// Counts bytes from another node; `None`: the run is on this node.
     moved: Option<Arc<AtomicU64>>,
 }
@@ -128,7 +128,7 @@ impl RangeFetch {
         let Self { job, range, run: RunRef { node, task, .. }, limit, .. } = *self;
         let (mut tries, mut busy) = (0, Duration::ZERO);
         while tries < MAX_TRIES && busy < BUSY_LIMIT {
-            let turn = self.turns.acquire().await.ok()?;
+            let permit = self.permits.acquire().await.ok()?;
             let request = WorkRequest::Part { job, task, range, offset, limit };
             let request = Request::Work { swarm: self.swarm, request };
             match self.rpc.call(node, request, PART_LIMIT).await {
@@ -137,7 +137,7 @@ impl RangeFetch {
                 Ok(Response::Refused(Refusal::Overloaded)) => busy += PAUSE,
                 Err(RpcError::NotSent(_) | RpcError::Lost(_)) | Ok(_) => tries += 1,
             }
-            drop(turn);
+            drop(permit);
             tokio::time::sleep(PAUSE).await;
         }
         None

@@ -60,11 +60,11 @@ impl UploadedPrograms {
                     return Err(WorkError::Refused(format!("the program could not be fetched: {error}")));
                 }
             };
-            let turn = Arc::clone(&self.compiling).acquire_owned().await.map_err(|_| WorkError::Ended)?;
+            let permit = Arc::clone(&self.compiling).acquire_owned().await.map_err(|_| WorkError::Ended)?;
             let load = move || {
                 let loaded = runtime.load(&component);
                 // Held until the work ends, even if the caller no longer waits.
-                drop(turn);
+                drop(permit);
                 loaded
             };
             let loaded = service.compute(load).await?;

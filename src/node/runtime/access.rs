@@ -90,7 +90,7 @@ impl Runtime {
         }
     }
 
-    /// Also those with data that are away.
+    /// The present members, and the absent ones that hold data.
     fn members(&self) -> Result<BTreeSet<NodeId>, Refusal> {
         let known = self.core.view(self.clock.now())?.members.into_iter();
         let counts =
@@ -116,12 +116,16 @@ impl Runtime {
     }
 
     /// Goes by this list from now on. The future ends when it is saved.
-    fn adopt(&mut self, list: AccessList, spared: Option<NodeId>) -> impl Future<Output = ()> + use<> {
+    fn adopt(
+        &mut self,
+        list: AccessList,
+        still_answered: Option<NodeId>,
+    ) -> impl Future<Output = ()> + use<> {
         let saved = self.data.as_mut().and_then(|data| data.keep_access(&list));
         self.core.set_expelled(list.expelled());
         if let Some(old) = self.net.access_list().filter(|old| **old != list) {
             let is_rotated = old.secret() != list.secret();
-            self.net.set_access(list, spared);
+            self.net.set_access(list, still_answered);
             if is_rotated {
                 self.core.set_ticket(self.ticket());
                 self.event(NodeEvent::SecretChanged);

@@ -31,7 +31,7 @@ use tokio_util::sync::CancellationToken;
 use super::core::{Core, NodeEvent, Output, SealPurpose};
 use super::counters::{Counted, Counters};
 use super::data::Data;
-use super::dissolve::{Attempt, AttemptResult};
+use super::dissolve::{AttemptResult, DissolveAttempt};
 use super::inbox::{Inbox, Input, MAX_HELD, RenewalBatch, Respond};
 use super::pace::DiskPace;
 use super::rpc::NodeRpc;
@@ -40,10 +40,10 @@ use crate::hidden::Hidden;
 use crate::id::{NodeId, SwarmId};
 use crate::level::Level;
 use crate::net::{Net, NetEvent, Ticket, stand_back};
+use crate::request_map::RequestMap;
 use crate::ring::Span;
 use crate::state_machine::Operation;
 use crate::storage;
-use crate::tags::TagMap;
 use crate::time::{Clock, Timestamp};
 use crate::wire::{
     Listed, MAX_RENEWALS, MAX_WAIT_MS, NodeRequest, Refusal, Request, Response, RpcError, Status,
@@ -134,7 +134,7 @@ pub(super) struct Runtime {
     rpc: NodeRpc,
     net_events: mpsc::Receiver<NetEvent>,
     signals: Arc<NodeSignals>,
-    pending: TagMap<PendingRequest>,
+    pending: RequestMap<PendingRequest>,
     counters: Counters,
     /// Callers that wait until the leaderships are handed over.
     handing_over: Vec<oneshot::Sender<()>>,
@@ -172,7 +172,7 @@ impl Runtime {
             rpc,
             net_events,
             signals,
-            pending: TagMap::default(),
+            pending: RequestMap::default(),
             counters: Counters::default(),
             handing_over: Vec::new(),
             next_request_id: 0,
@@ -629,7 +629,7 @@ impl Runtime {
         let rpc = self.rpc.clone();
         self.sealing = Some(from);
         self.attempts.spawn(boxed(async move {
-            let attempt = Attempt { rpc: &rpc, from, partitions, into, id: attempt };
+            let attempt = DissolveAttempt { rpc: &rpc, from, partitions, into, id: attempt };
             let result = match purpose {
                 SealPurpose::Dissolve => attempt.dissolve().await,
                 SealPurpose::Break => attempt.break_seals().await,

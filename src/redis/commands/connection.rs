@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{Arguments, Command, Planned, answer, at_once, open, server, shown};
 use crate::redis::budget::no_memory;
 use crate::redis::reply::{Protocol, Reply};
-use crate::redis::server::Description;
+use crate::redis::server::ClientInfo;
 use crate::redis::session::{Session, is_ticket};
 use crate::state_machine::integer;
 use crate::sync::lock;
@@ -177,7 +177,7 @@ fn list(session: &Session, mut arguments: Arguments) -> Result<String, Reply> {
 
 /// One line for each connection that is wanted, by its id and by whether it listens to channels.
 fn described(session: &Session, is_wanted: impl Fn(u64, bool) -> bool) -> String {
-    let line = |(id, Description { began, is_subscriber, fields: [first, rest] }): (&u64, &Description)| {
+    let line = |(id, ClientInfo { began, is_subscriber, fields: [first, rest] }): (&u64, &ClientInfo)| {
         let age = session.now.since(*began).as_secs();
         is_wanted(*id, *is_subscriber).then(|| format!("{first} age={age} {rest}\n"))
     };

@@ -46,7 +46,7 @@ enum SetCondition {
     Absent,
     Present,
     Equal(Vec<u8>),
-    /// Also if it is absent.
+    /// The key is absent, or has another value.
     Unequal(Vec<u8>),
 }
 

@@ -3,7 +3,7 @@
 use super::*;
 use crate::client::tests::Net;
 use crate::id::Version;
-use crate::redis::execution::Store;
+use crate::redis::execution::PipelineStore;
 use crate::redis::plan::Slot;
 use crate::redis::tests::{answers, converse, session};
 use crate::state_machine::collection::AnyEntry;
@@ -438,7 +438,7 @@ async fn a_shortcut_answers_as_the_function_of_its_command() {
             });
             let expected = update.run(&mut [Slot::read(entry)]);
             assert_eq!(
-                Store::new(&client, &session(None).shared).run(plan()).await,
+                PipelineStore::new(&client, &session(None).shared).run(plan()).await,
                 expected,
                 "{command} {value:?}"
             );

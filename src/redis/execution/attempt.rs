@@ -9,11 +9,11 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use super::store::{PARALLEL_KEYS, Read, Store};
-use super::view::{Effects, Known, Missing, Question, Thread, Unfinished, View};
+use super::store::{PARALLEL_KEYS, PipelineStore, Read};
+use super::view::{AttemptState, CommandEffects, KeysView, Missing, Question, Thread, Unfinished};
 use crate::client::{Basis, Draft, Engine, Error, TransactionError};
-use crate::redis::failure::{Failure, too_much};
-use crate::redis::plan::{MAX_RANGE_BYTES, Output, Remote, Slot, Transaction};
+use crate::redis::failure::{ExecFailure, too_much};
+use crate::redis::plan::{CommandBatch, CommandOutput, MAX_RANGE_BYTES, Remote, Slot};
 use crate::state_machine::logged::Change;
 use crate::state_machine::{Edited, Key, MAX_KEY_BYTES, MAX_STAGED_KEYS};
 use crate::time::{Clock, Timestamp};
@@ -26,22 +26,22 @@ const MAX_TRIED_BYTES: usize = 4 * 1024 * 1024;
 const QUICK_TRIED_BYTES: usize = 256 * 1024;
 
 /// The output of each command. `None`: a key that the client watches has changed, and nothing happened.
-pub(super) type Executed = Result<Option<Vec<Output>>, Failure>;
+pub(super) type Executed = Result<Option<Vec<CommandOutput>>, ExecFailure>;
 
 /// Time that a transaction gets beyond the timeout: a second for 5000 keys, and one for 5 MB.
 fn extra_time(keys: usize, bytes: usize) -> Duration {
     Duration::from_micros((keys.min(MAX_STAGED_KEYS) * 200 + bytes / 5) as u64)
 }
 
-impl Store<'_> {
+impl PipelineStore<'_> {
     /// Runs the commands and changes the keys. None of the memory that this takes stays counted.
-    pub(super) async fn execute(&self, transaction: &Arc<Transaction>, engine: &mut Engine) -> Executed {
+    pub(super) async fn execute(&self, transaction: &Arc<CommandBatch>, engine: &mut Engine) -> Executed {
         let (before, due) = (self.memory.bytes(), self.due());
         if let Some(outputs) = self.execute_unread(transaction, engine).await? {
             return Ok(Some(outputs));
         }
         let result = engine
-            .run(|_| Attempt { store: self, transaction, before, began: Clock.now(), due }.draft())
+            .run(|_| ExecAttempt { store: self, transaction, before, began: Clock.now(), due }.draft())
             .await;
         self.memory.resize(before);
         match result? {
@@ -51,7 +51,7 @@ impl Store<'_> {
     }
 
     /// Sends the operations themselves, if the partitions can give all answers. `None`: they cannot.
-    async fn execute_unread(&self, transaction: &Transaction, engine: &mut Engine) -> Executed {
+    async fn execute_unread(&self, transaction: &CommandBatch, engine: &mut Engine) -> Executed {
         let Some(changes) = transaction.operations().map(Vec::from_iter) else { return Ok(None) };
         let has_edits = changes.iter().any(|(_, change)| matches!(change, Change::Edit { .. }));
         if has_edits && self.is_older() {
@@ -59,7 +59,7 @@ impl Store<'_> {
         }
         let extra_time = extra_time(changes.len(), changes.iter().map(|(_, change)| change.bytes()).sum());
         let draft = || Draft { changes: changes.clone(), extra_time, ..Draft::default() };
-        match engine.run(|_| std::future::ready(Ok::<_, Failure>(((), draft())))).await?.1 {
+        match engine.run(|_| std::future::ready(Ok::<_, ExecFailure>(((), draft())))).await?.1 {
             Ok(results) => Ok(Some(transaction.answers_to(&results))),
             // That command answers an error, and the others run.
             Err(TransactionError::Store(Error::NotAnInteger)) => Ok(None),
@@ -74,9 +74,9 @@ impl Store<'_> {
 }
 
 /// One attempt at a transaction.
-struct Attempt<'a> {
-    store: &'a Store<'a>,
-    transaction: &'a Arc<Transaction>,
+struct ExecAttempt<'a> {
+    store: &'a PipelineStore<'a>,
+    transaction: &'a Arc<CommandBatch>,
     /// The store's memory before the transaction.
     before: usize,
     /// By the machine's clock, which the threads of scripts can read.
@@ -85,14 +85,14 @@ struct Attempt<'a> {
     due: Timestamp,
 }
 
-impl Attempt<'_> {
-    async fn draft(self) -> Result<(Option<Vec<Output>>, Draft), Failure> {
+impl ExecAttempt<'_> {
+    async fn draft(self) -> Result<(Option<Vec<CommandOutput>>, Draft), ExecFailure> {
         let Self { store, before, due, .. } = self;
         store.memory.resize(before);
-        let Effects { outputs, draft, bytes, .. } = match self.effects().await {
-            Err(Failure::Changed(name)) => {
+        let CommandEffects { outputs, draft, bytes, .. } = match self.effects().await {
+            Err(ExecFailure::Changed(name)) => {
                 let draft = Draft { basis: Basis::Outdated(name), ..Draft::default() };
-                Effects { draft, ..Effects::default() }
+                CommandEffects { draft, ..CommandEffects::default() }
             }
             effects => effects?,
         };
@@ -104,8 +104,8 @@ impl Attempt<'_> {
     }
 
     /// Runs the commands to their end, and fetches what they need.
-    async fn effects(&self) -> Result<Effects, Failure> {
-        let (mut known, mut late_runs) = (Known::default(), 0);
+    async fn effects(&self) -> Result<CommandEffects, ExecFailure> {
+        let (mut known, mut late_runs) = (AttemptState::default(), 0);
         known.read = self.fetch(Missing { keys: self.declared_keys(), steps: Vec::new() }, 0).await?;
         loop {
             match self.run_commands(&mut known).await? {
@@ -118,7 +118,7 @@ impl Attempt<'_> {
                     }
                     match self.fetch(missing, known.read.len()).await {
                         // The script may never ask for what has failed.
-                        Err(failure @ Failure::Swarm(_)) if is_guess && !failure.is_of_the_swarm() => {}
+                        Err(failure @ ExecFailure::Swarm(_)) if is_guess && !failure.is_of_the_swarm() => {}
                         found => known.read.append(&mut found?),
                     }
                 }
@@ -137,7 +137,7 @@ impl Attempt<'_> {
     }
 
     /// Reads keys and tries steps, after so many keys were `read`. The transaction gets more time for all of that.
-    async fn fetch(&self, Missing { keys, steps }: Missing, read: usize) -> Result<Read, Failure> {
+    async fn fetch(&self, Missing { keys, steps }: Missing, read: usize) -> Result<Read, ExecFailure> {
         let store = self.store;
         store.postpone(self.due + extra_time(read + keys.len(), store.memory.bytes()));
         let tried = stream::iter(steps).map(|steps| self.try_steps(steps));
@@ -146,7 +146,7 @@ impl Attempt<'_> {
     }
 
     /// Asks the leader what would come of the steps that commands want to make.
-    async fn try_steps(&self, (key, mut remote): (Key, Remote)) -> Result<(), Failure> {
+    async fn try_steps(&self, (key, mut remote): (Key, Remote)) -> Result<(), ExecFailure> {
         let store = self.store;
         let (_under_way, mut all) = (store.reads.begin(&store.shared.reads).await, 0);
         loop {
@@ -157,7 +157,7 @@ impl Attempt<'_> {
                 None => store.client()?.try_edits(key.clone(), Some(remote.version), before, each).await?,
             };
             if tried.is_empty() {
-                return Err(Failure::Changed(key.name));
+                return Err(ExecFailure::Changed(key.name));
             }
             let bytes = size_of_val(&tried[..]) + tried.iter().map(Edited::bytes).sum::<usize>();
             store.count(bytes)?;
@@ -165,19 +165,22 @@ impl Attempt<'_> {
             store.postpone(self.due + extra_time(0, store.memory.bytes()));
             let has_more = remote.learn(tried) && all <= MAX_TRIED_BYTES;
             // Otherwise the command would join all earlier pages again for each one.
-            if !(has_more || (is_lone && all <= MAX_RANGE_BYTES && remote.turn_page())) {
+            if !(has_more || (is_lone && all <= MAX_RANGE_BYTES && remote.next_page())) {
                 return Ok(());
             }
         }
     }
 
     /// Runs the commands once. On another thread, they can ask for what they lack.
-    async fn run_commands(&self, known: &mut Known) -> Result<Result<Effects, Unfinished>, Failure> {
+    async fn run_commands(
+        &self,
+        known: &mut AttemptState,
+    ) -> Result<Result<CommandEffects, Unfinished>, ExecFailure> {
         let Self { store, transaction, before, .. } = *self;
         let has_many_elements =
             store.memory.bytes() > before + QUICK_TRIED_BYTES && known.read.values().any(Slot::is_remote);
         if transaction.scripts().next().is_none() && !has_many_elements {
-            match View::run(transaction, known, None) {
+            match KeysView::run(transaction, known, None) {
                 // It has much work: other tasks go on meanwhile.
                 Err(Unfinished::TooLong) => {}
                 result => return Ok(result),
@@ -197,18 +200,18 @@ impl Attempt<'_> {
         let run = store.shared.scripts.threads.run(expired, move |interpreter, stop| {
             let is_slow = &|| Clock.now() > half_time;
             let thread = Thread { interpreter, stop, is_slow, server: &server, connection: &connection };
-            (View::run(&transaction, &mut lent, Some(thread)), lent)
+            (KeysView::run(&transaction, &mut lent, Some(thread)), lent)
         });
         let (result, lent) = tokio::select! {
             biased;
-            ran = run => ran.map_err(Failure::Interrupted)?,
+            ran = run => ran.map_err(ExecFailure::Interrupted)?,
             Err(failure) = self.answer(questions, read) => return Err(failure),
         };
         *known = lent;
         Ok(result)
     }
 
-    async fn answer(&self, mut questions: mpsc::Receiver<Question>, read: usize) -> Result<(), Failure> {
+    async fn answer(&self, mut questions: mpsc::Receiver<Question>, read: usize) -> Result<(), ExecFailure> {
         // Answering fails if the thread no longer waits.
         while let Some(question) = questions.recv().await {
             match question {
@@ -238,7 +241,7 @@ mod tests {
             [(true, Duration::ZERO, true), (false, Duration::ZERO, false), (true, MAX_DEADLINE, false)]
         {
             // Extra time doesn't move half time.
-            let store = Store::new(&client.with_deadline(deadline), &server);
+            let store = PipelineStore::new(&client.with_deadline(deadline), &server);
             store.postpone(client.now() + MAX_DEADLINE);
             let mut scripts = merged(["eval return 1 k"; 2]);
             Arc::get_mut(&mut scripts).unwrap().is_merged = is_merged;

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::dispatch::{take_lock, try_again};
-use super::store::Store;
+use super::store::PipelineStore;
 use crate::client::{Client, Error, MAX_DEADLINE};
 use crate::future::{ALL_AT_ONCE, boxed, join_all};
 use crate::redis::failure::refusal;
@@ -44,7 +44,7 @@ struct Places<'a> {
     is_known: bool,
 }
 
-impl Store<'_> {
+impl PipelineStore<'_> {
     /// Runs a command that may wait. `Err`: the client has `left`, or the server stops.
     pub(in crate::redis) async fn wait(
         &self,

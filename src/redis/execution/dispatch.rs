@@ -8,10 +8,10 @@ use std::sync::Arc;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 
 use super::limits::note_limits;
-use super::store::{PARALLEL_KEYS, Store, operation};
+use super::store::{PARALLEL_KEYS, PipelineStore, operation};
 use crate::client::{ClaimTerms, Client, Error};
-use crate::redis::failure::{Failure, all_deleted, answer_to, refusal};
-use crate::redis::plan::{Output, Plan, Single, Slot, Transaction, Update, Watched};
+use crate::redis::failure::{ExecFailure, all_deleted, answer_to, refusal};
+use crate::redis::plan::{CommandBatch, CommandOutput, Plan, Single, Slot, Update, Watched};
 use crate::redis::reply::Reply;
 use crate::state_machine::collection::{Action, AnyEntry, Fault};
 use crate::state_machine::logged::Kind;
@@ -22,7 +22,7 @@ use crate::state_machine::{
 /// A command that pops several elements needs this much free memory: afterwards it cannot be refused.
 const POP_BYTES: usize = 1024 * 1024;
 
-impl Store<'_> {
+impl PipelineStore<'_> {
     /// Runs one command.
     pub(in crate::redis) async fn run(&self, plan: impl Borrow<Plan> + Into<Arc<Plan>>) -> Reply {
         if let Plan::Answer(reply) = plan.borrow() {
@@ -36,10 +36,10 @@ impl Store<'_> {
             }
         }
         // Most commands are about one key, and should not pay for the size of this future.
-        Box::pin(self.run_other(plan.into())).await.unwrap_or_else(Failure::into_reply)
+        Box::pin(self.run_other(plan.into())).await.unwrap_or_else(ExecFailure::into_reply)
     }
 
-    async fn run_other(&self, plan: Arc<Plan>) -> Result<Reply, Failure> {
+    async fn run_other(&self, plan: Arc<Plan>) -> Result<Reply, ExecFailure> {
         let reply = match &*plan {
             Plan::Answer(_) | Plan::Update(_) | Plan::Blocking(..) | Plan::Script(..) => {
                 self.transact_one(&plan).await?
@@ -73,7 +73,11 @@ impl Store<'_> {
     }
 
     /// Runs the parts of a command that is too large for a transaction. Other clients may see some done and others not.
-    async fn one_by_one(&self, parts: &[Update], join: fn(Vec<Reply>) -> Reply) -> Result<Reply, Failure> {
+    async fn one_by_one(
+        &self,
+        parts: &[Update],
+        join: fn(Vec<Reply>) -> Reply,
+    ) -> Result<Reply, ExecFailure> {
         let run =
             |number: usize| async move { self.run_directly(&parts[number]).await?.ok_or(Error::Locked) };
         let answers = stream::iter(0..parts.len()).map(run).buffered(PARALLEL_KEYS);
@@ -173,25 +177,25 @@ impl Store<'_> {
     }
 
     /// Runs one command as a transaction.
-    async fn transact_one(&self, step: &Arc<Plan>) -> Result<Reply, Failure> {
-        let alone = Transaction { steps: vec![Arc::clone(step)], watched: Watched::new(), is_merged: false };
+    async fn transact_one(&self, step: &Arc<Plan>) -> Result<Reply, ExecFailure> {
+        let alone = CommandBatch { steps: vec![Arc::clone(step)], watched: Watched::new(), is_merged: false };
         Ok(self.transact(&Arc::new(alone)).await?.and_then(|mut all| all.pop()).unwrap_or(Reply::Nil))
     }
 
     /// Runs the commands of a transaction, and then those that are not about keys. `None`: a key that the client watches
     /// has changed, and nothing happened.
-    pub(super) async fn transact(&self, own: &Arc<Transaction>) -> Result<Option<Vec<Reply>>, Failure> {
+    pub(super) async fn transact(&self, own: &Arc<CommandBatch>) -> Result<Option<Vec<Reply>>, ExecFailure> {
         self.find_scripts(own).await?;
         let result = self.commit(own).await;
         note_limits(own, &result);
         let Some(outputs) = result? else { return Ok(None) };
         self.extend();
-        let bytes: usize = outputs.iter().map(Output::memory).sum();
+        let bytes: usize = outputs.iter().map(CommandOutput::memory).sum();
         self.memory.resize(self.memory.bytes() + bytes);
         let mut replies = Vec::with_capacity(outputs.len());
-        for (Output(mut reply, messages), step) in outputs.into_iter().zip(&own.steps) {
+        for (CommandOutput(mut reply, messages), step) in outputs.into_iter().zip(&own.steps) {
             if let Plan::Server(command) = &**step {
-                reply = self.server_command(command.clone()).await.unwrap_or_else(Failure::into_reply);
+                reply = self.server_command(command.clone()).await.unwrap_or_else(ExecFailure::into_reply);
             }
             replies.push(reply);
             for message in messages {

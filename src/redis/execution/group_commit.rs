@@ -14,11 +14,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::attempt::Executed;
-use super::store::Store;
+use super::store::PipelineStore;
 use crate::client::{Engine, Error};
-use crate::redis::failure::Failure;
-use crate::redis::plan::{Plan, Transaction};
-use crate::redis::server::{Deadline, Dequeued, Waiting};
+use crate::redis::failure::ExecFailure;
+use crate::redis::plan::{CommandBatch, Plan};
+use crate::redis::server::{Deadline, Dequeued, QueuedCommit};
 use crate::state_machine::{LeaseMode, MAX_KEY_BYTES};
 use crate::sync::lock;
 
@@ -32,15 +32,18 @@ const MAX_TURN_WAIT: Duration = Duration::from_millis(500);
 const PIPELINE_ATTEMPTS: u32 = 3;
 /// After a partition has failed them, pipelines run apart for this long: many of them don't need it.
 const APART: Duration = Duration::from_secs(10);
-/// So many pipelines with so many commands in one commit are a crowd, which counts for this long.
-const CROWD: (usize, usize, Duration) = (8, 256, Duration::from_millis(50));
+/// A commit of so many pipelines and [`CROWD_COMMANDS`] is a crowd.
+const CROWD_PIPELINES: usize = 8;
+const CROWD_COMMANDS: usize = 256;
+/// After a crowd, pipelines queue for this long.
+const CROWD_DURATION: Duration = Duration::from_millis(50);
 /// The commit after a crowd waits this long for its clients. Otherwise they would take turns in two halves.
 const GATHER: Duration = Duration::from_millis(1);
 
-impl Store<'_> {
-    /// [`Store::execute`], together with others at the same key. Neighbours in a pipeline give up soon if they meet other
+impl PipelineStore<'_> {
+    /// [`PipelineStore::execute`], together with others at the same key. Neighbours in a pipeline give up soon if they meet other
     /// clients, unless they are scripts or have only one key.
-    pub(super) async fn commit(&self, own: &Arc<Transaction>) -> Executed {
+    pub(super) async fn commit(&self, own: &Arc<CommandBatch>) -> Executed {
         let is_pipeline = own.is_merged && own.scripts().next().is_none() && !own.has_one_key();
         let is_apart = || self.client.now() < *lock(&self.shared.apart_until);
         match own.queue_name() {
@@ -51,7 +54,7 @@ impl Store<'_> {
     }
 
     /// Commits with those that have the same first key.
-    async fn commit_at_key(&self, name: &[u8], own: &Arc<Transaction>) -> Executed {
+    async fn commit_at_key(&self, name: &[u8], own: &Arc<CommandBatch>) -> Executed {
         // Scripts at the same key nearly always spoil each other's attempts.
         let must_queue = own.scripts().any(|script| !script.is_read_only && !script.keys.is_empty());
         if !must_queue && let Some(result) = self.try_unqueued(name, own).await {
@@ -86,7 +89,7 @@ impl Store<'_> {
     }
 
     /// Commits with the other pipelines of this server.
-    async fn commit_pipeline(&self, own: &Arc<Transaction>) -> Executed {
+    async fn commit_pipeline(&self, own: &Arc<CommandBatch>) -> Executed {
         let is_crowded = || self.client.now() < *lock(&self.shared.crowded_until);
         if !is_crowded()
             && let Ok(_permit) = self.shared.lone_pipelines.try_acquire()
@@ -106,13 +109,13 @@ impl Store<'_> {
         let mut engine = self.engine(PIPELINE_ATTEMPTS)?;
         let (all, others) = head.merge(own, self.client.rights());
         let result = self.execute(&all, &mut engine).await;
-        // Without a turn, the next ones would meet again.
+        // Stay contended: without a turn, the next pipelines would conflict again.
         if engine.has_lost() || (turn.is_some() && !others.is_empty()) {
             self.client.note_contended(PIPELINES);
         }
         drop(turn);
-        if others.len() >= CROWD.0 && all.steps.len() >= CROWD.1 {
-            *lock(&self.shared.crowded_until) = self.client.now() + CROWD.2;
+        if others.len() >= CROWD_PIPELINES && all.steps.len() >= CROWD_COMMANDS {
+            *lock(&self.shared.crowded_until) = self.client.now() + CROWD_DURATION;
         }
         drop(head);
         let Err(failure) = result else { return share(result, others) };
@@ -134,7 +137,7 @@ impl Store<'_> {
     }
 
     /// Makes one attempt if no others are known to be at this name. `None`: it must queue.
-    async fn try_unqueued(&self, name: &[u8], own: &Arc<Transaction>) -> Option<Executed> {
+    async fn try_unqueued(&self, name: &[u8], own: &Arc<CommandBatch>) -> Option<Executed> {
         if self.client.is_contended(name) || self.shared.queues.has(name) {
             return None;
         }
@@ -145,7 +148,7 @@ impl Store<'_> {
         None
     }
 
-    async fn wait_in_queue(&self, name: &[u8], own: &Arc<Transaction>) -> Dequeued {
+    async fn wait_in_queue(&self, name: &[u8], own: &Arc<CommandBatch>) -> Dequeued {
         let dequeued = self.shared.queues.wait(name, own, self.client.rights().clone()).await;
         if let Dequeued::Head(_, Deadline::Renewed) | Dequeued::Alone(Deadline::Renewed) = dequeued {
             self.extend();
@@ -156,9 +159,9 @@ impl Store<'_> {
     /// Lets each of a group run by itself, after a failure that has changed nothing and may concern only some.
     async fn disband(
         &self,
-        own: &Arc<Transaction>,
-        others: Vec<Waiting>,
-        failure: Failure,
+        own: &Arc<CommandBatch>,
+        others: Vec<QueuedCommit>,
+        failure: ExecFailure,
         deadline: Deadline,
         attempts: u32,
     ) -> Executed {
@@ -178,7 +181,7 @@ impl Store<'_> {
 }
 
 /// Sends the others of a group their parts of its result, and returns that of the head.
-fn share(result: Executed, others: Vec<Waiting>) -> Executed {
+fn share(result: Executed, others: Vec<QueuedCommit>) -> Executed {
     let mut result = result.map(Option::unwrap_or_default);
     for other in others.into_iter().rev() {
         let theirs = result.as_mut().map(|all| all.split_off(all.len() - other.transaction.steps.len()));
@@ -187,7 +190,7 @@ fn share(result: Executed, others: Vec<Waiting>) -> Executed {
     result.map(Some)
 }
 
-impl Transaction {
+impl CommandBatch {
     /// Whether all its commands name the same key.
     fn has_one_key(&self) -> bool {
         let mut keys = self.steps.iter().flat_map(|step| step.keys());
@@ -231,8 +234,8 @@ mod tests {
     use crate::redis::tests::{merged, session};
 
     /// Commits a pipeline on keys of its own, and returns when that was done.
-    async fn pipeline(store: &Store<'_>, number: usize) -> Instant {
-        let sets = (0..CROWD.1 / CROWD.0).map(|key| format!("set {number}:{key} v"));
+    async fn pipeline(store: &PipelineStore<'_>, number: usize) -> Instant {
+        let sets = (0..CROWD_COMMANDS / CROWD_PIPELINES).map(|key| format!("set {number}:{key} v"));
         store.commit(&merged(sets)).await.unwrap();
         Instant::now()
     }
@@ -241,8 +244,8 @@ mod tests {
     async fn pipelines_that_have_met_others_wait_for_their_turn_but_not_for_long() {
         for (has_met, held, expected) in [(false, 100, 0), (true, 100, 100), (true, 400, 250)] {
             let (net, servers) = (Net::new().upgraded(), [(); 2].map(|()| session(None).shared.clone()));
-            let ours = Store::new(&net.client_drawing(1).with_deadline(1000 * MS), &servers[0]);
-            let turn = Store::new(&net.client_drawing(2), &servers[1]).take_turn().await.unwrap();
+            let ours = PipelineStore::new(&net.client_drawing(1).with_deadline(1000 * MS), &servers[0]);
+            let turn = PipelineStore::new(&net.client_drawing(2), &servers[1]).take_turn().await.unwrap();
             if has_met {
                 ours.client.note_contended(PIPELINES);
             }
@@ -261,7 +264,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_server_takes_turns_for_as_long_as_its_pipelines_queue() {
         let server = session(None).shared.clone();
-        let store = Store::new(&Net::new().upgraded().client(), &server);
+        let store = PipelineStore::new(&Net::new().upgraded().client(), &server);
         store.client.note_contended(PIPELINES);
         for clients in [2, 1] {
             for _ in 0..10 {
@@ -275,16 +278,16 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn after_a_crowd_pipelines_gather_for_one_commit() {
         let (net, server) = (Net::new().upgraded(), session(None).shared.clone());
-        let store = Store::new(&net.client(), &server);
+        let store = PipelineStore::new(&net.client(), &server);
         let requests = async |clients| {
             let before = net.asked();
             join_all((0..clients).map(|number| pipeline(&store, number))).await;
             net.asked() - before
         };
-        requests(2 * CROWD.0).await;
+        requests(2 * CROWD_PIPELINES).await;
         // One for each partition.
-        assert_eq!(requests(2 * CROWD.0).await, net.states().len());
-        sleep(CROWD.2).await;
+        assert_eq!(requests(2 * CROWD_PIPELINES).await, net.states().len());
+        sleep(CROWD_DURATION).await;
         assert!(requests(2).await > net.states().len());
     }
 }

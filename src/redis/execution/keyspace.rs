@@ -13,13 +13,13 @@ use std::sync::atomic::Ordering;
 use futures::{StreamExt as _, stream};
 use rand::seq::IndexedRandom as _;
 
-use super::store::Store;
+use super::store::PipelineStore;
 use crate::channels::glob;
 use crate::client::{Error, PartitionRef, unexpected};
 use crate::future::{join_all, try_join_all};
 use crate::id::PartitionId;
 use crate::level::{Level, UNFINISHED};
-use crate::redis::failure::{Failure, all_deleted};
+use crate::redis::failure::{ExecFailure, all_deleted};
 use crate::redis::reply::Reply;
 use crate::state_machine::logged::Kind;
 use crate::state_machine::{Answer, Database, DatabaseSize, KeyBytes, MAX_SCAN_ENTRIES, Operation, Query};
@@ -65,16 +65,16 @@ pub(super) fn total(all: &[Sizes], database: Database) -> (u64, u64) {
     sizes.fold((0, 0), |(keys, expiring), size| (keys + size.keys, expiring + size.expiring))
 }
 
-impl Store<'_> {
+impl PipelineStore<'_> {
     /// Asks whether the swarm has all databases. The first answer counts: other partitions may have no quorum.
-    pub(in crate::redis) async fn look_for_databases(&self) -> Result<(), Failure> {
+    pub(in crate::redis) async fn look_for_databases(&self) -> Result<(), ExecFailure> {
         let asked = self.partitions().await?.into_iter().map(|place| self.sizes_of(place));
         let mut answers = stream::iter(asked).buffer_unordered(PARALLEL_PARTITIONS);
         let mut last = unexpected();
         while let Some(answer) = answers.next().await {
             match answer {
                 Ok((level, _)) if level < Level::TWO => {
-                    return Err(Failure::Refused(Reply::error(UNFINISHED)));
+                    return Err(ExecFailure::Refused(Reply::error(UNFINISHED)));
                 }
                 Ok(_) | Err(Error::Split) => {
                     self.shared.has_databases.store(true, Ordering::Relaxed);
@@ -260,7 +260,7 @@ impl Store<'_> {
     }
 
     /// Deletes the keys of each partition at once.
-    pub(super) async fn flush(&self, database: Option<Database>) -> Result<Reply, Failure> {
+    pub(super) async fn flush(&self, database: Option<Database>) -> Result<Reply, ExecFailure> {
         let clear = |place| async move {
             let Some(key) = self.any_name(place, database).await? else { return Ok(Reply::Integer(0)) };
             if database != Some(Database::FIRST) {

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::attempt::Executed;
 use crate::client::{Error, TransactionError};
-use crate::redis::failure::Failure;
-use crate::redis::plan::{Plan, Transaction};
+use crate::redis::failure::ExecFailure;
+use crate::redis::plan::{CommandBatch, Plan};
 use crate::redis::reply::Reply;
 use crate::redis::scripts::Interrupted;
 
@@ -17,16 +17,16 @@ pub(crate) fn scripts_over_limit() -> u64 {
 }
 
 /// Counts the scripts of a transaction that have failed for their size or time, and warns once of each.
-pub(super) fn note_limits(transaction: &Transaction, result: &Executed) {
+pub(super) fn note_limits(transaction: &CommandBatch, result: &Executed) {
     for (number, step) in transaction.steps.iter().enumerate() {
         let Plan::Script(invocation, _) = &**step else { continue };
         let limit = match result {
             // Its scripts run again, each by itself.
             Err(_) if transaction.is_merged => return,
-            Err(Failure::Swarm(TransactionError::Store(error @ (Error::Limit(_) | Error::Refused(_))))) => {
-                error.to_string()
-            }
-            Err(Failure::Interrupted(why @ Interrupted::TooLong)) => why.to_string(),
+            Err(ExecFailure::Swarm(TransactionError::Store(
+                error @ (Error::Limit(_) | Error::Refused(_)),
+            ))) => error.to_string(),
+            Err(ExecFailure::Interrupted(why @ Interrupted::TooLong)) => why.to_string(),
             // Lua and commands report these to the script.
             Ok(Some(outputs)) if is_out_of_memory(&outputs[number].0) => "64 MiB of memory".to_owned(),
             _ => continue,

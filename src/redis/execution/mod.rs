@@ -20,4 +20,4 @@ mod unread;
 mod view;
 
 pub(crate) use limits::scripts_over_limit;
-pub(super) use store::Store;
+pub(super) use store::PipelineStore;

@@ -12,9 +12,9 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc;
 
-use super::store::Store;
-use crate::redis::failure::Failure;
-use crate::redis::plan::{Plan, Transaction};
+use super::store::PipelineStore;
+use crate::redis::failure::ExecFailure;
+use crate::redis::plan::{CommandBatch, Plan};
 use crate::redis::reply::Reply;
 use crate::redis::scripts::Interrupted;
 
@@ -42,7 +42,7 @@ fn groups(plans: Vec<Plan>) -> VecDeque<Group> {
     groups
 }
 
-impl Store<'_> {
+impl PipelineStore<'_> {
     /// Sends each answer as soon as it is there; `answers` has capacity for all.
     pub(in crate::redis) async fn run_all(&self, plans: Vec<Plan>, answers: mpsc::Sender<Reply>) {
         // Fails only if the client is gone.
@@ -58,7 +58,7 @@ impl Store<'_> {
                 }
                 continue;
             }
-            match Box::pin(self.transact(&Arc::new(Transaction::merged(group.clone())))).await {
+            match Box::pin(self.transact(&Arc::new(CommandBatch::merged(group.clone())))).await {
                 Ok(replies) => replies.into_iter().flatten().for_each(answer),
                 Err(failure) if failure.is_of_the_swarm() => {
                     let refusal = failure.into_reply();
@@ -67,7 +67,7 @@ impl Store<'_> {
                     }
                 }
                 Err(failure) => {
-                    if matches!(failure, Failure::Interrupted(Interrupted::TooLong))
+                    if matches!(failure, ExecFailure::Interrupted(Interrupted::TooLong))
                         || (are_scripts && failure.is_of_size())
                     {
                         // Together they have used up the time of the first one.

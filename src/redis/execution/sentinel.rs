@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 
 use rand::seq::IteratorRandom as _;
 
-use super::store::Store;
+use super::store::PipelineStore;
 use crate::client::Error;
 use crate::id::NodeId;
 use crate::redis::plan::{About, Sentinel};
@@ -17,7 +17,7 @@ use crate::redis::reply::Reply;
 use crate::redis::server::{ip_of, reachable};
 use crate::sync::lock;
 
-impl Store<'_> {
+impl PipelineStore<'_> {
     pub(super) async fn sentinel(&self, question: Sentinel) -> Result<Reply, Error> {
         let Sentinel { about, name, local, asks_no_other } = question;
         // Clients with any rights must find a node.

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use tokio::time::timeout;
 
 use super::keyspace::{PARALLEL_PARTITIONS, total};
-use super::store::Store;
+use super::store::PipelineStore;
 use crate::channels::glob;
 use crate::client::{Error, unexpected};
 use crate::future::join_all;
 use crate::id::NodeId;
-use crate::redis::failure::Failure;
+use crate::redis::failure::ExecFailure;
 use crate::redis::plan::ServerCommand;
 use crate::redis::reply::Reply;
 use crate::report::layout::Layout;
@@ -19,8 +19,8 @@ use crate::report::view::is_small;
 use crate::state_machine::Database;
 use crate::wire::{ChannelMessage, MemoryStatus, NodeStatus, Rpc as _, Topic, TopicKind};
 
-impl Store<'_> {
-    pub(super) async fn server_command(&self, command: ServerCommand) -> Result<Reply, Failure> {
+impl PipelineStore<'_> {
+    pub(super) async fn server_command(&self, command: ServerCommand) -> Result<Reply, ExecFailure> {
         let names = |names: Vec<Vec<u8>>| Reply::Array(names.into_iter().map(Reply::Bulk).collect());
         let channels = &self.shared.channels;
         Ok(match command {
@@ -32,7 +32,9 @@ impl Store<'_> {
             ServerCommand::Keys { database, pattern } => {
                 match timeout(self.client.deadline(), self.keys(database, &pattern)).await {
                     Ok(keys) => names(keys?),
-                    Err(_) => return Err(Failure::Refused(Reply::error("too many keys for KEYS: use SCAN"))),
+                    Err(_) => {
+                        return Err(ExecFailure::Refused(Reply::error("too many keys for KEYS: use SCAN")));
+                    }
                 }
             }
             ServerCommand::RandomKey(database) => {

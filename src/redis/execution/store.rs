@@ -35,7 +35,7 @@ pub(super) type Read = BTreeMap<Key, Slot>;
 
 /// The data, as the commands of one pipeline use it.
 #[derive(Debug)]
-pub(in crate::redis) struct Store<'a> {
+pub(in crate::redis) struct PipelineStore<'a> {
     pub(super) client: Client,
     /// When the last answer is due, in microseconds by the client's clock. Each success gives the rest more time.
     until: AtomicU64,
@@ -45,7 +45,7 @@ pub(in crate::redis) struct Store<'a> {
     pub(super) reads: Reads,
 }
 
-impl<'a> Store<'a> {
+impl<'a> PipelineStore<'a> {
     /// Has a share of the server's memory until it is dropped. The client's deadline is the longest that a command
     /// takes, and those after it in a pipeline if it fails.
     pub(in crate::redis) fn new(client: &Client, shared: &'a Arc<ServerState>) -> Self {
@@ -217,8 +217,8 @@ async fn a_read_of_many_keys_lets_other_tasks_run() {
     let (client, server) =
         (crate::client::tests::Net::new().upgraded().client(), session(None).shared.clone());
     let sets = merged((0..6000).map(|key| format!("set {key} v")));
-    Store::new(&client, &server).commit(&sets).await.unwrap();
-    let store = Store::new(&client, &server);
+    PipelineStore::new(&client, &server).commit(&sets).await.unwrap();
+    let store = PipelineStore::new(&client, &server);
     let keys = (0..6000).map(|key| Database::FIRST.key(key.to_string().into_bytes()));
     let (mut reading, mut most_at_once) = (Box::pin(store.read_all(keys.collect())), 0);
     let read = std::future::poll_fn(|context| {

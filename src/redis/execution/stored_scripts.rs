@@ -13,13 +13,13 @@ use std::time::Duration;
 use futures::TryStreamExt as _;
 use tokio::time::{sleep, timeout};
 
-use super::store::Store;
+use super::store::PipelineStore;
 use crate::blocks::DatasetError;
 use crate::client::{Client, Error};
 use crate::dataset::{Format, SCRIPT_PREFIX};
 use crate::future::try_join_all;
-use crate::redis::failure::Failure;
-use crate::redis::plan::Transaction;
+use crate::redis::failure::ExecFailure;
+use crate::redis::plan::CommandBatch;
 use crate::redis::reply::Reply;
 use crate::redis::scripts::{MAX_SCRIPT_BYTES, Script, ScriptCommand, ScriptHash};
 use crate::time::Timestamp;
@@ -44,14 +44,14 @@ fn name(hash: ScriptHash) -> String {
     format!("{SCRIPT_PREFIX}{hash}")
 }
 
-impl Store<'_> {
+impl PipelineStore<'_> {
     /// Scripts belong to the server, whatever the rights of the client that runs them.
     fn keeper(&self) -> Result<Client, Error> {
         Ok(self.client()?.on_behalf_of(None))
     }
 
     /// Finds the texts of scripts that a client named by their hashes.
-    pub(super) async fn find_scripts(&self, transaction: &Transaction) -> Result<(), Error> {
+    pub(super) async fn find_scripts(&self, transaction: &CommandBatch) -> Result<(), Error> {
         let mut unknown = HashSet::new();
         for invocation in transaction.scripts().collect::<Vec<_>>() {
             if invocation.script.get().is_some() || unknown.contains(&invocation.hash) {
@@ -152,13 +152,13 @@ impl Store<'_> {
     }
 
     /// The answer to `SCRIPT`.
-    pub(super) async fn script_command(&self, command: &ScriptCommand) -> Result<Reply, Failure> {
+    pub(super) async fn script_command(&self, command: &ScriptCommand) -> Result<Reply, ExecFailure> {
         let scripts = &self.shared.scripts;
         match command {
             ScriptCommand::Load(script) => {
                 let (checked, expired) = (Arc::clone(script), sleep(self.client()?.deadline()));
                 let check = scripts.threads.run(expired, move |interpreter, _| interpreter.check(&checked));
-                if let Err(refusal) = check.await.map_err(Failure::Interrupted)? {
+                if let Err(refusal) = check.await.map_err(ExecFailure::Interrupted)? {
                     scripts.forget(script.hash);
                     return Ok(refusal);
                 }

@@ -4,13 +4,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::redis::plan::{Output, Slot, Transaction, Update};
+use crate::redis::plan::{CommandBatch, CommandOutput, Slot, Update};
 use crate::redis::reply::Reply;
 use crate::state_machine::collection::Returned;
 use crate::state_machine::logged::Change;
 use crate::state_machine::{Key, MAX_TRANSACTION_KEYS};
 
-impl Transaction {
+impl CommandBatch {
     /// The change of each key. `None`: the commands must run over what was read, or lose nothing by that.
     pub(super) fn operations(&self) -> Option<BTreeMap<Key, Change>> {
         let updates: Vec<_> = self.steps.iter().map(|step| step.updates()).collect::<Option<_>>()?;
@@ -38,8 +38,8 @@ impl Transaction {
         Some(changes)
     }
 
-    /// The answers of the commands, when their [`Transaction::operations`] are committed.
-    pub(super) fn answers_to(&self, results: &BTreeMap<Key, i64>) -> Vec<Output> {
+    /// The answers of the commands, when their [`CommandBatch::operations`] are committed.
+    pub(super) fn answers_to(&self, results: &BTreeMap<Key, i64>) -> Vec<CommandOutput> {
         let answer = |update: &Update| match operation(update) {
             // For a delete, the number of keys that it has found.
             Some((key, _)) => match (results.get(key).copied(), &update.single) {
@@ -48,7 +48,7 @@ impl Transaction {
             },
             None => unread(update).0,
         };
-        self.steps.iter().map(|step| Output(step.answer(answer), Vec::new())).collect()
+        self.steps.iter().map(|step| CommandOutput(step.answer(answer), Vec::new())).collect()
     }
 }
 

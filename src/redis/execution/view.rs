@@ -1,6 +1,6 @@
 //! Runs the commands and scripts of a transaction, without changing anything.
 //!
-//! Each command sees what the earlier ones have written, and for every other key what was read. [`View::run`] says which
+//! Each command sees what the earlier ones have written, and for every other key what was read. [`KeysView::run`] says which
 //! keys it misses. Then the [`attempt`](super::attempt) reads them, runs all commands again, and commits the changes on
 //! the condition that nothing that they depend on has changed.
 
@@ -18,7 +18,7 @@ use super::lookahead::{Lookahead, Shape};
 use super::store::Read;
 use crate::channels::glob;
 use crate::client::{Basis, Draft};
-use crate::redis::plan::{Output, Plan, Planner, Remote, ServerCommand, Slot, Transaction, Update};
+use crate::redis::plan::{CommandBatch, CommandOutput, Plan, Planner, Remote, ServerCommand, Slot, Update};
 use crate::redis::reply::Reply;
 use crate::redis::scripts::{Interpreter, Invocation, no_script};
 use crate::redis::server::ServerState;
@@ -39,7 +39,7 @@ const ENTRY_BYTES: usize = 256;
 
 /// What the runs of one attempt pass on to each other.
 #[derive(Default)]
-pub(super) struct Known {
+pub(super) struct AttemptState {
     pub(super) read: Read,
     pub(super) lookahead: Lookahead,
 }
@@ -90,9 +90,9 @@ pub(super) enum Unfinished {
 
 /// What the commands of a transaction do, if nothing that they depend on has changed.
 #[derive(Default)]
-pub(super) struct Effects {
+pub(super) struct CommandEffects {
     /// `None`: a watched key has changed, or could not be read when the client began to watch it.
-    pub(super) outputs: Option<Vec<Output>>,
+    pub(super) outputs: Option<Vec<CommandOutput>>,
     pub(super) draft: Draft,
     /// Approximate memory of all this.
     pub(super) bytes: usize,
@@ -103,7 +103,7 @@ pub(super) struct Effects {
 /// The keys as the next command sees them.
 #[derive(Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
-pub(super) struct View<'a> {
+pub(super) struct KeysView<'a> {
     read: Read,
     lookahead: Lookahead,
     /// Answers questions. `None`: a key that was not read stays missing.
@@ -128,28 +128,29 @@ pub(super) struct View<'a> {
     receivers: BTreeMap<(Bytes, bool), Reply>,
 }
 
-impl View<'_> {
+impl KeysView<'_> {
     /// Runs all commands on what was read. Scripts and much work need a thread.
     pub(super) fn run(
-        transaction: &Transaction,
-        known: &mut Known,
+        transaction: &CommandBatch,
+        known: &mut AttemptState,
         thread: Option<Thread<'_>>,
-    ) -> Result<Effects, Unfinished> {
-        let (Known { read, lookahead }, work_left) = (take(known), thread.is_none().then_some(QUICK_WORK));
+    ) -> Result<CommandEffects, Unfinished> {
+        let (AttemptState { read, lookahead }, work_left) =
+            (take(known), thread.is_none().then_some(QUICK_WORK));
         // Commands name their keys, so their first run only collects those: each would cost a round trip.
         let may_ask = !read.is_empty() || transaction.scripts().next().is_some();
         let connection = thread.as_ref().filter(|_| may_ask).map(|thread| thread.connection);
-        let mut view = View { read, lookahead, connection, work_left, ..View::default() };
+        let mut view = KeysView { read, lookahead, connection, work_left, ..KeysView::default() };
         let result = view.steps(transaction, thread).map(|outputs| view.effects(transaction, outputs));
-        *known = Known { read: view.read, lookahead: view.lookahead };
+        *known = AttemptState { read: view.read, lookahead: view.lookahead };
         result
     }
 
     fn steps(
         &mut self,
-        all: &Transaction,
+        all: &CommandBatch,
         mut thread: Option<Thread<'_>>,
-    ) -> Result<Vec<Output>, Unfinished> {
+    ) -> Result<Vec<CommandOutput>, Unfinished> {
         let mut outputs = Vec::with_capacity(all.steps.len());
         self.lookahead.reset();
         for (number, step) in all.steps.iter().enumerate() {
@@ -161,9 +162,9 @@ impl View<'_> {
                 (step, _) => self.plan(step),
             };
             self.answers += reply.memory();
-            outputs.push(Output(reply, take(&mut self.messages)));
+            outputs.push(CommandOutput(reply, take(&mut self.messages)));
             if self.is_missing && self.lookahead.is_guessing() {
-                // Not even its size means anything.
+                // The result rests on guessed values, so don't check its size.
                 break;
             }
             self.lookahead.reset();
@@ -182,11 +183,15 @@ impl View<'_> {
         if must_run_apart { Err(Unfinished::TooMuch) } else { Ok(outputs) }
     }
 
-    fn effects(&mut self, Transaction { watched, .. }: &Transaction, outputs: Vec<Output>) -> Effects {
+    fn effects(
+        &mut self,
+        CommandBatch { watched, .. }: &CommandBatch,
+        outputs: Vec<CommandOutput>,
+    ) -> CommandEffects {
         let mut draft = Draft { required: watched.len(), basis: Basis::Reads, ..Draft::default() };
         for (key, seen) in watched {
             let is_same = self.read.get(key).is_none_or(|slot| slot.as_read.as_ref() == seen.get());
-            let Some(seen) = seen.get().filter(|_| is_same) else { return Effects::default() };
+            let Some(seen) = seen.get().filter(|_| is_same) else { return CommandEffects::default() };
             draft.conditions.push((key.clone(), seen.clone()));
         }
         let bytes = self.held + self.answers + self.slots.len() * size_of::<Slot>();
@@ -198,7 +203,7 @@ impl View<'_> {
         if self.read.len() == 1 && draft.conditions.iter().all(|(key, _)| self.read.contains_key(key)) {
             draft.basis = Basis::OneRead;
         }
-        Effects { outputs: Some(outputs), draft, bytes, is_late: self.is_late }
+        CommandEffects { outputs: Some(outputs), draft, bytes, is_late: self.is_late }
     }
 
     fn is_too_large(&self) -> bool {
@@ -338,7 +343,7 @@ impl View<'_> {
         let mut now_ms = self.lookahead.begin(step, server.unix_us() / 1000);
         let answer = interpreter.run(script, invocation, stop, &mut |words| {
             let name = words.first()?;
-            // Not before the keys were read that it has used so far. From then on it stands still, as in Redis.
+            // The first `TIME` reads the clock anew, to be later than the reads so far. Then time stands still, as in Redis.
             if !self.has_seen_time && name.eq_ignore_ascii_case(b"time") {
                 (self.has_seen_time, now_ms) = (true, server.unix_us() / 1000);
             }
@@ -367,7 +372,7 @@ impl View<'_> {
         Some(reply)
     }
 
-    /// As [`View::call`], for a command that is not about the keys that it names.
+    /// As [`KeysView::call`], for a command that is not about the keys that it names.
     fn call_server(&mut self, command: ServerCommand) -> Option<Reply> {
         let ask = |command| self.ask(Duration::MAX, |answer| Question::Server(command, answer));
         match command.clone() {

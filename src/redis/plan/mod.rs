@@ -26,7 +26,7 @@ pub(super) enum Plan {
     Answer(Reply),
     /// Change or read its keys, all at once.
     Update(Update),
-    /// The same, but wait while the answer would be nil. Transactions and scripts don't wait.
+    /// An update that waits while its answer would be nil. Transactions and scripts don't wait.
     Blocking(Update, BlockedOn),
     /// Make one answer of those of its parts: all at once, or each by itself if they are too much for a transaction.
     Split { parts: Vec<Update>, join: fn(Vec<Reply>) -> Reply },
@@ -35,7 +35,7 @@ pub(super) enum Plan {
     /// Note the versions that these keys have now.
     Watch(Watched),
     /// Do all of it at one moment, or nothing. Note if it `has_run`.
-    Transaction { transaction: Arc<Transaction>, has_run: HasRun },
+    Transaction { transaction: Arc<CommandBatch>, has_run: HasRun },
     /// Run a script, as a transaction.
     Script(Invocation, Arc<dyn Planner>),
     /// Look for scripts, or change which ones are known.
@@ -186,7 +186,7 @@ pub(super) type HasRun = Arc<OnceLock<bool>>;
 
 /// Commands that run together: those between `MULTI` and `EXEC`, neighbours in a pipeline, or one on several keys.
 #[derive(Debug)]
-pub(super) struct Transaction {
+pub(super) struct CommandBatch {
     pub(super) steps: Vec<Arc<Plan>>,
     /// If one of these has changed, nothing happens.
     pub(super) watched: Watched,
@@ -195,7 +195,7 @@ pub(super) struct Transaction {
     pub(super) is_merged: bool,
 }
 
-impl Transaction {
+impl CommandBatch {
     pub(super) fn merged(steps: Vec<Arc<Plan>>) -> Self {
         Self { steps, watched: Watched::new(), is_merged: true }
     }
@@ -212,9 +212,9 @@ impl Transaction {
 
 /// The answer of a command in a transaction, and the messages to send after the commit.
 #[derive(Debug)]
-pub(super) struct Output(pub(super) Reply, pub(super) Vec<ChannelMessage>);
+pub(super) struct CommandOutput(pub(super) Reply, pub(super) Vec<ChannelMessage>);
 
-impl Output {
+impl CommandOutput {
     pub(super) fn memory(&self) -> usize {
         self.0.memory() + self.1.iter().map(|it| it.channel.len() + it.message.len()).sum::<usize>()
     }

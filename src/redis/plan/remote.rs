@@ -96,7 +96,7 @@ impl Remote {
     }
 
     /// Wants the next page, if the last step has returned only a part of a range. Returns whether it has.
-    pub(in crate::redis) fn turn_page(&mut self) -> bool {
+    pub(in crate::redis) fn next_page(&mut self) -> bool {
         let rest =
             lock(&self.tried).last().and_then(|(edits, it)| next_page(edits, it.result.as_ref().ok()?));
         self.wanted = Vec::from_iter(rest);

@@ -72,11 +72,11 @@ struct Listeners {
     selected: Option<Selection>,
     // Invariant: a name of a kind has a client exactly if the client's names of that kind contain it.
     by_name: [BTreeMap<Vec<u8>, BTreeSet<u64>>; 3],
-    clients: BTreeMap<u64, Listener>,
+    clients: BTreeMap<u64, ChannelListener>,
 }
 
 #[derive(Debug)]
-struct Listener {
+struct ChannelListener {
     /// The address at which it has reached this server.
     local: SocketAddr,
     /// What it listens to, by kind.
@@ -87,7 +87,7 @@ struct Listener {
     waiting_bytes: Arc<AtomicUsize>,
 }
 
-impl Listener {
+impl ChannelListener {
     /// Queues a message. `false`: the client reads too slowly. If the server `has_memory`, more can wait for it.
     fn send(&self, delivery: Delivery, has_memory: bool) -> bool {
         let bytes = delivery.bytes();
@@ -187,7 +187,7 @@ impl Channels {
     }
 
     /// Delivers a message to the channels and patterns that may have it.
-    fn deliver(&self, message: &ChannelMessage, may: impl Fn(&[u8], &Listener) -> bool) {
+    fn deliver(&self, message: &ChannelMessage, may: impl Fn(&[u8], &ChannelListener) -> bool) {
         let mut listeners = lock(&self.listeners);
         let mut slow = Vec::new();
         // No part of it is free: a client can have thousands.
@@ -293,7 +293,7 @@ impl Subscriber {
     pub(in crate::redis) fn new(id: u64, local: SocketAddr, channels: &Arc<Channels>) -> Self {
         let (sender, queue) = mpsc::channel(MAX_WAITING);
         let waiting_bytes = Arc::<AtomicUsize>::default();
-        let listener = Listener {
+        let listener = ChannelListener {
             local,
             names: Default::default(),
             memory: channels.budget.share(),

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::oneshot;
 
 use crate::client::{Error, Rights};
-use crate::redis::failure::Failure;
-use crate::redis::plan::{Output, Transaction};
+use crate::redis::failure::ExecFailure;
+use crate::redis::plan::{CommandBatch, CommandOutput};
 use crate::sync::lock;
 
 /// Commands of others that join a transaction: no more once it has this many.
@@ -16,11 +16,11 @@ const MAX_STEPS: usize = 1024;
 
 /// The queues of a server, by name. A queue exists while one of its transactions runs.
 #[derive(Debug, Clone, Default)]
-pub(in crate::redis) struct CommitQueues(Arc<Mutex<HashMap<Vec<u8>, VecDeque<Waiting>>>>);
+pub(in crate::redis) struct CommitQueues(Arc<Mutex<HashMap<Vec<u8>, VecDeque<QueuedCommit>>>>);
 
 #[derive(Debug)]
-pub(in crate::redis) struct Waiting {
-    pub(in crate::redis) transaction: Arc<Transaction>,
+pub(in crate::redis) struct QueuedCommit {
+    pub(in crate::redis) transaction: Arc<CommandBatch>,
     rights: Rights,
     /// Telling fails only if it was cancelled.
     pub(in crate::redis) tell: oneshot::Sender<Dequeued>,
@@ -31,7 +31,7 @@ pub(in crate::redis) enum Dequeued {
     /// It is the first of the queue now.
     Head(QueueHead, Deadline),
     /// It ran with others.
-    Done(Result<Vec<Output>, Failure>),
+    Done(Result<Vec<CommandOutput>, ExecFailure>),
     /// It must run by itself.
     Alone(Deadline),
 }
@@ -57,7 +57,7 @@ impl CommitQueues {
     pub(in crate::redis) async fn wait(
         &self,
         name: &[u8],
-        own: &Arc<Transaction>,
+        own: &Arc<CommandBatch>,
         rights: Rights,
     ) -> Dequeued {
         let (tell, told) = oneshot::channel();
@@ -70,7 +70,7 @@ impl CommitQueues {
                     Deadline::Kept,
                 );
             };
-            queue.push_back(Waiting { transaction: Arc::clone(own), rights, tell });
+            queue.push_back(QueuedCommit { transaction: Arc::clone(own), rights, tell });
         }
         // The one that ran it was cancelled.
         told.await.unwrap_or_else(|_| Dequeued::Done(Err(Error::Unknown.into())))
@@ -81,9 +81,9 @@ impl QueueHead {
     /// Takes the next ones out of the queue, as long as they have these rights. Their commands follow the head's `own`.
     pub(in crate::redis) fn merge(
         &self,
-        own: &Arc<Transaction>,
+        own: &Arc<CommandBatch>,
         rights: &Rights,
-    ) -> (Arc<Transaction>, Vec<Waiting>) {
+    ) -> (Arc<CommandBatch>, Vec<QueuedCommit>) {
         let (mut others, mut steps) = (Vec::new(), 0);
         if let Some(queue) = lock(&self.0.0).get_mut(&self.1) {
             while steps < MAX_STEPS && queue.front().is_some_and(|next| next.rights == *rights) {
@@ -95,7 +95,7 @@ impl QueueHead {
             return (Arc::clone(own), others);
         }
         let steps = own.steps.iter().chain(others.iter().flat_map(|other| &other.transaction.steps));
-        (Arc::new(Transaction::merged(steps.cloned().collect())), others)
+        (Arc::new(CommandBatch::merged(steps.cloned().collect())), others)
     }
 
     pub(in crate::redis) fn pass_on(mut self, deadline: Deadline) {

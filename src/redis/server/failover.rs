@@ -26,11 +26,11 @@ use crate::wire::{RedisPort, Rpc as _, SwarmView, TopicKind};
 
 /// Pause between two looks at the member.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// The same while the member has no swarm, so that others learn of its port soon.
+/// Pause between two looks while the member has no swarm: short, so that others learn of its port soon.
 const FIRST_INTERVAL: Duration = Duration::from_millis(200);
 /// A member closes its connections after this time without a quorum. Elections take less.
 const DEMOTE_AFTER: Duration = Duration::from_secs(3);
-/// And again at this interval: a client may have been told its address just before.
+/// A member without a quorum closes new connections at this interval: a client may just have been told its address.
 const DEMOTE_AGAIN: Duration = Duration::from_secs(10);
 /// Partitions that are read to find out whether the swarm serves this process.
 const PROBED_PARTITIONS: usize = 5;

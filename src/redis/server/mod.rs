@@ -20,7 +20,7 @@ use super::scripts::Scripts;
 use crate::client::Client;
 use crate::time::{Clock, Timestamp};
 pub(super) use channels::{Channels, SWITCH_MASTER, Subscriber};
-pub(super) use commit_queue::{CommitQueues, Deadline, Dequeued, Waiting};
+pub(super) use commit_queue::{CommitQueues, Deadline, Dequeued, QueuedCommit};
 pub(super) use failover::{Failover, ip_of, reachable};
 pub(super) use notifications::Selection;
 
@@ -61,7 +61,7 @@ impl std::fmt::Debug for Password {
 
 /// What a server counts.
 #[derive(Debug, Default)]
-pub(super) struct Counters {
+pub(super) struct ServerCounters {
     pub(super) clients: AtomicUsize,
     pub(super) blocked_clients: AtomicUsize,
     pub(super) sessions: AtomicU64,
@@ -73,7 +73,7 @@ pub(super) struct Counters {
 
 /// A connection, as `CLIENT LIST` shows it.
 #[derive(Debug)]
-pub(super) struct Description {
+pub(super) struct ClientInfo {
     pub(super) began: Timestamp,
     pub(super) is_subscriber: bool,
     /// The fields before and after its age.
@@ -91,9 +91,9 @@ pub(super) struct ServerState {
     pub(super) max_clients: usize,
     pub(super) started: Timestamp,
     pub(super) failover: Failover,
-    pub(super) counters: Counters,
+    pub(super) counters: ServerCounters,
     /// All connections, by their ids.
-    pub(super) descriptions: Mutex<BTreeMap<u64, Description>>,
+    pub(super) descriptions: Mutex<BTreeMap<u64, ClientInfo>>,
     pub(super) budget: Budget,
     pub(super) reads: Reads,
     pub(super) queues: CommitQueues,
@@ -124,7 +124,7 @@ impl ServerState {
             reads: Reads::of_server(),
             started: Clock.now(),
             failover: Failover::default(),
-            counters: Counters::default(),
+            counters: ServerCounters::default(),
             descriptions: Mutex::default(),
             channels: Arc::new(Channels::new(budget.clone())),
             budget,

@@ -11,7 +11,7 @@ use super::proposals::MAX_UNCOMMITTED_BYTES;
 use super::{Group, GroupContext};
 use crate::mutation::{Mutation, planted};
 use crate::replication::Refusal;
-use crate::state_machine::{Answer, CacheGrant, Fingerprint, Operation, Query};
+use crate::state_machine::{Answer, CacheGrant, KeyFingerprint, Operation, Query};
 use crate::time::Timestamp;
 
 /// Most writes of one group that wait for caches.
@@ -37,7 +37,7 @@ impl Group {
     /// Adds a grant to an answer, if the query asks for one and no change of its key is under way.
     pub(super) fn with_grant(&self, query: &Query, answer: Answer, cx: &mut GroupContext) -> Answer {
         let (Query::GetCached { key, holder, read }, Some(lead)) = (query, &self.lead) else { return answer };
-        let mut key = Fingerprint::of(key);
+        let mut key = KeyFingerprint::of(key);
         let may_change = lead.caches.has_writes() || self.proposals.may_change(key);
         let grants = self.may_promise(cx.now)
             && (!may_change || planted(Mutation::GrantBesideWrite))
@@ -45,7 +45,7 @@ impl Group {
         match answer {
             Answer::Entry(entry) if grants => {
                 if entry.is_none() && planted(Mutation::AbsenceNotRecalled) {
-                    key = Fingerprint::MAX;
+                    key = KeyFingerprint::MAX;
                 }
                 let lease = cx.caches.grant((self.partition, key), (*holder, *read), cx.now, &mut cx.rng);
                 Answer::Granted(Box::new(CacheGrant { entry, node: cx.me, partition: self.partition, lease }))

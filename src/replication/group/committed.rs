@@ -34,7 +34,7 @@ pub(super) struct CommittedEntries {
 struct Preparation {
     /// The group waits for a slice.
     is_queued: bool,
-    /// It has got one.
+    /// The group was granted a slice.
     is_admitted: bool,
     /// The number of keys that have expired ahead; `None`: no lock has either.
     expired: Option<usize>,

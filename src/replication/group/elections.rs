@@ -24,7 +24,7 @@ const CAMPAIGN_RETRY_MAX: Duration = Duration::from_millis(1600);
 
 /// When a replica may vote, and when it campaigns.
 #[derive(Debug, Default)]
-pub(super) struct Election {
+pub(super) struct ElectionState {
     /// Until then this replica supports no other leader. Never decreases.
     vote_guard_until: Timestamp,
     /// The election timeout of this term.
@@ -36,7 +36,7 @@ pub(super) struct Election {
     campaigns: u32,
 }
 
-impl Election {
+impl ElectionState {
     pub(super) fn in_vote_guard(&self, now: Timestamp) -> bool {
         now < self.vote_guard_until
     }

@@ -70,7 +70,7 @@ pub(crate) use blocked_clients::BlockedClients;
 use committed::CommittedEntries;
 pub(super) use dates::WallClock;
 pub(super) use disk_full::FullDisk;
-use elections::Election;
+use elections::ElectionState;
 use invariants::CheckSchedule;
 use leader::LeaderState;
 #[cfg(test)]
@@ -106,7 +106,7 @@ pub(super) struct Group {
     ticked: usize,
     /// The core's term and role at the last [`Group::follow_role`].
     seen: (u64, StateRole),
-    election: Election,
+    election: ElectionState,
     lead: Option<LeaderState>,
     /// The partition's time, as far as leaders have reported it.
     reported_time: clock::ReportedTime,
@@ -190,7 +190,7 @@ impl Group {
             quorum_linked: false,
             ticked: 0,
             seen,
-            election: Election::default(),
+            election: ElectionState::default(),
             lead: None,
             reported_time: clock::ReportedTime::default(),
             proposals: Proposals::default(),

@@ -26,7 +26,7 @@ use crate::level::Level;
 use crate::mutation::{Mutation, planted};
 use crate::replication::{Outcome, Output, Refusal, convert};
 use crate::state_machine::{
-    Abort, Command, Fingerprint, KeyFilter, MAX_PART_BYTES, Operation, Origin, PartitionTime, Reply, Step,
+    Abort, Command, KeyFilter, KeyFingerprint, MAX_PART_BYTES, Operation, Origin, PartitionTime, Reply, Step,
     Target, Transacted,
 };
 use crate::time::Timestamp;
@@ -85,7 +85,7 @@ impl Proposals {
     }
 
     /// Whether one of them may change this key.
-    pub(super) fn may_change(&self, key: Fingerprint) -> bool {
+    pub(super) fn may_change(&self, key: KeyFingerprint) -> bool {
         self.queued.iter().any(|queued| queued.changes.may_have(key))
             || self.pending.iter().any(|pending| pending.changes.may_have(key))
     }

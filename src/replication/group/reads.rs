@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use rand::RngExt as _;
 
-use super::recent::Subscription;
+use super::recent::EventInterest;
 use super::{Group, GroupContext};
 use crate::id::Version;
 use crate::mutation::{Mutation, planted};
@@ -324,13 +324,13 @@ impl Group {
                 cx.outcome(request, Outcome::Export(self.machine.export()));
             }
             ReadRequest::Wait(Watch::Prefix { prefix, after }) => {
-                self.watch_changes(request, Subscription::Keys(prefix), after, cx);
+                self.watch_changes(request, EventInterest::Keys(prefix), after, cx);
             }
             ReadRequest::Wait(Watch::Events { after }) => {
-                self.watch_changes(request, Subscription::Events, after, cx);
+                self.watch_changes(request, EventInterest::Events, after, cx);
             }
             ReadRequest::Wait(Watch::AllEvents { after }) => {
-                self.watch_changes(request, Subscription::AllEvents, after, cx);
+                self.watch_changes(request, EventInterest::AllEvents, after, cx);
             }
             ReadRequest::Wait(watch @ (Watch::Lease(_) | Watch::EndLease { .. } | Watch::Turn { .. })) => {
                 self.ask_lease(request, &watch, cx);

@@ -65,10 +65,10 @@ impl RecentEvents {
         }
     }
 
-    fn after(&self, after: u64, wanted: &Subscription) -> Vec<(Key, KeyEvent)> {
+    fn after(&self, after: u64, wanted: &EventInterest) -> Vec<(Key, KeyEvent)> {
         let first = self.log.partition_point(|(index, ..)| *index <= after);
         let knows =
-            |event: KeyEvent| matches!(wanted, Subscription::AllEvents) || event.level() == Level::ONE;
+            |event: KeyEvent| matches!(wanted, EventInterest::AllEvents) || event.level() == Level::ONE;
         let later = self.log.range(first..).filter(|(_, key, event)| wanted.concerns(key) && knows(*event));
         later.map(|(_, key, event)| (key.clone(), *event)).collect()
     }
@@ -76,7 +76,7 @@ impl RecentEvents {
 
 /// Which changes a client wants to know.
 #[derive(Debug)]
-pub(super) enum Subscription {
+pub(super) enum EventInterest {
     /// The state of the keys with this prefix.
     Keys(Vec<u8>),
     /// What happens to any key of the first database.
@@ -85,7 +85,7 @@ pub(super) enum Subscription {
     AllEvents,
 }
 
-impl Subscription {
+impl EventInterest {
     /// The answer if changes before this position are not known.
     fn begin(&self, position: Position) -> Answer {
         match self {
@@ -107,7 +107,7 @@ impl Subscription {
 #[derive(Debug)]
 pub(super) struct ChangeWait {
     pub(super) request: u64,
-    wanted: Subscription,
+    wanted: EventInterest,
     after: u64,
 }
 
@@ -149,22 +149,22 @@ impl RecentChanges {
     /// What has changed after an index. `None`: nothing.
     fn answer(
         &self,
-        wanted: &Subscription,
+        wanted: &EventInterest,
         after: u64,
         now: Position,
         machine: &StateMachine,
     ) -> Option<Answer> {
         match wanted {
-            Subscription::Keys(_) if after < self.from => Some(wanted.begin(now)),
-            Subscription::Keys(prefix) => {
+            EventInterest::Keys(_) if after < self.from => Some(wanted.begin(now)),
+            EventInterest::Keys(prefix) => {
                 let (index, changes) = self.changes(prefix, after, now.index, machine);
                 let position = Position { index, ..now };
                 (!changes.is_empty()).then_some(Answer::Changes { position, changes: Some(changes) })
             }
-            Subscription::Events | Subscription::AllEvents if after < self.events.from => {
+            EventInterest::Events | EventInterest::AllEvents if after < self.events.from => {
                 Some(wanted.begin(now))
             }
-            Subscription::Events | Subscription::AllEvents => {
+            EventInterest::Events | EventInterest::AllEvents => {
                 let events = self.events.after(after, wanted);
                 (!events.is_empty()).then_some(Answer::Events { position: now, events })
             }
@@ -211,7 +211,7 @@ impl Group {
     pub(super) fn watch_changes(
         &mut self,
         request: u64,
-        wanted: Subscription,
+        wanted: EventInterest,
         after: Option<Position>,
         cx: &mut GroupContext,
     ) {

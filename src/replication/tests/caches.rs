@@ -7,7 +7,7 @@ use crate::level::Level;
 use crate::mutation::{Mutation, finds};
 use crate::replication::{Body, Change, ChangeError, GroupMessage, Outcome, RaftKind, RaftMessage};
 use crate::state_machine::{
-    Answer, CacheRenewal, CacheRenewed, Fingerprint, Imported, LeaseRequest, Operation, Query, Watch,
+    Answer, CacheRenewal, CacheRenewed, Imported, KeyFingerprint, LeaseRequest, Operation, Query, Watch,
 };
 
 const REQUEST: u64 = 1 << 40;
@@ -69,7 +69,7 @@ fn a_restore_waits_until_its_own_recall_is_confirmed() {
 fn an_eviction_ends_no_later_grant() {
     for (read, is_recalled) in [(4, true), (5, false)] {
         let (mut sim, nodes) = with_cached_key();
-        let evicted = vec![(P, Fingerprint::of(&"key".into()), read)];
+        let evicted = vec![(P, KeyFingerprint::of(&"key".into()), read)];
         renew(&mut sim, nodes[0], CacheRenewal { evicted, ..CacheRenewal::default() });
         for _ in 0..2 {
             let put = sim.put(nodes[0], P, b"key", b"new");

@@ -323,8 +323,8 @@ impl Sim {
     /// Of the unwritten batches, the first few may be on the disk after all.
     fn lose_unwritten(&mut self, id: NodeId) {
         let disk = self.disks.get_mut(&id).unwrap();
-        let spared = self.rng.random_range(0..=disk.in_flight.len());
-        for (_, writes) in std::mem::take(&mut disk.in_flight).into_iter().take(spared) {
+        let surviving = self.rng.random_range(0..=disk.in_flight.len());
+        for (_, writes) in std::mem::take(&mut disk.in_flight).into_iter().take(surviving) {
             disk.write(writes);
         }
         disk.done_at = Timestamp::ZERO;

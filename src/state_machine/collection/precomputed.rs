@@ -109,9 +109,9 @@ pub(crate) struct Precomputed {
     /// Each with the version that its key had: the key may expire before the operation.
     edited: BTreeMap<Key, (Option<Version>, (Edited, NewValue))>,
     enlarged: BTreeMap<Key, Collection>,
-    /// Of a flush, with the number of keys that the partition had.
+    /// The fences for a flush, with the number of keys that the partition had.
     fences: Option<Box<(usize, Fences)>>,
-    /// Of a split.
+    /// The claims, divided for a split.
     pub(in crate::state_machine) claims: Option<Box<SplitClaims>>,
 }
 

@@ -312,7 +312,7 @@ pub(crate) struct Verifying(Restoring);
 /// What a valid snapshot contains.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Verified {
-    /// Without the registered ones, which no restore brings back.
+    /// Number of keys, except registered ones, which no restore brings back.
     pub(crate) keys: u64,
     /// See [`StateMachine::highest`].
     pub(crate) highest: Version,

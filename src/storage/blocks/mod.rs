@@ -22,6 +22,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use bytes::Bytes;
 
 use super::block_file::{HEADER_BYTES, MAGIC, open, read, read_header, read_name};
+use super::dir::TEMP_SUFFIX;
 use super::disk::is_full;
 use crate::dataset::{BlockId, MAX_BLOCK_BYTES};
 use crate::id::{DatasetId, SwarmId};
@@ -33,8 +34,6 @@ pub const DEFAULT_BLOCK_BUDGET: u64 = 16 * 1024 * 1024 * 1024;
 
 /// The file with a dataset's name.
 const NAME_FILE: &str = "name";
-/// Suffix of an unfinished file.
-const UNFINISHED: &str = ".tmp";
 /// Prefix of the directories of nodes that keep nothing.
 const TEMPORARY: &str = "roundtable-blocks-";
 /// A file in a temporary directory, locked while its node runs.
@@ -234,7 +233,7 @@ impl BlockStore {
                             fs::remove_file(&path)?;
                         }
                     }
-                } else if name.ends_with(UNFINISHED) {
+                } else if name.ends_with(TEMP_SUFFIX) {
                     fs::remove_file(&path)?;
                 }
             }
@@ -313,7 +312,7 @@ impl BlockStore {
     /// Replaces a file atomically, and durably if blocks are kept.
     fn replace(&self, directory: &Path, name: &str, parts: &[&[u8]]) -> io::Result<()> {
         let write = self.writes.fetch_add(1, Ordering::Relaxed);
-        let unfinished = directory.join(format!("{name}.{write}{UNFINISHED}"));
+        let unfinished = directory.join(format!("{name}.{write}{TEMP_SUFFIX}"));
         let written = (|| {
             let mut file = File::create(&unfinished)?;
             for part in parts {

@@ -339,7 +339,7 @@ fn the_log_continues_in_the_reserve_when_a_segment_ends_on_a_full_disk() {
         kept.apply(write).unwrap();
         Ok::<_, WriteError>(kept.clone())
     };
-    // Fill the last segment, so that the reserve is in the spare one.
+    // Fill the last segment, so that the reserve is in the recycled one.
     let spare = home().join("spare");
     while !disk.files(&home()).contains(&spare) {
         commit(&mut writer).unwrap();

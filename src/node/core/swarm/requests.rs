@@ -22,7 +22,7 @@ use crate::wire::{
 /// The most requests per node that wait for a key to change.
 const MAX_WAITS: usize = 16 * 1024;
 /// The most bytes of values in one answer to [`Request::Glance`].
-const MAX_GLANCED_BYTES: usize = 64 * 1024;
+const MAX_BATCH_READ_BYTES: usize = 64 * 1024;
 
 /// Requests that wait for a key to change, by the time at which they are answered `Unchanged`.
 #[derive(Debug, Default)]
@@ -77,7 +77,7 @@ impl JoinedSwarm {
     }
 
     fn read_batch(&mut self, keys: Vec<Key>, with_values: bool, now: Timestamp) -> Vec<Option<Answer>> {
-        let mut left = Some(MAX_GLANCED_BYTES);
+        let mut left = Some(MAX_BATCH_READ_BYTES);
         let read = |key: Key| {
             let room = left?;
             let partition = self.holder_of(&key.name)?;

@@ -3,18 +3,18 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 
-/// A map by tag. Nobody else chooses its keys, so it does without a hash that withstands chosen ones: that would be a
+/// A map by request id. Nobody else chooses its keys, so it does without a hash that withstands chosen ones: that would be a
 /// noticeable part of what a small request costs.
-pub(crate) type TagMap<V> = HashMap<u64, V, BuildHasherDefault<TagHasher>>;
+pub(crate) type RequestMap<V> = HashMap<u64, V, BuildHasherDefault<RequestIdHasher>>;
 
 /// Spreads successive numbers over all bits.
 #[derive(Debug, Default)]
-pub(crate) struct TagHasher(u64);
+pub(crate) struct RequestIdHasher(u64);
 
 /// 2^64 divided by the golden ratio.
 const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
 
-impl Hasher for TagHasher {
+impl Hasher for RequestIdHasher {
     fn finish(&self) -> u64 {
         self.0
     }
@@ -37,10 +37,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn successive_tags_differ_in_all_bits_that_a_map_uses() {
-        let hash = |tag: u64| {
-            let mut hasher = TagHasher::default();
-            hasher.write_u64(tag);
+    fn successive_ids_differ_in_all_bits_that_a_map_uses() {
+        let hash = |id: u64| {
+            let mut hasher = RequestIdHasher::default();
+            hasher.write_u64(id);
             hasher.finish()
         };
         let distinct = |part: fn(u64) -> u64| (0..128).map(hash).map(part).collect::<BTreeSet<_>>().len();
