@@ -531,6 +531,7 @@ impl SwarmTask {
     }
 
     fn dial_failed(&mut self, target: &DialTarget, error: &DialError) {
+        let mut may_be_old = false;
         let (failure, address, reason) = match error {
             DialError::LocalPeerId { address } => {
                 self.shared.dialled_ourselves(target);
@@ -554,6 +555,7 @@ impl SwarmTask {
                         let reason = cause.to_string();
                         self.shared.emit(NetEvent::Busy { node: *node, address, reason, is_proven: false });
                     }
+                    may_be_old = matches!(cause, Cause::Stranger);
                     (cause.failure(), Some(address), cause.to_string())
                 }
                 None => (DialFailure::Unreachable, None, "no address to dial".to_owned()),
@@ -564,7 +566,7 @@ impl SwarmTask {
         tracing::debug!(?target, reason, ?error, "dial failed");
         self.shared.failed(target, failure);
         let (shared, target, address) = (Arc::clone(&self.shared), target.clone(), address.map(without_peer));
-        let check = address.clone().zip(self.old_prologue.clone()).filter(|_| reason == STRANGER);
+        let check = address.clone().zip(self.old_prologue.clone()).filter(|_| may_be_old);
         let report = move |reason: &str| match (target, address) {
             (DialTarget::Address(typed), _) => shared.dial_failed(&typed, failure, reason),
             (DialTarget::Node(_), Some(address)) if failure == DialFailure::Stranger => {

@@ -31,9 +31,11 @@ const CLOCK_FRESH: Duration = Duration::from_secs(30);
 /// After a refusal, how long to wait for the other partitions, and then for them to release their keys. They would do
 /// so by themselves, later.
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
-/// Bytes, and conditions and changes, of the pieces that a large transaction sends at a time. A partition that gets no
-/// piece for a second asks the home, which then aborts the transaction.
-const ROUND: (usize, usize) = (1024 * 1024, 4096);
+/// Bytes of the pieces that a large transaction sends at a time. A partition that gets no piece for a second asks the
+/// home, which then aborts the transaction.
+const ROUND_BYTES: usize = 1024 * 1024;
+/// Conditions and changes that a large transaction sends at a time.
+const ROUND_KEYS: usize = 4096;
 
 /// A transaction with more bytes goes in pieces if it may, even if each part would fit one entry.
 const MAX_UNSTAGED_BYTES: usize = 4 * 1024 * 1024;
@@ -94,8 +96,9 @@ impl Client {
                 parts.keys().filter(|_| !stages).map(|span| PartitionRef { swarm, span: *span }).collect();
             let result = match fits {
                 _ if stages => {
-                    let rounds =
-                        bytes.div_ceil(ROUND.0).max((conditions.len() + changes.len()).div_ceil(ROUND.1));
+                    let rounds = bytes
+                        .div_ceil(ROUND_BYTES)
+                        .max((conditions.len() + changes.len()).div_ceil(ROUND_KEYS));
                     match client
                         .telling_unfinished()
                         .commit_in_steps(swarm, parts, numbers, Some(rounds))
@@ -104,10 +107,6 @@ impl Client {
                         Err(TransactionError::Store(Error::Unfinished)) => {
                             may_stage = false;
                             continue;
-                        }
-                        // Changes are checked before conditions there, so one may have met a key that has changed.
-                        Err(error) if error == unfit() && !conditions.is_empty() => {
-                            Err(TransactionError::Contended)
                         }
                         result => result,
                     }
@@ -135,7 +134,7 @@ impl Client {
             Ok(Reply::Transaction(Transacted::Committed { results })) => {
                 Ok(keys.into_iter().zip(results).collect())
             }
-            Ok(Reply::Transaction(Transacted::Aborted(abort))) => Err(failure(abort, span, numbers)),
+            Ok(Reply::Transaction(Transacted::Aborted(abort))) => Err(failure(abort, span, numbers, false)),
             Ok(_) => Err(unexpected().into()),
             Err(Error::Locked) => Err(TransactionError::Contended),
             Err(error) => Err(error.into()),
@@ -191,7 +190,9 @@ impl Client {
         let refusal = match Call::new(&self.until(until), commit).run().await {
             Ok(call::CallOutcome::Reply(Reply::Transaction(reply))) => match reply {
                 Transacted::Committed { results } => return Ok(coordinator.results(results)),
-                Transacted::Aborted(abort) if abort != Abort::TooLate => failure(abort, home, numbers),
+                Transacted::Aborted(abort) if abort != Abort::TooLate => {
+                    failure(abort, home, numbers, coordinator.is_staged())
+                }
                 // The id was of no use: the home's clock or generation is not what we believed.
                 _ => {
                     lock(&self.shared.home_clocks).remove(&(swarm, home.id()));
@@ -226,7 +227,7 @@ impl Client {
                 Ok(Reply::Transaction(reply)) => match coordinator.prepared(partition, reply) {
                     Next::Wait => continue,
                     next @ (Next::Prepare | Next::Commit) => return Ok(next),
-                    Next::Release(abort) => failure(abort, partition, numbers),
+                    Next::Release(abort) => failure(abort, partition, numbers, coordinator.is_staged()),
                 },
                 Ok(_) => unexpected().into(),
                 Err(error) => error.into(),
@@ -280,7 +281,7 @@ impl Client {
 pub(in crate::client) type HomeClocks = BTreeMap<(SwarmId, PartitionId), (Timestamp, HomeClock)>;
 
 /// The error of an aborted part.
-fn failure(abort: Abort, partition: Span, numbers: &Numbers) -> TransactionError {
+fn failure(abort: Abort, partition: Span, numbers: &Numbers, is_staged: bool) -> TransactionError {
     match abort {
         Abort::Locked | Abort::TooLate => TransactionError::Contended,
         Abort::Condition { number, found } => {
@@ -291,12 +292,12 @@ fn failure(abort: Abort, partition: Span, numbers: &Numbers) -> TransactionError
         Abort::NotAnInteger { .. } => Error::NotAnInteger.into(),
         Abort::Fenced { current, .. } => Error::Fenced { current }.into(),
         Abort::TooMany => Error::Overloaded.into(),
-        Abort::Unfit { .. } => unfit(),
+        // A staged part's changes are checked before its conditions, so one may have met a key that has changed.
+        Abort::Unfit { .. } if is_staged && !numbers.is_empty() => TransactionError::Contended,
+        Abort::Unfit { .. } => {
+            Error::Refused("a key is absent, or its value would be too long".to_owned()).into()
+        }
     }
-}
-
-fn unfit() -> TransactionError {
-    Error::Refused("a key is absent, or its value would be too long".to_owned()).into()
 }
 
 pub(super) fn check_size(keys: usize) -> Result<(), LimitError> {

@@ -90,11 +90,10 @@ impl Coordinator {
     /// partition that has begun and gets no piece gets an empty one, which renews its lock.
     pub(crate) fn prepares(&mut self) -> Vec<(Span, Operation)> {
         let (id, rounds) = (self.id, self.unsent.values().map(Vec::len).max());
-        let (mut requests, mut bytes) = (Vec::new(), 0);
+        let (mut requests, mut bytes, is_staged) = (Vec::new(), 0, self.is_staged());
         for (span, pieces) in &mut self.unsent {
             let after = self.prepared.get(span).map(|(lock, _)| *lock);
-            let is_next =
-                Some(pieces.len()) == rounds && (bytes < FULL_ROUND_BYTES || self.at_home.is_some());
+            let is_next = Some(pieces.len()) == rounds && (bytes < FULL_ROUND_BYTES || !is_staged);
             let piece = if is_next { pieces.pop() } else { after.map(|_| Part::default()) };
             bytes += piece.as_ref().map_or(0, Part::bytes);
             requests.extend(piece.map(|part| match self.at_home {
@@ -140,6 +139,11 @@ impl Coordinator {
     /// The request that gives up a transaction whose commit was never sent, for each partition that prepares.
     pub(crate) fn release(&self) -> impl Iterator<Item = (Span, Operation)> {
         self.unsent.keys().map(|partition| (*partition, Operation::Abandon { id: self.id }))
+    }
+
+    /// Whether the parts go in pieces.
+    pub(crate) fn is_staged(&self) -> bool {
+        self.at_home.is_none()
     }
 
     /// The partition that decides.

@@ -40,6 +40,7 @@ pub(super) fn note_limits(transaction: &CommandBatch, result: &Executed) {
     }
 }
 
+/// An error that has passed through Lua is only text.
 fn is_out_of_memory(reply: &Reply) -> bool {
     matches!(reply, Reply::Error(why) if why.contains("not enough memory") || why.contains("would be too long"))
 }

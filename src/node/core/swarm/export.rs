@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::JoinedSwarm;
+use crate::invariant::{Checked, ensure};
 use crate::state_machine::{Frozen, StateMachine};
 use crate::time::Timestamp;
 use crate::wire::{ExportCopy, MAX_PIECE_BYTES, Refusal, ReplicaCopies};
@@ -67,6 +68,16 @@ impl Exports {
             next: first,
             most_bytes: most_bytes.min(MAX_EXPORT_BYTES),
         }
+    }
+
+    pub(super) fn check_invariants(&self) -> Checked {
+        let kept = self.kept.values().map(|export| &export.bytes);
+        ensure!(
+            self.due.len() == self.kept.len(),
+            self.kept.iter().all(|(id, export)| self.due.contains(&(export.dropped_at, *id))),
+            self.bytes == kept.chain(self.reserved.values()).sum::<usize>(),
+        );
+        Ok(())
     }
 
     /// Reserves space for an export of a state of `bytes` for this request. `false`: there is none.

@@ -377,6 +377,7 @@ impl JoinedSwarm {
     fn check_invariants(&self) -> Checked {
         self.leaders.check_invariants(&self.linked)?;
         self.stops.check_invariants(&self.linked)?;
+        self.exports.check_invariants()?;
         self.placement.check_invariants()?;
         self.absent.check_invariants()
     }

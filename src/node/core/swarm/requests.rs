@@ -36,6 +36,7 @@ impl WaitDeadlines {
     pub(super) fn insert(&mut self, due: Timestamp, request_id: u64) {
         self.by_time.insert((due, request_id));
         self.by_request_id.insert(request_id, due);
+        debug_assert_eq!(self.by_time.len(), self.by_request_id.len());
     }
 
     pub(super) fn remove(&mut self, request_id: u64) {
