@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
 
-/// A map by request id. Nobody else chooses its keys, so it does without a hash that withstands chosen ones: that would be a
-/// noticeable part of what a small request costs.
+/// A map by request id. Nobody else chooses its keys, so it does without a hash that withstands chosen ones: that would
+/// be a noticeable part of what a small request costs.
 pub(crate) type RequestMap<V> = HashMap<u64, V, BuildHasherDefault<RequestIdHasher>>;
 
 /// Spreads successive numbers over all bits.

@@ -91,7 +91,7 @@ pub struct AddressError<const PORT: u16>;
 /// Prepares an accepted connection. Without traffic for `keepalive`, it is probed, so that one whose client has vanished
 /// ends.
 pub(crate) fn prepare(stream: &TcpStream, keepalive: Duration) {
-    // Both only make things better.
+    // The connection works without either option, so errors are ignored.
     drop(SockRef::from(stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(keepalive)));
     drop(stream.set_nodelay(true));
 }

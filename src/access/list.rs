@@ -193,7 +193,7 @@ impl AccessList {
         } else if self.retired.contains_key(&peer.ticket) {
             Err(Rejection::Outdated)
         } else if peer.knows == Some(*id) {
-            // Its list has our secret: we are a client, or were away.
+            // The peer's list has our secret: we are a client, or were away.
             Ok(Rights::Member)
         } else {
             Err(Rejection::Unknown)
@@ -262,7 +262,7 @@ impl AccessList {
         if other.rank() > merged.rank() {
             std::mem::swap(&mut merged, &mut other);
         }
-        // Such a rotation may have been made to end the secret that would remain.
+        // A later rotation in the losing list may have been made to end the secret that would remain.
         let was_later = other.current.since_ms > merged.current.since_ms && !merged.has_had(other.secret());
         // Ours last: if two members differ about an entry, they don't correct each other for ever.
         merged.retired.extend(other.retired.into_iter().chain(self.retired.clone()));

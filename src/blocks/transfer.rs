@@ -111,7 +111,7 @@ impl BlockTransfer {
         }
     }
 
-    /// Those of the blocks that a node lacks.
+    /// Returns which of the blocks a node lacks.
     pub(super) async fn lacking(
         &self,
         node: NodeId,

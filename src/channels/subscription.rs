@@ -21,7 +21,7 @@ use crate::wire::{ChannelMessage, Rpc, Topic, TopicKind};
 
 /// Messages that wait for one subscriber.
 const MAX_UNREAD: usize = 16 * 1024;
-/// Their bytes.
+/// Bytes of the messages that wait for one subscriber.
 const MAX_UNREAD_BYTES: usize = 32 * 1024 * 1024;
 /// Time between two checks whether the ticket is revoked.
 const TICKET_CHECK: Duration = Duration::from_secs(1);

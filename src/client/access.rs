@@ -180,7 +180,7 @@ impl Bearer {
         if self.rights.cover(need) { Ok(()) } else { Err(Error::Denied(self.rights.clone())) }
     }
 
-    /// Its ticket, for the log.
+    /// Describes the ticket, for the log.
     pub(crate) fn describe(&self) -> String {
         self.list.borrow().describe(self.id)
     }

@@ -669,7 +669,7 @@ impl<'a> Call<'a> {
             // Only a request for a piece of an export gets this answer.
             Refusal::NoExport => NextStep::Fail(unexpected()),
             Refusal::Unfinished => {
-                // It keeps its number: a newer leader may have applied an earlier attempt.
+                // The write keeps its sequence number: a newer leader may have applied an earlier attempt.
                 if let Action::Write(operation) = &mut self.action
                     && operation.make_plain_put()
                 {

@@ -83,7 +83,7 @@ impl Client {
             if protects_older_clients {
                 self.refuse_older_clients(nodes).await?;
             }
-            // That node tells the other members.
+            // The asked node tells the other members.
             self.ask(asked, Grow { swarm: view.swarm, depth }).await.map_err(|error| match error {
                 Error::Unknown => GrowError::Interrupted(error),
                 error => error.into(),

@@ -29,7 +29,7 @@ pub(super) struct Leases {
     holder: u32,
     /// The partitions in which it may have a lease.
     places: BTreeSet<PartitionRef>,
-    /// From its first lease on.
+    /// The holder's rank; `None` before its first lease.
     rank: Option<u64>,
     /// The key at which it has a turn, because a leader knows no leases; and whether that is its only key.
     turn: Option<(Vec<u8>, bool)>,
@@ -101,7 +101,7 @@ impl Leases {
         try_join_all(PARALLEL, others).await.map(drop)
     }
 
-    /// Its writes have ended its leases in these partitions.
+    /// Notes that the holder's writes have ended its leases in these partitions.
     pub(super) fn note_ended(&mut self, places: &[PartitionRef]) {
         for place in places {
             self.places.remove(place);

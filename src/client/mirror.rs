@@ -157,7 +157,7 @@ struct LocalCopy<T> {
     keys: BTreeMap<Vec<u8>, Mirrored<T>>,
     /// The sum over all keys.
     bytes: usize,
-    /// It has had all keys once.
+    /// Whether the copy has been complete at least once.
     is_listed: bool,
     is_current: bool,
     stopped: Option<KeyErrorKind>,

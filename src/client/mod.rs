@@ -162,7 +162,7 @@ struct CallOptions {
     deadline: Duration,
     timeout: Duration,
     consistency: Consistency,
-    /// Its number as a holder of leases; 0: it doesn't compute a refused write anew.
+    /// The client's number as a lease holder; 0: it doesn't recompute a refused write.
     turn: u32,
     /// The rights of the Redis or HTTP client that this client works for.
     rights: Rights,

@@ -243,7 +243,7 @@ impl Router {
             return;
         };
         Arc::make_mut(view).split.insert(place.span);
-        // That node has a replica of the child, too.
+        // The parent's leader has a replica of the child, too.
         *routes.leader_mut(child.id()) = *routes.leader_mut(place.span.id());
     }
 

@@ -195,7 +195,7 @@ impl JobWorkers {
     ) -> Vec<Attempt> {
         let rpc = client.rpc();
         let linked = rpc.linked();
-        // Also those that are linked: a client closes links that it doesn't use.
+        // Request existing links, too: a client closes links that it doesn't use.
         for node in placement.workers() {
             rpc.request_link(*node, placement.addresses(*node));
         }

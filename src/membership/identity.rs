@@ -102,7 +102,7 @@ pub(super) enum Gossip {
     /// exchange their lists.
     Comparison {
         sender: Entry,
-        /// Without the receiver.
+        /// Covers neither the sender nor the receiver.
         others: Fingerprint,
         /// Whether the receiver should answer with its own comparison.
         reply: bool,
@@ -119,7 +119,7 @@ pub(super) struct Fingerprint {
 }
 
 impl Fingerprint {
-    /// Of one member. Includes what determines the ring and which gossip wins, but not what changes by itself: a
+    /// Hashes one member. Includes what determines the ring and which gossip wins, but not what changes by itself: a
     /// suspicion, or how long to remember a departed member.
     pub(super) fn of(member: &Member) -> Self {
         let Member { node, incarnation, addresses, weight, draining, state, since: _ } = member;

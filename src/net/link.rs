@@ -98,7 +98,7 @@ pub(super) struct Rhythm {
     tick: Duration,
     /// Ticks without a write after which a heartbeat is sent.
     quiet_ticks: u32,
-    /// As in [`Heartbeat`].
+    /// A link is closed if nothing arrives for this time.
     limit: Duration,
     /// A link is closed if the other end reads nothing for this time, though something waits for it. Longer than a busy
     /// node makes others wait.

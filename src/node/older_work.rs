@@ -8,8 +8,8 @@ use crate::sync::lock;
 use crate::time::Timestamp;
 use crate::wire::{MapInput, Request, Response, Site, WorkError, WorkRequest, WorkResponse};
 
-/// Such a client counts the partitions for a job over keys, and then names their depth by a second view. If a growth ends
-/// between the two, the job would cover half of the keys. Its tasks arrive within this time.
+/// A client of level 1 counts the partitions for a job over keys, and then names their depth by a second view. If a
+/// growth ends between the two, the job would cover half of the keys. Its tasks arrive within this time.
 const UNSURE_FOR: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]

@@ -46,7 +46,7 @@ pub(super) async fn watch(rpc: NodeRpc, swarm: String, has_mdns: bool) {
             for (found, address) in join_all(checks).await.into_iter().zip(&suspects) {
                 if let Some(twin) = found {
                     twins.insert(address.clone());
-                    // The next check repeats it.
+                    // If the queue is full, the next check reports the twin again.
                     drop(rpc.inputs.try_send(Input::Twin(twin)));
                 }
             }

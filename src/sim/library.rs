@@ -27,7 +27,7 @@ use crate::wire::{Renewal, Request, Response, Rpc, RpcError};
 
 /// The programs' timers ring at this interval. Answers wake them at once.
 pub(super) const TICK: Duration = Duration::from_millis(10);
-/// Their calls have numbers from here on, which those of `calls` never reach.
+/// The programs' calls have numbers from here on, which those of `calls` never reach.
 pub(super) const FIRST_CALL: u64 = 1 << 62;
 
 /// What a program returns: how often it saw what it is there for.

@@ -64,7 +64,7 @@ async fn serve(rpc: &SimulatedRpc, mut rng: StdRng, closing: &CancellationToken)
             0 => drop(registration),
             1 => drop(client.put(key, "replaced").await),
             _ => {
-                // Its last write begins a lease, and settles all renewals that are still on their way.
+                // The registration's last write begins a lease, and settles all renewals in flight.
                 drops_renewals.store(true, Ordering::Relaxed);
                 sleep(LEASE / 3).await;
                 let sent = Instant::now();

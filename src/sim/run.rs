@@ -330,7 +330,7 @@ impl Simulation {
         if self.seed & REGISTRY == REGISTRY {
             self.start_program("registrations lapsed", registry::run);
         }
-        // Their faults have tests of their own, so a search for another one need not pay for them.
+        // The faults that these programs find have their own tests, so a search for another fault skips them.
         if !is_searching() {
             self.start_program("cached reads", caches::read_and_write);
             if self.seed & STAGES != 0 {

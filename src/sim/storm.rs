@@ -102,13 +102,13 @@ const ALL: [Fault; 20] = [
 #[derive(Debug, Clone, Copy)]
 enum Lasting {
     Cut,
-    /// Then this node is paused.
+    /// When the cut heals, this node is paused.
     CutThenPause(NodeId),
-    /// Then readers connect to this node, which led this key.
+    /// At the end, readers connect to this node, which led this key.
     Deposed(NodeId, &'static str),
-    /// Then the leader can be reached again.
+    /// At the end, the deposed leader can be reached again.
     Depose,
-    /// Then this node's disk is lost.
+    /// At the end, this node's disk is lost.
     Wipe(NodeId),
     LinkConditions,
     FullDisk(NodeId),

@@ -72,7 +72,7 @@ impl Simulation {
         self.world.add(node, Machine { size, ..machine }, joining);
     }
 
-    /// Its weight may promise more than it has.
+    /// Starts a node with little memory, perhaps less than its weight promises.
     fn start_small(&mut self) {
         let (weight, memory_limit) =
             (self.world.rng.random_range(1..=3), self.world.rng.random_range(SMALL_LIMITS));

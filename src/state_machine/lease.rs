@@ -12,9 +12,9 @@ pub(crate) const MAX_LEASED_KEYS: usize = 10_000;
 /// Which other leases a key may have at the same time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum LeaseMode {
-    /// Other shared ones: the holder only reads the key.
+    /// Allows other shared leases: the holder only reads the key.
     Shared,
-    /// None: the holder changes the key.
+    /// Allows no other lease: the holder changes the key.
     Exclusive,
 }
 

@@ -43,7 +43,7 @@ impl StateMachine {
             }
             _ => self.parts(operation).map(|part| KEY_US * part.len() + part.bytes() / STORED_PER_US).sum(),
         };
-        // These try their actions before they run them.
+        // A transaction's deciding step tries its actions before it runs them.
         let runs = if matches!(operation.effect().target, Target::Part(_, Step::Whole | Step::Commit(_))) {
             2
         } else {

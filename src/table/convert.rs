@@ -417,7 +417,7 @@ impl Converter {
             return Ok((usize::from(has_header), width));
         };
         if !has_header && layout::looks_like_header(&sample[at..]) {
-            // As data, it would be an error.
+            // Read the row as a header if it would be an error as data.
             has_header = self.parts(&[], true, width)?.iter().any(|part| part.refuses(row));
             let read = if has_header { "and is read as one" } else { "but is read as data" };
             self.notes.push(format!("line {line} looks like a header, {read}: give --header"));

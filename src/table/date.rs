@@ -70,7 +70,7 @@ impl fmt::Display for DateOrder {
 /// How the dates of one key are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct DateNotation {
-    /// Of dates without the name of a month that don't begin with a year of four digits, once it is known.
+    /// The order, once known, in dates that have neither a month's name nor a leading four-digit year.
     pub(crate) order: Option<DateOrder>,
     /// Whether the times have a zone, once there was one.
     has_zones: Option<bool>,

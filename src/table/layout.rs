@@ -115,7 +115,7 @@ struct Fit {
 enum Stands {
     /// Always as a decimal mark, or between thousands.
     InNumbers,
-    /// So, or before a space.
+    /// Always within a number, or before a space.
     InSentences,
     Alone,
 }

@@ -55,7 +55,7 @@ pub enum ChannelRequest {
     Topics {
         /// The server that asks. Its own clients are left out.
         server: u128,
-        /// Their kind, and the first name.
+        /// The kind of the topics, and the first name to list.
         from: Topic,
     },
 }

@@ -597,7 +597,7 @@ pub enum Message {
     Compare {
         /// Members of other swarms ignore the message.
         swarm: SwarmId,
-        /// Of what the sender knows.
+        /// Checksums of what the sender knows.
         checksums: Checksums,
         /// Whether the receiver should then ask as well.
         reply: bool,
@@ -623,18 +623,18 @@ pub enum Message {
     },
     /// Another swarm holds data. Its members say so to linked nodes of other swarms, which tell their own members.
     OtherSwarm {
-        /// That swarm.
+        /// The swarm that holds data.
         swarm: SwarmId,
-        /// Its members with data, also those that are away.
+        /// The number of that swarm's members with data, including absent ones.
         size: u32,
-        /// Where one of them runs.
+        /// Where one of that swarm's members runs.
         host: Option<std::net::IpAddr>,
     },
     /// What operators have decided about placement, if anything. It precedes each [`Message::Facts`].
     Policy {
         /// Members of other swarms ignore the message.
         swarm: SwarmId,
-        /// As far as the sender knows it.
+        /// The policy as far as the sender knows it.
         policy: PlacementPolicy,
     },
 }

@@ -71,9 +71,9 @@ pub(crate) enum Section {
 pub(crate) enum BackupMethod {
     /// Each is a snapshot from its leader.
     Snapshots,
-    /// Their logs end so that transactions are whole: see `cut`.
+    /// The partitions' logs end so that transactions are whole: see `cut`.
     Causes,
-    /// Their logs end at one moment.
+    /// The partitions' logs end at one moment.
     Moment,
     /// Each is a snapshot from any replica.
     Stale,
@@ -91,10 +91,10 @@ pub(crate) struct BackupContents {
     /// In Unix time. `None`: the file has an older format.
     pub(crate) taken_ms: Option<u64>,
     pub(crate) method: BackupMethod,
-    /// Their ids along the ring, so that a home comes before its participants. In a growing swarm, their depths differ.
+    /// The partitions in ring order, so that a home precedes its participants. In a growing swarm, depths differ.
     #[serde(deserialize_with = "at_most::<_, _, { MAX_PARTITIONS as usize }>")]
     pub(super) order: Vec<PartitionId>,
-    /// The numbers of those of which no copy was found.
+    /// The numbers of the partitions of which no copy was found.
     #[serde(deserialize_with = "at_most::<_, _, { MAX_PARTITIONS as usize }>")]
     pub(crate) missing: Vec<PartitionId>,
 }

@@ -241,7 +241,7 @@ impl CachedKeys {
         if let Some(known) = self.known.get_mut(&id)
             && !matches!(known.holding.replace(Holding::Nothing, &mut self.copied_bytes), Holding::Nothing)
         {
-            // Also a write that changes nothing has waited.
+            // Charge for every recall: the write has waited, even if it changes nothing.
             known.gain(-CHANGE_COST, &mut self.new_key_points);
             known.version = None;
         }

@@ -1,7 +1,7 @@
 //! Takes an element from a list, and may wait for one.
 //!
-//! The client waits at the list's leader, in one queue with blocked Redis clients. Waiting takes nothing: the leader wakes
-//! one client for each element, which then takes it with an ordinary write.
+//! The client waits at the list's leader, in one queue with blocked Redis clients. Waiting takes nothing: the leader
+//! wakes one client for each element, which then takes it with an ordinary write.
 
 use std::time::Duration;
 
@@ -66,7 +66,7 @@ impl Take {
                 }
             }
         }
-        // Also after a wait, which may have been too short for the leader's answer.
+        // Try even after a wait has timed out: it may have been too short for the leader's answer.
         self.take().await
     }
 

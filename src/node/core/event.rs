@@ -111,7 +111,7 @@ pub enum NodeEvent {
     Apart {
         /// This node's swarm.
         ours: SwarmId,
-        /// The other one.
+        /// The other swarm.
         theirs: SwarmId,
     },
     /// Clients may take something else for this swarm: a second swarm of its name, or a process that runs on a copy of
@@ -158,7 +158,7 @@ pub enum NodeEvent {
     /// At least half of the members with data keep it in memory. If they end without leaving, the data on this node's
     /// disk has no quorum.
     DependsOnMemory {
-        /// Those members.
+        /// The members that keep their data in memory.
         nodes: Vec<NodeId>,
     },
     /// The other one of two nodes has stopped. This node goes on alone, and new writes are only on its disk.

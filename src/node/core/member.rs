@@ -183,7 +183,7 @@ impl Member for Core {
 
     fn grow(&mut self, swarm: SwarmId, depth: u8, now: Timestamp) -> Result<(), Refusal> {
         match &mut self.stage {
-            // It could not tell the members.
+            // The members don't know this node, so it could not tell them.
             Stage::Serving(ours) if ours.is_listening() => Err(Refusal::NotServing),
             Stage::Serving(ours) if ours.id() == swarm => ours.grow(depth, now),
             Stage::Serving(_) => Err(Refusal::OtherSwarm),

@@ -63,7 +63,7 @@ pub(super) struct CoreConfig {
     pub(super) replicas: ReplicaCount,
     /// This node's share of the ring relative to others; 0: it holds no data, and creates no swarm.
     pub(super) weight: u32,
-    /// In which swarms it takes that share.
+    /// In which swarms this node takes a share of the data.
     pub(super) takes_data: TakesData,
     /// Bytes of memory that its replicas may use.
     pub(super) memory_limit: u64,
@@ -744,7 +744,7 @@ impl Core {
     fn hello_from(&mut self, from: NodeId, mut hello: Hello, now: Timestamp) {
         self.only_swarm = None;
         let is_older = self.is_older(from);
-        // Its swarm can't dissolve into this one.
+        // An older node's swarm can't dissolve into this one.
         hello.empty &= !is_older;
         let Some(last) = self.peers.get_mut(&from) else { return };
         let before = last.as_ref().and_then(Hello::swarm);
@@ -787,7 +787,7 @@ impl Core {
         let deserted = swarm.is_deserted();
         if std::mem::replace(&mut self.deserted, deserted) && deserted {
             if !swarm.takes_data() && !swarm.is_undecided() {
-                // Its program expects the data of others, not a new and empty swarm.
+                // This node's program expects the data of others, not a new and empty swarm.
                 self.config.creation = Creation::Never;
             }
             self.search(HeldData::Nothing, now);

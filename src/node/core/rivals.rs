@@ -99,7 +99,7 @@ impl Core {
                 self.outputs
                     .push_back(Output::Send { to, message: Message::OtherSwarm { swarm, size, host } });
             } else {
-                // It doesn't tell its size.
+                // A node below level 3 doesn't report its swarm's size.
                 self.hear_of_swarm(to, theirs, 0, None, now);
             }
         }

@@ -61,7 +61,7 @@ impl PipelineStore<'_> {
         let draft = || Draft { changes: changes.clone(), extra_time, ..Draft::default() };
         match engine.run(|_| std::future::ready(Ok::<_, ExecFailure>(((), draft())))).await?.1 {
             Ok(results) => Ok(Some(transaction.answers_to(&results))),
-            // That command answers an error, and the others run.
+            // Only the failed increment must answer an error; the other commands still run.
             Err(TransactionError::Store(Error::NotAnInteger)) => Ok(None),
             Err(TransactionError::Store(Error::Unfinished)) if has_edits => {
                 self.note_older();
@@ -181,7 +181,7 @@ impl ExecAttempt<'_> {
             store.memory.bytes() > before + QUICK_TRIED_BYTES && known.read.values().any(Slot::is_remote);
         if transaction.scripts().next().is_none() && !has_many_elements {
             match KeysView::run(transaction, known, None) {
-                // It has much work: other tasks go on meanwhile.
+                // Too much work for this task: use a thread, so that other tasks go on.
                 Err(Unfinished::TooLong) => {}
                 result => return Ok(result),
             }

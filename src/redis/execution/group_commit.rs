@@ -32,7 +32,7 @@ const MAX_TURN_WAIT: Duration = Duration::from_millis(500);
 const PIPELINE_ATTEMPTS: u32 = 3;
 /// After a partition has failed them, pipelines run apart for this long: many of them don't need it.
 const APART: Duration = Duration::from_secs(10);
-/// A commit of so many pipelines and [`CROWD_COMMANDS`] is a crowd.
+/// A commit is a *crowd* if at least this many pipelines join its first, with [`CROWD_COMMANDS`] commands in all.
 const CROWD_PIPELINES: usize = 8;
 const CROWD_COMMANDS: usize = 256;
 /// After a crowd, pipelines queue for this long.
@@ -41,8 +41,8 @@ const CROWD_DURATION: Duration = Duration::from_millis(50);
 const GATHER: Duration = Duration::from_millis(1);
 
 impl PipelineStore<'_> {
-    /// [`PipelineStore::execute`], together with others at the same key. Neighbours in a pipeline give up soon if they meet other
-    /// clients, unless they are scripts or have only one key.
+    /// [`PipelineStore::execute`], together with others at the same key. Neighbours in a pipeline give up soon if
+    /// they meet other clients, unless they are scripts or have only one key.
     pub(super) async fn commit(&self, own: &Arc<CommandBatch>) -> Executed {
         let is_pipeline = own.is_merged && own.scripts().next().is_none() && !own.has_one_key();
         let is_apart = || self.client.now() < *lock(&self.shared.apart_until);
@@ -53,7 +53,7 @@ impl PipelineStore<'_> {
         }
     }
 
-    /// Commits with those that have the same first key.
+    /// Commits together with the batches that have the same first key.
     async fn commit_at_key(&self, name: &[u8], own: &Arc<CommandBatch>) -> Executed {
         // Scripts at the same key nearly always spoil each other's attempts.
         let must_queue = own.scripts().any(|script| !script.is_read_only && !script.keys.is_empty());
@@ -67,7 +67,7 @@ impl PipelineStore<'_> {
         };
         let mut engine = self.engine(u32::MAX)?;
         if self.client.is_contended(name) {
-            // The others have its first key, too. More of them arrive while it waits for other servers.
+            // Queued batches have the same first key. More arrive while this one waits for other servers.
             own.lease_keys(&mut engine);
             engine.begin().await?;
         }

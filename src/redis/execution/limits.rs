@@ -21,7 +21,7 @@ pub(super) fn note_limits(transaction: &CommandBatch, result: &Executed) {
     for (number, step) in transaction.steps.iter().enumerate() {
         let Plan::Script(invocation, _) = &**step else { continue };
         let limit = match result {
-            // Its scripts run again, each by itself.
+            // The scripts of a merged batch run again, each by itself.
             Err(_) if transaction.is_merged => return,
             Err(ExecFailure::Swarm(TransactionError::Store(
                 error @ (Error::Limit(_) | Error::Refused(_)),

@@ -27,7 +27,7 @@ pub(super) type Shape = (u32, usize);
 pub(super) struct Lookahead {
     /// Round trips of the present script.
     pub(super) trips: usize,
-    /// Guesses that it has left; `None`: it waits for what it lacks.
+    /// Guesses that the script has left; `None`: it waits for what it lacks.
     left: Option<usize>,
     samples: BTreeMap<Shape, Reply>,
     /// The keys and steps that the last run had used when it began to guess.

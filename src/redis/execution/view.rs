@@ -1,8 +1,8 @@
 //! Runs the commands and scripts of a transaction, without changing anything.
 //!
-//! Each command sees what the earlier ones have written, and for every other key what was read. [`KeysView::run`] says which
-//! keys it misses. Then the [`attempt`](super::attempt) reads them, runs all commands again, and commits the changes on
-//! the condition that nothing that they depend on has changed.
+//! Each command sees what the earlier ones have written, and for every other key what was read. [`KeysView::run`] says
+//! which keys it misses. Then the [`attempt`](super::attempt) reads them, runs all commands again, and commits the
+//! changes on the condition that nothing that they depend on has changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -28,7 +28,7 @@ use crate::wire::ChannelMessage;
 
 /// Work that other tasks can wait for: bytes that commands go through, as each looks at all that its keys hold.
 const QUICK_WORK: usize = 16 * 1024 * 1024;
-/// What each key adds to that. A read of 10,000 short values needs no thread.
+/// What each key counts towards [`QUICK_WORK`]. A read of 10,000 short values needs no thread.
 const KEY_WORK: usize = 1024;
 /// A thread waits this long for keys. Then it serves others, and the commands begin again when the keys are there.
 const FETCH_TIMEOUT: Duration = Duration::from_millis(200);
@@ -343,7 +343,7 @@ impl KeysView<'_> {
         let mut now_ms = self.lookahead.begin(step, server.unix_us() / 1000);
         let answer = interpreter.run(script, invocation, stop, &mut |words| {
             let name = words.first()?;
-            // The first `TIME` reads the clock anew, to be later than the reads so far. Then time stands still, as in Redis.
+            // The first `TIME` rereads the clock, to be later than the reads so far. Then time stops, as in Redis.
             if !self.has_seen_time && name.eq_ignore_ascii_case(b"time") {
                 (self.has_seen_time, now_ms) = (true, server.unix_us() / 1000);
             }

@@ -138,7 +138,7 @@ impl Plan {
         Self::Update(Update::one(key, run).only_reading())
     }
 
-    /// Its answer, from those of its functions of keys. Nil if something else must answer it.
+    /// The plan's reply, from the replies of its updates. Nil if something else must answer it.
     pub(super) fn answer(&self, mut run: impl FnMut(&Update) -> Reply) -> Reply {
         match self {
             Self::Answer(reply) | Self::Subscribed { reply, .. } => reply.clone(),
@@ -148,7 +148,7 @@ impl Plan {
         }
     }
 
-    /// Its functions of keys. `None`: it does something else.
+    /// The plan's updates of keys. `None`: it does something else.
     pub(super) fn updates(&self) -> Option<&[Update]> {
         match self {
             Self::Answer(_) => Some(&[]),

@@ -21,13 +21,13 @@ const ELEMENTS_PER_STEP: u64 = 512;
 #[derive(Debug, Clone)]
 pub(in crate::redis) struct Remote {
     pub(in crate::redis) version: Version,
-    /// Its length at that version.
+    /// The collection's length at `version`.
     length: u64,
     /// The steps that the leader has tried, each with its result. All runs of an attempt share them.
     tried: Arc<Mutex<Vec<(Edits, Edited)>>>,
-    /// The number of these steps that the commands have made.
+    /// The number of `tried` steps that the commands have made.
     pub(super) used: usize,
-    /// Their further steps, which the leader has not tried.
+    /// The commands' further steps, which the leader has not tried.
     pub(super) wanted: Vec<Edits>,
     /// Memory of the wanted steps, and of the used ones that change something.
     pub(super) bytes: usize,

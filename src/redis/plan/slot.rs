@@ -47,7 +47,7 @@ enum Changed {
     Value,
     /// The time to live changes, the value is kept.
     Ttl,
-    /// Both change.
+    /// The value and the time to live change.
     Both,
 }
 

@@ -36,7 +36,7 @@ pub(super) use threads::{Interrupted, Threads};
 pub(super) const MAX_SCRIPT_BYTES: usize = 1024 * 1024;
 /// Scripts that a server remembers.
 const MAX_KNOWN: usize = 1000;
-/// Their texts, in bytes.
+/// Bytes of the scripts that a server remembers.
 const MAX_KNOWN_BYTES: usize = 16 * 1024 * 1024;
 /// Options of a script that allow what is always allowed here.
 const NEEDLESS_OPTIONS: [&str; 4] = ["allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];

@@ -28,7 +28,7 @@ pub(in crate::redis) const SWITCH_MASTER: &[u8] = b"+switch-master";
 const MAX_SUBSCRIPTIONS: usize = 10_000;
 /// Messages that wait for one client.
 const MAX_WAITING: usize = 16 * 1024;
-/// Their bytes, as in Redis.
+/// Bytes of the messages that wait for one client, as in Redis.
 const MAX_WAITING_BYTES: usize = 32 * 1024 * 1024;
 /// How long messages are still received after the last client has stopped listening.
 const LINGER: Duration = Duration::from_secs(30);

@@ -22,7 +22,7 @@ pub(in crate::redis) struct CommitQueues(Arc<Mutex<HashMap<Vec<u8>, VecDeque<Que
 pub(in crate::redis) struct QueuedCommit {
     pub(in crate::redis) transaction: Arc<CommandBatch>,
     rights: Rights,
-    /// Telling fails only if it was cancelled.
+    /// Sending fails only if the commit was cancelled.
     pub(in crate::redis) tell: oneshot::Sender<Dequeued>,
 }
 

@@ -30,7 +30,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const FIRST_INTERVAL: Duration = Duration::from_millis(200);
 /// A member closes its connections after this time without a quorum. Elections take less.
 const DEMOTE_AFTER: Duration = Duration::from_secs(3);
-/// A member without a quorum closes new connections at this interval: a client may just have been told its address.
+/// A member still without a quorum closes its connections at this interval: a client may just have got its address.
 const DEMOTE_AGAIN: Duration = Duration::from_secs(10);
 /// Partitions that are read to find out whether the swarm serves this process.
 const PROBED_PARTITIONS: usize = 5;

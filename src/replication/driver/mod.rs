@@ -621,7 +621,7 @@ impl Driver {
         for (partition, group) in self.groups.iter_mut() {
             group.link_changed(node, up, &mut self.cx);
             if up && group.machine().is_some() {
-                // That node may have a later generation of the group, of which no voter of this one would hear.
+                // The linked node may have a later generation of the group, of which no voter of this one would hear.
                 self.cx.send(node, Group::message(partition, group.id(), ReplicaId(0), Body::Inquiry));
             }
             self.touched.insert(partition);

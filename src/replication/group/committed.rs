@@ -23,7 +23,7 @@ pub(super) struct CommittedEntries {
     entries: VecDeque<eraftpb::Entry>,
     bytes: usize,
     first: Preparation,
-    /// These have piled up behind an entry that waited, so even small ones add up.
+    /// The entries have piled up behind one that waited, so even small ones add up.
     is_backlog: bool,
     /// The node is starting, and has nothing else to do.
     pub(super) is_replay: bool,

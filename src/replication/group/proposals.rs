@@ -84,7 +84,7 @@ impl Proposals {
         self.queued.len()
     }
 
-    /// Whether one of them may change this key.
+    /// Whether a queued or pending proposal may change this key.
     pub(super) fn may_change(&self, key: KeyFingerprint) -> bool {
         self.queued.iter().any(|queued| queued.changes.may_have(key))
             || self.pending.iter().any(|pending| pending.changes.may_have(key))

@@ -324,7 +324,7 @@ fn following(cursor: Cursor, events: &Events) -> Cursor {
     }
 }
 
-/// The same by trying every order: the reference for the search.
+/// Checks linearizability by trying every order: the reference for the search.
 #[cfg(test)]
 pub(super) fn tries_every_order(records: &[Record]) -> bool {
     fn go(records: &[Record], done: &mut [bool], model: &Model) -> bool {

@@ -14,7 +14,7 @@ type Named<'a> = ((u32, &'a [u8]), usize);
 
 /// Where a name is, or would be.
 struct Located<'a> {
-    /// In the index, or in a set.
+    /// The name's position in the index, or in a set.
     place: usize,
     /// The rank of its record, and that record.
     old: Option<(usize, &'a [u8])>,

@@ -272,7 +272,7 @@ impl<'a> Action<'a> {
 pub(crate) enum Span<'a> {
     /// From one rank to another, which is included. Negative ones count from the end.
     Ranks(i64, i64),
-    /// Those that are not below `from`, but below `until`: by all their bytes, or by their names.
+    /// The elements in `from..until`, compared by all their bytes or by their names.
     Between {
         #[serde(with = "serde_bytes")]
         from: &'a [u8],

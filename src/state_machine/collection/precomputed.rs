@@ -39,7 +39,7 @@ pub(in crate::state_machine) enum Computation<'a> {
 }
 
 impl Computation<'_> {
-    /// Its estimated microseconds for a key that holds this. Stops counting above `most`.
+    /// Estimated microseconds for a key that holds `slot`. Stops counting above `most`.
     pub(in crate::state_machine) fn micros(self, slot: Option<KeySlot<'_>>, most: usize) -> usize {
         let (edits, count) = match self {
             Self::Run(edits) => (edits, usize::MAX),

@@ -103,7 +103,7 @@ enum Record<'a> {
     },
     /// In the order of ids, after all claims.
     Session { id: SessionId, floor: u64, seen: PartitionTime },
-    /// Of the session before it, in the order of sequence numbers.
+    /// A reply of the preceding session, in the order of sequence numbers.
     Answer { sequence: u64, reply: Reply },
     /// In the order of names, after all sessions. The manifest is encoded separately, so that a limit applies when it
     /// is decoded.
@@ -191,7 +191,7 @@ enum Record<'a> {
         expiry: Option<PartitionTime>,
         token: Option<FencingToken>,
     },
-    /// Of a partition that was split, before all keys. The key with the highest token may be in the other half.
+    /// Precedes the keys of a partition that was split. The key with the highest token may be in the other half.
     Depth { depth: u8, highest_fence: FencingToken },
     /// The bytes of the snapshot of the half that is kept, from an offset on. After all other records.
     Half {

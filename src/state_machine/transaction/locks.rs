@@ -56,7 +56,7 @@ impl Prepared {
 /// How many pieces need a key.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct KeyLock {
-    /// All are of one transaction.
+    /// Pieces that change the key, all of one transaction.
     changes: u32,
     conditions: u32,
 }

@@ -280,7 +280,7 @@ requests! {
     diagnose::Diagnose,
     /// The node's replicas, and how fresh they are.
     copies::ListCopies,
-    /// Export one of them, without a quorum.
+    /// Export one of the node's replicas, without a quorum.
     copies::ExportCopy,
     /// The number of replicas, and the removed nodes.
     policy::GetPolicy,

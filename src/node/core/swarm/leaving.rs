@@ -37,9 +37,9 @@ pub(crate) enum LeaveProgress {
 pub(crate) struct StuckData {
     /// Partitions that hold data, or have no quorum.
     pub(crate) partitions: usize,
-    /// Those without quorum, which may need this replica for one.
+    /// Partitions without a quorum, which may need this replica for one.
     pub(crate) without_quorum: usize,
-    /// Keys in them.
+    /// Keys in all stuck partitions.
     pub(crate) keys: usize,
     /// Blocks of datasets.
     pub(crate) blocks: usize,

@@ -70,7 +70,7 @@ impl JoinedSwarm {
             known.or_else(|| Some((MemberState::Dead, &self.absent.remembered.get(&node)?.addresses)));
         let output = match known {
             _ if node == self.me => return,
-            // If it lives, it dials.
+            // If that member is alive after all, it dials this node.
             Some((MemberState::Dead, _)) if self.is_without_data(node) || self.policy.has_removed(node) => {
                 Output::Forget { node }
             }

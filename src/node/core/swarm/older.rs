@@ -32,7 +32,7 @@ impl JoinedSwarm {
         now < self.older_clients_until
     }
 
-    /// Such a client has asked for something that cannot follow a split.
+    /// Notes that a client of level 1 has asked for something that cannot follow a split.
     pub(crate) fn note_older_client(&mut self, at: Timestamp) {
         self.older_clients_until = self.older_clients_until.max(at + SEEN_FOR);
     }

@@ -64,7 +64,7 @@ pub(super) struct ReplicaPlacement {
 }
 
 impl ReplicaPlacement {
-    /// Before this node knows another member.
+    /// The placement before this node knows another member.
     pub(super) fn alone(me: NodeId, partitions: PartitionCount, config: &CoreConfig, now: Timestamp) -> Self {
         let members = Vec::from_iter((config.weight > 0).then_some((me, config.weight)));
         Self {
@@ -146,7 +146,7 @@ impl JoinedSwarm {
         let member = &change.member;
         self.note_presence(member);
         if change.before.is_none() {
-            // Its host may have come first.
+            // This node may have heard of the member's host before the member.
             self.pass_host_on(member.node);
         }
         if member.node != self.me

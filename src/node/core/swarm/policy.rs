@@ -23,7 +23,7 @@ impl JoinedSwarm {
             return Err(Refusal::Unfinished);
         }
         if self.is_listening() {
-            // It could not tell the members.
+            // The members don't know this node, so it could not tell them.
             return Err(Refusal::NotServing);
         }
         self.hear_policy(&self.policy.with(change), now);

@@ -77,7 +77,7 @@ impl JoinedSwarm {
         };
         let is_held_up = |group: GroupStatus| match group.voters[..] {
             _ if group.role == Role::Leader && group.progress.iter().any(could_lead) => true,
-            // The other one may be promoting this node just now.
+            // The only voter may be promoting this node just now.
             [other] => goes_on(other) && !self.stops.released_by.contains(&other),
             _ => self.other_of_two(&group).is_some_and(goes_on),
         };

@@ -116,7 +116,7 @@ impl JoinedSwarm {
             undecided.waits_until = Some(now + ANSWER_LIMIT);
             undecided.asked.retain(|_, answer| answer.is_some());
         }
-        // One that is leaving counts: this node may be its only successor.
+        // A leaving member counts: this node may be its only successor.
         let holders = self.membership.members().filter(|member| {
             member.weight > 0
                 && (member.state.is_present() || self.placement.ring.members().contains(&member.node))

@@ -115,7 +115,7 @@ impl Control {
             fill(lua, &mut result, text, new, &found)?;
             from = found.range.end;
             if found.range.is_empty() {
-                // It would be found again.
+                // Step past an empty match, or it would be found again.
                 result.extend(text.get(from));
                 from += 1;
             }

@@ -189,7 +189,7 @@ impl Answer<'_> {
             Value::Integer(number) => Reply::Integer(*number),
             #[expect(clippy::cast_possible_truncation, reason = "decimal places are cut off")]
             Value::Number(number) if number.abs() < MAX_INTEGER => Reply::Integer(*number as i64),
-            // As processors do it.
+            // Out of range or NaN: what a conversion gives on x86.
             Value::Number(_) => Reply::Integer(i64::MIN),
             Value::Boolean(value) if self.protocol == Protocol::Resp3 => ScriptReply::Boolean(*value).into(),
             Value::Boolean(true) => Reply::Integer(1),
