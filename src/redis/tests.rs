@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::commands::plan;
 use super::connection;
 use super::execution::PipelineStore;
-use super::plan::CommandBatch;
+use super::plan::RedisTransaction;
 use super::reply::Reply;
 use super::server::{Password, ServerState};
 use super::session::Session;
@@ -31,11 +31,11 @@ pub(super) fn session(password: Option<&str>) -> Session {
 }
 
 /// These commands as neighbours in a pipeline.
-pub(super) fn merged(lines: impl IntoIterator<Item: AsRef<str>>) -> Arc<CommandBatch> {
+pub(super) fn merged(lines: impl IntoIterator<Item: AsRef<str>>) -> Arc<RedisTransaction> {
     let mut session = session(None);
     let commands = lines.into_iter().map(|line| line.as_ref().split(' ').map(Into::into).collect());
     let steps = commands.map(|words| Arc::new(plan(&mut session, words, 0).unwrap()));
-    Arc::new(CommandBatch::merged(steps.collect()))
+    Arc::new(RedisTransaction::merged(steps.collect()))
 }
 
 /// What a new connection answers to this input, until it closes.

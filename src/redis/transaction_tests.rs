@@ -31,17 +31,17 @@ async fn exec_answers_as_in_redis() {
         (
             &["multi", "set a 9", "nope", "exec", "get a"],
             "+OK|+QUEUED|-ERR unknown command 'nope', with args beginning with: |\
-             -EXECABORT CommandBatch discarded because of previous errors.|$1|2|",
+             -EXECABORT Transaction discarded because of previous errors.|$1|2|",
         ),
         (
             &["multi", "get", "exec"],
             "+OK|-ERR wrong number of arguments for 'get' command|\
-             -EXECABORT CommandBatch discarded because of previous errors.|",
+             -EXECABORT Transaction discarded because of previous errors.|",
         ),
         (
             &["multi", "dbsize", "exec"],
             "+OK|-ERR Command not allowed inside a transaction|\
-             -EXECABORT CommandBatch discarded because of previous errors.|",
+             -EXECABORT Transaction discarded because of previous errors.|",
         ),
         // These two mistakes do not end it.
         (

@@ -1,7 +1,7 @@
 //! Faults, drawn from the seed: which kinds a run has, when they strike, and which nodes.
 //!
 //! **What a storm never does**, because no guarantee covers it: it never loses an in-memory node, a disk, or a part
-//! of a disk that a group cannot spare. A group can spare a node if its leader says that no change is under way and,
+//! of a disk that a group cannot spare. A group can lose a node if its leader says that no change is under way and,
 //! without the node and all that are lost already, a majority of its voters is left.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +22,7 @@ use crate::replication::Role;
 use crate::ring::ReplicaCount;
 use crate::time::Timestamp;
 
-/// A group whose voters changed within this time cannot spare a node: the remaining ones must learn of the change,
+/// A group whose voters changed within this time cannot lose a node: the remaining ones must learn of the change,
 /// even if their disks are slow.
 const SETTLED: Duration = Duration::from_secs(5);
 

@@ -15,7 +15,7 @@ pub const FORMAT: u32 = Level::LATEST.get() as u32;
 /// Text of the file `format`, before the number.
 const FORMAT_TEXT: &str = "roundtable data directory, format ";
 const FORMAT_FILE: &str = "format";
-const FORMAT_UNFINISHED: &str = "format.tmp";
+const TEMP_FORMAT_FILE: &str = "format.tmp";
 const LOCK_FILE: &str = "lock";
 /// What the root of a new ext4 file system contains.
 const LOST_AND_FOUND: &str = "lost+found";
@@ -79,7 +79,7 @@ impl DataDir {
         for name in names {
             if name.ends_with(REMOVED) {
                 dir.inner.disk.remove_dir(&path.join(name)).map_err(io)?;
-            } else if name.ends_with(TEMP_SUFFIX) && (has_format || name != FORMAT_UNFINISHED) {
+            } else if name.ends_with(TEMP_SUFFIX) && (has_format || name != TEMP_FORMAT_FILE) {
                 dir.inner.disk.remove(&path.join(name)).map_err(io)?;
             }
         }
@@ -274,8 +274,7 @@ impl DataDir {
 
 /// Checks that a directory is a data directory, or may become one.
 fn is_ours(names: &[String], path: &Path) -> Result<(), OpenError> {
-    let new =
-        names.iter().all(|name| [LOCK_FILE, FORMAT_UNFINISHED, LOST_AND_FOUND].contains(&name.as_str()));
+    let new = names.iter().all(|name| [LOCK_FILE, TEMP_FORMAT_FILE, LOST_AND_FOUND].contains(&name.as_str()));
     if new || names.iter().any(|name| name == FORMAT_FILE) {
         Ok(())
     } else {

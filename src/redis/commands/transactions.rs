@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{ALL_KEYS, Arguments, Command, Planned, answer, at_once, plan, server};
 use crate::redis::budget::no_memory;
-use crate::redis::plan::{CommandBatch, Plan, Watched};
+use crate::redis::plan::{Plan, RedisTransaction, Watched};
 use crate::redis::reply::Reply;
 use crate::redis::session::{Planning, Queue, Session};
 use crate::state_machine::{Key, MAX_STAGED_BYTES, MAX_TRANSACTION_KEYS};
@@ -73,7 +73,7 @@ pub(in crate::redis) fn plan_more(session: &mut Session, mut planning: Planning)
     }
     session.running.push(memory);
     Ok(Plan::Transaction {
-        transaction: Arc::new(CommandBatch { steps, watched, is_merged: false }),
+        transaction: Arc::new(RedisTransaction { steps, watched, is_merged: false }),
         has_run,
     })
 }

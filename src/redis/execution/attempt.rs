@@ -13,7 +13,7 @@ use super::store::{PARALLEL_KEYS, PipelineStore, Read};
 use super::view::{AttemptState, CommandEffects, KeysView, Missing, Question, Thread, Unfinished};
 use crate::client::{Basis, Draft, Engine, Error, TransactionError};
 use crate::redis::failure::{ExecFailure, too_much};
-use crate::redis::plan::{CommandBatch, CommandOutput, MAX_RANGE_BYTES, Remote, Slot};
+use crate::redis::plan::{CommandOutput, MAX_RANGE_BYTES, RedisTransaction, Remote, Slot};
 use crate::state_machine::logged::Change;
 use crate::state_machine::{Edited, Key, MAX_KEY_BYTES, MAX_STAGED_KEYS};
 use crate::time::{Clock, Timestamp};
@@ -35,7 +35,7 @@ fn extra_time(keys: usize, bytes: usize) -> Duration {
 
 impl PipelineStore<'_> {
     /// Runs the commands and changes the keys. None of the memory that this takes stays counted.
-    pub(super) async fn execute(&self, transaction: &Arc<CommandBatch>, engine: &mut Engine) -> Executed {
+    pub(super) async fn execute(&self, transaction: &Arc<RedisTransaction>, engine: &mut Engine) -> Executed {
         let (before, due) = (self.memory.bytes(), self.due());
         if let Some(outputs) = self.execute_unread(transaction, engine).await? {
             return Ok(Some(outputs));
@@ -51,7 +51,7 @@ impl PipelineStore<'_> {
     }
 
     /// Sends the operations themselves, if the partitions can give all answers. `None`: they cannot.
-    async fn execute_unread(&self, transaction: &CommandBatch, engine: &mut Engine) -> Executed {
+    async fn execute_unread(&self, transaction: &RedisTransaction, engine: &mut Engine) -> Executed {
         let Some(changes) = transaction.operations().map(Vec::from_iter) else { return Ok(None) };
         let has_edits = changes.iter().any(|(_, change)| matches!(change, Change::Edit { .. }));
         if has_edits && self.is_older() {
@@ -76,7 +76,7 @@ impl PipelineStore<'_> {
 /// One attempt at a transaction.
 struct ExecAttempt<'a> {
     store: &'a PipelineStore<'a>,
-    transaction: &'a Arc<CommandBatch>,
+    transaction: &'a Arc<RedisTransaction>,
     /// The store's memory before the transaction.
     before: usize,
     /// By the machine's clock, which the threads of scripts can read.

@@ -11,7 +11,7 @@ use super::limits::note_limits;
 use super::store::{PARALLEL_KEYS, PipelineStore, operation};
 use crate::client::{ClaimTerms, Client, Error};
 use crate::redis::failure::{ExecFailure, all_deleted, answer_to, refusal};
-use crate::redis::plan::{CommandBatch, CommandOutput, Plan, Single, Slot, Update, Watched};
+use crate::redis::plan::{CommandOutput, Plan, RedisTransaction, Single, Slot, Update, Watched};
 use crate::redis::reply::Reply;
 use crate::state_machine::collection::{Action, AnyEntry, Fault};
 use crate::state_machine::logged::Kind;
@@ -178,13 +178,17 @@ impl PipelineStore<'_> {
 
     /// Runs one command as a transaction.
     async fn transact_one(&self, step: &Arc<Plan>) -> Result<Reply, ExecFailure> {
-        let alone = CommandBatch { steps: vec![Arc::clone(step)], watched: Watched::new(), is_merged: false };
+        let alone =
+            RedisTransaction { steps: vec![Arc::clone(step)], watched: Watched::new(), is_merged: false };
         Ok(self.transact(&Arc::new(alone)).await?.and_then(|mut all| all.pop()).unwrap_or(Reply::Nil))
     }
 
     /// Runs the commands of a transaction, and then those that are not about keys. `None`: a key that the client watches
     /// has changed, and nothing happened.
-    pub(super) async fn transact(&self, own: &Arc<CommandBatch>) -> Result<Option<Vec<Reply>>, ExecFailure> {
+    pub(super) async fn transact(
+        &self,
+        own: &Arc<RedisTransaction>,
+    ) -> Result<Option<Vec<Reply>>, ExecFailure> {
         self.find_scripts(own).await?;
         let result = self.commit(own).await;
         note_limits(own, &result);

@@ -17,7 +17,7 @@ use super::attempt::Executed;
 use super::store::PipelineStore;
 use crate::client::{Engine, Error};
 use crate::redis::failure::ExecFailure;
-use crate::redis::plan::{CommandBatch, Plan};
+use crate::redis::plan::{Plan, RedisTransaction};
 use crate::redis::server::{Deadline, Dequeued, QueuedCommit};
 use crate::state_machine::{LeaseMode, MAX_KEY_BYTES};
 use crate::sync::lock;
@@ -43,7 +43,7 @@ const GATHER: Duration = Duration::from_millis(1);
 impl PipelineStore<'_> {
     /// [`PipelineStore::execute`], together with others at the same key. Neighbours in a pipeline give up soon if
     /// they meet other clients, unless they are scripts or have only one key.
-    pub(super) async fn commit(&self, own: &Arc<CommandBatch>) -> Executed {
+    pub(super) async fn commit(&self, own: &Arc<RedisTransaction>) -> Executed {
         let is_pipeline = own.is_merged && own.scripts().next().is_none() && !own.has_one_key();
         let is_apart = || self.client.now() < *lock(&self.shared.apart_until);
         match own.queue_name() {
@@ -54,7 +54,7 @@ impl PipelineStore<'_> {
     }
 
     /// Commits together with the batches that have the same first key.
-    async fn commit_at_key(&self, name: &[u8], own: &Arc<CommandBatch>) -> Executed {
+    async fn commit_at_key(&self, name: &[u8], own: &Arc<RedisTransaction>) -> Executed {
         // Scripts at the same key nearly always spoil each other's attempts.
         let must_queue = own.scripts().any(|script| !script.is_read_only && !script.keys.is_empty());
         if !must_queue && let Some(result) = self.try_unqueued(name, own).await {
@@ -89,7 +89,7 @@ impl PipelineStore<'_> {
     }
 
     /// Commits with the other pipelines of this server.
-    async fn commit_pipeline(&self, own: &Arc<CommandBatch>) -> Executed {
+    async fn commit_pipeline(&self, own: &Arc<RedisTransaction>) -> Executed {
         let is_crowded = || self.client.now() < *lock(&self.shared.crowded_until);
         if !is_crowded()
             && let Ok(_permit) = self.shared.lone_pipelines.try_acquire()
@@ -137,7 +137,7 @@ impl PipelineStore<'_> {
     }
 
     /// Makes one attempt if no others are known to be at this name. `None`: it must queue.
-    async fn try_unqueued(&self, name: &[u8], own: &Arc<CommandBatch>) -> Option<Executed> {
+    async fn try_unqueued(&self, name: &[u8], own: &Arc<RedisTransaction>) -> Option<Executed> {
         if self.client.is_contended(name) || self.shared.queues.has(name) {
             return None;
         }
@@ -148,7 +148,7 @@ impl PipelineStore<'_> {
         None
     }
 
-    async fn wait_in_queue(&self, name: &[u8], own: &Arc<CommandBatch>) -> Dequeued {
+    async fn wait_in_queue(&self, name: &[u8], own: &Arc<RedisTransaction>) -> Dequeued {
         let dequeued = self.shared.queues.wait(name, own, self.client.rights().clone()).await;
         if let Dequeued::Head(_, Deadline::Renewed) | Dequeued::Alone(Deadline::Renewed) = dequeued {
             self.extend();
@@ -159,7 +159,7 @@ impl PipelineStore<'_> {
     /// Lets each of a group run by itself, after a failure that has changed nothing and may concern only some.
     async fn disband(
         &self,
-        own: &Arc<CommandBatch>,
+        own: &Arc<RedisTransaction>,
         others: Vec<QueuedCommit>,
         failure: ExecFailure,
         deadline: Deadline,
@@ -190,7 +190,7 @@ fn share(result: Executed, others: Vec<QueuedCommit>) -> Executed {
     result.map(Some)
 }
 
-impl CommandBatch {
+impl RedisTransaction {
     /// Whether all its commands name the same key.
     fn has_one_key(&self) -> bool {
         let mut keys = self.steps.iter().flat_map(|step| step.keys());

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::attempt::Executed;
 use crate::client::{Error, TransactionError};
 use crate::redis::failure::ExecFailure;
-use crate::redis::plan::{CommandBatch, Plan};
+use crate::redis::plan::{Plan, RedisTransaction};
 use crate::redis::reply::Reply;
 use crate::redis::scripts::Interrupted;
 
@@ -17,7 +17,7 @@ pub(crate) fn scripts_over_limit() -> u64 {
 }
 
 /// Counts the scripts of a transaction that have failed for their size or time, and warns once of each.
-pub(super) fn note_limits(transaction: &CommandBatch, result: &Executed) {
+pub(super) fn note_limits(transaction: &RedisTransaction, result: &Executed) {
     for (number, step) in transaction.steps.iter().enumerate() {
         let Plan::Script(invocation, _) = &**step else { continue };
         let limit = match result {

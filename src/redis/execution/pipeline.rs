@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use super::store::PipelineStore;
 use crate::redis::failure::ExecFailure;
-use crate::redis::plan::{CommandBatch, Plan};
+use crate::redis::plan::{Plan, RedisTransaction};
 use crate::redis::reply::Reply;
 use crate::redis::scripts::Interrupted;
 
@@ -58,7 +58,7 @@ impl PipelineStore<'_> {
                 }
                 continue;
             }
-            match Box::pin(self.transact(&Arc::new(CommandBatch::merged(group.clone())))).await {
+            match Box::pin(self.transact(&Arc::new(RedisTransaction::merged(group.clone())))).await {
                 Ok(replies) => replies.into_iter().flatten().for_each(answer),
                 Err(failure) if failure.is_of_the_swarm() => {
                     let refusal = failure.into_reply();

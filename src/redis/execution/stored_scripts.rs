@@ -19,7 +19,7 @@ use crate::client::{Client, Error};
 use crate::dataset::{Format, SCRIPT_PREFIX};
 use crate::future::try_join_all;
 use crate::redis::failure::ExecFailure;
-use crate::redis::plan::CommandBatch;
+use crate::redis::plan::RedisTransaction;
 use crate::redis::reply::Reply;
 use crate::redis::scripts::{MAX_SCRIPT_BYTES, Script, ScriptCommand, ScriptHash};
 use crate::time::Timestamp;
@@ -51,7 +51,7 @@ impl PipelineStore<'_> {
     }
 
     /// Finds the texts of scripts that a client named by their hashes.
-    pub(super) async fn find_scripts(&self, transaction: &CommandBatch) -> Result<(), Error> {
+    pub(super) async fn find_scripts(&self, transaction: &RedisTransaction) -> Result<(), Error> {
         let mut unknown = HashSet::new();
         for invocation in transaction.scripts().collect::<Vec<_>>() {
             if invocation.script.get().is_some() || unknown.contains(&invocation.hash) {

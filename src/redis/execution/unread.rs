@@ -4,13 +4,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::redis::plan::{CommandBatch, CommandOutput, Slot, Update};
+use crate::redis::plan::{CommandOutput, RedisTransaction, Slot, Update};
 use crate::redis::reply::Reply;
 use crate::state_machine::collection::Returned;
 use crate::state_machine::logged::Change;
 use crate::state_machine::{Key, MAX_TRANSACTION_KEYS};
 
-impl CommandBatch {
+impl RedisTransaction {
     /// The change of each key. `None`: the commands must run over what was read, or lose nothing by that.
     pub(super) fn operations(&self) -> Option<BTreeMap<Key, Change>> {
         let updates: Vec<_> = self.steps.iter().map(|step| step.updates()).collect::<Option<_>>()?;
@@ -38,7 +38,7 @@ impl CommandBatch {
         Some(changes)
     }
 
-    /// The answers of the commands, when their [`CommandBatch::operations`] are committed.
+    /// The answers of the commands, when their [`RedisTransaction::operations`] are committed.
     pub(super) fn answers_to(&self, results: &BTreeMap<Key, i64>) -> Vec<CommandOutput> {
         let answer = |update: &Update| match operation(update) {
             // For a delete, the number of keys that it has found.

@@ -18,7 +18,9 @@ use super::lookahead::{Lookahead, Shape};
 use super::store::Read;
 use crate::channels::glob;
 use crate::client::{Basis, Draft};
-use crate::redis::plan::{CommandBatch, CommandOutput, Plan, Planner, Remote, ServerCommand, Slot, Update};
+use crate::redis::plan::{
+    CommandOutput, Plan, Planner, RedisTransaction, Remote, ServerCommand, Slot, Update,
+};
 use crate::redis::reply::Reply;
 use crate::redis::scripts::{Interpreter, Invocation, no_script};
 use crate::redis::server::ServerState;
@@ -131,7 +133,7 @@ pub(super) struct KeysView<'a> {
 impl KeysView<'_> {
     /// Runs all commands on what was read. Scripts and much work need a thread.
     pub(super) fn run(
-        transaction: &CommandBatch,
+        transaction: &RedisTransaction,
         known: &mut AttemptState,
         thread: Option<Thread<'_>>,
     ) -> Result<CommandEffects, Unfinished> {
@@ -148,7 +150,7 @@ impl KeysView<'_> {
 
     fn steps(
         &mut self,
-        all: &CommandBatch,
+        all: &RedisTransaction,
         mut thread: Option<Thread<'_>>,
     ) -> Result<Vec<CommandOutput>, Unfinished> {
         let mut outputs = Vec::with_capacity(all.steps.len());
@@ -185,7 +187,7 @@ impl KeysView<'_> {
 
     fn effects(
         &mut self,
-        CommandBatch { watched, .. }: &CommandBatch,
+        RedisTransaction { watched, .. }: &RedisTransaction,
         outputs: Vec<CommandOutput>,
     ) -> CommandEffects {
         let mut draft = Draft { required: watched.len(), basis: Basis::Reads, ..Draft::default() };

@@ -35,7 +35,7 @@ pub(super) enum Plan {
     /// Note the versions that these keys have now.
     Watch(Watched),
     /// Do all of it at one moment, or nothing. Note if it `has_run`.
-    Transaction { transaction: Arc<CommandBatch>, has_run: HasRun },
+    Transaction { transaction: Arc<RedisTransaction>, has_run: HasRun },
     /// Run a script, as a transaction.
     Script(Invocation, Arc<dyn Planner>),
     /// Look for scripts, or change which ones are known.
@@ -186,7 +186,7 @@ pub(super) type HasRun = Arc<OnceLock<bool>>;
 
 /// Commands that run together: those between `MULTI` and `EXEC`, neighbours in a pipeline, or one on several keys.
 #[derive(Debug)]
-pub(super) struct CommandBatch {
+pub(super) struct RedisTransaction {
     pub(super) steps: Vec<Arc<Plan>>,
     /// If one of these has changed, nothing happens.
     pub(super) watched: Watched,
@@ -195,7 +195,7 @@ pub(super) struct CommandBatch {
     pub(super) is_merged: bool,
 }
 
-impl CommandBatch {
+impl RedisTransaction {
     pub(super) fn merged(steps: Vec<Arc<Plan>>) -> Self {
         Self { steps, watched: Watched::new(), is_merged: true }
     }

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 
 use crate::client::{Error, Rights};
 use crate::redis::failure::ExecFailure;
-use crate::redis::plan::{CommandBatch, CommandOutput};
+use crate::redis::plan::{CommandOutput, RedisTransaction};
 use crate::sync::lock;
 
 /// Commands of others that join a transaction: no more once it has this many.
@@ -20,7 +20,7 @@ pub(in crate::redis) struct CommitQueues(Arc<Mutex<HashMap<Vec<u8>, VecDeque<Que
 
 #[derive(Debug)]
 pub(in crate::redis) struct QueuedCommit {
-    pub(in crate::redis) transaction: Arc<CommandBatch>,
+    pub(in crate::redis) transaction: Arc<RedisTransaction>,
     rights: Rights,
     /// Sending fails only if the commit was cancelled.
     pub(in crate::redis) tell: oneshot::Sender<Dequeued>,
@@ -57,7 +57,7 @@ impl CommitQueues {
     pub(in crate::redis) async fn wait(
         &self,
         name: &[u8],
-        own: &Arc<CommandBatch>,
+        own: &Arc<RedisTransaction>,
         rights: Rights,
     ) -> Dequeued {
         let (tell, told) = oneshot::channel();
@@ -81,9 +81,9 @@ impl QueueHead {
     /// Takes the next ones out of the queue, as long as they have these rights. Their commands follow the head's `own`.
     pub(in crate::redis) fn merge(
         &self,
-        own: &Arc<CommandBatch>,
+        own: &Arc<RedisTransaction>,
         rights: &Rights,
-    ) -> (Arc<CommandBatch>, Vec<QueuedCommit>) {
+    ) -> (Arc<RedisTransaction>, Vec<QueuedCommit>) {
         let (mut others, mut steps) = (Vec::new(), 0);
         if let Some(queue) = lock(&self.0.0).get_mut(&self.1) {
             while steps < MAX_STEPS && queue.front().is_some_and(|next| next.rights == *rights) {
@@ -95,7 +95,7 @@ impl QueueHead {
             return (Arc::clone(own), others);
         }
         let steps = own.steps.iter().chain(others.iter().flat_map(|other| &other.transaction.steps));
-        (Arc::new(CommandBatch::merged(steps.cloned().collect())), others)
+        (Arc::new(RedisTransaction::merged(steps.cloned().collect())), others)
     }
 
     pub(in crate::redis) fn pass_on(mut self, deadline: Deadline) {
