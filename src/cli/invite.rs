@@ -52,7 +52,7 @@ impl Command for Invite {
         let session = connect(target).await?;
         let node = session.linked_node().ok_or(Error::Unreachable)?;
         let ticket = session.client.ask(node, JoinTicket).await?.0;
-        let addresses = far_addresses(&ticket);
+        let addresses = remote_addresses(&ticket);
         if addresses.is_empty() {
             note(
                 "this node listens on this machine only: no other machine can use the code; `roundtable up --lan` starts one \
@@ -192,11 +192,11 @@ fn show(
 }
 
 /// The addresses in a ticket that other machines can reach.
-fn far_addresses(ticket: &str) -> Vec<String> {
-    let is_near = |address: &String| address.starts_with("/ip4/127.") || address.starts_with("/ip6/::1/");
+fn remote_addresses(ticket: &str) -> Vec<String> {
+    let is_loopback = |address: &String| address.starts_with("/ip4/127.") || address.starts_with("/ip6/::1/");
     let addresses = ticket.parse().map_or_else(|_| Vec::new(), |ticket: Ticket| ticket.addresses);
-    let far = addresses.iter().filter(|address| !is_near(address));
-    far.take(MAX_SHOWN).map(|address| plain_address(address)).collect()
+    let remote = addresses.iter().filter(|address| !is_loopback(address));
+    remote.take(MAX_SHOWN).map(|address| plain_address(address)).collect()
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use crate::client::Error;
 use crate::id::NodeId;
 use crate::membership::MemberState;
 use crate::report::layout::Layout;
-use crate::report::missing::{self, Outage};
+use crate::report::missing::{self, QuorumLoss};
 use crate::report::plural::counted;
 use crate::report::rivals::diagnose;
 use crate::wire::{MemberView, NodeStatus};
@@ -117,7 +117,7 @@ impl Leave {
                     Layout::look(client, &view),
                     diagnose(client, node)
                 );
-                let advice = Outage { members: &view.members, statuses, layout, diagnosis }.advice();
+                let advice = QuorumLoss { members: &view.members, statuses, layout, diagnosis }.advice();
                 Err(Failure::new(Code::NoQuorum, without_quorum(&status, &view.members, &advice)))
             }
             Err(error) => Err(failure_of(session, node, error)),

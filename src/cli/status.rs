@@ -17,7 +17,7 @@ use super::view::{memory_json, memory_text, missing_json, missing_text, name};
 use crate::id::{NodeId, PartitionId};
 use crate::report::health::Health;
 use crate::report::layout::Layout;
-use crate::report::missing::Outage;
+use crate::report::missing::QuorumLoss;
 use crate::report::plural::{counted, some_of};
 use crate::report::{names, rivals};
 use crate::wire::{MemberView, NodeStatus, StorageStatus, SwarmState};
@@ -61,11 +61,15 @@ impl Command for Status {
         };
         let (statuses, layout) = tokio::join!(statuses(client, &view), Layout::look(client, &view));
         let health = Health::judge(&view, &statuses, &layout);
-        let outage =
-            Outage { members: &view.members, statuses: &statuses, layout: &layout, diagnosis: &diagnosis };
+        let loss = QuorumLoss {
+            members: &view.members,
+            statuses: &statuses,
+            layout: &layout,
+            diagnosis: &diagnosis,
+        };
         let is_out =
             verdict(&status).is_err() || matches!(health.node, MayStop::Needed(Obstacle::NoQuorum(_)));
-        let advice = if is_out { outage.advice() + "\n" } else { String::new() };
+        let advice = if is_out { loss.advice() + "\n" } else { String::new() };
         output.answer(
             || format!("{}\n{advice}{}", text(&view.members, layout.disk_hangs), health.text()),
             || health.beside(json(&view.members, layout.disk_hangs)),

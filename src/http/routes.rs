@@ -162,7 +162,7 @@ async fn routed(
         Resource::Feed => Ok(site.feed.follow(site, connection.lasting()?)),
         Resource::Keys => {
             // Each holds a page of every partition.
-            let _turn = site.lists.acquire().await;
+            let _permit = site.lists.acquire().await;
             keys::list(client, parameters).await
         }
         Resource::Key(key) if method == Method::GET => {

@@ -112,7 +112,7 @@ impl MayStop {
         let none = BTreeMap::new();
         let (mut without_quorum, mut short, mut copying, mut too_large, mut few) = (0, 0, 0, 0, 0);
         let (mut missing, mut too_small, mut unlinked) = (BTreeSet::new(), BTreeSet::new(), None);
-        let mut spares_one = wanted.minority() > 1;
+        let mut one_may_stop = wanted.minority() > 1;
         for partition in NodeStatus::partitions(view.partitions, statuses.values().copied()) {
             let replicas = held.get(&partition).unwrap_or(&none);
             let leads = |(node, replica): &(&NodeId, &&PartitionStatus)| {
@@ -135,7 +135,7 @@ impl MayStop {
             let behind = present.iter().filter(|node| needs_snapshot(replicas[*node], latest)).count();
             // Voters beyond the wanted ones are about to go.
             let may_fail = (latest.voters.len().saturating_sub(1) / 2).min(wanted.minority());
-            spares_one &= absent.len() + behind < may_fail;
+            one_may_stop &= absent.len() + behind < may_fail;
             if (!absent.is_empty() || present.len() < wanted.get()) && !latest.too_large_for.is_empty() {
                 too_large += 1;
                 too_small.extend(&latest.too_large_for);
@@ -167,7 +167,7 @@ impl MayStop {
         } else {
             return Self::Any(wanted.minority());
         };
-        if spares_one && unlinked.is_none() { Self::OnlyOne(obstacle) } else { Self::Needed(obstacle) }
+        if one_may_stop && unlinked.is_none() { Self::OnlyOne(obstacle) } else { Self::Needed(obstacle) }
     }
 
     /// How many nodes are known to be free to stop at once, whichever they are.

@@ -40,7 +40,7 @@ fn names<'a>(nodes: impl IntoIterator<Item = &'a NodeId, IntoIter: ExactSizeIter
 
 /// What is known while partitions have no quorum.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Outage<'a> {
+pub(crate) struct QuorumLoss<'a> {
     pub(crate) members: &'a [MemberView],
     /// Of the nodes that answer.
     pub(crate) statuses: &'a [NodeStatus],
@@ -48,7 +48,7 @@ pub(crate) struct Outage<'a> {
     pub(crate) diagnosis: &'a Diagnosis,
 }
 
-impl Outage<'_> {
+impl QuorumLoss<'_> {
     /// The voters that are missed. If no replica without a quorum answers, the dead members with data.
     pub(crate) fn missing(&self) -> BTreeSet<NodeId> {
         if self.statuses.iter().flat_map(|status| &status.replicas).any(|replica| !replica.has_quorum) {
@@ -153,7 +153,7 @@ mod tests {
         ] {
             let layout = Layout::default();
             let text =
-                Outage { members: &members, statuses: &statuses, layout: &layout, diagnosis: &diagnosis }
+                QuorumLoss { members: &members, statuses: &statuses, layout: &layout, diagnosis: &diagnosis }
                     .advice();
             assert!(text.contains(part) && text.contains("start") == advises_start, "{part}: {text}");
         }

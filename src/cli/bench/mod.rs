@@ -219,19 +219,19 @@ struct OwnLocks {
     first: usize,
     step: usize,
     count: usize,
-    turn: usize,
+    offset: usize,
 }
 
 impl OwnLocks {
     /// The share of worker `lane` among `lanes` workers.
     fn of(lane: usize, lanes: usize, keys: usize) -> Self {
         let first = lane % keys;
-        Self { first, step: lanes, count: (keys - first).div_ceil(lanes), turn: 0 }
+        Self { first, step: lanes, count: (keys - first).div_ceil(lanes), offset: 0 }
     }
 
     fn next(&mut self) -> usize {
-        let number = self.first + self.turn * self.step;
-        self.turn = (self.turn + 1) % self.count;
+        let number = self.first + self.offset * self.step;
+        self.offset = (self.offset + 1) % self.count;
         number
     }
 }

@@ -14,7 +14,7 @@ use crate::net::{Interfaces, Ticket};
 use crate::node::{ConnectError, Connection};
 use crate::report::health::Health;
 use crate::report::layout::Layout;
-use crate::report::missing::Outage;
+use crate::report::missing::QuorumLoss;
 use crate::report::names::named_view;
 use crate::report::rivals;
 use crate::report::units::first_few;
@@ -108,9 +108,9 @@ fn quorum(
     let MayStop::Needed(Obstacle::NoQuorum(count)) = Health::judge(view, statuses, layout).node else {
         return None;
     };
-    let outage = Outage { members: &view.members, statuses, layout, diagnosis };
+    let loss = QuorumLoss { members: &view.members, statuses, layout, diagnosis };
     let text = format!("{} without a quorum", counted(count, "partition"));
-    (!outage.missing().is_empty()).then(|| Finding::problem("quorum", text, outage.advice()))
+    (!loss.missing().is_empty()).then(|| Finding::problem("quorum", text, loss.advice()))
 }
 
 fn fix_for(reason: &str) -> &'static str {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use clap::{ArgMatches, Args};
 use serde_json::json;
 
-use super::queue::{Found, ImportQueue, Sink};
+use super::queue::{ImportQueue, Sink, SourceItem};
 use super::redis::{RedisAddress, RedisSource};
 use super::writer::{ImportTally, ImportWriter, named};
 use crate::cli::command::Command;
@@ -113,7 +113,7 @@ fn check(path: &Path) -> Result<Option<u64>, String> {
     }
     let bar = counting("checked", None);
     read(path, &mut |found| {
-        bar.inc(matches!(found, Found::Write(write) if write.is_first()).into());
+        bar.inc(matches!(found, SourceItem::Write(write) if write.is_first()).into());
         Ok(())
     })?;
     Ok(Some(bar.position()))

@@ -12,9 +12,9 @@ use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 
-use super::line::{self, Encoding, MAX_LINE_BYTES};
-use super::queue::{Found, Sink};
-use super::record::{KeyWrite, Record};
+use super::line::{self, BytesEncoding, MAX_LINE_BYTES};
+use super::queue::{Sink, SourceItem};
+use super::record::{ImportWrite, Record};
 use super::writer::named;
 use crate::client::backup::MAGIC;
 use crate::state_machine::Key;
@@ -173,19 +173,26 @@ impl JsonKeys<'_> {
         let invalid = |error: serde_json::Error| error.to_string();
         if self.is_etcd || has("create_revision") || has("mod_revision") {
             let EtcdKey { key, value, lease } = serde_json::from_value(object.into()).map_err(invalid)?;
-            let key = Encoding::Base64.decode("the key from etcd", key)?.into();
+            let key = BytesEncoding::Base64.decode("the key from etcd", key)?.into();
             self.has_values |= !value.is_empty();
             if lease.is_some() {
                 let why = "it ends with a lease, whose time etcd doesn't print; without `lease`, it would stay for ever";
-                return (self.sink)(Found::LeftOut(key, why.to_owned()));
+                return (self.sink)(SourceItem::LeftOut(key, why.to_owned()));
             }
-            self.record(Record::string(key, Encoding::Base64.decode("the value from etcd", value)?, None))
+            self.record(Record::string(
+                key,
+                BytesEncoding::Base64.decode("the value from etcd", value)?,
+                None,
+            ))
         } else if has("flags") {
             let ConsulKey { key, flags, value } = serde_json::from_value(object.into()).map_err(invalid)?;
-            let value = Encoding::Base64.decode("the value from Consul", value.unwrap_or_default())?;
+            let value = BytesEncoding::Base64.decode("the value from Consul", value.unwrap_or_default())?;
             let key = key.into();
             if flags != 0 {
-                (self.sink)(Found::Note(format!("{} is imported without its flags, {flags}", named(&key))))?;
+                (self.sink)(SourceItem::Note(format!(
+                    "{} is imported without its flags, {flags}",
+                    named(&key)
+                )))?;
             }
             self.record(Record::string(key, value, None))
         } else if !has("key")
@@ -204,7 +211,7 @@ impl JsonKeys<'_> {
             notes
                 .iter()
                 .filter(|(applies, _)| *applies)
-                .try_for_each(|(_, text)| (self.sink)(Found::Note((*text).to_owned())))
+                .try_for_each(|(_, text)| (self.sink)(SourceItem::Note((*text).to_owned())))
         } else {
             self.record(line::parse(object.into())?)
         }
@@ -217,7 +224,9 @@ impl JsonKeys<'_> {
         }
         let expires = self.expiring.as_ref() == Some(&key);
         let writes = record.into_writes().map_err(|why| format!("{}: {why}", named(&key)))?;
-        writes.into_iter().try_for_each(|write| (self.sink)(Found::Write(KeyWrite { expires, ..write })))
+        writes
+            .into_iter()
+            .try_for_each(|write| (self.sink)(SourceItem::Write(ImportWrite { expires, ..write })))
     }
 }
 
@@ -230,12 +239,12 @@ mod tests {
         let mut all = Vec::new();
         read("file", input, &mut |found| {
             all.push(match found {
-                Found::Write(KeyWrite { key, change: Change::Put { value, .. }, .. }) => {
+                SourceItem::Write(ImportWrite { key, change: Change::Put { value, .. }, .. }) => {
                     format!("{}={}", key.name.escape_ascii(), value.escape_ascii())
                 }
-                Found::Write(write) => panic!("{write:?}"),
-                Found::LeftOut(key, _) => format!("without {}", named(&key)),
-                Found::Note(text) => text,
+                SourceItem::Write(write) => panic!("{write:?}"),
+                SourceItem::LeftOut(key, _) => format!("without {}", named(&key)),
+                SourceItem::Note(text) => text,
             });
             Ok(())
         })?;

@@ -50,8 +50,8 @@ impl<'a> Shown<'a> {
 #[serde(deny_unknown_fields, expecting = "an object with `key` and `value`")]
 struct RecordJson {
     key: String,
-    #[serde(default, skip_serializing_if = "Encoding::is_text")]
-    key_encoding: Encoding,
+    #[serde(default, skip_serializing_if = "BytesEncoding::is_text")]
+    key_encoding: BytesEncoding,
     #[serde(skip_serializing_if = "Option::is_none")]
     database: Option<Database>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -67,8 +67,8 @@ struct RecordJson {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     continues: bool,
     /// The encoding of the value, or of all items but scores and ids.
-    #[serde(default, skip_serializing_if = "Encoding::is_text")]
-    value_encoding: Encoding,
+    #[serde(default, skip_serializing_if = "BytesEncoding::is_text")]
+    value_encoding: BytesEncoding,
     #[serde(skip_serializing_if = "Option::is_none")]
     ttl_ms: Option<u64>,
     /// `scan --format json` prints it. An imported key gets a new one.
@@ -78,13 +78,13 @@ struct RecordJson {
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Encoding {
+pub(super) enum BytesEncoding {
     #[default]
     Utf8,
     Base64,
 }
 
-impl Encoding {
+impl BytesEncoding {
     /// The one that fits all these strings.
     fn of<'a>(strings: impl IntoIterator<Item = &'a [u8]>) -> Self {
         if strings.into_iter().all(|string| std::str::from_utf8(string).is_ok()) {
@@ -119,17 +119,19 @@ impl Encoding {
 /// The line of a key, without its end.
 pub(super) fn line(key: &Key, shown: Shown<'_>) -> serde_json::Result<String> {
     let encoding = match shown.kind {
-        Kind::String => Encoding::of([shown.value]),
-        Kind::SortedSet => Encoding::of(strings(shown.value).map(|element| Score::split(element).1)),
-        Kind::Stream => Encoding::of(strings(shown.value).flat_map(|element| strings(split_id(element).1))),
-        Kind::Hash | Kind::List | Kind::Set => Encoding::of(strings(shown.value)),
+        Kind::String => BytesEncoding::of([shown.value]),
+        Kind::SortedSet => BytesEncoding::of(strings(shown.value).map(|element| Score::split(element).1)),
+        Kind::Stream => {
+            BytesEncoding::of(strings(shown.value).flat_map(|element| strings(split_id(element).1)))
+        }
+        Kind::Hash | Kind::List | Kind::Set => BytesEncoding::of(strings(shown.value)),
     };
     let line = encoded(key, shown, encoding)?;
-    if line.len() < MAX_LINE_BYTES { Ok(line) } else { encoded(key, shown, Encoding::Base64) }
+    if line.len() < MAX_LINE_BYTES { Ok(line) } else { encoded(key, shown, BytesEncoding::Base64) }
 }
 
-fn encoded(key: &Key, shown: Shown<'_>, value_encoding: Encoding) -> serde_json::Result<String> {
-    let (key_encoding, text) = (Encoding::of([&key.name[..]]), |bytes| value_encoding.encode(bytes));
+fn encoded(key: &Key, shown: Shown<'_>, value_encoding: BytesEncoding) -> serde_json::Result<String> {
+    let (key_encoding, text) = (BytesEncoding::of([&key.name[..]]), |bytes| value_encoding.encode(bytes));
     let mut line = RecordJson {
         key: key_encoding.encode(&key.name),
         database: (!key.is_plain()).then_some(key.database),
@@ -199,7 +201,7 @@ pub(super) fn parse(object: serde_json::Value) -> Result<Record, String> {
     Ok(Record { key, kind, elements, head, ttl_ms, continues, is_open: kind != Kind::String })
 }
 
-fn elements(kind: Kind, items: Vec<String>, encoding: Encoding) -> Result<Vec<Vec<u8>>, String> {
+fn elements(kind: Kind, items: Vec<String>, encoding: BytesEncoding) -> Result<Vec<Vec<u8>>, String> {
     let has_pairs = matches!(kind, Kind::Hash | Kind::SortedSet);
     if items.is_empty() || (has_pairs && !items.len().is_multiple_of(2)) {
         return Err(match kind {
@@ -224,7 +226,7 @@ fn elements(kind: Kind, items: Vec<String>, encoding: Encoding) -> Result<Vec<Ve
     Ok(elements)
 }
 
-fn entry(words: Vec<String>, encoding: Encoding) -> Result<Vec<u8>, String> {
+fn entry(words: Vec<String>, encoding: BytesEncoding) -> Result<Vec<u8>, String> {
     if words.len() < 3 || words.len().is_multiple_of(2) {
         return Err(
             "an entry of a stream is its id, a field, its value, the next field, and so on".to_owned()

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::{Semaphore, mpsc};
 
-use super::record::KeyWrite;
+use super::record::ImportWrite;
 use crate::state_machine::Key;
 
 /// What a source may read ahead. The writer holds as much again.
@@ -14,8 +14,8 @@ const MAX_BYTES: u32 = 8 << 20;
 
 /// What a source finds.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Found {
-    Write(KeyWrite),
+pub(super) enum SourceItem {
+    Write(ImportWrite),
     /// A key that is not imported, and why.
     LeftOut(Key, String),
     /// Something that the user should know.
@@ -23,9 +23,9 @@ pub(super) enum Found {
 }
 
 /// Takes what a source finds. An error ends the source.
-pub(super) type Sink<'a> = &'a mut dyn FnMut(Found) -> Result<(), String>;
+pub(super) type Sink<'a> = &'a mut dyn FnMut(SourceItem) -> Result<(), String>;
 
-impl Found {
+impl SourceItem {
     fn bytes(&self) -> u32 {
         let bytes = match self {
             Self::Write(write) => write.bytes(),
@@ -36,14 +36,14 @@ impl Found {
     }
 }
 
-enum Queued {
-    Found(Found),
+enum QueuedImport {
+    Item(SourceItem),
     End(Result<(), String>),
 }
 
 /// The writer's end.
 pub(super) struct ImportQueue {
-    items: mpsc::Receiver<Queued>,
+    items: mpsc::Receiver<QueuedImport>,
     room: Arc<Semaphore>,
 }
 
@@ -60,24 +60,24 @@ impl ImportQueue {
                 let at_once = room.try_acquire_many(found.bytes());
                 let taken = at_once.or_else(|_| runtime.block_on(room.acquire_many(found.bytes())));
                 taken.map_err(|closed| closed.to_string())?.forget();
-                sender.blocking_send(Queued::Found(found)).map_err(|closed| closed.to_string())
+                sender.blocking_send(QueuedImport::Item(found)).map_err(|closed| closed.to_string())
             });
             // The writer may have failed already.
-            drop(sender.blocking_send(Queued::End(end)));
+            drop(sender.blocking_send(QueuedImport::End(end)));
         })?;
         Ok(queue)
     }
 
     /// Waits for the source. Returns all that it has found since the last call, and how it has ended, if it has.
-    pub(super) async fn take(&mut self) -> (Vec<Found>, Option<Result<(), String>>) {
+    pub(super) async fn take(&mut self) -> (Vec<SourceItem>, Option<Result<(), String>>) {
         let (mut queued, mut all, mut end) = (Vec::new(), Vec::new(), None);
         if self.items.recv_many(&mut queued, MAX_ITEMS).await == 0 {
             end = Some(Err("the reader of the input has crashed".to_owned()));
         }
         for item in queued {
             match item {
-                Queued::Found(found) => all.push(found),
-                Queued::End(result) => end = Some(result),
+                QueuedImport::Item(found) => all.push(found),
+                QueuedImport::End(result) => end = Some(result),
             }
         }
         self.room.add_permits(all.iter().map(|found| found.bytes() as usize).sum());

@@ -26,7 +26,7 @@ pub(super) struct Record {
 
 /// One change of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct KeyWrite {
+pub(super) struct ImportWrite {
     pub(super) key: Key,
     pub(super) change: Change,
     /// Whether a later write may add to it.
@@ -35,7 +35,7 @@ pub(super) struct KeyWrite {
     pub(super) expires: bool,
 }
 
-impl KeyWrite {
+impl ImportWrite {
     /// Whether it creates the key.
     pub(super) fn is_first(&self) -> bool {
         matches!(self.change, Change::Put { .. } | Change::PutKind { .. })
@@ -56,7 +56,7 @@ impl Record {
     ///
     /// # Errors
     /// Whatever the store would refuse.
-    pub(super) fn into_writes(mut self) -> Result<Vec<KeyWrite>, String> {
+    pub(super) fn into_writes(mut self) -> Result<Vec<ImportWrite>, String> {
         if self.key.check().is_err() {
             return Err(format!("a key needs 1 to {MAX_KEY_BYTES} bytes"));
         }
@@ -67,10 +67,10 @@ impl Record {
                 return Err(too_large(Kind::String));
             }
             let change = Change::Put { value, ttl_ms, token: None };
-            return Ok(vec![KeyWrite { key: self.key, change, is_open: false, expires }]);
+            return Ok(vec![ImportWrite { key: self.key, change, is_open: false, expires }]);
         }
         self.check_elements()?;
-        let write = |change| KeyWrite { key: self.key.clone(), change, is_open: true, expires };
+        let write = |change| ImportWrite { key: self.key.clone(), change, is_open: true, expires };
         let mut writes: Vec<_> = self.changes().into_iter().map(write).collect();
         if writes.iter().any(|write| write.bytes() > MAX_PART_BYTES) {
             return Err(too_large(self.kind));

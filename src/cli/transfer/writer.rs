@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, HashSet};
 use futures::{StreamExt as _, stream};
 use indicatif::ProgressBar;
 
-use super::queue::{Found, ImportQueue};
-use super::record::KeyWrite;
+use super::queue::{ImportQueue, SourceItem};
+use super::record::ImportWrite;
 use crate::cli::connect::Client;
 use crate::cli::exit::{Code, Failure};
 use crate::cli::render::{note, printable};
@@ -88,11 +88,11 @@ impl<'a> ImportWriter<'a> {
     }
 
     /// Tells the user about all but a write.
-    fn report(&self, found: Found) -> Option<KeyWrite> {
+    fn report(&self, found: SourceItem) -> Option<ImportWrite> {
         match found {
-            Found::Write(write) => return Some(write),
-            Found::Note(text) => self.bar.suspend(|| note(&text)),
-            Found::LeftOut(key, why) => {
+            SourceItem::Write(write) => return Some(write),
+            SourceItem::Note(text) => self.bar.suspend(|| note(&text)),
+            SourceItem::LeftOut(key, why) => {
                 self.tally.borrow_mut().left_out += 1;
                 self.bar.suspend(|| note(&format!("left out {}: {why}", named(&key))));
             }
@@ -100,7 +100,7 @@ impl<'a> ImportWriter<'a> {
         None
     }
 
-    async fn write_round(&self, writes: Vec<KeyWrite>) {
+    async fn write_round(&self, writes: Vec<ImportWrite>) {
         let view = match self.client.known_view().await {
             Ok(view) => view,
             Err(error) => return self.fail(error.into()),
@@ -113,7 +113,7 @@ impl<'a> ImportWriter<'a> {
         stream::iter(partitions).for_each_concurrent(CONCURRENT_PARTITIONS, write).await;
     }
 
-    async fn write_partition(&self, place: PartitionRef, mut rest: &[KeyWrite]) {
+    async fn write_partition(&self, place: PartitionRef, mut rest: &[ImportWrite]) {
         while let Some(next) = rest.first() {
             if self.has_failed() {
                 if !next.is_first() {
@@ -129,7 +129,7 @@ impl<'a> ImportWriter<'a> {
         }
     }
 
-    async fn write_batch(&self, place: PartitionRef, batch: &[KeyWrite]) {
+    async fn write_batch(&self, place: PartitionRef, batch: &[ImportWrite]) {
         if batch.len() > 1 {
             match self.client.write_within(place, self.operation(batch)).await {
                 Ok(Reply::Transaction(Transacted::Committed { .. })) => {
@@ -155,7 +155,7 @@ impl<'a> ImportWriter<'a> {
         }
     }
 
-    fn operation(&self, writes: &[KeyWrite]) -> Operation {
+    fn operation(&self, writes: &[ImportWrite]) -> Operation {
         let mut part = Part::default();
         for write in writes {
             let condition = if write.is_first() {
@@ -171,7 +171,7 @@ impl<'a> ImportWriter<'a> {
     }
 
     /// Counts a write that had an entry of its own.
-    fn count(&self, write: &KeyWrite, reply: Result<Reply, Error>) -> Result<(), Failure> {
+    fn count(&self, write: &ImportWrite, reply: Result<Reply, Error>) -> Result<(), Failure> {
         let Reply::Transaction(reply) = reply? else { return Err(unexpected().into()) };
         let mut tally = self.tally.borrow_mut();
         self.bar.inc(write.is_first().into());
@@ -222,7 +222,7 @@ impl<'a> ImportWriter<'a> {
 }
 
 /// How many of these writes share an entry: those that create different keys, as many as in a part of a restore.
-fn batch_length(writes: &[KeyWrite]) -> usize {
+fn batch_length(writes: &[ImportWrite]) -> usize {
     let (mut keys, mut bytes) = (HashSet::new(), 0);
     let fitting = writes.iter().take(MAX_IMPORTED).take_while(|write| {
         bytes += write.bytes();

@@ -8,7 +8,7 @@ use crate::cli::view::is_small;
 use crate::id::{NodeId, PartitionId};
 use crate::node::Node;
 use crate::report::layout::Layout;
-use crate::report::missing::Outage;
+use crate::report::missing::QuorumLoss;
 use crate::report::names::named_view;
 use crate::report::rivals::diagnose;
 use crate::wire::{NodeStatus, PartitionStatus};
@@ -29,13 +29,13 @@ pub(super) async fn cure(node: &Node) -> Cure {
     let Ok(view) = named_view(&client).await else { return Cure::default() };
     let layout = Layout::look(&client, &view).await;
     let diagnosis = diagnose(&client, node.id()).await;
-    let outage =
-        Outage { members: &view.members, statuses: &statuses, layout: &layout, diagnosis: &diagnosis };
-    let absent = outage.missing();
-    let returning = absent.iter().filter(|node| outage.may_start(**node)).count();
+    let loss =
+        QuorumLoss { members: &view.members, statuses: &statuses, layout: &layout, diagnosis: &diagnosis };
+    let absent = loss.missing();
+    let returning = absent.iter().filter(|node| loss.may_start(**node)).count();
     Cure {
         to_start: Some(missing(&statuses)).filter(|count| *count <= returning).unwrap_or(0),
-        text: (!absent.is_empty()).then(|| outage.advice()),
+        text: (!absent.is_empty()).then(|| loss.advice()),
         has_met_none: view.members.iter().all(|member| member.node == view.node || member.since_ms.is_none()),
     }
 }

@@ -15,8 +15,8 @@ pub(super) use address::RedisAddress;
 use link::{RedisLink, ServerReply};
 use pages::{CollectionPages, PageOutcome};
 
-use super::queue::{Found, Sink};
-use super::record::{KeyWrite, Record, too_large};
+use super::queue::{Sink, SourceItem};
+use super::record::{ImportWrite, Record, too_large};
 use super::writer::named;
 use crate::cli::render::printable;
 use crate::state_machine::logged::{Change, Kind};
@@ -123,7 +123,7 @@ impl RedisSource {
             ),
         ] {
             if applies {
-                sink(Found::Note(text.to_owned()))?;
+                sink(SourceItem::Note(text.to_owned()))?;
             }
         }
         for (number, _) in std::mem::take(&mut self.databases) {
@@ -177,7 +177,9 @@ impl DatabaseCopy<'_> {
             } else {
                 let why =
                     format!("it is in database {number}, and the last one here is {}", Database::COUNT - 1);
-                names.into_iter().try_for_each(|name| self.give(Found::LeftOut(name.into(), why.clone())))?;
+                names
+                    .into_iter()
+                    .try_for_each(|name| self.give(SourceItem::LeftOut(name.into(), why.clone())))?;
                 Vec::new()
             };
             let is_long = std::mem::take(&mut self.link.received) > PAGE_BYTES;
@@ -210,7 +212,7 @@ impl DatabaseCopy<'_> {
                 match self.link.receive()? {
                     _ if ttl.is_gone() => {}
                     ServerReply::Nil => others.push((key, *ttl)),
-                    ServerReply::TooLarge => self.give(Found::LeftOut(key, too_large(Kind::String)))?,
+                    ServerReply::TooLarge => self.give(SourceItem::LeftOut(key, too_large(Kind::String)))?,
                     value => _ = self.record(Record::string(key, value.text()?, ttl.ms()))?,
                 }
             }
@@ -231,7 +233,7 @@ impl DatabaseCopy<'_> {
                 // It was deleted meanwhile, and perhaps written again.
                 _ if name == b"none" || name.eq_ignore_ascii_case(b"string") => {}
                 Some(kind) => known.push((CollectionPages::new(key, kind), ttl)),
-                None => self.give(Found::LeftOut(
+                None => self.give(SourceItem::LeftOut(
                     key,
                     format!("its type `{}` doesn't exist here", printable(&name)),
                 ))?,
@@ -280,22 +282,33 @@ impl DatabaseCopy<'_> {
                 }
                 PageOutcome::Elements(_) | PageOutcome::Gone => break is_begun,
                 PageOutcome::TooLarge => {
-                    self.give(Found::LeftOut(pages.key.clone(), too_large(pages.kind)))?;
+                    self.give(SourceItem::LeftOut(pages.key.clone(), too_large(pages.kind)))?;
                     break is_begun;
                 }
             }
         };
         if is_begun {
-            self.give(Found::Note(format!("what was copied of {} is deleted again", named(&pages.key))))?;
+            self.give(SourceItem::Note(format!(
+                "what was copied of {} is deleted again",
+                named(&pages.key)
+            )))?;
             let change = Change::Delete { token: None };
-            self.give(Found::Write(KeyWrite { key: pages.key, change, is_open: false, expires: false }))?;
+            self.give(SourceItem::Write(ImportWrite {
+                key: pages.key,
+                change,
+                is_open: false,
+                expires: false,
+            }))?;
         }
         Ok(())
     }
 
     fn note_groups(&mut self, pages: &CollectionPages) -> io::Result<()> {
         if pages.has_groups {
-            self.give(Found::Note(format!("the consumer groups of {} are not copied", named(&pages.key))))?;
+            self.give(SourceItem::Note(format!(
+                "the consumer groups of {} are not copied",
+                named(&pages.key)
+            )))?;
         }
         Ok(())
     }
@@ -305,13 +318,13 @@ impl DatabaseCopy<'_> {
         let key = record.key.clone();
         match record.into_writes() {
             Ok(writes) => {
-                writes.into_iter().try_for_each(|write| self.give(Found::Write(write))).map(|()| true)
+                writes.into_iter().try_for_each(|write| self.give(SourceItem::Write(write))).map(|()| true)
             }
-            Err(why) => self.give(Found::LeftOut(key, why)).map(|()| false),
+            Err(why) => self.give(SourceItem::LeftOut(key, why)).map(|()| false),
         }
     }
 
-    fn give(&mut self, found: Found) -> io::Result<()> {
+    fn give(&mut self, found: SourceItem) -> io::Result<()> {
         (self.sink)(found).map_err(io::Error::other)
     }
 }
