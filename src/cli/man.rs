@@ -103,7 +103,7 @@ fn page(command: &mut clap::Command, is_root: bool) -> Page {
 fn section(text: &mut String, title: &str, entries: impl Iterator<Item = (String, String)>) {
     let mut entries = entries.peekable();
     if entries.peek().is_some() {
-        // A String takes everything.
+        // Writing to a `String` cannot fail.
         let _ = writeln!(text, ".SH {title}");
     }
     for (term, explanation) in entries {

@@ -71,7 +71,7 @@ pub(super) fn program_text(status: &UpgradeStatus, node: NodeId) -> String {
     )
 }
 
-/// The same as JSON; `null` if the node didn't answer.
+/// The version and level of a node's program as JSON; `null` if the node didn't answer.
 pub(super) fn program_json(status: &UpgradeStatus, node: NodeId) -> Value {
     program_of(status, node)
         .map_or(Value::Null, |program| json!({"version": program.version, "level": program.level}))

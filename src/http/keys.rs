@@ -164,7 +164,7 @@ pub(super) async fn list(client: &Client, mut parameters: Parameters) -> Result<
         entries.push(entry_json(&key, &entry));
         last = key;
     }
-    // No client escapes these letters.
+    // The cursor is hexadecimal, so that it needs no escaping in a URL.
     let next = more.then(|| HEXLOWER.encode(&last));
     Ok(json_answer(StatusCode::OK, &json!({"entries": entries, "next": next})))
 }

@@ -25,7 +25,7 @@ const RETRY_AFTER_SECONDS: u64 = 1;
 /// The body of an answer.
 pub(super) enum Body {
     Whole(Bytes),
-    /// As slow as its reader.
+    /// Chunks that are produced only as fast as the client reads them.
     Stream(BoxStream<'static, Bytes>),
 }
 
@@ -105,7 +105,7 @@ pub(super) fn event(name: &str, data: &Value) -> Bytes {
 pub(super) struct Problem {
     status: StatusCode,
     why: String,
-    /// `None`: perhaps.
+    /// `None`: the write may have been applied.
     written: Option<bool>,
     version: Option<Version>,
 }

@@ -31,10 +31,10 @@ pub(crate) struct Health {
 pub(crate) struct DomainVerdict {
     /// `None`: not known.
     pub(crate) may_stop: Option<bool>,
-    /// How many are known to be free to stop at once.
+    /// How many machines or zones are known to be free to stop at once.
     pub(crate) at_once: usize,
     pub(crate) text: String,
-    /// How many there are, as far as known.
+    /// How many machines or zones there are, as far as known.
     pub(crate) count: usize,
 }
 

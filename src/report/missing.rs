@@ -42,7 +42,7 @@ fn names<'a>(nodes: impl IntoIterator<Item = &'a NodeId, IntoIter: ExactSizeIter
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct QuorumLoss<'a> {
     pub(crate) members: &'a [MemberView],
-    /// Of the nodes that answer.
+    /// The statuses of the nodes that answer.
     pub(crate) statuses: &'a [NodeStatus],
     pub(crate) layout: &'a Layout,
     pub(crate) diagnosis: &'a Diagnosis,

@@ -7,7 +7,7 @@ use crate::cli::words::split;
 /// A word of a command.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Word<'a> {
-    /// With its quotes.
+    /// The word as it was typed, with its quotes.
     pub(super) typed: &'a str,
     /// The line from this word on.
     rest: &'a str,

@@ -14,7 +14,7 @@ const PIECE_ELEMENTS: usize = 512;
 pub(super) struct Record {
     pub(super) key: Key,
     pub(super) kind: Kind,
-    /// As actions name them. A string has one.
+    /// The elements, encoded as actions on a collection take them. A string has one element: its value.
     pub(super) elements: Vec<Vec<u8>>,
     pub(super) head: Option<Head>,
     pub(super) ttl_ms: Option<u64>,

@@ -283,7 +283,7 @@ struct Ports {
 /// Why a node has ended without an error.
 #[derive(Debug, PartialEq, Eq)]
 enum Ending {
-    /// By a signal, or by a client.
+    /// A signal or a client asked the node to end.
     Asked,
     /// An operator removed it while it was away.
     Removed,
