@@ -1,4 +1,7 @@
 //! `man`: writes the manual pages. Their text is that of the help.
+//!
+//! `clap_mangen` is not used because it breaks the examples at the end of a command's help. This generator keeps their
+//! lines and columns, and lists the global options only on the program's page.
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
