@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use serde_json::json;
 
+use super::event::EventJson;
 use super::exit::{Code, Failure};
 use super::render::{Output, note};
 use crate::http::{Access, Address, Listener, Server, Token};
@@ -83,7 +83,7 @@ pub(super) fn introduce(server: &Server, token: bool, output: Output) -> Result<
     let rest = if token { "" } else { "#TOKEN, with the token from the file" };
     output.introduce(
         || format!("see the swarm at {link}{rest}"),
-        || json!({"event": "http", "address": server.address().to_string(), "link": link}),
+        || EventJson::Http { address: server.address().to_string(), link }.json(),
     )?;
     if link.starts_with("http:") && !server.address().ip().is_loopback() {
         note(&output.warning(

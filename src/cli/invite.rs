@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::io;
 
 use clap::{ArgMatches, Args};
-use serde_json::json;
 
 use super::access::Terms;
 use super::command::Command;
 use super::connect::{Target, connect};
+use super::event::EventJson;
 use super::exit::{Code, Failure};
 use super::may_stop::statuses;
 use super::render::{Output, note};
@@ -126,7 +126,7 @@ async fn follow(
             InvitationState::Used { host, words } => {
                 output.answer(
                     || format!("{host} is let in: both machines show `{words}`"),
-                    || json!({"event": "used", "host": host, "words": words}),
+                    || EventJson::Used { host: &host, words: &words }.json(),
                 )?;
                 return Ok(());
             }
@@ -184,9 +184,7 @@ fn show(
             ),
         },
         || {
-            json!({
-                "event": "code", "code": code, "left_ms": left_ms, "wrong_from": wrong_from, "addresses": addresses
-            })
+            EventJson::Code { code, left_ms, wrong_from, addresses }.json()
         },
     )
 }

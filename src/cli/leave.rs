@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::json;
 
 use super::command::Command;
 use super::connect::{Session, Target, connect};
+use super::event::EventJson;
 use super::exit::{Code, Failure};
 use super::may_stop::statuses;
 use super::render::Output;
@@ -84,16 +84,13 @@ impl Command for Leave {
                     before = Some(remaining);
                     output.answer(
                         || format!("{} is leaving: {} to move", name(node), counted(remaining, "replica")),
-                        || json!({"event": "draining", "node": node.to_string(), "remaining": remaining}),
+                        || EventJson::Draining { remaining }.json_about(node),
                     )?;
                 }
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        output.answer(
-            || format!("{} has left", name(node)),
-            || json!({"event": "left", "node": node.to_string()}),
-        )?;
+        output.answer(|| format!("{} has left", name(node)), || EventJson::Left.json_about(node))?;
         Ok(())
     }
 }

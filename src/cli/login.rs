@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::json;
 
 use super::code::{mistyped, redeemed};
 use super::command::Command;
 use super::connect::{Client, Target};
+use super::event::EventJson;
 use super::exit::{Code, Failure};
 use super::given::{given, write_private};
 use super::render::Output;
@@ -55,7 +55,7 @@ impl Command for Login {
         let Some(code) = self.code else {
             match std::fs::remove_file(&path) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failure(error)),
-                _ => output.answer(|| "logged out".to_owned(), || json!({"event": "logged_out"}))?,
+                _ => output.answer(|| "logged out".to_owned(), || EventJson::LoggedOut.json())?,
             }
             return Ok(());
         };
@@ -94,7 +94,7 @@ impl Command for Login {
         };
         output.answer(
             || format!("logged in: commands use the swarm `{}` from now on{beside}", ticket.name),
-            || json!({"event": "logged_in", "name": ticket.name, "swarm": view.swarm.to_string()}),
+            || EventJson::LoggedIn { name: &ticket.name, swarm: view.swarm.to_string() }.json(),
         )?;
         Ok(())
     }

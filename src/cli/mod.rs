@@ -23,6 +23,7 @@ mod demo;
 mod doctor;
 mod elect;
 mod entry;
+mod event;
 mod exit;
 mod expire;
 mod get;

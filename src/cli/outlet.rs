@@ -11,8 +11,9 @@ use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use rustix::fs::FileType;
-use serde_json::{Value, json};
+use serde_json::Value;
 
+use super::event::EventJson;
 use super::progress::above;
 use super::render::Format;
 use crate::sync::lock;
@@ -218,7 +219,7 @@ impl<W: FnMut(&[u8]) -> io::Result<usize>> Sink<W> {
         }
         let line = match self.format {
             Format::Text => format!("(lines dropped because this output did not take them: {count})"),
-            Format::Json => timed_json(json!({"event": "output_dropped", "lines": count})).to_string(),
+            Format::Json => timed_json(EventJson::OutputDropped { lines: count }.json()).to_string(),
         };
         let is_said = self.put(format!("{}{line}\n", if self.is_torn { "\n" } else { "" }).as_bytes());
         if is_said {
@@ -277,7 +278,7 @@ mod tests {
             drain();
         });
         let kept = MAX_QUEUED_BYTES / (JOB_BYTES + 5);
-        let said = json!({"event": "output_dropped", "lines": 20_000 - kept});
+        let said = serde_json::json!({"event": "output_dropped", "lines": 20_000 - kept});
         assert_eq!(text, format!("{}{said}\n", "line\n".repeat(kept)));
     }
 

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::json;
 
+use super::event::EventJson;
 use super::exit::{Code, Failure};
 use super::render::{Output, note};
 use super::units::parse_positive_duration;
@@ -75,7 +75,7 @@ pub(super) fn introduce(server: &Server, has_tls: bool, output: Output) -> Resul
     };
     output.introduce(
         || format!("Redis clients connect to {place}{}", if has_tls { ", with TLS" } else { "" }),
-        || json!({"event": "redis", "address": address.to_string(), "tls": has_tls}),
+        || EventJson::Redis { address: address.to_string(), tls: has_tls }.json(),
     )?;
     if !has_tls && !address.ip().is_loopback() {
         note(&output.warning(

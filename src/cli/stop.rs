@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::json;
 
 use super::command::Command;
 use super::connect::{Target, connect};
+use super::event::EventJson;
 use super::exit::Failure;
 use super::render::Output;
 use super::select::{chosen, failure_of, no_answer};
@@ -42,7 +42,7 @@ impl Command for Stop {
         }
         output.answer(
             || format!("{} is stopping: other nodes take over what it leads", name(node)),
-            || json!({"event": "stopping", "node": node.to_string()}),
+            || EventJson::Stopping.json_about(node),
         )?;
         let soon = client.with_deadline(ANSWER_LIMIT);
         loop {
@@ -50,7 +50,7 @@ impl Command for Stop {
                 Ok(status) if status.uptime_ms < before.uptime_ms => {
                     output.answer(
                         || format!("{} has restarted", name(node)),
-                        || json!({"event": "restarted", "node": node.to_string()}),
+                        || EventJson::Restarted.json_about(node),
                     )?;
                     return Ok(());
                 }
@@ -66,7 +66,7 @@ impl Command for Stop {
                     name(node)
                 )
             },
-            || json!({"event": "stopped", "node": node.to_string()}),
+            || EventJson::Stopped.json_about(node),
         )?;
         Ok(())
     }

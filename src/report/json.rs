@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use crate::client::{ClaimView, LockMode, LockView};
 use crate::dataset::DatasetSummary;
-use crate::id::Version;
+use crate::id::{NodeId, Version};
 use crate::state_machine::collection::{AnyEntry, Score, id_text, split_id};
 use crate::state_machine::logged::Kind;
 use crate::state_machine::strings;
@@ -27,18 +27,22 @@ impl Serialize for NamedBytes<'_> {
     }
 }
 
-/// An object with the members of both values.
-#[derive(Serialize)]
-struct Merged<A, B> {
-    #[serde(flatten)]
-    one: A,
-    #[serde(flatten)]
-    other: B,
+/// An object with the members of both objects.
+pub(crate) fn merged(mut one: Value, other: Value) -> Value {
+    if let (Value::Object(one), Value::Object(other)) = (&mut one, other) {
+        one.extend(other);
+    }
+    one
+}
+
+/// The ids of nodes as text, which is their form in JSON.
+pub(crate) fn ids(nodes: &[NodeId]) -> Vec<String> {
+    nodes.iter().map(ToString::to_string).collect()
 }
 
 /// Adds bytes to an object.
 pub(crate) fn with_bytes(object: &Value, name: &'static str, bytes: &[u8]) -> Value {
-    json!(Merged { one: object, other: NamedBytes(name, bytes) })
+    merged(object.clone(), json!(NamedBytes(name, bytes)))
 }
 
 /// The version of a key; `None`: the key is absent.

@@ -2,12 +2,14 @@
 
 use std::io;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
+use crate::cli::event::EventJson;
 use crate::cli::render::Output;
 use crate::cli::units;
 use crate::cli::view::{name, plain_address};
 use crate::node::{DEFAULT_SWARM, MemberChange, NodeEvent};
+use crate::report::json::ids;
 use crate::report::plural::counted;
 
 /// Prints events; knows what they do not say.
@@ -132,81 +134,55 @@ impl EventPrinter {
     }
 
     fn json(&self, event: &NodeEvent) -> Value {
-        match event {
-            NodeEvent::Listening(address) => json!({"event": "listening", "address": address}),
-            NodeEvent::Looking => json!({"event": "looking", "name": self.swarm}),
-            NodeEvent::Expecting { met, expected } => {
-                json!({"event": "expecting", "met": met, "expected": expected})
-            }
-            NodeEvent::Unannounced { node, host } => {
-                json!({"event": "unannounced", "node": node.to_string(), "host": host})
-            }
-            NodeEvent::Created(swarm) => {
-                json!({"event": "created", "swarm": swarm.to_string()})
-            }
-            NodeEvent::Joined(swarm) => {
-                json!({"event": "joined", "swarm": swarm.to_string()})
-            }
-            NodeEvent::Member { node, change, address, alive } => json!({
-                "event": "member",
-                "node": node.to_string(),
-                "change": change_name(*change),
-                "address": address,
-                "alive": alive,
-            }),
-            NodeEvent::DialFailed { address, reason } => {
-                json!({"event": "dial_failed", "address": address, "reason": reason})
-            }
-            NodeEvent::Busy { address, reason } => {
-                json!({"event": "busy", "address": address, "reason": reason})
-            }
-            NodeEvent::Refused { address, reason } => {
-                json!({"event": "refused", "address": address, "reason": reason})
-            }
+        let event = match event {
+            NodeEvent::Listening(address) => EventJson::Listening { address },
+            NodeEvent::Looking => EventJson::Looking { name: &self.swarm },
+            NodeEvent::Expecting { met, expected } => EventJson::Expecting { met: *met, expected: *expected },
+            NodeEvent::Unannounced { node, host } => EventJson::Unannounced { node: node.to_string(), host },
+            NodeEvent::Created(swarm) => EventJson::Created { swarm: swarm.to_string() },
+            NodeEvent::Joined(swarm) => EventJson::Joined { swarm: swarm.to_string() },
+            NodeEvent::Member { node, change, address, alive } => EventJson::Member {
+                node: node.to_string(),
+                change: change_name(*change),
+                address: address.as_deref(),
+                alive: *alive,
+            },
+            NodeEvent::DialFailed { address, reason } => EventJson::DialFailed { address, reason },
+            NodeEvent::Busy { address, reason } => EventJson::Busy { address, reason },
+            NodeEvent::Refused { address, reason } => EventJson::Refused { address, reason },
             NodeEvent::Apart { ours, theirs } => {
-                json!({"event": "apart", "ours": ours.to_string(), "theirs": theirs.to_string()})
+                EventJson::Apart { ours: ours.to_string(), theirs: theirs.to_string() }
             }
-            NodeEvent::Rival { warning, prevails } => {
-                json!({"event": "rival", "warning": warning, "prevails": prevails})
-            }
+            NodeEvent::Rival { warning, prevails } => EventJson::Rival { warning, prevails: *prevails },
             NodeEvent::Dissolved { from, into } => {
-                json!({"event": "dissolved", "from": from.to_string(), "into": into.to_string()})
+                EventJson::Dissolved { from: from.to_string(), into: into.to_string() }
             }
-            NodeEvent::Resumed(swarm) => {
-                json!({"event": "resumed", "swarm": swarm.to_string()})
+            NodeEvent::Resumed(swarm) => EventJson::Resumed { swarm: swarm.to_string() },
+            NodeEvent::Damaged { partitions } => EventJson::Damaged { partitions },
+            NodeEvent::StorageFinding { finding } => EventJson::StorageFinding { finding },
+            NodeEvent::StorageFull => EventJson::StorageFull,
+            NodeEvent::StorageNotFull => EventJson::StorageRoom,
+            NodeEvent::StorageHangs => EventJson::StorageHangs,
+            NodeEvent::StorageAnswers => EventJson::StorageAnswers,
+            NodeEvent::MemoryFull => EventJson::MemoryFull,
+            NodeEvent::MemoryNotFull => EventJson::MemoryRoom,
+            NodeEvent::TooLarge { partition, node, bytes } => {
+                EventJson::TooLarge { partition: partition.0, node: node.to_string(), bytes: *bytes }
             }
-            NodeEvent::Damaged { partitions } => {
-                let partitions: Vec<u32> = partitions.iter().map(|partition| partition.0).collect();
-                json!({"event": "damaged", "partitions": partitions})
-            }
-            NodeEvent::StorageFinding { finding } => json!({"event": "storage_finding", "finding": finding}),
-            NodeEvent::StorageFull => json!({"event": "storage_full"}),
-            NodeEvent::StorageNotFull => json!({"event": "storage_room"}),
-            NodeEvent::StorageHangs => json!({"event": "storage_hangs"}),
-            NodeEvent::StorageAnswers => json!({"event": "storage_answers"}),
-            NodeEvent::MemoryFull => json!({"event": "memory_full"}),
-            NodeEvent::MemoryNotFull => json!({"event": "memory_room"}),
-            NodeEvent::TooLarge { partition, node, bytes } => json!({
-                "event": "too_large",
-                "partition": partition.0,
-                "node": node.to_string(),
-                "bytes": bytes,
-            }),
-            NodeEvent::WithoutData => json!({"event": "without_data"}),
-            NodeEvent::DependsOnMemory { nodes } => {
-                json!({"event": "depends_on_memory", "nodes": nodes.iter().map(ToString::to_string).collect::<Vec<_>>()})
-            }
-            NodeEvent::OnOneDisk { until } => json!({"event": "one_disk", "until": until.to_string()}),
-            NodeEvent::StorageFailed { reason } => json!({"event": "storage_failed", "reason": reason}),
-            NodeEvent::SecretChanged => json!({"event": "secret_changed"}),
-            NodeEvent::Expelled => json!({"event": "expelled"}),
-            NodeEvent::Removed => json!({"event": "removed"}),
-            NodeEvent::Stopping => json!({"event": "stopping"}),
-            NodeEvent::Draining { remaining } => json!({"event": "draining", "remaining": remaining}),
-            NodeEvent::NotLeft { reason } => json!({"event": "not_left", "reason": reason}),
-            NodeEvent::Lost { what } => json!({"event": "lost", "what": what}),
-            NodeEvent::Left => json!({"event": "left"}),
-        }
+            NodeEvent::WithoutData => EventJson::WithoutData,
+            NodeEvent::DependsOnMemory { nodes } => EventJson::DependsOnMemory { nodes: ids(nodes) },
+            NodeEvent::OnOneDisk { until } => EventJson::OneDisk { until: until.to_string() },
+            NodeEvent::StorageFailed { reason } => EventJson::StorageFailed { reason },
+            NodeEvent::SecretChanged => EventJson::SecretChanged,
+            NodeEvent::Expelled => EventJson::Expelled,
+            NodeEvent::Removed => EventJson::Removed,
+            NodeEvent::Stopping => EventJson::Stopping,
+            NodeEvent::Draining { remaining } => EventJson::Draining { remaining: *remaining },
+            NodeEvent::NotLeft { reason } => EventJson::NotLeft { reason },
+            NodeEvent::Lost { what } => EventJson::Lost { what },
+            NodeEvent::Left => EventJson::Left,
+        };
+        event.json()
     }
 }
 

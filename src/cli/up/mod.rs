@@ -17,7 +17,6 @@ use std::time::Duration;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
 use futures::FutureExt as _;
-use serde_json::json;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, sleep};
@@ -39,12 +38,14 @@ use super::signals::Signals;
 use super::tls::Tls;
 use super::units::{parse_bytes, parse_duration};
 use super::view::{name, plain_address};
+use crate::cli::event::EventJson;
 use crate::hidden::Hidden;
 use crate::net::{AddressError, Ticket, canonical};
 use crate::node::{
     DataError, KeptNode, MIN_JOB_MEMORY, MIN_MEMORY_LIMIT, Node, NodeBuilder, NodeEvent, Reach, StartError,
     machine_id, running_beside, running_here, swarms_here,
 };
+use crate::report::json::merged;
 use crate::ring::{DomainName, ReplicaCount, ZoneError};
 use crate::storage::DataDir;
 use crate::wire::NodeName;
@@ -411,10 +412,7 @@ async fn print_verdict(
     };
     let text = || storage.advice(&cure).unwrap_or_else(|| verdict.text());
     output.answer(text, || {
-        let mut json = verdict.json();
-        json["event"] = json!("any_one_node");
-        json["nodes_to_start"] = json!(cure.to_start);
-        json
+        merged(verdict.json(), EventJson::AnyOneNode { nodes_to_start: cure.to_start }.json())
     })?;
     Ok(())
 }
@@ -754,7 +752,7 @@ fn introduce(node: &Node, storage: &Storage, output: Output) -> io::Result<()> {
         },
         || {
             let (node, data_dir) = (node.id().to_string(), storage.path());
-            json!({"event": "started", "node": node, "addresses": addresses, "data_dir": data_dir})
+            EventJson::Started { node, addresses: &addresses, data_dir }.json()
         },
     )
 }

@@ -10,11 +10,11 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::{BoxFuture, FutureExt as _};
 use futures::stream::FuturesUnordered;
-use serde_json::json;
 use tokio::time::sleep;
 
 use super::events::EventPrinter;
 use crate::cli::code::redeemed;
+use crate::cli::event::EventJson;
 use crate::cli::exit::{Code as Exit, Failure};
 use crate::cli::render::{Output, note};
 use crate::future::spawn_blocking;
@@ -135,7 +135,7 @@ impl OtherSwarms {
                      `roundtable invite` there and `roundtable up --join CODE` here{more}"
                 )
             },
-            || json!({"event": "nearby", "name": name, "swarm": swarm.to_string(), "host": host}),
+            || EventJson::Nearby { name, swarm: swarm.to_string(), host }.json(),
         )
     }
 }
