@@ -4,6 +4,7 @@
 use std::io;
 use std::process::ExitCode;
 
+use serde::Serialize;
 use serde_json::json;
 
 use super::render::{Format, visible, write_error_line};
@@ -71,6 +72,14 @@ pub(super) struct Failure {
     applied: &'static str,
 }
 
+/// A failure as `--format json` prints it.
+#[derive(Serialize)]
+struct FailureJson<'a> {
+    error: &'a str,
+    code: u8,
+    applied: &'a str,
+}
+
 impl Failure {
     /// A failure with its code and its line.
     pub(super) fn new(code: Code, message: impl Into<String>) -> Self {
@@ -114,7 +123,7 @@ impl Failure {
     }
 
     pub(super) fn json(&self) -> serde_json::Value {
-        json!({"error": self.message, "code": self.code.number(), "applied": self.applied})
+        json!(FailureJson { error: &self.message, code: self.code.number(), applied: self.applied })
     }
 }
 

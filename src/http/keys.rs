@@ -9,10 +9,10 @@ use serde_json::json;
 
 use super::conditions::Conditions;
 use super::request::{Parameters, body};
-use super::response::{Answer, Problem, json_answer, whole, with_entity_tag};
+use super::response::{Answer, BodyJson, Problem, json_answer, whole, with_entity_tag};
 use crate::client::{Client, Error};
 use crate::id::FencingToken;
-use crate::report::json::{entry_json, readable, version_json, with_bytes};
+use crate::report::json::{entry_json, merged, readable, version_json, with_bytes};
 use crate::report::layout::Layout;
 use crate::report::location::KeyLocation;
 use crate::state_machine::MAX_VALUE_BYTES;
@@ -139,7 +139,7 @@ pub(super) async fn delete(
             conditions.change(client, key, swap).await?
         }
     };
-    Ok(json_answer(StatusCode::OK, &json!({"existed": existed})))
+    Ok(BodyJson::Deleted { existed }.answer())
 }
 
 /// A page of keys, in the order of their bytes.
@@ -166,7 +166,7 @@ pub(super) async fn list(client: &Client, mut parameters: Parameters) -> Result<
     }
     // The cursor is hexadecimal, so that it needs no escaping in a URL.
     let next = more.then(|| HEXLOWER.encode(&last));
-    Ok(json_answer(StatusCode::OK, &json!({"entries": entries, "next": next})))
+    Ok(BodyJson::KeyPage { entries, next }.answer())
 }
 
 /// Reads hexadecimal text.
@@ -182,18 +182,13 @@ pub(super) async fn location(client: &Client, key: &[u8], parameters: Parameters
     let view = client.view().await?;
     let location = KeyLocation::of(key, &view, &Layout::look(client, &view).await)
         .ok_or_else(|| Problem::new(StatusCode::BAD_GATEWAY, "the node's view of the swarm is damaged"))?;
-    let mut json = location.json();
     // Where a key is can be said without its partition's quorum.
-    match client.get_any(key).await {
-        Ok(entry) => {
-            json["version"] = json!(entry.as_ref().map(|entry| entry.version.0));
-            if let Some(entry) = entry {
-                json = with_bytes(&json, "value", &readable(&entry));
-            }
-        }
-        Err(error) => json["error"] = json!(error.to_string()),
-    }
-    Ok(json_answer(StatusCode::OK, &json))
+    let read = match client.get_any(key).await {
+        Ok(Some(entry)) => with_bytes(&version_json(Some(entry.version)), "value", &readable(&entry)),
+        Ok(None) => version_json(None),
+        Err(error) => json!(BodyJson::ReadFailed { error: error.to_string() }),
+    };
+    Ok(json_answer(StatusCode::OK, &merged(location.json(), read)))
 }
 
 #[cfg(test)]

@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt};
 use hyper::StatusCode;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::connections::Connection;
 use super::request::Parameters;
-use super::response::{Answer, Problem, json_answer};
+use super::response::{Answer, BodyJson, Problem, json_answer};
 use crate::client::{ClaimTerms, Client, DEFAULT_LEASE, Error, claim_of};
 use crate::id::FencingToken;
 use crate::report::json::lock_json;
@@ -30,7 +30,7 @@ const MAX_WAIT: Duration = Duration::from_secs(60);
 pub(super) async fn list(client: &Client, parameters: Parameters) -> Result<Answer, Problem> {
     parameters.finish()?;
     let locks = first(client, MAX_LISTED).await?;
-    Ok(json_answer(StatusCode::OK, &json!({"locks": locks})))
+    Ok(BodyJson::Locks { locks }.answer())
 }
 
 /// The first locks that are held.
@@ -93,7 +93,7 @@ pub(super) async fn release(
     parameters.finish()?;
     let claim = claim_of(&name, text.as_bytes());
     if client.release_claim(name, claim).await? {
-        Ok(json_answer(StatusCode::OK, &json!({"released": true})))
+        Ok(BodyJson::Released { released: true }.answer())
     } else {
         Err(lost())
     }
@@ -107,7 +107,7 @@ fn lost() -> Problem {
 }
 
 fn held(claim: &str, token: FencingToken) -> Answer {
-    json_answer(StatusCode::OK, &json!({"claim": claim, "token": token.0}))
+    BodyJson::Held { claim, token: token.0 }.answer()
 }
 
 fn named_claim(parameters: &mut Parameters) -> Result<String, Problem> {

@@ -10,6 +10,7 @@ use futures::stream::BoxStream;
 use hyper::body::{Bytes, Frame, SizeHint};
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use hyper::{Response, StatusCode};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::access::Denied;
@@ -73,6 +74,27 @@ pub(super) fn whole(status: StatusCode, kind: &'static str, body: impl Into<Byte
     answer
 }
 
+/// The JSON bodies that only the HTTP API has; `openapi.json` describes them. Released keys never change.
+#[derive(Serialize)]
+#[serde(untagged)]
+pub(super) enum BodyJson<'a> {
+    Deleted { existed: bool },
+    KeyPage { entries: Vec<Value>, next: Option<String> },
+    Locks { locks: Vec<Value> },
+    Held { claim: &'a str, token: u64 },
+    Released { released: bool },
+    Problem { error: &'a str, written: Option<bool> },
+    // A read that failed within an answer whose status is 200.
+    ReadFailed { error: String },
+}
+
+impl BodyJson<'_> {
+    /// An answer with this body and the status 200.
+    pub(super) fn answer(&self) -> Answer {
+        json_answer(StatusCode::OK, &json!(self))
+    }
+}
+
 /// JSON, on one line.
 pub(super) fn json_answer(status: StatusCode, value: &Value) -> Answer {
     whole(status, JSON, format!("{value}\n"))
@@ -128,7 +150,7 @@ impl Problem {
     }
 
     pub(super) fn answer(self) -> Answer {
-        let body = json!({"error": self.why, "written": self.written});
+        let body = json!(BodyJson::Problem { error: &self.why, written: self.written });
         let mut answer = json_answer(self.status, &body);
         if self.status == StatusCode::SERVICE_UNAVAILABLE {
             answer.headers_mut().insert(RETRY_AFTER, RETRY_AFTER_SECONDS.into());

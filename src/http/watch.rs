@@ -13,7 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::HttpState;
 use super::connections::{Connection, Lasting};
 use super::request::Parameters;
-use super::response::{Answer, Problem, event, events};
+use super::response::{Answer, BodyJson, Problem, event, events};
 use crate::access::Need;
 use crate::client::{AnyChange, Bearer, Error};
 use crate::report::json::{entry_json, version_json, with_bytes};
@@ -54,7 +54,7 @@ fn told(change: &Result<AnyChange, Error>) -> Bytes {
             event("deleted", &with_bytes(&version_json(Some(*version)), "key", key))
         }
         Ok(AnyChange::Listed) => event("listed", &json!({})),
-        Err(error) => event("error", &json!({"error": error.to_string()})),
+        Err(error) => event("error", &json!(BodyJson::ReadFailed { error: error.to_string() })),
     }
 }
 
