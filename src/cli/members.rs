@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::command::Command;
@@ -11,18 +12,18 @@ use super::exit::Failure;
 use super::may_stop::statuses;
 use super::render::{Output, Table};
 use super::upgrade::{level_text, program_json, program_text};
-use super::view::{
-    alive, confirm_leaders, leads, memory_json, memory_text, name, needs_link, plain_address, standing,
-};
+use super::view::{alive, confirm_leaders, leads, memory_text, name, needs_link, plain_address, standing};
 use crate::client::UpgradeStatus;
 use crate::id::NodeId;
+use crate::level::Level;
 use crate::membership::MemberState;
 use crate::report::health::Health;
+use crate::report::json::ids;
 use crate::report::layout::Layout;
 use crate::report::names::{self, named_view};
 use crate::report::plural::some_of;
 use crate::report::rivals;
-use crate::ring::{DEFAULT_REPLICAS, Domain, MAX_PARTITIONS};
+use crate::ring::{DEFAULT_REPLICAS, Domain, DomainName, MAX_PARTITIONS};
 use crate::wire::{MemoryStatus, NodeStatus, SwarmView};
 
 /// Show the swarm's members
@@ -145,6 +146,36 @@ fn memory_of(node: NodeId, statuses: &[NodeStatus]) -> Option<&MemoryStatus> {
     statuses.iter().find(|status| status.node == node).map(|status| &status.memory)
 }
 
+/// The answer of `members`, to which the health report is added.
+#[derive(Serialize)]
+struct MembersJson<'a> {
+    swarm: String,
+    name: &'a str,
+    partitions: u32,
+    replicas: usize,
+    grow_to: Option<u32>,
+    level: Level,
+    answered_by: String,
+    alive: usize,
+    members: Vec<MemberJson<'a>>,
+    unlinked: Vec<Vec<String>>,
+}
+
+#[derive(Serialize)]
+struct MemberJson<'a> {
+    node: String,
+    name: Option<String>,
+    state: &'a str,
+    addresses: &'a [String],
+    weight: u32,
+    on_ring: bool,
+    machine: Option<&'a DomainName>,
+    zone: Option<&'a DomainName>,
+    leads: usize,
+    memory: Option<&'a MemoryStatus>,
+    program: Value,
+}
+
 fn members_json(
     view: &SwarmView,
     statuses: &[NodeStatus],
@@ -152,36 +183,34 @@ fn members_json(
     layout: &Layout,
 ) -> Value {
     let leads = leads(view);
-    let members: Vec<Value> = view
+    let members = view
         .members
         .iter()
-        .map(|member| {
-            json!({
-                "node": member.node.to_string(),
-                "name": names::of(member.node),
-                "state": standing(member),
-                "addresses": member.addresses,
-                "weight": member.weight,
-                "on_ring": member.on_ring,
-                "machine": Domain::Machine.of(member.node, &layout.hosts),
-                "zone": Domain::Zone.of(member.node, &layout.hosts),
-                "leads": leads.get(&member.node).copied().unwrap_or(0),
-                "memory": memory_of(member.node, statuses).map(memory_json),
-                "program": program_json(upgrade, member.node),
-            })
+        .map(|member| MemberJson {
+            node: member.node.to_string(),
+            name: names::of(member.node),
+            state: standing(member),
+            addresses: &member.addresses,
+            weight: member.weight,
+            on_ring: member.on_ring,
+            machine: Domain::Machine.of(member.node, &layout.hosts),
+            zone: Domain::Zone.of(member.node, &layout.hosts),
+            leads: leads.get(&member.node).copied().unwrap_or(0),
+            memory: memory_of(member.node, statuses),
+            program: program_json(upgrade, member.node),
         })
         .collect();
-    json!({
-        "swarm": view.swarm.to_string(),
-        "name": view.name,
-        "partitions": view.partitions,
-        "replicas": layout.replicas.get(),
-        "grow_to": due_partitions(view),
-        "level": upgrade.level,
-        "answered_by": view.node.to_string(),
-        "alive": alive(view),
-        "members": members,
-        "unlinked": unlinked(view, statuses).iter().map(|pair| pair.map(|node| node.to_string())).collect::<Vec<_>>(),
+    json!(MembersJson {
+        swarm: view.swarm.to_string(),
+        name: &view.name,
+        partitions: view.partitions,
+        replicas: layout.replicas.get(),
+        grow_to: due_partitions(view),
+        level: upgrade.level,
+        answered_by: view.node.to_string(),
+        alive: alive(view),
+        members,
+        unlinked: unlinked(view, statuses).iter().map(|pair| ids(pair)).collect()
     })
 }
 

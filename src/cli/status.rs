@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::command::Command;
@@ -13,14 +14,15 @@ use super::may_stop::{MayStop, Obstacle, statuses};
 use super::render::Output;
 use super::select::{failure_of, member_named, nearest};
 use super::units;
-use super::view::{memory_json, memory_text, missing_json, missing_text, name};
+use super::view::{memory_text, missing_json, missing_text, name};
 use crate::id::{NodeId, PartitionId};
 use crate::report::health::Health;
+use crate::report::json::ids;
 use crate::report::layout::Layout;
 use crate::report::missing::QuorumLoss;
 use crate::report::plural::{counted, some_of};
 use crate::report::{names, rivals};
-use crate::wire::{MemberView, NodeStatus, StorageStatus, SwarmState};
+use crate::wire::{MemberView, MemoryStatus, NodeStatus, StorageStatus, SwarmState};
 
 /// Show the state of a node
 #[derive(Debug, Args)]
@@ -79,8 +81,9 @@ impl Command for Status {
 }
 
 /// Sums over a node's replicas.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq, Serialize)]
 struct Totals {
+    #[serde(skip)]
     replicas: usize,
     leads: usize,
     without_quorum: usize,
@@ -144,6 +147,14 @@ fn without_quorum(status: &NodeStatus) -> Vec<WithoutQuorum> {
         .collect()
 }
 
+#[derive(Serialize)]
+struct WithoutQuorumJson<'a> {
+    partitions: &'a [PartitionId],
+    damaged: bool,
+    voters: Vec<String>,
+    missing: Vec<Value>,
+}
+
 impl WithoutQuorum {
     fn text(&self, members: &[MemberView]) -> String {
         let partitions = units::ranges(&self.partitions);
@@ -163,14 +174,12 @@ impl WithoutQuorum {
     }
 
     fn json(&self, members: &[MemberView]) -> Value {
-        let ids = |nodes: &[NodeId]| nodes.iter().map(ToString::to_string).collect::<Vec<_>>();
-        let partitions: Vec<u32> = self.partitions.iter().map(|partition| partition.0).collect();
         let missing: Vec<Value> = self.missing.iter().map(|node| missing_json(*node, members)).collect();
-        json!({
-            "partitions": partitions,
-            "damaged": self.damaged,
-            "voters": ids(&self.voters),
-            "missing": missing,
+        json!(WithoutQuorumJson {
+            partitions: &self.partitions,
+            damaged: self.damaged,
+            voters: ids(&self.voters),
+            missing
         })
     }
 }
@@ -190,16 +199,16 @@ fn storage_text(storage: &StorageStatus, hangs: bool) -> String {
     )
 }
 
-fn storage_json(storage: &StorageStatus, hangs: bool) -> Value {
-    json!({
-        "path": storage.path,
-        "full": storage.full && !hangs,
-    "hangs": hangs,
-        "fsyncs": storage.fsyncs,
-        "bytes_written": storage.bytes_written,
-        "log_bytes": storage.log_bytes,
-        "snapshot_bytes": storage.snapshot_bytes,
-    })
+#[derive(Serialize)]
+struct StorageJson {
+    #[serde(flatten)]
+    storage: StorageStatus,
+    hangs: bool,
+}
+
+/// A node reports a disk that hangs as full; JSON tells the two apart.
+fn storage_json(storage: &StorageStatus, hangs: bool) -> StorageJson {
+    StorageJson { storage: StorageStatus { full: storage.full && !hangs, ..storage.clone() }, hangs }
 }
 
 fn status_text(
@@ -265,56 +274,86 @@ fn status_text(
     lines.join("\n")
 }
 
+/// The answer of `status`, to which the health report is added.
+#[derive(Serialize)]
+struct StatusJson<'a> {
+    node: String,
+    node_name: Option<String>,
+    version: &'a str,
+    name: &'a str,
+    swarm: Option<String>,
+    serving: bool,
+    leaving: bool,
+    addresses: &'a [String],
+    uptime_ms: u64,
+    links: Vec<String>,
+    without_quorum_groups: Vec<Value>,
+    memory: MemoryStatus,
+    storage: Option<StorageJson>,
+    replicas: Vec<ReplicaJson>,
+    #[serde(flatten)]
+    totals: Totals,
+}
+
+#[derive(Serialize)]
+struct ReplicaJson {
+    partition: u32,
+    leader: Option<String>,
+    has_quorum: bool,
+    voters: Vec<String>,
+    learners: Vec<String>,
+    keys: u64,
+    bytes: u64,
+    applied: u64,
+    log_entries: u64,
+    term: u64,
+    last_index: u64,
+    last_term: u64,
+    damaged: bool,
+}
+
 fn status_json(status: &NodeStatus, serves: bool, members: &[MemberView], disk_hangs: bool) -> Value {
     let totals = totals(status);
     let swarm = match status.state {
         SwarmState::Created { swarm, .. } => Some(swarm.to_string()),
         SwarmState::Searching { .. } | SwarmState::Client => None,
     };
-    let ids = |nodes: &[NodeId]| nodes.iter().map(ToString::to_string).collect::<Vec<_>>();
-    let replicas: Vec<Value> = status
+    let replicas = status
         .replicas
         .iter()
-        .map(|replica| {
-            json!({
-                "partition": replica.partition.0,
-                "leader": replica.leader.map(|leader| leader.to_string()),
-                "has_quorum": replica.has_quorum,
-                "voters": ids(&replica.voters),
-                "learners": ids(&replica.learners),
-                "keys": replica.keys,
-                "bytes": replica.bytes,
-                "applied": replica.applied,
-                "log_entries": replica.log_entries,
-                "term": replica.term,
-                "last_index": replica.last.0,
-                "last_term": replica.last.1,
-                "damaged": replica.damaged,
-            })
+        .map(|replica| ReplicaJson {
+            partition: replica.partition.0,
+            leader: replica.leader.map(|leader| leader.to_string()),
+            has_quorum: replica.has_quorum,
+            voters: ids(&replica.voters),
+            learners: ids(&replica.learners),
+            keys: replica.keys,
+            bytes: replica.bytes,
+            applied: replica.applied,
+            log_entries: replica.log_entries,
+            term: replica.term,
+            last_index: replica.last.0,
+            last_term: replica.last.1,
+            damaged: replica.damaged,
         })
         .collect();
     let groups: Vec<Value> = without_quorum(status).iter().map(|group| group.json(members)).collect();
-    super::legacy::status_json(json!({
-        "node": status.node.to_string(),
-        "node_name": names::of(status.node),
-        "version": status.version,
-        "name": status.name,
-        "swarm": swarm,
-        "serving": serves,
-        "leaving": status.leaving,
-        "addresses": status.addresses,
-        "uptime_ms": status.uptime_ms,
-        "links": ids(&status.links),
-        "leads": totals.leads,
-        "without_quorum": totals.without_quorum,
-        "damaged": totals.damaged,
-        "without_quorum_groups": groups,
-        "memory": memory_json(&status.memory),
-        "storage": status.storage.as_ref().map(|disk| storage_json(disk, disk_hangs)),
-        "keys": totals.keys,
-        "bytes": totals.bytes,
-        "log_entries": totals.log_entries,
-        "replicas": replicas,
+    super::legacy::status_json(json!(StatusJson {
+        node: status.node.to_string(),
+        node_name: names::of(status.node),
+        version: &status.version,
+        name: &status.name,
+        swarm,
+        serving: serves,
+        leaving: status.leaving,
+        addresses: &status.addresses,
+        uptime_ms: status.uptime_ms,
+        links: ids(&status.links),
+        without_quorum_groups: groups,
+        memory: status.memory,
+        storage: status.storage.as_ref().map(|disk| storage_json(disk, disk_hangs)),
+        replicas,
+        totals
     }))
 }
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::layout::Layout;
-use super::may_stop::{MayStop, one_or_two, statuses};
+use super::may_stop::{MayStop, MayStopJson, one_or_two, statuses};
 use super::view::name;
 use super::{room, units};
 use crate::client::Client;
@@ -66,7 +66,9 @@ impl Health {
 
     /// Adds the answers to a JSON report.
     pub(crate) fn beside(&self, mut report: Value) -> Value {
-        let json = |verdict: &DomainVerdict| json!({"may_stop": verdict.may_stop, "reason": verdict.text});
+        let json = |verdict: &DomainVerdict| {
+            json!(MayStopJson { may_stop: verdict.may_stop, reason: &verdict.text })
+        };
         report["any_one_node"] = self.node.json();
         report["no_room_to_rebuild"] = json!(self.no_room);
         report["any_one_machine"] = json(&self.machine);

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
 use std::time::Duration;
 
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::layout::replica_count;
@@ -248,8 +249,15 @@ impl MayStop {
             Self::Needed(_) => Some(false),
             Self::Unknown(_) | Self::Unasked => None,
         };
-        json!({"may_stop": may_stop, "reason": self.text()})
+        json!(MayStopJson { may_stop, reason: &self.text() })
     }
+}
+
+/// Whether any one node, machine or zone may stop; `None`: not known.
+#[derive(Serialize)]
+pub(super) struct MayStopJson<'a> {
+    pub(super) may_stop: Option<bool>,
+    pub(super) reason: &'a str,
 }
 
 /// `one node`, or `two nodes`.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::units;
@@ -55,14 +56,22 @@ pub(crate) fn missing_text(node: NodeId, members: &[MemberView]) -> String {
     format!("{}{at} ({state})", name(node))
 }
 
+#[derive(Serialize)]
+struct MissingJson<'a> {
+    node: String,
+    addresses: Option<&'a [String]>,
+    state: Option<&'a str>,
+    since_ms: Option<u64>,
+}
+
 /// A missing member as JSON.
 pub(crate) fn missing_json(node: NodeId, members: &[MemberView]) -> Value {
     let member = members.iter().find(|member| member.node == node);
-    json!({
-        "node": node.to_string(),
-        "addresses": member.map(|member| &member.addresses),
-        "state": member.map(standing),
-        "since_ms": member.and_then(|member| member.since_ms),
+    json!(MissingJson {
+        node: node.to_string(),
+        addresses: member.map(|member| &member.addresses[..]),
+        state: member.map(standing),
+        since_ms: member.and_then(|member| member.since_ms)
     })
 }
 
@@ -113,11 +122,6 @@ pub(crate) fn leads(view: &SwarmView) -> BTreeMap<NodeId, usize> {
 pub(crate) fn memory_text(memory: &MemoryStatus) -> String {
     let full = if memory.full { ", FULL" } else { "" };
     format!("{} of {}{full}", units::bytes(memory.used), units::bytes(memory.limit))
-}
-
-/// A node's memory as JSON.
-pub(crate) fn memory_json(memory: &MemoryStatus) -> Value {
-    json!({"used": memory.used, "limit": memory.limit, "full": memory.full})
 }
 
 #[cfg(test)]

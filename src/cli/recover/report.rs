@@ -8,6 +8,7 @@ use super::survey::{Findings, Outage, Survey};
 use crate::cli::units;
 use crate::cli::view::{missing_json, missing_text, name};
 use crate::id::{NodeId, PartitionId};
+use crate::report::json::ids;
 use crate::report::plural::counted;
 use crate::wire::PartitionStatus;
 
@@ -136,7 +137,6 @@ impl Survey {
     }
 
     fn group_json(&self, condition: &Outage, partitions: &[PartitionId]) -> Value {
-        let ids = |nodes: &[NodeId]| nodes.iter().map(ToString::to_string).collect::<Vec<_>>();
         let numbers: Vec<u32> = partitions.iter().map(|partition| partition.0).collect();
         match condition {
             Outage::NoMajority(rest) => {

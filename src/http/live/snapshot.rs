@@ -10,7 +10,7 @@ use crate::report::health::Health;
 use crate::report::layout::Layout;
 use crate::report::may_stop::{MayStop, Obstacle, one_or_two};
 use crate::report::units::{self, partitions};
-use crate::report::view::{memory_json, name, plain_address, standing};
+use crate::report::view::{name, plain_address, standing};
 use crate::wire::{NodeMetrics, NodeStatus, PartitionStatus, SwarmView};
 
 /// What the swarm holds beside keys; `None`: not known at the moment.
@@ -210,7 +210,7 @@ fn members(
             "address": member.addresses.first().map(|address| plain_address(address)),
             "version": status.map(|status| &status.version),
             "uptime_ms": status.map(|status| status.uptime_ms),
-            "memory": status.map(|status| memory_json(&status.memory)),
+            "memory": status.map(|status| status.memory),
             "disk": disk,
             "leads": led(member.node),
             "holds": status.map(|status| status.replicas.len()),
