@@ -4,7 +4,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use serde_json::json;
+use serde::Serialize;
+use serde_json::{Value, json};
 use tokio::io::AsyncWrite;
 use tokio::time::Instant;
 
@@ -40,6 +41,48 @@ pub(super) struct Backup {
     /// Without a quorum: save the freshest copies within reach, which may lack writes and hold half of a transaction
     #[arg(long)]
     stale: bool,
+}
+
+/// What every summary of a backup says, whether the backup was written, restored or only read.
+#[derive(Serialize)]
+pub(super) struct BackupJson<'a> {
+    pub(super) swarm: String,
+    pub(super) name: &'a str,
+    pub(super) keys: u64,
+    pub(super) datasets: u64,
+    pub(super) scripts: u64,
+    pub(super) stale: bool,
+    pub(super) missing_partitions: &'a [PartitionId],
+    #[serde(flatten)]
+    pub(super) details: BackupDetailsJson,
+}
+
+/// The keys that depend on what was done with the backup.
+#[derive(Serialize)]
+#[serde(untagged)]
+pub(super) enum BackupDetailsJson {
+    Written {
+        partitions: u32,
+        bytes: u64,
+        seconds: f64,
+        whole_transactions: bool,
+        left_out: u64,
+        one_moment: bool,
+    },
+    Restored {
+        before: u64,
+        kept: u64,
+        above: u64,
+        seconds: f64,
+        datasets_kept: u64,
+    },
+    Read {
+        taken_unix_ms: Option<u64>,
+        databases: Value,
+        kinds: Value,
+        one_moment: bool,
+        whole_transactions: bool,
+    },
 }
 
 impl Command for Backup {
@@ -84,10 +127,24 @@ impl Command for Backup {
             )
         };
         let json = || {
-            json!({"swarm": swarm.to_string(), "name": name, "partitions": partitions, "keys": keys,
-                "bytes": bytes, "seconds": took.as_secs_f64(), "whole_transactions": whole_transactions,
-                "datasets": datasets, "scripts": scripts, "left_out": left_out, "one_moment": one_moment,
-                "stale": self.stale, "missing_partitions": missing})
+            let details = BackupDetailsJson::Written {
+                partitions: *partitions,
+                bytes: *bytes,
+                seconds: took.as_secs_f64(),
+                whole_transactions: *whole_transactions,
+                left_out: *left_out,
+                one_moment: *one_moment,
+            };
+            json!(BackupJson {
+                swarm: swarm.to_string(),
+                name,
+                keys: *keys,
+                datasets: *datasets,
+                scripts: *scripts,
+                stale: self.stale,
+                missing_partitions: missing,
+                details
+            })
         };
         if self.stale {
             warn_if_stale(true, missing);

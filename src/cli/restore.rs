@@ -7,6 +7,7 @@ use clap::Args;
 use serde_json::json;
 use tokio::time::Instant;
 
+use super::backup::{BackupDetailsJson, BackupJson};
 use super::command::Command;
 use super::connect::{Target, connect};
 use super::exit::{Code, Failure};
@@ -84,9 +85,23 @@ impl Command for Restore {
                 format!("{text}: restored in {}, without locks", units::duration(took))
             },
             || {
-                json!({"swarm": swarm.to_string(), "name": name, "keys": keys, "before": before, "kept": kept,
-                    "above": above.0, "seconds": took.as_secs_f64(), "datasets": datasets, "scripts": scripts,
-                    "datasets_kept": datasets_kept, "stale": stale, "missing_partitions": missing})
+                let details = BackupDetailsJson::Restored {
+                    before: *before,
+                    kept: *kept,
+                    above: above.0,
+                    seconds: took.as_secs_f64(),
+                    datasets_kept: *datasets_kept,
+                };
+                json!(BackupJson {
+                    swarm: swarm.to_string(),
+                    name,
+                    keys: *keys,
+                    datasets: *datasets,
+                    scripts: *scripts,
+                    stale: *stale,
+                    missing_partitions: missing,
+                    details
+                })
             },
         )?;
         Ok(())

@@ -9,7 +9,7 @@ use tokio::fs::File;
 
 use super::export::Lines;
 use super::line::Shown;
-use crate::cli::backup::{warn_if_stale, with_datasets};
+use crate::cli::backup::{BackupDetailsJson, BackupJson, warn_if_stale, with_datasets};
 use crate::cli::exit::Failure;
 use crate::cli::progress::copying;
 use crate::cli::render::{Output, note, visible};
@@ -119,10 +119,23 @@ pub(super) async fn summarize(path: &Path, prefix: &[u8], output: Output) -> Res
         lines.join("\n")
     };
     output.answer(text, || {
-        json!({"swarm": header.swarm.to_string(), "name": header.name, "taken_unix_ms": taken, "keys": keys,
-            "databases": databases, "kinds": kinds, "datasets": datasets, "scripts": scripts,
-            "one_moment": method == BackupMethod::Moment, "whole_transactions": method.has_logs(),
-            "stale": method == BackupMethod::Stale, "missing_partitions": missing})
+        let details = BackupDetailsJson::Read {
+            taken_unix_ms: taken,
+            databases: json!(databases),
+            kinds: json!(kinds),
+            one_moment: method == BackupMethod::Moment,
+            whole_transactions: method.has_logs(),
+        };
+        json!(BackupJson {
+            swarm: header.swarm.to_string(),
+            name: &header.name,
+            keys,
+            datasets,
+            scripts,
+            stale: method == BackupMethod::Stale,
+            missing_partitions: &missing,
+            details
+        })
     })?;
     warn_if_stale(method == BackupMethod::Stale, &missing);
     Ok(())
