@@ -107,7 +107,10 @@ fn replacement(
     // Remove unreachable voters first: they weigh on the quorum.
     unwanted_voters.sort_by_key(|node| linked(*node));
     let voters = group.voters.len() + promote.len();
-    unwanted_voters.truncate(voters.saturating_sub(targets.len()));
+    // With one voter away, five survive another failure, and three don't.
+    let keeps_five =
+        group.voters.len() >= 5 && targets.len() == 3 && targets.iter().any(|node| group.away.contains(node));
+    unwanted_voters.truncate(voters.saturating_sub(if keeps_five { 5 } else { targets.len() }));
     let remaining = voters - unwanted_voters.len();
     if (remaining == 2 || remaining == 4 && targets.len() == 4)
         && let Some(kept) = unwanted_voters.iter().position(|node| group.away.contains(node))
@@ -233,6 +236,16 @@ mod tests {
         assert_eq!(step(&without(&[5]), &[1, 2, 3, 4], &[5]), None);
         assert_eq!(
             step(&without(&[4, 5]), &[1, 2, 3], &[4, 5]),
+            Some(PlacementStep::Replace { promote: vec![], remove: nodes(&[4, 5]) })
+        );
+    }
+
+    #[test]
+    fn five_voters_become_three_only_when_those_three_are_present() {
+        let without = |away| GroupView { away: nodes(away), ..group(&[1, 2, 3, 4, 5], &[]) };
+        assert_eq!(step(&without(&[3]), &[1, 2, 3], &[3]), None);
+        assert_eq!(
+            step(&without(&[]), &[1, 2, 3], &[]),
             Some(PlacementStep::Replace { promote: vec![], remove: nodes(&[4, 5]) })
         );
     }
