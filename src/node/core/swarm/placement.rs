@@ -332,6 +332,7 @@ impl JoinedSwarm {
                 .filter(|node| self.fail_together(self.me, *node))
                 .collect(),
             away: group.voters.iter().copied().filter(|node| self.is_away(*node)).collect(),
+            lost: group.progress.iter().filter(|replica| replica.lost).map(|replica| replica.node).collect(),
             kept,
         }
     }

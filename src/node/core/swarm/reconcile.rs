@@ -23,6 +23,8 @@ pub(super) struct GroupView {
     pub(super) learners: Vec<(NodeId, bool)>,
     /// The voters that cannot be reached, and may return with their replicas.
     pub(super) away: Vec<NodeId>,
+    /// The replicas that have lost their data. They are no targets until they are removed.
+    pub(super) lost: Vec<NodeId>,
     /// The learners on the leader's machine, or in its zone.
     pub(super) beside: Vec<NodeId>,
     /// The learners that stay, even if they are no targets.
@@ -104,6 +106,11 @@ fn replacement(
         .filter(|node| !targets.contains(node) && !group.kept.contains(node));
     let mut unwanted_voters: Vec<NodeId> =
         group.voters.iter().copied().filter(|node| *node != me && !targets.contains(node)).collect();
+    // On the way from five voters to three, a lost replica is rebuilt before sound ones go.
+    let sound = group.voters.iter().filter(|node| !group.lost.contains(node)).count();
+    if !group.lost.is_empty() && targets.len() < 3 && sound > 3 {
+        unwanted_voters.retain(|node| group.lost.contains(node));
+    }
     // Remove unreachable voters first: they weigh on the quorum.
     unwanted_voters.sort_by_key(|node| linked(*node));
     let voters = group.voters.len() + promote.len();
@@ -248,6 +255,16 @@ mod tests {
             step(&without(&[]), &[1, 2, 3], &[]),
             Some(PlacementStep::Replace { promote: vec![], remove: nodes(&[4, 5]) })
         );
+    }
+
+    #[test]
+    fn five_voters_do_not_become_two_when_one_of_three_is_lost() {
+        for group in [group(&[1, 2, 3, 4, 5], &[]), group(&[1, 2, 4, 5], &[(3, false)])] {
+            assert_eq!(
+                step(&GroupView { lost: nodes(&[3]), ..group }, &[1, 2], &[]),
+                Some(PlacementStep::Replace { promote: vec![], remove: nodes(&[3]) })
+            );
+        }
     }
 
     #[test]
