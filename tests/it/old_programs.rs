@@ -1,5 +1,6 @@
 //! Programs written for the released commits compile. The files in `tests/released` are their examples, and never change.
 //! `interface.rs` uses every public path of its release, and all that the documentation showed: see `.ci/interface`.
+//! `features.rs` adds the paths that need a feature.
 //! `embed` of 898ac0d is missing: the two releases disagree on the type of `Node::ready`.
 
 #![allow(dead_code, deprecated, reason = "old programs, compiled and not run")]
@@ -51,6 +52,33 @@ mod sort_file_abab7b5;
 #[rustfmt::skip]
 #[path = "../released/abab7b5/word_count.rs"]
 mod word_count_abab7b5;
+#[rustfmt::skip]
+#[path = "../released/acdeed99/chat.rs"]
+mod chat_acdeed99;
+#[rustfmt::skip]
+#[path = "../released/acdeed99/config.rs"]
+mod config_acdeed99;
+#[rustfmt::skip]
+#[path = "../released/acdeed99/embed.rs"]
+mod embed_acdeed99;
+#[rustfmt::skip]
+#[path = "../released/acdeed99/features.rs"]
+mod features_acdeed99;
+#[rustfmt::skip]
+#[path = "../released/acdeed99/interface.rs"]
+mod interface_acdeed99;
+#[rustfmt::skip]
+#[path = "../released/acdeed99/queue.rs"]
+mod queue_acdeed99;
+#[rustfmt::skip]
+#[path = "../released/acdeed99/registry.rs"]
+mod registry_acdeed99;
+#[rustfmt::skip]
+#[path = "../released/acdeed99/sort_file.rs"]
+mod sort_file_acdeed99;
+#[rustfmt::skip]
+#[path = "../released/acdeed99/word_count.rs"]
+mod word_count_acdeed99;
 
 async fn ship(builder: VisitorBuilder) -> Result<Option<PlaceView>, Box<dyn std::error::Error>> {
     let visitor: Visitor = builder.connect().await?;
