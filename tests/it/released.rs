@@ -8,22 +8,40 @@ use std::path::{Path, PathBuf};
 use futures::TryStreamExt as _;
 use roundtable::Level;
 use roundtable::client::Error;
-use roundtable::id::{FencingToken, PartitionId};
+use roundtable::id::{FencingToken, NodeId, PartitionId};
 use roundtable::node::Node;
+use roundtable::ring::ReplicaCount;
 use roundtable::state_machine::{Answer, Query, StateMachine};
 use roundtable::storage::{DataDir, Store, StoreConfig};
-use roundtable::wire::decode;
+use roundtable::wire::{GetPolicy, decode};
 
 use super::first_format::copy;
 use super::redis::{Redis, serve};
 use super::swarm::{client_of, machine, on, start};
 
-const RELEASED: [&str; 3] = ["898ac0d", "e20d971", "abab7b5"];
+const RELEASED: [&str; 4] = ["898ac0d", "e20d971", "abab7b5", "acdeed99"];
 /// The folders with a data directory, each with its level and its number of partitions.
-const DIRECTORIES: [(&str, u8, usize); 4] =
-    [("898ac0d", 1, 2), ("e20d971", 1, 2), ("abab7b5", 2, 2), ("abab7b5/grown", 2, 4)];
+const DIRECTORIES: [(&str, u8, usize); 6] = [
+    ("898ac0d", 1, 2),
+    ("e20d971", 1, 2),
+    ("abab7b5", 2, 2),
+    ("abab7b5/grown", 2, 4),
+    ("acdeed99", 3, 2),
+    ("acdeed99/grown", 3, 4),
+];
 /// How the entry of a collection begins.
 const ENVELOPE: [u8; 5] = [u8::MAX; 5];
+
+/// Where a node got its keys.
+#[derive(Clone, Copy, PartialEq)]
+enum Source {
+    Directory,
+    Backup,
+}
+
+fn level_of(commit: &str) -> u8 {
+    DIRECTORIES.iter().find(|(folder, ..)| *folder == commit).unwrap().1
+}
 
 fn fixture(commit: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/released").join(commit)
@@ -54,7 +72,7 @@ fn replayed(dir: &Path, partition: PartitionId, last: u64) -> StateMachine {
 }
 
 /// Checks that a node has the keys of a commit, with their kinds, times to live and fences.
-async fn assert_has_the_keys(node: &Node, commit: &str) {
+async fn assert_has_the_keys(node: &Node, commit: &str, source: Source) {
     let mut expected = BTreeMap::new();
     for (_, snapshot) in snapshots(commit).into_values() {
         let all = Query::Scan { prefix: Vec::new(), after: Vec::new(), limit: 1000 };
@@ -65,15 +83,19 @@ async fn assert_has_the_keys(node: &Node, commit: &str) {
     }
     let client = client_of(node);
     let mut found = BTreeMap::new();
-    if commit.starts_with("abab7b5") {
+    if level_of(commit) >= 2 {
         // Only Redis clients read collections, so a scan fails. Their answers also count the keys.
-        assert_has_the_collections_and_databases(node).await;
+        assert_has_the_collections_and_databases(node, commit, source).await;
         expected.retain(|_, entry| !entry.value.starts_with(&ENVELOPE));
         for key in expected.keys() {
             found.extend(client.get(key.clone()).await.unwrap().map(|entry| (key.clone(), entry)));
         }
     } else {
         found = client.scan("").try_collect().await.unwrap();
+    }
+    if source == Source::Backup {
+        // A restore leaves registered keys out.
+        expected.retain(|key, _| !key.starts_with(b"registered/"));
     }
     assert!(found.keys().eq(expected.keys()), "{commit}: {found:?}");
     for ((key, found), expected) in found.iter().zip(expected.values()) {
@@ -88,8 +110,8 @@ async fn assert_has_the_keys(node: &Node, commit: &str) {
     assert_eq!(late, Err(Error::Fenced { current: FencingToken(20) }));
 }
 
-/// Checks that a Redis client gets the answers that abab7b5 gave.
-async fn assert_has_the_collections_and_databases(node: &Node) {
+/// Checks that a Redis client gets the answers that the commit gave.
+async fn assert_has_the_collections_and_databases(node: &Node, commit: &str, source: Source) {
     let server = serve(node).await;
     let mut redis = Redis::connect(&server.address().to_string()).await;
     redis.send(&(fs::read_to_string(fixture("reads.txt")).unwrap() + "QUIT\n")).await;
@@ -97,7 +119,16 @@ async fn assert_has_the_collections_and_databases(node: &Node) {
     while let Some(line) = redis.line().await {
         answers += &(line + "\n");
     }
-    assert_eq!(answers, fs::read_to_string(fixture("abab7b5/answers.txt")).unwrap());
+    let file = if source == Source::Backup && level_of(commit) >= 3 { "restored.txt" } else { "answers.txt" };
+    let expected = fs::read_to_string(fixture(commit.trim_end_matches("/grown")).join(file)).unwrap();
+    assert_eq!(answers, expected, "{commit}");
+}
+
+/// From level 3 on, the swarm keeps five replicas, and has removed a node.
+async fn assert_has_the_policy(node: &Node, level: u8) {
+    let policy = client_of(node).ask(node.id(), GetPolicy).await.unwrap();
+    let found = (policy.replicas(), policy.has_removed(NodeId::from_public_key([3; 32])));
+    assert_eq!(found, if level >= 3 { (ReplicaCount::Five, true) } else { (ReplicaCount::Three, false) });
 }
 
 fn assert_has_format(dir: &Path, level: u8) {
@@ -132,18 +163,18 @@ async fn the_backup_of_each_release_is_restored_whole() {
         let node = start(on(&machine).partitions(3)).await;
         let mut backup = Cursor::new(fs::read(fixture(commit).join("backup")).unwrap());
         client_of(&node).restore(&mut backup, |_| {}).await.unwrap();
-        assert_has_the_keys(&node, commit).await;
+        assert_has_the_keys(&node, commit, Source::Backup).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_directory_of_each_release_is_upgraded_and_keeps_its_keys() {
-    for (commit, _, partitions) in DIRECTORIES {
+    for (commit, level, partitions) in DIRECTORIES {
         let machine = machine();
         let dir = machine.path().join("data");
         copy(&fixture(commit).join("data"), &dir);
         let node = start(on(&machine).data_dir(&dir)).await;
-        assert_has_the_keys(&node, commit).await;
+        assert_has_the_keys(&node, commit, Source::Directory).await;
         let client = client_of(&node);
         for (key, entry) in client.scan("outside/").try_collect::<Vec<_>>().await.unwrap() {
             let next_day = FencingToken(1_700_086_400_000);
@@ -152,7 +183,7 @@ async fn the_directory_of_each_release_is_upgraded_and_keeps_its_keys() {
         // New entries have today's rule, also in an old swarm.
         client.put("new", "007").await.unwrap();
         assert_eq!(client.increment("new", 1).await, Err(Error::NotAnInteger));
-        assert!(!client.upgrade_status().await.unwrap().is_finished());
+        assert_eq!(client.upgrade_status().await.unwrap().is_finished(), level == Level::LATEST.get());
         assert!(client.finish_upgrade().await.unwrap().is_finished());
         node.stop().await;
         assert_has_format(&dir, Level::LATEST.get());
@@ -161,7 +192,8 @@ async fn the_directory_of_each_release_is_upgraded_and_keeps_its_keys() {
         let client = client_of(&node);
         assert_eq!(client.get("new").await.unwrap().unwrap().value, b"007");
         client.delete("new").await.unwrap();
-        assert_has_the_keys(&node, commit).await;
+        assert_has_the_keys(&node, commit, Source::Directory).await;
+        assert_has_the_policy(&node, level).await;
         assert!(client.upgrade_status().await.unwrap().is_finished());
         assert_eq!(client.view().await.unwrap().leaders.len(), partitions);
         node.stop().await;

@@ -1,6 +1,7 @@
 //! Writes data directories and a backup with the operations of a released commit, and the state that this commit gets
 //! from their logs. It is built as an example of that commit: see `../README.md`.
 
+use std::io::Cursor;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,11 +12,11 @@ use roundtable::id::{DatasetId, FencingToken, NodeId, PartitionId, SessionId, Sw
 use roundtable::net::{Identity, Inbound, LinkInfo, Net, NetConfig, Responder, Unhandled};
 use roundtable::node::Node;
 use roundtable::redis::Listener;
-use roundtable::ring::{PartitionCount, RingPosition};
+use roundtable::ring::{PartitionCount, PolicyChange, ReplicaCount, RingPosition};
 use roundtable::state_machine::logged::{Change, Condition, Kind};
 use roundtable::state_machine::*;
 use roundtable::storage::{DataDir, Store, StoreConfig};
-use roundtable::wire::{Request, Response, Rpc, decode};
+use roundtable::wire::{ChangePolicy, Request, Response, Rpc, decode};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 const SESSION: SessionId = SessionId(7);
@@ -43,6 +44,16 @@ struct Writer {
 }
 
 impl Writer {
+    async fn connect(node: &Node, sequence: u64) -> Self {
+        let (net, _events) =
+            Net::start(NetConfig::new(Identity::generate(), "default"), Arc::new(Deaf)).await.unwrap();
+        net.dial(&node.addresses()[0]).unwrap();
+        while !net.is_linked(node.id()) {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        Self { net, node: node.id(), swarm: node.swarm().unwrap(), sequence }
+    }
+
     async fn to(&mut self, partition: u32, operation: Operation) -> Reply {
         self.sequence += 1;
         let request = Request::Write {
@@ -69,6 +80,38 @@ impl Writer {
             other => panic!("{other:?}"),
         }
     }
+
+    /// Stages three pieces that each put a key, and one with a condition. Returns the lock of the last.
+    async fn stage(&mut self, partition: u32, id: TransactionId, name: &str, ttl_ms: Option<u64>) -> Version {
+        let key = |number| Key::from(key_in(partition, &format!("{name}/{number}")));
+        let put = Change::Put { value: name.into(), ttl_ms, token: None };
+        let puts =
+            (0..3).map(|number| Part { conditions: Vec::new(), changes: vec![(key(number), put.clone())] });
+        let condition = Part { conditions: vec![(key(3), Condition::Absent)], changes: Vec::new() };
+        let mut after = None;
+        for part in puts.chain([condition]) {
+            match self.to(partition, Operation::Stage { id, after, part }).await {
+                Reply::Transaction(Transacted::Prepared { lock, .. }) => after = Some(lock),
+                other => panic!("{other:?}"),
+            }
+        }
+        after.unwrap()
+    }
+
+    async fn commit_staged(
+        &mut self,
+        id: TransactionId,
+        lock: Version,
+        participants: Vec<(PartitionId, Version)>,
+    ) {
+        let own = Decision { id, verdict: Verdict::Commit { lock } };
+        let reply = self.send(Operation::CommitStaged { own, participants }).await;
+        assert!(matches!(reply, Reply::Transaction(Transacted::Committed { .. })), "{reply:?}");
+    }
+}
+
+fn id(random: u64) -> TransactionId {
+    TransactionId { expiry: PartitionTime(30_000), home: PartitionId(0), generation: 0, random }
 }
 
 /// `name/N`, with the first number that puts it into the partition.
@@ -208,8 +251,6 @@ async fn transactions(writer: &mut Writer) -> Operation {
         writer.send(Operation::Transact { part: part.clone() }).await;
     }
 
-    let id =
-        |random| TransactionId { expiry: PartitionTime(30_000), home: PartitionId(0), generation: 0, random };
     let adding = |partition, number| Part {
         conditions: Vec::new(),
         changes: vec![(key_in(partition, &format!("account {number}")).into(), Change::Increment { by: 1 })],
@@ -233,6 +274,81 @@ async fn transactions(writer: &mut Writer) -> Operation {
     writer.send(Operation::Inquire { id: id(3), from: PartitionId(1) }).await;
     writer.send(Operation::Refuse { id: id(4) }).await;
     prepare(5)
+}
+
+/// Commits a transaction that has waited while the swarm was off, so the leader has proposed `AgePrepared`.
+async fn start_with_an_aged_transaction(to: &Path) -> (Node, Writer) {
+    let node = start(to).await;
+    let mut writer = Writer::connect(&node, 0).await;
+    let lock = writer.stage(0, id(10), "aged", LONG).await;
+    node.stop().await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    let node = start(to).await;
+    // The client waits for the leaders.
+    for partition in 0..2 {
+        node.client().get(key_in(partition, "absent")).await.unwrap();
+    }
+    let mut writer = Writer::connect(&node, writer.sequence).await;
+    writer.commit_staged(id(10), lock, Vec::new()).await;
+    (node, writer)
+}
+
+/// The leaders propose `FinishPiece` for both transactions.
+async fn staged_transactions(writer: &mut Writer) {
+    let other = writer.stage(1, id(11), "staged", None).await;
+    let own = writer.stage(0, id(11), "staged", None).await;
+    writer.commit_staged(id(11), own, vec![(PartitionId(1), other)]).await;
+    writer.stage(1, id(12), "abandoned", None).await;
+    writer.to(1, Operation::Abandon { id: id(12) }).await;
+}
+
+/// Only the keys below `registered/` stay registered.
+async fn registrations(writer: &mut Writer) {
+    let claim = |number| Claim { session: SESSION, number };
+    let register = |name: &str, number, lease_ms, when| Operation::Register {
+        key: key(name),
+        value: format!("{number} {when:?}").into(),
+        claim: claim(number),
+        lease_ms,
+        when,
+    };
+    // The second and the third are refused.
+    for (number, when) in [
+        (31, RegisterIf::OwnOrAbsent),
+        (32, RegisterIf::OwnOrAbsent),
+        (32, RegisterIf::Own),
+        (31, RegisterIf::Own),
+    ] {
+        writer.send(register("registered/kept", number, MAX_LEASE_MS, when)).await;
+    }
+    for (name, number) in
+        [("registered/taken", 33), ("registered/taken", 34), ("unregistered", 35), ("overwritten", 36)]
+    {
+        writer.send(register(name, number, MAX_LEASE_MS, RegisterIf::Always)).await;
+    }
+    writer.send(Operation::Unregister { key: key("registered/taken"), claim: claim(33) }).await;
+    writer.send(Operation::Unregister { key: key("unregistered"), claim: claim(35) }).await;
+    writer.put("overwritten", "an ordinary key", None).await;
+    writer.send(register("lapsed", 37, MIN_LEASE_MS, RegisterIf::Always)).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    writer
+        .send(Operation::Renew { name: key("registered/kept"), session: SESSION, numbers: vec![31, 37] })
+        .await;
+}
+
+async fn policy(node: &Node) {
+    let removed = NodeId::from_public_key([3; 32]);
+    for change in [PolicyChange::Replicas(ReplicaCount::Five), PolicyChange::Remove(removed)] {
+        node.client().ask(node.id(), ChangePolicy { swarm: node.swarm().unwrap(), change }).await.unwrap();
+    }
+}
+
+/// The answers of a new swarm that has restored a backup.
+async fn restored(backup: Vec<u8>) -> String {
+    let node = Node::builder().port(0).without_runtime_directory().partitions(3).start().await.unwrap();
+    node.ready().await;
+    node.client().restore(&mut Cursor::new(backup), |_| {}).await.unwrap();
+    redis(&node, READS).await
 }
 
 /// Sends commands to a node as a Redis client, and returns the answers.
@@ -287,25 +403,23 @@ async fn finish(node: Node, to: &Path) {
 #[tokio::main]
 async fn main() {
     let to = PathBuf::from(std::env::args_os().nth(1).expect("a new directory"));
-    let node = start(&to).await;
-    let (net, _events) =
-        Net::start(NetConfig::new(Identity::generate(), "default"), Arc::new(Deaf)).await.unwrap();
-    net.dial(&node.addresses()[0]).unwrap();
-    while !net.is_linked(node.id()) {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    let mut writer = Writer { net, node: node.id(), swarm: node.swarm().unwrap(), sequence: 0 };
+    let (node, mut writer) = start_with_an_aged_transaction(&to).await;
     seals_and_imports(&mut writer).await;
     keys(&mut writer).await;
     locks_and_datasets(&mut writer).await;
     let open = transactions(&mut writer).await;
+    staged_transactions(&mut writer).await;
+    registrations(&mut writer).await;
+    policy(&node).await;
     redis(&node, WRITES).await;
     let answers = redis(&node, READS).await;
     std::fs::write(to.join("answers.txt"), &answers).unwrap();
     let mut backup = Vec::new();
     node.client().backup(&mut backup, |_| {}).await.unwrap();
-    std::fs::write(to.join("backup"), backup).unwrap();
+    std::fs::write(to.join("backup"), &backup).unwrap();
+    std::fs::write(to.join("restored.txt"), restored(backup).await).unwrap();
     writer.to(1, open).await;
+    writer.stage(1, id(13), "open", LONG).await;
     finish(node, &to).await;
 
     // The same swarm after a growth. The children get entries of their own, which cancel each other.
