@@ -1,20 +1,19 @@
 //! What the program does for the machine that it is installed on: `doctor`, completions in real shells, manual pages.
 
-use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use serde_json::Value;
 use tempfile::TempDir;
 
+use super::skip::skip;
 use super::swarm::{client_of, machine, on, start, without_settings};
 
-/// Whether the machine has this program; says so if not.
+/// Whether the machine has this program. If not, that counts as a [`skip`].
 pub(super) fn has(program: &str) -> bool {
     let found = Command::new(program).arg("--version").stdout(Stdio::null()).stderr(Stdio::null()).status();
     if found.is_err() {
-        // An error stream that is gone is no reason to fail.
-        let _ = writeln!(std::io::stderr().lock(), "skipped: there is no `{program}` here");
+        skip(&format!("there is no `{program}` here"));
     }
     found.is_ok()
 }

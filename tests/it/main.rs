@@ -44,6 +44,7 @@ mod seeds;
 #[cfg(feature = "mutations")]
 mod simulated;
 mod skew;
+mod skip;
 mod sorting;
 mod sparse;
 mod swarm;

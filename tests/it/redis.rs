@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::fmt::Write as _;
-use std::io::Write as _;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -17,6 +16,7 @@ use tokio::net::TcpStream;
 use tokio::process::Child;
 
 use super::durable::roundtable;
+use super::skip::skip;
 use super::swarm::{client_of, machine, on, settled, start, within};
 
 /// A connection to one member.
@@ -233,9 +233,7 @@ fn python_examples() -> String {
 async fn the_examples_in_python_work() {
     let has_client = std::process::Command::new("python3").args(["-c", "import redis"]).output();
     if !has_client.is_ok_and(|output| output.status.success()) {
-        // An error stream that is gone is no reason to fail.
-        let _ = writeln!(std::io::stderr().lock(), "skipped: python3 has no package `redis` here");
-        return;
+        return skip("python3 has no package `redis` here");
     }
     let machine = machine();
     let node = start(on(&machine)).await;

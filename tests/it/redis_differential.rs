@@ -3,7 +3,6 @@
 //! `SEED=N` repeats a run.
 
 use std::fmt::Write as _;
-use std::io::Write as _;
 use std::process::Stdio;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -15,6 +14,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, AsyncWriteExt as _,
 use tokio::net::{TcpStream, UnixStream};
 
 use super::redis::serve;
+use super::skip::skip;
 use super::swarm::{machine, on, start, within};
 
 /// Commands in which each capital letter is drawn: a key, a value, a number, a field, seconds, a database. No answer depends on the
@@ -206,9 +206,7 @@ async fn compare(pipelines: usize) {
     command.args(["--hash-max-listpack-value", "9999", "--hz", "500"]);
     command.args(["--port", "0", "--save", "", "--unixsocket"]).arg(&socket).current_dir(machine.path());
     let Ok(_process) = command.stdout(Stdio::null()).kill_on_drop(true).spawn() else {
-        // An error stream that is gone is no reason to fail.
-        let _ = writeln!(std::io::stderr().lock(), "skipped: there is no redis-server here");
-        return;
+        return skip("there is no redis-server here");
     };
     let listens = async {
         loop {

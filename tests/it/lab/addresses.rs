@@ -9,6 +9,7 @@ use super::network::{Way, address};
 use super::process::Process;
 use super::start::secret_file;
 use super::{LIMIT, Lab, PORT, measured, now, since, within};
+use crate::skip::skip;
 
 impl Lab {
     /// The first address that a host shows for each living member, sorted.
@@ -76,7 +77,7 @@ fn machines_with_ipv6_only_find_each_other() {
     let Some(mut lab) = Lab::bridge(2) else { return };
     for node in 0..2 {
         if !lab.network().use_ipv6_only(node) {
-            return super::say("skipped: no IPv6");
+            return skip("no IPv6");
         }
         lab.up(node, &["--lan", "--open"]);
     }
@@ -238,7 +239,7 @@ fn nodes_with_both_families_meet_at_a_name_that_gets_only_ipv6_addresses() {
     std::fs::write(lab.file("hosts"), "").expect("a file");
     for node in 0..2 {
         if !lab.network().add_ipv6(node) {
-            return super::say("skipped: no IPv6");
+            return skip("no IPv6");
         }
         let line = ["up", "--in-memory", "--open", "--no-mdns", "--expect", "2", "--join", "seeds"];
         let output = lab.file(&format!("node{node}.log"));

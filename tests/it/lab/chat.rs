@@ -7,6 +7,7 @@ use std::path::Path;
 use super::process::Process;
 use super::{LIMIT, Lab, Said, binary, within};
 use crate::machine::has;
+use crate::skip::skip;
 
 fn one_node() -> Lab {
     let mut lab = Lab::this_machine();
@@ -26,7 +27,11 @@ impl Lab {
 
     /// A chat on a pseudo-terminal, at its first prompt.
     fn chat_in_terminal(&self, nick: &str) -> Option<Process> {
-        if !cfg!(target_os = "linux") || !has("script") {
+        if !cfg!(target_os = "linux") {
+            skip("`script` has these options only on Linux");
+            return None;
+        }
+        if !has("script") {
             return None;
         }
         let mut command = self.command(0, Path::new("script"));

@@ -6,6 +6,7 @@ use std::process::Command;
 use serde_json::json;
 
 use super::{Lab, Said};
+use crate::skip::skip;
 
 fn one_node() -> Lab {
     let mut lab = Lab::this_machine();
@@ -153,7 +154,7 @@ fn an_import_that_ends_within_a_collection_names_it() {
 #[ignore = "slow"]
 fn keys_from_a_real_redis_compare_equal() {
     if Command::new("redis-server").arg("--version").output().is_err() {
-        return super::say("skipped: there is no redis-server here");
+        return skip("there is no redis-server here");
     }
     let output = Command::new("tests/redis/import.py").args([&super::binary(), "1000"]).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

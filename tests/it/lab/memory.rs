@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::{LIMIT, Lab, Said, say, within};
+use crate::skip::skip;
 
 const NODES: usize = 3;
 /// Memory limit of each process.
@@ -74,7 +75,7 @@ fn no_node_is_killed_for_memory_and_deletes_free_it() {
     let mut lab = Lab::this_machine();
     for node in 0..NODES {
         let Some(group) = MemoryGroup::new(&node.to_string(), PROCESS_BYTES) else {
-            return say("skipped: no control group with a limit for memory can be made here");
+            return skip("no control group with a limit for memory can be made here");
         };
         lab.memory.insert(node, group);
         lab.up(node, &[]);
@@ -120,7 +121,7 @@ fn no_node_is_killed_for_memory_and_deletes_free_it() {
 fn a_durable_node_that_has_filled_its_container_can_start_again() {
     let mut lab = Lab::this_machine();
     let Some(group) = MemoryGroup::new("durable", PROCESS_BYTES) else {
-        return say("skipped: no control group with a limit for memory can be made here");
+        return skip("no control group with a limit for memory can be made here");
     };
     lab.memory.insert(0, group);
     let value = lab.file("value");

@@ -64,6 +64,7 @@ use rustix::time::{ClockId, clock_gettime};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use super::skip::skip;
 use super::swarm::without_settings;
 use memory::MemoryGroup;
 use network::{Network, address};
@@ -190,7 +191,7 @@ impl Lab {
     fn apart(nodes: usize, round_trip: Duration) -> Option<Self> {
         let turn = turn();
         if let Some(missing) = Network::missing() {
-            say(&format!("skipped: {missing}"));
+            skip(&missing);
             return None;
         }
         Some(Self::on(Some(Network::bridge(nodes + 2, round_trip)), nodes + 2, turn))
@@ -200,7 +201,7 @@ impl Lab {
     fn machine_without_network() -> Option<Self> {
         let turn = turn();
         if let Some(missing) = Network::missing() {
-            say(&format!("skipped: {missing}"));
+            skip(&missing);
             return None;
         }
         Some(Self::on(Some(Network::loopback()), 1, turn))

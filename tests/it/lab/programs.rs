@@ -8,6 +8,7 @@ use rustix::process::Signal;
 
 use super::process::Process;
 use super::{LIMIT, Lab, say, setting};
+use crate::skip::skip;
 use crate::swarm::client_of;
 
 /// The variable that makes [`program`] run. It says how the program ends.
@@ -84,7 +85,7 @@ async fn three_nodes_serve_after_four_programs_have_ended_beside_them() {
 fn the_chat_example_goes_on_after_the_other_user_presses_ctrl_c() {
     let example = Path::new(env!("CARGO_BIN_EXE_roundtable")).with_file_name("examples/chat");
     if !example.exists() {
-        return say("skipped: the example is not built; `cargo build --example chat` does that");
+        return skip("the example is not built; `cargo build --example chat` does that");
     }
     let Some(lab) = Lab::machine_without_network() else { return };
     let [mut ada, mut bob] = ["ada", "bob"].map(|nick| {

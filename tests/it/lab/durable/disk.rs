@@ -6,6 +6,8 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::skip::skip;
+
 /// The file that uses up the free space.
 const BALLAST: &str = "ballast";
 
@@ -21,7 +23,11 @@ impl SmallDisk {
         fs::create_dir_all(path).expect("a place to mount on");
         let size = format!("size={mebibytes}m");
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(path).output();
-        mounted.is_ok_and(|output| output.status.success()).then(|| Self { path: path.to_owned() })
+        if !mounted.is_ok_and(|output| output.status.success()) {
+            skip("no file system can be mounted here");
+            return None;
+        }
+        Some(Self { path: path.to_owned() })
     }
 
     /// Fills the disk.

@@ -20,6 +20,7 @@ use super::super::load::{Seen, Work};
 use super::disk::{files, flip, middle, records, written};
 use super::{LIMIT, Lab, Standing, now, say, seed, since, within};
 use crate::lab::{measured, rounds};
+use crate::skip::skip;
 
 const NODES: usize = 3;
 const WRITERS: usize = 16;
@@ -42,7 +43,7 @@ impl Faults {
         let compiler =
             Command::new("cc").args(["-shared", "-fPIC", "-O1", "-o"]).arg(&library).arg(source).output();
         let Ok(output) = compiler else {
-            say("skipped: no C compiler");
+            skip("no C compiler");
             return None;
         };
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -27,9 +27,7 @@ fn a_download_to_a_full_disk_keeps_the_old_file() {
     assert_eq!(said.code, Some(0), "{said:?}");
 
     let disk = lab.file("disk");
-    let Some(_small) = SmallDisk::mount(&disk, 1) else {
-        return say("skipped: no file system can be mounted here");
-    };
+    let Some(_small) = SmallDisk::mount(&disk, 1) else { return };
     fs::write(disk.join("other"), vec![1; LARGE]).expect("half of the room");
     let file = disk.join("file");
     fs::write(&file, "before").expect("a file");
@@ -45,9 +43,7 @@ fn a_full_disk_stops_writes_and_nothing_else() {
     let Some(mut lab) = Lab::bridge(NODES) else { return };
     let mut disks = Vec::new();
     for node in 0..NODES {
-        let Some(disk) = SmallDisk::mount(&lab.data_dir(node), DISK_MEBIBYTES) else {
-            return say("skipped: no file system can be mounted here");
-        };
+        let Some(disk) = SmallDisk::mount(&lab.data_dir(node), DISK_MEBIBYTES) else { return };
         disks.push(disk);
         lab.up_durable(node);
     }
@@ -154,9 +150,7 @@ fn a_full_disk_stops_writes_and_nothing_else() {
 #[ignore = "long"]
 fn one_full_disk_of_three_stops_nothing() {
     let Some(mut lab) = Lab::bridge(NODES) else { return };
-    let Some(disk) = SmallDisk::mount(&lab.data_dir(0), DISK_MEBIBYTES) else {
-        return say("skipped: no file system can be mounted here");
-    };
+    let Some(disk) = SmallDisk::mount(&lab.data_dir(0), DISK_MEBIBYTES) else { return };
     for node in 0..NODES {
         lab.up_durable(node);
     }
@@ -223,9 +217,7 @@ fn one_full_disk_of_three_stops_nothing() {
 #[test]
 fn a_new_node_on_a_full_disk_says_what_it_needs() {
     let Some(mut lab) = Lab::bridge(1) else { return };
-    let Some(disk) = SmallDisk::mount(&lab.data_dir(0), DISK_MEBIBYTES) else {
-        return say("skipped: no file system can be mounted here");
-    };
+    let Some(disk) = SmallDisk::mount(&lab.data_dir(0), DISK_MEBIBYTES) else { return };
     // The data directory is below the mount point, which is not empty.
     disk.fill();
     let dir = lab.data_dir(0).join("node");

@@ -10,8 +10,9 @@ use serde_json::json;
 
 use super::super::judge::History;
 use super::super::load::{Load, Work};
-use super::{FLAGS, LIMIT, Lab, now, say, setting, within};
+use super::{FLAGS, LIMIT, Lab, now, setting, within};
 use crate::lab::{Said, measured};
+use crate::skip::skip;
 
 const NODES: usize = 3;
 /// Operations between one step and the next.
@@ -26,7 +27,7 @@ const NEW: u64 = Level::LATEST.get() as u64;
 pub(super) fn released(commit: &str) -> Option<PathBuf> {
     let directory = setting("ROUNDTABLE_RELEASED");
     if directory.is_none() {
-        say("skipped: ROUNDTABLE_RELEASED is not set; `.ci/released` builds the released programs");
+        skip("ROUNDTABLE_RELEASED is not set; `.ci/released` builds the released programs");
     }
     Some(Path::new(&directory?).join(commit).join("bin/roundtable"))
 }
