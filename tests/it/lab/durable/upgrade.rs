@@ -148,16 +148,29 @@ fn from_level_2_nodes_are_replaced_put_back_replaced_and_finished_without_a_fail
     );
 }
 
-/// The program of this commit has this level, and says `refusal` when the finished swarm keeps it out.
+#[test]
+#[ignore = "slow"]
+fn from_level_3_nodes_are_replaced_put_back_replaced_and_finished_without_a_failed_operation() {
+    replace_put_back_replace_and_finish(
+        "acdeed99",
+        3,
+        &format!("one has level 3, and the other's swarm is at level {NEW}"),
+    );
+}
+
+/// The program of this commit has this level. If that is lower than the new one, the finished swarm keeps the program
+/// out, and it says `refusal`.
 fn replace_put_back_replace_and_finish(commit: &str, level: u64, refusal: &str) {
     let Some(mut upgrade) = Upgrade::begin(commit) else { return };
     let begin = now();
     upgrade.replace(0, false);
     upgrade.assert_levels(level, &[level, level, NEW]);
-    let early = upgrade.lab.cli(0, &["upgrade", "finish"]);
-    let names_both =
-        early.err.contains("nothing was changed: restart ") && early.err.matches("..").count() == 2;
-    assert!(early.code == Some(1) && names_both, "{early:?}");
+    if level < NEW {
+        let early = upgrade.lab.cli(0, &["upgrade", "finish"]);
+        let names_both =
+            early.err.contains("nothing was changed: restart ") && early.err.matches("..").count() == 2;
+        assert!(early.code == Some(1) && names_both, "{early:?}");
+    }
     for (node, is_old) in
         [(1, false), (2, false), (0, true), (1, true), (2, true), (0, false), (1, false), (2, false)]
     {
@@ -182,14 +195,24 @@ fn replace_put_back_replace_and_finish(commit: &str, level: u64, refusal: &str) 
     let second = upgrade.lab.file("second.backup");
     let old_backup = [upgrade.old.to_str().unwrap(), "backup", second.to_str().unwrap()];
     let said = upgrade.lab.cli(0, &[&["register", "web", "v", "--"][..], &old_backup].concat());
-    assert!(said.code != Some(0) && said.err.contains("back it up with a newer program"), "{said:?}");
-    assert!(!second.exists());
+    // Registered keys came with level 3.
+    if level < 3 {
+        assert!(said.code != Some(0) && said.err.contains("back it up with a newer program"), "{said:?}");
+        assert!(!second.exists());
+    } else {
+        assert!(said.code == Some(0) && second.exists(), "{said:?}");
+    }
     let old = upgrade.old.clone();
-    let (mut lab, history) = upgrade.judge();
+    let (lab, history) = upgrade.judge();
     history.assert_no_error();
     measured("the longest operation in a rolling upgrade", history.slowest_since(begin).0, PAUSE_LIMIT);
+    if level < NEW {
+        assert_is_kept_out(lab, old, level, refusal);
+    }
+}
 
-    // A new node with the old program.
+/// Checks that the old program neither joins the finished swarm, nor uses one of its directories.
+fn assert_is_kept_out(mut lab: Lab, old: PathBuf, level: u64, refusal: &str) {
     lab.programs.insert(NODES, old.clone());
     let first = lab.addresses().remove(0);
     lab.up(NODES, &["--lan", "--open", "--join", &first]);
@@ -206,7 +229,7 @@ fn replace_put_back_replace_and_finish(commit: &str, level: u64, refusal: &str) 
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn from_level_1_an_upgrade_survives_killed_leaders_snapshots_in_both_directions_and_a_crash_in_the_finish() {
     upgrade_with_faults("e20d971", 1);
 }
@@ -215,6 +238,12 @@ fn from_level_1_an_upgrade_survives_killed_leaders_snapshots_in_both_directions_
 #[ignore = "slow"]
 fn from_level_2_an_upgrade_survives_killed_leaders_snapshots_in_both_directions_and_a_crash_in_the_finish() {
     upgrade_with_faults("abab7b5", 2);
+}
+
+#[test]
+#[ignore = "slow"]
+fn from_level_3_an_upgrade_survives_killed_leaders_snapshots_in_both_directions_and_a_crash_in_the_finish() {
+    upgrade_with_faults("acdeed99", 3);
 }
 
 fn upgrade_with_faults(commit: &str, level: u64) {
@@ -283,7 +312,7 @@ fn an_empty_swarm_of_the_new_program_dissolves_into_an_old_one() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn blocks_move_apart_after_the_finish_and_old_clients_find_them() {
     let Some(old) = released("e20d971") else { return };
     let Some(mut lab) = Lab::bridge(6) else { return };
