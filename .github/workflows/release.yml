@@ -8,6 +8,8 @@ permissions:
 jobs:
   ci:
     uses: ./.github/workflows/ci.yml
+  long:
+    uses: ./.github/workflows/long.yml
   pack:
     strategy:
       matrix:
@@ -32,7 +34,7 @@ jobs:
           name: ${{ matrix.runner }}
           path: target/packages/*
   release:
-    needs: [ci, pack]
+    needs: [ci, long, pack]
     runs-on: ubuntu-latest
     permissions:
       contents: write

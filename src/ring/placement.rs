@@ -453,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "measures"]
+    #[ignore = "by hand: a benchmark"]
     #[expect(clippy::print_stdout, clippy::disallowed_methods, reason = "prints times")]
     fn time_of_a_placement() {
         let best = |place: &dyn Fn()| {

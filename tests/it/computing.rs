@@ -265,7 +265,7 @@ async fn a_programs_errors_are_reported_and_harm_no_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
+#[ignore = "slow"]
 async fn a_node_that_dies_costs_only_its_own_work() {
     for stage in [JobStage::Mapping, JobStage::Reducing] {
         let machine = machine();

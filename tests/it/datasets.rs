@@ -191,7 +191,7 @@ async fn a_damaged_or_lost_block_is_never_served_and_is_rebuilt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
+#[ignore = "slow"]
 async fn a_node_that_dies_while_a_dataset_is_put_loses_nothing() {
     let (machine, disks) = (machine(), Disks::new());
     let mut nodes = durable(&machine, &disks, 4).await;

@@ -163,7 +163,7 @@ async fn a_swarm_that_is_switched_off_comes_back_as_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
+#[ignore = "slow"]
 async fn when_two_of_three_are_gone_for_good_the_third_goes_on() {
     let machine = machine();
     let survivor = start(durable(&machine, "a")).await;
@@ -298,7 +298,7 @@ async fn an_empty_swarm_on_disks_dissolves_and_leaves_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
+#[ignore = "slow"]
 async fn a_lost_partition_restarts_empty_only_on_request() {
     let machine = machine();
     let mut nodes = Vec::new();

@@ -1,8 +1,8 @@
 //! A data directory in the first format, written by a node of that time and kept in `tests/data`: today's nodes
 //! continue from it.
 //!
-//! `ROUNDTABLE_TEST_FIXTURE=DIR cargo test --test it first_format` writes a similar one, without the zeros after the
-//! log's last record.
+//! `ROUNDTABLE_TEST_FIXTURE=DIR cargo test --test it first_format -- --ignored` writes a similar one, without the zeros
+//! after the log's last record.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -27,9 +27,10 @@ fn key(number: u32) -> String {
 
 /// Writes the fixture.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "by hand: writes a directory to ROUNDTABLE_TEST_FIXTURE"]
 #[expect(clippy::print_stdout, reason = "the values of the constants above")]
 async fn written() {
-    let Some(dir) = std::env::var_os("ROUNDTABLE_TEST_FIXTURE").map(PathBuf::from) else { return };
+    let dir = PathBuf::from(std::env::var_os("ROUNDTABLE_TEST_FIXTURE").expect("a directory to write"));
     let machine = machine();
     let node = start(on(&machine).partitions(PARTITIONS).data_dir(&dir)).await;
     println!("node {}, swarm {}", node.id(), node.swarm().unwrap());

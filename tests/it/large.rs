@@ -55,7 +55,7 @@ impl Watcher {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs several GB of memory and disk, and a minute"]
+#[ignore = "by hand: needs several GB of memory and disk, and a minute"]
 async fn no_request_waits_for_a_large_partition() {
     let mib: usize = std::env::var("ROUNDTABLE_LARGE_MIB").map_or(1024, |text| text.parse().unwrap());
     let machine = machine();

@@ -125,7 +125,7 @@ async fn numbers_and_fields_are_sorted_when_most_keys_are_equal() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long"]
+#[ignore = "slow"]
 async fn a_node_that_dies_while_sorting_costs_only_its_own_work() {
     for stage in [SortStage::Sorting, SortStage::Merging] {
         let machine = machine();

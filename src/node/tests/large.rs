@@ -164,7 +164,7 @@ fn forty_members_outlast_crashes_a_cut_and_a_lost_zone() {
 
 /// Needs an optimised build, and 4 GiB.
 #[test]
-#[ignore = "benchmark"]
+#[ignore = "by hand: a benchmark"]
 #[expect(clippy::print_stdout, reason = "these are the figures of the manual")]
 fn gossip_costs_a_member_among_a_thousand_at_most_twice_as_much_as_among_a_hundred() {
     let mut costs = Vec::new();

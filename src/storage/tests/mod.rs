@@ -418,7 +418,7 @@ fn the_first_format_is_read() {
 }
 
 #[tokio::test]
-#[ignore = "writes tests/data/format-1, which must never change: for the next format, copy this"]
+#[ignore = "by hand: writes tests/data/format-1, which must never change: for the next format, copy this"]
 async fn write_the_first_format() {
     // `--include-ignored` runs this, too.
     if first_format_path().exists() {

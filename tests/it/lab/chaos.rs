@@ -23,7 +23,7 @@ const SLOW_WAIT_MS: u32 = 400;
 const FLAGS: [&str; 4] = ["--lan", "--open", "--replace-after", "1s"];
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn random_faults_lose_nothing_and_all_is_linearizable() {
     let seed = setting("ROUNDTABLE_LAB_SEED").map_or_else(rand::random, |seed| seed.parse().expect("a seed"));
     let Some(mut lab) = Lab::bridge(NODES) else { return };

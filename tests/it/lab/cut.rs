@@ -42,7 +42,7 @@ fn addresses(nodes: &[usize]) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn each_side_of_a_cut_serves_what_it_has_a_majority_of() {
     let Some(mut lab) = Lab::open_swarm(NODES, NODES) else { return };
     let (few, many) = ([0, 1], [2, 3, 4]);
@@ -143,7 +143,7 @@ fn end(lab: &Lab, host: usize, history: &History) {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_network_that_passes_one_way_only_does_no_harm() {
     let Some(mut lab) = Lab::open_swarm(NODES, NODES) else { return };
     let host = lab.client_hosts()[1];
@@ -171,7 +171,7 @@ fn a_network_that_passes_one_way_only_does_no_harm() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_paused_leader_answers_no_stale_read() {
     let Some(mut lab) = Lab::open_swarm(3, 3) else { return };
     let [host, other] = lab.client_hosts();

@@ -482,7 +482,7 @@ impl Contest {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn sections_under_a_lock_never_overlap_and_are_in_order_despite_faults() {
     let seed = setting("ROUNDTABLE_LAB_SEED").map_or_else(rand::random, |seed| seed.parse().expect("a seed"));
     let seconds = setting("ROUNDTABLE_LAB_SECONDS").map_or(0, |seconds| seconds.parse().expect("seconds"));
@@ -528,7 +528,7 @@ fn sections_under_a_lock_never_overlap_and_are_in_order_despite_faults() {
 
 /// Tests the judges: without tokens, they must catch holders that are paused past their leases.
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn without_tokens_the_judge_finds_the_overlap() {
     let Some(mut lab) = Lab::bridge(1) else { return };
     lab.up(0, &FLAGS);
@@ -624,7 +624,7 @@ fn a_killed_holder_is_followed_within_its_lease_and_a_second() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn waiters_keep_their_order_when_the_leader_is_killed() {
     // A claim ends if the failover outlasts its lease. That is a time limit, so only the strict lab sets it.
     let lease = if setting("ROUNDTABLE_LAB_STRICT").is_some() { LEASE } else { LIMIT / 10 };

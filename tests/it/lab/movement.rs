@@ -13,7 +13,7 @@ const SOME: usize = 1_500;
 const LEAVE_LIMIT: Duration = Duration::from_secs(4);
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_node_joins_and_another_leaves_unnoticed() {
     let Some(mut lab) = Lab::open_swarm(4, 5) else { return };
     let host = lab.client_hosts()[0];

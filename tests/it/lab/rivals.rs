@@ -76,7 +76,7 @@ fn a_swarm_on_a_new_disk_is_loud_and_its_advice_loses_no_key() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_new_disk_that_boots_first_waits_if_it_expects_others() {
     let Some(mut lab) = machines(3) else { return };
     for (node, disk) in [(0, "a"), (1, "b"), (2, "c")] {

@@ -20,7 +20,7 @@ const KILLS_IN_A_ROW: usize = 10;
 const SOME: usize = 400;
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn nodes_killed_at_any_moment_lose_nothing() {
     let mut rng = StdRng::seed_from_u64(seed());
     let Some(mut lab) = Lab::durable_swarm(NODES) else { return };

@@ -100,7 +100,7 @@ fn assert_whole(lab: &mut Lab, standing: &Standing, history: &History, troubled:
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_node_whose_disk_fails_to_sync_ends_and_the_others_go_on() {
     let Some(mut lab) = Faults::swarm() else { return };
     let standing = Standing::of(&mut lab);
@@ -175,7 +175,7 @@ fn others_lead_while_a_disk_hangs_and_every_report_says_so() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn slow_disks_make_writes_slow_and_reads_hardly() {
     let Some(lab) = Faults::swarm() else { return };
     let mut history = History::default();
@@ -210,7 +210,7 @@ fn slow_disks_make_writes_slow_and_reads_hardly() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_write_torn_by_the_end_of_the_process_costs_nothing() {
     let Some(mut lab) = Faults::swarm() else { return };
     let standing = Standing::of(&mut lab);
@@ -283,7 +283,7 @@ fn a_byte_changed_in_the_middle_of_a_log_is_noticed_and_healed() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_byte_changed_anywhere_in_a_log_is_never_served() {
     let mut rng = StdRng::seed_from_u64(seed());
     let Some(mut lab) = Lab::durable_swarm(NODES) else { return };
@@ -321,7 +321,7 @@ fn a_byte_changed_anywhere_in_a_log_is_never_served() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_lost_snapshot_is_noticed_and_healed() {
     damaged(|lab, node| {
         let states = files(&lab.data_dir(node), ".state");
@@ -330,7 +330,7 @@ fn a_lost_snapshot_is_noticed_and_healed() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_log_cut_in_its_last_record_starts_as_if_nothing_was() {
     let Some(mut lab) = Lab::durable_swarm(NODES) else { return };
     let standing = Standing::of(&mut lab);

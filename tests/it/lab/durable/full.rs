@@ -38,7 +38,7 @@ fn a_download_to_a_full_disk_keeps_the_old_file() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_full_disk_stops_writes_and_nothing_else() {
     let Some(mut lab) = Lab::bridge(NODES) else { return };
     let mut disks = Vec::new();
@@ -147,7 +147,7 @@ fn a_full_disk_stops_writes_and_nothing_else() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn one_full_disk_of_three_stops_nothing() {
     let Some(mut lab) = Lab::bridge(NODES) else { return };
     let Some(disk) = SmallDisk::mount(&lab.data_dir(0), DISK_MEBIBYTES) else { return };

@@ -129,7 +129,7 @@ fn no_request_waits_long_for_the_split_of_100_mb() {
 }
 
 #[test]
-#[ignore = "needs an optimised program in ROUNDTABLE_LAB_BIN, and some minutes"]
+#[ignore = "by hand: needs an optimised program in ROUNDTABLE_LAB_BIN, and some minutes"]
 fn three_nodes_with_32_partitions_become_100_with_256() {
     let Some(mut lab) = Lab::machine_without_network() else { return };
     let first = [format!("127.0.0.1:{}", crate::lab::PORT)];

@@ -33,7 +33,7 @@ fn parts(dir: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_missing_file_is_reported_or_rebuilt() {
     const VICTIM: usize = 1;
     let Some(mut lab) = Lab::durable_swarm(NODES) else { return };
@@ -93,7 +93,7 @@ fn highest(history: &[Seen], key: u32) -> Option<u64> {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn damage_on_every_disk_is_never_silent() {
     let mut rng = StdRng::seed_from_u64(seed());
     let Some(mut lab) = Lab::durable_swarm(NODES) else { return };

@@ -20,7 +20,7 @@ fn ask(address: &str, count: usize, command: impl Fn(usize) -> String) -> Vec<St
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_node_that_missed_a_growth_keeps_its_writes_and_locks_when_the_others_return() {
     let mut lab = Lab::this_machine();
     for node in 0..3 {

@@ -68,7 +68,7 @@ fn rolling(stop: impl Fn(&mut Lab, usize)) {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_rolling_restart_by_signals_fails_no_operation() {
     rolling(|lab, node| {
         lab.stop(node);
@@ -165,7 +165,7 @@ fn a_whole_swarm_is_stopped_and_started() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_whole_swarm_is_killed_and_started_and_one_node_comes_late() {
     let Some(mut swarm) = Switched::on() else { return };
     for _ in 0..rounds(1) {
@@ -225,7 +225,7 @@ fn a_node_comes_back_at_another_port_where_nothing_announces_it() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_replaced_node_comes_back_and_nothing_is_lost() {
     const NODES: usize = 5;
     let Some(mut lab) = Lab::bridge(NODES) else { return };

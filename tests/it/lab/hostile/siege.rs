@@ -181,7 +181,7 @@ fn tell_waits(attacks: &[(String, Duration)], seen: &[Seen]) {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn strangers_do_not_get_in_by_replaying_an_introduction() {
     let mut siege = Siege::begin();
     let ticket = siege.ticket.clone();
@@ -292,7 +292,7 @@ fn a_member_that_breaks_the_framing_is_cut_off_and_named() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn invalid_messages_are_dropped_and_their_senders_named() {
     let mut siege = Siege::begin();
 
@@ -394,7 +394,7 @@ fn bogus() -> Vec<GroupMessage> {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn requests_beyond_all_limits_are_refused() {
     let mut siege = Siege::begin();
     let net = siege.runtime.block_on(visit(&siege.ticket, &siege.addresses[0]));
