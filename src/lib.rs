@@ -138,140 +138,67 @@
 //!
 //! # A smaller build
 //!
-//! To leave out the command line, its crates and tokio's `test-util`, add this to your `.cargo/config.toml`:
+//! This crate builds the whole program. Depend on a part of it instead, and find the same names there:
 //!
-//! ```toml
-//! [build]
-//! rustflags = ["--cfg", "roundtable_without_cli"]
-//! ```
+//! | your program | crate |
+//! |---|---|
+//! | only connects to a swarm | `roundtable-client` |
+//! | embeds a node | `roundtable-node` |
+//! | serves Redis or HTTP clients | `roundtable-ports`, beside one of these |
+//!
+//! `--cfg roundtable_without_cli` in your `rustflags` builds this crate without the command line.
 //!
 //! # What stays stable
 //!
 //! All that this documentation shows keeps compiling with every 0.1 release. Modules that it hides, such as `wire` and
 //! `state_machine`, hold the types of the wire and the log. Their public names stay too, but their enums get new
-//! variants with each [level](docs::upgrading): match those with a wildcard.
+//! variants with each [level](docs::upgrading): match those with a wildcard. An item that is itself marked
+//! `#[doc(hidden)]` there is for Roundtable's own crates, and is not promised.
 //!
 //! # How it works
 //!
 //! [`docs`] explains the architecture, the guarantees and the formats.
 
 #![forbid(unsafe_code)]
-// Some of the lower layers serve only the command line.
-#![cfg_attr(roundtable_without_cli, allow(dead_code, unused_imports))]
 
-#[cfg(not(unix))]
-compile_error!("Roundtable needs Linux or macOS: on Windows, build and run it in WSL");
-
-// `docs/architecture.md` has the layers of these modules. `cfg_attr` keeps `missing_docs` at work in the hidden ones.
-#[cfg_attr(doc, doc(hidden))]
-pub mod access;
-#[cfg_attr(doc, doc(hidden))]
-pub mod blocks;
-mod channels;
-#[cfg(not(roundtable_without_cli))]
-#[cfg_attr(doc, doc(hidden))]
-pub mod cli;
-#[cfg_attr(doc, doc(hidden))]
-pub mod client;
-#[cfg_attr(doc, doc(hidden))]
-pub mod codec;
-#[cfg_attr(doc, doc(hidden))]
-pub mod compute;
-#[cfg_attr(doc, doc(hidden))]
-pub mod dataset;
 pub mod docs;
-mod future;
-#[cfg_attr(doc, doc(hidden))]
-pub mod hidden;
-pub mod http;
-#[cfg_attr(doc, doc(hidden))]
-pub mod id;
-mod invariant;
-#[cfg_attr(doc, doc(hidden))]
-pub mod invite;
-#[cfg_attr(doc, doc(hidden))]
-pub mod jobs;
-mod legacy;
-mod level;
-#[cfg_attr(doc, doc(hidden))]
-pub mod membership;
-#[cfg(feature = "mutations")]
-#[cfg_attr(doc, doc(hidden))]
-pub mod mutation;
-#[cfg(not(feature = "mutations"))]
-mod mutation;
-#[cfg_attr(doc, doc(hidden))]
-pub mod net;
-#[cfg_attr(doc, doc(hidden))]
-pub mod node;
-mod pace;
-mod private;
-pub mod redis;
-#[cfg_attr(doc, doc(hidden))]
-pub mod replication;
-mod report;
-mod request_map;
-#[cfg_attr(doc, doc(hidden))]
-pub mod ring;
-#[cfg(test)]
-mod seeds;
-#[cfg_attr(doc, doc(hidden))]
-pub mod sort;
-#[cfg_attr(doc, doc(hidden))]
-pub mod state_machine;
-#[cfg_attr(doc, doc(hidden))]
-pub mod storage;
-mod sync;
-mod table;
-#[cfg_attr(doc, doc(hidden))]
-pub mod tcp;
-mod text;
-#[cfg_attr(doc, doc(hidden))]
-pub mod time;
-pub mod tls;
-#[cfg(feature = "wasm")]
-#[cfg_attr(doc, doc(hidden))]
-pub mod wasm;
-#[cfg_attr(doc, doc(hidden))]
-pub mod wire;
 
-#[cfg(feature = "sim")]
-#[doc(hidden)]
-pub use node::sim;
 #[doc(inline)]
 pub use {
-    access::{Rights, Secret, SecretError, TicketId},
-    blocks::{Dataset, DatasetError, DatasetReader, DatasetWriter},
-    channels::{Message, Subscription, SubscriptionBuilder},
-    client::{
-        AccessChanged, AnyRpc, Attempt, BackupError, BackupProgress, BackupSummary, CacheStats, Change,
-        Changes, Claim, ClaimView, Client, Committed, Condition, Contents, DEFAULT_DEADLINE, DEFAULT_LEASE,
-        DEFAULT_TIMEOUT, Database, Election, Entries, Entry, Error, FileError, GrowError, Hash, KeyChange,
-        KeyError, KeyErrorKind, Kind, Leader, Leadership, LimitError, List, Lock, LockError, LockGuard,
-        LockMode, LockView, MAX_DEADLINE, Mirror, MirrorBuilder, NodeProgram, Outcome, RESTORE_LEAP,
-        Registration, RegistrationBuilder, RestoreError, RestoreProgress, RestoreSummary, RwLock, Semaphore,
-        Set, SortedSet, Take, Transaction, TransactionError, Update, UpgradeError, UpgradeStatus, Values,
-    },
-    compute::{AllValues, Limits, PairSink, Program, ProgramError, ProgramName, RecordSink, Value, sum},
-    dataset::{DatasetSummary, Format},
-    id::{DatasetId, FencingToken, NodeId, PartitionId, SessionId, SwarmId, Version},
-    invite::Invitation,
-    jobs::{
-        DEFAULT_JOB_MEMORY, Job, JobError, JobProgress, JobStage, JobSummary, MIN_JOB_MEMORY, ProgramsError,
-        Sort, SortError, SortProgress, SortStage, SortSummary, UploadError,
-    },
-    level::Level,
-    membership::MemberState,
-    net::{Net, Ticket, TicketError},
-    node::{
-        ConnectError, Connection, ConnectionBuilder, DataError, MemberChange, Node, NodeBuilder, NodeEvent,
-        NodeRpc, Reach, StartError, TestSwarm,
-    },
-    sort::{Key as SortKey, Order},
-    state_machine::{MAX_KEY_BYTES, MAX_VALUE_BYTES, SealedDataset},
-    storage::Progress as LoadProgress,
-    wire::{
-        MemberView, MemoryStatus, NodeStatus, PartitionStatus, ProgramRef, Rpc, StorageStatus, SwarmState,
-        SwarmView,
-    },
+    roundtable_client::api::*,
+    roundtable_node::{MemberChange, Node, NodeBuilder, NodeEvent, NodeRpc, Reach, TestSwarm},
+    roundtable_ports::{http, redis, tls},
 };
+
+// The modules that releases had. `docs/architecture.md` has their layers.
+#[cfg(not(roundtable_without_cli))]
+#[doc(hidden)]
+pub use roundtable_cli as cli;
+#[cfg(feature = "wasm")]
+#[doc(hidden)]
+pub use roundtable_client::wasm;
+#[doc(hidden)]
+pub use roundtable_client::{blocks, client, invite, jobs, net};
+#[cfg(feature = "mutations")]
+#[doc(hidden)]
+pub use roundtable_core::mutation;
+#[doc(hidden)]
+pub use roundtable_core::{
+    access, codec, compute, dataset, hidden, id, membership, replication, ring, sort, state_machine, storage,
+    tcp, time, wire,
+};
+#[cfg(feature = "sim")]
+#[doc(hidden)]
+pub use roundtable_node::sim;
+
+#[doc(hidden)]
+pub mod node {
+    #[cfg(feature = "sim")]
+    pub use roundtable_node::sim;
+    pub use roundtable_node::{
+        ConnectError, Connection, Connection as Visitor, ConnectionBuilder,
+        ConnectionBuilder as VisitorBuilder, DEFAULT_JOB_MEMORY, DEFAULT_PARTITIONS, DEFAULT_SWARM,
+        DataError, MAX_SWARM_NAME_BYTES, MIN_JOB_MEMORY, MIN_MEMORY_LIMIT, MemberChange, Node, NodeBuilder,
+        NodeEvent, NodeRpc, ProgramsError, REPLICAS, Reach, ReplicaCount, StartError, TestSwarm,
+    };
+}

@@ -307,10 +307,10 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::hidden::Hidden;
+    use roundtable_core::hidden::Hidden;
 
     /// The help of all commands. Its diff shows each change of the interface.
-    const HELP: &str = "src/cli/testdata/help.txt";
+    const HELP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/help.txt");
 
     fn parse_words(line: &str) -> Result<Invocation, String> {
         let args = std::iter::once("roundtable").chain(line.split_whitespace());
@@ -382,7 +382,7 @@ mod tests {
     /// The examples that print something are run by `tests/it/lab/documents.rs`.
     #[test]
     fn the_commands_in_the_documents_are_valid() {
-        let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
+        let root = std::path::Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
         let chapters = std::fs::read_dir(root.join("src/docs")).expect("a folder").flatten();
         let files =
             chapters.map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|end| end == "md"));
@@ -401,7 +401,7 @@ mod tests {
         }
     }
 
-    /// `ROUNDTABLE_TRANSCRIPTS=update cargo test --lib cli::args` writes the file.
+    /// `ROUNDTABLE_TRANSCRIPTS=update cargo test -p roundtable-cli args` writes the file.
     #[test]
     fn the_help_is_as_reviewed() {
         let mut text = String::new();

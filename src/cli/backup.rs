@@ -11,15 +11,15 @@ use tokio::time::Instant;
 
 use super::command::Command;
 use super::connect::{Session, Target, connect};
-use super::exit::{Code, Failure};
+use super::exit::{Code, Failure, unlisted};
 use super::paced::Paced;
 use super::partial::{Partial, make_private};
 use super::progress::bar;
 use super::render::{Output, note};
 use super::units;
-use crate::client::{BackupError, BackupProgress, BackupSummary, Error};
-use crate::id::PartitionId;
-use crate::report::plural::counted;
+use roundtable_client::client::{BackupError, BackupProgress, BackupSummary, Error};
+use roundtable_client::report::plural::counted;
+use roundtable_core::id::PartitionId;
 
 /// Write all keys and datasets of the swarm to a file
 #[derive(Debug, Args)]
@@ -253,6 +253,7 @@ fn unwritable(path: &Path, error: &io::Error) -> Failure {
 }
 
 impl From<BackupError> for Failure {
+    #[deny(clippy::wildcard_enum_match_arm)]
     fn from(error: BackupError) -> Self {
         let message = format!("{error}: no backup was written");
         match error {
@@ -263,10 +264,11 @@ impl From<BackupError> for Failure {
                 Self::new(Self::from(error).code, message)
             }
             BackupError::Io(error) if error.kind() == io::ErrorKind::BrokenPipe => error.into(),
-            BackupError::Io(_) => Self::other(message),
             BackupError::Dataset { .. } => {
                 Self::other(format!("{message}; --no-datasets leaves datasets out"))
             }
+            BackupError::Io(_) => Self::other(message),
+            _ => unlisted(),
         }
     }
 }

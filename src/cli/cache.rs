@@ -2,9 +2,9 @@
 
 use clap::Args;
 
-use crate::client::Client;
-use crate::report::units::parse_bytes;
-use crate::wire::Rpc;
+use roundtable_client::client::Client;
+use roundtable_client::report::units::parse_bytes;
+use roundtable_core::wire::Rpc;
 
 #[derive(Debug, Args)]
 pub(super) struct PortCache {

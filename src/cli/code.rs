@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::exit::{Code as Exit, Failure};
 use super::render::note;
-use crate::hidden::Hidden;
-use crate::invite::{Admission, Code, CodeError, RedeemError, redeem};
-use crate::net::Ticket;
+use roundtable_client::invite::{Admission, Code, CodeError, RedeemError, redeem};
+use roundtable_client::net::Ticket;
+use roundtable_core::hidden::Hidden;
 
 /// How long to look for the machine that shows the code.
 const LIMIT: Duration = Duration::from_secs(30);
@@ -74,8 +74,8 @@ mod tests {
         let words = |line: &str| line.split(' ').map(OsString::from).collect::<Vec<_>>();
         let typed = words("roundtable up --join 4 violin harbor --lan");
         assert_eq!(joined(&typed), Some(words("roundtable up --join 4-violin-harbor --lan")));
-        assert!(crate::cli::args::parse(typed).is_ok());
-        assert!(crate::cli::args::parse(words("roundtable login 4 violin harbor")).is_ok());
+        assert!(crate::args::parse(typed).is_ok());
+        assert!(crate::args::parse(words("roundtable login 4 violin harbor")).is_ok());
         assert_eq!(joined(&words("roundtable put 4 violin harbor")), None);
     }
 }

@@ -12,13 +12,14 @@ use super::render::note;
 use super::units::parse_positive_duration;
 use super::variables::bare;
 use super::{login, state};
-use crate::access::Rights;
-pub(super) use crate::client::Client;
-use crate::client::{Error, LockError};
-use crate::hidden::Hidden;
-use crate::id::NodeId;
-use crate::net::{Secret, Ticket};
-use crate::node::{ConnectError, Connection, ConnectionBuilder, StartError, running_here, swarms_here};
+pub(super) use roundtable_client::client::Client;
+use roundtable_client::client::{Error, LockError};
+use roundtable_client::connection::rendezvous::{running_here, swarms_here};
+use roundtable_client::net::{Secret, Ticket};
+use roundtable_core::access::Rights;
+use roundtable_core::hidden::Hidden;
+use roundtable_core::id::NodeId;
+use roundtable_node::{ConnectError, Connection, ConnectionBuilder, StartError};
 
 /// The environment variable that holds a secret itself.
 const SECRET_VARIABLE: &str = "ROUNDTABLE_SECRET";
@@ -143,7 +144,7 @@ pub(super) fn secret(target: &Target) -> Result<Option<Secret>, Failure> {
     let read = match &target.secret_file {
         Some(file) => Secret::from_file(file).or_else(|error| {
             // A pipe can be read only once.
-            let text = file.is_file().then(|| crate::text::from_file(file, MAX_TICKET_BYTES));
+            let text = file.is_file().then(|| roundtable_core::text::from_file(file, MAX_TICKET_BYTES));
             text.and_then(Result::ok).and_then(|text| secret_in(&text)).ok_or(error)
         }),
         None => match std::env::var(SECRET_VARIABLE) {
@@ -161,7 +162,7 @@ pub(super) fn secret(target: &Target) -> Result<Option<Secret>, Failure> {
 
 /// The secret in a ticket of members. After a change of the secret, users have it only in this form.
 fn secret_in(ticket: &str) -> Option<Secret> {
-    crate::text::unwrapped(ticket)
+    roundtable_core::text::unwrapped(ticket)
         .parse::<Ticket>()
         .ok()
         .filter(|ticket| ticket.rights == Rights::Member)?

@@ -16,13 +16,13 @@ use super::exit::Failure;
 use super::location::{Input, Location};
 use super::progress::copying;
 use super::render::note;
-use crate::blocks::DatasetError;
-use crate::dataset::Format;
-use crate::future::{boxed, spawn_blocking};
-use crate::jobs::Rows;
-use crate::table::Converter;
-use crate::text::Encoding;
-use crate::wire::Describe;
+use roundtable_client::blocks::DatasetError;
+use roundtable_client::jobs::Rows;
+use roundtable_core::dataset::Format;
+use roundtable_core::future::{boxed, spawn_blocking};
+use roundtable_core::table::Converter;
+use roundtable_core::text::Encoding;
+use roundtable_core::wire::Describe;
 
 /// Pieces that wait between the thread and the network.
 const WAITING_PIECES: usize = 2;

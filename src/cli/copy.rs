@@ -15,13 +15,13 @@ use super::exit::{Code, Failure};
 use super::partial::Partial;
 use super::progress::copying;
 use super::render::note;
-use crate::blocks::{DatasetError, DatasetWriter};
-use crate::client::{Error, Outcome};
-use crate::dataset::{CutError, DatasetSummary, Format, RecordError};
-pub(super) use crate::report::json::summary_json;
-use crate::table::Restorer;
-use crate::text::Encoder;
-use crate::wire::BlockRefusal;
+use roundtable_client::blocks::{DatasetError, DatasetWriter};
+use roundtable_client::client::{Error, Outcome};
+pub(super) use roundtable_client::report::json::summary_json;
+use roundtable_core::dataset::{CutError, DatasetSummary, Format, RecordError};
+use roundtable_core::table::Restorer;
+use roundtable_core::text::Encoder;
+use roundtable_core::wire::BlockRefusal;
 
 /// Bytes read from a file at once.
 const READ_BYTES: usize = 256 * 1024;

@@ -10,7 +10,7 @@ use super::exit::Failure;
 use super::http::{Guard, introduce};
 use super::render::{Output, note};
 use super::signals::Signals;
-use crate::http::Address;
+use roundtable_ports::http::Address;
 
 /// See the swarm in a browser
 #[derive(Debug, Args)]

@@ -13,9 +13,9 @@ use super::exit::Failure;
 use super::input::Key;
 use super::progress::counting;
 use super::render::Output;
-use crate::client::Error;
-use crate::id::{FencingToken, Version};
-use crate::report::plural::counted;
+use roundtable_client::client::Error;
+use roundtable_client::report::plural::counted;
+use roundtable_core::id::{FencingToken, Version};
 
 /// Most removals under way.
 const MAX_REMOVALS: usize = 256;
@@ -97,7 +97,7 @@ async fn delete_all(client: &Client, prefix: &[u8]) -> Result<u64, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::command::parsed;
+    use crate::command::parsed;
 
     #[test]
     fn a_removal_has_one_condition_at_most() {

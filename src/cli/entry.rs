@@ -2,11 +2,11 @@
 
 use super::exit::{Code, Failure};
 use super::render::{Output, printable};
-use crate::client::{KeyError, KeyErrorKind};
-use crate::id::Version;
-use crate::report::json::version_json;
-pub(super) use crate::report::json::{entry_json, readable};
-use crate::state_machine::collection::AnyEntry;
+use roundtable_client::client::{KeyError, KeyErrorKind};
+use roundtable_client::report::json::version_json;
+pub(super) use roundtable_client::report::json::{entry_json, readable};
+use roundtable_core::id::Version;
+use roundtable_core::state_machine::collection::AnyEntry;
 
 /// Prints the key's new version after a write.
 pub(super) fn written(version: Version, output: Output) -> Result<(), Failure> {
@@ -36,7 +36,7 @@ pub(super) fn entry_line(key: &[u8], entry: &AnyEntry) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state_machine::logged::Kind;
+    use roundtable_core::state_machine::logged::Kind;
 
     #[test]
     fn an_entry_is_one_line_whatever_it_holds() {

@@ -5,7 +5,7 @@ use std::path::Path;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::id::{NodeId, PartitionId};
+use roundtable_core::id::{NodeId, PartitionId};
 
 /// An event; the key `event` holds the variant's name.
 #[derive(Serialize)]

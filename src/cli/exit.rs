@@ -55,6 +55,12 @@ impl Code {
     }
 }
 
+/// The last arm of a match on another crate's `non_exhaustive` enum. With `deny(clippy::wildcard_enum_match_arm)` on
+/// the function, the other arms list every variant.
+pub(super) fn unlisted() -> ! {
+    unreachable!("the crates of the workspace have one version")
+}
+
 impl From<Code> for ExitCode {
     fn from(code: Code) -> Self {
         Self::from(code.number())

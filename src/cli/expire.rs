@@ -11,7 +11,7 @@ use super::exit::Failure;
 use super::input::Key;
 use super::render::Output;
 use super::units::parse_positive_duration;
-use crate::client::Error;
+use roundtable_client::client::Error;
 
 /// Set or clear a key's time to live
 #[derive(Debug, Args)]
@@ -55,7 +55,7 @@ impl Command for Expire {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::command::parsed;
+    use crate::command::parsed;
 
     #[test]
     fn never_keeps_the_key() {

@@ -8,7 +8,7 @@ use super::entry::{entry_json, not_found, readable};
 use super::exit::Failure;
 use super::input::Key;
 use super::render::{Output, note, printable, write_line};
-use crate::state_machine::logged::Kind;
+use roundtable_core::state_machine::logged::Kind;
 
 /// Print a key's value
 #[derive(Debug, Args)]

@@ -7,9 +7,10 @@ use std::sync::OnceLock;
 
 use super::exit::{Code, Failure};
 use super::variables::bare;
-use crate::hidden::Hidden;
-use crate::net::Ticket;
-use crate::{invite, private, text};
+use roundtable_client::invite;
+use roundtable_client::net::Ticket;
+use roundtable_core::hidden::Hidden;
+use roundtable_core::{private, text};
 
 /// Longest file with addresses and tickets, in bytes.
 const MAX_FILE_BYTES: usize = 64 * 1024;
@@ -122,7 +123,7 @@ mod tests {
     #[test]
     fn a_ticket_is_read_as_windows_saves_it() {
         let file = tempfile::NamedTempFile::new().expect("a file");
-        for bytes in text::tests::saved("rt1abc\r\n") {
+        for bytes in text::testing::saved("rt1abc\r\n") {
             std::fs::write(&file, bytes).expect("written");
             assert_eq!(texts(&[&format!("@{}\r", file.path().display())]).expect("read"), ["rt1abc"]);
         }
@@ -130,12 +131,12 @@ mod tests {
 
     #[test]
     fn a_typed_ticket_is_not_logged() {
-        use crate::cli::command::parsed;
-        use crate::hidden::testing::{assert_hidden, ticket};
+        use crate::command::parsed;
+        use roundtable_client::net::testing::{assert_hidden, ticket};
 
-        assert_hidden(&parsed::<crate::cli::up::Up>(&format!("--join {}", ticket())).expect("valid"));
+        assert_hidden(&parsed::<crate::up::Up>(&format!("--join {}", ticket())).expect("valid"));
         let line = ["roundtable", "get", "k", "--server", &ticket()].map(std::ffi::OsString::from);
-        assert_hidden(&crate::cli::args::parse(line).expect("valid").target);
+        assert_hidden(&crate::args::parse(line).expect("valid").target);
     }
 
     #[test]

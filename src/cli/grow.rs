@@ -6,13 +6,13 @@ use tokio::time::Instant;
 
 use super::command::Command;
 use super::connect::{Client, Target, connect};
-use super::exit::{Code, Failure};
+use super::exit::{Code, Failure, unlisted};
 use super::render::{Output, note};
 use super::units;
 use super::view::name;
-use crate::client::GrowError;
-use crate::id::NodeId;
-use crate::ring::MAX_PARTITIONS;
+use roundtable_client::client::GrowError;
+use roundtable_core::id::NodeId;
+use roundtable_core::ring::MAX_PARTITIONS;
 
 /// Double the partitions while the swarm serves
 #[derive(Debug, Args)]
@@ -35,7 +35,7 @@ pub(super) struct Grow {
 impl Command for Grow {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let client = connect(target).await?.client;
-        crate::report::names::learn(&client).await;
+        roundtable_client::report::names::learn(&client).await;
         let (before, start) = (client.view().await?.partitions, Instant::now());
         let wanted = self.to.unwrap_or(before + 1);
         if wanted.div_ceil(before).next_power_of_two() * before > MAX_PARTITIONS {
@@ -92,6 +92,7 @@ impl Grow {
     }
 }
 
+#[deny(clippy::wildcard_enum_match_arm)]
 fn failure(error: &GrowError) -> Failure {
     let named = |nodes: &[NodeId]| units::first_few(nodes.iter().copied().map(name)).join(", ");
     let advice = match error {
@@ -113,6 +114,7 @@ fn failure(error: &GrowError) -> Failure {
             )
         }
         GrowError::TooMany | GrowError::Unfinished => String::new(),
+        _ => unlisted(),
     };
     Failure::other(format!("nothing was changed: {error}{advice}"))
 }

@@ -7,8 +7,8 @@ use clap::Args;
 use super::event::EventJson;
 use super::exit::{Code, Failure};
 use super::render::{Output, note};
-use crate::http::{Access, Address, Listener, Server, Token};
-use crate::tls::Certificate;
+use roundtable_ports::http::{Access, Address, Listener, Server, Token};
+use roundtable_ports::tls::Certificate;
 
 // No doc comment: clap would show it as the program's description.
 #[derive(Debug, Args)]

@@ -37,7 +37,7 @@ impl Command for Incr {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::command::parsed;
+    use crate::command::parsed;
 
     #[test]
     fn a_counter_can_count_down() {

@@ -14,13 +14,13 @@ use super::may_stop::statuses;
 use super::render::{Output, note};
 use super::units;
 use super::view::{missing_text, plain_address};
-use crate::client::Error;
-use crate::invite::Invitation;
-use crate::membership::MemberState;
-use crate::net::Ticket;
-use crate::node::DEFAULT_SWARM;
-use crate::report::layout::Layout;
-use crate::wire::{InvitationState, JoinTicket, NodeStatus, SwarmView};
+use roundtable_client::client::Error;
+use roundtable_client::invite::Invitation;
+use roundtable_client::net::Ticket;
+use roundtable_client::report::layout::Layout;
+use roundtable_core::membership::MemberState;
+use roundtable_core::wire::{InvitationState, JoinTicket, NodeStatus, SwarmView};
+use roundtable_node::DEFAULT_SWARM;
 
 /// Addresses that are shown beside a code.
 const MAX_SHOWN: usize = 3;
@@ -97,7 +97,7 @@ fn cannot_serve(view: &SwarmView, statuses: &[NodeStatus], layout: &Layout) -> O
     (!stopped.is_empty() && !missing.is_empty()).then(|| {
         let returning: Vec<_> = missing.iter().filter(|node| layout.may_return(**node)).collect();
         let cure = match &units::first_few(returning.iter().map(|node| missing_text(**node, &view.members)))[..] {
-            [] => crate::report::missing::advice(&missing, layout),
+            [] => roundtable_client::report::missing::advice(&missing, layout),
             nodes => format!(
                 "start the missing nodes again, with `roundtable up{swarm} --lan` where they ran: {}",
                 nodes.join(", ")
@@ -200,9 +200,9 @@ fn remote_addresses(ticket: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::testing::{node, replica, status, view};
-    use crate::cli::view::name;
-    use crate::wire::PartitionStatus;
+    use crate::testing::{node, replica, status, view};
+    use crate::view::name;
+    use roundtable_core::wire::PartitionStatus;
 
     #[test]
     fn only_a_swarm_that_waits_for_missing_nodes_gets_a_warning() {

@@ -13,14 +13,14 @@ use super::render::Output;
 use super::select::{chosen, failure_of, no_answer};
 use super::units;
 use super::view::{missing_text, name};
-use crate::client::Error;
-use crate::id::NodeId;
-use crate::membership::MemberState;
-use crate::report::layout::Layout;
-use crate::report::missing::{self, QuorumLoss};
-use crate::report::plural::counted;
-use crate::report::rivals::diagnose;
-use crate::wire::{MemberView, NodeStatus};
+use roundtable_client::client::Error;
+use roundtable_client::report::layout::Layout;
+use roundtable_client::report::missing::{self, QuorumLoss};
+use roundtable_client::report::plural::counted;
+use roundtable_client::report::rivals::diagnose;
+use roundtable_core::id::NodeId;
+use roundtable_core::membership::MemberState;
+use roundtable_core::wire::{MemberView, NodeStatus};
 
 /// Interval between checks of the node.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

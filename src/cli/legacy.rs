@@ -11,8 +11,8 @@ use super::code::has_code;
 use super::connect::Target;
 use super::login;
 use super::render::note;
-use crate::hidden::Hidden;
-use crate::node::running_here;
+use roundtable_client::connection::rendezvous::running_here;
+use roundtable_core::hidden::Hidden;
 
 /// Today it is for `up`; in 898ac0d, clients read it too.
 const JOIN_VARIABLE: &str = "ROUNDTABLE_JOIN";
@@ -152,7 +152,7 @@ pub(super) fn where_json(mut json: Value) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::args::{definition, parse};
+    use crate::args::{definition, parse};
 
     fn args(line: &str) -> Vec<OsString> {
         std::iter::once("roundtable").chain(line.split(' ')).map(OsString::from).collect()

@@ -14,11 +14,11 @@ use super::convert::converted;
 use super::copy::{Destination, deliver};
 use super::exit::{Code, Failure};
 use super::render::{Output, note, printable};
-use crate::blocks::DatasetError;
-use crate::dataset::{DatasetSummary, Format};
-use crate::state_machine::MAX_KEY_BYTES;
-use crate::table::{Converter, InputKind, Restorer};
-use crate::text::{Encoder, Encoding};
+use roundtable_client::blocks::DatasetError;
+use roundtable_core::dataset::{DatasetSummary, Format};
+use roundtable_core::state_machine::MAX_KEY_BYTES;
+use roundtable_core::table::{Converter, InputKind, Restorer};
+use roundtable_core::text::{Encoder, Encoding};
 
 /// Before a name that means a dataset, whatever files there are.
 const DATASET: &[u8] = b"dataset:";

@@ -42,7 +42,7 @@ impl Command for Lock {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::command::parsed;
+    use crate::command::parsed;
 
     #[test]
     fn the_command_keeps_its_own_flags() {

@@ -11,8 +11,8 @@ use super::exit::{Code, Failure};
 use super::input::Key;
 use super::render::{Output, printable};
 use super::units;
-use crate::client::{ClaimView, LockView};
-use crate::report::json::{lock_json, mode};
+use roundtable_client::client::{ClaimView, LockView};
+use roundtable_client::report::json::{lock_json, mode};
 
 /// Show holders and waiters of locks
 #[derive(Debug, Args)]
@@ -63,8 +63,8 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::client::{Claim, LockMode};
-    use crate::id::{FencingToken, SessionId, Version};
+    use roundtable_client::client::{Claim, LockMode};
+    use roundtable_core::id::{FencingToken, SessionId, Version};
 
     #[test]
     fn holders_and_waiters_are_a_line_each() {

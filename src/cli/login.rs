@@ -15,13 +15,14 @@ use super::exit::{Code, Failure};
 use super::given::{given, write_private};
 use super::render::Output;
 use super::{access, state};
-use crate::access::{MAX_NOTE_BYTES, Rights};
-use crate::hidden::Hidden;
-use crate::membership::MemberState;
-use crate::net::{Ticket, canonical};
-use crate::node::{Connection, DEFAULT_SWARM, StartError, running_here};
-use crate::private;
-use crate::wire::SwarmView;
+use roundtable_client::connection::rendezvous::running_here;
+use roundtable_client::net::{Ticket, canonical};
+use roundtable_core::access::{MAX_NOTE_BYTES, Rights};
+use roundtable_core::hidden::Hidden;
+use roundtable_core::membership::MemberState;
+use roundtable_core::private;
+use roundtable_core::wire::SwarmView;
+use roundtable_node::{Connection, DEFAULT_SWARM, StartError};
 
 /// The file with the ticket, below the user's state directory.
 const FILE: &str = "login";
@@ -124,7 +125,7 @@ pub(super) async fn refresh(ticket: &Ticket, client: &Client) {
         && saved(&ticket.name).is_ok_and(|saved| saved.as_ref() == Some(ticket))
         && let Some(Err(error)) = path().map(|path| write_private(&path, &Hidden(fresh.to_string())))
     {
-        tracing::debug!(%error, "the addresses of the login are not brought up to date");
+        roundtable_core::log::debug!(%error, "the addresses of the login are not brought up to date");
     }
 }
 
@@ -169,7 +170,7 @@ pub(super) fn with_members(mut ticket: Ticket, view: &SwarmView) -> Ticket {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::testing::view;
+    use crate::testing::view;
 
     #[test]
     fn a_login_survives_the_end_of_one_node() {

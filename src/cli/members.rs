@@ -13,18 +13,18 @@ use super::may_stop::statuses;
 use super::render::{Output, Table};
 use super::upgrade::{level_text, program_json, program_text};
 use super::view::{alive, confirm_leaders, leads, memory_text, name, needs_link, plain_address, standing};
-use crate::client::UpgradeStatus;
-use crate::id::NodeId;
-use crate::level::Level;
-use crate::membership::MemberState;
-use crate::report::health::Health;
-use crate::report::json::ids;
-use crate::report::layout::Layout;
-use crate::report::names::{self, named_view};
-use crate::report::plural::some_of;
-use crate::report::rivals;
-use crate::ring::{DEFAULT_REPLICAS, Domain, DomainName, MAX_PARTITIONS};
-use crate::wire::{MemoryStatus, NodeStatus, SwarmView};
+use roundtable_client::client::UpgradeStatus;
+use roundtable_client::report::health::Health;
+use roundtable_client::report::json::ids;
+use roundtable_client::report::layout::Layout;
+use roundtable_client::report::names::{self, named_view};
+use roundtable_client::report::plural::some_of;
+use roundtable_client::report::rivals;
+use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
+use roundtable_core::membership::MemberState;
+use roundtable_core::ring::{DEFAULT_REPLICAS, Domain, DomainName, MAX_PARTITIONS};
+use roundtable_core::wire::{MemoryStatus, NodeStatus, SwarmView};
 
 /// Show the swarm's members
 #[derive(Debug, Args)]
@@ -217,7 +217,7 @@ fn members_json(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::testing::{member, node, replica, status, view};
+    use roundtable_client::report::testing::{member, node, replica, status, view};
 
     fn swarm(members: u8) -> SwarmView {
         SwarmView { members: (1..=members).map(member).collect(), partitions: 32, ..view(1) }

@@ -16,7 +16,7 @@ use serde_json::Value;
 use super::event::EventJson;
 use super::progress::above;
 use super::render::Format;
-use crate::sync::lock;
+use roundtable_core::sync::lock;
 
 /// Bytes that may wait for one output.
 const MAX_QUEUED_BYTES: usize = 1 << 20;

@@ -11,7 +11,7 @@ use tokio::fs::File;
 use tokio::io::AsyncWrite;
 use tokio::task::{JoinHandle, spawn_blocking};
 
-use crate::storage::{SYNC_BYTES, evict};
+use roundtable_core::storage::{SYNC_BYTES, evict};
 
 /// Syncs a file after every [`SYNC_BYTES`]. The caller syncs the rest.
 pub(super) struct Paced<'a> {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use tokio::io::AsyncWriteExt as _;
 
-use crate::future::spawn_blocking;
+use roundtable_core::future::spawn_blocking;
 
 /// Suffix of the file's name until the file is complete.
 const PARTIAL: &str = ".partial";
@@ -179,7 +179,7 @@ fn take_rights(_file: &File, _of: &Metadata) {}
 /// Opens an empty file that no other process writes to, or takes over the file of a process that ended.
 fn lock(path: &Path, is_private: bool) -> io::Result<File> {
     loop {
-        let mut options = if is_private { crate::private::file() } else { File::options() };
+        let mut options = if is_private { roundtable_core::private::file() } else { File::options() };
         let file = options.read(true).write(true).create(true).truncate(false).open(path)?;
         match file.try_lock() {
             Ok(()) => {}

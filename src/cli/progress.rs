@@ -8,7 +8,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::outlet::{self, Stream};
 use super::render::harmless;
-use crate::sync::lock;
+use roundtable_core::sync::lock;
 
 /// The view that is shown now.
 static LIVE: Mutex<Option<ProgressBar>> = Mutex::new(None);

@@ -8,7 +8,7 @@ use super::connect::{Target, connect};
 use super::exit::{Code, Failure};
 use super::input::{Key, Source};
 use super::render::Output;
-use crate::client::Outcome;
+use roundtable_client::client::Outcome;
 
 /// Send a message to the subscribers of a channel
 #[derive(Debug, Args)]

@@ -11,7 +11,7 @@ use super::exit::Failure;
 use super::input::{Key, Source};
 use super::render::Output;
 use super::units::parse_positive_duration;
-use crate::id::{FencingToken, Version};
+use roundtable_core::id::{FencingToken, Version};
 
 /// Set a key
 #[derive(Debug, Args)]
@@ -72,7 +72,7 @@ impl Command for Put {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::command::parsed;
+    use crate::command::parsed;
 
     #[test]
     fn a_dash_reads_standard_input_and_values_may_look_like_flags() {

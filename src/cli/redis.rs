@@ -9,8 +9,8 @@ use super::event::EventJson;
 use super::exit::{Code, Failure};
 use super::render::{Output, note};
 use super::units::parse_positive_duration;
-use crate::redis::{Address, BindError, DEFAULT_TIMEOUT, Listener, Password, Server};
-use crate::tls::Certificate;
+use roundtable_ports::redis::{Address, BindError, DEFAULT_TIMEOUT, Listener, Password, Server};
+use roundtable_ports::tls::Certificate;
 
 // No doc comment: clap would show it as the program's description.
 #[derive(Debug, Args)]
@@ -87,8 +87,8 @@ pub(super) fn introduce(server: &Server, has_tls: bool, output: Output) -> Resul
 
 #[cfg(test)]
 mod tests {
-    use crate::cli::command::parsed;
-    use crate::cli::serve::Serve;
+    use crate::command::parsed;
+    use crate::serve::Serve;
 
     #[test]
     fn the_address_may_be_left_out_but_not_the_protocol() {

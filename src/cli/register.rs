@@ -18,7 +18,7 @@ use super::input::{Key, Source};
 use super::render::{Output, note, printable};
 use super::signals::Signals;
 use super::units::parse_positive_duration;
-use crate::client::Registration;
+use roundtable_client::client::Registration;
 
 /// Keep a key for as long as this process or a command runs
 #[derive(Debug, Args)]

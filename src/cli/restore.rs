@@ -14,8 +14,8 @@ use super::exit::{Code, Failure};
 use super::progress::bar;
 use super::render::Output;
 use super::units;
-use crate::client::{Error, RestoreError, RestoreSummary};
-use crate::report::plural::counted;
+use roundtable_client::client::{Error, RestoreError, RestoreSummary};
+use roundtable_client::report::plural::counted;
 
 /// Put a backup into an empty swarm
 #[derive(Debug, Args)]
@@ -38,7 +38,7 @@ impl Command for Restore {
         let session = connect(target).await?;
         let start = Instant::now();
         let bar = bar("{bar:40} {percent:>3}% {msg}");
-        let progress = |progress: crate::client::RestoreProgress| {
+        let progress = |progress: roundtable_client::client::RestoreProgress| {
             if progress.of == 0 {
                 bar.set_length(length);
                 bar.set_position(progress.verified);
@@ -64,6 +64,7 @@ impl Command for Restore {
             datasets_kept,
             stale,
             missing,
+            ..
         } = &summary;
         super::backup::warn_if_stale(*stale, missing);
         output.answer(
@@ -142,7 +143,7 @@ impl From<RestoreError> for Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::Error;
+    use roundtable_client::client::Error;
 
     #[test]
     fn failures_say_what_the_swarm_holds_now() {

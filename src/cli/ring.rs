@@ -8,11 +8,11 @@ use super::connect::{Target, connect};
 use super::exit::Failure;
 use super::render::{Output, Table};
 use super::view::{leads, name};
-use crate::id::NodeId;
-use crate::report::layout::Layout;
-use crate::report::names::named_view;
-use crate::report::plural::counted;
-use crate::wire::{MemberView, SwarmView};
+use roundtable_client::report::layout::Layout;
+use roundtable_client::report::names::named_view;
+use roundtable_client::report::plural::counted;
+use roundtable_core::id::NodeId;
+use roundtable_core::wire::{MemberView, SwarmView};
 
 /// Show how many partitions each node owns and holds
 #[derive(Debug, Args)]
@@ -122,10 +122,10 @@ fn ring_json(view: &SwarmView, layout: &Layout) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::members::members_text;
-    use crate::cli::render::Format;
-    use crate::cli::testing::view;
-    use crate::membership::MemberState;
+    use crate::members::members_text;
+    use crate::render::Format;
+    use crate::testing::view;
+    use roundtable_core::membership::MemberState;
 
     fn plain() -> Output {
         Output::plain(Format::Text)

@@ -12,7 +12,7 @@ use super::connect::{Target, connect};
 use super::entry::{entry_json, entry_line};
 use super::exit::Failure;
 use super::render::{Output, printable};
-use crate::report::json::NamedBytes;
+use roundtable_client::report::json::NamedBytes;
 
 /// List keys
 #[derive(Debug, Args)]

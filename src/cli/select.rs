@@ -3,9 +3,9 @@
 use super::connect::{Client, Session};
 use super::exit::{Code, Failure};
 use super::view::name;
-use crate::client::Error;
-use crate::id::NodeId;
-use crate::report::names;
+use roundtable_client::client::Error;
+use roundtable_client::report::names;
+use roundtable_core::id::NodeId;
 
 /// The node that this process is linked with.
 pub(super) fn nearest(session: &Session) -> Result<NodeId, Failure> {
@@ -84,7 +84,7 @@ pub(super) fn no_answer() -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::testing::node;
+    use crate::testing::node;
 
     #[test]
     fn nodes_are_chosen_by_the_end_of_their_id() {

@@ -17,12 +17,12 @@ use super::progress::bar;
 use super::render::{Output, note};
 use super::table::{TableOptions, format_of_rows};
 use super::units;
-use crate::dataset::Format;
-use crate::jobs::{self, SortError, SortProgress, SortStage, SortSummary};
-use crate::report::plural::counted;
-use crate::sort::{Key, Order};
-use crate::table::{By, Compare, Converter, DateOrder, Purpose, Reading};
-use crate::wire::WorkError;
+use roundtable_client::jobs::{self, SortError, SortProgress, SortStage, SortSummary};
+use roundtable_client::report::plural::counted;
+use roundtable_core::dataset::Format;
+use roundtable_core::sort::{Key, Order};
+use roundtable_core::table::{By, Compare, Converter, DateOrder, Purpose, Reading};
+use roundtable_core::wire::WorkError;
 
 /// Name prefix of the temporary datasets of `sort`.
 const TEMPORARY: &str = ".sort/";
@@ -264,7 +264,7 @@ impl From<SortError> for Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::command::parsed;
+    use crate::command::parsed;
 
     #[test]
     fn whole_records_are_compared_unless_the_caller_says_otherwise() {

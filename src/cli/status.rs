@@ -15,14 +15,14 @@ use super::render::Output;
 use super::select::{failure_of, member_named, nearest};
 use super::units;
 use super::view::{memory_text, missing_json, missing_text, name};
-use crate::id::{NodeId, PartitionId};
-use crate::report::health::Health;
-use crate::report::json::ids;
-use crate::report::layout::Layout;
-use crate::report::missing::QuorumLoss;
-use crate::report::plural::{counted, some_of};
-use crate::report::{names, rivals};
-use crate::wire::{MemberView, MemoryStatus, NodeStatus, StorageStatus, SwarmState};
+use roundtable_client::report::health::Health;
+use roundtable_client::report::json::ids;
+use roundtable_client::report::layout::Layout;
+use roundtable_client::report::missing::QuorumLoss;
+use roundtable_client::report::plural::{counted, some_of};
+use roundtable_client::report::{names, rivals};
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::wire::{MemberView, MemoryStatus, NodeStatus, StorageStatus, SwarmState};
 
 /// Show the state of a node
 #[derive(Debug, Args)]
@@ -377,10 +377,10 @@ fn verdict(status: &NodeStatus) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::testing::{member, node, replica, status};
-    use crate::id::SwarmId;
-    use crate::membership::MemberState;
-    use crate::wire::{MemoryStatus, PartitionStatus};
+    use crate::testing::{member, node, replica, status};
+    use roundtable_core::id::SwarmId;
+    use roundtable_core::membership::MemberState;
+    use roundtable_core::wire::{MemoryStatus, PartitionStatus};
 
     #[test]
     fn status_says_by_its_code_whether_the_node_serves() {

@@ -11,7 +11,7 @@ use super::exit::Failure;
 use super::render::Output;
 use super::select::{chosen, failure_of, no_answer};
 use super::view::name;
-use crate::client::Error;
+use roundtable_client::client::Error;
 
 /// Interval between checks of the node.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -11,9 +11,9 @@ use super::connect::{Target, connect};
 use super::exit::Failure;
 use super::input::Key;
 use super::render::{Output, note, printable};
-use crate::channels::Message;
-use crate::client::{KeyError, KeyErrorKind};
-use crate::report::json::with_bytes;
+use roundtable_client::channels::Message;
+use roundtable_client::client::{KeyError, KeyErrorKind};
+use roundtable_client::report::json::with_bytes;
 
 /// Print the messages that are published on channels
 #[derive(Debug, Args)]
@@ -53,7 +53,7 @@ impl Command for Subscribe {
                 note(&format!("roundtable: {missed}"));
                 continue;
             }
-            let Message { channel, payload } = message?;
+            let Message { channel, payload, .. } = message?;
             output.answer(
                 || format!("{}\t{}", printable(&channel), printable(&payload)),
                 || with_bytes(&with_bytes(&json!({}), "channel", &channel), "message", &payload),

@@ -4,9 +4,9 @@ use clap::Args;
 
 use super::exit::{Code, Failure};
 use super::location::Input;
-use crate::dataset::Format;
-use crate::table::{By, InputKind, Reading};
-use crate::text::Encoding;
+use roundtable_core::dataset::Format;
+use roundtable_core::table::{By, InputKind, Reading};
+use roundtable_core::text::Encoding;
 
 // No doc comment: clap would show it as the command's description.
 #[derive(Debug, Default, PartialEq, Eq, Args)]

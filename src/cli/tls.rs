@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::exit::{Code, Failure};
-use crate::tls::Certificate;
+use roundtable_ports::tls::Certificate;
 
 // No doc comment: clap would show it as the program's description.
 #[derive(Debug, Args)]

@@ -9,15 +9,15 @@ use serde_json::{Value, json};
 use super::command::Command;
 use super::connect::{Target, connect};
 use super::entry::{entry_json, entry_line};
-use super::exit::{Code, Failure};
+use super::exit::{Code, Failure, unlisted};
 use super::render::{Output, printable};
 use super::units::parse_positive_duration;
 use super::words::split;
-use crate::client::{Change, Committed, Condition, TransactionError};
-use crate::id::{FencingToken, Version};
-use crate::report::json::with_bytes;
-use crate::state_machine::{MAX_PART_BYTES, MAX_TRANSACTION_KEYS};
-use crate::text::Reader;
+use roundtable_client::client::{Change, Committed, Condition, TransactionError};
+use roundtable_client::report::json::with_bytes;
+use roundtable_core::id::{FencingToken, Version};
+use roundtable_core::state_machine::{MAX_PART_BYTES, MAX_TRANSACTION_KEYS};
+use roundtable_core::text::Reader;
 
 /// Longest input, in bytes.
 const MAX_INPUT_BYTES: usize = 16 * MAX_PART_BYTES;
@@ -74,6 +74,7 @@ impl Command for Txn {
 }
 
 /// Says which condition does not hold.
+#[deny(clippy::wildcard_enum_match_arm)]
 fn failure(error: &TransactionError, steps: &[Step]) -> Failure {
     match error {
         TransactionError::Condition { number, found } => {
@@ -94,6 +95,7 @@ fn failure(error: &TransactionError, steps: &[Step]) -> Failure {
             format!("{error}: nothing was changed; try again or with a longer --timeout"),
         ),
         TransactionError::Store(error) => error.clone().into(),
+        _ => unlisted(),
     }
 }
 
@@ -232,7 +234,7 @@ mod tests {
 
     #[test]
     fn steps_are_read_as_windows_saves_them() {
-        for bytes in crate::text::tests::saved("get é\r\n\r\nget b\r\n") {
+        for bytes in roundtable_core::text::testing::saved("get é\r\n\r\nget b\r\n") {
             assert_eq!(parse(bytes.as_slice()), Ok(vec![Step::Get("é".into()), Step::Get("b".into())]));
         }
     }

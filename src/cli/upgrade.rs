@@ -5,13 +5,13 @@ use serde_json::{Value, json};
 
 use super::command::Command;
 use super::connect::{Target, connect};
-use super::exit::{Code, Failure};
+use super::exit::{Code, Failure, unlisted};
 use super::render::{Output, Table};
 use super::units;
 use super::view::name;
-use crate::client::{NodeProgram, UpgradeError, UpgradeStatus};
-use crate::id::NodeId;
-use crate::level::Level;
+use roundtable_client::client::{NodeProgram, UpgradeError, UpgradeStatus};
+use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
 
 /// Show each node's program and the swarm's level; finish an upgrade
 #[derive(Debug, Args)]
@@ -35,7 +35,7 @@ from before. If this is interrupted, the members complete it by themselves.")]
 impl Command for Upgrade {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let client = connect(target).await?.client;
-        crate::report::names::learn(&client).await;
+        roundtable_client::report::names::learn(&client).await;
         let status = match self.command {
             None => client.upgrade_status().await?,
             Some(Sub::Finish) => client.finish_upgrade().await.map_err(failure)?,
@@ -45,13 +45,15 @@ impl Command for Upgrade {
     }
 }
 
+#[deny(clippy::wildcard_enum_match_arm)]
 fn failure(error: UpgradeError) -> Failure {
     match error {
         UpgradeError::NotReady(status) => {
             Failure::other(format!("not finished, nothing was changed: {}", obstacles(&status)))
         }
         UpgradeError::Client(error) => error.into(),
-        error @ UpgradeError::Interrupted(_) => Failure::new(Code::Unknown, error.to_string()),
+        UpgradeError::Interrupted(_) => Failure::new(Code::Unknown, error.to_string()),
+        _ => unlisted(),
     }
 }
 

@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn every_option_of_a_server_has_the_variable_of_its_name() {
-        let root = crate::cli::args::definition();
+        let root = crate::args::definition();
         let servers = ["up", "serve"].map(|name| root.find_subcommand(name).unwrap());
         for option in servers.into_iter().chain([&root]).flat_map(Command::get_arguments) {
             let long = option.get_long().unwrap();

@@ -15,7 +15,8 @@ pub(super) struct Version {}
 impl Command for Version {
     async fn run(self, _: &Target, output: Output) -> Result<(), Failure> {
         let version = env!("CARGO_PKG_VERSION");
-        let (protocol, level) = (crate::wire::PROTOCOL_VERSION, crate::Level::LATEST);
+        let (protocol, level) =
+            (roundtable_core::wire::PROTOCOL_VERSION, roundtable_core::level::Level::LATEST);
         output.answer(
             || format!("roundtable {version}, protocol {protocol}, level {level}"),
             || json!({"version": version, "protocol": protocol, "level": level}),

@@ -11,8 +11,8 @@ use super::entry::{entry_json, entry_line, readable};
 use super::exit::Failure;
 use super::input::Key;
 use super::render::{Output, note, printable};
-use crate::client::{AnyChange, Watcher};
-use crate::report::json::{version_json, with_bytes};
+use roundtable_client::client::{AnyChange, Watcher};
+use roundtable_client::report::json::{version_json, with_bytes};
 
 /// Print a key's value each time it changes
 #[derive(Debug, Args)]

@@ -8,11 +8,11 @@ use super::exit::Failure;
 use super::input::Key;
 use super::render::{Output, printable};
 use super::view::{name, plain_address};
-use crate::id::NodeId;
-use crate::report::layout::Layout;
-use crate::report::location::KeyLocation;
-use crate::report::names::named_view;
-use crate::wire::SwarmView;
+use roundtable_client::report::layout::Layout;
+use roundtable_client::report::location::KeyLocation;
+use roundtable_client::report::names::named_view;
+use roundtable_core::id::NodeId;
+use roundtable_core::wire::SwarmView;
 
 /// Show which nodes hold a key
 #[derive(Debug, Args)]
@@ -78,7 +78,7 @@ fn hashed(location: &KeyLocation) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::testing::view;
+    use crate::testing::view;
 
     #[test]
     fn where_names_the_leader_and_the_path() {
@@ -93,7 +93,7 @@ mod tests {
         let braces = |view: &SwarmView| locate(b"order{42}", view, &Layout::default()).expect("placed");
         assert!(super::text(&braces(&view), &view).contains("braces mean nothing"));
         let old = braces(&view).hash;
-        view.swarm = crate::id::SwarmId::new(7 << 64);
+        view.swarm = roundtable_core::id::SwarmId::new(7 << 64);
         assert!(super::text(&braces(&view), &view).contains("of the tag `42`"));
         assert_ne!(braces(&view).hash, old);
 

@@ -73,10 +73,13 @@ mod tests {
     use std::fs;
     use std::path::{Path, PathBuf};
 
+    /// The crates that consist of several layers.
+    const LAYERED: [&str; 3] = ["core", "client", "ports"];
+
     /// rustdoc checks the links of `links.md`; these are the web page's.
     #[test]
     fn links_between_chapters_are_defined() {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/docs");
+        let folder = src().join("docs");
         for file in fs::read_dir(&folder).unwrap() {
             let path = file.unwrap().path();
             if path.extension().is_none_or(|extension| extension != "md") || path.ends_with("links.md") {
@@ -140,39 +143,46 @@ mod tests {
         expression.split('*').map(|factor| factor.parse::<u64>().expect(&expression)).product()
     }
 
+    /// The compiler keeps the order of the crates. This checks the modules within `core`, `client` and `ports`.
     #[test]
     fn modules_use_only_the_layers_below_them() {
-        let rows = table(include_str!("architecture.md"), "| modules |");
-        let layers: Vec<Vec<&str>> =
-            rows.iter().map(|row| row[0].split('`').skip(1).step_by(2).collect()).collect();
-        for entry in fs::read_dir(module("")).unwrap() {
-            let path = entry.unwrap().path();
-            let name = path.file_stem().unwrap().to_str().unwrap();
-            if ["bin", "docs", "legacy", "lib", "main"].contains(&name) {
-                continue;
-            }
-            let layer = layers.iter().position(|layer| layer.contains(&name));
-            let layer = layer.unwrap_or_else(|| panic!("architecture.md lacks the module `{name}`"));
-            let above = layers[..layer].concat();
-            for file in files(&path).into_iter().filter(|file| !is_for_tests(file)) {
-                let text = fs::read_to_string(&file).unwrap();
-                let code =
-                    text.lines().take_while(|line| !(line.contains("mod test") && line.ends_with('{')));
-                let lines = code.filter(|line| !line.trim_start().starts_with("//"));
-                for path in lines.flat_map(|line| line.split("crate::").skip(1)) {
-                    let used = path.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap();
-                    assert!(!above.contains(&used), "{} uses `{used}`, which is above it", file.display());
+        for member in LAYERED {
+            let rows = table(include_str!("architecture.md"), &format!("| modules of `{member}` |"));
+            let layers: Vec<Vec<&str>> =
+                rows.iter().map(|row| row[0].split('`').skip(1).step_by(2).collect()).collect();
+            for entry in fs::read_dir(src().join(member)).unwrap() {
+                let path = entry.unwrap().path();
+                let name = path.file_stem().unwrap().to_str().unwrap();
+                if ["Cargo", "legacy", "lib"].contains(&name) {
+                    continue;
+                }
+                let layer = layers.iter().position(|layer| layer.contains(&name));
+                let layer = layer.unwrap_or_else(|| panic!("architecture.md lacks the module `{name}`"));
+                let above = layers[..layer].concat();
+                for file in files(&path).into_iter().filter(|file| !is_for_tests(file)) {
+                    let text = fs::read_to_string(&file).unwrap();
+                    let code =
+                        text.lines().take_while(|line| !(line.contains("mod test") && line.ends_with('{')));
+                    let lines = code.filter(|line| !line.trim_start().starts_with("//"));
+                    for path in lines.flat_map(|line| line.split("crate::").skip(1)) {
+                        let used = path.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap();
+                        assert!(
+                            !above.contains(&used),
+                            "{} uses `{used}`, which is above it",
+                            file.display()
+                        );
+                    }
                 }
             }
-        }
-        for name in layers.concat() {
-            assert!(module(name).exists(), "there is no module `{name}`");
+            for name in layers.concat() {
+                assert!(module(name).starts_with(src().join(member)), "`{name}` is not in `{member}`");
+            }
         }
     }
 
     #[test]
     fn the_redis_port_reads_top_down() {
-        let rows = include_str!("../redis/mod.rs").lines().filter(|line| line.starts_with("//! | `"));
+        let rows = include_str!("../ports/redis/mod.rs").lines().filter(|line| line.starts_with("//! | `"));
         let order: Vec<&str> = rows.flat_map(|row| row.split('`').skip(1).step_by(2)).collect();
         for file in files(&module("redis")).into_iter().filter(|file| !is_for_tests(file)) {
             let path = file.strip_prefix(module("redis")).unwrap().with_extension("");
@@ -194,7 +204,7 @@ mod tests {
 
     /// Tests may use any module.
     fn is_for_tests(file: &Path) -> bool {
-        let path = file.strip_prefix(module("")).unwrap().to_str().unwrap();
+        let path = file.strip_prefix(src()).unwrap().to_str().unwrap();
         ["tests", "testing", "fuzz"].iter().any(|word| path.contains(word))
     }
 
@@ -202,14 +212,14 @@ mod tests {
     fn the_files_that_the_architecture_chapter_names_exist() {
         let spans = include_str!("architecture.md").split('`').skip(1).step_by(2);
         for path in spans.map(Path::new).filter(|path| is_rust(path)) {
-            assert!(module("").join(path).exists(), "there is no {}", path.display());
+            assert!(src().join(path).exists(), "there is no {}", path.display());
         }
     }
 
     /// The first column of its tables quotes what the program prints.
     #[test]
     fn messages_are_as_the_troubleshooting_chapter_quotes_them() {
-        let sources = text_of(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src")).replace("\\\n", "");
+        let sources = text_of(&src()).replace("\\\n", "");
         let sources = sources.split_whitespace().collect::<Vec<_>>().join(" ");
         let rows = include_str!("troubleshooting.md").lines().filter_map(|line| line.strip_prefix("| "));
         let messages = rows.filter_map(|row| row.split(" | ").next()).filter(|first| first.starts_with('`'));
@@ -225,10 +235,15 @@ mod tests {
         rows.map(|row| row.split('|').map(str::trim).collect()).collect()
     }
 
-    /// The folder or file of a module.
+    fn src() -> PathBuf {
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("src")
+    }
+
+    /// The folder or file of a module of one of the [`LAYERED`] crates.
     fn module(path: &str) -> PathBuf {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(path.replace("::", "/"));
-        if folder.exists() { folder } else { folder.with_extension("rs") }
+        let folders = LAYERED.map(|member| src().join(member).join(path.replace("::", "/")));
+        let mut places = folders.into_iter().flat_map(|folder| [folder.with_extension("rs"), folder]);
+        places.find(|place| place.exists()).unwrap_or_else(|| panic!("there is no module `{path}`"))
     }
 
     fn is_rust(path: &Path) -> bool {

@@ -12,41 +12,40 @@ use tokio::sync::{broadcast, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::core::{Core, CoreConfig, Creation, TakesData};
-use super::data::{BLOCKS, Data, DataError, LastStart, OpenedData, PreviousSwarm};
+use super::data::{BLOCKS, Data, LastStart, OpenedData, PreviousSwarm};
 use super::inbox::{Inlet, inlet};
 use super::local_nodes::LocalNodes;
 use super::machine::{self, MIN_MEMORY_LIMIT, Machine, Shares};
-use super::rendezvous::{Registered, RegisteredStage, Registration, Rendezvous, may_create};
 use super::runtime::{NodeSignals, Runtime};
-use super::{Node, Parts};
-use crate::access::{AccessList, Rights};
-use crate::blocks::Blocks;
-use crate::compute::Program;
-use crate::future::spawn_blocking;
-use crate::hidden::Hidden;
-use crate::id::NodeId;
-use crate::jobs::{MIN_JOB_MEMORY, Programs, ProgramsError, WorkQueue};
-use crate::level::Level;
-use crate::membership::MAX_ADDRESSES;
-use crate::net::{
-    Guests, Identity, Interfaces, LinkBudget, Net, NetConfig, NetError, NetEvent, PortPolicy, Secret, Ticket,
-    TicketError, canonical,
+use super::{DEFAULT_SWARM, MAX_SWARM_NAME_BYTES, Node, Parts, StartError};
+use roundtable_client::blocks::Blocks;
+use roundtable_client::connection::rendezvous::{
+    Registered, RegisteredStage, Registration, Rendezvous, may_create,
 };
-use crate::replication::DriverConfig;
-use crate::ring::{DomainName, MAX_WEIGHT, PartitionCount, PartitionCountError, ReplicaCount, ZoneError};
-use crate::storage::{BlockLocation, BlockStore, DEFAULT_BLOCK_BUDGET, Progress, StoreConfig};
-use crate::time::Clock;
-use crate::wire::NodeName;
+use roundtable_client::connection::{addresses_in, split};
+use roundtable_client::jobs::{MIN_JOB_MEMORY, Programs, WorkQueue};
+use roundtable_client::net::{
+    Guests, Identity, Interfaces, LinkBudget, Net, NetConfig, NetError, NetEvent, PortPolicy, Secret, Ticket,
+    canonical,
+};
+use roundtable_core::access::{AccessList, Rights};
+use roundtable_core::compute::Program;
+use roundtable_core::future::spawn_blocking;
+use roundtable_core::hidden::Hidden;
+use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
+use roundtable_core::membership::MAX_ADDRESSES;
+use roundtable_core::replication::DriverConfig;
+use roundtable_core::ring::{DomainName, MAX_WEIGHT, PartitionCount, ReplicaCount, ZoneError};
+use roundtable_core::storage::{BlockLocation, BlockStore, DEFAULT_BLOCK_BUDGET, Progress, StoreConfig};
+use roundtable_core::time::Clock;
+use roundtable_core::wire::NodeName;
 
-/// The default name of a swarm.
-pub const DEFAULT_SWARM: &str = "default";
 /// The default number of partitions: few enough for simultaneous requests to share batches and disk writes, and
 /// enough to balance ten members.
 pub const DEFAULT_PARTITIONS: u32 = 32;
 /// The default number of replicas of each partition, if there are as many members.
 pub const REPLICAS: usize = 3;
-/// Longest name of a swarm, in bytes.
-pub const MAX_SWARM_NAME_BYTES: usize = 64;
 /// Events queued for a slow listener; it misses older ones.
 const EVENT_QUEUE: usize = 1024;
 /// How long to wait for the lock of the runtime directory. Other nodes hold it only for a moment.
@@ -248,7 +247,7 @@ impl NodeBuilder {
 
     /// The group of machines that may fail together with this one, such as a rack or an availability zone. If all
     /// members name one and there are three, each partition has its replicas in different zones; otherwise on different
-    /// machines. 1 to [`MAX_ZONE_BYTES`](crate::ring::MAX_ZONE_BYTES) letters, digits and `-_./`. Default: none.
+    /// machines. 1 to [`MAX_ZONE_BYTES`](roundtable_core::ring::MAX_ZONE_BYTES) letters, digits and `-_./`. Default: none.
     pub fn zone(mut self, name: impl Into<String>) -> Self {
         self.zone = Some(name.into());
         self
@@ -315,7 +314,8 @@ impl NodeBuilder {
     }
 
     /// The process does nothing but run this node, which may therefore use more of its container.
-    pub(crate) fn owning_the_process(mut self) -> Self {
+    #[doc(hidden)]
+    pub fn owning_the_process(mut self) -> Self {
         self.owns_process = true;
         self
     }
@@ -623,7 +623,9 @@ impl NodeBuilder {
         }
         let registered = rendezvous.register(registration);
         let registered = registered
-            .inspect_err(|error| tracing::warn!(%error, "local commands will not find this node"))
+            .inspect_err(
+                |error| roundtable_core::log::warn!(%error, "local commands will not find this node"),
+            )
             .ok();
         (registered, secret)
     }
@@ -702,7 +704,7 @@ impl NodeBuilder {
             RuntimeDirectory::At(directory) => Some(directory.clone()),
         };
         Rendezvous::open(directory)
-            .inspect_err(|error| tracing::warn!(%error, "no runtime directory: local commands will not find this node"))
+            .inspect_err(|error| roundtable_core::log::warn!(%error, "no runtime directory: local commands will not find this node"))
             .ok()
     }
 
@@ -751,88 +753,6 @@ fn listen(reach: &Reach, seeds: &[String]) -> Vec<String> {
     }
 }
 
-/// The addresses of tickets that are worth dialling from this machine.
-pub(super) fn addresses_in(tickets: &[Ticket]) -> impl Iterator<Item = String> {
-    tickets.iter().flat_map(|ticket| Interfaces::read().worth_dialling(ticket.addresses.clone()))
-}
-
-/// Separates tickets from addresses.
-pub(super) fn split(join: &[Hidden<String>]) -> Result<(Vec<Ticket>, Vec<String>), StartError> {
-    let (mut tickets, mut addresses) = (Vec::new(), Vec::new());
-    for Hidden(text) in join {
-        if Ticket::looks_like(text) {
-            tickets.push(text.parse()?);
-        } else {
-            addresses.push(text.clone());
-        }
-    }
-    Ok((tickets, addresses))
-}
-
-/// Why a node did not start.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum StartError {
-    /// The swarm's name is empty or too long.
-    #[error("the swarm's name is {0} bytes long, 1 to {MAX_SWARM_NAME_BYTES} are allowed")]
-    SwarmName(usize),
-    /// The name of the node or of its swarm is not allowed.
-    #[error("{0}")]
-    Name(String),
-    /// A secret for an open swarm.
-    #[error("an open swarm has no secret")]
-    OpenWithSecret,
-    /// A weight out of range.
-    #[error("a weight of {0} is out of range: 0 to {MAX_WEIGHT} are allowed")]
-    Weight(u32),
-    /// A number of partitions out of range.
-    #[error(transparent)]
-    Partitions(#[from] PartitionCountError),
-    /// Programs that cannot be registered.
-    #[error(transparent)]
-    Programs(#[from] ProgramsError),
-    /// An invalid ticket.
-    #[error("bad ticket: {0}")]
-    Ticket(#[from] TicketError),
-    /// The ticket is that of a client.
-    #[error("this ticket has {0}, and is for clients: a node needs one that was made without --rights")]
-    ClientTicket(Rights),
-    /// The ticket is for a swarm of another name.
-    #[error("the ticket is for the swarm `{ticket}`, not `{swarm}`")]
-    OtherSwarm {
-        /// The name in the ticket.
-        ticket: String,
-        /// The requested name.
-        swarm: String,
-    },
-    /// The data directory belongs to a swarm of another name.
-    #[error("the data directory belongs to the swarm `{kept}`, not `{swarm}`")]
-    OtherSwarmKept {
-        /// The name in the directory.
-        kept: String,
-        /// The requested name.
-        swarm: String,
-    },
-    /// The data directory cannot be used.
-    #[error(transparent)]
-    Data(#[from] DataError),
-    /// An invalid address.
-    #[error("bad address: {0}")]
-    Address(String),
-    /// A network error.
-    #[error(transparent)]
-    Net(#[from] NetError),
-    /// An invalid name of a zone.
-    #[error(transparent)]
-    Zone(#[from] ZoneError),
-    /// The weight is 0, but the data directory has replicas.
-    #[error(
-        "the weight 0 is for a node without data, but this directory holds replicas: start it with another weight and \
-         let it leave first, or use another directory"
-    )]
-    HoldsData,
-}
-
 fn signals(core: &Core) -> NodeSignals {
     NodeSignals {
         events: broadcast::channel(EVENT_QUEUE).0,
@@ -846,7 +766,7 @@ fn signals(core: &Core) -> NodeSignals {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::SwarmId;
+    use roundtable_core::id::SwarmId;
 
     fn local_node(stage: RegisteredStage, secret: Option<&Secret>) -> Registration {
         Registration {

@@ -2,10 +2,10 @@
 //!
 //! The node's task counts them when it answers, so nothing is shared and no request waits for a lock.
 
-use crate::state_machine::logged::Change;
-use crate::state_machine::{KeyWrite, Query, Reply, Target};
-use crate::time::Timestamp;
-use crate::wire::{
+use roundtable_core::state_machine::logged::Change;
+use roundtable_core::state_machine::{KeyWrite, Query, Reply, Target};
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{
     LATENCY_BOUNDS_US, Latency, Request, RequestKind, RequestMetrics, RequestOutcome, Response,
 };
 
@@ -125,9 +125,9 @@ fn outcome(response: &Response) -> RequestOutcome {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::{PartitionId, SessionId, SwarmId, Version};
-    use crate::state_machine::{Operation, Origin, Part};
-    use crate::wire::{Consistency, Refusal};
+    use roundtable_core::id::{PartitionId, SessionId, SwarmId, Version};
+    use roundtable_core::state_machine::{Operation, Origin, Part};
+    use roundtable_core::wire::{Consistency, Refusal};
 
     #[test]
     fn a_request_is_counted_by_its_kind_its_outcome_and_its_time() {

@@ -14,9 +14,9 @@
 
 use std::time::Duration;
 
-use crate::id::{PartitionId, SessionId, SwarmId, Version};
-use crate::state_machine::{Operation, Origin, Reply};
-use crate::wire::{Request, Response, Rpc};
+use roundtable_core::id::{PartitionId, SessionId, SwarmId, Version};
+use roundtable_core::state_machine::{Operation, Origin, Reply};
+use roundtable_core::wire::{Request, Response, Rpc};
 
 /// The most time that one partition may take to answer.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -109,7 +109,7 @@ impl<R: Rpc> DissolveAttempt<'_, R> {
     async fn unseal(&self, last: u32) {
         for partition in (0..=last).rev() {
             if self.ask(partition, Operation::Unseal { attempt: self.id }).await.is_none() {
-                tracing::warn!(partition, "a seal may remain for a while");
+                roundtable_core::log::warn!(partition, "a seal may remain for a while");
             }
         }
     }

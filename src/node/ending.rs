@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::sync::lock;
+use roundtable_core::sync::lock;
 
 /// How long a start waits: the disk may hang, or nothing may drive the runtime of the other node.
 const RELEASE_LIMIT: Duration = Duration::from_secs(10);

@@ -16,19 +16,19 @@ use super::dissolve::AttemptResult;
 use super::older_work::OlderWork;
 use super::relay::RelayedRequest;
 use super::rpc::NodeRpc;
-use crate::access::Rights;
-use crate::blocks::Blocks;
-use crate::channels::Mailboxes;
-use crate::codec::{MAX_MESSAGE_BYTES, decode, encode};
-use crate::id::{NodeId, SwarmId};
-use crate::invite::InvitationService;
-use crate::jobs::WorkQueue;
-use crate::level::Level;
-use crate::net::{Inbound, LinkInfo, Net, Responder, Role, Unhandled};
-use crate::state_machine::MAX_DEADLINE;
-use crate::sync::lock;
-use crate::time::{Clock, Timestamp};
-use crate::wire::{Message, Refusal, Renewed, Request, Response, Rival};
+use roundtable_client::blocks::Blocks;
+use roundtable_client::channels::Mailboxes;
+use roundtable_client::invite::InvitationService;
+use roundtable_client::jobs::WorkQueue;
+use roundtable_client::net::{Inbound, LinkInfo, Net, Responder, Role, Unhandled};
+use roundtable_core::access::Rights;
+use roundtable_core::codec::{MAX_MESSAGE_BYTES, decode, encode};
+use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::level::Level;
+use roundtable_core::state_machine::MAX_DEADLINE;
+use roundtable_core::sync::lock;
+use roundtable_core::time::{Clock, Timestamp};
+use roundtable_core::wire::{Message, Refusal, Renewed, Request, Response, Rival};
 
 /// The most inputs queued for the core, per node. Beyond it, requests are refused and messages dropped.
 const MAX_QUEUED_INPUTS: usize = 16 * 1024;
@@ -283,7 +283,7 @@ impl Inlet {
             Ok(request) => request,
             Err(error) => {
                 if let Some(suppressed) = self.warning(from, "request", arrived) {
-                    tracing::warn!(peer = %from, %error, suppressed, "request refused");
+                    roundtable_core::log::warn!(peer = %from, %error, suppressed, "request refused");
                 }
                 return respond.send(Response::Refused(Refusal::BadRequest(error.to_string())));
             }
@@ -349,7 +349,7 @@ impl Inlet {
             Ok(message) => message,
             Err(error) => {
                 if let Some(suppressed) = self.warning(from, "message", Clock.now()) {
-                    tracing::warn!(peer = %from, %error, suppressed, "message refused");
+                    roundtable_core::log::warn!(peer = %from, %error, suppressed, "message refused");
                 }
                 return;
             }

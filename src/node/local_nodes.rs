@@ -16,10 +16,12 @@ use tokio::time::Instant;
 
 use super::core::NodeEvent;
 use super::inbox::Input;
-use super::rendezvous::{Registered, RegisteredStage, Registration, Rendezvous, may_create};
 use super::runtime::NodeSignals;
-use crate::net::Net;
-use crate::wire::Rpc;
+use roundtable_client::connection::rendezvous::{
+    Registered, RegisteredStage, Registration, Rendezvous, may_create,
+};
+use roundtable_client::net::Net;
+use roundtable_core::wire::Rpc;
 
 /// Members to ask for a link at a time: few, so that many nodes that start together don't keep each other busy.
 const MEMBERS_TO_ASK: usize = 2;
@@ -48,7 +50,7 @@ impl LocalNodes {
     /// Tells the other processes of this machine where the node listens.
     pub(super) fn listening_at(mut self, addresses: Vec<String>) -> Self {
         if let Err(error) = self.registered.update(|us| us.addresses = addresses) {
-            tracing::warn!(%error, "local commands will not find this node");
+            roundtable_core::log::warn!(%error, "local commands will not find this node");
         }
         self
     }
@@ -151,7 +153,7 @@ impl LocalNodes {
     fn register(&mut self, stage: RegisteredStage) {
         let secret = self.net.secret().map(|secret| secret.to_text().into());
         if let Err(error) = self.registered.update(|us| (us.stage, us.secret) = (stage, secret)) {
-            tracing::warn!(%error, "cannot write to the runtime directory: local commands may not find this node");
+            roundtable_core::log::warn!(%error, "cannot write to the runtime directory: local commands may not find this node");
         }
     }
 }
@@ -161,7 +163,7 @@ fn found(other: &Registration) -> Option<NodeEvent> {
     let reason = match other.stage {
         RegisteredStage::Member(_) => "it does not answer",
         RegisteredStage::Creating => "it is still looking for other nodes",
-        RegisteredStage::Protocol6 => crate::net::protocol_6::REASON,
+        RegisteredStage::Protocol6 => roundtable_client::net::protocol_6::REASON,
         RegisteredStage::Looking => return None,
     };
     let address = other.addresses.first().cloned().unwrap_or_default();

@@ -9,8 +9,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::jobs::{DEFAULT_JOB_MEMORY, MIN_JOB_MEMORY};
-use crate::ring::MAX_WEIGHT;
+use roundtable_client::jobs::{DEFAULT_JOB_MEMORY, MIN_JOB_MEMORY};
+use roundtable_core::ring::MAX_WEIGHT;
 
 /// The lowest memory limit that a node can have.
 pub const MIN_MEMORY_LIMIT: u64 = 16 * 1024 * 1024;
@@ -90,7 +90,8 @@ pub(super) fn client_queues(memory_limit: u64) -> usize {
 }
 
 /// The id that the system gave this machine, if any.
-pub(crate) fn id() -> Option<String> {
+#[doc(hidden)]
+pub fn id() -> Option<String> {
     let text = fs::read_to_string("/etc/machine-id").ok()?;
     Some(text.trim().to_owned()).filter(|id| !id.is_empty() && id.len() <= MAX_ID_BYTES)
 }

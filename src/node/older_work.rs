@@ -3,10 +3,10 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
-use crate::compute::ProgramError;
-use crate::sync::lock;
-use crate::time::Timestamp;
-use crate::wire::{MapInput, Request, Response, Site, WorkError, WorkRequest, WorkResponse};
+use roundtable_core::compute::ProgramError;
+use roundtable_core::sync::lock;
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{MapInput, Request, Response, Site, WorkError, WorkRequest, WorkResponse};
 
 /// A client of level 1 counts the partitions for a job over keys, and then names their depth by a second view. If a
 /// growth ends between the two, the job would cover half of the keys. Its tasks arrive within this time.

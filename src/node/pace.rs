@@ -9,8 +9,8 @@
 
 use std::time::Duration;
 
-use crate::mutation::{Mutation, planted};
-use crate::time::Timestamp;
+use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::time::Timestamp;
 
 /// How long the node waits for a disk that accepts nothing: less than the silence that other nodes tolerate.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_millis(500);

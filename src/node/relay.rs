@@ -6,11 +6,11 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::inbox::{Respond, take_share};
-use crate::access::Rights;
-use crate::codec::decode;
-use crate::id::NodeId;
-use crate::net::Net;
-use crate::wire::{BlockRequest, Refusal, Request, Response, RpcError};
+use roundtable_client::net::Net;
+use roundtable_core::access::Rights;
+use roundtable_core::codec::decode;
+use roundtable_core::id::NodeId;
+use roundtable_core::wire::{BlockRequest, Refusal, Request, Response, RpcError};
 
 /// What a request counts at least in the budget of relays.
 const MIN_BYTES: usize = 8 << 10;
@@ -66,9 +66,9 @@ impl RelayedRequest {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::codec::encode;
-    use crate::report::testing::node;
-    use crate::wire::{AccessRequest, JoinTicket, Status};
+    use roundtable_client::report::testing::node;
+    use roundtable_core::codec::encode;
+    use roundtable_core::wire::{AccessRequest, JoinTicket, Status};
 
     #[test]
     fn a_relay_adds_no_rights_and_has_a_budget() {

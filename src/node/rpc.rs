@@ -7,18 +7,18 @@ use futures::future::Either;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use super::inbox::{Input, InputBudget, MAX_QUEUED_LOCAL_BYTES, Respond};
-use crate::access::AccessList;
-use crate::blocks::Blocks;
-use crate::channels::Mailboxes;
-use crate::client::Client;
-use crate::codec::encoded_bytes;
-use crate::id::NodeId;
-use crate::invite::InvitationService;
-use crate::jobs::WorkQueue;
-use crate::net::Net;
-use crate::pace::allowance;
-use crate::time::Clock;
-use crate::wire::{Request, Response, Rpc, RpcError};
+use roundtable_client::blocks::Blocks;
+use roundtable_client::channels::Mailboxes;
+use roundtable_client::client::Erasable;
+use roundtable_client::invite::InvitationService;
+use roundtable_client::jobs::WorkQueue;
+use roundtable_client::net::Net;
+use roundtable_core::access::AccessList;
+use roundtable_core::codec::encoded_bytes;
+use roundtable_core::id::NodeId;
+use roundtable_core::pace::allowance;
+use roundtable_core::time::Clock;
+use roundtable_core::wire::{Request, Response, Rpc, RpcError};
 
 /// How a client inside a node reaches the swarm.
 #[derive(Debug, Clone)]
@@ -85,11 +85,7 @@ impl NodeRpc {
     }
 }
 
-impl From<Client<NodeRpc>> for Client {
-    fn from(client: Client<NodeRpc>) -> Self {
-        client.erased()
-    }
-}
+impl Erasable for NodeRpc {}
 
 impl Rpc for NodeRpc {
     fn call(

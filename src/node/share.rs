@@ -8,10 +8,10 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::Node;
-use crate::report::layout::Layout;
-use crate::report::may_stop::MayStop;
-use crate::ring::Ring;
-use crate::wire::{NodeStatus, SwarmView};
+use roundtable_client::report::layout::Layout;
+use roundtable_client::report::may_stop::MayStop;
+use roundtable_core::ring::Ring;
+use roundtable_core::wire::{NodeStatus, SwarmView};
 
 /// The first pause between two looks. Each further one is an eighth longer.
 const MIN_PAUSE: Duration = Duration::from_millis(10);
@@ -78,7 +78,7 @@ fn has_share(view: &SwarmView, ring: &Ring, status: &NodeStatus) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::testing::{replica, status, view};
+    use roundtable_client::report::testing::{replica, status, view};
 
     /// Whether node 1 has its share of two partitions, if its replicas have these voters.
     fn has(view: SwarmView, voters: &[&[u8]]) -> bool {

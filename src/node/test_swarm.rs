@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::{Node, NodeBuilder, REPLICAS, Reach, StartError};
-use crate::id::NodeId;
-use crate::net::Secret;
+use roundtable_client::net::Secret;
+use roundtable_core::id::NodeId;
 
 /// A swarm in this process for a test, which can stop, crash, restart and cut off its nodes.
 ///
@@ -15,6 +15,7 @@ use crate::net::Secret;
 /// numbered from 0. They keep their data in a temporary directory, which a drop of the swarm removes.
 ///
 /// ```
+/// # use roundtable_node as roundtable;
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let mut swarm = roundtable::TestSwarm::start(3).await?;

@@ -16,9 +16,9 @@ use tokio::time::{sleep, timeout};
 
 use super::inbox::Input;
 use super::{Connection, NodeRpc, new_client};
-use crate::id::NodeId;
-use crate::net::{Ticket, discovered, ip_in};
-use crate::wire::{Rival, RivalKind, Rpc};
+use roundtable_client::net::{Ticket, discovered, ip_in};
+use roundtable_core::id::NodeId;
+use roundtable_core::wire::{Rival, RivalKind, Rpc};
 
 /// Pause between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);

@@ -2,15 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "in tests a panic is the report")]
 
-// The instruments that are shared with the simulator expect these paths.
-#[cfg(test)]
-use roundtable::state_machine;
-use roundtable::{client, id};
-
 mod access;
 mod backup;
 #[allow(dead_code, unused, reason = "the simulator uses more of it")]
-#[path = "../../src/sim/checker/mod.rs"]
+#[path = "../../src/node/sim/checker/mod.rs"]
 mod checker;
 mod clients;
 mod computing;
@@ -39,7 +34,7 @@ mod redis_queues;
 mod redis_scripts;
 mod released;
 #[cfg(feature = "mutations")]
-#[path = "../../src/seeds.rs"]
+#[path = "../../src/core/seeds.rs"]
 mod seeds;
 #[cfg(feature = "mutations")]
 mod simulated;
@@ -52,5 +47,5 @@ mod tables;
 #[cfg(feature = "wasm")]
 mod uploaded_programs;
 #[cfg(feature = "wasm")]
-#[path = "../../src/wasm/written.rs"]
+#[path = "../../src/client/wasm/written.rs"]
 mod written;

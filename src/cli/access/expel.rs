@@ -8,17 +8,17 @@ use serde_json::json;
 
 use super::secret::CHANGED;
 use super::{failure, report, save};
-use crate::cli::command::Command;
-use crate::cli::connect::{Client, Target, connect};
-use crate::cli::exit::{Code, Failure};
-use crate::cli::render::Output;
-use crate::cli::select::choose;
-use crate::cli::units;
-use crate::cli::view::name;
-use crate::future::{ALL_AT_ONCE, join_all};
-use crate::id::NodeId;
-use crate::report::missing::without_majority;
-use crate::report::names::named_view;
+use crate::command::Command;
+use crate::connect::{Client, Target, connect};
+use crate::exit::{Code, Failure};
+use crate::render::Output;
+use crate::select::choose;
+use crate::units;
+use crate::view::name;
+use roundtable_client::report::missing::without_majority;
+use roundtable_client::report::names::named_view;
+use roundtable_core::future::{ALL_AT_ONCE, join_all};
+use roundtable_core::id::NodeId;
 
 /// Shut a node out for good, and change the secret
 #[derive(Debug, Args)]
@@ -28,7 +28,7 @@ rebuild its replicas. Nothing on its disk is deleted; if it runs --in-memory, it
 `roundtable help secret rotate` says who needs a new ticket.
 
 If no member remembers the node, run `roundtable secret rotate`: only the nodes that it names can still come back.")]
-pub(in crate::cli) struct Expel {
+pub(crate) struct Expel {
     /// The node's name, or the end of its id
     node: String,
     /// Expel it even if partitions have no quorum without it

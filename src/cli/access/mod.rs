@@ -21,9 +21,9 @@ use super::given::write_private;
 use super::login::with_members;
 use super::render::{Output, note};
 use super::view::name;
-use crate::client::{AccessChanged, Error, Rights};
-use crate::hidden::Hidden;
-use crate::net;
+use roundtable_client::client::{AccessChanged, Error, Rights};
+use roundtable_client::net;
+use roundtable_core::hidden::Hidden;
 
 // Which ticket to make. No doc comment: clap would show it as the command's description.
 #[derive(Debug, Args)]

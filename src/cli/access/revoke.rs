@@ -4,15 +4,15 @@ use clap::Args;
 use serde_json::json;
 
 use super::{failure, report};
-use crate::cli::command::Command;
-use crate::cli::connect::{Target, connect};
-use crate::cli::exit::{Code, Failure};
-use crate::cli::given::given;
-use crate::cli::render::{Output, note};
-use crate::client::Rights;
-use crate::hidden::Hidden;
-use crate::net::Ticket;
-use crate::node::StartError;
+use crate::command::Command;
+use crate::connect::{Target, connect};
+use crate::exit::{Code, Failure};
+use crate::given::given;
+use crate::render::{Output, note};
+use roundtable_client::client::Rights;
+use roundtable_client::net::Ticket;
+use roundtable_core::hidden::Hidden;
+use roundtable_node::StartError;
 
 /// Make the ticket of a client void
 #[derive(Debug, Args)]
@@ -22,7 +22,7 @@ Examples:
   roundtable revoke @shop.ticket   by the ticket itself
 
 Its connections end at once, and its locks when their leases are over.")]
-pub(in crate::cli) struct Revoke {
+pub(crate) struct Revoke {
     /// The ticket's name, or the ticket in a file (@FILE) or on standard input (-)
     ticket: Hidden<String>,
 }

@@ -6,10 +6,10 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::{failure, report, save};
-use crate::cli::command::Command;
-use crate::cli::connect::{Target, connect};
-use crate::cli::exit::Failure;
-use crate::cli::render::Output;
+use crate::command::Command;
+use crate::connect::{Target, connect};
+use crate::exit::Failure;
+use crate::render::Output;
 
 /// What users must know after the secret has changed.
 pub(super) const CHANGED: &str =
@@ -17,7 +17,7 @@ pub(super) const CHANGED: &str =
 
 /// Change the swarm's secret
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Secret {
+pub(crate) struct Secret {
     #[command(subcommand)]
     command: Sub,
 }

@@ -6,10 +6,10 @@ use clap::{ArgMatches, Args};
 use serde_json::json;
 
 use super::{Terms, save};
-use crate::cli::command::Command;
-use crate::cli::connect::{Client, Target, connect};
-use crate::cli::exit::Failure;
-use crate::cli::render::{Output, Table, printable};
+use crate::command::Command;
+use crate::connect::{Client, Target, connect};
+use crate::exit::Failure;
+use crate::render::{Output, Table, printable};
 
 /// Print the ticket that lets other machines join, or make one with fewer rights
 #[derive(Debug, Args)]
@@ -22,7 +22,7 @@ Examples:
 
 Treat a ticket as a password. Without --rights, it contains the swarm's secret, and is good until `secret rotate` or \
 `expel`. With --rights, it is good until `revoke`, and Redis and HTTP clients can give it as their password or token.")]
-pub(in crate::cli) struct Ticket {
+pub(crate) struct Ticket {
     #[command(flatten)]
     terms: Terms,
     /// Write the ticket into this file, which only you can read, instead of printing it

@@ -27,10 +27,10 @@ use super::connect::{Client, Session, Target, connect};
 use super::exit::Failure;
 use super::progress;
 use super::render::Output;
-use crate::client::{Error, LockError};
-use crate::report::plural;
 use plan::{Mix, Plan};
 use report::Report;
+use roundtable_client::client::{Error, LockError};
+use roundtable_client::report::plural;
 
 /// Concurrent operations while the keys are written before the measurement and removed after it.
 const BULK_IN_FLIGHT: usize = 256;
@@ -330,7 +330,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::cli::command::parsed;
+    use crate::command::parsed;
 
     #[test]
     fn limits_are_checked_before_anything_runs() {

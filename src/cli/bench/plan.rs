@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
-use crate::state_machine::MAX_VALUE_BYTES;
+use roundtable_core::state_machine::MAX_VALUE_BYTES;
 
 /// Limit of concurrent operations: each is a task and a histogram in this process.
 const MAX_IN_FLIGHT: usize = 4096;

@@ -8,8 +8,8 @@ use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
 use super::plan::{Mix, Plan};
-use crate::cli::units;
-use crate::report::plural::counted;
+use crate::units;
+use roundtable_client::report::plural::counted;
 
 /// The reported percentiles.
 const PERCENTILES: [(&str, f64); 4] = [("p50", 50.0), ("p90", 90.0), ("p99", 99.0), ("p99.9", 99.9)];

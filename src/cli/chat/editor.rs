@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 
 use super::line::COMMANDS;
 use super::screen::Screen;
-use crate::text::Reader;
+use roundtable_core::text::Reader;
 
 /// Longest line from a pipe, in bytes; more than the largest value.
 const MAX_LINE_BYTES: usize = 2 * 1024 * 1024;
@@ -93,7 +93,7 @@ pub(super) fn from_terminal() -> Result<(Input, Screen), ReadlineError> {
 
 /// The history file in the user's state directory; `None` if that directory is unknown or cannot be created.
 fn history_file() -> Option<PathBuf> {
-    let directory = crate::cli::state::directory()?;
+    let directory = crate::state::directory()?;
     std::fs::create_dir_all(&directory).ok()?;
     Some(directory.join("chat_history"))
 }

@@ -6,10 +6,10 @@ use std::time::Duration;
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::screen::Screen;
-use crate::cli::connect::Client;
-use crate::cli::exit::Failure;
-use crate::client::{LockError, LockGuard};
-use crate::future::boxed;
+use crate::connect::Client;
+use crate::exit::Failure;
+use roundtable_client::client::{LockError, LockGuard};
+use roundtable_core::future::boxed;
 
 /// Locks by name. Dropping it gives all of them up.
 pub(super) struct Held {

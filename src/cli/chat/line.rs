@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::words::{Word, words};
-use crate::cli::units::parse_positive_duration;
+use crate::units::parse_positive_duration;
 
 /// A parsed line.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -250,7 +250,7 @@ fn unknown(name: &str) -> Result<ChatInput, String> {
 ///
 /// # Errors
 /// A sentence that says what a name may contain.
-pub(in crate::cli) fn check_name(name: &str) -> Result<String, String> {
+pub(crate) fn check_name(name: &str) -> Result<String, String> {
     // Many scripts need marks and joiners, which are no letters. Left out is what hides or reorders text.
     let fits = |c: char| match c {
         '\u{200b}'

@@ -33,18 +33,18 @@ use super::ring::ring_text;
 use super::view::{alive, name, standing};
 use super::r#where::{self, locate};
 use super::{locks, units};
-use crate::client::Error;
-use crate::future::boxed;
-use crate::id::{NodeId, Version};
-use crate::report::layout::Layout;
-use crate::report::names::named_view;
-use crate::report::plural::counted;
-use crate::wire::SwarmView;
 use editor::Input;
 use held::Held;
 use line::{COMMANDS, ChatInput, WriteCondition, check_name};
 use people::People;
 use room::{Listener, PRESENCE_EVERY, Room};
+use roundtable_client::client::Error;
+use roundtable_client::report::layout::Layout;
+use roundtable_client::report::names::named_view;
+use roundtable_client::report::plural::counted;
+use roundtable_core::future::boxed;
+use roundtable_core::id::{NodeId, Version};
+use roundtable_core::wire::SwarmView;
 use screen::Screen;
 
 /// Interval between checks of the membership.
@@ -471,9 +471,9 @@ fn user_name() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::SwarmId;
-    use crate::membership::MemberState;
-    use crate::wire::MemberView;
+    use roundtable_core::id::SwarmId;
+    use roundtable_core::membership::MemberState;
+    use roundtable_core::wire::MemberView;
 
     fn view(members: &[(u8, MemberState)]) -> SwarmView {
         let member = |&(number, state): &(u8, MemberState)| MemberView {

@@ -13,8 +13,8 @@ use std::time::Duration;
 use futures::{StreamExt as _, TryStreamExt as _};
 use serde::{Deserialize, Serialize};
 
-use crate::client::{Changes, Client, Error};
-use crate::id::Version;
+use roundtable_client::client::{Changes, Client, Error};
+use roundtable_core::id::Version;
 
 /// The keys of all rooms begin with this.
 pub(super) const PREFIX: &str = "chat/";
@@ -235,7 +235,7 @@ fn number_in(value: &[u8]) -> Result<u64, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::Node;
+    use roundtable_node::Node;
 
     async fn alone() -> Node {
         let node = Node::builder()

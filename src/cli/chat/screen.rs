@@ -8,7 +8,7 @@ use std::{io, thread};
 use rustyline::ExternalPrinter;
 use tokio::sync::mpsc;
 
-use crate::cli::render::write_line;
+use crate::render::write_line;
 
 /// Lines that wait for the editor.
 const QUEUE: usize = 64;
@@ -42,7 +42,7 @@ impl Screen {
 
     /// Writes a line, in which no control character has an effect.
     pub(super) async fn show(&self, text: &str) -> io::Result<()> {
-        let line = crate::cli::render::visible(text.as_bytes());
+        let line = crate::render::visible(text.as_bytes());
         match &self.printer {
             None => write_line(&line),
             Some(printer) => printer.send(line).await.map_err(io::Error::other),

@@ -2,7 +2,7 @@
 //!
 //! Quotes count only around a whole word, so `{"name":"ann"}` and `it's` stay as they are.
 
-use crate::cli::words::split;
+use crate::words::split;
 
 /// A word of a command.
 #[derive(Debug, Clone, Copy)]

@@ -7,10 +7,10 @@ use futures::{Stream, TryStreamExt as _};
 
 use super::MAX_CANDIDATES;
 use super::place::Live;
-use crate::cli::connect::{self, Client, Target};
-use crate::cli::view::{name, plain_address, standing};
-use crate::client::Error;
-use crate::report::names::named_view;
+use crate::connect::{self, Client, Target};
+use crate::view::{name, plain_address, standing};
+use roundtable_client::client::Error;
+use roundtable_client::report::names::named_view;
 
 /// Names of that kind that begin with `typed`, with their meanings: those that came in time.
 pub(super) async fn names(

@@ -114,7 +114,7 @@ impl<'a> Place<'a> {
                 commands.map(|it| (it.get_name().to_owned(), first_line(it.get_about()))).collect()
             }
             Fits::Value(argument) if name_of(argument) == "PROGRAM" => {
-                let programs = crate::compute::ready::programs();
+                let programs = roundtable_core::compute::ready::programs();
                 programs.iter().map(|program| (program.name().name.clone(), String::new())).collect()
             }
             Fits::Value(argument) => {
@@ -181,7 +181,7 @@ mod tests {
 
     /// What fits: live names, what the shell adds, and some of the fixed candidates.
     fn fits(line: &str) -> (Option<Live>, Others, String) {
-        let mut definition = crate::cli::args::definition();
+        let mut definition = crate::args::definition();
         definition.build();
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let place = Place::find(&definition, &words);
@@ -227,7 +227,7 @@ mod tests {
 
     #[test]
     fn the_swarm_is_the_one_that_the_line_is_for() {
-        let mut definition = crate::cli::args::definition();
+        let mut definition = crate::args::definition();
         definition.build();
         let words = ["get", "--server=10.0.0.5:7400", "--timeout", "9s", "--swarm", "party", ""];
         let words = words.map(str::to_owned);

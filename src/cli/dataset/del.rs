@@ -3,12 +3,12 @@
 use clap::Args;
 use serde_json::json;
 
-use crate::blocks::DatasetError;
-use crate::cli::command::Command;
-use crate::cli::connect::{Target, connect};
-use crate::cli::exit::Failure;
-use crate::cli::input::Key;
-use crate::cli::render::Output;
+use crate::command::Command;
+use crate::connect::{Target, connect};
+use crate::exit::Failure;
+use crate::input::Key;
+use crate::render::Output;
+use roundtable_client::blocks::DatasetError;
 
 /// Remove a dataset
 #[derive(Debug, Args)]

@@ -5,14 +5,14 @@ use std::path::PathBuf;
 use clap::Args;
 use tokio::time::Instant;
 
-use crate::cli::command::Command;
-use crate::cli::connect::{Target, connect};
-use crate::cli::copy::{download, timed_json};
-use crate::cli::exit::Failure;
-use crate::cli::input::Key;
-use crate::cli::render::Output;
-use crate::cli::units;
-use crate::report::plural::counted;
+use crate::command::Command;
+use crate::connect::{Target, connect};
+use crate::copy::{download, timed_json};
+use crate::exit::Failure;
+use crate::input::Key;
+use crate::render::Output;
+use crate::units;
+use roundtable_client::report::plural::counted;
 
 /// Read a dataset
 #[derive(Debug, Args)]

@@ -4,14 +4,14 @@ use clap::Args;
 use futures::TryStreamExt as _;
 use serde_json::Value;
 
-use crate::cli::command::Command;
-use crate::cli::connect::{Target, connect};
-use crate::cli::copy::summary_json;
-use crate::cli::exit::Failure;
-use crate::cli::render::{Output, Table, printable};
-use crate::cli::units;
-use crate::dataset::DatasetSummary;
-use crate::report::json::with_bytes;
+use crate::command::Command;
+use crate::connect::{Target, connect};
+use crate::copy::summary_json;
+use crate::exit::Failure;
+use crate::render::{Output, Table, printable};
+use crate::units;
+use roundtable_client::report::json::with_bytes;
+use roundtable_core::dataset::DatasetSummary;
 
 /// List all datasets
 #[derive(Debug, Args)]

@@ -5,15 +5,15 @@ use std::path::PathBuf;
 use clap::Args;
 use tokio::time::Instant;
 
-use crate::cli::command::Command;
-use crate::cli::connect::{Target, connect};
-use crate::cli::copy::{open, timed_json, upload};
-use crate::cli::exit::Failure;
-use crate::cli::input::Key;
-use crate::cli::render::{Output, note};
-use crate::cli::units;
-use crate::report::plural::counted;
-use crate::table::InputKind;
+use crate::command::Command;
+use crate::connect::{Target, connect};
+use crate::copy::{open, timed_json, upload};
+use crate::exit::Failure;
+use crate::input::Key;
+use crate::render::{Output, note};
+use crate::units;
+use roundtable_client::report::plural::counted;
+use roundtable_core::table::InputKind;
 
 /// Write a dataset
 #[derive(Debug, Args)]
@@ -66,7 +66,7 @@ impl Command for Put {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::command::parsed;
+    use crate::command::parsed;
 
     #[test]
     fn records_are_lines_unless_the_caller_says_otherwise() {

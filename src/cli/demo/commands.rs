@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use super::{GREETING, SWARM};
-use crate::cli::connect::Target;
+use crate::connect::Target;
 
 /// The name of the installed program.
 const PROGRAM: &str = "roundtable";

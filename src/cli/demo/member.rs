@@ -11,11 +11,11 @@ use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 use super::SWARM;
-use crate::cli::connect::{Target, secret};
-use crate::cli::exit::Failure;
-use crate::cli::render::write_line;
-use crate::id::NodeId;
-use crate::node::Node;
+use crate::connect::{Target, secret};
+use crate::exit::Failure;
+use crate::render::write_line;
+use roundtable_core::id::NodeId;
+use roundtable_node::Node;
 
 /// How long a node has to end by itself.
 const END_LIMIT: Duration = Duration::from_secs(2);

@@ -21,13 +21,13 @@ use super::render::{Output, note, write_line};
 use super::signals::Signals;
 use super::units::duration;
 use super::view::leads;
-use crate::client::{Lock, LockError, MAX_DEADLINE};
-use crate::future::{ALL_AT_ONCE, join_all};
-use crate::id::NodeId;
-use crate::node::running_here;
-use crate::report::layout::Layout;
-use crate::wire::SwarmView;
 use member::Member;
+use roundtable_client::client::{Lock, LockError, MAX_DEADLINE};
+use roundtable_client::connection::rendezvous::running_here;
+use roundtable_client::report::layout::Layout;
+use roundtable_core::future::{ALL_AT_ONCE, join_all};
+use roundtable_core::id::NodeId;
+use roundtable_core::wire::SwarmView;
 
 /// The swarm's name, also in the commands that are printed.
 const SWARM: &str = "demo";
@@ -278,8 +278,8 @@ fn lost(key: &str) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::command::parsed;
-    use crate::cli::testing::view;
+    use crate::command::parsed;
+    use crate::testing::view;
 
     #[test]
     fn the_demo_touches_no_other_swarm() {

@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::process::Command;
 
 use super::Finding;
-use crate::cli::units;
-use crate::time::{Clock, Timestamp};
+use crate::units;
+use roundtable_core::time::{Clock, Timestamp};
 
 /// The beginning of 2025 in Unix time: no clock that was ever set is before it.
 const EARLIEST_MS: u64 = 1_735_689_600_000;

@@ -10,11 +10,11 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::Finding;
-use crate::cli::connect::{Target, connection};
-use crate::cli::may_stop::statuses;
-use crate::cli::{state, units};
-use crate::future::{ALL_AT_ONCE, join_all, spawn_blocking};
-use crate::time::Clock;
+use crate::connect::{Target, connection};
+use crate::may_stop::statuses;
+use crate::{state, units};
+use roundtable_core::future::{ALL_AT_ONCE, join_all, spawn_blocking};
+use roundtable_core::time::Clock;
 
 /// Bytes of each write, as in a node's log.
 const WRITE_BYTES: usize = 4096;

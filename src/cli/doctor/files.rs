@@ -3,7 +3,7 @@
 use rustix::process::{Resource, getrlimit};
 
 use super::Finding;
-use crate::net::LinkBudget;
+use roundtable_client::net::LinkBudget;
 
 /// Enough for a node with a few hundred clients.
 const ENOUGH: u64 = 1024;

@@ -117,7 +117,7 @@ fn as_json(findings: &[Finding]) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::render::Format;
+    use crate::render::Format;
 
     #[test]
     fn a_finding_is_a_line_and_its_fix_another() {

@@ -9,7 +9,7 @@ use if_addrs::{IfOperStatus, Interface};
 use socket2::{Domain, Protocol, Socket, Type};
 
 use super::Finding;
-use crate::future::{ALL_AT_ONCE, join_all};
+use roundtable_core::future::{ALL_AT_ONCE, join_all};
 
 const GROUP: Ipv4Addr = Ipv4Addr::new(224, 0, 0, 251);
 const PORT: u16 = 5353;
@@ -35,7 +35,7 @@ struct Probe {
 }
 
 pub(super) async fn check() -> Finding {
-    if crate::net::Interfaces::read().is_ipv6_only() {
+    if roundtable_client::net::Interfaces::read().is_ipv6_only() {
         return Finding::note("mdns", "only IPv6: `up --lan` finds no machine that has IPv4 too", BY_ADDRESS);
     }
     let interfaces = match if_addrs::get_if_addrs() {

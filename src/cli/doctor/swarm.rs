@@ -4,22 +4,22 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Finding;
-use crate::cli::connect::{Target, connection};
-use crate::cli::may_stop::{MayStop, Obstacle, statuses};
-use crate::cli::view::{name, plain_address};
-use crate::client::{Client, Error};
-use crate::future::join_all;
-use crate::id::NodeId;
-use crate::net::{Interfaces, Ticket};
-use crate::node::{ConnectError, Connection};
-use crate::report::health::Health;
-use crate::report::layout::Layout;
-use crate::report::missing::QuorumLoss;
-use crate::report::names::named_view;
-use crate::report::rivals;
-use crate::report::units::first_few;
-use crate::report::view::needs_link;
-use crate::wire::{Diagnosis, MemberView, NodeStatus, SwarmView};
+use crate::connect::{Target, connection};
+use crate::may_stop::{MayStop, Obstacle, statuses};
+use crate::view::{name, plain_address};
+use roundtable_client::client::{Client, Error};
+use roundtable_client::net::{Interfaces, Ticket};
+use roundtable_client::report::health::Health;
+use roundtable_client::report::layout::Layout;
+use roundtable_client::report::missing::QuorumLoss;
+use roundtable_client::report::names::named_view;
+use roundtable_client::report::rivals;
+use roundtable_client::report::units::first_few;
+use roundtable_client::report::view::needs_link;
+use roundtable_core::future::join_all;
+use roundtable_core::id::NodeId;
+use roundtable_core::wire::{Diagnosis, MemberView, NodeStatus, SwarmView};
+use roundtable_node::{ConnectError, Connection};
 
 /// Members that are dialled, all at the same time.
 const MAX_DIALLED: usize = 32;
@@ -253,7 +253,7 @@ fn named(troubles: &[String]) -> String {
 mod tests {
     use super::super::Severity;
     use super::*;
-    use crate::cli::testing::{node, status, view};
+    use crate::testing::{node, status, view};
 
     /// Three members, of which the first runs here, with these links.
     fn reading(links: [&[u8]; 3]) -> SwarmReading {
@@ -284,9 +284,9 @@ mod tests {
     #[test]
     fn the_fix_fits_the_cause() {
         let mut reading = reading([&[2], &[1, 3], &[2]]);
-        let unknown = crate::net::UnknownHost.to_string();
+        let unknown = roundtable_client::net::UnknownHost.to_string();
         for (reason, part) in
-            [(&*unknown, "getent"), (crate::net::STRANGER, "login"), ("no answer", "firewall")]
+            [(&*unknown, "getent"), (roundtable_client::net::STRANGER, "login"), ("no answer", "firewall")]
         {
             reading.dialled[2].1 = Err(reason.to_owned());
             assert!(reach(&reading).fix.unwrap().contains(part), "{reason}");

@@ -15,9 +15,9 @@ use tokio::signal::unix::{self, SignalKind};
 use super::family::{self, Family};
 use super::watchdog::{self, Deadlines, Watchdog};
 use super::{GRACE_SHARE, terminal};
-use crate::cli::render::Output;
-use crate::client::LockGuard;
-use crate::time::{Clock, Timestamp};
+use crate::render::Output;
+use roundtable_client::client::LockGuard;
+use roundtable_core::time::{Clock, Timestamp};
 
 /// The watchdog learns of renewals at least this often per lease.
 const REPORTS_PER_LEASE: u32 = 10;

@@ -29,7 +29,7 @@ use super::exit::{Code, Failure};
 use super::render::{Output, note, printable};
 use super::signals::Signals;
 use super::units::{parse_duration, parse_positive_duration};
-use crate::client::{LockError, LockGuard};
+use roundtable_client::client::{LockError, LockGuard};
 
 /// Time to send the last message when the wait is interrupted.
 const SEND_TIME: Duration = Duration::from_millis(100);

@@ -20,9 +20,9 @@ use rustix::process::{Pid, Signal, getpgrp, getpid, getppid, kill_process};
 
 use super::family::Family;
 use super::{cannot_run, terminal};
-use crate::cli::exit::Code;
-use crate::cli::render::Format;
-use crate::time::{Clock, Timestamp};
+use crate::exit::Code;
+use crate::render::Format;
+use roundtable_core::time::{Clock, Timestamp};
 
 /// The first arguments that select the helpers.
 const WATCHDOG: &str = "--lock-watchdog";
@@ -88,7 +88,7 @@ fn helper(role: &str) -> io::Result<Command> {
 }
 
 /// Does the work of a helper, if these are the arguments of one.
-pub(in crate::cli) fn run_helper(args: &[OsString]) -> Option<ExitCode> {
+pub(crate) fn run_helper(args: &[OsString]) -> Option<ExitCode> {
     let pid = |arg: &OsString| Pid::from_raw(arg.to_str()?.parse().ok().filter(|id| *id > 0)?);
     match args {
         [_, role, command, caller, mark, grace] if role == WATCHDOG => {

@@ -3,13 +3,13 @@
 
 use std::ffi::OsString;
 
-use crate::cli::exit::{Code, Failure};
-use crate::cli::location::{Input, Location, Passage};
-use crate::cli::table::{TableOptions, format_of_rows};
-use crate::dataset::Format;
-use crate::sort::Key;
-use crate::table::{By, Compare, Converter, Purpose};
-use crate::text::Encoding;
+use crate::exit::{Code, Failure};
+use crate::location::{Input, Location, Passage};
+use crate::table::{TableOptions, format_of_rows};
+use roundtable_core::dataset::Format;
+use roundtable_core::sort::Key;
+use roundtable_core::table::{By, Compare, Converter, Purpose};
+use roundtable_core::text::Encoding;
 
 /// A program with its arguments.
 pub(super) struct Call {

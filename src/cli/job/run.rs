@@ -12,20 +12,20 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::builtin::Call;
-use crate::cli::command::Command;
-use crate::cli::connect::{Target, connect};
-use crate::cli::copy::{interrupted, summary_json};
-use crate::cli::exit::{Code, Failure};
-use crate::cli::location::{Input, Location, Passage, Staged, output_location, with_datasets};
-use crate::cli::progress::bar;
-use crate::cli::render::Output;
-use crate::cli::table::TableOptions;
-use crate::cli::units::{self, parse_bytes, parse_positive_duration};
-use crate::compute::{Limits, MAX_COMPONENT_BYTES, ProgramName};
-use crate::dataset::Format;
-use crate::jobs::{Job, JobError, JobProgress, JobStage, JobSummary, UploadError};
-use crate::report::plural::counted;
-use crate::text::Encoding;
+use crate::command::Command;
+use crate::connect::{Target, connect};
+use crate::copy::{interrupted, summary_json};
+use crate::exit::{Code, Failure};
+use crate::location::{Input, Location, Passage, Staged, output_location, with_datasets};
+use crate::progress::bar;
+use crate::render::Output;
+use crate::table::TableOptions;
+use crate::units::{self, parse_bytes, parse_positive_duration};
+use roundtable_client::jobs::{Job, JobError, JobProgress, JobStage, JobSummary, UploadError};
+use roundtable_client::report::plural::counted;
+use roundtable_core::compute::{Limits, MAX_COMPONENT_BYTES, ProgramName};
+use roundtable_core::dataset::Format;
+use roundtable_core::text::Encoding;
 
 /// Name prefix of the temporary datasets of `job run`.
 const TEMPORARY: &str = ".run/";
@@ -288,7 +288,7 @@ impl From<UploadError> for Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::command::parsed;
+    use crate::command::parsed;
 
     #[test]
     fn a_program_runs_over_data_or_keys() {

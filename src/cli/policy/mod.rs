@@ -14,8 +14,8 @@ pub(super) use replicas::{Replicas, note_other_count, parse_count};
 use super::connect::Client;
 use super::exit::{Code, Failure};
 use super::render::note;
-use crate::ring::PolicyChange;
-use crate::wire::{ChangePolicy, NodeStatus, PartitionStatus, SwarmView};
+use roundtable_core::ring::PolicyChange;
+use roundtable_core::wire::{ChangePolicy, NodeStatus, PartitionStatus, SwarmView};
 
 /// How long a member has to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);

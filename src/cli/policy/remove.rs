@@ -6,19 +6,19 @@ use clap::Args;
 use serde_json::json;
 
 use super::{ANSWER_LIMIT, apply};
-use crate::blocks::incomplete_on;
-use crate::cli::command::Command;
-use crate::cli::connect::{Client, Target, connect};
-use crate::cli::exit::{Code, Failure};
-use crate::cli::render::{Output, visible};
-use crate::cli::select::choose;
-use crate::cli::units;
-use crate::cli::view::name;
-use crate::id::NodeId;
-use crate::report::missing::without_majority;
-use crate::report::names::named_view;
-use crate::ring::PolicyChange;
-use crate::wire::{NodeStatus, SwarmView};
+use crate::command::Command;
+use crate::connect::{Client, Target, connect};
+use crate::exit::{Code, Failure};
+use crate::render::{Output, visible};
+use crate::select::choose;
+use crate::units;
+use crate::view::name;
+use roundtable_client::blocks::incomplete_on;
+use roundtable_client::report::missing::without_majority;
+use roundtable_client::report::names::named_view;
+use roundtable_core::id::NodeId;
+use roundtable_core::ring::PolicyChange;
+use roundtable_core::wire::{NodeStatus, SwarmView};
 
 /// Take a dead or stopped node out of the swarm for good
 #[derive(Debug, Args)]
@@ -28,7 +28,7 @@ partition has no quorum without the node, or if a dataset needs its blocks.
 
 The secret stays the same. If the node starts again on its directory, it joins as a new one. A node that runs should \
 `leave`; for a stolen machine, use `expel`. To delete a key, use `del`.")]
-pub(in crate::cli) struct Remove {
+pub(crate) struct Remove {
     /// The node's name, or the end of its id
     node: String,
 }

@@ -6,19 +6,19 @@ use clap::Args;
 use serde_json::json;
 
 use super::{ANSWER_LIMIT, apply};
-use crate::cli::command::Command;
-use crate::cli::connect::{Client, Target, connect};
-use crate::cli::exit::{Code, Failure};
-use crate::cli::render::{Output, note};
-use crate::cli::units;
-use crate::cli::view::name;
-use crate::id::NodeId;
-use crate::node::Node;
-use crate::report::layout::replica_count;
-use crate::report::missing::without_majority;
-use crate::report::names::named_view;
-use crate::ring::{PolicyChange, ReplicaCount};
-use crate::wire::{NodeStatus, SwarmView};
+use crate::command::Command;
+use crate::connect::{Client, Target, connect};
+use crate::exit::{Code, Failure};
+use crate::render::{Output, note};
+use crate::units;
+use crate::view::name;
+use roundtable_client::report::layout::replica_count;
+use roundtable_client::report::missing::without_majority;
+use roundtable_client::report::names::named_view;
+use roundtable_core::id::NodeId;
+use roundtable_core::ring::{PolicyChange, ReplicaCount};
+use roundtable_core::wire::{NodeStatus, SwarmView};
+use roundtable_node::Node;
 
 /// Show or change the number of replicas: 3 or 5
 #[derive(Debug, Args)]
@@ -27,13 +27,13 @@ With 3 replicas, any one node may fail. With 5 replicas and at least 5 nodes, an
 thirds more memory and disk space, and a write waits for three nodes.
 
 The swarm serves during a change. The command waits for the partitions; datasets follow in the background.")]
-pub(in crate::cli) struct Replicas {
+pub(crate) struct Replicas {
     /// Keep this many from now on
     #[arg(value_parser = parse_count)]
     count: Option<ReplicaCount>,
 }
 
-pub(in crate::cli) fn parse_count(text: &str) -> Result<ReplicaCount, &'static str> {
+pub(crate) fn parse_count(text: &str) -> Result<ReplicaCount, &'static str> {
     match text.trim() {
         "3" => Ok(ReplicaCount::Three),
         "5" => Ok(ReplicaCount::Five),
@@ -104,7 +104,7 @@ async fn change(client: &Client, view: &SwarmView, count: ReplicaCount) -> Resul
 }
 
 /// Says so if the swarm of a node keeps another number of replicas than `up` was told.
-pub(in crate::cli) async fn note_other_count(node: &Node, told: Option<ReplicaCount>) {
+pub(crate) async fn note_other_count(node: &Node, told: Option<ReplicaCount>) {
     let Some(told) = told else { return };
     // By then it has heard from the members.
     node.ready().await;

@@ -24,11 +24,11 @@ use super::exit::{Code, Failure};
 use super::render::{Output, note};
 use super::units;
 use super::view::name;
-use crate::client::{Error, Map};
-use crate::id::{NodeId, PartitionId};
-use crate::report::plural::some_of;
-use crate::ring::Span;
-use crate::wire::SwarmView;
+use roundtable_client::client::{Error, Map};
+use roundtable_client::report::plural::some_of;
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::ring::Span;
+use roundtable_core::wire::SwarmView;
 use survey::{ANSWER_LIMIT, Findings, Outage, Survey};
 
 /// How long a partition must have been without quorum: longer than any failover, and longer than a node refuses to
@@ -65,7 +65,7 @@ impl Command for Recover {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
         let client = session.client.with_deadline(ANSWER_LIMIT);
-        crate::report::names::learn(&session.client).await;
+        roundtable_client::report::names::learn(&session.client).await;
         let first = session.client.map().await?;
         // While the swarm grows, children have the numbers after those of their parents.
         let numbers = if first.is_growing() { 2 * first.partitions } else { first.partitions };

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::survey::{Findings, Outage, Survey};
-use crate::cli::units;
-use crate::cli::view::{missing_json, missing_text, name};
-use crate::id::{NodeId, PartitionId};
-use crate::report::json::ids;
-use crate::report::plural::counted;
-use crate::wire::PartitionStatus;
+use crate::units;
+use crate::view::{missing_json, missing_text, name};
+use roundtable_client::report::json::ids;
+use roundtable_client::report::plural::counted;
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::wire::PartitionStatus;
 
 impl Survey {
     /// The survey and its findings as text.

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 
-use crate::cli::connect::Client;
-use crate::cli::exit::Failure;
-use crate::id::{NodeId, PartitionId};
-use crate::membership::MemberState;
-use crate::report::layout::Layout;
-use crate::wire::{MemberView, NodeStatus, PartitionStatus, SwarmState, SwarmView};
+use crate::connect::Client;
+use crate::exit::Failure;
+use roundtable_client::report::layout::Layout;
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::membership::MemberState;
+use roundtable_core::wire::{MemberView, NodeStatus, PartitionStatus, SwarmState, SwarmView};
 
 /// How long a member has to answer one survey.
 pub(super) const ANSWER_LIMIT: Duration = Duration::from_secs(2);

@@ -6,11 +6,11 @@ use serde_json::json;
 
 use super::survey::{Findings, Outage, Remains, Survey, learn};
 use super::{Action, Recover};
-use crate::cli::testing::{self, node, replica};
-use crate::cli::view::name;
-use crate::id::{NodeId, PartitionId, SwarmId};
-use crate::membership::MemberState;
-use crate::wire::{MemberView, NodeStatus, PartitionStatus, SwarmState, SwarmView};
+use crate::testing::{self, node, replica};
+use crate::view::name;
+use roundtable_core::id::{NodeId, PartitionId, SwarmId};
+use roundtable_core::membership::MemberState;
+use roundtable_core::wire::{MemberView, NodeStatus, PartitionStatus, SwarmState, SwarmView};
 
 fn member(number: u8) -> MemberView {
     MemberView { state: MemberState::Dead, since_ms: Some(182_000), ..testing::member(number) }

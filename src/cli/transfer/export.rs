@@ -11,17 +11,17 @@ use indicatif::ProgressBar;
 use super::line::{self, Shown};
 use super::saved;
 use super::writer::named;
-use crate::cli::command::Command;
-use crate::cli::connect::{Client, Target, connect};
-use crate::cli::exit::Failure;
-use crate::cli::progress::counting;
-use crate::cli::render::Output;
-use crate::client::{Error, unexpected};
-use crate::future::{ALL_AT_ONCE, try_join_all};
-use crate::report::plural::counted;
-use crate::state_machine::collection::{Action, AnyEntry, Head, MAX_NAMED, Span};
-use crate::state_machine::logged::Kind;
-use crate::state_machine::{Answer, Database, Edits, Key, Query, strings};
+use crate::command::Command;
+use crate::connect::{Client, Target, connect};
+use crate::exit::Failure;
+use crate::progress::counting;
+use crate::render::Output;
+use roundtable_client::client::{Error, unexpected};
+use roundtable_client::report::plural::counted;
+use roundtable_core::future::{ALL_AT_ONCE, try_join_all};
+use roundtable_core::state_machine::collection::{Action, AnyEntry, Head, MAX_NAMED, Span};
+use roundtable_core::state_machine::logged::Kind;
+use roundtable_core::state_machine::{Answer, Database, Edits, Key, Query, strings};
 
 /// Keys that are read at the same time, in a database that has no scan of values.
 const CONCURRENT_KEYS: usize = 64;
@@ -37,7 +37,7 @@ Examples:
 Each line has a key, its value and the time that it has left to live, for `import`. Bytes that are not UTF-8 are \
 in Base64. This is not a snapshot, and has no versions and fencing tokens: for those, use `backup`. Only the \
 keys of a swarm's database 0 are in order.")]
-pub(in crate::cli) struct Export {
+pub(crate) struct Export {
     /// Print only keys that begin with this
     #[arg(default_value = "", hide_default_value = true)]
     prefix: OsString,

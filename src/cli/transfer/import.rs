@@ -13,14 +13,14 @@ use serde_json::json;
 use super::queue::{ImportQueue, Sink, SourceItem};
 use super::redis::{RedisAddress, RedisSource};
 use super::writer::{ImportTally, ImportWriter, named};
-use crate::cli::command::Command;
-use crate::cli::connect::{Target, connect};
-use crate::cli::exit::Failure;
-use crate::cli::progress::counting;
-use crate::cli::render::Output;
-use crate::cli::signals::Signals;
-use crate::future::spawn_blocking;
-use crate::report::plural::counted;
+use crate::command::Command;
+use crate::connect::{Target, connect};
+use crate::exit::Failure;
+use crate::progress::counting;
+use crate::render::Output;
+use crate::signals::Signals;
+use roundtable_client::report::plural::counted;
+use roundtable_core::future::spawn_blocking;
 
 /// Write the keys of a file, or copy those of a Redis
 #[derive(Debug, Args)]
@@ -34,7 +34,7 @@ use crate::report::plural::counted;
 Replaces keys of the same name, and leaves all others. Times to live count from now. If a line of a file is invalid, nothing is written; from a pipe, the lines before it are. After an interruption, import again.
 
 Of a Redis or Valkey, it copies all databases or the one in the address, and only reads there. Keys that change meanwhile may be old. It names each key that it leaves out, and then exits with 1."#)]
-pub(in crate::cli) struct Import {
+pub(crate) struct Import {
     #[arg(
         help = "JSON objects or an array of them, `-` for standard input, or redis://[USER@]HOST[:PORT][/DATABASE]"
     )]

@@ -16,9 +16,9 @@ use super::line::{self, BytesEncoding, MAX_LINE_BYTES};
 use super::queue::{Sink, SourceItem};
 use super::record::{ImportWrite, Record};
 use super::writer::named;
-use crate::client::backup::MAGIC;
-use crate::state_machine::Key;
-use crate::text::Reader;
+use roundtable_client::client::backup::MAGIC;
+use roundtable_core::state_machine::Key;
+use roundtable_core::text::Reader;
 
 const REDIS_DUMP: &str = "this is a dump of Redis. Let a Redis load it: `redis-server --port 6390 --dir DIRECTORY \
                           --dbfilename FILE`. Then run `roundtable import redis://127.0.0.1:6390`";
@@ -233,7 +233,7 @@ impl JsonKeys<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state_machine::logged::Change;
+    use roundtable_core::state_machine::logged::Change;
 
     fn found(input: impl Read + Send) -> Result<Vec<String>, String> {
         let mut all = Vec::new();

@@ -16,9 +16,9 @@ use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
 use super::record::Record;
-use crate::state_machine::collection::{Head, Score, id_text, parse_id, split_id};
-use crate::state_machine::logged::Kind;
-use crate::state_machine::{Database, Key, MAX_VALUE_BYTES, joined, strings};
+use roundtable_core::state_machine::collection::{Head, Score, id_text, parse_id, split_id};
+use roundtable_core::state_machine::logged::Kind;
+use roundtable_core::state_machine::{Database, Key, MAX_VALUE_BYTES, joined, strings};
 
 /// Longest line, in bytes: JSON takes up to six for one.
 pub(super) const MAX_LINE_BYTES: usize = 8 * MAX_VALUE_BYTES;
@@ -248,10 +248,10 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::client::Entry;
-    use crate::id::Version;
-    use crate::state_machine::logged::Change;
-    use crate::state_machine::{MAX_KEY_BYTES, push_string};
+    use roundtable_client::client::Entry;
+    use roundtable_core::id::Version;
+    use roundtable_core::state_machine::logged::Change;
+    use roundtable_core::state_machine::{MAX_KEY_BYTES, push_string};
 
     /// What the import of a line writes.
     fn written(line: &str) -> Result<(Key, Kind, Vec<u8>, Option<u64>), String> {
@@ -316,9 +316,13 @@ mod tests {
 
     #[test]
     fn a_line_of_scan_is_read() {
-        let entry =
-            Entry { value: vec![0xff], kind: crate::client::Kind::String, version: Version(7), ttl_ms: None };
-        let line = crate::cli::entry::entry_json(b"k", &entry.into()).to_string();
+        let entry = Entry {
+            value: vec![0xff],
+            kind: roundtable_client::client::Kind::String,
+            version: Version(7),
+            ttl_ms: None,
+        };
+        let line = crate::entry::entry_json(b"k", &entry.into()).to_string();
         assert_eq!(written(&line).unwrap().2, [0xff]);
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::{Semaphore, mpsc};
 
 use super::record::ImportWrite;
-use crate::state_machine::Key;
+use roundtable_core::state_machine::Key;
 
 /// What a source may read ahead. The writer holds as much again.
 const MAX_ITEMS: usize = 16 * 1024;

@@ -2,9 +2,9 @@
 //!
 //! A node does nothing else while it applies a write. So a large collection takes many short ones.
 
-use crate::state_machine::collection::{Action, Head, NewId, PIECE_BYTES, arrange, split_id};
-use crate::state_machine::logged::{Change, Kind};
-use crate::state_machine::{Edits, Key, MAX_KEY_BYTES, MAX_PART_BYTES, MAX_VALUE_BYTES, joined};
+use roundtable_core::state_machine::collection::{Action, Head, NewId, PIECE_BYTES, arrange, split_id};
+use roundtable_core::state_machine::logged::{Change, Kind};
+use roundtable_core::state_machine::{Edits, Key, MAX_KEY_BYTES, MAX_PART_BYTES, MAX_VALUE_BYTES, joined};
 
 /// Most elements that one write adds to a collection.
 const PIECE_ELEMENTS: usize = 512;
@@ -179,7 +179,7 @@ fn adding(kind: Kind, elements: &[Vec<u8>]) -> Edits {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state_machine::collection::Collection;
+    use roundtable_core::state_machine::collection::Collection;
 
     #[test]
     fn a_large_collection_is_made_by_short_writes() {

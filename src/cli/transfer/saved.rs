@@ -9,16 +9,16 @@ use tokio::fs::File;
 
 use super::export::Lines;
 use super::line::Shown;
-use crate::cli::backup::{BackupDetailsJson, BackupJson, warn_if_stale, with_datasets};
-use crate::cli::exit::Failure;
-use crate::cli::progress::copying;
-use crate::cli::render::{Output, note, visible};
-use crate::client::FileError;
-use crate::client::backup::{BackupContents, BackupMethod, BackupReader};
-use crate::dataset::SCRIPT_PREFIX;
-use crate::report::plural::counted;
-use crate::state_machine::logged::Kind;
-use crate::state_machine::{Database, Imported};
+use crate::backup::{BackupDetailsJson, BackupJson, warn_if_stale, with_datasets};
+use crate::exit::Failure;
+use crate::progress::copying;
+use crate::render::{Output, note, visible};
+use roundtable_client::client::FileError;
+use roundtable_client::client::backup::{BackupContents, BackupMethod, BackupReader};
+use roundtable_client::report::plural::counted;
+use roundtable_core::dataset::SCRIPT_PREFIX;
+use roundtable_core::state_machine::logged::Kind;
+use roundtable_core::state_machine::{Database, Imported};
 
 /// Prints the keys that have a prefix in these databases.
 pub(super) async fn print(

@@ -8,14 +8,14 @@ use indicatif::ProgressBar;
 
 use super::queue::{ImportQueue, SourceItem};
 use super::record::ImportWrite;
-use crate::cli::connect::Client;
-use crate::cli::exit::{Code, Failure};
-use crate::cli::render::{note, printable};
-use crate::cli::signals::Signals;
-use crate::client::{Error, PartitionRef, unexpected};
-use crate::future::{ALL_AT_ONCE, join_all};
-use crate::state_machine::logged::{Change, Condition};
-use crate::state_machine::{
+use crate::connect::Client;
+use crate::exit::{Code, Failure};
+use crate::render::{note, printable};
+use crate::signals::Signals;
+use roundtable_client::client::{Error, PartitionRef, unexpected};
+use roundtable_core::future::{ALL_AT_ONCE, join_all};
+use roundtable_core::state_machine::logged::{Change, Condition};
+use roundtable_core::state_machine::{
     Abort, Key, MAX_IMPORTED, MAX_IMPORTED_BYTES, Operation, Part, Reply, Transacted,
 };
 

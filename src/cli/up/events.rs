@@ -4,13 +4,14 @@ use std::io;
 
 use serde_json::Value;
 
-use crate::cli::event::EventJson;
-use crate::cli::render::Output;
-use crate::cli::units;
-use crate::cli::view::{name, plain_address};
-use crate::node::{DEFAULT_SWARM, MemberChange, NodeEvent};
-use crate::report::json::ids;
-use crate::report::plural::counted;
+use crate::event::EventJson;
+use crate::exit::unlisted;
+use crate::render::Output;
+use crate::units;
+use crate::view::{name, plain_address};
+use roundtable_client::report::json::ids;
+use roundtable_client::report::plural::counted;
+use roundtable_node::{DEFAULT_SWARM, MemberChange, NodeEvent};
 
 /// Prints events; knows what they do not say.
 #[derive(Debug)]
@@ -26,6 +27,7 @@ impl EventPrinter {
         output.answer(|| self.text(event), || self.json(event))
     }
 
+    #[deny(clippy::wildcard_enum_match_arm)]
     fn text(&self, event: &NodeEvent) -> String {
         match event {
             NodeEvent::Listening(address) => format!("listening on {}", plain_address(address)),
@@ -119,6 +121,7 @@ impl EventPrinter {
             NodeEvent::NotLeft { reason } => format!("not left: {reason}"),
             NodeEvent::Lost { what } => format!("lost: no other node could take over {what}"),
             NodeEvent::Left => "left".to_owned(),
+_ => unlisted(),
         }
     }
 
@@ -133,6 +136,7 @@ impl EventPrinter {
         }
     }
 
+    #[deny(clippy::wildcard_enum_match_arm)]
     fn json(&self, event: &NodeEvent) -> Value {
         let event = match event {
             NodeEvent::Listening(address) => EventJson::Listening { address },
@@ -181,12 +185,14 @@ impl EventPrinter {
             NodeEvent::NotLeft { reason } => EventJson::NotLeft { reason },
             NodeEvent::Lost { what } => EventJson::Lost { what },
             NodeEvent::Left => EventJson::Left,
+            _ => unlisted(),
         };
         event.json()
     }
 }
 
 /// A sign, and the words after the node's name.
+#[deny(clippy::wildcard_enum_match_arm)]
 fn words(change: MemberChange) -> (char, &'static str) {
     match change {
         MemberChange::Joined => ('+', ""),
@@ -195,9 +201,11 @@ fn words(change: MemberChange) -> (char, &'static str) {
         MemberChange::Draining => ('~', " is leaving"),
         MemberChange::Died => ('-', " is dead"),
         MemberChange::Left => ('-', " left"),
+        _ => unlisted(),
     }
 }
 
+#[deny(clippy::wildcard_enum_match_arm)]
 fn change_name(change: MemberChange) -> &'static str {
     match change {
         MemberChange::Joined => "joined",
@@ -206,13 +214,14 @@ fn change_name(change: MemberChange) -> &'static str {
         MemberChange::Draining => "draining",
         MemberChange::Died => "died",
         MemberChange::Left => "left",
+        _ => unlisted(),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::{NodeId, SwarmId};
+    use roundtable_core::id::{NodeId, SwarmId};
 
     fn printer(is_on_network: bool) -> EventPrinter {
         EventPrinter { swarm: "default".to_owned(), is_on_network }

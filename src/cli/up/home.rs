@@ -13,14 +13,14 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::quorum::Cure;
-use crate::cli::exit::Failure;
-use crate::cli::state;
-use crate::hidden::Hidden;
-use crate::id::{NodeId, SwarmId};
-use crate::node::{DEFAULT_SWARM, DataError, KeptNode, NodeBuilder, REPLICAS, StartError};
-use crate::report::plural::counted;
-use crate::storage::OpenError;
-use crate::time::Clock;
+use crate::exit::Failure;
+use crate::state;
+use roundtable_client::report::plural::counted;
+use roundtable_core::hidden::Hidden;
+use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::storage::OpenError;
+use roundtable_core::time::Clock;
+use roundtable_node::{DEFAULT_SWARM, DataError, KeptNode, NodeBuilder, REPLICAS, StartError};
 
 /// Suffix of a directory that `up` no longer takes.
 const SET_ASIDE: &str = ".kept";
@@ -454,7 +454,7 @@ mod tests {
     #[test]
     fn data_with_a_secret_is_not_shown_to_everyone() {
         let mut private = directory(1, 7);
-        private.node.as_mut().expect("readable").secret = Some(crate::net::Secret::random());
+        private.node.as_mut().expect("readable").secret = Some(roundtable_client::net::Secret::random());
         assert_eq!(tried(&HomeRequest { open: true, ..plain() }, &[private.clone()], 1), ["/2"]);
         assert_eq!(tried(&plain(), &[private], 1), ["/1"]);
     }

@@ -38,20 +38,21 @@ use super::signals::Signals;
 use super::tls::Tls;
 use super::units::{parse_bytes, parse_duration};
 use super::view::{name, plain_address};
-use crate::cli::event::EventJson;
-use crate::hidden::Hidden;
-use crate::net::{AddressError, Ticket, canonical};
-use crate::node::{
-    DataError, KeptNode, MIN_JOB_MEMORY, MIN_MEMORY_LIMIT, Node, NodeBuilder, NodeEvent, Reach, StartError,
-    machine_id, running_beside, running_here, swarms_here,
-};
-use crate::report::json::merged;
-use crate::ring::{DomainName, ReplicaCount, ZoneError};
-use crate::storage::DataDir;
-use crate::wire::NodeName;
+use crate::event::EventJson;
 use events::EventPrinter;
 use home::{Home, Storage};
 use nearby::OtherSwarms;
+use roundtable_client::connection::rendezvous::{running_beside, running_here, swarms_here};
+use roundtable_client::net::{AddressError, Ticket, canonical};
+use roundtable_client::report::json::merged;
+use roundtable_core::hidden::Hidden;
+use roundtable_core::ring::{DomainName, ReplicaCount, ZoneError};
+use roundtable_core::storage::DataDir;
+use roundtable_core::wire::NodeName;
+use roundtable_node::{
+    DataError, KeptNode, MIN_JOB_MEMORY, MIN_MEMORY_LIMIT, Node, NodeBuilder, NodeEvent, Reach, StartError,
+    machine_id,
+};
 use screen::Screen;
 
 /// How long to wait for another node that is starting or stopping.
@@ -276,8 +277,8 @@ impl Command for Up {
 
 /// The ports for Redis and HTTP clients, before they serve.
 struct Ports {
-    redis: Option<crate::redis::Listener>,
-    http: Option<crate::http::Listener>,
+    redis: Option<roundtable_ports::redis::Listener>,
+    http: Option<roundtable_ports::http::Listener>,
     has_tls: bool,
 }
 
@@ -428,7 +429,7 @@ async fn stop_node(node: &Node, storage: &Storage) {
 }
 
 /// Lets the clients of a port have the answers that they wait for, while the node can still give them.
-async fn stop(redis: Option<crate::redis::Server>, http: Option<crate::http::Server>) {
+async fn stop(redis: Option<roundtable_ports::redis::Server>, http: Option<roundtable_ports::http::Server>) {
     if let Some(server) = redis {
         server.stop().await;
     }
@@ -760,7 +761,7 @@ fn introduce(node: &Node, storage: &Storage, output: Output) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::command::parsed;
+    use crate::command::parsed;
 
     #[test]
     fn a_node_listens_where_its_flags_say() {

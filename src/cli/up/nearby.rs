@@ -13,15 +13,15 @@ use futures::stream::FuturesUnordered;
 use tokio::time::sleep;
 
 use super::events::EventPrinter;
-use crate::cli::code::redeemed;
-use crate::cli::event::EventJson;
-use crate::cli::exit::{Code as Exit, Failure};
-use crate::cli::render::{Output, note};
-use crate::future::spawn_blocking;
-use crate::hidden::Hidden;
-use crate::id::SwarmId;
-use crate::invite::{Code, SwarmNearby, look_for, swarm_at};
-use crate::node::NodeEvent;
+use crate::code::redeemed;
+use crate::event::EventJson;
+use crate::exit::{Code as Exit, Failure};
+use crate::render::{Output, note};
+use roundtable_client::invite::{Code, SwarmNearby, look_for, swarm_at};
+use roundtable_core::future::spawn_blocking;
+use roundtable_core::hidden::Hidden;
+use roundtable_core::id::SwarmId;
+use roundtable_node::NodeEvent;
 
 /// How long to look. Most machines answer within 0.1 s, but some sleep between two packets of a wireless network.
 const WINDOW: Duration = Duration::from_millis(1500);
@@ -52,7 +52,7 @@ impl OtherSwarms {
     ) -> Result<Option<Hidden<String>>, Failure> {
         note(&format!("looking for a swarm `{name}` on this network ({:.1} s)", WINDOW.as_secs_f64()));
         let found = look_for(name, WINDOW).await.unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot look for other nodes on the network");
+            roundtable_core::log::warn!(%error, "cannot look for other nodes on the network");
             None
         });
         let Some(found) = found else { return Ok(None) };

@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::cli::may_stop::statuses;
-use crate::cli::units;
-use crate::cli::view::is_small;
-use crate::id::{NodeId, PartitionId};
-use crate::node::Node;
-use crate::report::layout::Layout;
-use crate::report::missing::QuorumLoss;
-use crate::report::names::named_view;
-use crate::report::rivals::diagnose;
-use crate::wire::{NodeStatus, PartitionStatus};
+use crate::may_stop::statuses;
+use crate::units;
+use crate::view::is_small;
+use roundtable_client::report::layout::Layout;
+use roundtable_client::report::missing::QuorumLoss;
+use roundtable_client::report::names::named_view;
+use roundtable_client::report::rivals::diagnose;
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::wire::{NodeStatus, PartitionStatus};
+use roundtable_node::Node;
 
 /// What brings the quorum back.
 #[derive(Debug, Default)]
@@ -119,7 +119,7 @@ fn lost_without(node: NodeId, statuses: &[NodeStatus]) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::testing::{node, replica, status};
+    use crate::testing::{node, replica, status};
 
     /// The statuses of running nodes. Each partition is given by its voters.
     fn running(nodes: &[u8], partitions: &[&[u8]], has_quorum: bool) -> Vec<NodeStatus> {

@@ -6,15 +6,15 @@ use std::time::Duration;
 use indicatif::ProgressDrawTarget;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-use crate::cli::may_stop::{MayStop, MayStopWatch, Obstacle};
-use crate::cli::progress::Live;
-use crate::cli::render::Output;
-use crate::cli::view::{alive, name, plain_address, standing};
-use crate::client::Client;
-use crate::id::NodeId;
-use crate::node::DEFAULT_SWARM;
-use crate::report::names::named_view;
-use crate::wire::{MemberView, SwarmView};
+use crate::may_stop::{MayStop, MayStopWatch, Obstacle};
+use crate::progress::Live;
+use crate::render::Output;
+use crate::view::{alive, name, plain_address, standing};
+use roundtable_client::client::Client;
+use roundtable_client::report::names::named_view;
+use roundtable_core::id::NodeId;
+use roundtable_core::wire::{MemberView, SwarmView};
+use roundtable_node::DEFAULT_SWARM;
 
 /// Pause between two updates of the view.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -133,9 +133,9 @@ fn text(view: &SwarmView, may_stop: &str, output: Output) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::render::Format;
-    use crate::cli::testing::{node, view};
-    use crate::membership::MemberState;
+    use crate::render::Format;
+    use crate::testing::{node, view};
+    use roundtable_core::membership::MemberState;
 
     #[test]
     fn a_person_sees_who_is_there_and_whether_a_node_may_stop() {

@@ -1,6 +1,6 @@
 //! Events that a node reports to the program that runs it.
 
-use crate::id::{NodeId, PartitionId, SwarmId};
+use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 
 /// Something that happened to a node or its swarm.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub enum NodeEvent {
         expected: usize,
     },
     /// A member is linked from a host that it doesn't announce, and its addresses lead elsewhere. Probably it is behind a
-    /// forwarded port, and needs [`NodeBuilder::announce`](crate::node::NodeBuilder::announce).
+    /// forwarded port, and needs [`NodeBuilder::announce`](crate::NodeBuilder::announce).
     Unannounced {
         /// The member.
         node: NodeId,
@@ -68,7 +68,7 @@ pub enum NodeEvent {
         reason: String,
     },
     /// A client requested a restart, and the node is handing over its leaderships. The program should call
-    /// [`Node::stop`](crate::node::Node::stop) and end.
+    /// [`Node::stop`](crate::Node::stop) and end.
     Stopping,
     /// The swarm has a new secret: earlier tickets of members are void.
     SecretChanged,
@@ -135,7 +135,7 @@ pub enum NodeEvent {
         remaining: usize,
     },
     /// The node could not leave, because no other node can take over its data. If a client requested it, the node
-    /// stays a member; after [`Node::leave`](crate::node::Node::leave), it stops and keeps its data directory.
+    /// stays a member; after [`Node::leave`](crate::Node::leave), it stops and keeps its data directory.
     NotLeft {
         /// What it holds, as text.
         reason: String,
@@ -152,7 +152,7 @@ pub enum NodeEvent {
     StorageHangs,
     /// The disk finishes writes again.
     StorageAnswers,
-    /// The node holds no data in its swarm: see [`NodeBuilder::weight`](crate::node::NodeBuilder::weight). It may end at
+    /// The node holds no data in its swarm: see [`NodeBuilder::weight`](crate::NodeBuilder::weight). It may end at
     /// any time.
     WithoutData,
     /// At least half of the members with data keep it in memory. If they end without leaving, the data on this node's

@@ -3,12 +3,12 @@
 use std::net::SocketAddr;
 
 use super::{Core, LastCopies, NodeEvent, Output, Stage};
-use crate::hidden::Hidden;
-use crate::id::{NodeId, PartitionId, SwarmId};
-use crate::level::Level;
-use crate::ring::{Growth, PlacementPolicy, PolicyChange};
-use crate::time::Timestamp;
-use crate::wire::{
+use roundtable_core::hidden::Hidden;
+use roundtable_core::id::{NodeId, PartitionId, SwarmId};
+use roundtable_core::level::Level;
+use roundtable_core::ring::{Growth, PlacementPolicy, PolicyChange};
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{
     Description, Diagnosis, ExportCopy, MAX_SHOWN_MEMBERS, Member, MemoryStatus, NodeMetrics, NodeName,
     NodeStatus, Refusal, ReplicaCopies, StorageStatus, SwarmState, SwarmView,
 };

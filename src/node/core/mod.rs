@@ -25,19 +25,19 @@ pub(super) use search::Creation;
 pub(super) use swarm::{RememberedMember, TakesData};
 pub(super) use warnings::WarningLimiter;
 
-use crate::hidden::Hidden;
-use crate::id::{NodeId, PartitionId, SwarmId, Version};
-use crate::level::Level;
-use crate::replication::{self, Stored};
-use crate::ring::{
+use rivals::Rivals;
+use roundtable_core::hidden::Hidden;
+use roundtable_core::id::{NodeId, PartitionId, SwarmId, Version};
+use roundtable_core::level::Level;
+use roundtable_core::replication::{self, Stored};
+use roundtable_core::ring::{
     DomainName, Growth, Hosts, PartitionCount, PlacementPolicy, PolicyChange, ReplicaCount, Span,
 };
-use crate::time::Timestamp;
-use crate::wire::{
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{
     Hello, JobMetrics, Message, PartitionStatus, Refusal, Request, RequestMetrics, Response, StorageStatus,
     SwarmState,
 };
-use rivals::Rivals;
 use search::{SearchDecision, SwarmSearch};
 use swarm::{JoinedSwarm, LastCopies, LeaveProgress};
 
@@ -56,7 +56,7 @@ pub(super) struct CoreConfig {
     /// Name of the swarm.
     pub(super) name: String,
     /// The node's own name, for people.
-    pub(super) node_name: Option<crate::wire::NodeName>,
+    pub(super) node_name: Option<roundtable_core::wire::NodeName>,
     /// Number of partitions, if this node creates the swarm.
     pub(super) partitions: PartitionCount,
     /// Replicas of each partition, if this node creates the swarm.
@@ -507,12 +507,12 @@ impl Core {
         }
     }
 
-    /// Sets the status of the disk, for [`Status`](crate::wire::Status).
+    /// Sets the status of the disk, for [`Status`](roundtable_core::wire::Status).
     pub(super) fn note_storage(&mut self, status: StorageStatus) {
         self.storage = Some(status);
     }
 
-    /// Sets the counts of requests and jobs, for [`Metrics`](crate::wire::Metrics).
+    /// Sets the counts of requests and jobs, for [`Metrics`](roundtable_core::wire::Metrics).
     pub(super) fn note_counts(&mut self, requests: Vec<RequestMetrics>, jobs: Vec<JobMetrics>) {
         self.requests = requests;
         self.jobs = jobs;
@@ -689,7 +689,7 @@ impl Core {
         if self.config.replicas != ReplicaCount::default()
             && let Err(refusal) = swarm.change_policy(PolicyChange::Replicas(self.config.replicas), now)
         {
-            tracing::warn!(%refusal, "the new swarm keeps 3 replicas");
+            roundtable_core::log::warn!(%refusal, "the new swarm keeps 3 replicas");
         }
         self.begin(id, self.config.partitions, level);
         self.outputs.push_back(Output::Event(NodeEvent::Created(id)));

@@ -6,10 +6,10 @@
 
 use super::swarm::Translation;
 use super::{Core, Output, Stage};
-use crate::id::NodeId;
-use crate::level::Level;
-use crate::time::Timestamp;
-use crate::wire::{Hello, Message, NodeResponse, Request, Response, SwarmState};
+use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{Hello, Message, NodeResponse, Request, Response, SwarmState};
 
 impl Core {
     /// The level of the node's swarm; the lowest without one.

@@ -6,10 +6,10 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::{Core, NodeEvent, Output, Stage};
-use crate::id::SwarmId;
-use crate::ring::Growth;
-use crate::time::Timestamp;
-use crate::wire::{Member as _, Message};
+use roundtable_core::id::SwarmId;
+use roundtable_core::ring::Growth;
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{Member as _, Message};
 
 /// Time between the end of an attempt to dissolve this swarm and the next attempt.
 const ATTEMPT_RETRY: Duration = Duration::from_secs(2);

@@ -11,13 +11,13 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use super::{Core, Creation, HELLO_INTERVAL, NodeEvent, Output, Stage};
-use crate::id::{NodeId, SwarmId};
-use crate::level::Level;
-use crate::membership::MemberState;
-use crate::net::ip_in;
-use crate::report::rivals::warning;
-use crate::time::Timestamp;
-use crate::wire::{Hello, MAX_RIVALS, Member as _, Message, Rival, RivalKind};
+use roundtable_client::net::ip_in;
+use roundtable_client::report::rivals::warning;
+use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::level::Level;
+use roundtable_core::membership::MemberState;
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{Hello, MAX_RIVALS, Member as _, Message, Rival, RivalKind};
 
 /// How long evidence counts that comes as often as hellos.
 const SEEN_TTL: Duration = HELLO_INTERVAL.saturating_mul(3);
@@ -135,8 +135,8 @@ impl Core {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::KeyRule;
-    use crate::report::testing::node;
+    use roundtable_client::report::testing::node;
+    use roundtable_core::id::KeyRule;
 
     #[test]
     fn the_larger_swarm_prevails_and_then_the_older() {

@@ -14,10 +14,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::id::{NodeId, SwarmId};
-use crate::ring::PartitionCount;
-use crate::time::Timestamp;
-use crate::wire::{Hello, SwarmState};
+use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::ring::PartitionCount;
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{Hello, SwarmState};
 
 /// How long a node without a swarm waits for a linked peer's hello before it ignores the peer: long enough for a slow
 /// machine, and for a second hello if the first one is lost.
@@ -36,7 +36,7 @@ const MAX_WINDOWS: u32 = 10;
 
 /// Whether a node creates a swarm if it finds none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::node) enum Creation {
+pub(crate) enum Creation {
     /// Never: it was told to join.
     Never,
     /// Only if [`Core::set_may_create`](super::Core::set_may_create) says so: of the nodes on one machine, one does.
@@ -236,7 +236,7 @@ impl SwarmSearch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::Version;
+    use roundtable_core::id::Version;
 
     const WINDOW: Duration = Duration::from_secs(2);
 

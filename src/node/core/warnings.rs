@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::id::NodeId;
-use crate::time::Timestamp;
+use roundtable_core::id::NodeId;
+use roundtable_core::time::Timestamp;
 
 /// Least time between two warnings about a peer for the same reason.
 const INTERVAL: Duration = Duration::from_secs(10);

@@ -4,13 +4,13 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Data, DataError, SWARM_FILE, SwarmFile};
-use crate::codec::{decode, encode};
-use crate::hidden::Hidden;
-use crate::id::{NodeId, SwarmId};
-use crate::net::Secret;
-use crate::node::Reach;
-use crate::storage::DataDir;
+use super::{Data, DataError, SWARM_FILE, SwarmFile, or_full};
+use crate::Reach;
+use roundtable_client::net::Secret;
+use roundtable_core::codec::{decode, encode};
+use roundtable_core::hidden::Hidden;
+use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::storage::DataDir;
 
 /// The file of [`LastStart`].
 const START_FILE: &str = "start";
@@ -19,35 +19,36 @@ const ANNOUNCE_FILE: &str = "announce";
 
 /// How a node was last started. The next start does the same, unless configured otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::node) struct LastStart {
+pub(crate) struct LastStart {
     /// The requested name of the swarm; a ticket may have named another one.
-    pub(in crate::node) swarm: String,
+    pub(crate) swarm: String,
     /// The addresses and tickets to join.
-    pub(in crate::node) join: Vec<Hidden<String>>,
-    pub(in crate::node) reach: Reach,
-    pub(in crate::node) mdns: Option<bool>,
+    pub(crate) join: Vec<Hidden<String>>,
+    pub(crate) reach: Reach,
+    pub(crate) mdns: Option<bool>,
     /// The port; `None`: `reach` has it.
-    pub(in crate::node) port: Option<u16>,
+    pub(crate) port: Option<u16>,
     /// The machine, if it has an id: several may share a home directory.
-    pub(in crate::node) machine: Option<String>,
+    pub(crate) machine: Option<String>,
 }
 
 /// The node of a data directory, running or not.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct KeptNode {
+#[doc(hidden)]
+pub struct KeptNode {
     /// Its swarm; `None`: the directory has no data.
-    pub(crate) swarm: Option<SwarmId>,
-    pub(crate) secret: Option<Secret>,
+    pub swarm: Option<SwarmId>,
+    pub secret: Option<Secret>,
     /// The name with which the node was last started; a ticket may have named another swarm.
-    pub(crate) name: String,
+    pub name: String,
     /// The name of its swarm.
-    pub(crate) swarm_name: String,
+    pub swarm_name: String,
     /// The machine that it last ran on.
-    pub(crate) machine: Option<String>,
+    pub machine: Option<String>,
     /// The addresses and tickets with which it joined.
-    pub(crate) joined: Vec<Hidden<String>>,
+    pub joined: Vec<Hidden<String>>,
     /// The other members that it last knew.
-    pub(crate) members: Vec<NodeId>,
+    pub members: Vec<NodeId>,
 }
 
 impl KeptNode {
@@ -55,7 +56,7 @@ impl KeptNode {
     ///
     /// # Errors
     /// If this version cannot read the directory.
-    pub(crate) fn read(path: &Path) -> Result<Self, DataError> {
+    pub fn read(path: &Path) -> Result<Self, DataError> {
         DataDir::check(path)?;
         let odd = |name| DataError::Contents { path: path.join(name).display().to_string() };
         let file: Option<SwarmFile> = match DataDir::peek(path, SWARM_FILE)? {
@@ -93,32 +94,32 @@ impl KeptNode {
 
 impl Data {
     /// How the node was last started. The node also works without it.
-    pub(in crate::node) fn last_start(&self) -> Option<LastStart> {
+    pub(crate) fn last_start(&self) -> Option<LastStart> {
         let bytes = self.dir.load(START_FILE).unwrap_or_else(|error| {
-            tracing::warn!(%error, "unknown how the node listened: it listens like a new one");
+            roundtable_core::log::warn!(%error, "unknown how the node listened: it listens like a new one");
             None
         });
         decode(&bytes?).ok()
     }
 
     /// The addresses that the node was told to announce at its last start.
-    pub(in crate::node) fn last_announced(&self) -> Vec<String> {
+    pub(crate) fn last_announced(&self) -> Vec<String> {
         let bytes = self.dir.load(ANNOUNCE_FILE).unwrap_or_else(|error| {
-            tracing::warn!(%error, "unknown what the node announced: give --announce again");
+            roundtable_core::log::warn!(%error, "unknown what the node announced: give --announce again");
             None
         });
         bytes.and_then(|bytes| decode(&bytes).ok()).unwrap_or_default()
     }
 
     /// Saves the addresses that the node is told to announce.
-    pub(in crate::node) fn keep_announced(&self, addresses: &[String]) -> Result<(), DataError> {
+    pub(crate) fn keep_announced(&self, addresses: &[String]) -> Result<(), DataError> {
         let kept = match addresses {
             [] => self.dir.forget(ANNOUNCE_FILE),
             _ => self.dir.save(ANNOUNCE_FILE, &encode(&addresses)),
         };
         match kept {
             Err(error) if error.is_full() => {
-                tracing::warn!(%error, "the next start will need --announce again");
+                roundtable_core::log::warn!(%error, "the next start will need --announce again");
                 Ok(())
             }
             kept => Ok(kept?),
@@ -131,15 +132,15 @@ impl Data {
     }
 
     /// Saves how the node was started. Blocks for some milliseconds.
-    pub(in crate::node) fn keep_start(&self, start: &LastStart) -> Result<(), DataError> {
+    pub(crate) fn keep_start(&self, start: &LastStart) -> Result<(), DataError> {
         // Without the file, the next start would take new entries for those of protocol 6.
         let is_needed = self.swarm.as_ref().is_some_and(|file| self.is_of_protocol_6(file.swarm));
         match self.dir.save(START_FILE, &encode(start)) {
             Err(error) if error.is_full() && !is_needed => {
-                tracing::warn!(%error, "the next start will not know how this node listens");
+                roundtable_core::log::warn!(%error, "the next start will not know how this node listens");
                 Ok(())
             }
-            kept => kept.map_err(|error| DataError::from(error).or_full(self.dir.path())),
+            kept => kept.map_err(|error| or_full(error.into(), self.dir.path())),
         }
     }
 }

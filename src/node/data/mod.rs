@@ -19,7 +19,7 @@ mod protocol_6;
 use std::collections::{BTreeSet, VecDeque};
 use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -30,23 +30,23 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub(crate) use kept::KeptNode;
+pub use kept::KeptNode;
 pub(super) use kept::LastStart;
 
 use super::core::{HeldData, RememberedMember, Resume};
-use crate::access::AccessList;
-use crate::codec::{DecodeError, decode, encode};
-use crate::hidden::Hidden;
-use crate::id::{PartitionId, SwarmId};
-use crate::level::Level;
-use crate::net::{Identity, Secret};
-use crate::replication::{LargeSnapshot, Write};
-use crate::ring::{Growth, Hosts, PartitionCount, PlacementPolicy};
-use crate::storage::{
-    DataDir, Event, FileError, Finding, OpenError, Progress, Store, StoreConfig, StoreError, SubmitError,
+use roundtable_client::net::{Identity, Secret};
+use roundtable_core::access::AccessList;
+use roundtable_core::codec::{DecodeError, decode, encode};
+use roundtable_core::hidden::Hidden;
+use roundtable_core::id::{PartitionId, SwarmId};
+use roundtable_core::level::Level;
+use roundtable_core::replication::{LargeSnapshot, Write};
+use roundtable_core::ring::{Growth, Hosts, PartitionCount, PlacementPolicy};
+use roundtable_core::storage::{
+    DataDir, DataError, Event, FileError, Finding, Progress, Store, StoreConfig, StoreError, SubmitError,
 };
-use crate::sync::lock;
-use crate::wire::StorageStatus;
+use roundtable_core::sync::lock;
+use roundtable_core::wire::StorageStatus;
 
 /// The identity file: 32 secret bytes, or empty if the next start must create a new identity.
 const IDENTITY_FILE: &str = "node";
@@ -171,49 +171,6 @@ pub(super) struct PreviousSwarm {
     pub(super) resume: Resume,
 }
 
-/// Why a data directory cannot be used. Nothing was changed.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum DataError {
-    /// The directory cannot be opened.
-    #[error(transparent)]
-    Open(#[from] OpenError),
-    /// A small file in it cannot be read or written.
-    #[error(transparent)]
-    File(#[from] FileError),
-    /// The swarm's store cannot be opened.
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    /// The disk has too little space for the first files of a node.
-    #[error(
-        "the disk of {} is full: free at least {} MiB and start again; nothing was changed",
-        path.display(),
-        bytes / (1024 * 1024)
-    )]
-    Full {
-        /// The directory.
-        path: PathBuf,
-        /// The free space that the node needs, in bytes.
-        bytes: u64,
-    },
-    /// A part of the directory is missing, and with it votes or acknowledged writes.
-    #[error(
-        "{} is missing, but other files of this node exist: restore it or, if it is lost, start a new node with an \
-         empty data directory; nothing was changed",
-        path.display()
-    )]
-    Missing {
-        /// The missing file or directory.
-        path: PathBuf,
-    },
-    /// A file with unexpected contents.
-    #[error("{path}: unexpected contents; the file is damaged, or from another version")]
-    Contents {
-        /// The file.
-        path: String,
-    },
-}
-
 impl Data {
     /// Opens a directory and reads everything in it. Blocks. A full disk does not keep a node from returning to its
     /// swarm.
@@ -222,7 +179,7 @@ impl Data {
         config: StoreConfig,
         progress: impl FnMut(Progress),
     ) -> Result<OpenedData, DataError> {
-        Self::read(path, config, progress).map_err(|error| error.or_full(path))
+        Self::read(path, config, progress).map_err(|error| or_full(error, path))
     }
 
     fn read(
@@ -371,7 +328,7 @@ impl Data {
             _ => {}
         }
         let path = self.dir.set_aside(swarm)?;
-        tracing::warn!(
+        roundtable_core::log::warn!(
             "this node is no longer in the swarm {swarm}, but may have the last copy of its data, which is kept in {}: \
              delete it if you don't need it; to continue with it, see `operations`",
             path.display()
@@ -448,7 +405,7 @@ impl Data {
         {
             self.retire_previous()?;
         }
-        self.set_level(level).map_err(|error| DataError::from(error).or_full(self.dir.path()))?;
+        self.set_level(level).map_err(|error| or_full(error.into(), self.dir.path()))?;
         let store = match self.enter(&file) {
             Err(DataError::Full { .. }) if self.previous.is_some() => {
                 self.retire_previous()?;
@@ -476,7 +433,7 @@ impl Data {
     }
 
     fn enter(&self, file: &SwarmFile) -> Result<Store, DataError> {
-        let full = |error: DataError| error.or_full(self.dir.path());
+        let full = |error: DataError| or_full(error, self.dir.path());
         let (store, _) = Store::open(&self.dir, file.swarm, self.config.clone(), |_| {})
             .map_err(|error| full(error.into()))?;
         self.save(file).map_err(|error| full(error.into()))?;
@@ -737,30 +694,28 @@ impl Data {
         if let Some(store) = self.store.take()
             && let Err(error) = store.close().await
         {
-            tracing::warn!(%error, "writes that were not acknowledged yet may be lost");
+            roundtable_core::log::warn!(%error, "writes that were not acknowledged yet may be lost");
         }
         self.save_at = None;
         self.save_soon();
         while let Some(saved) = self.saving.join_next().await {
             if let Ok(Err(error)) = saved {
-                tracing::warn!(%error, "the latest list of members is not saved");
+                roundtable_core::log::warn!(%error, "the latest list of members is not saved");
             }
             self.save_soon();
         }
     }
 }
 
-impl DataError {
-    /// If the disk is full: an error that says so, and how much space is needed.
-    fn or_full(self, path: &Path) -> Self {
-        let needed = match &self {
-            Self::Open(error) if error.is_full() => MIN_FREE_BYTES,
-            Self::File(error) if error.is_full() => MIN_FREE_BYTES,
-            Self::Store(error) if error.is_full() => MIN_FREE_BYTES,
-            _ => return self,
-        };
-        Self::Full { path: path.to_owned(), bytes: needed }
-    }
+/// If the disk is full: an error that says so, and how much space is needed.
+fn or_full(error: DataError, path: &Path) -> DataError {
+    let is_full = match &error {
+        DataError::Open(error) => error.is_full(),
+        DataError::File(error) => error.is_full(),
+        DataError::Store(error) => error.is_full(),
+        _ => false,
+    };
+    if is_full { DataError::Full { path: path.to_owned(), bytes: MIN_FREE_BYTES } } else { error }
 }
 
 #[cfg(test)]

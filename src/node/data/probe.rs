@@ -10,7 +10,7 @@ use super::Data;
 
 impl Data {
     /// Starts a probe in the background, unless one is under way.
-    pub(in crate::node) fn probe(&mut self) {
+    pub(crate) fn probe(&mut self) {
         if self.probe.is_empty() {
             let path = self.dir.path().to_owned();
             // An error is an answer too. If it matters, the next write of the log meets it.
@@ -19,7 +19,7 @@ impl Data {
     }
 
     /// Whether a probe is under way.
-    pub(in crate::node) fn is_probing(&mut self) -> bool {
+    pub(crate) fn is_probing(&mut self) -> bool {
         !self.probe.is_empty() && self.probe.try_join_next().is_none()
     }
 }

@@ -8,11 +8,11 @@ use std::io;
 use futures::executor::block_on;
 
 use super::{Data, DataError, MIN_FREE_BYTES};
-use crate::codec::{decode, encode};
-use crate::id::{KeyRule, PartitionId, SwarmId};
-use crate::replication::{LogEntry, Stored, StoredReplica, Write};
-use crate::state_machine::Translator;
-use crate::storage::{Event, Store, StoreError};
+use roundtable_core::codec::{decode, encode};
+use roundtable_core::id::{KeyRule, PartitionId, SwarmId};
+use roundtable_core::replication::{LogEntry, Stored, StoredReplica, Write};
+use roundtable_core::state_machine::Translator;
+use roundtable_core::storage::{Event, Store, StoreError};
 
 impl Data {
     /// Whether no later program has run the swarm's logs.

@@ -1,8 +1,8 @@
 use tempfile::TempDir;
 
 use super::*;
-use crate::id::{NodeId, ReplicaId};
-use crate::replication::HardState;
+use roundtable_core::id::{NodeId, ReplicaId};
+use roundtable_core::replication::HardState;
 
 const OURS: SwarmId = SwarmId(1);
 const NEXT: SwarmId = SwarmId(2);
@@ -168,7 +168,7 @@ async fn a_possible_last_copy_is_set_aside_and_can_be_restored() {
 
 #[test]
 fn debug_shows_no_secret() {
-    use crate::hidden::testing::{SECRET, assert_hidden};
+    use roundtable_client::net::testing::{SECRET, assert_hidden};
 
     assert_hidden(&SwarmFile {
         access: None,

@@ -8,15 +8,15 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::Runtime;
-use crate::access::{AccessList, ListError};
-use crate::future::boxed;
-use crate::id::NodeId;
-use crate::membership::MemberState;
-use crate::net::Net;
-use crate::node::NodeEvent;
-use crate::node::inbox::Respond;
-use crate::time::Clock;
-use crate::wire::{
+use crate::NodeEvent;
+use crate::inbox::Respond;
+use roundtable_client::net::Net;
+use roundtable_core::access::{AccessList, ListError};
+use roundtable_core::future::boxed;
+use roundtable_core::id::NodeId;
+use roundtable_core::membership::MemberState;
+use roundtable_core::time::Clock;
+use roundtable_core::wire::{
     AccessChange, AccessRequest, AccessResponse, MAX_WAIT_MS, Member, MemberView, Refusal, Request, Response,
     Rpc,
 };
@@ -34,12 +34,6 @@ pub(super) struct AccessTasks {
     /// One task for each member: a newer one replaces it.
     telling: BTreeMap<NodeId, JoinSet<bool>>,
     answering: JoinSet<()>,
-}
-
-impl From<ListError> for Refusal {
-    fn from(error: ListError) -> Self {
-        Self::BadRequest(error.to_string())
-    }
 }
 
 impl Runtime {
@@ -71,7 +65,7 @@ impl Runtime {
                             }
                         }));
                     }
-                    Err(error) => respond.send(Response::Refused(error.into())),
+                    Err(error) => respond.send(Response::Refused(refusal(error))),
                 }
             }
             AccessRequest::Change { change, timeout_ms } => match self.change(&mut list, change) {
@@ -102,13 +96,13 @@ impl Runtime {
     fn change(&self, list: &mut AccessList, change: AccessChange) -> Result<BTreeSet<NodeId>, Refusal> {
         let mut members = self.members()?;
         match change {
-            AccessChange::Issue(id, key, grant) => list.issue(id, key, grant)?,
-            AccessChange::Revoke(id) => list.revoke(id)?,
+            AccessChange::Issue(id, key, grant) => list.issue(id, key, grant).map_err(refusal)?,
+            AccessChange::Revoke(id) => list.revoke(id).map_err(refusal)?,
             AccessChange::Rotate { expel } if expel == Some(self.rpc.me) => {
                 return Err(Refusal::BadRequest("a node cannot expel itself".to_owned()));
             }
             AccessChange::Rotate { expel } => {
-                list.rotate(members.clone(), expel, Clock::unix_ms(), rand::random())?;
+                list.rotate(members.clone(), expel, Clock::unix_ms(), rand::random()).map_err(refusal)?;
             }
         }
         members.retain(|node| !list.is_expelled(*node));
@@ -174,11 +168,15 @@ async fn tell(net: Net, node: NodeId) -> bool {
         match Rpc::call(&net, node, request, TELL_TIMEOUT).await {
             Ok(Response::Access(AccessResponse::Merged)) => return true,
             Ok(Response::Refused(Refusal::BadRequest(why))) => {
-                tracing::warn!(peer = %node, why, "a member refuses the list of tickets");
+                roundtable_core::log::warn!(peer = %node, why, "a member refuses the list of tickets");
                 break;
             }
             _ => sleep(TELL_PAUSE).await,
         }
     }
     false
+}
+
+fn refusal(error: ListError) -> Refusal {
+    Refusal::BadRequest(error.to_string())
 }

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use super::Runtime;
-use crate::access::{AUDIT, Rights};
-use crate::id::{NodeId, PartitionId, Version};
-use crate::node::inbox::Respond;
-use crate::report::view::plain_address;
-use crate::ring::PolicyChange;
-use crate::state_machine::Operation;
-use crate::time::Timestamp;
-use crate::wire::{AccessChange, AccessRequest, NodeRequest, Request};
+use crate::inbox::Respond;
+use roundtable_client::report::view::plain_address;
+use roundtable_core::access::{AUDIT, Rights};
+use roundtable_core::id::{NodeId, PartitionId, Version};
+use roundtable_core::ring::PolicyChange;
+use roundtable_core::state_machine::Operation;
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{AccessChange, AccessRequest, NodeRequest, Request};
 
 /// Within this time, the same act over the same link is a retry, or its request for another partition.
 const SAME_ACT: Duration = Duration::from_secs(10);
@@ -37,7 +37,7 @@ impl Runtime {
             None => format!("{who} asked to {act}"),
         };
         if self.last_act.as_ref().is_none_or(|(last, at)| *last != line || now.since(*at) >= SAME_ACT) {
-            tracing::warn!(target: AUDIT, "{line}");
+            roundtable_core::log::warn!(target: AUDIT, "{line}");
             self.last_act = Some((line, now));
         }
     }

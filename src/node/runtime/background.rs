@@ -2,13 +2,13 @@
 
 use tokio::sync::Semaphore;
 
-use crate::future::{boxed, spawn_blocking};
-use crate::replication::Pacing;
+use roundtable_core::future::{boxed, spawn_blocking};
+use roundtable_core::replication::Pacing;
 
 /// Computations of a process that run at a time. More would take the processors from the node's task.
 static RUNNING: Semaphore = Semaphore::const_new(2);
 
-pub(in crate::node) fn pacing() -> Pacing {
+pub(crate) fn pacing() -> Pacing {
     Pacing { spawn, ..Pacing::default() }
 }
 

@@ -7,7 +7,7 @@
 //! nothing for longer, the node behaves as with a full disk: it handles what needs no disk (reads, heartbeats), and
 //! other nodes take over its leaderships if they can; else writes are refused.
 //!
-//! Retries are recognised only for a limited time (see [`MAX_DEADLINE`](crate::state_machine::MAX_DEADLINE)), so no
+//! Retries are recognised only for a limited time (see [`MAX_DEADLINE`](roundtable_core::state_machine::MAX_DEADLINE)), so no
 //! copy of a request may wait here and be proposed much later. Each request is stamped when it arrives, and refused
 //! when it is too old. After the machine was suspended, all links are cut, because requests in their buffers have no
 //! stamp.
@@ -35,20 +35,20 @@ use super::dissolve::{AttemptResult, DissolveAttempt};
 use super::inbox::{Inbox, Input, MAX_HELD, RenewalBatch, Respond};
 use super::pace::DiskPace;
 use super::rpc::NodeRpc;
-use crate::future::boxed;
-use crate::hidden::Hidden;
-use crate::id::{NodeId, SwarmId};
-use crate::level::Level;
-use crate::net::{Net, NetEvent, Ticket, stand_back};
-use crate::request_map::RequestMap;
-use crate::ring::Span;
-use crate::state_machine::Operation;
-use crate::storage;
-use crate::time::{Clock, Timestamp};
-use crate::wire::{
+use access::AccessTasks;
+use roundtable_client::net::{Net, NetEvent, Ticket, stand_back};
+use roundtable_core::future::boxed;
+use roundtable_core::hidden::Hidden;
+use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::level::Level;
+use roundtable_core::request_map::RequestMap;
+use roundtable_core::ring::Span;
+use roundtable_core::state_machine::Operation;
+use roundtable_core::storage;
+use roundtable_core::time::{Clock, Timestamp};
+use roundtable_core::wire::{
     Listed, MAX_RENEWALS, MAX_WAIT_MS, NodeRequest, Refusal, Request, Response, RpcError, Status,
 };
-use access::AccessTasks;
 
 /// The longest pause between two iterations of the task. If far more time has passed, the machine was suspended.
 const MAX_PAUSE: Duration = Duration::from_secs(5);
@@ -305,7 +305,7 @@ impl Runtime {
     async fn notice_sleep(&self) {
         let mut now = self.clock.now();
         if self.inbox.last_iteration.is_long_ago(now) {
-            tracing::warn!("this machine or process was suspended: reconnecting all links");
+            roundtable_core::log::warn!("this machine or process was suspended: reconnecting all links");
             self.net.cut_all("it was suspended").await;
             now = self.clock.now();
         }
@@ -490,7 +490,7 @@ impl Runtime {
                 Output::SendIfUnused { to, .. } if !self.net.is_unused(to) => {}
                 Output::Send { to, message } | Output::SendIfUnused { to, message } => {
                     if let Err(error) = self.net.send_message(to, message, &mut self.encoded) {
-                        tracing::debug!(peer = %to, %error, "message not sent");
+                        roundtable_core::log::debug!(peer = %to, %error, "message not sent");
                     }
                 }
                 Output::Respond { request_id, response } => {
@@ -518,7 +518,7 @@ impl Runtime {
                     match self.data.as_mut().map_or(Ok(()), |data| data.set_level(level)) {
                         Ok(()) => self.core.level_saved(level, now),
                         Err(error) if error.is_full() => {
-                            tracing::warn!(%error, "the upgrade waits for free disk space");
+                            roundtable_core::log::warn!(%error, "the upgrade waits for free disk space");
                         }
                         Err(error) => return Err(error.to_string()),
                     }
@@ -564,7 +564,7 @@ impl Runtime {
     }
 
     fn event(&self, event: NodeEvent) {
-        tracing::debug!(?event);
+        roundtable_core::log::debug!(?event);
         self.signals.without_data.fetch_or(event == NodeEvent::WithoutData, Ordering::Relaxed);
         // There may be no listener.
         drop(self.signals.events.send(event));

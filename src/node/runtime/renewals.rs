@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 
 use super::FORWARD_TIMEOUT;
-use crate::id::SwarmId;
-use crate::ring::Span;
-use crate::state_machine::{Operation, Reply};
-use crate::wire::{Refusal, Request, Response, Rpc};
+use roundtable_core::id::SwarmId;
+use roundtable_core::ring::Span;
+use roundtable_core::state_machine::{Operation, Reply};
+use roundtable_core::wire::{Refusal, Request, Response, Rpc};
 
 /// Sends the renewal to all parts of `named`; if claims are missing then, to all parts of its first ancestor.
 pub(super) async fn renew(rpc: impl Rpc, id: SwarmId, named: Span, mut request: Request) -> Response {

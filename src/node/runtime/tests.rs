@@ -3,20 +3,20 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use super::*;
-use crate::access::Rights;
-use crate::blocks::Blocks;
-use crate::codec::{decode, encode};
-use crate::id::{FencingToken, PartitionId, SessionId};
-use crate::jobs::WorkQueue;
-use crate::net::{Identity, Inbound, NetConfig, Role};
-use crate::node::core::{CoreConfig, Creation};
-use crate::node::inbox::{
-    self, Inlet, MAX_QUEUED_LOCAL_BYTES, MAX_QUEUED_MESSAGE_BYTES, MAX_QUEUED_REQUEST_BYTES,
+use crate::core::{CoreConfig, Creation};
+use crate::inbox::{self, Inlet, MAX_QUEUED_LOCAL_BYTES, MAX_QUEUED_MESSAGE_BYTES, MAX_QUEUED_REQUEST_BYTES};
+use roundtable_client::blocks::Blocks;
+use roundtable_client::jobs::WorkQueue;
+use roundtable_client::net::{Identity, Inbound, NetConfig, Role};
+use roundtable_core::access::Rights;
+use roundtable_core::codec::{decode, encode};
+use roundtable_core::id::{FencingToken, PartitionId, SessionId};
+use roundtable_core::ring::PartitionCount;
+use roundtable_core::state_machine::{Answer, Imported, MAX_IMPORTED, Operation, Origin, Query};
+use roundtable_core::time::Clock;
+use roundtable_core::wire::{
+    Consistency, Hello, JoinTicket, Message, NodeResponse, Renewal, Renewed, Rpc, SwarmState,
 };
-use crate::ring::PartitionCount;
-use crate::state_machine::{Answer, Imported, MAX_IMPORTED, Operation, Origin, Query};
-use crate::time::Clock;
-use crate::wire::{Consistency, Hello, JoinTicket, Message, NodeResponse, Renewal, Renewed, Rpc, SwarmState};
 
 fn blocks() -> Arc<Blocks> {
     let location = storage::BlockLocation::Temporary(std::env::temp_dir());
@@ -33,9 +33,9 @@ fn config_of_a_node() -> CoreConfig {
         name: "test".to_owned(),
         node_name: None,
         partitions: PartitionCount::new(8).unwrap(),
-        replicas: crate::ring::ReplicaCount::Three,
+        replicas: roundtable_core::ring::ReplicaCount::Three,
         weight: 1,
-        takes_data: crate::node::core::TakesData::Always,
+        takes_data: crate::core::TakesData::Always,
         container_limit: u64::MAX,
         memory_limit: u64::MAX,
         creation: Creation::Never,
@@ -242,7 +242,7 @@ async fn an_attempt_to_dissolve_outlasts_the_join_of_its_swarm() {
     for number in [2, 1] {
         let (peer, now) = (NodeId::from_public_key([number; 32]), Clock.now());
         let state = SwarmState::Created { swarm: SwarmId(number.into()), partitions: 8 };
-        let hello = Hello { state, empty: true, issued: crate::id::Version(0) };
+        let hello = Hello { state, empty: true, issued: roundtable_core::id::Version(0) };
         runtime.core.link_up(peer, Level::LATEST, now);
         runtime.core.message(peer, Message::Hello(hello), now);
         while runtime.core.swarm_id().is_none() {
@@ -269,7 +269,8 @@ async fn the_last_message_of_a_link_is_handled() {
     inlet.links.up(peer, Level::LATEST);
     inlet.accept_message(
         peer,
-        &encode(&Message::Hello(Hello { state, empty: false, issued: crate::id::Version(0) })).into(),
+        &encode(&Message::Hello(Hello { state, empty: false, issued: roundtable_core::id::Version(0) }))
+            .into(),
         None,
     );
     let mut inputs = Vec::new();

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use super::{PARTITIONS, Scenario, for_seeds, keys, partition_of, read};
-use crate::id::{NodeId, PartitionId, SessionId};
-use crate::node::core::Core;
-use crate::node::pace::STALL_TIMEOUT;
-use crate::node::sim::disk::Remains;
-use crate::node::sim::world::CallId;
-use crate::state_machine::{Answer, Operation, Origin};
-use crate::wire::{Consistency, NodeResponse, Recover, Refusal, Request, Response};
+use crate::core::Core;
+use crate::pace::STALL_TIMEOUT;
+use crate::sim::disk::Remains;
+use crate::sim::world::CallId;
+use roundtable_core::id::{NodeId, PartitionId, SessionId};
+use roundtable_core::state_machine::{Answer, Operation, Origin};
+use roundtable_core::wire::{Consistency, NodeResponse, Recover, Refusal, Request, Response};
 
 impl Scenario {
     /// Restarts the node's process. Meanwhile, its disk loses a part of every replica.

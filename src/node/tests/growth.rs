@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use super::{PARTITIONS, Scenario, for_seeds, keys, partition_of, read};
-use crate::id::{NodeId, PartitionId, SessionId};
-use crate::mutation::{Mutation, finds};
-use crate::node::sim::invariants::one_holder;
-use crate::ring::{Growth, RingPosition};
-use crate::state_machine::{Answer, Operation, Origin, Query, Reply};
-use crate::wire::{Consistency, Grow, Member as _, NodeResponse, Recover, Refusal, Request, Response};
+use crate::sim::invariants::one_holder;
+use roundtable_core::id::{NodeId, PartitionId, SessionId};
+use roundtable_core::mutation::{Mutation, finds};
+use roundtable_core::ring::{Growth, RingPosition};
+use roundtable_core::state_machine::{Answer, Operation, Origin, Query, Reply};
+use roundtable_core::wire::{
+    Consistency, Grow, Member as _, NodeResponse, Recover, Refusal, Request, Response,
+};
 
 /// Much shorter than a lease.
 const STEP: Duration = Duration::from_millis(20);

@@ -8,10 +8,10 @@ use super::super::core::{MemberChange, NodeEvent};
 use super::super::sim::invariants::{leaders_known, nobody_suspected, rings_agree};
 use super::super::sim::machine::Spot;
 use super::{Scenario, keys};
-use crate::id::NodeId;
-use crate::net::UNUSED_AFTER;
-use crate::seeds::seeds;
-use crate::wire::{Consistency, Member};
+use roundtable_client::net::UNUSED_AFTER;
+use roundtable_core::id::NodeId;
+use roundtable_core::seeds::seeds;
+use roundtable_core::wire::{Consistency, Member};
 
 /// The most links of a member.
 const MAX_LINKS: usize = 30;

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Scenario;
-use crate::id::NodeId;
-use crate::level::Level;
-use crate::node::sim::machine::Spot;
-use crate::report::health::Health;
-use crate::wire::Finish;
+use crate::sim::machine::Spot;
+use roundtable_client::report::health::Health;
+use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
+use roundtable_core::wire::Finish;
 
 const SECOND: Duration = Duration::from_secs(1);
 

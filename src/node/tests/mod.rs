@@ -24,12 +24,12 @@ use rand::RngExt;
 use super::core::{Core, NodeEvent};
 use super::sim::invariants::no_removed_voter;
 use super::sim::world::{CallId, Setting, StepOutcome, World};
-use crate::id::{NodeId, PartitionId, SessionId, SwarmId};
-use crate::ring::PartitionCount;
-use crate::seeds::seeds;
-use crate::state_machine::{Answer, Operation, Origin, Query, Reply};
-use crate::time::Timestamp;
-use crate::wire::{
+use roundtable_core::id::{NodeId, PartitionId, SessionId, SwarmId};
+use roundtable_core::ring::PartitionCount;
+use roundtable_core::seeds::seeds;
+use roundtable_core::state_machine::{Answer, Operation, Origin, Query, Reply};
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{
     Consistency, Discard, Leave, Message, NodeResponse, Refusal, Request, Response, Status, View,
 };
 
@@ -228,7 +228,7 @@ impl Scenario {
 
 fn partition_of(key: &str) -> PartitionId {
     let count = PartitionCount::new(PARTITIONS).unwrap();
-    count.partition_of(crate::ring::RingPosition::of_key(key.as_bytes()))
+    count.partition_of(roundtable_core::ring::RingPosition::of_key(key.as_bytes()))
 }
 
 fn read(swarm: SwarmId, key: &str, consistency: Consistency) -> Request {

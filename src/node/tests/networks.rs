@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::super::core::{MemberChange, NodeEvent};
 use super::super::sim::network::SlowLink;
 use super::{Scenario, for_seeds, keys, partition_of};
-use crate::id::NodeId;
+use roundtable_core::id::NodeId;
 
 /// 4 Mbit/s.
 const BYTES_PER_SECOND: u64 = 500_000;

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::{PARTITIONS, Scenario, for_seeds, keys};
-use crate::id::NodeId;
-use crate::membership::MemberState;
-use crate::node::core::NodeEvent;
-use crate::report::may_stop::{MayStop, Obstacle};
-use crate::time::Timestamp;
+use crate::core::NodeEvent;
+use roundtable_client::report::may_stop::{MayStop, Obstacle};
+use roundtable_core::id::NodeId;
+use roundtable_core::membership::MemberState;
+use roundtable_core::time::Timestamp;
 
 const SECOND: Duration = Duration::from_secs(1);
 

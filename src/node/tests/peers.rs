@@ -1,10 +1,10 @@
 //! Peers that come and go: members without data, and a swarm of two.
 
 use super::*;
-use crate::level::Level;
-use crate::mutation::{Mutation, finds};
-use crate::node::core::TakesData;
-use crate::wire::{Member as _, MemberView};
+use crate::core::TakesData;
+use roundtable_core::level::Level;
+use roundtable_core::mutation::{Mutation, finds};
+use roundtable_core::wire::{Member as _, MemberView};
 
 const SOON: Duration = Duration::from_secs(10);
 const SECOND: Duration = Duration::from_secs(1);

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use super::Scenario;
-use crate::id::NodeId;
-use crate::level::Level;
-use crate::mutation::{Mutation, finds};
-use crate::node::NodeEvent;
-use crate::node::sim::machine::Spot;
-use crate::ring::PolicyChange::{Remove, Replicas};
-use crate::ring::ReplicaCount;
+use crate::NodeEvent;
+use crate::sim::machine::Spot;
+use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
+use roundtable_core::mutation::{Mutation, finds};
+use roundtable_core::ring::PolicyChange::{Remove, Replicas};
+use roundtable_core::ring::ReplicaCount;
 
 const SECOND: Duration = Duration::from_secs(1);
 

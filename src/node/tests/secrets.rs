@@ -1,11 +1,11 @@
 //! No type of a node shows a secret in a log.
 
-use crate::hidden::Hidden;
-use crate::hidden::testing::{SECRET, assert_hidden, ticket};
-use crate::node::data::LastStart;
-use crate::node::rendezvous::{RegisteredStage, Registration};
-use crate::node::{Connection, KeptNode, Node, Reach};
-use crate::wire::{NodeResponse, Response};
+use crate::data::LastStart;
+use crate::{Connection, KeptNode, Node, Reach};
+use roundtable_client::connection::rendezvous::{RegisteredStage, Registration};
+use roundtable_client::net::testing::{SECRET, assert_hidden, ticket};
+use roundtable_core::hidden::Hidden;
+use roundtable_core::wire::{NodeResponse, Response};
 
 #[test]
 fn debug_shows_no_secret() {

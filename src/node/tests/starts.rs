@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::super::core::NodeEvent;
 use super::Scenario;
-use crate::seeds::seeds;
+use roundtable_core::seeds::seeds;
 
 /// Nodes that start within a second.
 const NODES: usize = 50;

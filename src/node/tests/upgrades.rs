@@ -1,9 +1,9 @@
 //! Swarms with old and new programs.
 
 use super::*;
-use crate::level::{Level, UNFINISHED};
-use crate::replication;
-use crate::wire::Member as _;
+use roundtable_core::level::{Level, UNFINISHED};
+use roundtable_core::replication;
+use roundtable_core::wire::Member as _;
 
 const SOON: Duration = Duration::from_secs(20);
 

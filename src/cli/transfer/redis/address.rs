@@ -4,7 +4,7 @@ const DEFAULT_PORT: u16 = 6379;
 
 /// `redis://[USER@]HOST[:PORT][/DATABASE]`.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::cli::transfer) struct RedisAddress {
+pub(in crate::transfer) struct RedisAddress {
     pub(super) user: Option<String>,
     pub(super) host: String,
     pub(super) port: u16,
@@ -13,7 +13,7 @@ pub(in crate::cli::transfer) struct RedisAddress {
 
 impl RedisAddress {
     /// `None`: the text names a file. No error repeats the text, which may have a password.
-    pub(in crate::cli::transfer) fn parse(text: &str) -> Result<Option<Self>, String> {
+    pub(in crate::transfer) fn parse(text: &str) -> Result<Option<Self>, String> {
         let Some((scheme, rest)) = text.trim().split_once("://") else { return Ok(None) };
         let parsed = match &*scheme.to_ascii_lowercase() {
             "redis" | "valkey" if rest.rsplit_once('@').is_some_and(|(user, _)| user.contains(':')) => Err(

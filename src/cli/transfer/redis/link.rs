@@ -7,7 +7,7 @@ use std::net::{TcpStream, ToSocketAddrs as _};
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::cli::render::visible;
+use crate::render::visible;
 
 /// Most memory for one reply.
 const MAX_REPLY_BYTES: usize = 16 << 20;

@@ -18,9 +18,9 @@ use pages::{CollectionPages, PageOutcome};
 use super::queue::{Sink, SourceItem};
 use super::record::{ImportWrite, Record, too_large};
 use super::writer::named;
-use crate::cli::render::printable;
-use crate::state_machine::logged::{Change, Kind};
-use crate::state_machine::{Database, Key};
+use crate::render::printable;
+use roundtable_core::state_machine::logged::{Change, Kind};
+use roundtable_core::state_machine::{Database, Key};
 
 const MAX_PASSWORD_BYTES: usize = 4096;
 /// The keys of a page. The server holds all replies of a pipeline, so a page of more bytes makes the next one shorter.
@@ -44,7 +44,7 @@ impl RedisSource {
         timeout: Duration,
     ) -> Result<Self, String> {
         let read = |file: &Path| {
-            crate::text::from_file(file, MAX_PASSWORD_BYTES)
+            roundtable_core::text::from_file(file, MAX_PASSWORD_BYTES)
                 .map_err(|error| format!("{}: {error}", file.display()))
         };
         let password = password_file.map(read).transpose()?;

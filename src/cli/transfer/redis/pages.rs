@@ -3,10 +3,10 @@
 use std::io;
 
 use super::link::{RedisLink, ServerReply, no_redis};
-use crate::cli::transfer::record::Record;
-use crate::state_machine::collection::{Head, Score, arrange, id_text, parse_id, split_id};
-use crate::state_machine::logged::Kind;
-use crate::state_machine::{Key, joined};
+use crate::transfer::record::Record;
+use roundtable_core::state_machine::collection::{Head, Score, arrange, id_text, parse_id, split_id};
+use roundtable_core::state_machine::logged::Kind;
+use roundtable_core::state_machine::{Key, joined};
 
 /// Elements of the first page, which is asked for together with those of many other keys, and of later pages.
 const FIRST_ELEMENTS: usize = 128;

@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{JoinedSwarm, RememberedMember};
-use crate::id::NodeId;
-use crate::invariant::{Checked, ensure};
-use crate::membership::{Member, MemberState};
-use crate::mutation::{Mutation, planted};
-use crate::node::core::Output;
-use crate::time::Timestamp;
+use crate::core::Output;
+use roundtable_core::id::NodeId;
+use roundtable_core::invariant::{Checked, ensure};
+use roundtable_core::membership::{Member, MemberState};
+use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::time::Timestamp;
 
 /// The members that gossip doesn't know as present, and that may return.
 #[derive(Debug, Default)]

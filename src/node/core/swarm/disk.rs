@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::JoinedSwarm;
-use crate::node::core::{NodeEvent, Output};
-use crate::time::Timestamp;
-use crate::wire::Refusal;
+use crate::core::{NodeEvent, Output};
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::Refusal;
 
 /// For how long clients are told to try again when the disks of other replicas accept no writes: those may only have
 /// stalled for a moment. Shorter than the deadline of a client.

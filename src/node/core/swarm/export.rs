@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::JoinedSwarm;
-use crate::invariant::{Checked, ensure};
-use crate::state_machine::{Frozen, StateMachine};
-use crate::time::Timestamp;
-use crate::wire::{ExportCopy, MAX_PIECE_BYTES, Refusal, ReplicaCopies};
+use roundtable_core::invariant::{Checked, ensure};
+use roundtable_core::state_machine::{Frozen, StateMachine};
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{ExportCopy, MAX_PIECE_BYTES, Refusal, ReplicaCopies};
 
 /// The most exports on a node, including those that are not created yet.
 const MAX_EXPORTS: usize = 8;
@@ -201,7 +201,7 @@ impl JoinedSwarm {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state_machine::{Command, Operation, PartitionTime};
+    use roundtable_core::state_machine::{Command, Operation, PartitionTime};
 
     const NOW: Timestamp = Timestamp::from_micros(1);
 

@@ -10,12 +10,12 @@
 
 use super::JoinedSwarm;
 use super::placement::STEP_INTERVAL;
-use crate::id::{NodeId, PartitionId};
-use crate::level::Level;
-use crate::node::core::Output;
-use crate::ring::{Division, Growth, MAX_PARTITIONS, Span};
-use crate::time::Timestamp;
-use crate::wire::Refusal;
+use crate::core::Output;
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::level::Level;
+use roundtable_core::ring::{Division, Growth, MAX_PARTITIONS, Span};
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::Refusal;
 
 impl JoinedSwarm {
     pub(crate) fn growth(&self) -> Growth {
@@ -45,7 +45,7 @@ impl JoinedSwarm {
         self.driver.grow(growth);
         self.leaders.resize(target.count().get());
         if std::mem::replace(&mut self.division, division) != division {
-            tracing::info!("the swarm has {} partitions now", division.count());
+            roundtable_core::log::info!("the swarm has {} partitions now", division.count());
             self.place(now);
             self.choose_links_again();
         }

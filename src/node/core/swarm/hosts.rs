@@ -11,11 +11,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::JoinedSwarm;
-use crate::id::{NodeId, PartitionId};
-use crate::level::Level;
-use crate::node::core::Output;
-use crate::ring::{Domain, Host, Hosts};
-use crate::wire::{MAX_SHOWN_MEMBERS, Message, NodeName};
+use crate::core::Output;
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::level::Level;
+use roundtable_core::ring::{Domain, Host, Hosts};
+use roundtable_core::wire::{MAX_SHOWN_MEMBERS, Message, NodeName};
 
 /// Where the other members run, and their names.
 #[derive(Debug, Default)]

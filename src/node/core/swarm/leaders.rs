@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::JoinedSwarm;
 use super::placement::STEP_INTERVAL;
-use crate::id::{NodeId, PartitionId};
-use crate::invariant::{Checked, ensure};
-use crate::node::core::Output;
-use crate::replication::Role;
-use crate::time::Timestamp;
-use crate::wire::Message;
+use crate::core::Output;
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::invariant::{Checked, ensure};
+use roundtable_core::replication::Role;
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::Message;
 
 #[derive(Debug, Default)]
 pub(super) struct KnownLeaders {

@@ -4,10 +4,10 @@ use std::fmt;
 
 use super::JoinedSwarm;
 use super::room::is_stranded;
-use crate::mutation::{Mutation, planted};
-use crate::node::core::{NodeEvent, Output};
-use crate::state_machine::StateMachine;
-use crate::time::Timestamp;
+use crate::core::{NodeEvent, Output};
+use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::state_machine::StateMachine;
+use roundtable_core::time::Timestamp;
 
 /// What a leaving node does with data that no other node takes over. Of several requests to leave, the greatest
 /// counts: a process that ends must not wait because a client asked as well.

@@ -13,11 +13,11 @@ use std::time::Duration;
 use rand::seq::IteratorRandom;
 
 use super::JoinedSwarm;
-use crate::id::NodeId;
-use crate::membership::{MemberState, neighbours};
-use crate::node::core::Output;
-use crate::time::Timestamp;
-use crate::wire::Message;
+use crate::core::Output;
+use roundtable_core::id::NodeId;
+use roundtable_core::membership::{MemberState, neighbours};
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::Message;
 
 /// The most messages that wait for links, all together.
 const MAX_UNSENT: usize = 256;

@@ -36,17 +36,9 @@ use rand::{Rng, SeedableRng};
 pub(super) use leaving::{LastCopies, LeaveProgress};
 pub(super) use older::Translation;
 pub(crate) use placement::RememberedMember;
-pub(in crate::node) use weight::TakesData;
+pub(crate) use weight::TakesData;
 
 use super::{CoreConfig, HeldData, NodeEvent, Output, WarningLimiter};
-use crate::id::{NodeId, PartitionId, SwarmId, Version};
-use crate::invariant::Checked;
-use crate::level::Level;
-use crate::membership::{Me, MemberState, Membership, MembershipConfig};
-use crate::replication::{self, Driver, DriverConfig, GroupMessage, GroupStatus, MemoryUse, Stored};
-use crate::ring::{Division, DomainName, Growth, Host, PartitionCount, PlacementPolicy};
-use crate::time::Timestamp;
-use crate::wire::{Facts, MemoryStatus, Message, Response};
 use absent::AbsentMembers;
 use disk::DiskState;
 use export::Exports;
@@ -57,6 +49,16 @@ use links::NeededLinks;
 use news::PendingNews;
 use placement::{ReplicaPlacement, SETTLE, STEP_INTERVAL};
 use requests::WaitDeadlines;
+use roundtable_core::id::{NodeId, PartitionId, SwarmId, Version};
+use roundtable_core::invariant::Checked;
+use roundtable_core::level::Level;
+use roundtable_core::membership::{Me, MemberState, Membership, MembershipConfig};
+use roundtable_core::replication::{
+    self, Driver, DriverConfig, GroupMessage, GroupStatus, MemoryUse, Stored,
+};
+use roundtable_core::ring::{Division, DomainName, Growth, Host, PartitionCount, PlacementPolicy};
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{Facts, MemoryStatus, Message, Response};
 use stopping::Stops;
 use transactions::Transactions;
 use weight::Undecided;
@@ -297,7 +299,7 @@ impl JoinedSwarm {
         if let Err(error) = self.membership.handle_message(from, bytes, now)
             && let Some(suppressed) = self.warnings.next(from, "gossip", now)
         {
-            tracing::warn!(peer = %from, %error, suppressed, "gossip refused");
+            roundtable_core::log::warn!(peer = %from, %error, suppressed, "gossip refused");
         }
     }
 
@@ -311,7 +313,7 @@ impl JoinedSwarm {
         if self.driver.dropped() > odd
             && let Some(suppressed) = self.warnings.next(from, "groups", now)
         {
-            tracing::warn!(peer = %from, suppressed, "replication messages refused: no correct replica sends them");
+            roundtable_core::log::warn!(peer = %from, suppressed, "replication messages refused: no correct replica sends them");
         }
     }
 
@@ -444,7 +446,7 @@ impl JoinedSwarm {
     pub(crate) fn may_have_dissolved(&mut self, peer: NodeId, into: SwarmId, now: Timestamp) -> bool {
         let Some(partition) = self.driver.holding() else { return into != self.id };
         if let Some(suppressed) = self.warnings.next(peer, "dissolved", now) {
-            tracing::warn!(
+            roundtable_core::log::warn!(
                 %peer, %partition, suppressed,
                 "a peer says that this swarm has dissolved into {into}, but this node holds data of it: it stays, and \
                  nothing is deleted; if you don't need that data, let the node leave and start it again",
@@ -492,7 +494,7 @@ impl JoinedSwarm {
                 }
                 replication::Output::Grows { depth } => self.hear_growth(Growth::towards(depth), now),
                 replication::Output::Unreadable { partition, index } => {
-                    tracing::error!(
+                    roundtable_core::log::error!(
                         %partition,
                         index,
                         "this replica needs a newer version of roundtable: its log holds an entry that this version \

@@ -8,11 +8,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::JoinedSwarm;
-use crate::id::{NodeId, PartitionId};
-use crate::membership::MemberState;
-use crate::node::core::Output;
-use crate::time::Timestamp;
-use crate::wire::{Checksums, Message};
+use crate::core::Output;
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::membership::MemberState;
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{Checksums, Message};
 
 /// Least time between two messages with news.
 const NEWS_INTERVAL: Duration = Duration::from_millis(50);

@@ -8,11 +8,11 @@
 use std::time::Duration;
 
 use super::JoinedSwarm;
-use crate::id::{PartitionId, SessionId, SwarmId};
-use crate::ring::{Growth, RingPosition, Span};
-use crate::state_machine::{Abort, Operation, Origin, Reply, Transacted};
-use crate::time::Timestamp;
-use crate::wire::{Refusal, Request, Response};
+use roundtable_core::id::{PartitionId, SessionId, SwarmId};
+use roundtable_core::ring::{Growth, RingPosition, Span};
+use roundtable_core::state_machine::{Abort, Operation, Origin, Reply, Transacted};
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{Refusal, Request, Response};
 
 /// For this long, a client that cannot follow a split counts as present. It may be idle between two requests.
 const SEEN_FOR: Duration = Duration::from_secs(60);

@@ -9,14 +9,14 @@ use serde::{Deserialize, Serialize};
 use super::JoinedSwarm;
 use super::reconcile::{GroupView, PlacementStep, next_step};
 use super::room::without_room;
-use crate::id::{NodeId, PartitionId};
-use crate::invariant::{Checked, ensure};
-use crate::membership::{self, Change, MemberState};
-use crate::node::core::{CoreConfig, MemberChange, NodeEvent, Output};
-use crate::replication::{self, GroupStatus, Role};
-use crate::ring::{Hosts, PartitionCount, ReplicaCount, Ring};
-use crate::time::Timestamp;
-use crate::wire::Message;
+use crate::core::{CoreConfig, MemberChange, NodeEvent, Output};
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::invariant::{Checked, ensure};
+use roundtable_core::membership::{self, Change, MemberState};
+use roundtable_core::replication::{self, GroupStatus, Role};
+use roundtable_core::ring::{Hosts, PartitionCount, ReplicaCount, Ring};
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::Message;
 
 /// How long the groups wait for another change of the ring before they move.
 pub(super) const SETTLE: Duration = Duration::from_millis(200);
@@ -307,7 +307,7 @@ impl JoinedSwarm {
 
     fn change(&mut self, partition: PartitionId, change: &replication::Change, base: u64, now: Timestamp) {
         if let Err(error) = self.driver.change(partition, base, change, now) {
-            tracing::debug!(%partition, %error, "change of replicas refused for now");
+            roundtable_core::log::debug!(%partition, %error, "change of replicas refused for now");
         }
     }
 

@@ -5,12 +5,12 @@
 //! on it, and hands over what it has, as a leaving node does. It ends only when it holds nothing.
 
 use super::{JoinedSwarm, LastCopies};
-use crate::id::NodeId;
-use crate::level::Level;
-use crate::node::core::Output;
-use crate::ring::{PlacementPolicy, PolicyChange};
-use crate::time::Timestamp;
-use crate::wire::{Message, Refusal};
+use crate::core::Output;
+use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
+use roundtable_core::ring::{PlacementPolicy, PolicyChange};
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{Message, Refusal};
 
 impl JoinedSwarm {
     pub(crate) fn policy(&self) -> &PlacementPolicy {

@@ -12,7 +12,7 @@
 //! dead one may return and stand in for either. So it keeps its vote until a successor has one. The same holds
 //! for the fifth voter beside four.
 
-use crate::id::NodeId;
+use roundtable_core::id::NodeId;
 
 /// A group as its leader sees it.
 #[derive(Debug, Clone, Default)]

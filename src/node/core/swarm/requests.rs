@@ -6,16 +6,16 @@ use std::time::Duration;
 use super::JoinedSwarm;
 use super::placement::STEP_INTERVAL;
 use super::transactions::Transactions;
-use crate::id::{NodeId, PartitionId};
-use crate::level::Level;
-use crate::membership::MemberState;
-use crate::mutation::{Mutation, planted};
-use crate::node::core::Output;
-use crate::replication::{self, GroupStatus, Outcome};
-use crate::ring::{RingPosition, Span};
-use crate::state_machine::{Answer, Decision, Key, Operation, Query, Reply, Sender, StateMachine};
-use crate::time::Timestamp;
-use crate::wire::{
+use crate::core::Output;
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::level::Level;
+use roundtable_core::membership::MemberState;
+use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::replication::{self, GroupStatus, Outcome};
+use roundtable_core::ring::{RingPosition, Span};
+use roundtable_core::state_machine::{Answer, Decision, Key, Operation, Query, Reply, Sender, StateMachine};
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{
     Consistency, MAX_WAIT_MS, MemberView, PartitionStatus, Recipient, Refusal, Request, Response, SwarmView,
 };
 
@@ -196,7 +196,7 @@ impl JoinedSwarm {
             self.driver.recover(partition, now)
         };
         result.map_err(|error| Refusal::BadRequest(error.to_string()))?;
-        tracing::warn!(partition = %number, empty, "a new generation of the partition begins here");
+        roundtable_core::log::warn!(partition = %number, empty, "a new generation of the partition begins here");
         self.reconcile_soon(now + STEP_INTERVAL);
         Ok(())
     }

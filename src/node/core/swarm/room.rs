@@ -8,9 +8,9 @@
 use std::cmp::Reverse;
 
 use super::JoinedSwarm;
-use crate::id::NodeId;
-use crate::membership::MemberState;
-use crate::replication::GroupStatus;
+use roundtable_core::id::NodeId;
+use roundtable_core::membership::MemberState;
+use roundtable_core::replication::GroupStatus;
 
 /// After this many refusals, a group tries no further member.
 const MAX_REFUSALS: usize = 6;

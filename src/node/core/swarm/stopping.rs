@@ -11,15 +11,15 @@ use std::time::Duration;
 
 use super::JoinedSwarm;
 use super::placement::STEP_INTERVAL;
-use crate::id::NodeId;
-use crate::invariant::{Checked, ensure};
-use crate::level::Level;
-use crate::membership::MemberState;
-use crate::mutation::{Mutation, planted};
-use crate::node::core::{NodeEvent, Output};
-use crate::replication::{GroupStatus, ReplicaProgress, Role};
-use crate::time::Timestamp;
-use crate::wire::Message;
+use crate::core::{NodeEvent, Output};
+use roundtable_core::id::NodeId;
+use roundtable_core::invariant::{Checked, ensure};
+use roundtable_core::level::Level;
+use roundtable_core::membership::MemberState;
+use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::replication::{GroupStatus, ReplicaProgress, Role};
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::Message;
 
 /// How long a stopping node waits to hand over its leaderships. The others take the rest as after a crash. It waits longer
 /// to give up a vote, since the other voter can't take that.

@@ -13,11 +13,11 @@ use std::time::Duration;
 use rand::seq::IteratorRandom;
 
 use super::JoinedSwarm;
-use crate::id::{NodeId, PartitionId, Version};
-use crate::replication::Outcome;
-use crate::state_machine::{Decision, Operation, Reply, Transacted, TransactionId, Verdict};
-use crate::time::Timestamp;
-use crate::wire::{MAX_NOTICES, Message, TransactionNotice};
+use roundtable_core::id::{NodeId, PartitionId, Version};
+use roundtable_core::replication::Outcome;
+use roundtable_core::state_machine::{Decision, Operation, Reply, Transacted, TransactionId, Verdict};
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{MAX_NOTICES, Message, TransactionNotice};
 
 /// Interval at which a leader repeats decisions, and asks for those that it has not heard.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(1);

@@ -10,13 +10,13 @@
 use std::net::SocketAddr;
 
 use super::JoinedSwarm;
-use crate::id::{NodeId, PartitionId};
-use crate::level::Level;
-use crate::mutation::{Mutation, planted};
-use crate::node::core::Output;
-use crate::replication::GroupStatus;
-use crate::time::Timestamp;
-use crate::wire::{Description, Facts, Message, NodeName};
+use crate::core::Output;
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::level::Level;
+use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::replication::GroupStatus;
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{Description, Facts, Message, NodeName};
 
 impl JoinedSwarm {
     /// The level of the swarm, as it is on this node's disk.

@@ -11,18 +11,18 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::JoinedSwarm;
-use crate::id::NodeId;
-use crate::level::Level;
-use crate::mutation::{Mutation, planted};
-use crate::node::core::{NodeEvent, Output};
-use crate::time::Timestamp;
+use crate::core::{NodeEvent, Output};
+use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
+use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::time::Timestamp;
 
 /// How long a joiner waits to learn whether a member has a disk. Then it goes by the other members, and asks again.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 
 /// When a node that joins a swarm takes its share of the data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::node) enum TakesData {
+pub(crate) enum TakesData {
     /// In any swarm, by its weight.
     Always,
     /// Unless at least half of the members with data have disks: for a program's node in memory.
@@ -46,7 +46,7 @@ pub(super) struct Undecided {
 
 impl JoinedSwarm {
     /// This node joins the swarm, or returns to it.
-    pub(in crate::node) fn choose_weight(&mut self, rule: TakesData, weight: u32, now: Timestamp) {
+    pub(crate) fn choose_weight(&mut self, rule: TakesData, weight: u32, now: Timestamp) {
         if weight == 0 {
             self.outputs.push_back(Output::Event(NodeEvent::WithoutData));
         } else if rule == TakesData::Always {

@@ -1,0 +1,164 @@
+//! The command line of Roundtable: text -> clap's arguments -> one command -> exit code.
+//!
+//! Each command is a file with its arguments, help, implementation and tests; `args` lists them. Commands share the
+//! other files: `connect` reaches the swarm, `render` writes answers, `exit` ends with a code and one line that says
+//! whether anything was changed and what to do.
+//!
+//! This crate uses all the others. **Don't depend on it:** the crate `roundtable` installs the program, and has these
+//! functions as `roundtable::cli`.
+
+#![forbid(unsafe_code)]
+
+mod access;
+mod args;
+mod backup;
+mod bench;
+mod cache;
+mod chat;
+mod code;
+mod command;
+mod completions;
+mod connect;
+mod convert;
+mod copy;
+mod dashboard;
+mod dataset;
+mod del;
+mod demo;
+mod doctor;
+mod elect;
+mod entry;
+mod event;
+mod exit;
+mod expire;
+mod get;
+mod given;
+mod grow;
+mod hold;
+mod http;
+mod incr;
+mod input;
+mod invite;
+mod job;
+mod leave;
+mod legacy;
+mod location;
+mod lock;
+mod locks;
+mod log;
+mod login;
+mod man;
+mod members;
+mod outlet;
+mod paced;
+mod partial;
+mod policy;
+mod progress;
+mod publish;
+mod put;
+mod recover;
+mod redis;
+mod register;
+mod render;
+mod restore;
+mod ring;
+mod scan;
+mod select;
+mod serve;
+mod signals;
+mod sort;
+mod state;
+mod status;
+mod stop;
+mod subscribe;
+mod table;
+mod tls;
+mod transfer;
+mod ttl;
+mod txn;
+mod up;
+mod upgrade;
+mod variables;
+mod version;
+mod watch;
+mod r#where;
+mod words;
+
+use std::ffi::OsString;
+use std::io;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use args::Invocation;
+use exit::{Code, Failure};
+pub use log::log;
+use render::Output;
+use tracing_subscriber::filter::LevelFilter;
+
+// The commands find them here.
+#[cfg(test)]
+use roundtable_client::report::testing;
+use roundtable_client::report::{may_stop, units, view};
+
+/// How long the tasks of a finished command may take to end: a blocked read of standard input never does.
+const SHUTDOWN: Duration = Duration::from_millis(200);
+
+/// Runs the command line of this process and returns the exit code.
+///
+/// Exit codes: 0 done, 1 other failure, 2 wrong usage, 3 not found, 4 conflict, 5 no quorum, 6 no node or swarm
+/// could be reached, 7 outcome unknown, 8 lock not acquired, 9 lock lost while the command ran, 130
+/// ended by Ctrl-C. `lock` and `elect` otherwise pass on the exit code of their command.
+pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
+    let args: Vec<OsString> = args.into_iter().collect();
+    #[cfg(unix)]
+    if let Some(code) = hold::run_helper(&args) {
+        return code;
+    }
+    let Invocation { mut target, format, log_format, threads, reads_join_variable, is_server, command } =
+        match args::parse(args) {
+            Ok(invocation) => invocation,
+            Err(rejected) => {
+                // Ignore a closed output.
+                let _ = rejected.print();
+                return if rejected.use_stderr() { Code::Usage.into() } else { ExitCode::SUCCESS };
+            }
+        };
+    log::start(LevelFilter::WARN, log_format);
+    let runtime = match runtime(threads.unwrap_or_else(default_threads)) {
+        Ok(runtime) => runtime,
+        Err(error) => {
+            return Failure::other(format!("cannot start threads: {error}")).report(format);
+        }
+    };
+    if is_server {
+        variables::warn_of_ignored(&args::definition());
+    }
+    if reads_join_variable {
+        legacy::apply_join_variable(&mut target);
+    }
+    let outcome = match given::read_ahead(&target.server) {
+        Ok(()) => runtime.block_on(command(target, Output::stdout(format))),
+        Err(failure) => Err(failure),
+    };
+    runtime.shutdown_timeout(SHUTDOWN);
+    let code = outcome.map_or_else(|failure| failure.report(format), |()| ExitCode::SUCCESS);
+    outlet::finish();
+    code
+}
+
+/// One thread for every two processors. A node does little for a request, and does it in turn, so a second thread
+/// mostly adds the cost of waking it: three nodes and their client on two processors write 1.4 times as fast with one
+/// thread each.
+fn default_threads() -> usize {
+    std::thread::available_parallelism().map_or(1, |processors| processors.get().div_ceil(2))
+}
+
+/// With a single thread, tokio's current-thread scheduler saves 5 % of the cost of an operation, and a system call for
+/// each timer that fires in an idle node.
+fn runtime(threads: usize) -> io::Result<tokio::runtime::Runtime> {
+    let mut builder = match threads {
+        1 => tokio::runtime::Builder::new_current_thread(),
+        _ => tokio::runtime::Builder::new_multi_thread(),
+    };
+    builder.worker_threads(threads).enable_all().build()
+}

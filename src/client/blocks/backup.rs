@@ -1,0 +1,235 @@
+//! Backups: first the partitions, which `client::backup` handles, then datasets and scripts, block by block.
+
+use std::pin::pin;
+
+use futures::TryStreamExt as _;
+use tokio::io::{AsyncRead, AsyncSeek, AsyncWrite};
+
+use super::{Dataset, DatasetError};
+use crate::client::backup::{BackupReader, Section, Writer, fetch_copies, fetch_keys, restore_keys};
+use crate::client::{
+    BackupError, BackupProgress, BackupSummary, Client, FileError, RestoreError, RestoreProgress,
+    RestoreSummary,
+};
+use roundtable_core::dataset::SCRIPT_PREFIX;
+use roundtable_core::wire::Rpc;
+
+const CHANGED: FileError = FileError::Damaged("a dataset is not what was written");
+
+impl<R: Rpc> Client<R> {
+    /// Writes all keys of the swarm to a file or another writer, with their remaining time to live and their fencing
+    /// tokens, then its datasets and scripts. Locks are not included.
+    ///
+    /// The backup has the keys as they were at one moment during the call (but see [`BackupSummary::one_moment`]).
+    /// Writers continue meanwhile, except for about two round trips. The data is written as it arrives.
+    /// The output is complete only if this succeeds. The deadline applies to each step.
+    ///
+    /// # Errors
+    /// If a partition could not be read, or the file could not be written. Discard the output then.
+    pub async fn backup<W: AsyncWrite + Unpin + Send>(
+        &self,
+        file: &mut W,
+        progress: impl FnMut(BackupProgress) + Send,
+    ) -> Result<BackupSummary, BackupError> {
+        back_up(&self.erased(), file, true, progress).await
+    }
+
+    /// [`Client::backup`] without datasets. Scripts are included.
+    ///
+    /// # Errors
+    /// As [`Client::backup`].
+    pub async fn backup_without_datasets<W: AsyncWrite + Unpin + Send>(
+        &self,
+        file: &mut W,
+        progress: impl FnMut(BackupProgress) + Send,
+    ) -> Result<BackupSummary, BackupError> {
+        back_up(&self.erased(), file, false, progress).await
+    }
+
+    /// [`Client::backup`] for a swarm without a quorum: saves the freshest copy of each partition that can be reached.
+    /// It may lack acknowledged writes, and hold half of a transaction. Check [`BackupSummary::missing`] too.
+    /// Datasets that cannot be read are left out.
+    ///
+    /// # Errors
+    /// If no copy is found, a node fails meanwhile, or the file could not be written. Discard the output then.
+    pub async fn backup_stale<W: AsyncWrite + Unpin + Send>(
+        &self,
+        file: &mut W,
+        with_datasets: bool,
+        mut progress: impl FnMut(BackupProgress) + Send,
+    ) -> Result<BackupSummary, BackupError> {
+        let client = self.erased().stale();
+        let (mut writer, summary, names) = fetch_copies(&client, file, &mut progress).await?;
+        let BackupSummary { partitions, keys, .. } = summary;
+        let mut written = |bytes| progress(BackupProgress { partitions, of: partitions, keys, bytes });
+        let mut copied = Copied::default();
+        for name in &names {
+            if with_datasets || is_script(name) {
+                match copy_one(&client.dataset(name.clone()), &mut writer, &mut written).await {
+                    Ok(()) => copied.count(name),
+                    Err(BackupError::Dataset { .. }) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+        let Copied { datasets, scripts, .. } = copied;
+        let left_out = names.len() as u64 - datasets - scripts;
+        Ok(BackupSummary { bytes: writer.end().await?, datasets, scripts, left_out, ..summary })
+    }
+
+    /// Restores the output of [`Client::backup`] into this swarm, which must be empty but for scripts, and may have another number of
+    /// partitions. Verifies the whole file before it changes anything.
+    ///
+    /// Versions and fencing tokens continue above all that the other swarm had issued until the backup, plus
+    /// [`RESTORE_LEAP`](crate::client::RESTORE_LEAP). Keys that another client writes during the restore keep that client's value. After an
+    /// interruption, any client can restore the same file again: it resumes, and does not undo changes or deletes made
+    /// since. The deadline applies to each step.
+    ///
+    /// # Errors
+    /// Each says what the swarm then holds.
+    pub async fn restore<F: AsyncRead + AsyncSeek + Unpin + Send>(
+        &self,
+        file: &mut F,
+        progress: impl FnMut(RestoreProgress) + Send,
+    ) -> Result<RestoreSummary, RestoreError> {
+        let (client, mut reader) = (&self.erased(), BackupReader::begin(file).await?);
+        let summary = restore_keys(client, &mut reader, progress).await?;
+        let (keys, of) = (summary.keys, summary.keys);
+        let interrupted = |error| RestoreError::Interrupted { keys, of, error: Box::new(error) };
+        let Copied { datasets, scripts, left_out } =
+            restore(client, &mut reader).await.map_err(interrupted)?;
+        Ok(RestoreSummary { datasets, scripts, datasets_kept: left_out, ..summary })
+    }
+}
+
+async fn back_up<W: AsyncWrite + Unpin + Send>(
+    client: &Client,
+    file: &mut W,
+    with_datasets: bool,
+    mut progress: impl FnMut(BackupProgress) + Send,
+) -> Result<BackupSummary, BackupError> {
+    let (mut writer, summary) = fetch_keys(client, file, &mut progress).await?;
+    let BackupSummary { partitions, keys, whole_transactions, .. } = summary;
+    // The older format has no place for them.
+    let wants = |is_script| whole_transactions && (is_script || with_datasets);
+    let written = |bytes| progress(BackupProgress { partitions, of: partitions, keys, bytes });
+    let Copied { datasets, scripts, left_out } = copy(client, &mut writer, wants, written).await?;
+    Ok(BackupSummary { bytes: writer.end().await?, datasets, scripts, left_out, ..summary })
+}
+
+/// How many were copied, and how many were not.
+#[derive(Debug, Default)]
+struct Copied {
+    datasets: u64,
+    scripts: u64,
+    left_out: u64,
+}
+
+impl Copied {
+    fn count(&mut self, name: &[u8]) {
+        *if is_script(name) { &mut self.scripts } else { &mut self.datasets } += 1;
+    }
+}
+
+/// How often a dataset is copied that others keep replacing.
+const MAX_ATTEMPTS: u32 = 3;
+
+fn is_script(name: &[u8]) -> bool {
+    name.starts_with(SCRIPT_PREFIX.as_bytes())
+}
+
+/// Adds to the file the scripts if it `wants(true)`, and the other datasets if it `wants(false)`. Calls `written` with the
+/// file's length.
+async fn copy<W: AsyncWrite + Unpin + Send>(
+    client: &Client,
+    writer: &mut Writer<'_, W>,
+    wants: impl Fn(bool) -> bool + Send,
+    mut written: impl FnMut(u64) + Send,
+) -> Result<Copied, BackupError> {
+    let mut copied = Copied::default();
+    // All names first: a request must not wait while a large dataset is copied.
+    let listed: Vec<_> = client.datasets().try_collect().await?;
+    for (name, sealed) in listed {
+        if !wants(is_script(&name)) {
+            copied.left_out += 1;
+            continue;
+        }
+        let dataset = client.dataset(name.clone());
+        let mut id = sealed.summary.id;
+        for attempt in 1.. {
+            match copy_one(&dataset, writer, &mut written).await {
+                Ok(()) => copied.count(&name),
+                Err(error @ BackupError::Dataset { .. }) => match dataset.info().await? {
+                    // The dataset was removed meanwhile, or replaced.
+                    None => {}
+                    Some(now) if now.summary.id != id && attempt < MAX_ATTEMPTS => {
+                        id = now.summary.id;
+                        continue;
+                    }
+                    // Clients send a script again if it is missing.
+                    Some(_) if is_script(&name) => copied.left_out += 1,
+                    Some(_) => return Err(error),
+                },
+                Err(error) => return Err(error),
+            }
+            break;
+        }
+    }
+    Ok(copied)
+}
+
+async fn copy_one<W: AsyncWrite + Unpin + Send>(
+    dataset: &Dataset,
+    writer: &mut Writer<'_, W>,
+    written: &mut (impl FnMut(u64) + Send),
+) -> Result<(), BackupError> {
+    let failed = |error: DatasetError| BackupError::Dataset {
+        name: dataset.name().to_vec(),
+        reason: error.to_string(),
+    };
+    let reader = dataset.read().await.map_err(failed)?;
+    writer.section(&Section::Dataset(dataset.name().to_vec(), reader.summary().format)).await?;
+    let mut blocks = pin!(reader.blocks());
+    while let Some(block) = blocks.try_next().await.map_err(failed)? {
+        writer.section(&Section::Block(block.into())).await?;
+        written(writer.bytes());
+    }
+    Ok(writer.section(&Section::EndOfDataset).await?)
+}
+
+/// Creates the datasets and scripts of a verified file. One whose name exists stays as it is.
+async fn restore<F: AsyncRead + AsyncSeek + Unpin + Send>(
+    client: &Client,
+    reader: &mut BackupReader<'_, F>,
+) -> Result<Copied, RestoreError> {
+    let mut copied = Copied::default();
+    for at in std::mem::take(&mut reader.index.datasets) {
+        let Some(Section::Dataset(name, format)) = reader.section_at(at).await? else {
+            return Err(CHANGED.into());
+        };
+        let written = async {
+            let mut writer = client.dataset(name.clone()).create(format).await?;
+            loop {
+                match reader.section().await {
+                    Ok(Some(Section::Block(block))) => writer.write(&block).await?,
+                    Ok(Some(Section::EndOfDataset)) => return writer.finish().await.map(|_| Ok(())),
+                    other => {
+                        writer.abort().await;
+                        return Ok(Err(other.err().unwrap_or(CHANGED)));
+                    }
+                }
+            }
+        };
+        match written.await {
+            Ok(read) => {
+                read?;
+                copied.count(&name);
+            }
+            // The name of a script is the hash of its text.
+            Err(DatasetError::Exists) if is_script(&name) => copied.scripts += 1,
+            Err(DatasetError::Exists) => copied.left_out += 1,
+            Err(error) => return Err(RestoreError::Dataset { name, reason: error.to_string() }),
+        }
+    }
+    Ok(copied)
+}

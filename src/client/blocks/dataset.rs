@@ -1,0 +1,172 @@
+//! A named dataset: create, read, remove, list.
+
+use std::fmt;
+use std::marker::PhantomData;
+use std::time::Duration;
+
+use futures::Stream;
+
+use super::{DatasetReader, DatasetWriter};
+use crate::client::{AnyRpc, Client, Error, Via, failure, unexpected};
+use roundtable_core::dataset::{CutError, Format, Manifest};
+use roundtable_core::id::DatasetId;
+use roundtable_core::state_machine::{Answer, MAX_LISTED_DATASETS, Operation, Query, Reply, SealedDataset};
+use roundtable_core::wire::{BlockRefusal, BlockRequest, Request, Rpc};
+
+/// How long to wait for a node to note that a dataset is given up. Nodes that miss it find out by themselves.
+const GIVE_UP_LIMIT: Duration = Duration::from_millis(500);
+
+/// A dataset by its name, whether it exists or not; created by [`Client::dataset`].
+pub struct Dataset<R = AnyRpc> {
+    client: Client,
+    rpc: Via<R>,
+    name: Vec<u8>,
+}
+
+impl<R: Rpc> Client<R> {
+    /// The dataset of this name. Datasets and keys have separate namespaces: both may use the same name.
+    pub fn dataset(&self, name: impl Into<Vec<u8>>) -> Dataset<R> {
+        Dataset { client: self.erased(), rpc: PhantomData, name: name.into() }
+    }
+
+    /// Streams all datasets, partition by partition, in byte order of their names within each. This is not a snapshot.
+    /// The stream ends after its first error.
+    pub fn datasets(&self) -> impl Stream<Item = Result<(Vec<u8>, SealedDataset), Error>> + Send + 'static {
+        self.erased().list_named(
+            |after| Query::Datasets { after, limit: MAX_LISTED_DATASETS },
+            |answer| match answer {
+                Answer::Datasets { datasets, more } => Some((datasets, more)),
+                _ => None,
+            },
+        )
+    }
+}
+
+impl<R: Rpc> Dataset<R> {
+    /// The dataset's name.
+    pub fn name(&self) -> &[u8] {
+        &self.name
+    }
+
+    /// What the swarm knows of the dataset; `None` if it does not exist.
+    ///
+    /// # Errors
+    /// If no answer came before the deadline.
+    pub async fn info(&self) -> Result<Option<SealedDataset>, Error> {
+        self.ask(false).await
+    }
+
+    /// The dataset's blocks; `None` if it does not exist.
+    pub(crate) async fn manifest(&self) -> Result<Option<Manifest>, Error> {
+        let Some(SealedDataset { summary, blocks, .. }) = self.ask(true).await? else { return Ok(None) };
+        let blocks = blocks.ok_or_else(unexpected)?;
+        Ok(Some(Manifest { id: summary.id, format: summary.format, blocks }))
+    }
+
+    async fn ask(&self, with_blocks: bool) -> Result<Option<SealedDataset>, Error> {
+        match self.client.read(Query::Dataset { name: self.name.clone(), with_blocks }).await? {
+            Answer::Dataset(found) => Ok(found),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Starts to write the dataset. It becomes visible, complete and immutable, when [`DatasetWriter::finish`]
+    /// succeeds. The timeout of each block is 30 s, or the client's deadline if that is longer.
+    ///
+    /// # Errors
+    /// [`DatasetError::Exists`] if a dataset of this name exists; or if the swarm does not answer.
+    pub async fn create(&self, format: Format) -> Result<DatasetWriter<R>, DatasetError> {
+        if self.info().await?.is_some() {
+            return Err(DatasetError::Exists);
+        }
+        DatasetWriter::begin(self.client.clone(), self.name.clone(), format).await
+    }
+
+    /// Starts to read the dataset. The client's deadline applies to each block.
+    ///
+    /// # Errors
+    /// [`DatasetError::NotFound`] if the dataset does not exist; or if the swarm does not answer.
+    pub async fn read(&self) -> Result<DatasetReader<R>, DatasetError> {
+        let manifest = self.manifest().await?.ok_or(DatasetError::NotFound)?;
+        DatasetReader::begin(self.client.clone(), manifest).await
+    }
+
+    /// Removes the dataset. Returns whether it existed. Each node deletes its blocks soon after; reads in progress may
+    /// fail.
+    ///
+    /// # Errors
+    /// [`Error::outcome`] says whether the dataset may have been removed.
+    pub async fn remove(&self) -> Result<bool, Error> {
+        match self.client.write(Operation::RemoveDataset { name: self.name.clone(), id: None }).await? {
+            Reply::DatasetRemoved { id: None } => Ok(false),
+            Reply::DatasetRemoved { id: Some(id) } => {
+                give_up(&self.client, id).await;
+                Ok(true)
+            }
+            other => Err(failure(&other)),
+        }
+    }
+}
+
+impl<R> fmt::Debug for Dataset<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Dataset").field("name", &String::from_utf8_lossy(&self.name)).finish_non_exhaustive()
+    }
+}
+
+/// Tells the linked nodes that a dataset is removed or will never be sealed. Other nodes find out by themselves.
+pub(crate) async fn give_up(client: &Client, dataset: DatasetId) {
+    let request = BlockRequest::GiveUp { dataset };
+    client.tell_linked(GIVE_UP_LIMIT, |swarm| Request::Blocks { swarm, request }).await;
+}
+
+/// Why a dataset could not be written or read.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum DatasetError {
+    /// A dataset of this name exists. Nothing was changed.
+    #[error("a dataset of this name already exists")]
+    Exists,
+    /// No dataset of this name exists.
+    #[error("there is no dataset of this name")]
+    NotFound,
+    /// The data does not match its format. No dataset was created.
+    #[error(transparent)]
+    Data(#[from] CutError),
+    /// A record is not valid in this format: it contains a line end, or is too long. No dataset was created.
+    #[error("the record is not valid in the format {0}")]
+    Record(Format),
+    /// The data is longer than a dataset can be. No dataset was created.
+    #[error("the data has more than {} blocks", roundtable_core::dataset::MAX_BLOCKS)]
+    TooLong,
+    /// The partition of the name has reached its limit of datasets. No dataset was created.
+    #[error("too many datasets")]
+    TooMany,
+    /// Fewer than a majority of its replicas stored a block before the deadline. No dataset was created.
+    #[error("too few nodes stored a block, {stored} instead of {needed}{}", because(reason.as_ref()))]
+    NotKept {
+        /// The number of nodes that stored it.
+        stored: usize,
+        /// The majority of its replicas.
+        needed: usize,
+        /// Why a node refused it.
+        reason: Option<BlockRefusal>,
+    },
+    /// No reachable node returned a block before the deadline.
+    #[error("block {number} was not found on any reachable node")]
+    BlockMissing {
+        /// The block's number in the dataset.
+        number: u32,
+    },
+    /// The swarm dissolved into another during the operation.
+    #[error("the swarm dissolved into another during the operation")]
+    Dissolved,
+    /// A request to the partition of the name failed. If it was to seal the dataset, [`Error::outcome`] says whether
+    /// that may have happened.
+    #[error(transparent)]
+    Store(#[from] Error),
+}
+
+fn because(reason: Option<&BlockRefusal>) -> String {
+    reason.map_or_else(String::new, |reason| format!(": {reason}"))
+}

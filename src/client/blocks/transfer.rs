@@ -1,0 +1,267 @@
+//! Sends one block to its replicas, or fetches it from one of them.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+
+use super::{DatasetError, Placement};
+use crate::client::{Client, Error};
+use crate::report::layout::Layout;
+use roundtable_core::access::Rights;
+use roundtable_core::dataset::{BlockId, BlockInfo};
+use roundtable_core::id::NodeId;
+use roundtable_core::sync::lock;
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{
+    BlockRefusal, BlockRequest, BlockResponse, Refusal, Request, Response, Rpc, RpcError,
+};
+
+/// A placement older than this is refreshed before the next block.
+const PLACEMENT_TTL: Duration = Duration::from_secs(2);
+/// Timeout for storing a block, unless the client's deadline is longer: it is up to 1 MiB, and durable nodes sync it.
+const PUT_LIMIT: Duration = Duration::from_secs(30);
+/// The longest that a block may be on its way through a slow link.
+pub(super) const BLOCK_LIMIT: Duration = Duration::from_secs(120);
+/// Pause before a node is asked again.
+const PAUSE: Duration = Duration::from_millis(20);
+/// Longest time with one placement before it is refreshed.
+const ROUND_LIMIT: Duration = Duration::from_secs(10);
+/// How long to wait for one node to return a block before the next is asked.
+const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+/// How long to wait for the last replicas once a majority has a block: otherwise they get it from the other replicas.
+const LAGGARD_GRACE: Duration = Duration::from_millis(200);
+
+/// The state that all blocks of one writer or reader share.
+pub(crate) struct BlockTransfer {
+    pub(super) client: Client,
+    placement: Mutex<(Arc<Placement>, Timestamp)>,
+}
+
+impl BlockTransfer {
+    pub(crate) async fn new(client: Client) -> Result<Arc<Self>, DatasetError> {
+        let placement = fetch(&client).await?;
+        let now = client.now();
+        Ok(Arc::new(Self { client, placement: Mutex::new((placement, now)) }))
+    }
+
+    /// Where blocks belong. With `fresh`, or if it is too old, requests a new view; keeps the old placement if that
+    /// fails.
+    pub(crate) async fn placement(&self, fresh: bool) -> Result<Arc<Placement>, DatasetError> {
+        let (known, at) = lock(&self.placement).clone();
+        if !fresh && self.client.now().since(at) < PLACEMENT_TTL {
+            return Ok(known);
+        }
+        let Ok(found) = fetch(&self.client).await else { return Ok(known) };
+        if found.swarm() != known.swarm() {
+            return Err(DatasetError::Dissolved);
+        }
+        *lock(&self.placement) = (Arc::clone(&found), self.client.now());
+        Ok(found)
+    }
+
+    /// Sends a block to its replicas. Returns when a majority of them has stored it.
+    pub(crate) async fn put(
+        &self,
+        block: BlockId,
+        name: &[u8],
+        checksum: u32,
+        bytes: &Bytes,
+    ) -> Result<(), DatasetError> {
+        let deadline = self.client.now() + self.client.deadline().max(PUT_LIMIT);
+        let mut fresh = false;
+        loop {
+            let placement = self.placement(fresh).await?;
+            let replicas = placement.replicas(block);
+            let needed = Placement::majority(replicas.len());
+            let until = deadline.min(self.client.now() + ROUND_LIMIT);
+            let mut puts: FuturesUnordered<_> = replicas
+                .iter()
+                .map(|node| {
+                    let (name, bytes) = (name.to_vec(), bytes.clone());
+                    let request = BlockRequest::Put { block, name, checksum, bytes };
+                    self.ask_until(&placement, *node, request, until)
+                })
+                .collect();
+            let (mut stored, mut reason) = (0, None);
+            let linked = self.client.rpc().linked();
+            let linked = replicas.iter().filter(|node| linked.contains(node)).count();
+            // Once a majority has it, don't wait for unlinked replicas.
+            while stored < needed || stored < linked {
+                // Each put ends by itself.
+                let limit = if stored >= needed { LAGGARD_GRACE } else { Duration::MAX };
+                match tokio::time::timeout(limit, puts.next()).await {
+                    Ok(Some(Answered::Yes(BlockResponse::Stored))) => stored += 1,
+                    Ok(Some(Answered::Yes(BlockResponse::Refused(refusal)))) => reason = Some(refusal),
+                    Ok(Some(Answered::Denied(rights))) => return Err(Error::Denied(rights).into()),
+                    Ok(Some(_)) => {}
+                    Ok(None) | Err(_) => break,
+                }
+            }
+            if stored >= needed {
+                return Ok(());
+            }
+            // A node with a full disk won't have space a second later.
+            if self.client.now() >= deadline || matches!(reason, Some(BlockRefusal::Full { .. })) {
+                return Err(DatasetError::NotKept { stored, needed, reason });
+            }
+            fresh = true;
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Returns which of the blocks a node lacks.
+    pub(super) async fn lacking(
+        &self,
+        node: NodeId,
+        blocks: Vec<BlockId>,
+    ) -> Result<Vec<BlockId>, DatasetError> {
+        let placement = self.placement(false).await?;
+        let request = BlockRequest::Held { blocks: blocks.clone() };
+        match self.ask_until(&placement, node, request, self.client.now() + self.client.deadline()).await {
+            Answered::Yes(BlockResponse::Held(held)) if held.len() == blocks.len() => Ok(blocks
+                .into_iter()
+                .zip(held)
+                .filter(|(_, is_held)| !is_held)
+                .map(|(block, _)| block)
+                .collect()),
+            Answered::Denied(rights) => Err(Error::Denied(rights).into()),
+            Answered::NotNow => Err(Error::TimedOut.into()),
+            Answered::Yes(_) | Answered::Never => Err(Error::NotServing.into()),
+        }
+    }
+
+    /// Asks one node until it answers or the time is over. A node that has just joined opens its blocks within a second.
+    async fn ask_until(
+        &self,
+        placement: &Placement,
+        node: NodeId,
+        request: BlockRequest,
+        until: Timestamp,
+    ) -> Answered {
+        loop {
+            match self.ask(placement, node, request.clone(), until.since(self.client.now())).await {
+                Answered::NotNow if self.client.now() + PAUSE < until => tokio::time::sleep(PAUSE).await,
+                answered => return answered,
+            }
+        }
+    }
+
+    /// Fetches a block from any node that has it.
+    pub(crate) async fn get(&self, block: BlockId, info: BlockInfo) -> Result<Bytes, DatasetError> {
+        let deadline = self.client.now() + self.client.deadline();
+        let (mut fresh, mut search) = (false, Search::Nearby);
+        let is_right =
+            |bytes: &Bytes| bytes.len() == info.length as usize && crc32c::crc32c(bytes) == info.checksum;
+        loop {
+            let placement = self.placement(fresh).await?;
+            if let Some((_, bytes)) = self.look_for(&placement, block, deadline, &mut search, is_right).await
+            {
+                return Ok(bytes);
+            }
+            if self.client.now() >= deadline {
+                return Err(DatasetError::BlockMissing { number: block.number });
+            }
+            fresh = true;
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Asks each node once, until one has the block. Returns its checksum and bytes.
+    pub(super) async fn look_for(
+        &self,
+        placement: &Placement,
+        block: BlockId,
+        deadline: Timestamp,
+        search: &mut Search,
+        is_right: impl Fn(&Bytes) -> bool,
+    ) -> Option<(u32, Bytes)> {
+        let mut nodes = self.holders(placement, block);
+        if *search == Search::Everywhere {
+            let mut seen: BTreeSet<_> = nodes.iter().copied().collect();
+            nodes.extend(placement.keepers(block).filter(|node| seen.insert(*node)));
+        }
+        for node in nodes {
+            let limit = deadline.since(self.client.now()).min(ANSWER_LIMIT);
+            match self.ask(placement, node, BlockRequest::Get { block }, limit).await {
+                Answered::Yes(BlockResponse::Block { checksum, bytes }) if is_right(&bytes) => {
+                    return Some((checksum, bytes));
+                }
+                Answered::Yes(_) if placement.replicas(block).contains(&node) => *search = Search::Everywhere,
+                _ => {}
+            }
+        }
+        None
+    }
+
+    /// Nodes that may have a block: this node, its replicas (starting with a different one for each block), then all
+    /// other linked nodes.
+    pub(crate) fn holders(&self, placement: &Placement, block: BlockId) -> Vec<NodeId> {
+        let rpc = self.client.rpc();
+        let mut nodes = placement.replicas(block).to_vec();
+        let offset = block.number as usize % nodes.len().max(1);
+        nodes.rotate_left(offset);
+        if let Some(at) = rpc.home().and_then(|home| nodes.iter().position(|node| *node == home)) {
+            nodes.swap(0, at);
+        }
+        for node in rpc.linked() {
+            if !nodes.contains(&node) {
+                nodes.push(node);
+            }
+        }
+        nodes
+    }
+
+    async fn ask(
+        &self,
+        placement: &Placement,
+        node: NodeId,
+        request: BlockRequest,
+        limit: Duration,
+    ) -> Answered {
+        let rpc = self.client.rpc();
+        let request = Request::Blocks { swarm: placement.swarm(), request };
+        match rpc.call_patiently(node, request, limit, BLOCK_LIMIT).await {
+            Ok(Response::Blocks(response)) => Answered::Yes(response),
+            // Storing or fetching a block twice does no harm.
+            Ok(Response::Refused(Refusal::Overloaded | Refusal::NotServing)) | Err(RpcError::Lost(_)) => {
+                Answered::NotNow
+            }
+            Ok(Response::Refused(Refusal::Denied(rights))) => Answered::Denied(rights),
+            Ok(_) => Answered::Never,
+            Err(RpcError::NotSent(_)) => {
+                rpc.request_link(node, placement.addresses(node));
+                Answered::NotNow
+            }
+        }
+    }
+}
+
+/// Where a reader looks for a block.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Search {
+    /// At its replicas, and at the linked nodes.
+    Nearby,
+    /// At all members, because a replica lacks it: it may still be where an earlier ring put it.
+    Everywhere,
+}
+
+enum Answered {
+    Yes(BlockResponse),
+    /// Worth another try a little later.
+    NotNow,
+    /// The node will not do it.
+    Never,
+    /// No node will: the client has only these rights.
+    Denied(Rights),
+}
+
+async fn fetch(client: &Client) -> Result<Arc<Placement>, Error> {
+    let view = client.view().await?;
+    // Without a layout, some blocks go to the wrong nodes, and repair moves them.
+    let layout = Layout::look(client, &view).await;
+    Ok(Arc::new(Placement::on(&view, &layout).ok_or(Error::Unreachable)?))
+}

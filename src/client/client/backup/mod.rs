@@ -1,0 +1,26 @@
+//! Writes all keys of a swarm to a file, and restores them into an empty swarm.
+//!
+//! `file` defines the format, and `reader` reads it. `fetch` reads the partitions of a swarm, and `stale` does without a
+//! quorum. `cut` keeps transactions whole, `restore` writes the partitions back. `blocks::backup` adds datasets, and has
+//! the methods of the client.
+
+mod cut;
+mod fetch;
+mod file;
+mod reader;
+mod restore;
+mod stale;
+#[cfg(test)]
+mod tests;
+
+pub use fetch::{BackupError, BackupProgress, BackupSummary};
+pub use file::FileError;
+pub use restore::{RESTORE_LEAP, RestoreError, RestoreProgress, RestoreSummary};
+
+pub use cut::{Completion, Cutter, LogEnds};
+pub(crate) use fetch::fetch_keys;
+pub use file::{BackupContents, BackupMethod, Header, MAGIC};
+pub(crate) use file::{Section, Writer};
+pub use reader::{BackupReader, Index};
+pub(crate) use restore::restore_keys;
+pub(crate) use stale::fetch_copies;

@@ -1,0 +1,96 @@
+//! Keys that live as long as their guards.
+
+use std::io::Cursor;
+
+use super::*;
+
+const LEASE: Duration = Duration::from_secs(3);
+
+async fn value(client: &Client) -> Option<String> {
+    client.get("k").await.unwrap().map(|entry| String::from_utf8(entry.value).unwrap())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_keeps_its_version_until_its_guard_changes_or_drops_it() {
+    let client = Net::new().upgraded().client();
+    let mut guard = client.register("k", "a").lease(LEASE).await.unwrap();
+    sleep(10 * LEASE).await;
+    assert_eq!(client.get("k").await.unwrap().unwrap().version, guard.version());
+    guard.set_json(&[1, 2]).await.unwrap();
+    assert_eq!(value(&client).await.unwrap(), "[1,2]");
+    drop(guard);
+    sleep(10 * MS).await;
+    assert_eq!(value(&client).await, None);
+    let short = client.register("k", "a").lease(MS).await.unwrap_err();
+    assert_eq!(short, KeyError::new(b"k", Error::Limit(LimitError::Lease)));
+    let unfinished = Net::new().client().register("k", "a").await.unwrap_err();
+    assert!(unfinished.to_string().contains("upgrade finish"), "{unfinished}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_guard_leaves_what_another_client_wrote_and_returns_when_that_is_gone() {
+    let net = Net::new().upgraded();
+    let (client, other) = (net.client(), net.client_drawing(2));
+    let mut first = client.register("k", "first").lease(LEASE).await.unwrap();
+    let second = other.register("k", "second").await.unwrap();
+    tokio::time::timeout(LEASE / 2, first.lost()).await.unwrap();
+    assert_eq!(first.set("late").await, Err(KeyError::new(b"k", KeyErrorKind::Lost)));
+    let ends = async {
+        sleep(LEASE).await;
+        assert_eq!(value(&other).await.unwrap(), "second");
+        second.release().await
+    };
+    tokio::try_join!(first.restore(), ends).unwrap();
+    sleep(2 * LEASE).await;
+    assert_eq!((value(&client).await.unwrap().as_str(), first.is_held()), ("first", true));
+    other.put("k", "plain").await.unwrap();
+    drop(first);
+    sleep(2 * LEASE).await;
+    assert_eq!(value(&client).await.unwrap(), "plain");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failover_longer_than_the_lease_loses_no_key_but_a_cut_does() {
+    let net = Net::new().upgraded();
+    let client = net.client();
+    let mut guard = client.register("k", "a").lease(LEASE).await.unwrap();
+    for is_out in [true, false, false] {
+        net.cut(is_out);
+        net.stop_time(is_out);
+        sleep(LEASE + 500 * MS).await;
+    }
+    assert!(guard.is_held() && value(&client).await.is_some());
+    net.cut(true);
+    tokio::time::timeout(3 * LEASE, guard.lost()).await.unwrap();
+    net.cut(false);
+    assert_eq!(value(&client).await, None);
+    guard.restore().await.unwrap();
+    assert_eq!(value(&client).await.unwrap(), "a");
+}
+
+#[tokio::test(start_paused = true)]
+async fn ten_thousand_keys_cost_a_few_messages_a_lease() {
+    let net = Net::new().upgraded();
+    let client = net.client();
+    let all = (0..10_000).map(|number| client.register(format!("k{number}"), "").lease(LEASE).into_future());
+    let guards = roundtable_core::future::try_join_all(500, all).await.unwrap();
+    sleep(LEASE + 500 * MS).await;
+    assert!(net.renewal_messages() <= 4, "{} messages", net.renewal_messages());
+    assert_eq!(client.scan("k").try_collect::<Vec<_>>().await.unwrap().len(), guards.len());
+}
+
+#[tokio::test(start_paused = true)]
+async fn keys_stay_through_a_growth_and_no_backup_brings_them_back() {
+    let net = Net::new().upgraded();
+    let client = net.client();
+    let all = (0..40).map(|number| client.register(format!("k{number}"), "").lease(LEASE).into_future());
+    let guards = roundtable_core::future::try_join_all(40, all).await.unwrap();
+    client.put("k0", "lasting").await.unwrap();
+    net.grow();
+    sleep(4 * LEASE).await;
+    assert_eq!(guards.iter().filter(|guard| guard.is_held()).count(), 39);
+    let (mut file, new) = (Vec::new(), Net::of(SwarmId(8), 4).upgraded().client());
+    assert_eq!(client.backup(&mut file, |_| {}).await.unwrap().keys, 1);
+    assert_eq!(new.restore(&mut Cursor::new(file), |_| {}).await.unwrap().keys, 1);
+    assert_eq!(new.scan("").map_ok(|(key, _)| key).try_collect::<Vec<_>>().await.unwrap(), [b"k0"]);
+}

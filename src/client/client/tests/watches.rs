@@ -1,0 +1,124 @@
+//! Watches, mirrors and typed values.
+
+use std::pin::pin;
+
+use futures::StreamExt as _;
+
+use super::*;
+use roundtable_core::mutation::{Mutation, finds_in_time};
+use roundtable_core::state_machine::StateMachine;
+
+#[test]
+fn a_watch_and_an_observer_end_only_by_an_outage_longer_than_the_deadline() {
+    finds_in_time(Mutation::OutageCountedFromWait, async || {
+        let net = Net::new();
+        let (client, other) = (net.client(), net.client_drawing(2));
+        let election = client.election("e");
+        let (mut changes, mut leaders) = (client.watch("k"), pin!(election.observe()));
+        assert_eq!(
+            (changes.next().await, leaders.next().await),
+            (Some(Ok(KeyChange::Listed)), Some(Ok(None)))
+        );
+        net.behaviour(1, NodeBehaviour::Silent);
+        net.world().leader = node(2);
+        let writes = async {
+            sleep(8000 * MS).await;
+            other.put("k", "v").await.unwrap();
+            other.election("e").campaign("me").await.unwrap()
+        };
+        let (change, leader, _leads) = tokio::join!(changes.next(), leaders.next(), writes);
+        assert!(matches!((change, leader), (Some(Ok(KeyChange::Put { .. })), Some(Ok(Some(_))))));
+        net.cut(true);
+        assert!(changes.next().await.unwrap().is_err() && changes.next().await.is_none());
+        assert!(leaders.next().await.unwrap().is_err());
+    });
+}
+
+#[tokio::test(start_paused = true)]
+async fn released_calls_pass_over_collections_and_new_ones_show_them() {
+    let client = Net::of(SwarmId(7), 1).upgraded().client();
+    // More than a page.
+    for list in ["a", "b", "c"] {
+        client.list(list).push_back(vec![0; 600_000]).await.unwrap();
+    }
+    let version = client.put("z", "v").await.unwrap();
+    assert_eq!(client.scan("").map_ok(|(key, _)| key).try_collect::<Vec<_>>().await.unwrap(), [b"z"]);
+    let mut changes = client.watch("");
+    assert!(matches!(changes.next().await, Some(Ok(KeyChange::Put { key, .. })) if key == b"z"));
+    assert_eq!(changes.next().await, Some(Ok(KeyChange::Listed)));
+    client.delete("z").await.unwrap();
+    client.set("z").insert("m").await.unwrap();
+    assert_eq!(changes.next().await, Some(Ok(KeyChange::Deleted { key: b"z".to_vec(), version })));
+    client.list("a").push_back(vec![0; 600_000]).await.unwrap();
+    let all: Vec<_> = client.values().scan("").map_ok(|(_, value)| value).try_collect().await.unwrap();
+    assert_eq!(all[0], Contents::Large { kind: "list", length: 2 });
+    assert_eq!(all[3], Contents::Set([b"m".to_vec()].into()));
+    assert!(client.mirror("").await.unwrap().values().iter().map(|it| &**it).eq(&all));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_value_that_does_not_parse_is_an_error_for_its_key_alone() {
+    let client = Net::of(SwarmId(7), 1).upgraded().client();
+    let numbers = client.json::<u32>();
+    client.put("n/a", "x").await.unwrap();
+    client.list("n/b").push_back("1").await.unwrap();
+    numbers.put("n/c", &3).await.unwrap();
+    client.put("n/d", "\u{feff}4\r\n").await.unwrap();
+    client.put("n/e", b"\xff\xfe5\0").await.unwrap();
+    let error = numbers.get("n/a").await.unwrap_err();
+    assert!(error.to_string().starts_with("`n/a`: the value is not the JSON"), "{error}");
+    let expected =
+        [Err(error.clone()), Err(KeyError::new(b"n/b", KeyErrorKind::WrongKind)), Ok(3), Ok(4), Ok(5)];
+    assert_eq!(numbers.scan("n/").map_ok(|(_, value)| value).collect::<Vec<_>>().await, expected);
+    let value = |update| if let Update::Put { value, .. } = update { value } else { 0 };
+    assert_eq!(numbers.watch("n/").map_ok(value).take(5).collect::<Vec<_>>().await, expected);
+    assert_eq!(numbers.watch_key("n/").next().await, Some(Ok(Update::Listed)));
+    let mirror = numbers.mirror("n/").await.unwrap();
+    assert_eq!((mirror.get("n/a"), mirror.get("n/z")), (Err(error), Ok(None)));
+    assert_eq!(mirror.values(), [3, 4, 5].map(Arc::new));
+    assert!(mirror.get("c").is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mirror_keeps_its_keys_in_an_outage_and_follows_even_a_new_swarm() {
+    let net = Net::new();
+    let numbers = net.client().json::<u32>();
+    numbers.put("a", &1).await.unwrap();
+    numbers.put("b", &2).await.unwrap();
+    let mut mirror = numbers.mirror("").await.unwrap();
+    net.cut(true);
+    sleep(MAX_DEADLINE).await;
+    assert_eq!((mirror.changed().await, mirror.is_current(), mirror.len()), (Ok(()), false, 2));
+    assert!(numbers.mirror("").await.is_err());
+    {
+        let mut world = net.world();
+        (world.swarm, world.index) = (SwarmId(8), 0);
+        world.partitions.fill(StateMachine::default());
+    }
+    net.cut(false);
+    // The same version as before.
+    assert_eq!(net.client_drawing(2).put("a", "3").await, Ok(Version(1)));
+    while !mirror.is_current() {
+        mirror.changed().await.unwrap();
+    }
+    assert_eq!(mirror.values(), [Arc::new(3)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mirror_stops_before_it_exceeds_its_memory() {
+    let client = Net::new().client();
+    let mut mirror = client.mirror("k").max_bytes(10_000).await.unwrap();
+    for round in 0..9 {
+        match round % 3 {
+            0 => drop(client.delete("k1").await.unwrap()),
+            _ => drop(client.put("k1", vec![0; 6000]).await.unwrap()),
+        }
+        sleep(500 * MS).await;
+    }
+    mirror.changed().await.unwrap();
+    client.put("k2", vec![0; 6000]).await.unwrap();
+    sleep(500 * MS).await;
+    let full = KeyError::new(b"k", KeyErrorKind::MirrorFull(10_000));
+    assert_eq!((mirror.changed().await, mirror.is_current(), mirror.len()), (Err(full.clone()), false, 1));
+    assert_eq!(client.mirror("k").max_bytes(10_000).await.unwrap_err(), full);
+}

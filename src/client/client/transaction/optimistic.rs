@@ -1,0 +1,178 @@
+//! Transactions as a function that reads, computes and writes.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::marker::PhantomData;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use super::{Change, Draft, Engine, TransactionError, check_size, draft_of, ttl_ms};
+use crate::client::{AnyRpc, Client, Entry, Error, Kind, Via};
+use roundtable_core::sync::lock;
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::Rpc;
+
+/// One run of the function given to [`Client::transact`]: what it reads and what it will write. Clones are the same run.
+pub struct Attempt<R = AnyRpc> {
+    client: Client,
+    /// The deadline of the whole transaction.
+    until: Timestamp,
+    rpc: Via<R>,
+    keys: Arc<Mutex<Keys>>,
+}
+
+#[derive(Debug, Default)]
+struct Keys {
+    read: BTreeMap<Vec<u8>, Option<Entry>>,
+    changes: BTreeMap<Vec<u8>, Change>,
+}
+
+impl<R: Rpc> Client<R> {
+    /// Runs a function that reads and writes keys, as if no other client did meanwhile.
+    ///
+    /// Its writes happen when it returns `Ok`, all at one moment, and only if nothing that it read has changed. Otherwise
+    /// it runs again, until the client's deadline: so it must have no other effects. After an `Err` nothing is written.
+    ///
+    /// ```no_run
+    /// # use roundtable_client::{Client, TransactionError};
+    /// # async fn example(client: Client<impl roundtable_client::Rpc>) -> Result<(), TransactionError> {
+    /// client
+    ///     .transact(async |t| {
+    ///         let todo = t.get("todo").await?.unwrap_or_default();
+    ///         t.put("done", todo);
+    ///         t.delete("todo");
+    ///         Ok::<_, TransactionError>(())
+    ///     })
+    ///     .await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// An `async move` closure that owns a `String` doesn't compile here. Borrow the string, or clone it for each run:
+    ///
+    /// ```no_run
+    /// # use roundtable_client::{Client, TransactionError};
+    /// # async fn example(client: Client, key: String) -> Result<(), TransactionError> {
+    /// client
+    ///     .transact(move |t| {
+    ///         let key = key.clone();
+    ///         async move {
+    ///             t.delete(key);
+    ///             Ok::<_, TransactionError>(())
+    ///         }
+    ///     })
+    ///     .await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Those of the function, and as [`Transaction::commit`](super::Transaction::commit).
+    pub async fn transact<T, E, F>(&self, mut work: impl FnMut(Attempt<R>) -> F) -> Result<T, E>
+    where
+        E: From<TransactionError>,
+        F: Future<Output = Result<T, E>>,
+    {
+        let compute = move |client: Client| {
+            let until = client.now() + client.deadline();
+            let attempt = Attempt { client, until, rpc: PhantomData, keys: Arc::default() };
+            let running = work(attempt.clone());
+            async move {
+                let result = running.await;
+                match attempt.draft(result.is_ok()) {
+                    Ok(draft) => Ok((result, draft)),
+                    Err(error) => Err(result.err().unwrap_or_else(|| E::from(error))),
+                }
+            }
+        };
+        let (result, outcome) = Engine::new(&self.erased()).run(compute).await?;
+        let value = result?;
+        outcome?;
+        Ok(value)
+    }
+}
+
+/// The value of a key that holds a string.
+fn string(entry: Option<&Entry>) -> Result<Option<Vec<u8>>, TransactionError> {
+    match entry {
+        Some(entry) if entry.kind != Kind::String => {
+            let why = format!("the key holds a {}, not a string: nothing was changed", entry.kind.name());
+            Err(Error::Refused(why).into())
+        }
+        entry => Ok(entry.map(|entry| entry.value.clone())),
+    }
+}
+
+impl<R: Rpc> Attempt<R> {
+    /// Reads a string: what this attempt has written, otherwise what is stored. `None`: absent.
+    ///
+    /// # Errors
+    /// If no answer came before the deadline, or the key holds a hash.
+    pub async fn get(&self, key: impl Into<Vec<u8>>) -> Result<Option<Vec<u8>>, TransactionError> {
+        let key = key.into();
+        {
+            let keys = lock(&self.keys);
+            match keys.changes.get(&key) {
+                Some(Change::Put { value, .. }) => return Ok(Some(value.clone())),
+                Some(_) => return Ok(None),
+                None => {}
+            }
+            if let Some(known) = keys.read.get(&key) {
+                return string(known.as_ref());
+            }
+        }
+        let left = self.until.since(self.client.now());
+        if left.is_zero() {
+            return Err(Error::TimedOut.into());
+        }
+        let entry = self.client.with_deadline(left).get(key.as_slice()).await?;
+        // Of two reads at the same time, both return what the first one saw: only that is checked.
+        let mut keys = lock(&self.keys);
+        let seen = keys.read.entry(key).or_insert(entry);
+        string(seen.as_ref())
+    }
+
+    /// Sets a key when the function has returned.
+    pub fn put(&self, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) {
+        self.change(key.into(), Change::Put { value: value.into(), ttl_ms: None, token: None });
+    }
+
+    /// Sets a key that expires after `ttl`.
+    pub fn put_with_ttl(&self, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>, ttl: Duration) {
+        self.change(key.into(), Change::Put { value: value.into(), ttl_ms: Some(ttl_ms(ttl)), token: None });
+    }
+
+    /// Deletes a key when the function has returned.
+    pub fn delete(&self, key: impl Into<Vec<u8>>) {
+        self.change(key.into(), Change::Delete { token: None });
+    }
+
+    fn change(&self, key: Vec<u8>, change: Change) {
+        lock(&self.keys).changes.insert(key, change);
+    }
+
+    /// After an error nothing is written. But what was read must have been true at one moment, or the error may not be.
+    fn draft(&self, writes: bool) -> Result<Draft, TransactionError> {
+        let Keys { read, changes } = std::mem::take(&mut *lock(&self.keys));
+        let changes: Vec<_> =
+            changes.into_iter().filter(|_| writes).map(|(key, change)| (key.into(), change.into())).collect();
+        check_size(read.len() + changes.len()).map_err(Error::from)?;
+        Ok(draft_of(Vec::new(), &read, changes))
+    }
+}
+
+impl<R> Clone for Attempt<R> {
+    fn clone(&self) -> Self {
+        Self {
+            client: self.client.clone(),
+            until: self.until,
+            rpc: PhantomData,
+            keys: Arc::clone(&self.keys),
+        }
+    }
+}
+
+impl<R> fmt::Debug for Attempt<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Attempt").field("keys", &self.keys).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,59 @@
+//! Finds the swarm of a login at addresses that its ticket doesn't have.
+//!
+//! The client asks a node for the id of its swarm as a guest. The answer only chooses whom to dial: admission still
+//! checks the secret.
+
+use std::time::Duration;
+
+use futures::stream::{self, Stream, StreamExt as _};
+use tokio::time::{sleep, timeout};
+
+use crate::invite::swarm_at;
+use crate::net::{Net, Ticket, nearby};
+use roundtable_core::future::boxed;
+use roundtable_core::id::SwarmId;
+use roundtable_core::wire::Rpc;
+
+/// How long the known addresses have before the client asks by multicast.
+const KNOWN_FIRST: Duration = Duration::from_millis(300);
+/// How long one search by multicast lasts.
+const SEARCH_LIMIT: Duration = Duration::from_secs(3);
+/// The most addresses to ask in one search, and at the same time.
+const MAX_ASKED: usize = 256;
+const ASKED_AT_ONCE: usize = 32;
+
+/// Whenever the client has no link, looks for its swarm on the local network.
+pub(super) async fn follow(net: Net, name: String, swarm: SwarmId) {
+    loop {
+        sleep(KNOWN_FIRST).await;
+        if net.linked().is_empty() {
+            let Ok(addresses) = nearby() else { return };
+            let search = boxed(members(addresses, name.clone(), swarm).for_each(|address| {
+                // A guest has just reached it, so it is valid.
+                drop(net.dial(&address));
+                std::future::ready(())
+            }));
+            let _ = timeout(SEARCH_LIMIT, search).await;
+        }
+    }
+}
+
+/// Whether a node of the ticket's swarm answers at one of these addresses within `limit`.
+pub(super) async fn is_at(ticket: &Ticket, addresses: Vec<String>, limit: Duration) -> bool {
+    let Some(swarm) = ticket.swarm else { return false };
+    let mut found = members(stream::iter(addresses), ticket.name.clone(), swarm).boxed();
+    matches!(timeout(limit, found.next()).await, Ok(Some(_)))
+}
+
+/// Those addresses at which a node says that it is in this swarm.
+fn members(
+    addresses: impl Stream<Item = String> + Send,
+    name: String,
+    swarm: SwarmId,
+) -> impl Stream<Item = String> + Send {
+    let answers = addresses.take(MAX_ASKED).map(move |address| {
+        let name = name.clone();
+        async move { (swarm_at(&address, &name).await?.swarm == swarm).then_some(address) }
+    });
+    answers.buffer_unordered(ASKED_AT_ONCE).filter_map(std::future::ready)
+}

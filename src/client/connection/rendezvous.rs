@@ -1,0 +1,529 @@
+//! The runtime directory: processes of one user on one machine find each other there, without any network.
+//!
+//! Each node keeps a file there with its swarm's name, its addresses and the secret. Only the user can access the
+//! directory (mode 0700) and the file. A node locks its file as long as it lives, so a reader can tell a live node
+//! from what a crash left behind, and removes the latter. A node writes its file again if somebody has removed it.
+//!
+//! **Of the nodes on one machine, at most one creates a swarm.** A node may do so only if no other one is in the swarm
+//! or creates it. It decides and registers that under a lock, which is held for a moment. So the number of nodes and the
+//! speed of the machine don't matter. If the node ends before it has created the swarm, another one may.
+
+use std::fs::{self, File, TryLockError};
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::net::{Secret, SecretSource};
+use roundtable_core::hidden::Hidden;
+use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::private;
+
+/// Time between attempts to take a lock that another process holds.
+const LOCK_POLL: Duration = Duration::from_millis(20);
+/// The most bytes that are read of a file.
+const MAX_FILE_BYTES: u64 = 64 * 1024;
+/// The most nodes of one swarm on one machine that a caller gets.
+const MAX_REGISTRATIONS: usize = 256;
+/// How often a file is opened again that its node has replaced meanwhile.
+const MAX_REPLACED: usize = 16;
+
+/// The nodes of a swarm that this user runs on this machine, except transient ones.
+pub fn running_here(directory: Option<&Path>, swarm: &str) -> Vec<NodeId> {
+    let nodes = registered(directory, swarm).into_iter().filter(|node| !node.is_transient);
+    nodes.filter_map(|registration| registration.node.parse().ok()).collect()
+}
+
+/// The swarms of this name in which this user has any member on this machine.
+pub fn swarms_here(directory: Option<&Path>, swarm: &str) -> Vec<SwarmId> {
+    let swarm_of =
+        |node: Registration| if let RegisteredStage::Member(swarm) = node.stage { Some(swarm) } else { None };
+    registered(directory, swarm).into_iter().filter_map(swarm_of).collect()
+}
+
+/// Without a runtime directory no node is known, as when none runs.
+fn registered(directory: Option<&Path>, swarm: &str) -> Vec<Registration> {
+    Rendezvous::open(directory.map(Path::to_owned)).map(|it| it.nodes(swarm)).unwrap_or_default()
+}
+
+/// The nodes that this user runs on this machine in other swarms of this name than that of `node`, if commands don't use
+/// those.
+pub fn running_beside(directory: Option<&Path>, swarm: &str, node: NodeId) -> Vec<NodeId> {
+    let nodes = registered(directory, swarm);
+    let Ok(ours) = meant(&nodes) else { return Vec::new() };
+    if !ours.iter().any(|one| one.node == node.to_string()) {
+        return Vec::new();
+    }
+    let others = nodes.iter().filter(|other| other.is_member() && !ours.contains(other));
+    others.filter_map(|other| other.node.parse().ok()).collect()
+}
+
+/// The nodes that a command means, if it names only their swarm's name. They may be in several swarms: then it means the
+/// one that a node was told to join, else the one that has more than transient nodes.
+///
+/// # Errors
+/// If there is not exactly one such swarm. Has a node of each.
+pub(super) fn meant(nodes: &[Registration]) -> Result<Vec<Registration>, Vec<Registration>> {
+    // A node that only has an address to join may never find a swarm there.
+    let counts = |node: &&Registration| node.is_member() || (node.is_invited && node.secret.is_some());
+    let mut swarms: Vec<&Registration> = Vec::new();
+    for node in nodes.iter().filter(|node| node.is_member()).chain(nodes.iter().filter(counts)) {
+        if !swarms.iter().any(|known| known.may_be_with(node)) {
+            swarms.push(node);
+        }
+    }
+    let is_invited = |one: &&Registration| {
+        nodes.iter().filter(counts).any(|node| node.is_invited && one.may_be_with(node))
+    };
+    let invited: Vec<_> = swarms.iter().copied().filter(is_invited).collect();
+    let is_lasting =
+        |one: &&Registration| nodes.iter().any(|node| !node.is_transient && one.may_be_with(node));
+    let lasting: Vec<_> = swarms.iter().copied().filter(is_lasting).collect();
+    match (&swarms[..], &invited[..], &lasting[..]) {
+        ([], ..) => Ok(nodes.to_vec()),
+        ([one], ..) | (_, [one], _) | (_, [], [one]) => {
+            Ok(nodes.iter().filter(|node| one.may_be_with(node)).cloned().collect())
+        }
+        _ => Err(swarms.into_iter().cloned().collect()),
+    }
+}
+
+/// The runtime directory.
+#[derive(Debug, Clone)]
+pub struct Rendezvous {
+    directory: PathBuf,
+}
+
+/// What a node tells other processes of the same user.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Registration {
+    /// Name of the swarm.
+    pub swarm: String,
+    /// The node's id.
+    pub node: String,
+    /// The multiaddresses that it listens on.
+    pub addresses: Vec<String>,
+    /// The swarm's secret as text; `None`: an open swarm.
+    pub secret: Option<Hidden<String>>,
+    /// Whether the node is in the swarm.
+    #[serde(default)]
+    pub stage: RegisteredStage,
+    /// Whether it was told to join its swarm, at this start or an earlier one.
+    #[serde(default)]
+    pub is_invited: bool,
+    /// Whether it has the weight 0, or is a program's node in memory. `up` doesn't choose its swarm by such a node.
+    #[serde(default)]
+    pub is_transient: bool,
+}
+
+/// How far a node is.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RegisteredStage {
+    /// It looks for the swarm, and doesn't create it.
+    Looking,
+    /// It creates the swarm unless it finds one elsewhere.
+    Creating,
+    /// It is a member of this swarm.
+    Member(SwarmId),
+    /// It speaks protocol 6, and so writes no stage. It may have a swarm: no second one is created beside it.
+    #[default]
+    Protocol6,
+}
+
+impl RegisteredStage {
+    /// Members come first, then a node that creates the swarm.
+    fn order(self) -> u8 {
+        match self {
+            Self::Member(_) => 0,
+            Self::Creating | Self::Protocol6 => 1,
+            Self::Looking => 2,
+        }
+    }
+}
+
+impl Registration {
+    pub fn is_member(&self) -> bool {
+        matches!(self.stage, RegisteredStage::Member(_))
+    }
+
+    /// Whether both nodes look for the same swarm or are in it.
+    pub fn is_beside(&self, other: &Self) -> bool {
+        self.node != other.node && self.swarm == other.swarm && self.is_of(other.secret().as_ref())
+    }
+
+    /// Whether both nodes are in the same swarm, or may come to be.
+    fn may_be_with(&self, other: &Self) -> bool {
+        self.is_of(other.secret().as_ref())
+            && (self.stage == other.stage || !self.is_member() || !other.is_member())
+    }
+
+    pub fn secret(&self) -> Option<Secret> {
+        self.secret.as_ref()?.0.parse().ok()
+    }
+
+    /// Whether the node has this secret, or an earlier or later one of the same swarm.
+    pub(super) fn is_of(&self, secret: Option<&Secret>) -> bool {
+        self.secret().as_ref().map(Secret::common_half) == secret.map(Secret::common_half)
+    }
+}
+
+/// The secret of a swarm, as its nodes on this machine have it now.
+#[derive(Debug)]
+pub(super) struct LocalSecret {
+    pub(super) rendezvous: Rendezvous,
+    pub(super) swarm: String,
+    /// What it was when the client connected.
+    pub(super) first: Secret,
+}
+
+impl SecretSource for LocalSecret {
+    fn secret_for(&self, node: NodeId) -> Option<Secret> {
+        let (nodes, node) = (self.rendezvous.nodes(&self.swarm), node.to_string());
+        let ours = nodes.iter().filter(|other| other.is_of(Some(&self.first)));
+        ours.min_by_key(|other| other.node != node)?.secret()
+    }
+}
+
+/// Whether a node may create a swarm beside these other nodes.
+pub fn may_create(others: &[Registration]) -> bool {
+    others.iter().all(|other| other.stage == RegisteredStage::Looking)
+}
+
+/// A node's registration. Removed when dropped.
+#[derive(Debug)]
+pub struct Registered {
+    directory: Rendezvous,
+    registration: Registration,
+    path: PathBuf,
+    /// The file, locked.
+    file: File,
+}
+
+impl Registered {
+    pub fn registration(&self) -> &Registration {
+        &self.registration
+    }
+
+    /// Changes the registration, and writes it if it has changed or somebody has removed the file.
+    ///
+    /// # Errors
+    /// If the file cannot be written. Then the previous registration remains.
+    pub fn update(&mut self, change: impl FnOnce(&mut Registration)) -> io::Result<()> {
+        let mut registration = self.registration.clone();
+        change(&mut registration);
+        if registration == self.registration && is_at(&self.file, &self.path) {
+            return Ok(());
+        }
+        self.file = self.directory.write(&registration)?;
+        self.registration = registration;
+        Ok(())
+    }
+}
+
+impl Drop for Registered {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.path);
+    }
+}
+
+/// Held while a node of a swarm of one name decides whether to create it.
+#[derive(Debug)]
+pub struct CreationLock {
+    _file: File,
+}
+
+impl Rendezvous {
+    /// Opens the given directory, or the user's own: `$XDG_RUNTIME_DIR/roundtable`, else one in the directory for
+    /// temporary files. Creates it if it is missing.
+    ///
+    /// # Errors
+    /// If it cannot be created, belongs to another user or is open to others.
+    pub fn open(directory: Option<PathBuf>) -> io::Result<Self> {
+        let directory = directory.unwrap_or_else(default_directory);
+        make_private_directory(&directory)?;
+        Ok(Self { directory })
+    }
+
+    /// Waits, at most `timeout`, until no other process has the lock of this swarm; `None`: it timed out.
+    pub async fn lock(&self, swarm: &str, timeout: Duration) -> io::Result<Option<CreationLock>> {
+        let path = self.directory.join(format!("{}.creating", file_name(swarm)));
+        let file = private::file().read(true).create(true).truncate(false).open(path)?;
+        let waiting = async {
+            loop {
+                match file.try_lock() {
+                    Ok(()) => return Ok(()),
+                    Err(TryLockError::WouldBlock) => tokio::time::sleep(LOCK_POLL).await,
+                    Err(TryLockError::Error(error)) => return Err(error),
+                }
+            }
+        };
+        match tokio::time::timeout(timeout, waiting).await {
+            Ok(locked) => locked.map(|()| Some(CreationLock { _file: file })),
+            Err(_) => Ok(None),
+        }
+    }
+
+    /// The live nodes of a swarm on this machine; members first, then a node that creates the swarm. Among members,
+    /// those that were told to join come first and transient ones last, so that a new node takes the right secret.
+    pub fn nodes(&self, swarm: &str) -> Vec<Registration> {
+        let Ok(files) = fs::read_dir(&self.directory) else { return Vec::new() };
+        let mut nodes: Vec<_> = files
+            .filter_map(Result::ok)
+            .map(|file| file.path())
+            .filter(|path| path.extension().is_some_and(|extension| extension == "node"))
+            .filter_map(|path| read_live(File::open(&path).ok()?, &path))
+            .filter(|registration| registration.swarm == swarm)
+            .collect();
+        nodes.sort_by_key(|node| (node.stage.order(), !node.is_invited, node.is_transient));
+        nodes.truncate(MAX_REGISTRATIONS);
+        nodes
+    }
+
+    /// Registers a node for this user's other processes, until the returned value is dropped.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn register(&self, registration: Registration) -> io::Result<Registered> {
+        let file = self.write(&registration)?;
+        let path = self.path(&registration);
+        Ok(Registered { directory: self.clone(), registration, path, file })
+    }
+
+    fn path(&self, registration: &Registration) -> PathBuf {
+        self.directory.join(format!("{}.node", file_name(&registration.node)))
+    }
+
+    /// Writes and locks the file of a registration; readers see the old one or the new one.
+    fn write(&self, registration: &Registration) -> io::Result<File> {
+        make_private_directory(&self.directory)?;
+        let path = self.path(registration);
+        let unfinished = path.with_extension("new");
+        let mut file = private::file().read(true).create(true).truncate(true).open(&unfinished)?;
+        file.lock()?;
+        file.write_all(&serde_json::to_vec(registration).map_err(io::Error::other)?)?;
+        fs::rename(&unfinished, &path)?;
+        Ok(file)
+    }
+}
+
+/// Reads the registration of a live node from its opened file, and removes that of a dead one.
+fn read_live(mut file: File, path: &Path) -> Option<Registration> {
+    for _ in 0..MAX_REPLACED {
+        if file.try_lock_shared().is_err() {
+            let mut text = Vec::new();
+            file.take(MAX_FILE_BYTES).read_to_end(&mut text).ok()?;
+            return serde_json::from_slice(&text).ok();
+        }
+        if is_at(&file, path) {
+            let _ = fs::remove_file(path);
+            return None;
+        }
+        // Its node has replaced the file since it was opened.
+        file = File::open(path).ok()?;
+    }
+    None
+}
+
+/// Whether this is still the file at `path`.
+#[cfg(unix)]
+fn is_at(file: &File, path: &Path) -> bool {
+    use std::os::unix::fs::MetadataExt;
+    let (Ok(ours), Ok(there)) = (file.metadata(), fs::symlink_metadata(path)) else { return false };
+    (ours.dev(), ours.ino()) == (there.dev(), there.ino())
+}
+
+#[cfg(not(unix))]
+fn is_at(_file: &File, path: &Path) -> bool {
+    path.exists()
+}
+
+/// Turns a name into a file name without characters that are special to the file system.
+fn file_name(name: &str) -> String {
+    let plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
+    if name.bytes().all(plain) && !name.is_empty() && name.len() <= 64 {
+        name.to_owned()
+    } else {
+        format!("x{}", bs58::encode(name).into_string())
+    }
+}
+
+fn default_directory() -> PathBuf {
+    if let Some(directory) = std::env::var_os("XDG_RUNTIME_DIR").filter(|directory| !directory.is_empty()) {
+        return PathBuf::from(directory).join("roundtable");
+    }
+    #[cfg(unix)]
+    let name = format!("roundtable-{}", rustix::process::getuid().as_raw());
+    #[cfg(not(unix))]
+    let name = "roundtable";
+    std::env::temp_dir().join(name)
+}
+
+#[cfg(unix)]
+fn make_private_directory(directory: &Path) -> io::Result<()> {
+    use std::os::unix::fs::MetadataExt;
+
+    private::make_directory(directory)?;
+    let metadata = fs::symlink_metadata(directory)?;
+    let mine = metadata.uid() == rustix::process::getuid().as_raw();
+    if !metadata.is_dir() || !mine || metadata.mode() & 0o077 != 0 {
+        let message = format!("{} must be a directory of yours with mode 0700", directory.display());
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, message));
+    }
+    Ok(())
+}
+
+#[cfg(not(unix))]
+fn make_private_directory(directory: &Path) -> io::Result<()> {
+    private::make_directory(directory)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn registration(swarm: &str, node: &str) -> Registration {
+        let (swarm, node, stage) = (swarm.to_owned(), node.to_owned(), RegisteredStage::Looking);
+        Registration {
+            swarm,
+            node,
+            addresses: vec![],
+            secret: None,
+            stage,
+            is_invited: false,
+            is_transient: false,
+        }
+    }
+
+    fn rendezvous() -> (tempfile::TempDir, Rendezvous) {
+        let directory = tempfile::tempdir().unwrap();
+        let rendezvous = Rendezvous::open(Some(directory.path().join("run"))).unwrap();
+        (directory, rendezvous)
+    }
+
+    #[test]
+    fn a_node_is_found_as_long_as_it_lives() {
+        let (_directory, rendezvous) = rendezvous();
+        let wanted = registration("a swarm/with a name", "n1");
+        let registered = rendezvous.register(wanted.clone()).unwrap();
+        let _other = rendezvous.register(registration("other", "n2")).unwrap();
+        assert_eq!(rendezvous.nodes(&wanted.swarm), vec![wanted.clone()]);
+        drop(registered);
+        assert!(rendezvous.nodes(&wanted.swarm).is_empty());
+    }
+
+    #[test]
+    fn of_two_swarms_a_command_means_the_one_that_was_joined() {
+        let member = |node, swarm| Registration {
+            stage: RegisteredStage::Member(SwarmId(swarm)),
+            secret: Some(Hidden(Secret::random().to_text())),
+            ..registration("default", node)
+        };
+        let (own, other) = (member("n1", 1), member("n2", 2));
+        let joined = Registration { is_invited: true, ..other.clone() };
+        let joining = Registration { stage: RegisteredStage::Looking, ..joined.clone() };
+        let lost = Registration { secret: None, ..joining.clone() };
+        let apart = Registration { secret: own.secret.clone(), ..other.clone() };
+        for (second, expected) in [(&joined, &joined), (&joining, &joining), (&lost, &own)] {
+            assert_eq!(meant(&[own.clone(), second.clone()]), Ok(vec![expected.clone()]));
+        }
+        for both in [[own.clone(), other], [own, apart]] {
+            assert_eq!(meant(&both), Err(both.to_vec()));
+        }
+    }
+
+    #[test]
+    fn the_registration_of_a_crashed_node_is_removed() {
+        let (_directory, rendezvous) = rendezvous();
+        let path = rendezvous.directory.join("crashed.node");
+        fs::write(&path, serde_json::to_vec(&registration("default", "crashed")).unwrap()).unwrap();
+        assert!(rendezvous.nodes("default").is_empty());
+        assert!(!path.exists());
+    }
+
+    #[test]
+    fn only_one_node_may_create_a_swarm_and_none_beside_a_member() {
+        let (_directory, rendezvous) = rendezvous();
+        let mut first = rendezvous.register(registration("default", "n1")).unwrap();
+        let others = || rendezvous.nodes("default");
+        assert!(may_create(&others()));
+        first.update(|first| first.stage = RegisteredStage::Creating).unwrap();
+        assert!(!may_create(&others()));
+        first.update(|first| first.stage = RegisteredStage::Member(SwarmId(7))).unwrap();
+        assert!(!may_create(&others()));
+        // It has left or crashed.
+        drop(first);
+        assert!(may_create(&others()));
+    }
+
+    #[test]
+    fn a_reader_that_opened_an_earlier_registration_finds_the_new_one() {
+        let (_directory, rendezvous) = rendezvous();
+        let mut registered = rendezvous.register(registration("default", "n1")).unwrap();
+        let opened = File::open(&registered.path).unwrap();
+        for stage in [RegisteredStage::Creating, RegisteredStage::Member(SwarmId(7))] {
+            registered.update(|node| node.stage = stage).unwrap();
+        }
+        assert_eq!(read_live(opened, &registered.path).as_ref(), Some(registered.registration()));
+        assert_eq!(rendezvous.nodes("default"), [registered.registration().clone()]);
+    }
+
+    #[test]
+    fn a_removed_registration_is_written_again() {
+        let (_directory, rendezvous) = rendezvous();
+        let mut registered = rendezvous.register(registration("default", "n1")).unwrap();
+        let ours = [registered.registration().clone()];
+        fs::remove_file(&registered.path).unwrap();
+        registered.update(|_| {}).unwrap();
+        assert_eq!(rendezvous.nodes("default"), ours);
+        fs::remove_dir_all(&rendezvous.directory).unwrap();
+        registered.update(|_| {}).unwrap();
+        assert_eq!(rendezvous.nodes("default"), ours);
+    }
+
+    #[test]
+    fn members_are_found_among_any_number_of_nodes() {
+        let (_directory, rendezvous) = rendezvous();
+        let mut nodes: Vec<_> = (0..MAX_REGISTRATIONS + 50)
+            .map(|node| rendezvous.register(registration("default", &format!("n{node}"))).unwrap())
+            .collect();
+        for (node, stage) in [(7, RegisteredStage::Creating), (300, RegisteredStage::Member(SwarmId(7)))] {
+            nodes[node].update(|node| node.stage = stage).unwrap();
+        }
+        let found = rendezvous.nodes("default");
+        assert_eq!(found.len(), MAX_REGISTRATIONS);
+        assert_eq!([&*found[0].node, &*found[1].node], ["n300", "n7"]);
+    }
+
+    #[tokio::test]
+    async fn one_process_at_a_time_decides_whether_to_create_a_swarm() {
+        let (_directory, rendezvous) = rendezvous();
+        let wait = Duration::from_millis(50);
+        let first = rendezvous.lock("default", wait).await.unwrap();
+        assert!(first.is_some());
+        assert!(rendezvous.lock("default", wait).await.unwrap().is_none());
+        assert!(rendezvous.lock("other", wait).await.unwrap().is_some());
+        drop(first);
+        assert!(rendezvous.lock("default", wait).await.unwrap().is_some());
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn a_directory_open_to_others_is_refused() {
+        use std::os::unix::fs::PermissionsExt;
+        let directory = tempfile::tempdir().unwrap();
+        let open = directory.path().join("open");
+        fs::create_dir(&open).unwrap();
+        fs::set_permissions(&open, fs::Permissions::from_mode(0o755)).unwrap();
+        assert_eq!(Rendezvous::open(Some(open)).unwrap_err().kind(), io::ErrorKind::PermissionDenied);
+    }
+
+    #[test]
+    fn no_swarm_is_created_beside_a_node_of_protocol_6() {
+        let file = r#"{"swarm":"default","node":"a","addresses":["/ip4/127.0.0.1/tcp/7400"],"secret":null}"#;
+        let old = [serde_json::from_str::<Registration>(file).unwrap()];
+        assert_eq!(old[0].stage, RegisteredStage::Protocol6);
+        assert!(!may_create(&old));
+        assert_eq!(meant(&old).unwrap(), old);
+    }
+}

@@ -1,0 +1,96 @@
+//! What a connection and a node share at their start: the swarm's name, the addresses to join, and the errors.
+
+use roundtable_core::access::Rights;
+use roundtable_core::hidden::Hidden;
+use roundtable_core::ring::{MAX_WEIGHT, PartitionCountError, ZoneError};
+use roundtable_core::storage::DataError;
+
+use crate::jobs::ProgramsError;
+use crate::net::{Interfaces, NetError, Ticket, TicketError};
+
+/// The default name of a swarm.
+pub const DEFAULT_SWARM: &str = "default";
+/// Longest name of a swarm, in bytes.
+pub const MAX_SWARM_NAME_BYTES: usize = 64;
+
+/// The addresses of tickets that are worth dialling from this machine.
+pub fn addresses_in(tickets: &[Ticket]) -> impl Iterator<Item = String> {
+    tickets.iter().flat_map(|ticket| Interfaces::read().worth_dialling(ticket.addresses.clone()))
+}
+
+/// Separates tickets from addresses.
+pub fn split(join: &[Hidden<String>]) -> Result<(Vec<Ticket>, Vec<String>), StartError> {
+    let (mut tickets, mut addresses) = (Vec::new(), Vec::new());
+    for Hidden(text) in join {
+        if Ticket::looks_like(text) {
+            tickets.push(text.parse()?);
+        } else {
+            addresses.push(text.clone());
+        }
+    }
+    Ok((tickets, addresses))
+}
+
+/// Why a node did not start.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StartError {
+    /// The swarm's name is empty or too long.
+    #[error("the swarm's name is {0} bytes long, 1 to {MAX_SWARM_NAME_BYTES} are allowed")]
+    SwarmName(usize),
+    /// The name of the node or of its swarm is not allowed.
+    #[error("{0}")]
+    Name(String),
+    /// A secret for an open swarm.
+    #[error("an open swarm has no secret")]
+    OpenWithSecret,
+    /// A weight out of range.
+    #[error("a weight of {0} is out of range: 0 to {MAX_WEIGHT} are allowed")]
+    Weight(u32),
+    /// A number of partitions out of range.
+    #[error(transparent)]
+    Partitions(#[from] PartitionCountError),
+    /// Programs that cannot be registered.
+    #[error(transparent)]
+    Programs(#[from] ProgramsError),
+    /// An invalid ticket.
+    #[error("bad ticket: {0}")]
+    Ticket(#[from] TicketError),
+    /// The ticket is that of a client.
+    #[error("this ticket has {0}, and is for clients: a node needs one that was made without --rights")]
+    ClientTicket(Rights),
+    /// The ticket is for a swarm of another name.
+    #[error("the ticket is for the swarm `{ticket}`, not `{swarm}`")]
+    OtherSwarm {
+        /// The name in the ticket.
+        ticket: String,
+        /// The requested name.
+        swarm: String,
+    },
+    /// The data directory belongs to a swarm of another name.
+    #[error("the data directory belongs to the swarm `{kept}`, not `{swarm}`")]
+    OtherSwarmKept {
+        /// The name in the directory.
+        kept: String,
+        /// The requested name.
+        swarm: String,
+    },
+    /// The data directory cannot be used.
+    #[error(transparent)]
+    Data(#[from] DataError),
+    /// An invalid address.
+    #[error("bad address: {0}")]
+    Address(String),
+    /// A network error.
+    #[error(transparent)]
+    Net(#[from] NetError),
+    /// An invalid name of a zone.
+    #[error(transparent)]
+    Zone(#[from] ZoneError),
+    /// The weight is 0, but the data directory has replicas.
+    #[error(
+        "the weight 0 is for a node without data, but this directory holds replicas: start it with another weight and \
+         let it leave first, or use another directory"
+    )]
+    HoldsData,
+}

@@ -1,0 +1,269 @@
+//! The guest's part: it finds the member that issued a code, and gets the ticket.
+//!
+//! **Guesses.** Everybody on a network can answer multicast DNS. So a false node can test a guess at the code when a guest
+//! proves that it has it. The inviter doesn't notice, and the code stays valid. A guest shows proofs to three nodes at
+//! most, so three false ones can also keep it from the real one. Neither is possible if the caller gives the address.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::Mutex;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::{self, BoxStream, FuturesUnordered};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::code::Code;
+use super::exchange::{Denial, Ends, Exchange, FromGuest, FromMember};
+use crate::net::{GuestStream, Identity, UnknownHost, nearby, visit};
+use crate::report::view::plain_address;
+use roundtable_core::codec::{decode, encode};
+use roundtable_core::hidden::Hidden;
+use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::sync::lock;
+
+/// Pause before a node that doesn't know the invitation, or doesn't answer, is asked again.
+const RETRY: Duration = Duration::from_secs(1);
+/// How long to look for another inviter after one has refused the code.
+const SECOND_CHANCE: Duration = Duration::from_secs(1);
+/// Nodes to which a guest shows that it has the code. Each of them could be somebody who guesses it.
+const MAX_PROOFS: usize = 3;
+/// The most addresses to ask.
+const MAX_ADDRESSES: usize = 256;
+/// How long a node may take to answer a guest.
+const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+
+/// What a guest got for its code.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Admission {
+    /// The ticket, with which it can join.
+    pub ticket: Hidden<String>,
+    /// The host of the inviter's node.
+    pub host: String,
+    /// The words that the inviter sees too.
+    pub words: String,
+}
+
+/// Why a guest got no ticket. It can try again with another code.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RedeemError {
+    /// A node has the invitation, but another code. Or it pretends to.
+    #[error(
+        "the code is wrong: type the new one that the other machine shows; if it still shows this one, somebody else \
+         answered: give its address too"
+    )]
+    WrongCode,
+    /// The connection broke, or another guest was faster.
+    #[error("the code was used up before this machine got the ticket: get a new one on the other machine")]
+    Lost,
+    /// Too many wrong codes came from the address of this machine, or from its IPv6 network. Or a node pretends that.
+    #[error(
+        "too many wrong codes from this machine or its network: use a ticket, or wait for ten minutes; if nobody typed \
+         them, somebody else may have answered: give the address of the other machine too"
+    )]
+    TooManyGuesses,
+    /// No node has the invitation.
+    #[error(
+        "no node here has the invitation {number} (asked: {asked}): look whether the other machine still shows that \
+         code; if it is in another network, give its address too"
+    )]
+    NotFound {
+        /// The number of the code.
+        number: u8,
+        /// Number of nodes that answered.
+        asked: usize,
+    },
+    /// No node answered at the addresses that the caller gave. The code is still good.
+    #[error("cannot reach {address}: {reason}")]
+    Unreachable {
+        /// One of the addresses.
+        address: String,
+        /// Why not, in words for users.
+        reason: String,
+    },
+    /// Multicast DNS doesn't work.
+    #[error("cannot look for nodes on the network: {0}; give the address of the other machine too")]
+    Discovery(#[from] io::Error),
+}
+
+/// How one node answered.
+enum Answer {
+    Admitted(Admission),
+    Failed(RedeemError),
+    /// It has no such invitation, or the connection broke before the code was at stake.
+    Nothing,
+    Unreachable(io::Error),
+}
+
+/// Gets the ticket for a code, from the node at one of these addresses or, without any, from one on the local network.
+/// Keeps trying until `limit` is over.
+///
+/// # Errors
+/// If there is no such node, or the code is wrong.
+pub async fn redeem(code: Code, addresses: &[String], limit: Duration) -> Result<Admission, RedeemError> {
+    let guest = Guest { identity: Identity::generate(), code, nodes: Mutex::default() };
+    let mut found: BoxStream<'_, String> = match addresses {
+        [] => nearby()?,
+        given => stream::iter(given.to_vec()).chain(stream::pending()).boxed(),
+    };
+    let mut known = BTreeSet::new();
+    let mut visits = FuturesUnordered::new();
+    let mut until = Instant::now() + limit;
+    let mut failure = None;
+    let mut unreachable = None;
+    let mut unknown = BTreeSet::new();
+    loop {
+        tokio::select! {
+            Some(address) = found.next(), if known.len() < MAX_ADDRESSES => {
+                if known.insert(address.clone()) {
+                    visits.push(guest.visit(address, Duration::ZERO));
+                }
+            }
+            Some((address, answer)) = visits.next() => match answer {
+                Answer::Admitted(admission) => return Ok(admission),
+                Answer::Failed(error) => {
+                    // With an address, the guest knows which node to ask. On a network, another node may have an invitation with
+                    // the same number, or pretend to.
+                    let chance = if addresses.is_empty() { SECOND_CHANCE } else { Duration::ZERO };
+                    until = until.min(Instant::now() + chance);
+                    failure = Some(error);
+                }
+                Answer::Nothing => visits.push(guest.visit(address, RETRY)),
+                Answer::Unreachable(error) => {
+                    let reason = if matches!(error.get_ref(), Some(inner) if inner.is::<UnknownHost>()) {
+                        unknown.insert(address.clone());
+                        error.to_string()
+                    } else {
+                        format!("{error}: see that a node runs there with --lan, and that its port is open")
+                    };
+                    if addresses.contains(&address) {
+                        unreachable = Some(RedeemError::Unreachable { address: plain_address(&address), reason });
+                        if addresses.iter().all(|given| unknown.contains(given)) {
+                            until = Instant::now();
+                        }
+                    }
+                    visits.push(guest.visit(address, RETRY));
+                }
+            },
+            () = sleep_until(until) => {
+                let asked = lock(&guest.nodes).len();
+                let failure = failure.or(unreachable.filter(|_| asked == 0));
+                return Err(failure.unwrap_or(RedeemError::NotFound { number: code.number, asked }));
+            }
+        }
+    }
+}
+
+/// A guest that visits several nodes at once.
+struct Guest {
+    identity: Identity,
+    code: Code,
+    /// All nodes that have answered. A node may have several addresses, but must see only one attempt.
+    nodes: Mutex<BTreeMap<NodeId, Visit>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Visit {
+    /// The node had nothing to offer, and may be asked again.
+    Over,
+    Begun,
+    /// The node was shown that the guest has a code, and so could test a guess.
+    Proved,
+}
+
+impl Guest {
+    /// Visits the node at an address, after a pause.
+    async fn visit(&self, address: String, pause: Duration) -> (String, Answer) {
+        sleep(pause).await;
+        let stream = match visit(&self.identity, &address).await {
+            Ok(stream) => stream,
+            Err(error) => {
+                roundtable_core::log::debug!(%address, %error, "no node answers a guest there");
+                return (address, Answer::Unreachable(error));
+            }
+        };
+        let node = stream.them;
+        if lock(&self.nodes).get(&node).is_some_and(|visit| *visit != Visit::Over) {
+            return (address, Answer::Nothing);
+        }
+        lock(&self.nodes).insert(node, Visit::Begun);
+        let answer = timeout(ANSWER_LIMIT, self.attempt(stream)).await.unwrap_or(Answer::Nothing);
+        if let Some(visit @ Visit::Begun) = lock(&self.nodes).get_mut(&node) {
+            *visit = Visit::Over;
+        }
+        (address, answer)
+    }
+
+    /// Proves to the node that the guest has the code, if the node has the invitation.
+    async fn attempt(&self, mut node: GuestStream) -> Answer {
+        let ends = Ends { guest: node.us, member: node.them };
+        let (exchange, element) = Exchange::guest(self.code, ends);
+        let element = match ask(&mut node, &FromGuest::Begin { number: self.code.number, element }).await {
+            Ok(FromMember::Element(element)) => element,
+            Ok(FromMember::Refused(Denial::TooManyGuesses)) => {
+                return Answer::Failed(RedeemError::TooManyGuesses);
+            }
+            _ => return Answer::Nothing,
+        };
+        let Some(key) = exchange.finish(&element).filter(|_| self.may_prove(node.them)) else {
+            return Answer::Nothing;
+        };
+        match ask(&mut node, &FromGuest::Prove { proof: key.prove_guest() }).await {
+            Ok(FromMember::Welcome { proof, ticket }) if key.is_member(&ticket, &proof) => {
+                let (host, words) = (node.host.clone(), key.words().join(" "));
+                Answer::Admitted(Admission { ticket, host, words })
+            }
+            // Somebody who doesn't have the code says so, or pretends to have it.
+            Ok(FromMember::Refused(Denial::WrongCode) | FromMember::Welcome { .. }) => {
+                Answer::Failed(RedeemError::WrongCode)
+            }
+            _ => Answer::Failed(RedeemError::Lost),
+        }
+    }
+
+    /// Whether this node may see a proof, too. Notes that it has.
+    fn may_prove(&self, node: NodeId) -> bool {
+        let mut nodes = lock(&self.nodes);
+        let proofs = nodes.values().filter(|visit| **visit == Visit::Proved).count();
+        let may = proofs < MAX_PROOFS;
+        if may {
+            nodes.insert(node, Visit::Proved);
+        }
+        may
+    }
+}
+
+async fn ask(node: &mut GuestStream, question: &FromGuest) -> io::Result<FromMember> {
+    node.send(&encode(question)).await?;
+    decode(&node.receive().await?).map_err(io::Error::other)
+}
+
+/// A swarm on the local network.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SwarmNearby {
+    /// Its id.
+    pub swarm: SwarmId,
+    /// The host of one of its nodes.
+    pub host: String,
+}
+
+/// Looks for a swarm of this name on the local network, whatever its secret is. Returns as soon as one is found.
+///
+/// # Errors
+/// If multicast DNS doesn't work.
+pub async fn look_for(name: &str, limit: Duration) -> io::Result<Option<SwarmNearby>> {
+    let answers = nearby()?.take(MAX_ADDRESSES).map(|address| async move { swarm_at(&address, name).await });
+    let mut found = std::pin::pin!(answers.buffer_unordered(MAX_ADDRESSES).filter_map(async |found| found));
+    Ok(timeout(limit, found.next()).await.ok().flatten())
+}
+
+/// The swarm of the node at an address, if it has this name, whatever its secret is.
+pub async fn swarm_at(address: &str, name: &str) -> Option<SwarmNearby> {
+    let mut node = visit(&Identity::generate(), address).await.ok()?;
+    let question = FromGuest::Find { name: name.to_owned() };
+    match timeout(ANSWER_LIMIT, ask(&mut node, &question)).await {
+        Ok(Ok(FromMember::Swarm(Some(swarm)))) => Some(SwarmNearby { swarm, host: node.host.clone() }),
+        _ => None,
+    }
+}

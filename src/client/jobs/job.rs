@@ -1,0 +1,525 @@
+//! Runs a program over a dataset or over keys: the coordinating side.
+//!
+//! **Guarantee.** Every record of the input is in exactly one task, and every task has exactly one result, however
+//! often it was tried. The output becomes visible only after a check: as many records were mapped as the input has, and
+//! the reduced pairs are the mapped ones, by number and checksum. If a node dies, its running tasks and stored runs are
+//! repeated on other nodes.
+//!
+//! **Method.** The [`coordinator`](super::coordinator) assigns the tasks ([`map_reduce`](super::map_reduce)) to nodes.
+//! [`compute`](roundtable_core::compute) explains programs, and how pairs get from `map` to `reduce`.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::marker::PhantomData;
+
+use data_encoding::HEXLOWER;
+use serde_bytes::ByteBuf;
+
+use super::coordinator::{self, JobFailure, REST};
+use super::map_reduce::{JobSource, MapReduce, Reduced, job_progress, summary};
+use super::plan::{GivenUp, Plan};
+use crate::blocks::{BlockTransfer, DatasetError, give_up, seal};
+use crate::client::{AnyRpc, Client, Error, Via};
+use roundtable_core::compute::{
+    Limits, MAX_ARGUMENT_BYTES, MAX_ARGUMENTS, MAX_MEMORY_BYTES, MAX_TIME_MS, ProgramError, ProgramName,
+    ProgramNameError, Shape,
+};
+use roundtable_core::dataset::{DatasetSummary, Format, MAX_BLOCKS, Manifest};
+use roundtable_core::future::{ALL_AT_ONCE, Boxed, boxed, join_all};
+use roundtable_core::id::{DatasetId, JobId, NodeId};
+use roundtable_core::state_machine::MAX_KEY_BYTES;
+use roundtable_core::wire::{
+    Cut, MAX_RANGES, ProgramCall, ProgramRef, Rpc, WorkError, WorkRequest, WorkResponse,
+};
+
+/// Approximate bytes of the input per range; each range is one task.
+const RANGE_BYTES: u64 = 64 * 1024 * 1024;
+/// Most ranges of a collected result: with [`MAX_TOLD_RANGE_BYTES`] of each, it fits into memory.
+const MAX_TOLD_RANGES: usize = 16;
+/// How often to ask all members for the program before the job fails with [`JobError::NoNode`].
+const MAX_DESCRIBE_ROUNDS: u32 = 8;
+
+/// The stage of a job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JobStage {
+    /// Mapping the input.
+    Mapping,
+    /// Reducing ranges and writing the output.
+    Reducing,
+}
+
+/// The progress of a job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JobProgress {
+    /// The current stage.
+    pub stage: JobStage,
+    /// Bytes of the input that have passed this stage. For keys, the total is unknown: 0 of 0.
+    pub bytes: u64,
+    /// Bytes of the input.
+    pub of: u64,
+    /// Finished map tasks, and their total.
+    pub tasks: (usize, usize),
+    /// Finished map tasks that ran on a node that stores their input.
+    pub local: usize,
+    /// Reduced ranges, and their total. Empty ranges are never reduced.
+    pub ranges: (usize, usize),
+    /// Failed attempts and lost runs.
+    pub again: u64,
+    /// Second attempts, begun because the first took too long.
+    pub second_attempts: u64,
+}
+
+/// The result of a job.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JobSummary {
+    /// The output; `None` if it was [collected](Job::collect).
+    pub output: Option<DatasetSummary>,
+    /// Records of the input.
+    pub input_records: u64,
+    /// Records of the output.
+    pub records: u64,
+    /// Pairs produced by `map`.
+    pub pairs: u64,
+    /// Pairs left after `combine`, which went to ranges.
+    pub combined_pairs: u64,
+    /// Map tasks, and ranges.
+    pub tasks: (usize, usize),
+    /// Map tasks that ran on a node that stores their input.
+    pub local: usize,
+    /// Failed attempts and lost runs.
+    pub again: u64,
+    /// Second attempts, begun because the first took too long.
+    pub second_attempts: u64,
+    /// Blocks of the input that were fetched from another node to be mapped.
+    pub fetched_blocks: u64,
+    /// Bytes of runs moved between nodes.
+    pub moved_bytes: u64,
+    /// Members that did not take part because they lack the program.
+    pub without: Vec<NodeId>,
+}
+
+/// Why a job failed. Unless stated otherwise, there is no output.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum JobError {
+    /// The program's name is not valid. Nothing was done.
+    #[error(transparent)]
+    Name(#[from] ProgramNameError),
+    /// No input was set. Nothing was done.
+    #[error("the job has no input")]
+    NoInput,
+    /// No output was set. Nothing was done.
+    #[error("the job has no output")]
+    NoOutput,
+    /// The arguments, or the key prefix, are too long. Nothing was done.
+    #[error(
+        "{0}: at most {MAX_ARGUMENTS} arguments of {MAX_ARGUMENT_BYTES} bytes together, and prefixes of {MAX_KEY_BYTES} bytes"
+    )]
+    Limit(&'static str),
+    /// The limits of a task exceed what a node allows. Nothing was done.
+    #[error("a task can have at most {MAX_MEMORY_BYTES} bytes of memory and {MAX_TIME_MS} ms of time")]
+    Limits,
+    /// Reading the input or writing the output failed.
+    #[error(transparent)]
+    Dataset(#[from] DatasetError),
+    /// No member is reachable.
+    #[error("no member is reachable")]
+    NoNode,
+    /// No reachable member has the program.
+    #[error("no reachable member has the program `{program}` (asked: {})", shown(nodes))]
+    NoProgram {
+        /// The program.
+        program: String,
+        /// The members that were asked.
+        nodes: Vec<NodeId>,
+    },
+    /// The component is not a valid program. Nothing was done.
+    #[error(transparent)]
+    Program(ProgramError),
+    /// Members have different programs of this name. Nothing was done.
+    #[error("members have different versions of `{program}` ({one} and {other}): name the version to run")]
+    Versions {
+        /// The program.
+        program: String,
+        /// The newest version on one member.
+        one: u32,
+        /// The newest version on another.
+        other: u32,
+    },
+    /// A task failed too often.
+    #[error("a task failed {attempts} times; the last error: {error}")]
+    Task {
+        /// Failed attempts.
+        attempts: u32,
+        /// The last error.
+        error: WorkError,
+    },
+    /// The result is wrong: a node or its memory is faulty, or the program is not deterministic. The result was
+    /// discarded.
+    #[error("the result is wrong and was discarded: {0}")]
+    Wrong(&'static str),
+}
+
+fn shown(nodes: &[NodeId]) -> String {
+    let nodes: Vec<String> = nodes.iter().map(|node| format!("..{}", node.short())).collect();
+    nodes.join(", ")
+}
+
+impl From<Error> for JobError {
+    fn from(error: Error) -> Self {
+        Self::Dataset(error.into())
+    }
+}
+
+impl<R: Rpc> Client<R> {
+    /// A job that runs a program, by its name (`word-count`) or name and version (`word-count@1`), on the members that
+    /// have it. `roundtable::docs::usage` lists the built-in programs.
+    pub fn job(&self, program: &str) -> Job<R> {
+        let named = |ProgramName { name, version }| ProgramRef::Named { name, version };
+        self.new_job(program.parse().map(named))
+    }
+
+    /// As [`Client::job`], for an [uploaded](Client::upload) program.
+    pub fn job_of(&self, program: ProgramRef) -> Job<R> {
+        self.new_job(Ok(program))
+    }
+
+    fn new_job(&self, program: Result<ProgramRef, ProgramNameError>) -> Job<R> {
+        let spec = JobSpec {
+            client: self.erased(),
+            program,
+            arguments: Vec::new(),
+            limits: Limits::default(),
+            input: None,
+            output: None,
+            format: None,
+            id: JobId(rand::random()),
+            output_id: DatasetId(rand::random()),
+        };
+        Job { spec, rpc: PhantomData }
+    }
+}
+
+/// The input of a job.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Input {
+    Dataset(Vec<u8>),
+    Keys(Vec<u8>),
+}
+
+/// A job; created by [`Client::job`].
+///
+/// ```no_run
+/// # use roundtable_client::{Client, Format};
+/// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+/// let mut text = client.dataset("text").create(Format::Lines).await?;
+/// text.write(b"a rose is a rose\n").await?;
+/// text.finish().await?;
+/// client.job("word-count").input("text").output("counts").run(|_| {}).await?;
+/// let (most, _) = client.job("top").argument("1").input("counts").collect(|_| {}).await?;
+/// assert_eq!(most, [b"a\t2"]);
+/// # Ok(())
+/// # }
+/// ```
+///
+/// To cancel it, drop the future of [`run`](Self::run) and call [`cancel`](Self::cancel). Otherwise the nodes delete
+/// what they keep for it after some minutes.
+#[must_use]
+pub struct Job<R = AnyRpc> {
+    spec: JobSpec,
+    rpc: Via<R>,
+}
+
+/// What to run, on what, and where to.
+struct JobSpec {
+    client: Client,
+    program: Result<ProgramRef, ProgramNameError>,
+    arguments: Vec<ByteBuf>,
+    limits: Limits,
+    input: Option<Input>,
+    output: Option<Vec<u8>>,
+    format: Option<Format>,
+    id: JobId,
+    output_id: DatasetId,
+}
+
+impl<R: Rpc> Job<R> {
+    /// Adds an argument for the program: at most [`MAX_ARGUMENTS`], with [`MAX_ARGUMENT_BYTES`] in total.
+    pub fn argument(mut self, argument: impl Into<Vec<u8>>) -> Self {
+        self.spec.arguments.push(ByteBuf::from(argument));
+        self
+    }
+
+    /// Sets a dataset as the input.
+    pub fn input(mut self, dataset: impl Into<Vec<u8>>) -> Self {
+        self.spec.input = Some(Input::Dataset(dataset.into()));
+        self
+    }
+
+    /// Sets all keys that begin with a prefix (empty: all) as the input. A record is the key, a tab, and the value. As
+    /// with [`Client::scan`], this is not a snapshot: a retried task reads the current keys.
+    pub fn keys(mut self, prefix: impl Into<Vec<u8>>) -> Self {
+        self.spec.input = Some(Input::Keys(prefix.into()));
+        self
+    }
+
+    /// Sets the dataset to create with [`run`](Self::run).
+    pub fn output(mut self, dataset: impl Into<Vec<u8>>) -> Self {
+        self.spec.output = Some(dataset.into());
+        self
+    }
+
+    /// Sets the format of the output's records. Default: that of the input; lines for reduced CSV and for keys.
+    pub fn format(mut self, format: Format) -> Self {
+        self.spec.format = Some(format);
+        self
+    }
+
+    /// Sets the limits of each attempt at a task. Default: [`Limits::default`].
+    pub fn limits(mut self, limits: Limits) -> Self {
+        self.spec.limits = limits;
+        self
+    }
+
+    /// Runs the job. Returns when the output is verified and complete. `progress` is called after each task that ends.
+    ///
+    /// # Errors
+    /// There is no output then, unless the error is [`DatasetError::Store`] with [`Error::Unknown`]: then the verified,
+    /// complete output may exist.
+    pub async fn run(&self, mut progress: impl FnMut(JobProgress) + Send) -> Result<JobSummary, JobError> {
+        self.spec.run(&mut progress).await
+    }
+
+    /// Runs the job and returns the records of the result, in the order of the input, or of ranges and keys. Each range
+    /// may have at most 2 MiB; larger results need an
+    /// [output](Self::output).
+    ///
+    /// # Errors
+    /// Nothing of the result remains then.
+    pub async fn collect(
+        &self,
+        mut progress: impl FnMut(JobProgress) + Send,
+    ) -> Result<(Vec<Vec<u8>>, JobSummary), JobError> {
+        let result = self.spec.collect(&mut progress).await;
+        coordinator::end(&self.spec.client, self.spec.id).await;
+        result
+    }
+
+    /// Tells the nodes to stop the job and delete what they keep for it.
+    pub async fn cancel(&self) {
+        self.spec.cancel().await;
+    }
+}
+
+type OnProgress<'a> = &'a mut (dyn FnMut(JobProgress) + Send);
+
+/// The result of each range, in order; the summary; the format of the records.
+type Computed = (Vec<Reduced>, JobSummary, Format);
+
+impl JobSpec {
+    async fn run(&self, progress: OnProgress<'_>) -> Result<JobSummary, JobError> {
+        let result = self.try_run(progress).await;
+        let is_unknown = matches!(result, Err(JobError::Dataset(DatasetError::Store(Error::Unknown))));
+        if result.is_err() && !is_unknown {
+            self.cancel().await;
+        } else {
+            coordinator::end(&self.client, self.id).await;
+        }
+        result
+    }
+
+    async fn cancel(&self) {
+        coordinator::end(&self.client, self.id).await;
+        give_up(&self.client, self.output_id).await;
+    }
+
+    async fn try_run(&self, progress: OnProgress<'_>) -> Result<JobSummary, JobError> {
+        let name = self.output.clone().ok_or(JobError::NoOutput)?;
+        if self.client.dataset(name.clone()).info().await?.is_some() {
+            return Err(DatasetError::Exists.into());
+        }
+        let (ranges, mut summary, format) = self.carry_out(Some(&name), progress).await?;
+        let mut blocks = Vec::new();
+        for range in ranges {
+            let records: u64 = range.blocks.iter().map(|block| u64::from(block.records)).sum();
+            if records != range.records {
+                return Err(JobError::Wrong("the blocks do not hold the reduced records"));
+            }
+            blocks.extend(range.blocks);
+        }
+        let manifest = Manifest { id: self.output_id, format, blocks };
+        if manifest.blocks.len() > MAX_BLOCKS || !manifest.is_sound() {
+            return Err(DatasetError::TooLong.into());
+        }
+        summary.output = Some(manifest.summary());
+        seal(&self.client, &name, manifest).await?;
+        Ok(summary)
+    }
+
+    async fn collect(&self, progress: OnProgress<'_>) -> Result<(Vec<Vec<u8>>, JobSummary), JobError> {
+        let (ranges, summary, format) = self.carry_out(None, progress).await?;
+        let records = ranges.iter().flat_map(|range| format.counted(&range.told, range.records));
+        let records: Vec<Vec<u8>> = records.map(<[u8]>::to_vec).collect();
+        if records.len() as u64 != summary.records {
+            return Err(JobError::Wrong("the nodes did not return all reduced records"));
+        }
+        Ok((records, summary))
+    }
+
+    /// Runs all tasks.
+    fn carry_out<'a>(
+        &'a self,
+        output: Option<&'a [u8]>,
+        progress: OnProgress<'a>,
+    ) -> Boxed<'a, Result<Computed, JobError>> {
+        boxed(async move {
+            let mut named = self.program.clone()?;
+            if let ProgramRef::Named { name, version: None | Some(1) } = &mut named
+                && let Some(other) = roundtable_core::compute::ready::specialised(name, &self.arguments)
+            {
+                other.clone_into(name);
+            }
+            self.check()?;
+            let source = self.source().await?;
+            let transfer = BlockTransfer::new(self.client.clone()).await?;
+            coordinator::check_rights(&self.client).await?;
+            let placement = transfer.placement(false).await?;
+            let Described { program, shape, without } = self.describe(&transfer, named).await?;
+            let of = source.bytes();
+            let most = if output.is_some() { MAX_RANGES } else { MAX_TOLD_RANGES };
+            let ranges = usize::try_from(of.div_ceil(RANGE_BYTES)).unwrap_or(most);
+            let ranges = ranges.max(placement.members().len()).clamp(1, most);
+            let format = self.format.unwrap_or_else(|| source.output_format(shape));
+            let work = MapReduce {
+                job: self.id,
+                call: ProgramCall { program, arguments: self.arguments.clone(), limits: self.limits },
+                cut: if shape.reduce { Cut::Keys } else { Cut::Blocks(source.positions()) },
+                ranges: u32::try_from(ranges).unwrap_or(u32::MAX),
+                format,
+                output: output.map(|name| (self.output_id, name.to_vec())),
+            };
+            let expected = source.records();
+            let parts = source.parts(&self.client, &placement, shape).await?;
+            let mut plan = Plan::new(parts, ranges).reducing_nothing(shape.reduce);
+            let done =
+                coordinator::carry_out(&self.client, &transfer, &work, &mut plan, without.clone(), |now| {
+                    progress(job_progress(now, of));
+                });
+            done.await.map_err(|failure| self.error(failure))?;
+            let mut summary = summary(&plan, expected)?;
+            summary.without = without.into_iter().collect();
+            Ok((plan.into_ranges(), summary, format))
+        })
+    }
+
+    fn check(&self) -> Result<(), JobError> {
+        let bytes: usize = self.arguments.iter().map(|argument| argument.len()).sum();
+        if self.arguments.len() > MAX_ARGUMENTS || bytes > MAX_ARGUMENT_BYTES {
+            return Err(JobError::Limit("the arguments are too long"));
+        }
+        if !self.limits.are_possible() {
+            return Err(JobError::Limits);
+        }
+        match &self.input {
+            Some(Input::Keys(prefix)) if prefix.len() > MAX_KEY_BYTES => {
+                Err(JobError::Limit("the prefix is too long"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn source(&self) -> Result<JobSource, JobError> {
+        match self.input.clone().ok_or(JobError::NoInput)? {
+            Input::Dataset(name) => {
+                let manifest = self.client.dataset(name).manifest().await?;
+                Ok(JobSource::Dataset(manifest.ok_or(DatasetError::NotFound)?))
+            }
+            Input::Keys(prefix) => {
+                Ok(JobSource::Keys { prefix, division: self.client.map().await?.division() })
+            }
+        }
+    }
+
+    /// Asks the members for the program.
+    async fn describe(&self, transfer: &BlockTransfer, named: ProgramRef) -> Result<Described, JobError> {
+        for round in 0..MAX_DESCRIBE_ROUNDS {
+            let placement = transfer.placement(round > 0).await?;
+            let linked = coordinator::link_all(&self.client, &placement).await;
+            let asked = linked.iter().map(|node| {
+                let (placement, request) = (&placement, WorkRequest::Describe { program: named.clone() });
+                async move { (*node, coordinator::ask(&self.client, placement, *node, request).await) }
+            });
+            let mut found: Option<(u32, Shape)> = None;
+            let mut without = BTreeSet::new();
+            for (node, answer) in join_all(ALL_AT_ONCE, asked).await {
+                match answer {
+                    Ok(WorkResponse::Described { version, shape }) => match found {
+                        Some((one, other_shape)) if one != version || shape != other_shape => {
+                            let program = named_as(&named);
+                            return Err(JobError::Versions { program, one, other: version });
+                        }
+                        _ => found = Some((version, shape)),
+                    },
+                    Err(WorkError::NoProgram) => drop(without.insert(node)),
+                    Err(WorkError::Program { error, .. }) => return Err(JobError::Program(error)),
+                    // This member may still be able to run tasks.
+                    Ok(_) | Err(_) => {}
+                }
+            }
+            if let Some((version, shape)) = found {
+                let program = match named {
+                    ProgramRef::Named { name, .. } => ProgramRef::Named { name, version: Some(version) },
+                    uploaded @ ProgramRef::Uploaded { .. } => uploaded,
+                };
+                return Ok(Described { program, shape, without });
+            }
+            if !without.is_empty() {
+                let nodes = without.into_iter().collect();
+                return Err(JobError::NoProgram { program: named_as(&named), nodes });
+            }
+            tokio::time::sleep(REST).await;
+        }
+        Err(JobError::NoNode)
+    }
+
+    fn error(&self, failure: JobFailure) -> JobError {
+        match failure {
+            JobFailure::Dataset(error) => error.into(),
+            JobFailure::NoNode => JobError::NoNode,
+            JobFailure::NoProgram(nodes) => {
+                let program = self.program.as_ref().map(named_as).unwrap_or_default();
+                JobError::NoProgram { program, nodes }
+            }
+            JobFailure::GivenUp(GivenUp { attempts, error }) => JobError::Task { attempts, error },
+        }
+    }
+}
+
+/// What members report of the program.
+struct Described {
+    /// The program, with its version.
+    program: ProgramRef,
+    shape: Shape,
+    /// Members that do not have it.
+    without: BTreeSet<NodeId>,
+}
+
+fn named_as(program: &ProgramRef) -> String {
+    match program {
+        ProgramRef::Named { name, version } => {
+            ProgramName { name: name.clone(), version: *version }.to_string()
+        }
+        ProgramRef::Uploaded { sha256 } => HEXLOWER.encode(sha256),
+    }
+}
+
+impl<R> fmt::Debug for Job<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Job")
+            .field("id", &self.spec.id)
+            .field("program", &self.spec.program)
+            .finish_non_exhaustive()
+    }
+}

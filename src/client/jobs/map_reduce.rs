@@ -1,0 +1,230 @@
+//! The tasks of a job that runs a program. Map tasks turn a part of the input into a run, on a node that stores that
+//! part; reduce tasks fetch one range of all runs and reduce it.
+
+use bytes::Bytes;
+
+use super::coordinator::{PlanOf, Work, input_of};
+use super::plan::{Attempt, Made, Next, Part, Parts, Progress, Sizes, cut_blocks};
+use super::{JobError, JobProgress, JobStage, JobSummary};
+use crate::blocks::Placement;
+use crate::client::Client;
+use roundtable_core::compute::Shape;
+use roundtable_core::dataset::{BlockInfo, Format, Manifest};
+use roundtable_core::id::{DatasetId, JobId, PartitionId};
+use roundtable_core::ring::Division;
+use roundtable_core::sort::{Fingerprint, RunPart};
+use roundtable_core::wire::{
+    Cut, Destination, MAX_RANGES, MapInput, ProgramCall, RANGE_BLOCKS, WorkRequest, WorkResponse,
+};
+
+/// Approximate bytes of the input per map task.
+const TASK_BYTES: u64 = 16 * 1024 * 1024;
+/// Most bytes per map task, for a large input of a program that combines: each task sorts and sends each of its keys once.
+const MAX_TASK_BYTES: u64 = 48 * 1024 * 1024;
+/// Tasks grow only if each node still gets this many, so that a slow one can leave some to others.
+const MIN_TASKS_PER_NODE: u64 = 4;
+/// Mapping needs no memory per record beside the blocks.
+const TASK_TABLE_BYTES: u64 = u64::MAX;
+/// Ranges per attempt, for the numbers of output blocks.
+const RANGES_PER_ATTEMPT: u32 = 1024;
+
+const _: () = assert!(RANGES_PER_ATTEMPT as usize == MAX_RANGES);
+
+/// The input of the job.
+pub(super) enum JobSource {
+    Dataset(Manifest),
+    Keys { prefix: Vec<u8>, division: Division },
+}
+
+impl JobSource {
+    pub(super) fn bytes(&self) -> u64 {
+        match self {
+            Self::Dataset(manifest) => manifest.bytes(),
+            Self::Keys { .. } => 0,
+        }
+    }
+
+    /// The number of records, if known.
+    pub(super) fn records(&self) -> Option<u64> {
+        match self {
+            Self::Dataset(manifest) => Some(manifest.records()),
+            Self::Keys { .. } => None,
+        }
+    }
+
+    /// The number of positions in the input's order: blocks, or partitions.
+    pub(super) fn positions(&self) -> u32 {
+        match self {
+            Self::Dataset(manifest) => u32::try_from(manifest.blocks.len()).unwrap_or(u32::MAX),
+            Self::Keys { division, .. } => division.count().get(),
+        }
+    }
+
+    pub(super) fn output_format(&self, shape: Shape) -> Format {
+        match self {
+            Self::Dataset(Manifest { format: Format::Csv, .. }) if shape.reduce => Format::Lines,
+            Self::Dataset(manifest) => manifest.format,
+            Self::Keys { .. } => Format::Lines,
+        }
+    }
+
+    /// The parts of the input, one per task.
+    pub(super) async fn parts(
+        self,
+        client: &Client,
+        placement: &Placement,
+        shape: Shape,
+    ) -> Result<Vec<Part<MapInput>>, JobError> {
+        match self {
+            Self::Dataset(manifest) => {
+                let share = manifest.bytes() / (MIN_TASKS_PER_NODE * placement.members().len().max(1) as u64);
+                let task_bytes =
+                    if shape.combine { share.clamp(TASK_BYTES, MAX_TASK_BYTES) } else { TASK_BYTES };
+                let sizes = Sizes { task_bytes, table_bytes: TASK_TABLE_BYTES };
+                let parts = cut_blocks(&input_of(&manifest), placement, sizes).into_iter();
+                let format = manifest.format;
+                Ok(parts
+                    .map(|Part { input: blocks, bytes, holders }| Part {
+                        input: MapInput::Blocks { blocks, format },
+                        bytes,
+                        holders,
+                    })
+                    .collect())
+            }
+            Self::Keys { prefix, division } => {
+                let leaders = client.view().await?.leaders;
+                let part = |partition: u32| {
+                    let leader = leaders.get(partition as usize).copied().flatten();
+                    let (partition, prefix) = (PartitionId(partition), prefix.clone());
+                    let input = match division.depth() {
+                        0 => MapInput::Keys { partition, prefix },
+                        depth => MapInput::KeysAt { depth, partition, prefix },
+                    };
+                    Part { input, bytes: 0, holders: leader.into_iter().collect() }
+                };
+                Ok((0..division.count().get()).map(part).collect())
+            }
+        }
+    }
+}
+
+/// Defines the tasks of the job.
+pub(super) struct MapReduce {
+    pub(super) job: JobId,
+    pub(super) call: ProgramCall,
+    pub(super) cut: Cut,
+    pub(super) ranges: u32,
+    pub(super) format: Format,
+    /// `None`: the records are returned to the client.
+    pub(super) output: Option<(DatasetId, Vec<u8>)>,
+}
+
+/// The report of a map task.
+pub(super) struct Mapped {
+    parts: Vec<RunPart>,
+    pairs: Fingerprint,
+    records: u64,
+    made: u64,
+    fetched: u32,
+}
+
+impl Parts for Mapped {
+    fn parts(&self) -> &[RunPart] {
+        &self.parts
+    }
+}
+
+/// The report of a reduce task.
+pub(super) struct Reduced {
+    pub(super) blocks: Vec<BlockInfo>,
+    pub(super) told: Bytes,
+    pub(super) pairs: Fingerprint,
+    pub(super) records: u64,
+    pub(super) moved: u64,
+}
+
+impl Work for MapReduce {
+    type Input = MapInput;
+    type Run = Mapped;
+    type Range = Reduced;
+
+    fn request(&self, attempt: Attempt, plan: &PlanOf<Self>) -> WorkRequest {
+        let (job, call) = (self.job, self.call.clone());
+        match attempt.task {
+            Next::Run(at) => {
+                let (task, input) = (attempt.run_name(), plan.part(at).input.clone());
+                WorkRequest::Map { job, task, call, input, ranges: self.ranges, cut: self.cut }
+            }
+            Next::Range(_) => {
+                let range = attempt.place();
+                let destination = match &self.output {
+                    Some((id, name)) => {
+                        // Each attempt uses its own block numbers.
+                        let first = (attempt.number * RANGES_PER_ATTEMPT + range) * RANGE_BLOCKS;
+                        Destination::Dataset { id: *id, name: name.clone(), first }
+                    }
+                    None => Destination::Answer,
+                };
+                let runs = plan.sources(attempt).to_vec();
+                WorkRequest::Reduce { job, range, call, runs, format: self.format, destination }
+            }
+        }
+    }
+
+    fn made(&self, response: WorkResponse) -> Option<Made<Mapped, Reduced>> {
+        match response {
+            WorkResponse::Mapped { parts, pairs, records, made, fetched } => {
+                Some(Made::Run(Mapped { parts, pairs, records, made, fetched }))
+            }
+            WorkResponse::Reduced { blocks, told, pairs, records, moved } => {
+                Some(Made::Range(Reduced { blocks, told, pairs, records, moved }))
+            }
+            _ => None,
+        }
+    }
+}
+
+pub(super) fn job_progress(now: Progress, of: u64) -> JobProgress {
+    let Progress { merging, bytes, runs, local, ranges, again, second_attempts } = now;
+    let stage = if merging { JobStage::Reducing } else { JobStage::Mapping };
+    JobProgress { stage, bytes, of, tasks: runs, local, ranges, again, second_attempts }
+}
+
+/// Sums up the results, and checks them against each other and the input.
+pub(super) fn summary(plan: &PlanOf<MapReduce>, expected: Option<u64>) -> Result<JobSummary, JobError> {
+    let now = plan.progress();
+    let mut summary = JobSummary {
+        output: None,
+        input_records: 0,
+        records: 0,
+        pairs: 0,
+        combined_pairs: 0,
+        tasks: (now.runs.1, now.ranges.1),
+        local: now.local,
+        again: now.again,
+        second_attempts: now.second_attempts,
+        fetched_blocks: 0,
+        moved_bytes: 0,
+        without: Vec::new(),
+    };
+    let (mut made, mut reduced) = (Fingerprint::default(), Fingerprint::default());
+    for run in plan.made_runs() {
+        made = made.and(run.pairs);
+        summary.input_records += run.records;
+        summary.pairs += run.made;
+        summary.fetched_blocks += u64::from(run.fetched);
+    }
+    for range in plan.made_ranges() {
+        reduced = reduced.and(range.pairs);
+        summary.records += range.records;
+        summary.moved_bytes += range.moved;
+    }
+    summary.combined_pairs = made.records;
+    if expected.is_some_and(|expected| expected != summary.input_records) {
+        return Err(JobError::Wrong("the number of mapped records is not that of the input"));
+    }
+    if made != reduced {
+        return Err(JobError::Wrong("the reduced pairs are not the mapped ones"));
+    }
+    Ok(summary)
+}

@@ -1,0 +1,474 @@
+//! Sorts a dataset: the coordinating side.
+//!
+//! **Guarantee.** The output becomes visible only after a check: it has the records of the input (except those that
+//! `unique` drops), by number and checksum, and in order. If a node dies, its running tasks and stored runs are
+//! repeated on other nodes.
+//!
+//! **Method.** A sample of the input's records gives the splitters. Then the [`coordinator`](super::coordinator)
+//! assigns tasks to nodes: the first sort blocks into a run, on a node that stores them; the second fetch one range of
+//! all runs, merge it and write it.
+
+use std::cmp::Ordering;
+use std::collections::BTreeSet;
+use std::fmt;
+use std::marker::PhantomData;
+
+use bytes::Bytes;
+
+use super::coordinator::{self, JobFailure, PlanOf, REST, Work};
+use super::plan::{Attempt, GivenUp, Made, Next, Parts, Plan, Sizes, cut_blocks};
+use crate::blocks::{BlockTransfer, DatasetError, give_up, seal};
+use crate::client::{AnyRpc, Client, Error, Via};
+use roundtable_core::dataset::{Block, BlockId, BlockInfo, DatasetSummary, Manifest};
+use roundtable_core::future::{Boxed, boxed, try_join_all};
+use roundtable_core::id::{DatasetId, JobId};
+use roundtable_core::sort::{Fingerprint, Order, RunPart, Sample, Splitter, splitters};
+use roundtable_core::table::{Keying, Tally};
+use roundtable_core::wire::{
+    InputRef, MAX_BLOCK_SAMPLES, MAX_RANGES, Rpc, WorkError, WorkRequest, WorkResponse,
+};
+
+/// Most blocks of the input to sample.
+const SAMPLED_BLOCKS: usize = 128;
+/// Desired samples per range.
+const SAMPLES_PER_RANGE: usize = 64;
+/// Fewest samples per block.
+const MIN_BLOCK_SAMPLES: u32 = 16;
+/// Blocks sampled in parallel.
+const SAMPLED_AT_ONCE: usize = 8;
+/// How often to ask all possible holders of a block for samples.
+const MAX_SAMPLE_ROUNDS: u32 = 8;
+/// Approximate bytes per range; each range is one task.
+const RANGE_BYTES: u64 = 32 * 1024 * 1024;
+/// Approximate bytes of the input per sort task.
+const TASK_BYTES: u64 = 16 * 1024 * 1024;
+/// Most memory that one task needs beside its blocks: for inputs of very short records.
+const TASK_TABLE_BYTES: u64 = 64 * 1024 * 1024;
+/// The number of the block with the header of a table. No range uses it.
+const TOP_BLOCK: u32 = u32::MAX;
+
+/// The stage of a sort.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SortStage {
+    /// Sampling records.
+    Sampling,
+    /// Sorting blocks into runs.
+    Sorting,
+    /// Merging ranges and writing the output.
+    Merging,
+}
+
+/// The progress of a sort.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SortProgress {
+    /// The current stage.
+    pub stage: SortStage,
+    /// Bytes of the input that have passed this stage.
+    pub bytes: u64,
+    /// Bytes of the input.
+    pub of: u64,
+    /// Repeated tasks.
+    pub again: u64,
+}
+
+/// The result of a sort.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SortSummary {
+    /// The sorted dataset.
+    pub output: DatasetSummary,
+    /// Records of the input.
+    pub records: u64,
+    /// Records dropped by `unique`.
+    pub dropped: u64,
+    /// Sort tasks, and merged ranges.
+    pub tasks: (usize, usize),
+    /// Repeated tasks.
+    pub again: u64,
+    /// Blocks of the input that were fetched from another node to be sorted.
+    pub fetched_blocks: u64,
+    /// Bytes of runs moved between nodes.
+    pub moved_bytes: u64,
+    /// What the nodes counted in a sort of [`Rows`].
+    #[doc(hidden)]
+    pub tally: Tally,
+}
+
+/// Why a sort failed. Unless stated otherwise, there is no output.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SortError {
+    /// Reading the input or writing the output failed.
+    #[error(transparent)]
+    Dataset(#[from] DatasetError),
+    /// A task failed too often.
+    #[error("a task failed {attempts} times; the last error: {error}")]
+    Task {
+        /// Failed attempts.
+        attempts: u32,
+        /// The last error.
+        error: WorkError,
+    },
+    /// No member is reachable.
+    #[error("no member is reachable")]
+    NoNode,
+    /// The output differs from the input, or is not in order: a node or its memory is faulty. The output was discarded.
+    #[error("the result is wrong and was discarded: {0}")]
+    Wrong(&'static str),
+}
+
+impl From<Error> for SortError {
+    fn from(error: Error) -> Self {
+        Self::Dataset(error.into())
+    }
+}
+
+impl<R: Rpc> Client<R> {
+    /// A sort of the dataset `input` into a new one named `output`; start it with [`Sort::run`].
+    pub fn sort(&self, input: impl Into<Vec<u8>>, output: impl Into<Vec<u8>>, order: Order) -> Sort<R> {
+        let spec = SortSpec {
+            client: self.erased(),
+            input: input.into(),
+            output: output.into(),
+            order,
+            rows: None,
+            job: JobId(rand::random()),
+            id: DatasetId(rand::random()),
+        };
+        Sort { spec, rpc: PhantomData }
+    }
+}
+
+/// A sort; created by [`Client::sort`].
+///
+/// To cancel it, drop the future of [`run`](Self::run) and call [`cancel`](Self::cancel). Otherwise the nodes delete
+/// what they keep for it after some minutes.
+pub struct Sort<R = AnyRpc> {
+    spec: SortSpec,
+    rpc: Via<R>,
+}
+
+/// What to sort, how, and where to.
+struct SortSpec {
+    client: Client,
+    input: Vec<u8>,
+    output: Vec<u8>,
+    order: Order,
+    rows: Option<Rows>,
+    job: JobId,
+    /// The id of the output.
+    id: DatasetId,
+}
+
+/// An input whose keys the nodes make.
+#[derive(Debug, Clone)]
+#[doc(hidden)]
+pub struct Rows {
+    /// The dataset from whose beginning the rest is known.
+    pub dataset: DatasetId,
+    pub keying: Box<Keying>,
+    /// What stands above the sorted rows.
+    pub top: Vec<u8>,
+}
+
+impl<R: Rpc> Sort<R> {
+    /// Sorts rows instead of records, which needs level 2. May fail with [`WorkError::NoKeys`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_rows(mut self, rows: Rows) -> Self {
+        (self.spec.order, self.spec.rows) = (rows.keying.order(), Some(rows));
+        self
+    }
+
+    /// Sorts the dataset. Returns when the output is verified and complete.
+    ///
+    /// # Errors
+    /// There is no output then, unless the error is [`DatasetError::Store`] with [`Error::Unknown`]: then the verified,
+    /// complete output may exist.
+    pub async fn run(&self, mut progress: impl FnMut(SortProgress) + Send) -> Result<SortSummary, SortError> {
+        self.spec.run(&mut progress).await
+    }
+
+    /// Tells the nodes to stop the sort and delete what they keep for it.
+    pub async fn cancel(&self) {
+        self.spec.cancel().await;
+    }
+}
+
+impl SortSpec {
+    fn run<'a>(
+        &'a self,
+        progress: &'a mut (dyn FnMut(SortProgress) + Send),
+    ) -> Boxed<'a, Result<SortSummary, SortError>> {
+        boxed(async move {
+            let result = self.try_run(progress).await;
+            let is_unknown = matches!(result, Err(SortError::Dataset(DatasetError::Store(Error::Unknown))));
+            if result.is_err() && !is_unknown {
+                self.cancel().await;
+            } else {
+                self.end().await;
+            }
+            result
+        })
+    }
+
+    async fn cancel(&self) {
+        self.end().await;
+        give_up(&self.client, self.id).await;
+    }
+
+    async fn end(&self) {
+        coordinator::end(&self.client, self.job).await;
+    }
+
+    async fn try_run(
+        &self,
+        progress: &mut (dyn FnMut(SortProgress) + Send),
+    ) -> Result<SortSummary, SortError> {
+        let dataset = self.client.dataset(self.input.clone());
+        let is_meant =
+            |manifest: &Manifest| self.rows.as_ref().is_none_or(|rows| rows.dataset == manifest.id);
+        let manifest = dataset.manifest().await?.filter(is_meant).ok_or(DatasetError::NotFound)?;
+        if self.client.dataset(self.output.clone()).info().await?.is_some() {
+            return Err(DatasetError::Exists.into());
+        }
+        let transfer = BlockTransfer::new(self.client.clone()).await?;
+        coordinator::check_rights(&self.client).await?;
+        let of = manifest.bytes();
+        progress(SortProgress { stage: SortStage::Sampling, bytes: 0, of, again: 0 });
+        let input = coordinator::input_of(&manifest);
+        let placement = transfer.placement(false).await?;
+        let ranges = usize::try_from(of.div_ceil(RANGE_BYTES)).unwrap_or(MAX_RANGES);
+        let ranges = ranges.max(placement.members().len()).clamp(1, MAX_RANGES);
+        let samples = self.sample(&transfer, &manifest, &input, ranges).await?;
+        let splitters = splitters(self.order, samples, ranges);
+        let sizes = Sizes { task_bytes: TASK_BYTES, table_bytes: TASK_TABLE_BYTES };
+        let parts = cut_blocks(&input, &placement, sizes);
+        let mut plan = Plan::new(parts, splitters.len() + 1);
+        let work = Sorting { sort: self, manifest: &manifest, splitters };
+        coordinator::carry_out(&self.client, &transfer, &work, &mut plan, BTreeSet::new(), |now| {
+            let stage = if now.merging { SortStage::Merging } else { SortStage::Sorting };
+            progress(SortProgress { stage, bytes: now.bytes, of, again: now.again });
+        })
+        .await?;
+        let tally = plan.made_runs().fold(Tally::default(), |tally, sorted| tally.and(sorted.tally));
+        let mut blocks = self.check(&plan, &manifest, tally)?;
+        let format = self.rows.as_ref().map_or(manifest.format, |rows| rows.keying.format);
+        if let Some(Rows { top, .. }) = self.rows.as_ref().filter(|rows| !rows.top.is_empty()) {
+            let records = u32::try_from(format.records(top).count()).unwrap_or(u32::MAX);
+            let id = BlockId { dataset: self.id, number: TOP_BLOCK };
+            blocks.insert(0, transfer.write(id, &self.output, Block { bytes: top.clone(), records }).await?);
+        }
+        let output = Manifest { id: self.id, format, blocks };
+        let records: u64 = plan.made_runs().map(|sorted| sorted.input.records).sum();
+        let summary = SortSummary {
+            output: output.summary(),
+            records,
+            dropped: records - plan.made_ranges().map(|merged| merged.output.records).sum::<u64>(),
+            tasks: (plan.progress().runs.1, plan.progress().ranges.1),
+            again: plan.progress().again,
+            fetched_blocks: plan.made_runs().map(|sorted| u64::from(sorted.fetched)).sum(),
+            moved_bytes: plan.made_ranges().map(|merged| merged.moved).sum(),
+            tally,
+        };
+        if !output.is_sound() {
+            return Err(DatasetError::TooLong.into());
+        }
+        seal(&self.client, &self.output, output).await?;
+        Ok(summary)
+    }
+}
+
+/// Defines the tasks of a sort.
+struct Sorting<'a> {
+    sort: &'a SortSpec,
+    manifest: &'a Manifest,
+    splitters: Vec<Splitter>,
+}
+
+/// The report of a sort task.
+struct Sorted {
+    parts: Vec<RunPart>,
+    input: Fingerprint,
+    dropped: Fingerprint,
+    tally: Tally,
+    fetched: u32,
+}
+
+impl Parts for Sorted {
+    fn parts(&self) -> &[RunPart] {
+        &self.parts
+    }
+}
+
+/// The report of a merge task.
+struct Merged {
+    blocks: Vec<BlockInfo>,
+    output: Fingerprint,
+    dropped: Fingerprint,
+    ends: Option<(Bytes, Bytes)>,
+    moved: u64,
+}
+
+impl Work for Sorting<'_> {
+    type Input = Vec<InputRef>;
+    type Run = Sorted;
+    type Range = Merged;
+
+    fn request(&self, attempt: Attempt, plan: &PlanOf<Self>) -> WorkRequest {
+        let (job, order, format) = (self.sort.job, self.sort.order, self.manifest.format);
+        match (attempt.task, self.sort.rows.as_ref().map(|rows| rows.keying.clone())) {
+            (Next::Run(at), Some(keying)) => WorkRequest::SortRows {
+                job,
+                task: attempt.run_name(),
+                keying,
+                splitters: self.splitters.clone(),
+                blocks: plan.part(at).input.clone(),
+            },
+            (Next::Range(_), Some(keying)) => WorkRequest::MergeRows {
+                job,
+                range: attempt.place(),
+                keying,
+                runs: plan.sources(attempt).to_vec(),
+                output: self.sort.id,
+                name: self.sort.output.clone(),
+            },
+            (Next::Run(at), None) => WorkRequest::Sort {
+                job,
+                task: attempt.run_name(),
+                order,
+                format,
+                splitters: self.splitters.clone(),
+                blocks: plan.part(at).input.clone(),
+            },
+            (Next::Range(_), None) => WorkRequest::Merge {
+                job,
+                range: attempt.place(),
+                order,
+                format,
+                runs: plan.sources(attempt).to_vec(),
+                output: self.sort.id,
+                name: self.sort.output.clone(),
+            },
+        }
+    }
+
+    fn made(&self, response: WorkResponse) -> Option<Made<Sorted, Merged>> {
+        match response {
+            WorkResponse::Sorted { parts, input, dropped, fetched } => {
+                Some(Made::Run(Sorted { parts, input, dropped, tally: Tally::default(), fetched }))
+            }
+            WorkResponse::SortedRows { parts, input, tally, fetched } => Some(Made::Run(Sorted {
+                parts,
+                input,
+                dropped: Fingerprint::default(),
+                tally: *tally,
+                fetched,
+            })),
+            WorkResponse::Merged { blocks, output, dropped, ends, moved } => {
+                Some(Made::Range(Merged { blocks, output, dropped, ends, moved }))
+            }
+            _ => None,
+        }
+    }
+}
+
+impl From<JobFailure> for SortError {
+    fn from(failure: JobFailure) -> Self {
+        match failure {
+            JobFailure::Dataset(error) => error.into(),
+            JobFailure::GivenUp(GivenUp { attempts, error }) => Self::Task { attempts, error },
+            // A sort needs no program, so `NoProgram` cannot occur.
+            JobFailure::NoNode | JobFailure::NoProgram(_) => Self::NoNode,
+        }
+    }
+}
+
+impl SortSpec {
+    /// Samples records from the whole input.
+    async fn sample(
+        &self,
+        transfer: &BlockTransfer,
+        manifest: &Manifest,
+        input: &[InputRef],
+        ranges: usize,
+    ) -> Result<Vec<Sample>, SortError> {
+        let step = input.len().div_ceil(SAMPLED_BLOCKS).max(1);
+        let sampled: Vec<InputRef> = input.iter().copied().skip(step / 2).step_by(step).collect();
+        let desired = ranges * SAMPLES_PER_RANGE / sampled.len().max(1);
+        let count = u32::try_from(desired).unwrap_or(u32::MAX).clamp(MIN_BLOCK_SAMPLES, MAX_BLOCK_SAMPLES);
+        let format = manifest.format;
+        let samples = sampled.into_iter().map(|block| async move {
+            let request = match &self.rows {
+                Some(rows) => WorkRequest::SampleRows { keying: rows.keying.clone(), block, count },
+                None => WorkRequest::Sample { order: self.order, format, blocks: vec![block], count },
+            };
+            let mut last = None;
+            for _ in 0..MAX_SAMPLE_ROUNDS {
+                let placement = transfer.placement(last.is_some()).await?;
+                for node in transfer.holders(&placement, block.block) {
+                    match coordinator::ask(&self.client, &placement, node, request.clone()).await {
+                        Ok(WorkResponse::Sampled(samples)) => return Ok(samples),
+                        Ok(_) => last = Some(WorkError::UnexpectedAnswer),
+                        Err(error @ WorkError::NoKeys) => return Err(SortError::Task { attempts: 1, error }),
+                        Err(error) => last = Some(error),
+                    }
+                }
+                tokio::time::sleep(REST).await;
+            }
+            match last {
+                Some(error) => Err(SortError::Task { attempts: MAX_SAMPLE_ROUNDS, error }),
+                None => Err(SortError::NoNode),
+            }
+        });
+        Ok(try_join_all(SAMPLED_AT_ONCE, samples).await?.into_iter().flatten().collect())
+    }
+
+    /// Checks the output against the input. Returns its blocks.
+    fn check(
+        &self,
+        plan: &PlanOf<Sorting<'_>>,
+        manifest: &Manifest,
+        tally: Tally,
+    ) -> Result<Vec<BlockInfo>, SortError> {
+        let none = (Fingerprint::default(), Fingerprint::default());
+        let (input, dropped) = plan
+            .made_runs()
+            .fold(none, |(input, dropped), sorted| (input.and(sorted.input), dropped.and(sorted.dropped)));
+        // A row may be several records, or none.
+        let are_rows = self.rows.is_some();
+        if if are_rows { tally.bytes != manifest.bytes() } else { input.records != manifest.records() } {
+            return Err(SortError::Wrong("the number of sorted records is not that of the input"));
+        }
+        let mut written = dropped;
+        let mut last: Option<&[u8]> = None;
+        let mut blocks = Vec::new();
+        for merged in plan.made_ranges() {
+            written = written.and(merged.output).and(merged.dropped);
+            if let Some((first, end)) = &merged.ends {
+                if last.is_some_and(|last| self.order.keys(last, first) == Ordering::Greater) {
+                    return Err(SortError::Wrong("the ranges are not in order"));
+                }
+                last = Some(end);
+            }
+            let records: u64 = merged.blocks.iter().map(|block| u64::from(block.records)).sum();
+            if records != merged.output.records && !are_rows {
+                return Err(SortError::Wrong("the blocks do not hold the merged records"));
+            }
+            blocks.extend_from_slice(&merged.blocks);
+        }
+        if written != input {
+            return Err(SortError::Wrong("its records are not those of the input"));
+        }
+        Ok(blocks)
+    }
+}
+
+impl<R> fmt::Debug for Sort<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Sort")
+            .field("job", &self.spec.job)
+            .field("order", &self.spec.order)
+            .finish_non_exhaustive()
+    }
+}

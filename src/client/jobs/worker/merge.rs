@@ -1,0 +1,128 @@
+//! Merges one range of a sort: fetches it from the nodes that store its runs, and writes it as blocks of the output.
+
+use bytes::Bytes;
+
+use super::shuffle::{self, CutShort, Fetching, Filler, NotTaken, RunParts};
+use super::sort::Sorted;
+use super::{Service, memory};
+use roundtable_core::dataset::Format;
+use roundtable_core::id::{DatasetId, JobId, SwarmId};
+use roundtable_core::sort::{Fingerprint, Merge, MergeError, Order};
+use roundtable_core::table::Restorer;
+use roundtable_core::wire::{
+    MAX_RANGES, MAX_RUNS, MAX_TOLD_KEY_BYTES, RANGE_BLOCKS, RunRef, WorkError, WorkResponse,
+};
+
+/// A range to merge.
+#[derive(Debug)]
+pub(super) struct MergeRange {
+    pub(super) swarm: SwarmId,
+    pub(super) job: JobId,
+    pub(super) range: u32,
+    pub(super) sorted: Sorted,
+    pub(super) runs: Vec<RunRef>,
+    pub(super) output: DatasetId,
+    pub(super) name: Vec<u8>,
+}
+
+/// Checksums of a merged range.
+struct Summed {
+    output: Fingerprint,
+    dropped: Fingerprint,
+    ends: Option<(Bytes, Bytes)>,
+}
+
+impl MergeRange {
+    pub(super) async fn run(self, service: &Service) -> Result<WorkResponse, WorkError> {
+        if !self.sorted.is_sound() || self.runs.len() > MAX_RUNS || self.range as usize >= MAX_RANGES {
+            return Err(WorkError::Limit);
+        }
+        let opened = service.open(self.job)?;
+        let merging = async {
+            let _permit = service.merges.acquire().await.map_err(|_| WorkError::Ended)?;
+            let _memory = service.memory(memory::of_merging(&self.runs)).await?;
+            self.merge(service).await
+        };
+        opened.ended.run_until_cancelled(merging).await.unwrap_or(Err(WorkError::Ended))
+    }
+
+    async fn merge(self, service: &Service) -> Result<WorkResponse, WorkError> {
+        let mut fetching = Fetching::begin(service, self.swarm, self.job, self.range, &self.runs);
+        let sources = std::mem::take(&mut fetching.sources);
+        let (order, format, restorer) = match &self.sorted {
+            Sorted::Records(order, format) => (*order, *format, None),
+            Sorted::Rows(keying) => (keying.order(), keying.format, Some(keying.restorer())),
+        };
+        let (filler, blocks) = Filler::new(format);
+        let merging = service.compute(move || merge(order, format, restorer, sources, filler));
+        let writing = shuffle::write(service, (self.output, &self.name), self.range * RANGE_BLOCKS, blocks);
+        let (merged, written) = tokio::join!(merging, writing);
+        // A write error is the cause of the merge error, so report it first.
+        let blocks = written?;
+        let Summed { output, dropped, ends } = merged?.map_err(|error| match error {
+            Failed::Merge(MergeError::Source { at, .. }) => WorkError::RunLost { task: self.runs[at].task },
+            Failed::Merge(_) | Failed::NoRow => WorkError::UnexpectedAnswer,
+            Failed::NotTaken => WorkError::Ended,
+        })?;
+        Ok(WorkResponse::Merged { blocks, output, dropped, ends, moved: fetching.moved() })
+    }
+}
+
+enum Failed {
+    Merge(MergeError<CutShort>),
+    /// A record is no row with a key.
+    NoRow,
+    /// The receiver of the blocks is gone.
+    NotTaken,
+}
+
+impl From<MergeError<CutShort>> for Failed {
+    fn from(error: MergeError<CutShort>) -> Self {
+        Self::Merge(error)
+    }
+}
+
+impl From<NotTaken> for Failed {
+    fn from(_: NotTaken) -> Self {
+        Self::NotTaken
+    }
+}
+
+/// Merges sources into blocks. Blocks the thread.
+fn merge(
+    order: Order,
+    format: Format,
+    mut restorer: Option<Restorer>,
+    sources: Vec<RunParts>,
+    mut filler: Filler,
+) -> Result<Summed, Failed> {
+    let mut merge = Merge::new(order, format, sources)?;
+    let (mut output, mut dropped) = (Fingerprint::default(), Fingerprint::default());
+    let mut ends: Option<(Bytes, Bytes)> = None;
+    let (mut last_key, mut row) = (Vec::new(), Vec::new());
+    let told = |key: &[u8]| Bytes::copy_from_slice(&key[..key.len().min(MAX_TOLD_KEY_BYTES)]);
+    while let Some(merged) = merge.next_record()? {
+        if ends.is_none() {
+            ends = Some((told(merged.key), Bytes::new()));
+        }
+        if let Some(restorer) = &mut restorer {
+            row.clear();
+            restorer.record(merged.record, &mut row).ok_or(Failed::NoRow)?;
+            if row.is_empty() {
+                dropped.add(merged.record);
+                continue;
+            }
+            filler.push_row(&row)?;
+        } else {
+            filler.push(merged.record)?;
+        }
+        output.add(merged.record);
+        last_key.clear();
+        last_key.extend_from_slice(&merged.key[..merged.key.len().min(MAX_TOLD_KEY_BYTES)]);
+    }
+    if let Some((_, last)) = &mut ends {
+        *last = Bytes::from(last_key);
+    }
+    filler.finish()?;
+    Ok(Summed { output, dropped: dropped.and(merge.dropped()), ends })
+}

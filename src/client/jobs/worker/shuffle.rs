@@ -1,0 +1,274 @@
+//! Input and output of a range, the same for all jobs: fetches its part of each run from the node that stores it, and
+//! writes the result as blocks.
+//!
+//! One task per run reads ahead. A thread takes what they fetch ([`RunParts`]) and fills blocks ([`Filler`]), which go to
+//! their replicas as those of any writer do ([`write`]). Each stage waits for the next, so memory is bounded by a few
+//! parts per run and a few blocks.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::JoinSet;
+
+use super::Service;
+use crate::blocks::{BlockTransfer, DatasetError};
+use crate::client::AnyRpc;
+use roundtable_core::dataset::{Block, BlockId, BlockInfo, Format, MAX_BLOCK_BYTES};
+use roundtable_core::future::boxed;
+use roundtable_core::id::{DatasetId, JobId, SwarmId};
+use roundtable_core::wire::{
+    MAX_PART_BYTES, RANGE_BLOCKS, Refusal, Request, Response, Rpc, RpcError, RunRef, WorkError, WorkRequest,
+    WorkResponse,
+};
+
+/// Parts of a run that wait to be merged, beside the one being merged and the one being fetched.
+const READ_AHEAD: usize = 1;
+/// Blocks that wait to be written.
+const WAITING_BLOCKS: usize = 1;
+/// Blocks being sent to their replicas in parallel.
+const MAX_UNDER_WAY: usize = 3;
+/// Timeout of a request for a part of a run.
+const PART_LIMIT: Duration = Duration::from_secs(10);
+/// Bytes of runs that one range has in memory: with many runs the parts are shorter, down to [`MIN_PART_BYTES`].
+const RANGE_BYTES: usize = 64 * 1024 * 1024;
+/// Parts of one run in memory: one is being merged, some wait, and one has arrived but cannot be queued yet.
+const PARTS_PER_RUN: usize = READ_AHEAD + 2;
+/// Shortest part to request.
+const MIN_PART_BYTES: usize = 16 * 1024;
+/// Parts requested in parallel, for one range.
+const MAX_ASKED_PARTS: usize = 32;
+/// How long a node may be overloaded before its run counts as lost.
+const BUSY_LIMIT: Duration = Duration::from_secs(30);
+/// Failed requests for a part before its run counts as lost.
+const MAX_TRIES: u32 = 4;
+/// Pause before a request is repeated.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// A range of all runs being fetched. Dropping it stops the fetch.
+pub(super) struct Fetching {
+    /// The parts of each run.
+    pub(super) sources: Vec<RunParts>,
+    moved: Arc<AtomicU64>,
+    _tasks: JoinSet<()>,
+}
+
+impl Fetching {
+    /// Starts to fetch a range.
+    pub(super) fn begin(service: &Service, swarm: SwarmId, job: JobId, range: u32, runs: &[RunRef]) -> Self {
+        let moved = Arc::new(AtomicU64::new(0));
+        let mut tasks = JoinSet::new();
+        let mut sources = Vec::with_capacity(runs.len());
+        let permits = Arc::new(Semaphore::new(MAX_ASKED_PARTS));
+        let limit = part_bytes(runs.len());
+        for run in runs {
+            let (sender, receiver) = mpsc::channel(READ_AHEAD);
+            let is_remote = run.node != service.me;
+            let (rpc, permits) = (service.client.rpc().clone(), Arc::clone(&permits));
+            let moved = is_remote.then(|| Arc::clone(&moved));
+            tasks.spawn(boxed(
+                RangeFetch { rpc, swarm, job, range, run: *run, limit, permits, moved }.run(sender),
+            ));
+            sources.push(RunParts { parts: receiver, left: run.bytes });
+        }
+        Self { sources, moved, _tasks: tasks }
+    }
+
+    /// Most bytes of these runs that are in memory at once.
+    pub(super) fn memory(runs: &[RunRef]) -> u64 {
+        let at_once = u64::from(part_bytes(runs.len())) * PARTS_PER_RUN as u64;
+        runs.iter().map(|run| run.bytes.min(at_once)).sum()
+    }
+
+    /// Bytes fetched from other nodes so far.
+    pub(super) fn moved(&self) -> u64 {
+        self.moved.load(Ordering::Relaxed)
+    }
+}
+
+/// The length of a part, for this number of runs.
+fn part_bytes(runs: usize) -> u32 {
+    let part = RANGE_BYTES / PARTS_PER_RUN / runs.max(1);
+    u32::try_from(part.max(MIN_PART_BYTES)).unwrap_or(MAX_PART_BYTES).min(MAX_PART_BYTES)
+}
+
+/// Fetches one range of one run, part by part.
+struct RangeFetch {
+    rpc: AnyRpc,
+    swarm: SwarmId,
+    job: JobId,
+    range: u32,
+    run: RunRef,
+    /// Bytes of a part.
+    limit: u32,
+    permits: Arc<Semaphore>,
+    /// Counts bytes from another node; `None`: the run is on this node.
+    moved: Option<Arc<AtomicU64>>,
+}
+
+impl RangeFetch {
+    async fn run(self, parts: mpsc::Sender<Bytes>) {
+        let mut offset = 0;
+        while offset < self.run.bytes {
+            // The source notices that it ends early.
+            let Some(part) = self.part(offset).await else { return };
+            offset += part.len() as u64;
+            if let Some(moved) = &self.moved {
+                moved.fetch_add(part.len() as u64, Ordering::Relaxed);
+            }
+            if part.is_empty() || parts.send(part).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn part(&self, offset: u64) -> Option<Bytes> {
+        let Self { job, range, run: RunRef { node, task, .. }, limit, .. } = *self;
+        let (mut tries, mut busy) = (0, Duration::ZERO);
+        while tries < MAX_TRIES && busy < BUSY_LIMIT {
+            let permit = self.permits.acquire().await.ok()?;
+            let request = WorkRequest::Part { job, task, range, offset, limit };
+            let request = Request::Work { swarm: self.swarm, request };
+            match self.rpc.call(node, request, PART_LIMIT).await {
+                Ok(Response::Work(WorkResponse::Part(bytes))) => return Some(bytes),
+                Ok(Response::Work(_)) => return None,
+                Ok(Response::Refused(Refusal::Overloaded)) => busy += PAUSE,
+                Err(RpcError::NotSent(_) | RpcError::Lost(_)) | Ok(_) => tries += 1,
+            }
+            drop(permit);
+            tokio::time::sleep(PAUSE).await;
+        }
+        None
+    }
+}
+
+/// The parts of a run, for the thread that merges them.
+pub(super) struct RunParts {
+    parts: mpsc::Receiver<Bytes>,
+    /// Bytes still to come.
+    left: u64,
+}
+
+/// A run ended early.
+pub(super) struct CutShort;
+
+impl Iterator for RunParts {
+    type Item = Result<Bytes, CutShort>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if self.left == 0 {
+            return None;
+        }
+        let part = self.parts.blocking_recv().filter(|part| part.len() as u64 <= self.left);
+        let Some(part) = part else {
+            self.left = 0;
+            return Some(Err(CutShort));
+        };
+        self.left -= part.len() as u64;
+        Some(Ok(part))
+    }
+}
+
+/// Fills blocks with records. Blocks the thread while two of them wait to be written.
+pub(super) struct Filler {
+    format: Format,
+    block: Vec<u8>,
+    /// `None`: they are still to be counted.
+    records: Option<u32>,
+    full: mpsc::Sender<Block>,
+}
+
+/// The receiver of the blocks is gone.
+pub(super) struct NotTaken;
+
+impl Filler {
+    /// A filler, and the receiver of its blocks for [`write`].
+    pub(super) fn new(format: Format) -> (Self, mpsc::Receiver<Block>) {
+        let (full, blocks) = mpsc::channel(WAITING_BLOCKS);
+        (Self { format, block: Vec::with_capacity(MAX_BLOCK_BYTES), records: Some(0), full }, blocks)
+    }
+
+    /// Adds a record, which must be valid in the format and not longer than a block.
+    pub(super) fn push(&mut self, record: &[u8]) -> Result<(), NotTaken> {
+        self.make_room(self.format.encoded_len(record))?;
+        self.format.append(&mut self.block, record);
+        self.records = self.records.map(|records| records + 1);
+        Ok(())
+    }
+
+    /// Adds a row with its line end. In this format it may be several records.
+    pub(super) fn push_row(&mut self, row: &[u8]) -> Result<(), NotTaken> {
+        self.make_room(row.len())?;
+        self.block.extend_from_slice(row);
+        self.records = None;
+        Ok(())
+    }
+
+    fn make_room(&mut self, bytes: usize) -> Result<(), NotTaken> {
+        if self.block.len() + bytes <= MAX_BLOCK_BYTES {
+            return Ok(());
+        }
+        let bytes = std::mem::replace(&mut self.block, Vec::with_capacity(MAX_BLOCK_BYTES));
+        self.send(bytes)
+    }
+
+    /// Sends the last block.
+    pub(super) fn finish(mut self) -> Result<(), NotTaken> {
+        let bytes = std::mem::take(&mut self.block);
+        if bytes.is_empty() { Ok(()) } else { self.send(bytes) }
+    }
+
+    fn send(&mut self, bytes: Vec<u8>) -> Result<(), NotTaken> {
+        let count = || u32::try_from(self.format.records(&bytes).count()).unwrap_or(u32::MAX);
+        let records = self.records.replace(0).unwrap_or_else(count);
+        self.full.blocking_send(Block { bytes, records }).map_err(|_| NotTaken)
+    }
+}
+
+/// Sends blocks to their replicas as they arrive, numbered from `first`.
+pub(super) async fn write(
+    service: &Service,
+    (dataset, name): (DatasetId, &[u8]),
+    first: u32,
+    mut blocks: mpsc::Receiver<Block>,
+) -> Result<Vec<BlockInfo>, WorkError> {
+    let not_written = |error: DatasetError| WorkError::NotWritten(error.to_string());
+    let transfer = BlockTransfer::new(service.client.clone()).await.map_err(not_written)?;
+    let name: Arc<[u8]> = name.into();
+    let mut under_way: JoinSet<Result<BlockInfo, DatasetError>> = JoinSet::new();
+    let mut kept = Vec::new();
+    let mut number = first;
+    while let Some(block) = blocks.recv().await {
+        let id = BlockId { dataset, number };
+        number = number.wrapping_add(1);
+        if number.is_multiple_of(RANGE_BLOCKS) {
+            return Err(WorkError::Limit);
+        }
+        let (transfer, name) = (Arc::clone(&transfer), Arc::clone(&name));
+        under_way.spawn(boxed(async move { transfer.write(id, &name, block).await }));
+        while under_way.len() >= MAX_UNDER_WAY {
+            kept.extend(take(&mut under_way).await.map_err(not_written)?);
+        }
+    }
+    while let Some(block) = take(&mut under_way).await.map_err(not_written)? {
+        kept.push(block);
+    }
+    kept.sort_unstable_by_key(|block| block.number);
+    Ok(kept)
+}
+
+async fn take(
+    under_way: &mut JoinSet<Result<BlockInfo, DatasetError>>,
+) -> Result<Option<BlockInfo>, DatasetError> {
+    match under_way.join_next().await {
+        None => Ok(None),
+        Some(Ok(kept)) => kept.map(Some),
+        Some(Err(error)) => match error.try_into_panic() {
+            Ok(panic) => std::panic::resume_unwind(panic),
+            // These tasks are never cancelled.
+            Err(_) => Ok(None),
+        },
+    }
+}

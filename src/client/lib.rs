@@ -1,0 +1,86 @@
+//! The client of Roundtable, a peer-to-peer key-value store and lock service.
+//!
+//! Depend on this crate if your program only connects to a swarm. It builds no node, no ports and no command line.
+//! Its names are those of the crate `roundtable`, whose documentation has the examples and the manual.
+//!
+//! ```no_run
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! let connection = roundtable_client::Connection::builder().connect().await?;
+//! connection.client().put("greeting", "hello").await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! This crate uses `roundtable-core`, and is the only one that uses libp2p. What its documentation shows keeps
+//! compiling with every 0.1 release. What it hides is for the other crates of Roundtable, and is not promised.
+
+#![forbid(unsafe_code)]
+
+// The crate `roundtable` exports these. `cfg_attr` keeps `missing_docs` at work in them.
+#[cfg_attr(doc, doc(hidden))]
+pub mod blocks;
+#[cfg_attr(doc, doc(hidden))]
+pub mod client;
+#[cfg_attr(doc, doc(hidden))]
+pub mod invite;
+#[cfg_attr(doc, doc(hidden))]
+pub mod jobs;
+#[cfg_attr(doc, doc(hidden))]
+pub mod net;
+#[cfg(feature = "wasm")]
+#[cfg_attr(doc, doc(hidden))]
+pub mod wasm;
+
+// Only the crates of the workspace use these.
+#[doc(hidden)]
+pub mod channels;
+#[doc(hidden)]
+pub mod connection;
+#[doc(hidden)]
+pub mod report;
+
+mod legacy;
+
+#[doc(inline)]
+pub use api::*;
+
+/// The names that `roundtable-node` and `roundtable` show too.
+#[cfg_attr(doc, doc(hidden))]
+pub mod api {
+    pub use crate::blocks::{Dataset, DatasetError, DatasetReader, DatasetWriter};
+    pub use crate::channels::{Message, Subscription, SubscriptionBuilder};
+    pub use crate::client::{
+        AccessChanged, AnyRpc, Attempt, BackupError, BackupProgress, BackupSummary, CacheStats, Change,
+        Changes, Claim, ClaimView, Client, Committed, Condition, Contents, DEFAULT_DEADLINE, DEFAULT_LEASE,
+        DEFAULT_TIMEOUT, Database, Election, Entries, Entry, Error, FileError, GrowError, Hash, KeyChange,
+        KeyError, KeyErrorKind, Kind, Leader, Leadership, LimitError, List, Lock, LockError, LockGuard,
+        LockMode, LockView, MAX_DEADLINE, Mirror, MirrorBuilder, NodeProgram, Outcome, RESTORE_LEAP,
+        Registration, RegistrationBuilder, RestoreError, RestoreProgress, RestoreSummary, RwLock, Semaphore,
+        Set, SortedSet, Take, Transaction, TransactionError, Update, UpgradeError, UpgradeStatus, Values,
+    };
+    pub use crate::connection::{ConnectError, Connection, ConnectionBuilder, StartError};
+    pub use crate::invite::Invitation;
+    pub use crate::jobs::{
+        DEFAULT_JOB_MEMORY, Job, JobError, JobProgress, JobStage, JobSummary, MIN_JOB_MEMORY, ProgramsError,
+        Sort, SortError, SortProgress, SortStage, SortSummary, UploadError,
+    };
+    pub use crate::net::{Net, Ticket, TicketError};
+    pub use roundtable_core::access::{Rights, Secret, SecretError, TicketId};
+    pub use roundtable_core::compute::{
+        AllValues, Limits, PairSink, Program, ProgramError, ProgramName, RecordSink, Value, sum,
+    };
+    pub use roundtable_core::dataset::{DatasetSummary, Format};
+    pub use roundtable_core::id::{
+        DatasetId, FencingToken, NodeId, PartitionId, SessionId, SwarmId, Version,
+    };
+    pub use roundtable_core::level::Level;
+    pub use roundtable_core::membership::MemberState;
+    pub use roundtable_core::sort::{Key as SortKey, Order};
+    pub use roundtable_core::state_machine::{MAX_KEY_BYTES, MAX_VALUE_BYTES, SealedDataset};
+    pub use roundtable_core::storage::DataError;
+    pub use roundtable_core::storage::Progress as LoadProgress;
+    pub use roundtable_core::wire::{
+        MemberView, MemoryStatus, NodeStatus, PartitionStatus, ProgramRef, Rpc, StorageStatus, SwarmState,
+        SwarmView,
+    };
+}

@@ -1,0 +1,94 @@
+//! The access list of this process: it decides about new connections, and ends links that it no longer allows.
+
+use std::fmt;
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use super::{Net, NetConfig, NetState};
+use roundtable_core::access::{AccessList, Secret};
+use roundtable_core::id::NodeId;
+
+/// Stands in for the secret of an open swarm. There, admission only proves that both ends speak this protocol.
+const OPEN: Secret = Secret::from_bytes([0; 32]);
+/// Why a link ends.
+const SHUT_OUT: &str = "its ticket or secret is no longer valid";
+
+/// Where a client looks up the secret before each connection, so that it follows a rotation.
+pub trait SecretSource: fmt::Debug + Send + Sync {
+    /// The secret to show this node; `None`: that of the configuration.
+    fn secret_for(&self, node: NodeId) -> Option<Secret>;
+}
+
+pub(super) struct Access {
+    pub(super) list: watch::Sender<Arc<AccessList>>,
+    is_open: bool,
+    source: Option<Arc<dyn SecretSource>>,
+}
+
+impl Access {
+    pub(super) fn new(config: &NetConfig) -> Self {
+        let blank = || AccessList::new(config.secret.clone().unwrap_or(OPEN));
+        Self {
+            list: watch::Sender::new(Arc::new(config.access.clone().unwrap_or_else(blank))),
+            is_open: config.secret.is_none(),
+            source: config.secret_source.clone(),
+        }
+    }
+
+    /// The list by which to admit a node.
+    pub(super) fn towards(&self, node: NodeId) -> Arc<AccessList> {
+        match self.source.as_ref().and_then(|source| source.secret_for(node)) {
+            Some(secret) => Arc::new(AccessList::new(secret)),
+            None => Arc::clone(&self.list.borrow()),
+        }
+    }
+}
+
+impl Net {
+    /// The access list and its changes; `None`: the swarm is open.
+    #[doc(hidden)]
+    pub fn watch_access(&self) -> Option<watch::Receiver<Arc<AccessList>>> {
+        (!self.shared.access.is_open).then(|| self.shared.access.list.subscribe())
+    }
+
+    /// `None`: the swarm is open.
+    #[doc(hidden)]
+    pub fn access_list(&self) -> Option<Arc<AccessList>> {
+        self.watch_access().map(|list| Arc::clone(&list.borrow()))
+    }
+
+    /// `None`: the swarm is open.
+    #[doc(hidden)]
+    pub fn secret(&self) -> Option<Secret> {
+        self.access_list().map(|list| list.secret().clone())
+    }
+
+    /// Replaces the access list. The links that it does not allow are cut before any task can read it, so they never
+    /// carry a new secret. The link with `still_answered` carries answers until
+    /// [`close_if_shut_out`](Self::close_if_shut_out).
+    #[doc(hidden)]
+    pub fn set_access(&self, new: AccessList, still_answered: Option<NodeId>) {
+        let NetState { access, registry, .. } = &*self.shared;
+        access.list.send_modify(|list| {
+            for link in registry.links() {
+                match link.peer.rights(&new) {
+                    Ok(_) => {}
+                    Err(_) if Some(link.node) == still_answered => link.refuse_requests(),
+                    Err(_) => link.cut(SHUT_OUT),
+                }
+            }
+            *list = Arc::new(new);
+        });
+    }
+
+    /// Closes the link with a node after writing its queue, unless the access list allows it.
+    #[doc(hidden)]
+    pub fn close_if_shut_out(&self, node: NodeId) {
+        if let Some(link) = self.link(node)
+            && link.peer.rights(&self.shared.access.list.borrow()).is_err()
+        {
+            link.close(SHUT_OUT);
+        }
+    }
+}

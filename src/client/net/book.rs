@@ -1,0 +1,851 @@
+//! The address book: which nodes to dial, where, and when to retry.
+//!
+//! libp2p forgets an address after one failed dial and never dials by itself, so a swarm that was split would stay
+//! split. Here, every request remains until it is withdrawn or expires. It pauses while the node is linked, and is
+//! retried with an exponential backoff with jitter. An address from a user pauses while the node that answered there is
+//! linked; when that node is gone, another one may answer. To dial a name is to look it up: each of its addresses then
+//! has a request of its own, as long as the name has it. The book does no I/O: time and randomness are arguments.
+//!
+//! In a large swarm, most members are *spare*: the book knows their addresses, and dials them only for a request. As
+//! long as any member is linked, discovery and addresses from a user don't bring their links back.
+//!
+//! If two nodes dialled each other at the same time, they would have to drop one connection. So the smaller one dials
+//! at once, and the other one a little later. This only saves work: if both dial, admission keeps one connection.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use libp2p::Multiaddr;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use tokio::time::Instant;
+
+use roundtable_core::id::NodeId;
+
+/// First wait after a failed dial. It doubles with each further failure.
+const FIRST_BACKOFF: Duration = Duration::from_millis(100);
+/// Maximum wait between two dials of a node or address that was requested or reachable recently.
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
+/// A kept node that has been unreachable for a time `t` is dialled every `t / 30`: the wait starts to grow after a
+/// minute.
+const BACKOFF_DIVISOR: u32 = 30;
+/// Maximum wait between two dials of a kept node, however long it has been unreachable.
+const MAX_KEPT_BACKOFF: Duration = Duration::from_secs(30);
+/// Maximum wait between two dials of an address that doesn't answer, while any member is linked.
+const MAX_ADDRESS_BACKOFF: Duration = Duration::from_secs(30);
+/// Maximum wait between two dials of a node that is known only from discovery and belongs to another swarm.
+const MAX_STRANGER_BACKOFF: Duration = Duration::from_secs(60);
+/// How much later than the smaller node the larger one dials.
+const LARGER_WAITS: Duration = Duration::from_millis(500);
+/// In a large swarm, a discovered node is dialled this much later: by then, gossip says whether its link is needed.
+const GOSSIP_WAITS: Duration = Duration::from_secs(3);
+/// How long [`want`](Book::want) keeps dialling a node.
+const WANT_LIMIT: Duration = Duration::from_secs(10);
+/// A dial that lasts longer than this leaves its slot to others: a node that hangs must not delay the dials of all
+/// others until its handshake times out.
+const SLOW_DIAL: Duration = Duration::from_secs(3);
+/// Dials that last longer are limited as well: together with the others, to this many times their number.
+const SLOW_DIALS: usize = 4;
+/// A process that has waited so long for its second link may be behind a tunnel, where dials only time out.
+const SECOND_LINK: Duration = Duration::from_millis(200);
+/// Maximum number of requests.
+const MAX_REQUESTS: usize = 4096;
+/// Maximum number of nodes known from discovery, so that a flood of them leaves room for other requests.
+const MAX_HINTED: usize = 1024;
+/// Maximum number of addresses per request.
+const MAX_ADDRESSES: usize = 16;
+
+/// The target of a dial.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum DialTarget {
+    /// A node with a known id.
+    Node(NodeId),
+    /// Any node that answers at an address from a user.
+    Address(Multiaddr),
+}
+
+/// Why a dial failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum DialFailure {
+    /// There was no answer, or the connection broke: retry soon.
+    Unreachable,
+    /// The program that answered doesn't belong to our swarm. If the node is known only from discovery, it probably
+    /// never will.
+    Stranger,
+}
+
+#[derive(Debug, Default)]
+struct DialRequest {
+    /// Dial until the request is withdrawn.
+    kept: bool,
+    /// For an address: the node that answered there last.
+    answered_by: Option<NodeId>,
+    /// For an address: the name that it was found under; `None`: a user gave it.
+    name: Option<Multiaddr>,
+    /// Since when a caller waits for the link.
+    wanted_since: Option<Instant>,
+    /// Dial until this time.
+    wanted_until: Option<Instant>,
+    /// Addresses from a user or from the swarm.
+    addresses: Vec<Multiaddr>,
+    /// Addresses from discovery.
+    hints: BTreeSet<Multiaddr>,
+    failures: u32,
+    /// Time of the first of these failures.
+    failing_since: Option<Instant>,
+    is_stranger: bool,
+    next_dial: Option<Instant>,
+    /// Since when it is being dialled.
+    dialling: Option<Instant>,
+}
+
+impl DialRequest {
+    fn is_live(&self, now: Instant) -> bool {
+        self.is_requested(now) || !self.hints.is_empty()
+    }
+
+    /// Whether a user or the swarm requests it; otherwise it is known only from discovery.
+    fn is_requested(&self, now: Instant) -> bool {
+        self.kept || self.wanted_until.is_some_and(|until| now < until)
+    }
+}
+
+/// The requests of this process.
+#[derive(Debug)]
+pub(super) struct Book {
+    us: NodeId,
+    rng: StdRng,
+    requests: BTreeMap<DialTarget, DialRequest>,
+    /// The linked members.
+    linked: BTreeSet<NodeId>,
+    /// The spare members, and their addresses.
+    spare: BTreeMap<NodeId, Vec<Multiaddr>>,
+    /// Whether addresses from a user serve only to reach any member: true for a client.
+    one_is_enough: bool,
+}
+
+impl Book {
+    pub(super) fn new(us: NodeId, seed: u64) -> Self {
+        Self {
+            us,
+            rng: StdRng::seed_from_u64(seed),
+            requests: BTreeMap::new(),
+            linked: BTreeSet::new(),
+            spare: BTreeMap::new(),
+            one_is_enough: false,
+        }
+    }
+
+    /// The book of a client: it dials addresses from a user only while no member is linked.
+    pub(super) fn of_client(us: NodeId, seed: u64) -> Self {
+        Self { one_is_enough: true, ..Self::new(us, seed) }
+    }
+
+    /// Keeps a link to `node`.
+    pub(super) fn keep(&mut self, node: NodeId, addresses: Vec<Multiaddr>, now: Instant) {
+        self.spare.remove(&node);
+        let first = self.first_dial(node, now);
+        if let Some(request) = self.request(DialTarget::Node(node)) {
+            let is_news = !request.kept || request.addresses != addresses;
+            request.kept = true;
+            request.set_addresses(addresses);
+            if is_news {
+                request.dial_by(first);
+            }
+        }
+    }
+
+    /// Dials `node` only for [`request_link`](Self::request_link), until it is kept or forgotten.
+    pub(super) fn spare(&mut self, node: NodeId, addresses: Vec<Multiaddr>) {
+        if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
+            request.kept = false;
+            request.set_addresses(addresses.clone());
+        }
+        self.spare.insert(node, addresses);
+    }
+
+    pub(super) fn is_spare(&self, node: NodeId) -> bool {
+        self.spare.contains_key(&node)
+    }
+
+    /// Whether the last dial of `node` has failed, and the next one has not begun.
+    pub(super) fn has_failed(&self, node: NodeId, now: Instant) -> bool {
+        self.requests.get(&DialTarget::Node(node)).is_none_or(|request| {
+            request.failures > 0 && request.dialling.is_none() && request.next_dial.is_none_or(|at| now < at)
+        })
+    }
+
+    /// Whether a requested link with `node` is not to be expected soon.
+    pub(super) fn is_out_of_reach(&self, node: NodeId, now: Instant) -> bool {
+        self.requests.get(&DialTarget::Node(node)).is_some_and(|request| {
+            let is_late = request.wanted_since.is_some_and(|since| since + SECOND_LINK <= now);
+            request.failures > 0 || is_late && self.linked.len() == 1
+        })
+    }
+
+    /// Tries to link with `node` for a while.
+    pub(super) fn request_link(&mut self, node: NodeId, addresses: Vec<Multiaddr>, now: Instant) {
+        let addresses = self.spare.get(&node).cloned().unwrap_or(addresses);
+        if let Some(request) = self.request(DialTarget::Node(node)) {
+            request.wanted_since.get_or_insert(now);
+            request.wanted_until = Some(now + WANT_LIMIT);
+            if !addresses.is_empty() {
+                request.set_addresses(addresses);
+            }
+            // Keep the backoff after failures, however often callers ask.
+            let soon = if request.failures == 0 { now } else { now + MAX_BACKOFF };
+            request.dial_by(soon);
+        }
+    }
+
+    /// Ends [`keep`](Self::keep) and [`want`](Self::want). Keeps the addresses from discovery, which reports each only
+    /// once.
+    pub(super) fn forget(&mut self, node: NodeId) {
+        self.spare.remove(&node);
+        if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
+            request.kept = false;
+            request.wanted_until = None;
+            request.addresses.clear();
+        }
+    }
+
+    /// Dials an address whenever the node there is not linked.
+    pub(super) fn dial(&mut self, address: Multiaddr, now: Instant) {
+        if let Some(request) = self.request(DialTarget::Address(address.clone())) {
+            request.kept = true;
+            request.name = None;
+            request.addresses = vec![address];
+            request.reset_failures();
+            request.next_dial = Some(now);
+        }
+    }
+
+    /// Ends [`dial`](Self::dial).
+    pub(super) fn undial(&mut self, address: &Multiaddr) {
+        self.requests.remove(&DialTarget::Address(address.clone()));
+        self.requests.retain(|_, request| request.name.as_ref() != Some(address));
+    }
+
+    /// The dial of a name has found these addresses.
+    pub(super) fn resolved(&mut self, name: &Multiaddr, found: &[Multiaddr], now: Instant) {
+        let target = DialTarget::Address(name.clone());
+        if !self.requests.contains_key(&target) {
+            return;
+        }
+        self.requests.retain(|_, request| {
+            request.name.as_ref() != Some(name) || request.addresses.iter().any(|it| found.contains(it))
+        });
+        for address in found {
+            if let Some(request) = self.request(DialTarget::Address(address.clone()))
+                && !request.kept
+            {
+                (request.kept, request.name) = (true, Some(name.clone()));
+                (request.addresses, request.next_dial) = (vec![address.clone()], Some(now));
+            }
+        }
+        // A name that doesn't resolve backs off like an address that doesn't answer.
+        self.failed(&target, DialFailure::Unreachable, now);
+    }
+
+    /// What the user gave to reach this address.
+    pub(super) fn typed(&self, address: &Multiaddr) -> Multiaddr {
+        let request = self.requests.get(&DialTarget::Address(address.clone()));
+        request.and_then(|request| request.name.as_ref()).unwrap_or(address).clone()
+    }
+
+    /// Adds an address of `node` from discovery.
+    pub(super) fn hint(&mut self, node: NodeId, address: Multiaddr, now: Instant) {
+        if node == self.us {
+            return;
+        }
+        let is_new = !self.requests.contains_key(&DialTarget::Node(node));
+        if is_new && self.requests.values().filter(|request| !request.hints.is_empty()).count() >= MAX_HINTED
+        {
+            return;
+        }
+        let is_kept = self.requests.get(&DialTarget::Node(node)).is_some_and(|request| request.kept);
+        let first =
+            if self.spare.is_empty() || is_kept { self.first_dial(node, now) } else { now + GOSSIP_WAITS };
+        if let Some(request) = self.request(DialTarget::Node(node))
+            && request.hints.len() < MAX_ADDRESSES
+            && request.hints.insert(address)
+        {
+            request.reset_failures();
+            request.dial_by(first);
+        }
+    }
+
+    /// Removes an address that discovery reports as expired.
+    pub(super) fn unhint(&mut self, node: NodeId, address: &Multiaddr) {
+        if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
+            request.hints.remove(address);
+        }
+    }
+
+    /// Handles a new link: `node` needs no dial while it is up.
+    pub(super) fn link_up(&mut self, node: NodeId, is_member: bool, now: Instant) {
+        if is_member {
+            self.linked.insert(node);
+        }
+        let mut is_return = false;
+        if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
+            is_return = is_member && request.kept && request.max_backoff(now) > MAX_BACKOFF;
+            request.reset_failures();
+            request.is_stranger = false;
+            request.wanted_since = None;
+            request.next_dial = None;
+        }
+        if is_return {
+            // If a node is back after a long time, a network partition may have healed: try the others too.
+            self.dial_kept_soon(now);
+        }
+    }
+
+    /// Dials all kept targets soon.
+    fn dial_kept_soon(&mut self, now: Instant) {
+        for request in
+            self.requests.values_mut().filter(|request| request.kept && request.next_dial.is_some())
+        {
+            request.dial_by(now + MAX_BACKOFF);
+        }
+    }
+
+    /// Handles a broken link: dials again if there is a request for it.
+    pub(super) fn link_down(&mut self, node: NodeId, now: Instant) {
+        self.linked.remove(&node);
+        let first = self.first_dial(node, now);
+        if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
+            request.dial_by(first);
+        }
+        for request in self.requests.values_mut().filter(|request| request.answered_by == Some(node)) {
+            // A request for the node itself goes first.
+            request.dial_by(now + MAX_BACKOFF);
+        }
+        if self.is_isolated() {
+            self.dial_kept_soon(now);
+        }
+    }
+
+    /// A dial led to a link with `node`, a new or an existing one.
+    pub(super) fn succeeded(&mut self, target: &DialTarget, node: NodeId, now: Instant) {
+        let is_linked = self.linked.contains(&node);
+        if let Some(request) = self.requests.get_mut(target) {
+            request.dialling = None;
+            if matches!(target, DialTarget::Address(_)) {
+                request.answered_by = Some(node);
+                request.reset_failures();
+                if !is_linked {
+                    request.dial_by(now + MAX_BACKOFF);
+                }
+            }
+        }
+    }
+
+    /// A dial led to this process itself. If the target is an address, it is not dialled again.
+    pub(super) fn reached_ourselves(&mut self, target: &DialTarget, now: Instant) {
+        match target {
+            // The request stays, without a dial, so that the next lookup of a name doesn't add it again.
+            DialTarget::Address(_) => {
+                if let Some(request) = self.requests.get_mut(target) {
+                    (request.dialling, request.answered_by) = (None, Some(self.us));
+                }
+            }
+            DialTarget::Node(_) => self.failed(target, DialFailure::Stranger, now),
+        }
+    }
+
+    /// Whether the user should learn that an address doesn't answer. If it ever led to a link, it was correct, and there
+    /// is nothing to fix. Of a name's addresses, the first speaks for all, once all have failed.
+    pub(super) fn is_worth_reporting(&self, address: &Multiaddr) -> bool {
+        let typed = self.typed(address);
+        let is_meant =
+            |request: &&DialRequest| request.name.as_ref().or(request.addresses.first()) == Some(&typed);
+        let given = self.requests.iter().filter(|(target, _)| matches!(target, DialTarget::Address(_)));
+        let meant: Vec<_> = given.map(|(_, request)| request).filter(is_meant).collect();
+        let first = meant.iter().find(|request| request.name.is_some());
+        meant.iter().all(|request| request.answered_by.is_none() && request.failures > 0)
+            && first.is_none_or(|first| first.addresses.contains(address))
+    }
+
+    /// A dial failed.
+    pub(super) fn failed(&mut self, target: &DialTarget, failure: DialFailure, now: Instant) {
+        let jitter = self.rng.random_range(0.75..1.25);
+        let is_isolated = self.is_isolated();
+        if let Some(request) = self.requests.get_mut(target) {
+            request.dialling = None;
+            request.is_stranger = failure == DialFailure::Stranger;
+            request.failing_since.get_or_insert(now);
+            let most = match target {
+                DialTarget::Address(_) if !is_isolated => MAX_ADDRESS_BACKOFF,
+                DialTarget::Node(_) if request.is_stranger && !request.kept => MAX_STRANGER_BACKOFF,
+                DialTarget::Node(_) if request.kept => request.max_backoff(now),
+                _ => MAX_BACKOFF,
+            };
+            let backoff = (FIRST_BACKOFF * 2u32.saturating_pow(request.failures.min(16))).min(most);
+            request.failures += 1;
+            request.next_dial = Some(now + backoff.mul_f64(jitter));
+        }
+    }
+
+    /// The dials that are due, while fewer than `most` are in progress; half of these for nodes known only from discovery,
+    /// since any program on the network can announce them. Report the result of each with
+    /// [`succeeded`](Self::succeeded) or [`failed`](Self::failed).
+    pub(super) fn due(&mut self, now: Instant, most: usize) -> Vec<(DialTarget, Vec<Multiaddr>)> {
+        self.requests.retain(|_, request| {
+            request.wanted_until.take_if(|until| *until <= now);
+            request.dialling.is_some() || request.is_live(now)
+        });
+        let mut free = self.free_slots(most, now, |_| true);
+        let mut free_for_discovered =
+            self.free_slots(most.div_ceil(2), now, |request| !request.is_requested(now));
+        let mut waiting: Vec<_> = self
+            .requests
+            .iter_mut()
+            .filter(|(target, request)| {
+                request.dialling.is_none()
+                    && !request.is_fulfilled(target, &self.linked, &self.spare, self.one_is_enough)
+            })
+            .filter_map(|(target, request)| {
+                Some((request.next_dial.filter(|at| *at <= now)?, target, request))
+            })
+            .collect();
+        // The dials that have waited longest go first.
+        waiting.sort_by_key(|(at, ..)| *at);
+        let mut due = Vec::new();
+        for (_, target, request) in waiting {
+            let is_discovered = !request.is_requested(now);
+            if free == 0 || (is_discovered && free_for_discovered == 0) {
+                continue;
+            }
+            let mut addresses = request.addresses.clone();
+            addresses.extend(request.hints.iter().filter(|hint| !request.addresses.contains(hint)).cloned());
+            request.next_dial = None;
+            if !addresses.is_empty() {
+                free -= 1;
+                free_for_discovered -= usize::from(is_discovered);
+                request.dialling = Some(now);
+                due.push((target.clone(), addresses));
+            }
+        }
+        due
+    }
+
+    /// How many more of these requests may be dialled, if `most` may be at the same time.
+    fn free_slots(&self, most: usize, now: Instant, which: impl Fn(&DialRequest) -> bool) -> usize {
+        let dialling = self.requests.values().filter(|request| which(request));
+        let since: Vec<Instant> = dialling.filter_map(|request| request.dialling).collect();
+        let recent = since.iter().filter(|since| now < **since + SLOW_DIAL).count();
+        most.saturating_sub(recent).min((most * SLOW_DIALS).saturating_sub(since.len()))
+    }
+
+    /// When the next dial is due.
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.requests
+            .iter()
+            .filter(|(target, request)| {
+                request.dialling.is_none()
+                    && !request.is_fulfilled(target, &self.linked, &self.spare, self.one_is_enough)
+            })
+            .filter_map(|(_, request)| request.next_dial)
+            .min()
+    }
+
+    /// Whether no member is linked.
+    fn is_isolated(&self) -> bool {
+        self.linked.is_empty()
+    }
+
+    fn first_dial(&self, node: NodeId, now: Instant) -> Instant {
+        if self.us < node { now } else { now + LARGER_WAITS }
+    }
+
+    /// The request for a target; `None` if the book is full, or the target is this process.
+    fn request(&mut self, target: DialTarget) -> Option<&mut DialRequest> {
+        let is_full = self.requests.len() >= MAX_REQUESTS && !self.requests.contains_key(&target);
+        (!is_full && target != DialTarget::Node(self.us)).then(|| self.requests.entry(target).or_default())
+    }
+}
+
+impl DialRequest {
+    fn is_fulfilled(
+        &self,
+        target: &DialTarget,
+        linked: &BTreeSet<NodeId>,
+        spare: &BTreeMap<NodeId, Vec<Multiaddr>>,
+        one_is_enough: bool,
+    ) -> bool {
+        let node = match target {
+            DialTarget::Node(node) => Some(node),
+            DialTarget::Address(_) if one_is_enough => return !linked.is_empty(),
+            DialTarget::Address(_) => self.answered_by.as_ref(),
+        };
+        let may_wait = self.wanted_until.is_none() && !linked.is_empty();
+        node.is_some_and(|node| linked.contains(node) || may_wait && spare.contains_key(node))
+    }
+
+    fn reset_failures(&mut self) {
+        self.failures = 0;
+        self.failing_since = None;
+    }
+
+    /// Maximum wait until the next dial of a kept node.
+    fn max_backoff(&self, now: Instant) -> Duration {
+        let failing = self.failing_since.map_or(Duration::ZERO, |since| now.duration_since(since));
+        (failing / BACKOFF_DIVISOR).clamp(MAX_BACKOFF, MAX_KEPT_BACKOFF)
+    }
+
+    fn set_addresses(&mut self, mut addresses: Vec<Multiaddr>) {
+        addresses.truncate(MAX_ADDRESSES);
+        self.addresses = addresses;
+    }
+
+    fn dial_by(&mut self, at: Instant) {
+        self.next_dial = Some(self.next_dial.map_or(at, |planned| planned.min(at)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn node(seed: u8) -> NodeId {
+        NodeId::from_public_key([seed; 32])
+    }
+
+    fn address(port: u16) -> Multiaddr {
+        format!("/ip4/127.0.0.1/tcp/{port}").parse().unwrap()
+    }
+
+    fn millis(n: u64) -> Duration {
+        Duration::from_millis(n)
+    }
+
+    fn start() -> Instant {
+        Instant::now()
+    }
+
+    #[test]
+    fn the_smaller_node_dials_first() {
+        let now = start();
+        for (us, them, expected) in [(1, 2, now), (2, 1, now + LARGER_WAITS)] {
+            let mut book = Book::new(node(us), 0);
+            book.keep(node(them), vec![address(1)], now);
+            assert_eq!(book.next_deadline(), Some(expected));
+        }
+    }
+
+    #[test]
+    fn a_spare_member_is_dialled_only_for_a_request_or_when_no_link_is_left() {
+        let now = start();
+        let mut book = Book::new(node(1), 0);
+        book.link_up(node(3), true, now);
+        // It is kept, discovered, and at an address from the user.
+        book.keep(node(2), vec![address(2)], now);
+        book.hint(node(2), address(2), now);
+        book.dial(address(2), now);
+        book.succeeded(&DialTarget::Address(address(2)), node(2), now);
+        book.spare(node(2), vec![address(2)]);
+        assert_eq!(book.next_deadline(), None);
+
+        book.request_link(node(2), Vec::new(), now);
+        assert_eq!(book.due(now, 8), [(DialTarget::Node(node(2)), vec![address(2)])]);
+        assert!(!book.has_failed(node(2), now));
+        book.failed(&DialTarget::Node(node(2)), DialFailure::Unreachable, now);
+        assert!(book.has_failed(node(2), now));
+        let later = now + WANT_LIMIT;
+        assert_eq!((book.due(later, 8), book.next_deadline()), (Vec::new(), None));
+
+        book.link_down(node(3), later);
+        assert_eq!(book.due(later, 8).len(), 2);
+    }
+
+    #[test]
+    fn a_kept_node_is_dialled_for_ever_with_a_bounded_backoff() {
+        let mut now = start();
+        let mut book = Book::new(node(1), 0);
+        book.keep(node(2), vec![address(1)], now);
+        let (begin, mut dials) = (now, 0);
+        while now < begin + Duration::from_secs(3600) {
+            let due = book.due(now, 100);
+            assert_eq!(due.len(), 1);
+            assert!(book.due(now + MAX_KEPT_BACKOFF * 10, 100).is_empty(), "one dial at a time");
+            book.failed(&due[0].0, DialFailure::Stranger, now);
+            let next = book.next_deadline().unwrap();
+            let is_news = now < begin + Duration::from_secs(60);
+            let most = if is_news { MAX_BACKOFF } else { MAX_KEPT_BACKOFF };
+            assert!(next > now && next <= now + most.mul_f64(1.25));
+            (now, dials) = (next, dials + 1);
+        }
+        // A dial every two seconds would make 1800.
+        assert!(dials > 120 && dials < 260, "{dials} dials in an hour");
+        book.forget(node(2));
+        assert!(book.due(now + MAX_KEPT_BACKOFF * 2, 100).is_empty());
+    }
+
+    #[test]
+    fn a_returning_node_or_a_new_hint_shortens_the_backoff() {
+        let mut now = start();
+        let mut book = Book::new(node(1), 0);
+        let is_far = |book: &Book, now| book.next_deadline().unwrap() > now + MAX_BACKOFF;
+        for away in [2, 3] {
+            book.keep(node(away), vec![address(1)], now);
+        }
+        for _ in 0..200 {
+            for (target, _) in book.due(now, 100) {
+                book.failed(&target, DialFailure::Unreachable, now);
+            }
+            now = book.next_deadline().unwrap();
+        }
+        for (target, _) in book.due(now, 100) {
+            book.failed(&target, DialFailure::Unreachable, now);
+        }
+        now = book.next_deadline().unwrap() - millis(3000);
+        assert!(is_far(&book, now));
+        book.link_up(node(2), true, now);
+        assert!(!is_far(&book, now));
+        book.hint(node(3), address(2), now);
+        assert_eq!(book.due(now + LARGER_WAITS, 100).len(), 1);
+        // The backoff starts again.
+        book.failed(&DialTarget::Node(node(3)), DialFailure::Unreachable, now);
+        assert!(!is_far(&book, now));
+    }
+
+    #[test]
+    fn a_linked_node_is_not_dialled_until_the_link_breaks() {
+        let now = start();
+        let mut book = Book::new(node(1), 0);
+        book.keep(node(2), vec![address(1)], now);
+        book.link_up(node(2), true, now);
+        assert!(book.due(now + millis(9000), 100).is_empty());
+        book.link_down(node(2), now);
+        assert_eq!(book.due(now, 100).len(), 1);
+    }
+
+    #[test]
+    fn a_wanted_node_is_dialled_for_a_limited_time() {
+        let now = start();
+        let mut book = Book::new(node(9), 0);
+        book.request_link(node(2), vec![address(1)], now);
+        let (target, _) = book.due(now, 100).remove(0);
+        book.failed(&target, DialFailure::Unreachable, now);
+        assert_eq!(book.due(now + millis(5000), 100).len(), 1);
+        book.failed(&target, DialFailure::Unreachable, now + millis(5000));
+        assert!(book.due(now + WANT_LIMIT, 100).is_empty());
+        assert_eq!(book.next_deadline(), None);
+    }
+
+    #[test]
+    fn repeated_requests_do_not_shorten_the_backoff() {
+        let mut now = start();
+        let mut book = Book::new(node(1), 0);
+        let mut dials = 0;
+        for _ in 0..1000 {
+            book.request_link(node(2), vec![address(1)], now);
+            for (target, _) in book.due(now, 100) {
+                dials += 1;
+                book.failed(&target, DialFailure::Unreachable, now);
+            }
+            now += millis(10);
+        }
+        assert!(dials < 15, "{dials} dials in 10 s");
+    }
+
+    #[test]
+    fn a_users_address_is_dialled_while_its_node_is_not_linked() {
+        let now = start();
+        let mut book = Book::new(node(1), 0);
+        book.dial(address(1), now);
+        let (target, _) = book.due(now, 100).remove(0);
+        book.failed(&target, DialFailure::Unreachable, now);
+        let later = now + MAX_BACKOFF;
+        assert_eq!(book.due(later, 100).len(), 1);
+        book.link_up(node(2), true, now);
+        book.succeeded(&target, node(2), later);
+        assert!(book.due(later + MAX_BACKOFF, 100).is_empty());
+        assert_eq!(book.next_deadline(), None);
+        book.link_down(node(2), later);
+        assert_eq!(book.due(later + MAX_BACKOFF, 100).len(), 1);
+        // The link broke before the dial was reported as successful.
+        book.succeeded(&target, node(2), later);
+        assert_eq!(book.due(later + MAX_BACKOFF, 100).len(), 1);
+        // Another node answers there now.
+        book.link_up(node(3), true, now);
+        book.succeeded(&target, node(3), later);
+        book.link_down(node(2), later);
+        assert!(book.due(later + MAX_BACKOFF, 100).is_empty());
+    }
+
+    /// The number of dials of an address that no longer answers.
+    fn dials_of_a_dead_address(is_alone: bool, during: Duration) -> usize {
+        let mut now = start();
+        let end = now + during;
+        let mut book = Book::new(node(1), 0);
+        book.dial(address(1), now);
+        let (target, _) = book.due(now, 100).remove(0);
+        book.link_up(node(2), true, now);
+        book.succeeded(&target, node(2), now);
+        book.link_up(node(3), !is_alone, now);
+        book.link_down(node(2), now);
+        let mut dials = 0;
+        while now < end {
+            for (target, _) in book.due(now, 100) {
+                dials += 1;
+                book.failed(&target, DialFailure::Unreachable, now);
+            }
+            now = book.next_deadline().unwrap();
+        }
+        dials
+    }
+
+    #[test]
+    fn a_dead_address_is_dialled_rarely_unless_the_node_is_isolated() {
+        let hour = Duration::from_secs(3600);
+        let with_others = dials_of_a_dead_address(false, hour);
+        assert!(with_others < 160, "{with_others}");
+        let alone = dials_of_a_dead_address(true, hour);
+        assert!(alone > 1400, "{alone}");
+    }
+
+    #[test]
+    fn losing_the_last_link_shortens_the_backoff() {
+        let mut now = start();
+        let mut book = Book::new(node(1), 0);
+        book.dial(address(1), now);
+        book.link_up(node(2), true, now);
+        for _ in 0..20 {
+            let (target, _) = book.due(now, 100).remove(0);
+            book.failed(&target, DialFailure::Unreachable, now);
+            now = book.next_deadline().unwrap();
+        }
+        let (target, _) = book.due(now, 100).remove(0);
+        book.failed(&target, DialFailure::Unreachable, now);
+        assert!(book.next_deadline().unwrap() > now + MAX_BACKOFF * 5);
+        book.link_down(node(2), now);
+        assert!(book.next_deadline().unwrap() <= now + MAX_BACKOFF);
+    }
+
+    #[test]
+    fn a_name_stands_for_all_the_addresses_that_it_has_now() {
+        let mut now = start();
+        let mut book = Book::new(node(1), 0);
+        let name: Multiaddr = "/dns/seeds/tcp/7400".parse().unwrap();
+        let target = |port| DialTarget::Address(address(port));
+        book.dial(name.clone(), now);
+        // Looks the name up, and returns the addresses that are due then.
+        let mut round = |book: &mut Book, ports: &[u16]| {
+            now += MAX_ADDRESS_BACKOFF * 2;
+            assert!(
+                book.due(now, 100).iter().any(|(target, _)| *target == DialTarget::Address(name.clone()))
+            );
+            book.resolved(&name, &ports.iter().copied().map(address).collect::<Vec<_>>(), now);
+            (book.due(now, 100).into_iter().map(|(target, _)| target).collect::<Vec<_>>(), now)
+        };
+        let (due, now) = round(&mut book, &[1, 2]);
+        assert_eq!(due, [target(1), target(2)]);
+        book.failed(&target(1), DialFailure::Unreachable, now);
+        assert!(!book.is_worth_reporting(&address(1)), "the other one may answer");
+        book.failed(&target(2), DialFailure::Unreachable, now);
+        assert!(book.is_worth_reporting(&address(1)) && !book.is_worth_reporting(&address(2)));
+        book.reached_ourselves(&target(1), now);
+        assert_eq!(round(&mut book, &[1, 3]).0, [target(3)]);
+        assert_eq!((book.typed(&address(3)), book.typed(&address(2))), (name.clone(), address(2)));
+        book.undial(&name);
+        assert!(book.requests.is_empty());
+    }
+
+    #[test]
+    fn our_own_address_is_dropped() {
+        let now = start();
+        let mut book = Book::new(node(1), 0);
+        book.dial(address(1), now);
+        let (target, _) = book.due(now, 100).remove(0);
+        book.reached_ourselves(&target, now);
+        assert!(book.due(now + MAX_BACKOFF * 10, 100).is_empty());
+    }
+
+    #[test]
+    fn strangers_found_by_discovery_are_dialled_rarely() {
+        let mut now = start();
+        let end = now + Duration::from_secs(600);
+        let mut book = Book::new(node(1), 0);
+        let mut dials = 0;
+        book.hint(node(2), address(1), now);
+        while now < end {
+            let (target, _) = book.due(now, 100).remove(0);
+            dials += 1;
+            book.hint(node(2), address(1), now);
+            book.failed(&target, DialFailure::Stranger, now);
+            now = book.next_deadline().unwrap();
+        }
+        assert!(dials < 30, "{dials} dials in 10 min");
+    }
+
+    #[test]
+    fn we_do_not_dial_ourselves() {
+        let now = start();
+        let mut book = Book::new(node(1), 0);
+        book.keep(node(1), vec![address(1)], now);
+        book.hint(node(1), address(1), now);
+        assert!(book.due(now, 100).is_empty());
+    }
+
+    #[test]
+    fn a_client_dials_other_addresses_only_while_it_has_no_link() {
+        let now = start();
+        let mut book = Book::of_client(node(1), 0);
+        book.dial(address(1), now);
+        let (target, _) = book.due(now, 100).remove(0);
+        book.link_up(node(2), true, now);
+        book.succeeded(&target, node(2), now);
+        book.dial(address(2), now);
+        assert_eq!((book.due(now, 100), book.next_deadline()), (Vec::new(), None));
+        book.link_down(node(2), now);
+        assert_eq!(book.due(now + MAX_BACKOFF, 100).len(), 2);
+    }
+
+    #[test]
+    fn nodes_that_hang_delay_other_dials_only_for_a_moment() {
+        let now = start();
+        let mut book = Book::new(node(0), 0);
+        for peer in 1..=100 {
+            book.keep(node(peer), vec![address(u16::from(peer))], now);
+        }
+        let now = now + LARGER_WAITS;
+        assert_eq!(book.due(now, 8).len(), 8);
+        assert_eq!(book.due(now + SLOW_DIAL / 2, 8), []);
+        // None of them ever ends.
+        let dials = (1..10).map(|tries| book.due(now + SLOW_DIAL * tries, 8).len());
+        assert_eq!(dials.collect::<Vec<_>>(), [8, 8, 8, 0, 0, 0, 0, 0, 0]);
+    }
+
+    #[test]
+    fn discovered_nodes_leave_half_of_the_dials_to_others() {
+        let now = start();
+        let mut book = Book::new(node(0), 0);
+        for peer in 1..=100 {
+            book.hint(node(peer), address(u16::from(peer)), now);
+        }
+        let now = now + LARGER_WAITS;
+        let later = now + SLOW_DIAL * 10;
+        assert_eq!(book.due(now, 8).len(), 4);
+        book.request_link(node(200), vec![address(200)], now);
+        assert_eq!(book.due(now, 8), [(DialTarget::Node(node(200)), vec![address(200)])]);
+        while !book.due(later, 8).is_empty() {}
+        book.request_link(node(201), vec![address(201)], later);
+        assert_eq!(book.due(later, 8), [(DialTarget::Node(node(201)), vec![address(201)])]);
+    }
+
+    #[test]
+    fn of_many_due_dials_the_oldest_go_first() {
+        let now = start();
+        let mut book = Book::new(node(1), 0);
+        for (late, port) in (1..=4).rev().enumerate() {
+            book.dial(address(port), now + millis(late as u64));
+        }
+        let first: Vec<DialTarget> =
+            book.due(now + millis(9), 3).into_iter().map(|(target, _)| target).collect();
+        assert_eq!(first, [4, 3, 2].map(|port| DialTarget::Address(address(port))));
+        assert_eq!(book.due(now + millis(9), 3), []);
+        assert_eq!(book.due(now + millis(9), 4).len(), 1);
+    }
+}

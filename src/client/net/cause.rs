@@ -1,0 +1,181 @@
+//! Explains to users why a connection failed, which libp2p's errors don't.
+
+use std::error::Error;
+use std::io;
+
+use libp2p::core::transport::TransportError;
+use libp2p::core::upgrade::NegotiationError;
+use libp2p::{Multiaddr, noise};
+
+use super::DIAL_LIMIT;
+use super::book::DialFailure;
+
+#[doc(hidden)]
+pub const STRANGER: &str = "it has another secret or swarm name, or is not Roundtable";
+pub(super) const HUNG_UP: &str = "it closed the connection in the handshake";
+pub(super) const SLOW: &str = "it accepted the connection, but is too busy or hangs";
+pub(super) const NO_PEER: &str = "the program there is not Roundtable";
+
+/// The cause of a failed connection.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// The other end uses Noise, but with another name or secret.
+    Stranger,
+    /// The other end closed the connection during the Noise handshake. A dialer does that if the names or secrets
+    /// differ.
+    HungUp,
+    /// The other end closed the connection before the Noise handshake.
+    Cut,
+    /// The other end accepted the connection, but didn't finish the handshake in time.
+    Slow,
+    NotRoundtable,
+    Unreachable(String),
+}
+
+/// A handshake took too long.
+#[derive(Debug, thiserror::Error)]
+#[error("{SLOW}")]
+pub(super) struct SlowHandshake;
+
+/// A connection was not made. libp2p's wrappers hide the error that they wrap, but show its source.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct NotConnected(#[source] pub(super) io::Error);
+
+/// An address led to another node than the one that was dialled.
+#[derive(Debug, thiserror::Error)]
+#[error("another node answers there: {0}")]
+pub(super) struct OtherNode(pub(super) libp2p::PeerId);
+
+/// The node that answered instead, if that is why a dial failed.
+pub(super) fn other_node(mut error: &io::Error) -> Option<libp2p::PeerId> {
+    loop {
+        let inner = error.get_ref()?;
+        match inner.downcast_ref() {
+            Some(OtherNode(peer)) => return Some(*peer),
+            None => error = inner.downcast_ref()?,
+        }
+    }
+}
+
+impl Cause {
+    pub(super) fn failure(&self) -> DialFailure {
+        match self {
+            Self::Stranger | Self::NotRoundtable => DialFailure::Stranger,
+            Self::HungUp | Self::Cut | Self::Slow | Self::Unreachable(_) => DialFailure::Unreachable,
+        }
+    }
+
+    /// Whether a dialled node may be busy: an overloaded member closes connections without a proof, or doesn't finish
+    /// the handshake.
+    pub(super) fn is_busy(&self) -> bool {
+        matches!(self, Self::HungUp | Self::Cut | Self::Slow)
+    }
+}
+
+impl std::fmt::Display for Cause {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Stranger => f.write_str(STRANGER),
+            Self::NotRoundtable => f.write_str(NO_PEER),
+            Self::HungUp | Self::Cut => f.write_str(HUNG_UP),
+            Self::Slow => f.write_str(SLOW),
+            Self::Unreachable(reason) => f.write_str(reason),
+        }
+    }
+}
+
+/// The most informative of several failed addresses. A busy node at one of them may belong to our swarm, whatever the
+/// others lead to.
+pub(super) fn most_informative(
+    errors: &[(Multiaddr, TransportError<io::Error>)],
+) -> Option<(&Multiaddr, Cause)> {
+    let causes = errors.iter().map(|(address, error)| {
+        let cause = match error {
+            TransportError::Other(error) => cause_of(error),
+            TransportError::MultiaddrNotSupported(_) => {
+                Cause::Unreachable("this kind of address cannot be dialled".to_owned())
+            }
+        };
+        (address, cause)
+    });
+    causes.min_by_key(|(_, cause)| (!cause.is_busy(), cause.failure() != DialFailure::Stranger))
+}
+
+/// Finds the cause in nested errors, some of which are visible only in their text.
+pub(super) fn cause_of(error: &io::Error) -> Cause {
+    let mut kind = None;
+    let mut texts = Vec::new();
+    let mut is_noise = false;
+    let mut is_negotiation = false;
+    let mut is_closed = false;
+    let mut next: Option<&(dyn Error + 'static)> = Some(error);
+    while let Some(error) = next {
+        if error.is::<SlowHandshake>() {
+            return Cause::Slow;
+        }
+        is_noise |= error.is::<noise::Error>();
+        // This one is transparent: its source would skip it.
+        if let Some(noise::Error::Io(io)) = error.downcast_ref::<noise::Error>() {
+            kind = Some(io.kind());
+        }
+        if let Some(negotiation) = error.downcast_ref::<NegotiationError>() {
+            is_negotiation = true;
+            // The other end closed the connection before it said anything. (Or it knows no encryption that we know,
+            // but other programs fail later.)
+            is_closed |= matches!(negotiation, NegotiationError::Failed);
+        }
+        texts.push(error.to_string());
+        next = match error.downcast_ref::<io::Error>() {
+            Some(io) => {
+                if io.kind() != io::ErrorKind::Other {
+                    kind = Some(io.kind());
+                }
+                io.get_ref().map(|inner| inner as &(dyn Error + 'static))
+            }
+            None => error.source(),
+        };
+    }
+    let is_cut = matches!(
+        kind,
+        Some(io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe)
+    );
+    let is_timeout =
+        kind == Some(io::ErrorKind::TimedOut) || texts.iter().any(|text| text.contains("Timeout"));
+    match kind {
+        _ if is_noise && is_cut => Cause::HungUp,
+        _ if is_noise => Cause::Stranger,
+        _ if is_cut || is_closed => Cause::Cut,
+        _ if is_negotiation => Cause::NotRoundtable,
+        _ if is_timeout => Cause::Unreachable(format!("no answer within {DIAL_LIMIT:?}")),
+        Some(io::ErrorKind::ConnectionRefused) => {
+            Cause::Unreachable("no program listens there (connection refused)".to_owned())
+        }
+        Some(io::ErrorKind::HostUnreachable | io::ErrorKind::NetworkUnreachable) => {
+            Cause::Unreachable("there is no route to it".to_owned())
+        }
+        _ => Cause::Unreachable(texts.pop().unwrap_or_default()),
+    }
+}
+
+pub(super) fn into_io(error: TransportError<io::Error>) -> io::Error {
+    match error {
+        TransportError::MultiaddrNotSupported(address) => {
+            io::Error::new(io::ErrorKind::Unsupported, format!("{address} is not supported"))
+        }
+        TransportError::Other(error) => {
+            let mut next: Option<&(dyn Error + 'static)> = Some(&error);
+            while let Some(error) = next {
+                let io = error.downcast_ref::<io::Error>();
+                if let Some(code) = io.and_then(io::Error::raw_os_error) {
+                    return io::Error::from_raw_os_error(code);
+                }
+                next = match io {
+                    Some(io) => io.get_ref().map(|inner| inner as &(dyn Error + 'static)),
+                    None => error.source(),
+                };
+            }
+            error
+        }
+    }
+}

@@ -1,0 +1,306 @@
+//! A new connection: it is admitted and runs as a link until it ends, or it is refused with a reason.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{AsyncReadExt, AsyncWriteExt};
+use libp2p::multiaddr::Protocol;
+use libp2p::swarm::ConnectionId;
+use libp2p::{Multiaddr, PeerId, Stream};
+use tokio::time::Instant;
+
+use super::address::ip_of;
+use super::admission::{self, AdmissionError, LocalNode, Verdict, WITHOUT_LEVELS};
+use super::arrivals::{Arrival, REPLACED};
+use super::behaviour::Opened;
+use super::book::{DialFailure, DialTarget};
+use super::cause::NO_PEER;
+use super::link::{self, Link, Rhythm};
+use super::{BLOCKED, NetEvent, NetState, Role};
+use roundtable_core::access::{AccessList, Rights};
+use roundtable_core::id::NodeId;
+use roundtable_core::sync::lock;
+use roundtable_core::wire::{Rival, RivalKind};
+
+/// Time limit for opening the substreams of a new connection, and another one for its admission.
+pub(super) const ADMISSION_LIMIT: Duration = Duration::from_secs(10);
+/// How long a refused connection stays open, so that the other end can read the reason.
+const LINGER: Duration = Duration::from_millis(250);
+
+/// A new connection before its admission.
+pub(super) struct Connection {
+    pub(super) id: ConnectionId,
+    pub(super) peer: PeerId,
+    pub(super) address: Multiaddr,
+    /// The target that we dialled; `None` if the other end dialled.
+    pub(super) target: Option<DialTarget>,
+    pub(super) inbound: bool,
+}
+
+/// Admits or refuses a connection, and runs its link.
+pub(super) async fn serve(shared: Arc<NetState>, connection: Connection, opened: Opened) {
+    let Opened { mut requests, messages, has_levels, mut arrival } = opened;
+    let Some(node) = NodeId::from_peer_id_bytes(&connection.peer.to_bytes()) else {
+        shared.refuse(&connection, NO_PEER);
+        return;
+    };
+    let admitted = tokio::select! {
+        admitted = tokio::time::timeout(ADMISSION_LIMIT, admit(&shared, &connection, node, &mut requests, has_levels)) => {
+            admitted.unwrap_or_else(|_| Err(Denial::Broken("it did not finish the admission".to_owned())))
+        }
+        () = replaced(&mut arrival) => Err(Denial::Broken(REPLACED.to_owned())),
+        () = shared.stop.cancelled() => return,
+        () = shared.kill.cancelled() => return,
+    };
+    let (peer, rights, claim) = match admitted {
+        Ok(admitted) => admitted,
+        Err(denial) => {
+            shared.denied(&connection, node, denial);
+            // Closing immediately could discard data that the other end has not read yet.
+            let heard = async {
+                requests.close().await?;
+                requests.read(&mut [0]).await
+            };
+            let _ = tokio::time::timeout(LINGER, heard).await;
+            return;
+        }
+    };
+    drop(arrival);
+    let link =
+        Link::new(peer, rights, connection.address.to_string(), connection.inbound, &shared.client_queues);
+    claim.activate(&link).await;
+    // The list may have changed during the admission, when there was no link to cut.
+    if shared.us.role == Role::Member && peer.rights(&shared.access.list.borrow()).is_err() {
+        let reason = "it was shut out while it connected";
+        link.cut(reason);
+        return shared.refuse(&connection, reason);
+    }
+    if lock(&shared.blocked).contains(&node) {
+        link.cut(BLOCKED);
+        return shared.not_linked(&connection, DialFailure::Unreachable, BLOCKED);
+    }
+    lock(&shared.book).link_up(node, peer.role == Role::Member, Instant::now());
+    if peer.role == Role::Member && shared.us.role == Role::Member {
+        shared.note_route(&connection.address);
+    }
+    shared.dial_succeeded(&connection, node);
+    shared.inbound.link_up(&link.info());
+    shared.dial_ended.notify_waiters();
+    let end = {
+        let rhythm = Rhythm::new(shared.heartbeat, shared.us.role, peer.role);
+        let mut running = std::pin::pin!(link::run(&link, requests, messages, &shared.inbound, rhythm));
+        tokio::select! {
+            reason = &mut running => reason,
+            () = shared.stop.cancelled() => { link.close("it is shutting down"); running.await }
+            () = shared.kill.cancelled() => { link.abort("this process is stopping"); running.await }
+        }
+    };
+    roundtable_core::log::debug!(?node, end, "link down");
+    claim.withdraw(&link);
+    lock(&shared.book).link_down(node, Instant::now());
+    shared.book_changed.notify_one();
+    shared.inbound.link_down(node, &end);
+    drop(claim);
+}
+
+/// Waits until a newer connection without a proof replaces this one.
+async fn replaced(arrival: &mut Option<Arrival>) {
+    match arrival {
+        Some(arrival) => arrival.replaced().await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Why a connection did not become a link.
+enum Denial {
+    Verdict { ours: Verdict, theirs: Verdict },
+    Stranger(String),
+    Broken(String),
+}
+
+impl From<AdmissionError> for Denial {
+    fn from(error: AdmissionError) -> Self {
+        match error {
+            AdmissionError::Broken(_) => Self::Broken(error.to_string()),
+            AdmissionError::OtherVersion { .. }
+            | AdmissionError::Finished { .. }
+            | AdmissionError::NotRoundtable => Self::Stranger(error.to_string()),
+        }
+    }
+}
+
+async fn admit(
+    shared: &NetState,
+    connection: &Connection,
+    node: NodeId,
+    stream: &mut Stream,
+    has_levels: bool,
+) -> Result<(admission::Peer, Rights, super::registry::LinkClaim), Denial> {
+    let list = shared.access.towards(node);
+    let version = if has_levels { shared.us.version } else { shared.us.version.min(WITHOUT_LEVELS) };
+    let us = LocalNode { version, lowest: *lock(&shared.lowest), ..shared.us.clone() };
+    let introduced = admission::introduce(stream, &us, &list, node).await?;
+    let claimed = async {
+        let peer = introduced?;
+        let rights = shared.rights_of(&peer, &list)?;
+        Ok((peer, rights, shared.registry.claim(node, peer, connection.id, &connection.address).await?))
+    };
+    let claimed = claimed.await;
+    let ours = claimed.as_ref().err().copied().unwrap_or(Verdict::Welcome);
+    let theirs = admission::conclude(stream, ours).await?;
+    // Judged again: a peer may hold its verdict back until it is expelled itself.
+    if introduced.and_then(|peer| shared.rights_of(&peer, &list)) == Ok(Rights::Member) {
+        let host = ip_of(&connection.address);
+        let rival = |kind, host, prevails| {
+            shared.emit(NetEvent::Rival { peer: node, rival: Rival { kind, host, prevails } });
+        };
+        match (ours, theirs) {
+            (_, Verdict::Expelled) => shared.emit(NetEvent::Expelled),
+            (_, Verdict::Outdated) => rival(RivalKind::NewerSecret, host, true),
+            (_, Verdict::Duplicate) => rival(RivalKind::Twin(us.node), None, true),
+            (Verdict::Duplicate, _) => rival(RivalKind::Twin(node), host, false),
+            _ => {}
+        }
+    }
+    match (claimed, theirs) {
+        (Ok(admitted), Verdict::Welcome) => Ok(admitted),
+        _ => Err(Denial::Verdict { ours, theirs }),
+    }
+}
+
+impl NetState {
+    /// What a peer may do now. Only the list of a member changes; a client's is the one that it has `introduced` itself by.
+    fn rights_of(&self, peer: &admission::Peer, introduced: &AccessList) -> Result<Rights, Verdict> {
+        match self.us.role {
+            Role::Member => peer.rights(&self.access.list.borrow()),
+            Role::Client => peer.rights(introduced),
+        }
+    }
+
+    fn dial_succeeded(&self, connection: &Connection, node: NodeId) {
+        let Some(target) = &connection.target else { return };
+        lock(&self.book).succeeded(target, node, Instant::now());
+        if let DialTarget::Address(address) = target {
+            let address = lock(&self.book).typed(address).to_string();
+            self.forget_report(&address);
+            self.emit(NetEvent::Reached { address, node });
+        }
+    }
+
+    pub(super) fn dial_failed(&self, address: &Multiaddr, failure: DialFailure, reason: &str) {
+        let typed = lock(&self.book).typed(address).to_string();
+        match failure {
+            DialFailure::Stranger => self.refused(&typed, reason),
+            DialFailure::Unreachable if !lock(&self.book).is_worth_reporting(address) => {}
+            DialFailure::Unreachable => {
+                self.emit_once(&typed, reason, |address, reason| NetEvent::DialFailed { address, reason });
+            }
+        }
+    }
+
+    /// A dial did not lead to a link. The book will retry.
+    pub(super) fn failed(&self, target: &DialTarget, failure: DialFailure) {
+        lock(&self.book).failed(target, failure, Instant::now());
+        self.book_changed.notify_one();
+        self.dial_ended.notify_waiters();
+        self.report_end(target);
+    }
+
+    /// A dial led to this process itself.
+    pub(super) fn dialled_ourselves(&self, target: &DialTarget) {
+        lock(&self.book).reached_ourselves(target, Instant::now());
+        self.report_end(target);
+    }
+
+    fn report_end(&self, target: &DialTarget) {
+        if let DialTarget::Node(node) = target {
+            self.emit(NetEvent::NotLinked { node: *node });
+        }
+    }
+
+    /// A connection did not become a link.
+    fn not_linked(&self, connection: &Connection, failure: DialFailure, reason: &str) {
+        let Some(target) = &connection.target else { return };
+        self.failed(target, failure);
+        if let DialTarget::Address(typed) = target {
+            self.dial_failed(typed, failure, reason);
+        }
+    }
+
+    /// The other end has our swarm's name and secret, but didn't let us in, or we don't let it in.
+    pub(super) fn busy(&self, connection: &Connection, reason: &str) {
+        let Some(target) = &connection.target else { return };
+        if let Some(node) = NodeId::from_peer_id_bytes(&connection.peer.to_bytes()) {
+            let (address, reason) = (connection.address.to_string(), reason.to_owned());
+            self.emit(NetEvent::Busy { node, address, reason, is_proven: true });
+        }
+        self.failed(target, DialFailure::Unreachable);
+    }
+
+    /// Reports that the other end doesn't belong to our swarm.
+    pub(super) fn refuse(&self, connection: &Connection, reason: &str) {
+        self.not_linked(connection, DialFailure::Stranger, reason);
+        match &connection.target {
+            Some(DialTarget::Address(_)) => {}
+            Some(DialTarget::Node(_)) => self.refused(&connection.address.to_string(), reason),
+            None => self.refused(&host(&connection.address), reason),
+        }
+    }
+
+    fn denied(&self, connection: &Connection, node: NodeId, denial: Denial) {
+        match denial {
+            Denial::Stranger(reason) => self.refuse(connection, &reason),
+            Denial::Broken(reason) => {
+                roundtable_core::log::debug!(?node, reason, "admission failed");
+                self.busy(connection, &reason);
+            }
+            Denial::Verdict { ours, theirs } => match (ours, theirs) {
+                (Verdict::Expelled, _) => self.refuse(connection, "it was expelled"),
+                (Verdict::Revoked, _) => self.refuse(connection, "its ticket was revoked"),
+                (Verdict::Outdated, _) => self.refuse(connection, "it has an earlier secret of the swarm"),
+                (Verdict::OnlyClient, _) => {
+                    self.refuse(connection, "it is a node with the ticket of a client");
+                }
+                (_, Verdict::Expelled) => self.refuse(connection, "it says that this node was expelled"),
+                (_, Verdict::Revoked) => {
+                    self.revoked.get_or_init(|| ());
+                    self.refuse(connection, "this ticket was revoked");
+                }
+                (_, Verdict::Outdated) => {
+                    self.refuse(connection, "the swarm's secret has changed; get a new ticket or code");
+                }
+                (_, Verdict::OnlyClient) => {
+                    self.refuse(connection, "this ticket is for clients, not for nodes");
+                }
+                (Verdict::WrongSecret, _) | (_, Verdict::WrongSecret) => {
+                    self.refuse(connection, "it has another secret");
+                }
+                (Verdict::Duplicate, _) => {
+                    let reason = format!(
+                        "a second process presents the identity of {node}, which is linked and alive: was a data directory copied?"
+                    );
+                    self.refuse(connection, &reason);
+                }
+                (_, Verdict::Duplicate) => self.refuse(
+                    connection,
+                    "another process runs with this node's identity: was its data directory copied?",
+                ),
+                (_, Verdict::Full) => self.busy(connection, "it has as many links as it may have"),
+                (Verdict::Full, _) => self.busy(connection, "this process has as many links as it may have"),
+                // Two dials crossed: the other connection is the link, or will be.
+                _ if self.registry.link(node).is_some() => self.dial_succeeded(connection, node),
+                _ => {
+                    if let Some(target) = &connection.target {
+                        self.failed(target, DialFailure::Unreachable);
+                    }
+                }
+            },
+        }
+    }
+}
+
+/// The host of an address, without the dialler's port.
+pub(super) fn host(address: &Multiaddr) -> String {
+    let host: Multiaddr = address.iter().take_while(|part| !matches!(part, Protocol::Tcp(_))).collect();
+    host.to_string()
+}

@@ -1,0 +1,204 @@
+//! Frames: the encoding of requests, responses and messages in a byte stream.
+//!
+//! A frame is `u32 length, u8 kind, u64 correlation id, body`, little endian; the length excludes itself. The reader
+//! checks the length before it allocates memory, and allocates only for bytes that have arrived.
+
+use bytes::{Buf, Bytes, BytesMut};
+
+use roundtable_core::codec::MAX_MESSAGE_BYTES;
+
+/// Size of the length field.
+const LENGTH_BYTES: usize = 4;
+/// Size of kind and correlation id, which `length` includes.
+const TAG_BYTES: usize = 9;
+/// Size of a frame with an empty body.
+pub(super) const FRAME_OVERHEAD_BYTES: usize = LENGTH_BYTES + TAG_BYTES;
+/// Maximum length of a body, in bytes.
+pub(super) const MAX_BODY_BYTES: usize = MAX_MESSAGE_BYTES;
+
+/// What a frame carries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum FrameKind {
+    /// A request; answered by exactly one frame with the same correlation id.
+    Request = 1,
+    /// The response to a request.
+    Response = 2,
+    /// The request got no response: its handler dropped it.
+    NotServed = 3,
+    /// The request was not handled: too many are unanswered.
+    Overloaded = 4,
+    /// A one-way message.
+    Message = 5,
+    /// Shows that the sender is alive.
+    Heartbeat = 6,
+    /// The sender closes the link. The body has the reason.
+    Goodbye = 7,
+    /// Level 2: the next bytes of frames that are sent in pieces, see `bulk`.
+    Piece = 8,
+    /// Level 2: asks for a confirmation.
+    Mark = 9,
+    /// Level 2: the oldest mark without a confirmation has arrived.
+    Confirmation = 10,
+    /// Level 2: the response to a request follows in pieces.
+    Coming = 11,
+}
+
+impl FrameKind {
+    fn from_byte(byte: u8) -> Option<Self> {
+        Some(match byte {
+            1 => Self::Request,
+            2 => Self::Response,
+            3 => Self::NotServed,
+            4 => Self::Overloaded,
+            5 => Self::Message,
+            6 => Self::Heartbeat,
+            7 => Self::Goodbye,
+            8 => Self::Piece,
+            9 => Self::Mark,
+            10 => Self::Confirmation,
+            11 => Self::Coming,
+            _ => return None,
+        })
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Frame {
+    pub(super) kind: FrameKind,
+    pub(super) id: u64,
+    pub(super) body: Bytes,
+}
+
+/// Appends a frame to `buffer`. The caller must check the body against [`MAX_BODY_BYTES`].
+pub(super) fn append(buffer: &mut Vec<u8>, kind: FrameKind, id: u64, body: &[u8]) {
+    debug_assert!(body.len() <= MAX_BODY_BYTES);
+    let length = u32::try_from(TAG_BYTES + body.len()).unwrap_or(u32::MAX);
+    buffer.reserve(FRAME_OVERHEAD_BYTES + body.len());
+    buffer.extend_from_slice(&length.to_le_bytes());
+    buffer.push(kind as u8);
+    buffer.extend_from_slice(&id.to_le_bytes());
+    buffer.extend_from_slice(body);
+}
+
+/// Splits the received bytes into frames, and joins those that come in pieces. Other bodies are not copied.
+#[derive(Debug, Default)]
+pub(super) struct FrameReader {
+    buffer: BytesMut,
+    pieces: BytesMut,
+}
+
+impl FrameReader {
+    /// Adds received bytes.
+    pub(super) fn feed(&mut self, bytes: &[u8]) {
+        self.buffer.extend_from_slice(bytes);
+    }
+
+    /// The next complete frame, if there is one. It is no piece.
+    pub(super) fn next(&mut self) -> Result<Option<Frame>, FrameError> {
+        loop {
+            match split_frame(&mut self.pieces)? {
+                Some(Frame { kind: FrameKind::Piece, .. }) => return Err(FrameError::Malformed),
+                Some(joined) => return Ok(Some(joined)),
+                None => {}
+            }
+            match split_frame(&mut self.buffer)? {
+                Some(Frame { kind: FrameKind::Piece, body, .. }) => self.pieces.extend_from_slice(&body),
+                whole => return Ok(whole),
+            }
+        }
+    }
+}
+
+/// Takes the first frame from a buffer, if it is complete.
+fn split_frame(buffer: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
+    let Some((length, _)) = buffer.split_first_chunk::<LENGTH_BYTES>() else {
+        return Ok(None);
+    };
+    let length = u32::from_le_bytes(*length) as usize;
+    if length > TAG_BYTES + MAX_BODY_BYTES {
+        return Err(FrameError::TooLong { bytes: length });
+    }
+    if length < TAG_BYTES {
+        return Err(FrameError::Malformed);
+    }
+    if buffer.len() < LENGTH_BYTES + length {
+        return Ok(None);
+    }
+    buffer.advance(LENGTH_BYTES);
+    let mut body = buffer.split_to(length).freeze();
+    let kind = FrameKind::from_byte(body.get_u8()).ok_or(FrameError::Malformed)?;
+    let id = body.get_u64_le();
+    Ok(Some(Frame { kind, id, body }))
+}
+
+/// Invalid bytes, after which the link is closed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(super) enum FrameError {
+    #[error("a frame of {bytes} bytes was announced, at most {} are allowed", TAG_BYTES + MAX_BODY_BYTES)]
+    TooLong { bytes: usize },
+    #[error("a malformed frame was received")]
+    Malformed,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn frames_survive_any_cut_of_the_stream(
+            bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..200), 0..20),
+            cut in 1..64usize,
+        ) {
+            let mut stream = Vec::new();
+            for (id, body) in (0u64..).zip(&bodies) {
+                append(&mut stream, FrameKind::Request, id, body);
+            }
+            let mut reader = FrameReader::default();
+            let mut read = Vec::new();
+            for piece in stream.chunks(cut) {
+                reader.feed(piece);
+                while let Some(frame) = reader.next().unwrap() {
+                    prop_assert_eq!(frame.id, read.len() as u64);
+                    read.push(frame.body.to_vec());
+                }
+            }
+            prop_assert_eq!(read, bodies);
+        }
+
+        #[test]
+        fn garbage_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+            let mut reader = FrameReader::default();
+            reader.feed(&bytes);
+            while let Ok(Some(_)) = reader.next() {}
+        }
+    }
+
+    #[test]
+    fn an_excessive_length_is_refused_before_the_body_arrives() {
+        let mut reader = FrameReader::default();
+        reader.feed(&u32::MAX.to_le_bytes());
+        assert!(matches!(reader.next(), Err(FrameError::TooLong { .. })));
+    }
+
+    #[test]
+    fn pieces_hold_neither_pieces_nor_an_excessive_length() {
+        let mut piece = Vec::new();
+        append(&mut piece, FrameKind::Piece, 0, &[]);
+        for body in [&piece[..], &u32::MAX.to_le_bytes()] {
+            let (mut reader, mut stream) = (FrameReader::default(), Vec::new());
+            append(&mut stream, FrameKind::Piece, 0, body);
+            reader.feed(&stream);
+            assert!(reader.next().is_err());
+        }
+    }
+
+    #[test]
+    fn an_unknown_kind_is_refused() {
+        let mut reader = FrameReader::default();
+        reader.feed(&9u32.to_le_bytes());
+        reader.feed(&[99, 0, 0, 0, 0, 0, 0, 0, 0]);
+        assert_eq!(reader.next(), Err(FrameError::Malformed));
+    }
+}

@@ -1,0 +1,913 @@
+//! Links: two long-lived substreams to one node, for requests and for messages.
+//!
+//! A request needs neither a task nor a stream of its own. Callers append frames to a queue in memory. One writer per
+//! substream takes the whole queue and sends it with one write and one flush, because each flush is a system call. One
+//! reader per substream splits the input into frames and passes them to the handler, which must not block and can
+//! respond later through a [`Responder`]. Large frames wait for their turn, and others overtake them: see `bulk`.
+//!
+//! A link is closed if it is silent for too long: TCP alone would take minutes to notice a broken connection. It is also
+//! closed if the other end sends heartbeats, but doesn't read what it gets.
+
+use std::fmt;
+use std::future::poll_fn;
+use std::io;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock, Mutex};
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, Interval, MissedTickBehavior};
+use tokio_util::sync::CancellationToken;
+
+use super::admission::Peer;
+use super::behaviour::Channel;
+use super::bulk::Flow;
+use super::frame::{Frame, FrameKind, FrameReader, MAX_BODY_BYTES};
+use super::outbox::{Outbox, PushError, QueueBudget};
+use super::{CallError, Inbound, LinkInfo, Role, SendError};
+use roundtable_core::access::{Rights, TicketId};
+use roundtable_core::future::boxed;
+use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
+use roundtable_core::pace::{SMALL_BYTES, allowance};
+use roundtable_core::request_map::RequestMap;
+use roundtable_core::sync::lock;
+use roundtable_core::time::Clock;
+
+/// Why a link ends.
+const UNREAD: &str = "the other side does not read what it asked for";
+/// Maximum number of a peer's unanswered requests, per link. Further ones are refused as overloaded.
+const MAX_UNANSWERED_REQUESTS: usize = 4096;
+/// Maximum number of a peer's requests and messages that the handler has not processed yet, per link. The reader pauses
+/// at this limit, so that other peers wait for these at most, and not for everything that one peer sends.
+const MAX_UNHANDLED: usize = 256;
+/// A reader that needed at least this long for a frame pauses for the same time. So one peer takes at most half a
+/// thread, however slow the machine is.
+const BUSY: Duration = Duration::from_millis(1);
+/// Maximum length of either pause: well below the silence after which a link is closed.
+const MAX_PAUSE: Duration = Duration::from_millis(500);
+/// Shorter frames are not timed: they take too little time.
+const BUSY_BYTES: usize = 4 * 1024;
+/// Maximum number of calls that wait for a response, per link.
+const MAX_PENDING_CALLS: usize = 65_536;
+/// The longest that a call waits, whatever its caller asks for.
+const MAX_CALL: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+/// A caller without patience looks this often whether its request or the response is still on its way.
+const LOOK_AGAIN: Duration = Duration::from_secs(1);
+/// Bytes in one read at first: enough for most clients, of which a node may have thousands.
+const FIRST_READ_BYTES: usize = 4 * 1024;
+/// Maximum number of bytes in one read.
+const READ_BYTES: usize = 64 * 1024;
+/// A larger buffer is freed when it is empty.
+const RETAINED_BYTES: usize = 256 * 1024;
+/// How long closing a link may take: flushing, and waiting until the other end closes.
+const GOODBYE_LIMIT: Duration = Duration::from_millis(500);
+/// Maximum length of the reason in a goodbye.
+const MAX_REASON_CHARS: usize = 200;
+
+/// The reason for the end of a link if no other is known.
+const CLOSED: &str = "connection closed";
+
+/// Detection of silent links.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Heartbeat {
+    /// Interval at which each end sends a heartbeat, unless it sends something else. Well below `limit`.
+    pub interval: Duration,
+    /// A link is closed if nothing arrives for this time. At least twice the longest round trip, and longer than a busy
+    /// machine delays a task.
+    pub limit: Duration,
+}
+
+impl Default for Heartbeat {
+    fn default() -> Self {
+        Self { interval: Duration::from_millis(500), limit: Duration::from_secs(2) }
+    }
+}
+
+/// When one end of a link shows that it is alive, and when it gives up the other end.
+///
+/// A client must soon notice that its node is gone: it may wait for a lock. A node may have thousands of clients, and
+/// loses nothing if it notices late that one is gone.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Rhythm {
+    /// Interval between two checks.
+    tick: Duration,
+    /// Ticks without a write after which a heartbeat is sent.
+    quiet_ticks: u32,
+    /// A link is closed if nothing arrives for this time.
+    limit: Duration,
+    /// A link is closed if the other end reads nothing for this time, though something waits for it. Longer than a busy
+    /// node makes others wait.
+    unread_limit: Duration,
+}
+
+impl Rhythm {
+    pub(super) fn new(heartbeat: Heartbeat, us: Role, them: Role) -> Self {
+        let Heartbeat { interval, limit } = heartbeat;
+        let interval = interval.max(Duration::from_millis(1));
+        let (tick, quiet_ticks, silence) = match (us, them) {
+            (Role::Member, Role::Member) => (interval, 1, limit),
+            (Role::Member, Role::Client) => (interval * 2, 1, limit * 10),
+            (Role::Client, _) => (interval * 2, 5, limit * 3 / 2),
+        };
+        Self { tick, quiet_ticks, limit: silence, unread_limit: limit * 10 }
+    }
+}
+
+/// One link, shared by its callers, its responders and its task.
+pub(super) struct Link {
+    pub(super) node: NodeId,
+    pub(super) role: Role,
+    pub(super) peer: Peer,
+    rights: Rights,
+    pub(super) address: String,
+    pub(super) inbound: bool,
+    pub(super) since: Instant,
+    requests: Outbox,
+    messages: Outbox,
+    pending: Mutex<Pending>,
+    refuses_requests: AtomicBool,
+    unanswered: AtomicUsize,
+    unhandled: Arc<Semaphore>,
+    /// Number of successful reads on both substreams. It grows as long as the peer is alive.
+    reads: AtomicU64,
+    /// Number of writes on both substreams.
+    writes: AtomicU64,
+    stop: Mutex<Option<Stop>>,
+    stopping: CancellationToken,
+    /// The link has ended, and the handler knows.
+    pub(super) ended: CancellationToken,
+}
+
+/// How to end a link.
+#[derive(Debug, Clone)]
+enum Stop {
+    /// Flush the queues and send a goodbye.
+    Gracefully(String),
+    Immediately(String),
+}
+
+#[derive(Default)]
+struct Pending {
+    closed: bool,
+    /// The last call or request for this link.
+    last_used: Option<Instant>,
+    last_id: u64,
+    callers: RequestMap<Caller>,
+}
+
+impl Pending {
+    fn is_unused(&self, since: Instant, limit: Duration) -> bool {
+        self.callers.is_empty() && self.last_used.unwrap_or(since).elapsed() >= limit
+    }
+}
+
+struct Caller {
+    answer: oneshot::Sender<Result<Bytes, CallError>>,
+    /// The other end has announced the response.
+    is_coming: bool,
+    /// The link and id of the request that this one forwards.
+    forwards: Option<(Arc<Link>, u64)>,
+}
+
+impl Link {
+    /// `budget` is that of all clients.
+    pub(super) fn new(
+        peer: Peer,
+        rights: Rights,
+        address: String,
+        inbound: bool,
+        budget: &Arc<QueueBudget>,
+    ) -> Arc<Self> {
+        let (node, role) = (peer.credentials.node, peer.role);
+        let outbox =
+            || Outbox::new((role == Role::Client).then(|| Arc::clone(budget)), peer.level >= Level::TWO);
+        Arc::new(Self {
+            node,
+            role,
+            peer,
+            rights,
+            address,
+            inbound,
+            since: Instant::now(),
+            requests: outbox(),
+            messages: outbox(),
+            pending: Mutex::default(),
+            refuses_requests: AtomicBool::new(false),
+            unanswered: AtomicUsize::new(0),
+            unhandled: Arc::new(Semaphore::new(MAX_UNHANDLED)),
+            reads: AtomicU64::new(0),
+            writes: AtomicU64::new(0),
+            stop: Mutex::new(None),
+            stopping: CancellationToken::new(),
+            ended: CancellationToken::new(),
+        })
+    }
+
+    pub(super) fn info(&self) -> LinkInfo {
+        LinkInfo {
+            node: self.node,
+            role: self.role,
+            address: self.address.clone(),
+            inbound: self.inbound,
+            age: self.since.elapsed(),
+            level: self.peer.level,
+        }
+    }
+
+    /// Grows as long as the peer is alive.
+    pub(super) fn reads(&self) -> u64 {
+        self.reads.load(Ordering::Relaxed)
+    }
+
+    /// Number of calls that wait for a response.
+    #[cfg(test)]
+    pub(super) fn pending_calls(&self) -> usize {
+        lock(&self.pending).callers.len()
+    }
+
+    /// Waits for `patience`, and longer for a large request or response; for `limit` at most. If the request `forwards`
+    /// another one, its caller learns of a large response too.
+    pub(super) async fn call(
+        &self,
+        body: &[u8],
+        patience: Duration,
+        limit: Duration,
+        forwards: Option<&Responder>,
+    ) -> Result<Bytes, CallError> {
+        if body.len() > MAX_BODY_BYTES {
+            return Err(CallError::NotSent("the request is too large"));
+        }
+        let (answer, mut answered) = oneshot::channel();
+        let forwards = forwards.map(|first| (Arc::clone(&first.link), first.id));
+        let now = Instant::now();
+        let id = {
+            let mut pending = lock(&self.pending);
+            if pending.closed {
+                return Err(CallError::NotSent("the link is down"));
+            }
+            if pending.callers.len() >= MAX_PENDING_CALLS {
+                return Err(CallError::NotSent("too many calls are waiting"));
+            }
+            pending.last_used = Some(now);
+            pending.last_id += 1;
+            let id = pending.last_id;
+            pending.callers.insert(id, Caller { answer, is_coming: false, forwards });
+            id
+        };
+        let call = PendingCall { link: self, id, is_bulk: body.len() > SMALL_BYTES };
+        self.requests
+            .push(FrameKind::Request, id, body)
+            .map_err(|error| CallError::NotSent(error.reason()))?;
+        let end = now + limit.min(MAX_CALL);
+        let mut until = end.min(now + patience.min(MAX_CALL) + allowance(body.len()));
+        let mut was_leaving = call.is_bulk;
+        loop {
+            match tokio::time::timeout_at(until, &mut answered).await {
+                Ok(Ok(outcome)) => {
+                    // The reader has removed it.
+                    std::mem::forget(call);
+                    return outcome;
+                }
+                Ok(Err(_)) => return Err(CallError::Lost("the link broke")),
+                Err(_) if until < end && (was_leaving || self.is_coming(id)) => {
+                    was_leaving = self.requests.with_bulk(|bulk, _| bulk.holds(id)) == Some(true);
+                    until = end.min(until + LOOK_AGAIN);
+                }
+                Err(_) => return Err(CallError::Lost("timed out")),
+            }
+        }
+    }
+
+    fn is_coming(&self, id: u64) -> bool {
+        lock(&self.pending).callers.get(&id).is_some_and(|caller| caller.is_coming)
+    }
+
+    fn note_coming(&self, id: u64) {
+        let forwards = lock(&self.pending).callers.get_mut(&id).and_then(|caller| {
+            caller.is_coming = true;
+            caller.forwards.take()
+        });
+        if let Some((link, id)) = forwards.filter(|(link, _)| link.peer.level >= Level::TWO) {
+            link.push_control(FrameKind::Coming, id);
+        }
+    }
+
+    /// When the link was last used or asked for.
+    pub(super) fn last_used(&self) -> Instant {
+        lock(&self.pending).last_used.unwrap_or(self.since)
+    }
+
+    /// Notes that a caller needs this link.
+    pub(super) fn note_use(&self) {
+        lock(&self.pending).last_used = Some(Instant::now());
+    }
+
+    /// Whether this end has not used the link within `limit`.
+    pub(super) fn is_unused(&self, limit: Duration) -> bool {
+        lock(&self.pending).is_unused(self.since, limit)
+    }
+
+    /// Closes the link unless it was used within `limit`. Calls from now on are not sent, so none gets lost.
+    pub(super) fn close_unused(&self, limit: Duration) -> bool {
+        let mut pending = lock(&self.pending);
+        if !pending.is_unused(self.since, limit) {
+            return false;
+        }
+        pending.closed = true;
+        drop(pending);
+        self.close("it is not used");
+        true
+    }
+
+    pub(super) fn send(&self, body: &[u8]) -> Result<(), SendError> {
+        sent(body, || self.messages.push(FrameKind::Message, 0, body))
+    }
+
+    pub(super) fn send_bulk(&self, body: &[u8], flow: Option<Flow>) -> Result<(), SendError> {
+        sent(body, || self.messages.push_bulk(FrameKind::Message, 0, body, flow))
+    }
+
+    /// The bytes of bulk messages that would go at once now.
+    pub(super) fn room(&self) -> usize {
+        self.messages.with_bulk(|bulk, _| bulk.room(Clock.now())).unwrap_or(usize::MAX)
+    }
+
+    /// Closes the link after writing the queues. The peer gets the reason.
+    pub(super) fn close(&self, why: &str) {
+        self.stop(Stop::Gracefully(clean(why)));
+    }
+
+    /// Closes the link immediately, without a goodbye.
+    pub(super) fn abort(&self, why: &str) {
+        self.stop(Stop::Immediately(why.to_owned()));
+    }
+
+    /// As [`abort`](Self::abort), and nothing that is sent from now on can reach the peer.
+    pub(super) fn cut(&self, why: &str) {
+        self.refuse_requests();
+        self.abort(why);
+        self.fail_all();
+    }
+
+    pub(super) fn refuse_requests(&self) {
+        self.refuses_requests.store(true, Ordering::Relaxed);
+    }
+
+    /// Ends the link in this way. `false`: it is already ending in this way or a faster one.
+    fn stop(&self, how: Stop) -> bool {
+        let mut stop = lock(&self.stop);
+        let news = matches!((&*stop, &how), (None, _) | (Some(Stop::Gracefully(_)), Stop::Immediately(_)));
+        if news {
+            *stop = Some(how);
+        }
+        drop(stop);
+        self.stopping.cancel();
+        news
+    }
+
+    fn outbox(&self, channel: Channel) -> &Outbox {
+        match channel {
+            Channel::Requests => &self.requests,
+            Channel::Messages => &self.messages,
+        }
+    }
+
+    /// Queues a frame without a body, even above the normal limit.
+    fn push_control(&self, kind: FrameKind, id: u64) {
+        self.push_control_on(Channel::Requests, kind, id);
+    }
+
+    fn push_control_on(&self, channel: Channel, kind: FrameKind, id: u64) {
+        if self.outbox(channel).push_control(kind, id, &[]) == Err(PushError::Full) {
+            self.stop_unread();
+        }
+    }
+
+    /// Ends the link because the other end does not read.
+    fn stop_unread(&self) {
+        if self.stop(Stop::Immediately(UNREAD.to_owned())) {
+            roundtable_core::log::warn!(peer = %self.node, address = %self.address, "link closed: {UNREAD}");
+        }
+    }
+
+    fn answer(&self, id: u64, outcome: Result<Bytes, CallError>) {
+        let caller = lock(&self.pending).callers.remove(&id);
+        if let Some(caller) = caller {
+            // The caller may just have given up.
+            let _ = caller.answer.send(outcome);
+        }
+    }
+
+    /// Refuses further calls, and fails the pending ones.
+    fn fail_all(&self) {
+        self.requests.close();
+        self.messages.close();
+        let callers = {
+            let mut pending = lock(&self.pending);
+            pending.closed = true;
+            std::mem::take(&mut pending.callers)
+        };
+        drop(callers);
+    }
+}
+
+/// Queues a message by `push`, unless it is too large.
+fn sent(body: &[u8], push: impl FnOnce() -> Result<(), PushError>) -> Result<(), SendError> {
+    if body.len() > MAX_BODY_BYTES {
+        return Err(SendError::TooLarge);
+    }
+    push().map_err(|error| match error {
+        PushError::Full => SendError::Full,
+        PushError::Closed => SendError::NoLink,
+    })
+}
+
+impl fmt::Debug for Link {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Link({:?} at {})", self.node, self.address)
+    }
+}
+
+/// A call in progress. Dropping it, for any reason, removes it from the pending calls.
+struct PendingCall<'a> {
+    link: &'a Link,
+    id: u64,
+    is_bulk: bool,
+}
+
+impl Drop for PendingCall<'_> {
+    fn drop(&mut self) {
+        lock(&self.link.pending).callers.remove(&self.id);
+        if self.is_bulk {
+            self.link.requests.with_bulk(|bulk, _| bulk.withdraw(self.id));
+        }
+    }
+}
+
+/// Responds to one request. If it is dropped without [`send`](Self::send), the caller learns that there is no response.
+#[derive(Debug)]
+pub struct Responder {
+    link: Arc<Link>,
+    id: u64,
+    answered: bool,
+}
+
+impl Responder {
+    /// What the caller may do.
+    pub fn rights(&self) -> &Rights {
+        &self.link.rights
+    }
+
+    /// The caller's address, and the ticket that it has proved.
+    #[doc(hidden)]
+    pub fn origin(&self) -> (&str, TicketId) {
+        (&self.link.address, self.link.peer.credentials.ticket)
+    }
+
+    /// The level of the caller's link.
+    #[doc(hidden)]
+    pub fn level(&self) -> Level {
+        self.link.peer.level
+    }
+
+    /// The caller; `None`: its link has ended, perhaps because it was shut out.
+    pub fn caller(&self) -> Option<NodeId> {
+        let is_out = self.link.refuses_requests.load(Ordering::Relaxed) || lock(&self.link.pending).closed;
+        (!is_out).then_some(self.link.node)
+    }
+
+    /// Sends the response; at most [`MAX_MESSAGE_BYTES`](roundtable_core::codec::MAX_MESSAGE_BYTES). If it is too large or the
+    /// queue is full, the caller learns that there is no response.
+    #[expect(clippy::needless_pass_by_value, reason = "callers have encoded it for this")]
+    pub fn send(mut self, body: Vec<u8>) {
+        self.answered = body.len() <= MAX_BODY_BYTES
+            && self.link.requests.push(FrameKind::Response, self.id, &body) != Err(PushError::Full);
+    }
+}
+
+impl Drop for Responder {
+    fn drop(&mut self) {
+        self.link.unanswered.fetch_sub(1, Ordering::Relaxed);
+        if !self.answered {
+            self.link.push_control(FrameKind::NotServed, self.id);
+        }
+    }
+}
+
+/// A request or message that its handler has not processed yet. The handler drops it when it has.
+#[derive(Debug)]
+pub struct Unhandled(#[expect(dead_code, reason = "given back when dropped")] OwnedSemaphorePermit);
+
+impl Unhandled {
+    /// Waits until the handler has processed enough earlier frames. `None`: the handler is stuck, and the reader won't
+    /// wait for it again before the next read.
+    async fn acquire(link: &Link, timeout: &mut Duration) -> Option<Self> {
+        if let Ok(permit) = Arc::clone(&link.unhandled).try_acquire_owned() {
+            return Some(Self(permit));
+        }
+        let handled = Arc::clone(&link.unhandled).acquire_owned();
+        let permit = tokio::time::timeout(*timeout, handled).await.ok().and_then(Result::ok);
+        // The delay was ours: don't count it as silence of the peer.
+        link.reads.fetch_add(1, Ordering::Relaxed);
+        if permit.is_none() {
+            *timeout = Duration::ZERO;
+        }
+        permit.map(Self)
+    }
+}
+
+/// Runs a link until it ends, and returns the reason. The handler gets nothing more from this link afterwards.
+pub(super) async fn run<S>(
+    link: &Arc<Link>,
+    requests: S,
+    messages: S,
+    inbound: &Arc<dyn Inbound>,
+    rhythm: Rhythm,
+) -> String
+where
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+{
+    let mut tasks = JoinSet::new();
+    for (stream, channel) in [(requests, Channel::Requests), (messages, Channel::Messages)] {
+        let (reader, writer) = stream.split();
+        let (reading, writing, inbound) = (Arc::clone(link), Arc::clone(link), Arc::clone(inbound));
+        tasks.spawn(boxed(async move { (channel, read(reader, reading, channel, inbound).await) }));
+        tasks.spawn(boxed(async move { (channel, write(writer, &writing, channel).await) }));
+    }
+    let reason = supervise(link, &mut tasks, rhythm).await;
+    tasks.shutdown().await;
+    link.fail_all();
+    reason
+}
+
+/// How a reader or writer ended.
+enum End {
+    /// The other end closes the link, for this reason.
+    Goodbye(String),
+    /// The other end sends nothing more.
+    Finished,
+    Broken(String),
+}
+
+type Tasks = JoinSet<(Channel, End)>;
+
+async fn supervise(link: &Link, tasks: &mut Tasks, rhythm: Rhythm) -> String {
+    let Rhythm { tick, quiet_ticks, limit, unread_limit } = rhythm;
+    let mut ticks = common_ticks(tick);
+    let mut last_tick = Instant::now();
+    let mut reads = StallTimer::default();
+    let mut unread = [StallTimer::default(); 2];
+    let mut writes = 0;
+    // Ticks since the last write.
+    let mut quiet = 0;
+    // When the other end closes gracefully, its goodbye is on one substream and its last messages are on the other. So
+    // when the first of the two ends, wait a moment for the second.
+    let mut goodbye = None;
+    let mut messages_finished = false;
+    let mut grace: Option<Instant> = None;
+    loop {
+        tokio::select! {
+            ended = tasks.join_next() => match ended {
+                Some(Ok((Channel::Requests, End::Goodbye(reason)))) => goodbye = Some(reason),
+                Some(Ok((Channel::Messages, End::Finished))) => messages_finished = true,
+                Some(Ok((_, End::Goodbye(reason) | End::Broken(reason)))) => {
+                    return goodbye.unwrap_or(reason);
+                }
+                Some(Err(error)) if error.is_panic() => {
+                    return "the handler of its messages panicked".to_owned();
+                }
+                _ => return goodbye.unwrap_or_else(|| CLOSED.to_owned()),
+            },
+            () = link.stopping.cancelled() => return say_goodbye(link, tasks).await,
+            _ = ticks.tick() => {
+                // If this process itself was delayed, the peer was not silent: count at most two ticks.
+                let passed = last_tick.elapsed().min(tick * 2);
+                last_tick = Instant::now();
+                if reads.pause(Some(link.reads()), passed) >= limit {
+                    return format!("no heartbeat for {limit:?}");
+                }
+                for (outbox, unread) in [&link.requests, &link.messages].into_iter().zip(&mut unread) {
+                    if unread.pause(outbox.progress(), passed) >= unread_limit {
+                        link.stop_unread();
+                        return UNREAD.to_owned();
+                    }
+                }
+                let written = link.writes.load(Ordering::Relaxed);
+                // Anything written shows the peer that we are alive.
+                quiet = if written == writes { quiet + 1 } else { 0 };
+                writes = written;
+                if quiet >= quiet_ticks {
+                    link.push_control(FrameKind::Heartbeat, 0);
+                    // The heartbeat itself is one write.
+                    (writes, quiet) = (written + 1, 0);
+                }
+            }
+            () = tokio::time::sleep_until(grace.unwrap_or(last_tick)), if grace.is_some() => {
+                return goodbye.unwrap_or_else(|| CLOSED.to_owned());
+            }
+        }
+        if goodbye.is_some() && messages_finished {
+            return goodbye.unwrap_or_default();
+        }
+        if goodbye.is_some() || messages_finished {
+            grace.get_or_insert(Instant::now() + GOODBYE_LIMIT);
+        }
+    }
+}
+
+/// How long a count has not changed.
+#[derive(Debug, Clone, Copy, Default)]
+struct StallTimer {
+    count: Option<u64>,
+    pause: Duration,
+}
+
+impl StallTimer {
+    /// Notes the count after some time, and returns since when it has been the same. `None`: it need not change.
+    fn pause(&mut self, count: Option<u64>, passed: Duration) -> Duration {
+        let is_same = count.is_some() && count == self.count;
+        self.pause = if is_same { self.pause + passed } else { Duration::ZERO };
+        self.count = count;
+        self.pause
+    }
+}
+
+/// Ticks at the same time for all links of all nodes whose clocks agree. So an idle node wakes once for all that it sends,
+/// and once for all that it receives.
+fn common_ticks(tick: Duration) -> Interval {
+    static START: LazyLock<(Instant, Duration)> =
+        LazyLock::new(|| (Instant::now(), Duration::from_millis(Clock::unix_ms())));
+    let (start, date) = *START;
+    let mut ticks = tokio::time::interval_at(Instant::now() + until_next(date + start.elapsed(), tick), tick);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    ticks
+}
+
+/// Time until the next multiple of `tick`.
+fn until_next(passed: Duration, tick: Duration) -> Duration {
+    let ahead = tick.as_nanos() - passed.as_nanos() % tick.as_nanos();
+    u64::try_from(ahead).map_or(tick, Duration::from_nanos)
+}
+
+async fn say_goodbye(link: &Link, tasks: &mut Tasks) -> String {
+    let how = lock(&link.stop).clone();
+    match how {
+        Some(Stop::Gracefully(why)) => {
+            link.requests.flush_bulk();
+            link.messages.flush_bulk();
+            // If the queue is full, the peer only sees that the connection closed.
+            let _ = link.requests.push_control(FrameKind::Goodbye, 0, why.as_bytes());
+            link.requests.close();
+            link.messages.close();
+            let all_ended = async { while tasks.join_next().await.is_some() {} };
+            let _ = tokio::time::timeout(GOODBYE_LIMIT, all_ended).await;
+            format!("closed here: {why}")
+        }
+        Some(Stop::Immediately(why)) => why,
+        None => "closed here".to_owned(),
+    }
+}
+
+async fn write<W: AsyncWrite + Unpin>(mut writer: W, link: &Link, channel: Channel) -> End {
+    let outbox = link.outbox(channel);
+    let mut batch = Vec::new();
+    let written: io::Result<()> = async {
+        while outbox.wait().await {
+            // Other tasks that are ready may add frames to this batch.
+            stand_back().await;
+            outbox.take(&mut batch);
+            let mut rest = &*batch;
+            while !rest.is_empty() {
+                let written = writer.write(rest).await?;
+                outbox.note_written(written);
+                rest = &rest[written..];
+                if written == 0 {
+                    return Err(io::ErrorKind::WriteZero.into());
+                }
+            }
+            writer.flush().await?;
+            link.writes.fetch_add(1, Ordering::Relaxed);
+            batch.clear();
+            if batch.capacity() > RETAINED_BYTES {
+                batch = Vec::new();
+            }
+        }
+        writer.close().await
+    }
+    .await;
+    match written {
+        Ok(()) => End::Broken("closed here".to_owned()),
+        Err(error) => broken(&error),
+    }
+}
+
+/// Lets all ready tasks run first. Otherwise, a task woken by the current one would run next, before all others.
+/// `tokio::task::yield_now` would also poll for I/O, which costs a system call and isn't needed here.
+#[doc(hidden)]
+pub async fn stand_back() {
+    let mut stood_back = false;
+    poll_fn(|context| {
+        if std::mem::replace(&mut stood_back, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
+async fn read<R: AsyncRead + Unpin>(
+    mut reader: R,
+    link: Arc<Link>,
+    channel: Channel,
+    inbound: Arc<dyn Inbound>,
+) -> End {
+    let mut arrived = vec![0; FIRST_READ_BYTES];
+    let mut frames = FrameReader::default();
+    loop {
+        match reader.read(&mut arrived).await {
+            Ok(0) => return End::Finished,
+            Ok(count) => {
+                frames.feed(&arrived[..count]);
+                if count == arrived.len() && count < READ_BYTES {
+                    arrived.resize(count * 2, 0);
+                }
+            }
+            Err(error) => return broken(&error),
+        }
+        link.reads.fetch_add(1, Ordering::Relaxed);
+        let mut timeout = MAX_PAUSE;
+        loop {
+            match frames.next() {
+                Ok(Some(frame)) => {
+                    let unhandled = match frame.kind {
+                        FrameKind::Request | FrameKind::Message => {
+                            Unhandled::acquire(&link, &mut timeout).await
+                        }
+                        _ => None,
+                    };
+                    let started = (frame.body.len() >= BUSY_BYTES).then(Instant::now);
+                    if let Some(why) = handle(&link, channel, &inbound, frame, unhandled) {
+                        return End::Goodbye(format!("closed by the other side: {why}"));
+                    }
+                    if let Some(took) = started.map(|started| started.elapsed()).filter(|took| *took >= BUSY)
+                    {
+                        tokio::time::sleep(took.min(MAX_PAUSE)).await;
+                    }
+                }
+                Ok(None) => break,
+                Err(error) => {
+                    roundtable_core::log::warn!(peer = %link.node, address = %link.address, %error, "link closed");
+                    return End::Broken(error.to_string());
+                }
+            }
+        }
+    }
+}
+
+/// Passes a frame on. `Some`: the other end closes the link, for this reason.
+fn handle(
+    link: &Arc<Link>,
+    channel: Channel,
+    inbound: &Arc<dyn Inbound>,
+    frame: Frame,
+    unhandled: Option<Unhandled>,
+) -> Option<String> {
+    let Frame { kind, id, body } = frame;
+    match kind {
+        FrameKind::Request => {
+            if let Some(unhandled) = unhandled
+                && !link.refuses_requests.load(Ordering::Relaxed)
+                && link.unanswered.load(Ordering::Relaxed) < MAX_UNANSWERED_REQUESTS
+            {
+                link.unanswered.fetch_add(1, Ordering::Relaxed);
+                let responder = Responder { link: Arc::clone(link), id, answered: false };
+                inbound.request(link.node, body, responder, unhandled);
+            } else {
+                link.push_control(FrameKind::Overloaded, id);
+            }
+        }
+        FrameKind::Response => link.answer(id, Ok(body)),
+        FrameKind::NotServed => link.answer(id, Err(CallError::Lost("the node gave no response"))),
+        FrameKind::Overloaded => link.answer(id, Err(CallError::NotSent("the node is overloaded"))),
+        // Messages may be lost: their senders repeat the important ones.
+        FrameKind::Message => {
+            if let Some(unhandled) = unhandled
+                && link.role == Role::Member
+            {
+                inbound.message(link.node, body, unhandled);
+            }
+        }
+        FrameKind::Mark => link.push_control_on(channel, FrameKind::Confirmation, 0),
+        FrameKind::Confirmation => {
+            link.outbox(channel).with_bulk(|bulk, out| bulk.confirm(out, Clock.now()));
+        }
+        FrameKind::Coming => link.note_coming(id),
+        // The reader has joined the pieces.
+        FrameKind::Heartbeat | FrameKind::Piece => {}
+        FrameKind::Goodbye => return Some(clean(&String::from_utf8_lossy(&body))),
+    }
+    None
+}
+
+fn broken(error: &io::Error) -> End {
+    End::Broken(match error.kind() {
+        io::ErrorKind::UnexpectedEof
+        | io::ErrorKind::WriteZero
+        | io::ErrorKind::BrokenPipe
+        | io::ErrorKind::ConnectionReset
+        | io::ErrorKind::ConnectionAborted => CLOSED.to_owned(),
+        _ => format!("{CLOSED} ({error})"),
+    })
+}
+
+/// Makes a peer's text safe for a terminal.
+fn clean(text: &str) -> String {
+    text.chars().filter(|c| !c.is_control()).take(MAX_REASON_CHARS).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncWriteExt as _;
+    use tokio_util::compat::TokioAsyncReadCompatExt as _;
+
+    use super::*;
+    use crate::net::frame;
+
+    /// Expects nothing.
+    struct Nothing;
+
+    impl Inbound for Nothing {
+        fn link_up(&self, _: &LinkInfo) {}
+        fn link_down(&self, _: NodeId, _: &str) {}
+        fn request(&self, _: NodeId, _: Bytes, _: Responder, _: Unhandled) {}
+        fn message(&self, _: NodeId, _: Bytes, _: Unhandled) {}
+    }
+
+    fn link_with(role: Role) -> Arc<Link> {
+        let node = NodeId::from_public_key([1; 32]);
+        let ticket = TicketId([0; 32]);
+        let credentials = roundtable_core::access::Credentials { node, ticket, knows: None, at_ms: 0 };
+        let peer = Peer { role, instance: [0; 16], credentials, level: Level::LATEST };
+        Link::new(peer, Rights::Admin, String::new(), true, &QueueBudget::new(1 << 20))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_outlasts_its_patience_only_while_bulk_is_on_its_way() {
+        let (patience, limit) = (Duration::from_secs(1), Duration::from_secs(30));
+        // Nothing confirms the pieces of the large request.
+        for (bytes, is_announced, seconds) in [(10, false, 1), (10, true, 30), (100_000, false, 30)] {
+            let (link, started) = (link_with(Role::Member), Instant::now());
+            let first = Responder { link: link_with(Role::Client), id: 9, answered: true };
+            let body = vec![0; bytes];
+            let announce = async { is_announced.then(|| link.note_coming(1)) };
+            let (outcome, _) = tokio::join!(link.call(&body, patience, limit, Some(&first)), announce);
+            assert!(outcome.is_err());
+            assert_eq!(started.elapsed().as_secs(), seconds);
+            assert_eq!(first.link.requests.progress().is_some(), is_announced, "the first caller is told");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_link_is_closed_if_the_other_end_sends_but_does_not_read() {
+        // The second has room for all but the bulk, which waits for confirmations.
+        for (response, buffer) in [(4096, 1024), (100_000, 1 << 20)] {
+            assert_eq!(end_without_reader(response, buffer).await, UNREAD);
+        }
+    }
+
+    async fn end_without_reader(response: usize, buffer: usize) -> String {
+        let link = link_with(Role::Client);
+        let (requests, mut their_requests) = tokio::io::duplex(buffer);
+        let (messages, _their_messages) = tokio::io::duplex(1024);
+        link.requests.push(FrameKind::Response, 1, &vec![0; response]).unwrap();
+        let heartbeats = async {
+            let mut heartbeat = Vec::new();
+            frame::append(&mut heartbeat, FrameKind::Heartbeat, 0, &[]);
+            while their_requests.write_all(&heartbeat).await.is_ok() {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+        };
+        let inbound: Arc<dyn Inbound> = Arc::new(Nothing);
+        let rhythm = Rhythm::new(Heartbeat::default(), Role::Member, Role::Client);
+        tokio::select! {
+            end = run(&link, requests.compat(), messages.compat(), &inbound, rhythm) => end,
+            () = heartbeats => panic!("the link ends first"),
+        }
+    }
+
+    #[test]
+    fn all_links_tick_at_the_same_time() {
+        let tick = Duration::from_millis(500);
+        for passed in [0, 1, 499, 500, 501, 1234].map(Duration::from_millis) {
+            let ahead = until_next(passed, tick);
+            assert!(!ahead.is_zero() && ahead <= tick);
+            assert_eq!((passed + ahead).as_nanos() % tick.as_nanos(), 0);
+        }
+    }
+}

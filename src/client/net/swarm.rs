@@ -1,0 +1,698 @@
+//! The task that owns the libp2p swarm: it dials, listens and reports, and sees no data.
+
+use std::collections::{HashMap, HashSet};
+use std::io;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::num::NonZeroU8;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use libp2p::core::muxing::StreamMuxerBox;
+use libp2p::core::transport::{Boxed, ListenerId, TransportError};
+use libp2p::core::upgrade::Version;
+use libp2p::core::{ConnectedPoint, Transport};
+use libp2p::multiaddr::Protocol;
+use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
+use libp2p::swarm::{ConnectionId, DialError, ListenError, SwarmEvent};
+use libp2p::{Multiaddr, PeerId, Swarm, mdns, noise, tcp, yamux};
+use socket2::{Domain, Socket, Type};
+use tokio::time::Instant;
+
+use super::address::{ip_of, parse_listen, port_of, tcp as tcp_address, without_peer};
+use super::arrivals::{Arrivals, Guarded};
+use super::behaviour::{Behaviour, BehaviourEvent, ChannelsEvent, NotOpened};
+use super::book::{DialFailure, DialTarget};
+use super::cause::{Cause, NotConnected, STRANGER, cause_of, into_io, most_informative, other_node};
+use super::connection::{ADMISSION_LIMIT, Connection, host, serve};
+use super::guest::{Reception, WithGuests};
+use super::identity::{prologue, prologue_with};
+use super::{Interfaces, NetConfig, NetError, NetEvent, NetState, PortPolicy, Role, names, protocol_6};
+use roundtable_core::future::boxed;
+use roundtable_core::id::NodeId;
+use roundtable_core::sync::lock;
+
+/// Time limit for a dial with its handshake, and for an incoming handshake. Busy machines need long for it: to give up
+/// early and begin again would make them even busier.
+const HANDSHAKE_LIMIT: Duration = Duration::from_secs(30);
+/// Maximum number of dials at the same time, except those that take long. Others wait: many handshakes at once take so
+/// long on a busy machine that none of them ends in time.
+const MAX_DIALS: usize = 8;
+/// While dials are due, but too many are in progress, the task looks again after this time.
+const DIALS_CHECK: Duration = Duration::from_millis(250);
+/// Time limit for the system to report the addresses of a listener.
+const LISTEN_LIMIT: Duration = Duration::from_secs(5);
+/// How long a listener on all interfaces waits for an address that other machines can reach, if there is one. The
+/// system may report the loopback interface first, but the node announces these addresses to others.
+const INTERFACES_LIMIT: Duration = Duration::from_millis(250);
+/// After this time without a new address, all interfaces are considered known.
+const INTERFACES_QUIET: Duration = Duration::from_millis(20);
+/// Time limit for all links to close gracefully.
+const GOODBYE_LIMIT: Duration = Duration::from_secs(2);
+/// If the other end of a connection to our own id doesn't appear in this process within this time, it is in another
+/// process.
+const SELF_DIAL_LIMIT: Duration = Duration::from_secs(1);
+/// A client closes a link that it has not used for this time.
+const UNUSED_LIMIT: Duration = Duration::from_secs(30);
+/// A failed handshake is reported as a stranger's unless another incoming connection succeeds within this time.
+const STRANGER_DELAY: Duration = Duration::from_secs(1);
+/// Maximum number of failed handshakes under consideration.
+const MAX_STRANGERS: usize = 64;
+/// Maximum number of substreams per connection: two, and a few more in case the peer counts them differently.
+const MAX_SUBSTREAMS: usize = 8;
+/// Maximum number of events per connection that wait for the swarm task.
+const CONNECTION_EVENTS: usize = 64;
+/// Maximum number of addresses of one node that are dialled at the same time.
+const CONCURRENT_DIALS: NonZeroU8 = NonZeroU8::new(8).expect("8 is not 0");
+
+/// Starts listening, then the swarm task.
+pub(super) async fn start(config: &NetConfig, shared: Arc<NetState>) -> Result<(), NetError> {
+    let keypair = config.identity.keypair();
+    let us = keypair.public().to_peer_id();
+    // libp2p discovers by one version of IP.
+    let discovery = || mdns::Config { enable_ipv6: Interfaces::read().is_ipv6_only(), ..Default::default() };
+    let mdns = config
+        .mdns
+        .then(|| mdns::tokio::Behaviour::new(discovery(), us))
+        .transpose()
+        .map_err(NetError::Mdns)?;
+    let tasks = shared.tasks.clone();
+    let kill = shared.kill.clone();
+    let settings = libp2p::swarm::Config::with_executor(move |task| {
+        let kill = kill.clone();
+        tasks.spawn(boxed(async move { kill.run_until_cancelled(task).await }));
+    })
+    .with_per_connection_event_buffer_size(CONNECTION_EVENTS)
+    .with_dial_concurrency_factor(CONCURRENT_DIALS)
+    .with_max_negotiating_inbound_streams(MAX_SUBSTREAMS)
+    .with_idle_connection_timeout(Duration::ZERO);
+    let arrivals = Arrivals::new(config.budget.arrivals, rand::random());
+    let transport = transport(config, &shared)?;
+    let transport = Guarded { transport, arrivals: Arc::clone(&arrivals), limit: HANDSHAKE_LIMIT }.boxed();
+    let swarm = Swarm::new(
+        transport,
+        Behaviour::new(mdns, arrivals, ADMISSION_LIMIT, shared.us.has_levels()),
+        us,
+        settings,
+    );
+    let mut task = SwarmTask {
+        swarm,
+        port_guards: Vec::new(),
+        has_tried_ipv6: config.listen.iter().any(|text| parse_listen(text).is_ok_and(|(ip, _)| ip.is_ipv6())),
+        old_prologue: config
+            .secret
+            .as_ref()
+            .map(|secret| prologue_with(&config.swarm_name, Some(secret.as_bytes()))),
+        dials: HashMap::new(),
+        lookups: FuturesUnordered::new(),
+        connections: HashMap::new(),
+        self_dialled: Vec::new(),
+        self_accepted: Vec::new(),
+        strangers: Vec::new(),
+        hung_up: HashSet::new(),
+        last_accepted: None,
+        shared: Arc::clone(&shared),
+    };
+    task.listen(&config.listen, config.port).await?;
+    shared.tasks.spawn(boxed(task.run()));
+    if config.role == Role::Client {
+        shared.tasks.clone().spawn(boxed(close_unused_links(shared)));
+    }
+    Ok(())
+}
+
+/// Closes links that this client no longer uses, until it stops.
+async fn close_unused_links(shared: Arc<NetState>) {
+    loop {
+        tokio::select! {
+            () = tokio::time::sleep(UNUSED_LIMIT / 2) => shared.registry.close_unused(UNUSED_LIMIT),
+            () = shared.stop.cancelled() => return,
+            () = shared.kill.cancelled() => return,
+        }
+    }
+}
+
+fn transport(
+    config: &NetConfig,
+    shared: &Arc<NetState>,
+) -> Result<Boxed<(PeerId, StreamMuxerBox)>, NetError> {
+    let noise = noise::Config::new(&config.identity.keypair())
+        .map_err(|error| NetError::Transport(error.to_string()))?
+        .with_prologue(prologue(&config.swarm_name, config.secret.as_ref()));
+    let mut yamux = yamux::Config::default();
+    yamux.set_max_num_streams(MAX_SUBSTREAMS);
+    let guests = config.guests.as_ref();
+    let reception = guests.map(|guests| Reception::new(&config.identity, guests)).transpose();
+    let reception = reception.map_err(|error| NetError::Transport(error.to_string()))?;
+    let tcp = tcp::tokio::Transport::new(tcp::Config::new().nodelay(true));
+    let shared = Arc::clone(shared);
+    let tcp = WithGuests { transport: tcp, reception }.map_err(NotConnected).map(move |socket, point| {
+        if let ConnectedPoint::Dialer { address, .. } = point
+            && let Some(Protocol::P2p(peer)) = address.iter().last()
+            && let Some(node) = NodeId::from_peer_id_bytes(&peer.to_bytes())
+        {
+            shared.emit(NetEvent::Answered { node });
+        }
+        socket
+    });
+    // Not lazy: a node that dials itself must complete both handshakes before either end notices and hangs up.
+    Ok(tcp.upgrade(Version::V1).authenticate(noise).multiplex(yamux).boxed())
+}
+
+/// A dial without a connection yet.
+struct Dial {
+    target: DialTarget,
+    /// Addresses of this machine, to dial if the others fail.
+    later: Vec<Multiaddr>,
+    /// Why the others failed.
+    earlier: Option<DialError>,
+}
+
+/// A name that a user gave, and its addresses.
+type Lookup = (Multiaddr, io::Result<Vec<SocketAddr>>);
+
+struct SwarmTask {
+    swarm: Swarm<Behaviour>,
+    /// Dropped after the swarm.
+    port_guards: Vec<Socket>,
+    has_tried_ipv6: bool,
+    /// The Noise prologue of protocol 6, if it differs from ours.
+    old_prologue: Option<Vec<u8>>,
+    dials: HashMap<ConnectionId, Dial>,
+    lookups: FuturesUnordered<BoxFuture<'static, Lookup>>,
+    /// Connections without substreams yet.
+    connections: HashMap<ConnectionId, Connection>,
+    /// Connections to our own id whose other end has not appeared in this process yet, in each direction.
+    self_dialled: Vec<(Instant, String)>,
+    self_accepted: Vec<(Instant, String)>,
+    /// Recently failed handshakes: time, address, reason.
+    strangers: Vec<(Instant, String, &'static str)>,
+    /// Hosts that hung up in their last handshake. At most [`MAX_STRANGERS`].
+    hung_up: HashSet<String>,
+    /// Time of the last successful incoming handshake.
+    last_accepted: Option<Instant>,
+    shared: Arc<NetState>,
+}
+
+impl SwarmTask {
+    async fn run(mut self) {
+        let kill = self.shared.kill.clone();
+        kill.run_until_cancelled(async {
+            let stop = self.shared.stop.clone();
+            stop.run_until_cancelled(self.serve()).await;
+            let registry = Arc::clone(&self.shared.registry);
+            let drive = async {
+                loop {
+                    self.swarm.select_next_some().await;
+                }
+            };
+            tokio::select! {
+                () = drive => {}
+                () = registry.emptied() => {}
+                () = tokio::time::sleep(GOODBYE_LIMIT) => {}
+            }
+        })
+        .await;
+        for link in self.shared.registry.links() {
+            link.abort("this process is stopping");
+        }
+    }
+
+    async fn serve(&mut self) {
+        let shared = Arc::clone(&self.shared);
+        loop {
+            self.dial_what_is_due();
+            self.report_copies();
+            self.report_strangers();
+            let deadline = self.next_deadline();
+            tokio::select! {
+                event = self.swarm.select_next_some() => self.handle(event),
+                Some(lookup) = self.lookups.next() => self.looked_up(lookup),
+                () = shared.book_changed.notified() => {}
+                () = sleep_until(deadline) => {}
+            }
+        }
+    }
+
+    fn next_deadline(&self) -> Option<Instant> {
+        let copies = self.self_dialled.iter().chain(&self.self_accepted);
+        let copies = copies.map(|(at, _)| *at + SELF_DIAL_LIMIT).min();
+        let strangers = self.strangers.iter().map(|(at, ..)| *at + STRANGER_DELAY).min();
+        let now = Instant::now();
+        let dial = lock(&self.shared.book).next_deadline();
+        let dial = dial.map(|at| if at > now { at } else { now + DIALS_CHECK });
+        copies.into_iter().chain(strangers).chain(dial).min()
+    }
+
+    /// Listens on all `addresses`, and returns when the system has reported the actual ones.
+    async fn listen(&mut self, addresses: &[String], policy: PortPolicy) -> Result<(), NetError> {
+        let parsed: Vec<_> = addresses.iter().map(|text| parse_listen(text)).collect::<Result<_, _>>()?;
+        let (first, tries) = match policy {
+            PortPolicy::Exact(port) => (port, 1),
+            PortPolicy::CountUp { base, tries } => (base, tries.max(1)),
+        };
+        let last = first.saturating_add(tries - 1);
+        let mut waiting = Vec::new();
+        for port in first..=last {
+            match self.bind(&parsed, port) {
+                Ok(listeners) => {
+                    waiting = listeners;
+                    break;
+                }
+                Err(NetError::PortInUse { port: taken, .. }) if taken == port && tries > 1 => {
+                    if port == last {
+                        return Err(NetError::AllPortsInUse { first, last });
+                    }
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        let deadline = Instant::now() + LISTEN_LIMIT;
+        while !waiting.is_empty() {
+            let event =
+                tokio::time::timeout_at(deadline, self.swarm.select_next_some()).await.map_err(|_| {
+                    NetError::Listen {
+                        address: addresses.join(", "),
+                        reason: "the system reports no address".to_owned(),
+                    }
+                })?;
+            if let SwarmEvent::NewListenAddr { listener_id, .. } = &event {
+                waiting.retain(|waiting| waiting != listener_id);
+            }
+            self.handle(event);
+        }
+        if parsed.iter().any(|(ip, _)| ip.is_unspecified()) {
+            self.wait_for_interfaces().await;
+        }
+        Ok(())
+    }
+
+    /// Waits for the addresses of all interfaces, which the system reports one by one.
+    async fn wait_for_interfaces(&mut self) {
+        let limit = Instant::now() + INTERFACES_LIMIT;
+        loop {
+            let until =
+                if self.is_reachable() { limit.min(Instant::now() + INTERFACES_QUIET) } else { limit };
+            match tokio::time::timeout_at(until, self.swarm.select_next_some()).await {
+                Ok(event) => self.handle(event),
+                Err(_) => return,
+            }
+        }
+    }
+
+    /// Whether we listen on an address that other machines can reach.
+    fn is_reachable(&self) -> bool {
+        let listening = self.shared.listening.read().unwrap_or_else(PoisonError::into_inner);
+        listening.iter().filter_map(ip_of).any(|ip| !ip.is_loopback())
+    }
+
+    /// Binds all addresses or none; those without a port to `port`.
+    fn bind(&mut self, addresses: &[(IpAddr, Option<u16>)], port: u16) -> Result<Vec<ListenerId>, NetError> {
+        let mut listeners = Vec::new();
+        let mut guards = Vec::new();
+        for &(ip, own_port) in addresses {
+            let port = own_port.unwrap_or(port);
+            let bound = guard_port(ip, port).and_then(|guard| {
+                guards.extend(guard);
+                self.swarm.listen_on(tcp_address(ip, port)).map_err(into_io)
+            });
+            match bound {
+                Ok(listener) => listeners.push(listener),
+                Err(error) => {
+                    for listener in listeners {
+                        self.swarm.remove_listener(listener);
+                    }
+                    return Err(if error.kind() == io::ErrorKind::AddrInUse {
+                        NetError::PortInUse { ip, port }
+                    } else {
+                        NetError::Listen { address: format!("{ip} port {port}"), reason: error.to_string() }
+                    });
+                }
+            }
+        }
+        self.port_guards.extend(guards);
+        Ok(listeners)
+    }
+
+    fn dial_what_is_due(&mut self) {
+        let due = lock(&self.shared.book).due(Instant::now(), MAX_DIALS);
+        let interfaces = std::cell::LazyCell::new(Interfaces::read);
+        for (target, addresses) in due {
+            match target {
+                DialTarget::Address(name) if ip_of(&name).is_none() => self.lookups.push(Box::pin(async {
+                    let found = names::resolve(&name).await;
+                    (name, found)
+                })),
+                target => {
+                    let (first, later) = if addresses.len() > 1 {
+                        interfaces.waves(addresses)
+                    } else {
+                        (addresses, Vec::new())
+                    };
+                    let (first, later) = if first.is_empty() { (later, first) } else { (first, later) };
+                    self.dial(&first, Dial { target, later, earlier: None });
+                }
+            }
+        }
+    }
+
+    /// Dials these addresses at the same time.
+    fn dial(&mut self, addresses: &[Multiaddr], dial: Dial) {
+        let opts = match &dial.target {
+            DialTarget::Node(node) => match PeerId::from_bytes(&node.to_peer_id_bytes()) {
+                Ok(peer) => DialOpts::peer_id(peer)
+                    .condition(PeerCondition::Always)
+                    .addresses(addresses.iter().map(without_peer).collect())
+                    .build(),
+                Err(_) => return,
+            },
+            DialTarget::Address(address) => DialOpts::unknown_peer_id().address(address.clone()).build(),
+        };
+        let id = opts.connection_id();
+        match self.swarm.dial(opts) {
+            Ok(()) => drop(self.dials.insert(id, dial)),
+            Err(error) => self.wave_failed(dial, error),
+        }
+    }
+
+    /// Goes on with the addresses of this machine. If these fail too, the others tell why: whatever answers here says
+    /// nothing about a node elsewhere.
+    fn wave_failed(&mut self, Dial { target, later, earlier }: Dial, error: DialError) {
+        if let DialError::Transport(errors) = &error {
+            self.note_own_answers(errors);
+        }
+        if later.is_empty() {
+            self.dial_failed(&target, &earlier.unwrap_or(error));
+        } else {
+            self.dial(&later, Dial { target, later: Vec::new(), earlier: Some(error) });
+        }
+    }
+
+    /// The address of another node may lead to this one, which must not take itself for a copy.
+    fn note_own_answers(&mut self, errors: &[(Multiaddr, TransportError<io::Error>)]) {
+        let us = Some(*self.swarm.local_peer_id());
+        for (address, error) in errors {
+            if matches!(error, TransportError::Other(error) if other_node(error) == us) {
+                self.reached_ourselves(&without_peer(address));
+            }
+        }
+    }
+
+    fn looked_up(&mut self, (name, found): Lookup) {
+        match found {
+            Ok(found) => {
+                if found.iter().all(|to| to.is_ipv6() && !to.ip().is_loopback()) {
+                    self.listen_on_ipv6();
+                }
+                // What follows the host is the port, and perhaps the node.
+                let address = |to: SocketAddr| name.iter().skip(1).fold(to.ip().into(), Multiaddr::with);
+                let found: Vec<Multiaddr> = found.into_iter().map(address).collect();
+                lock(&self.shared.book).resolved(&name, &found, Instant::now());
+            }
+            Err(error) => {
+                self.shared.failed(&DialTarget::Address(name.clone()), DialFailure::Unreachable);
+                self.shared.dial_failed(&name, DialFailure::Unreachable, &error.to_string());
+            }
+        }
+    }
+
+    /// The other nodes of a name will dial this one by IPv6. The name may get its addresses long after the start.
+    fn listen_on_ipv6(&mut self) {
+        if self.shared.allows_ipv6.get().is_none() || std::mem::replace(&mut self.has_tried_ipv6, true) {
+            return;
+        }
+        let port = self.swarm.listeners().find_map(port_of);
+        if let Some(Err(error)) = port.map(|port| self.bind(&[(Ipv6Addr::UNSPECIFIED.into(), None)], port)) {
+            roundtable_core::log::warn!(%error, "other nodes cannot reach this one by IPv6");
+        }
+    }
+
+    fn handle(&mut self, event: SwarmEvent<BehaviourEvent>) {
+        match event {
+            SwarmEvent::Behaviour(BehaviourEvent::Channels(event)) => self.handle_channels(event),
+            SwarmEvent::Behaviour(BehaviourEvent::Mdns(event)) => self.handle_discovery(event),
+            SwarmEvent::ConnectionEstablished {
+                peer_id,
+                connection_id,
+                endpoint,
+                concurrent_dial_errors,
+                ..
+            } => {
+                self.note_own_answers(&concurrent_dial_errors.unwrap_or_default());
+                let (address, inbound) = match endpoint {
+                    ConnectedPoint::Dialer { address, .. } => (without_peer(&address), false),
+                    ConnectedPoint::Listener { send_back_addr, .. } => {
+                        self.last_accepted = Some(Instant::now());
+                        self.hung_up.remove(&host(&send_back_addr));
+                        (send_back_addr, true)
+                    }
+                };
+                let connection = Connection {
+                    id: connection_id,
+                    peer: peer_id,
+                    address,
+                    target: self.dials.remove(&connection_id).map(|dial| dial.target),
+                    inbound,
+                };
+                self.connections.insert(connection_id, connection);
+            }
+            SwarmEvent::ConnectionClosed { connection_id, .. } => {
+                if let Some(connection) = self.connections.remove(&connection_id) {
+                    self.shared.busy(&connection, "it closed the connection right after the handshake");
+                }
+            }
+            SwarmEvent::OutgoingConnectionError { connection_id, error, .. } => {
+                if let Some(dial) = self.dials.remove(&connection_id) {
+                    self.wave_failed(dial, error);
+                }
+            }
+            SwarmEvent::IncomingConnectionError { send_back_addr, error, .. } => {
+                self.handle_incoming_error(&send_back_addr, &error);
+            }
+            // To dial it takes the name of an interface, which a multiaddress doesn't have.
+            SwarmEvent::NewListenAddr { address, .. } if matches!(ip_of(&address), Some(IpAddr::V6(ip)) if ip.is_unicast_link_local()) =>
+                {}
+            SwarmEvent::NewListenAddr { address, .. } => {
+                roundtable_core::log::debug!(%address, "listening");
+                let mut listening = self.shared.listening.write().unwrap_or_else(PoisonError::into_inner);
+                if listening.insert(address.clone()) {
+                    self.shared.emit(NetEvent::NewListenAddress(address.to_string()));
+                }
+            }
+            SwarmEvent::ExpiredListenAddr { address, .. } => {
+                let mut listening = self.shared.listening.write().unwrap_or_else(PoisonError::into_inner);
+                if listening.remove(&address) {
+                    self.shared.emit(NetEvent::ListenAddressGone(address.to_string()));
+                }
+            }
+            SwarmEvent::ListenerClosed { reason, .. } => {
+                roundtable_core::log::warn!(?reason, "a listener closed");
+            }
+            SwarmEvent::ListenerError { error, .. } => {
+                roundtable_core::log::warn!(%error, "a listener failed to accept");
+            }
+            _ => {}
+        }
+    }
+
+    fn handle_channels(&mut self, event: ChannelsEvent) {
+        let Some(connection) = self.connections.remove(&event.connection) else {
+            return;
+        };
+        match event.outcome {
+            Ok(opened) => {
+                let served = serve(Arc::clone(&self.shared), connection, opened);
+                self.shared.tasks.spawn(boxed(served));
+            }
+            Err(NotOpened::Stranger) => {
+                self.shared.refuse(&connection, "it is a libp2p program, but not Roundtable");
+            }
+            Err(NotOpened::Busy(reason)) => self.shared.busy(&connection, &reason),
+        }
+    }
+
+    fn handle_discovery(&mut self, event: mdns::Event) {
+        let now = Instant::now();
+        let mut book = lock(&self.shared.book);
+        match event {
+            mdns::Event::Discovered(found) => {
+                for (peer, address) in found {
+                    if let Some(node) = NodeId::from_peer_id_bytes(&peer.to_bytes()) {
+                        book.hint(node, without_peer(&address), now);
+                    }
+                }
+            }
+            mdns::Event::Expired(gone) => {
+                for (peer, address) in gone {
+                    if let Some(node) = NodeId::from_peer_id_bytes(&peer.to_bytes()) {
+                        book.unhint(node, &without_peer(&address));
+                    }
+                }
+            }
+        }
+    }
+
+    fn dial_failed(&mut self, target: &DialTarget, error: &DialError) {
+        let mut may_be_old = false;
+        let (failure, address, reason) = match error {
+            DialError::LocalPeerId { address } => {
+                self.shared.dialled_ourselves(target);
+                self.reached_ourselves(&without_peer(address));
+                return;
+            }
+            // libp2p does not dial our own listen addresses.
+            DialError::NoAddresses => {
+                match target {
+                    DialTarget::Address(_) => self.shared.dialled_ourselves(target),
+                    DialTarget::Node(_) => self.shared.failed(target, DialFailure::Unreachable),
+                }
+                return;
+            }
+            DialError::Transport(errors) => match most_informative(errors) {
+                Some((address, cause)) => {
+                    if let DialTarget::Node(node) = target
+                        && cause.is_busy()
+                    {
+                        let address = without_peer(address).to_string();
+                        let reason = cause.to_string();
+                        self.shared.emit(NetEvent::Busy { node: *node, address, reason, is_proven: false });
+                    }
+                    may_be_old = matches!(cause, Cause::Stranger);
+                    (cause.failure(), Some(address), cause.to_string())
+                }
+                None => (DialFailure::Unreachable, None, "no address to dial".to_owned()),
+            },
+            DialError::Denied { .. } => (DialFailure::Unreachable, None, "too many connections".to_owned()),
+            other => (DialFailure::Unreachable, None, other.to_string()),
+        };
+        roundtable_core::log::debug!(?target, reason, ?error, "dial failed");
+        self.shared.failed(target, failure);
+        let (shared, target, address) = (Arc::clone(&self.shared), target.clone(), address.map(without_peer));
+        let check = address.clone().zip(self.old_prologue.clone()).filter(|_| may_be_old);
+        let report = move |reason: &str| match (target, address) {
+            (DialTarget::Address(typed), _) => shared.dial_failed(&typed, failure, reason),
+            (DialTarget::Node(_), Some(address)) if failure == DialFailure::Stranger => {
+                shared.refused(&address.to_string(), reason);
+            }
+            _ => {}
+        };
+        let Some((address, prologue)) = check else { return report(&reason) };
+        self.shared.tasks.spawn(boxed(self.shared.stop.clone().run_until_cancelled_owned(async move {
+            report(if protocol_6::answers(address, prologue).await { protocol_6::REASON } else { STRANGER });
+        })));
+    }
+
+    /// Handles an incoming connection that failed in the handshake.
+    fn handle_incoming_error(&mut self, from: &Multiaddr, error: &ListenError) {
+        match error {
+            ListenError::LocalPeerId { .. } => {
+                let now = Instant::now();
+                if self.self_dialled.pop().is_none() {
+                    self.self_accepted.push((now, host(from)));
+                }
+            }
+            ListenError::Transport(TransportError::Other(error)) => match cause_of(error) {
+                Cause::HungUp if self.is_first_hang_up(from) => {}
+                Cause::Stranger | Cause::HungUp => self.note_stranger(from, STRANGER),
+                Cause::NotRoundtable => self.note_stranger(from, "it does not speak Roundtable"),
+                cause @ (Cause::Cut | Cause::Slow | Cause::Unreachable(_)) => {
+                    roundtable_core::log::debug!(%from, %cause, "an incoming handshake failed");
+                }
+            },
+            other => {
+                roundtable_core::log::debug!(%from, error = %other, "an incoming connection was refused");
+            }
+        }
+    }
+
+    /// Whether a host hangs up for the first time. A stranger does so again and again; a member only when another address
+    /// has answered first, or its process ends.
+    fn is_first_hang_up(&mut self, from: &Multiaddr) -> bool {
+        if self.hung_up.len() >= MAX_STRANGERS {
+            self.hung_up.clear();
+        }
+        self.hung_up.insert(host(from))
+    }
+
+    /// A member that dials several of our addresses hangs up on all but one, perhaps during the handshake, and then
+    /// looks like a stranger. So wait for a successful handshake before reporting it.
+    fn note_stranger(&mut self, from: &Multiaddr, reason: &'static str) {
+        if self.strangers.len() < MAX_STRANGERS {
+            self.strangers.push((Instant::now(), host(from), reason));
+        }
+    }
+
+    fn report_strangers(&mut self) {
+        let now = Instant::now();
+        let (shared, accepted) = (&self.shared, self.last_accepted);
+        self.strangers.retain(|(since, from, reason)| {
+            let is_over = now >= *since + STRANGER_DELAY;
+            if is_over && accepted.is_none_or(|accepted| accepted + STRANGER_DELAY < *since) {
+                shared.refused(from, reason);
+            }
+            !is_over
+        });
+    }
+
+    /// A dial led to our own id: to this process, which also sees the incoming end, or to a copy of its identity.
+    fn reached_ourselves(&mut self, address: &Multiaddr) {
+        let listening = self.shared.listening.read().unwrap_or_else(PoisonError::into_inner);
+        let is_us = listening.contains(address);
+        drop(listening);
+        if self.self_accepted.pop().is_none() {
+            let address = if is_us { String::new() } else { address.to_string() };
+            self.self_dialled.push((Instant::now(), address));
+        }
+    }
+
+    fn report_copies(&mut self) {
+        let now = Instant::now();
+        let shared = &self.shared;
+        for waiting in [&mut self.self_dialled, &mut self.self_accepted] {
+            waiting.retain(|(since, address)| {
+                let is_over = now >= *since + SELF_DIAL_LIMIT;
+                if is_over && !address.is_empty() {
+                    // The other end of an incoming connection has no port that listens.
+                    if address.contains("/tcp/") {
+                        *lock(&shared.own_id_at) = Some(address.clone());
+                    }
+                    shared.refused(
+                        address,
+                        "another process runs there with this node's identity: was its data directory copied?",
+                    );
+                }
+                !is_over
+            });
+        }
+    }
+}
+
+/// libp2p listens with `SO_REUSEPORT`: a second process of the same user could bind the same port and get half of the
+/// connections. So each node also binds the UDP port with the same number, which the system gives to only one process,
+/// and checks that no other program listens on the TCP port.
+fn guard_port(ip: IpAddr, port: u16) -> io::Result<Option<Socket>> {
+    if port == 0 {
+        return Ok(None);
+    }
+    let address = SocketAddr::new(ip, port);
+    let bound = |kind| {
+        let socket = Socket::new(Domain::for_address(address), kind, None)?;
+        socket.set_reuse_address(kind == Type::STREAM)?;
+        if ip.is_ipv6() {
+            socket.set_only_v6(true)?;
+        }
+        socket.bind(&address.into()).map(|()| socket)
+    };
+    let guard = bound(Type::DGRAM)?;
+    bound(Type::STREAM)?.listen(1)?;
+    Ok(Some(guard))
+}
+
+async fn sleep_until(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => tokio::time::sleep_until(deadline).await,
+        None => std::future::pending().await,
+    }
+}

@@ -1,0 +1,20 @@
+//! A ticket for tests, and a check that nothing shows it or its secret.
+
+use std::fmt::Debug;
+
+pub use roundtable_core::hidden::testing::SECRET;
+
+use super::Ticket;
+
+/// The text of a ticket with [`SECRET`].
+pub fn ticket() -> String {
+    let address = "/ip4/10.0.0.1/tcp/7400".to_owned();
+    Ticket::of_node("default", None, Some(&SECRET), &[address]).to_string()
+}
+
+/// Checks that `Debug` shows the value, but neither the ticket nor any form of its secret.
+pub fn assert_hidden(value: &impl Debug) {
+    roundtable_core::hidden::testing::assert_hidden(value);
+    let shown = format!("{value:?}");
+    assert!(!shown.contains(&ticket()), "the ticket is in {shown}");
+}

@@ -1,0 +1,228 @@
+//! Tells how many nodes, machines or zones may stop now.
+//!
+//! A machine or zone may stop if no partition has more voters there than nodes may stop ([`MayStop`]).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use super::layout::Layout;
+use super::may_stop::{MayStop, MayStopJson, one_or_two, statuses};
+use super::view::name;
+use super::{room, units};
+use crate::client::Client;
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::ring::{Domain, DomainName};
+use roundtable_core::wire::{NodeStatus, SwarmView};
+
+/// What may stop now.
+#[derive(Debug, Clone)]
+pub struct Health {
+    pub node: MayStop,
+    pub machine: DomainVerdict,
+    /// `None`: no member names a zone.
+    pub zone: Option<DomainVerdict>,
+    /// A warning if the others lack the memory to rebuild a node that is lost.
+    pub no_room: Option<String>,
+}
+
+/// Whether any one machine, or any one zone, may stop.
+#[derive(Debug, Clone)]
+pub struct DomainVerdict {
+    /// `None`: not known.
+    pub may_stop: Option<bool>,
+    /// How many machines or zones are known to be free to stop at once.
+    pub at_once: usize,
+    pub text: String,
+    /// How many machines or zones there are, as far as known.
+    pub count: usize,
+}
+
+impl Health {
+    /// Asks all members that are alive.
+    pub async fn look(client: &Client, view: &SwarmView) -> Self {
+        let (statuses, layout) = tokio::join!(statuses(client, view), Layout::look(client, view));
+        Self::judge(view, &statuses, &layout)
+    }
+
+    /// Combines what a node knows of the swarm with the statuses of its members.
+    pub fn judge(view: &SwarmView, statuses: &[NodeStatus], layout: &Layout) -> Self {
+        let node = MayStop::judge(view, statuses, layout.replicas);
+        let reports = Reports { view, statuses, layout, node: &node };
+        let has_zones = reports.present().any(|node| Domain::Zone.of(node, &layout.hosts).is_some());
+        let (machine, zone) =
+            (reports.verdict(Domain::Machine), has_zones.then(|| reports.verdict(Domain::Zone)));
+        let no_room =
+            room::warning(statuses, layout.replicas.get()).filter(|_| matches!(node, MayStop::Any(_)));
+        Self { node, machine, zone, no_room }
+    }
+
+    /// Lines of text; the last is about nodes. If a node is needed, that says it all.
+    pub fn text(&self) -> String {
+        let domains = self.zone.iter().chain([&self.machine]).filter(|_| self.node.at_once() > 0);
+        let lines = self.no_room.iter().chain(domains.map(|verdict| &verdict.text));
+        lines.flat_map(|line| [line.as_str(), "\n"]).collect::<String>() + &self.node.text()
+    }
+
+    /// Adds the answers to a JSON report.
+    pub fn beside(&self, mut report: Value) -> Value {
+        let json = |verdict: &DomainVerdict| {
+            json!(MayStopJson { may_stop: verdict.may_stop, reason: &verdict.text })
+        };
+        report["any_one_node"] = self.node.json();
+        report["no_room_to_rebuild"] = json!(self.no_room);
+        report["any_one_machine"] = json(&self.machine);
+        report["any_one_zone"] = self.zone.as_ref().map_or(Value::Null, json);
+        report["may_stop_at_once"] = json!({
+            "nodes": self.node.at_once(),
+            "machines": self.machine.at_once,
+            "zones": self.zone.as_ref().map(|zone| zone.at_once),
+        });
+        report
+    }
+}
+
+struct Reports<'a> {
+    view: &'a SwarmView,
+    statuses: &'a [NodeStatus],
+    layout: &'a Layout,
+    node: &'a MayStop,
+}
+
+impl Reports<'_> {
+    fn present(&self) -> impl Iterator<Item = NodeId> {
+        self.view.holders().map(|member| member.node)
+    }
+
+    fn verdict(&self, kind: Domain) -> DomainVerdict {
+        let (word, hosts) = (kind.word(), &self.layout.hosts);
+        let count = self.present().filter_map(|node| kind.of(node, hosts)).collect::<BTreeSet<_>>().len();
+        let refusal = |may_stop, why: &str| DomainVerdict {
+            may_stop,
+            at_once: 0,
+            text: format!("do not stop a {word} now: {why}"),
+            count,
+        };
+        if self.node.at_once() == 0 {
+            let may_stop = matches!(self.node, MayStop::Needed(_)).then_some(false);
+            return refusal(may_stop, "not even any one node may stop");
+        }
+        if let Some(node) = self.present().find(|node| kind.of(*node, hosts).is_none()) {
+            let why = match kind {
+                _ if !hosts.contains_key(&node) => {
+                    "has not told where it runs; does it run an older program?"
+                }
+                Domain::Zone => "names none; start every node with --zone",
+                Domain::Machine => "cannot tell its machine; start every node with --zone",
+            };
+            return refusal(None, &format!("{} {why}", name(node)));
+        }
+        let led = self.statuses.iter().flat_map(NodeStatus::led);
+        let together: Vec<_> = led.map(|it| (it.partition, self.most_together(kind, &it.voters))).collect();
+        let at_once = self.node.at_once() / together.iter().map(|(_, most)| *most).fold(1, usize::max);
+        if at_once > 0 {
+            let text = format!("any {} may stop now", one_or_two(at_once, word));
+            return DomainVerdict { may_stop: Some(true), at_once, text, count };
+        }
+        let crowded: BTreeSet<PartitionId> = together
+            .iter()
+            .filter(|(_, most)| *most > self.node.at_once())
+            .map(|(partition, _)| *partition)
+            .collect();
+        let why = match count {
+            1 => format!("there is only one; with 3 {word}s, any one may stop"),
+            2 => format!("there are only 2; with 3 {word}s, any one may stop"),
+            _ => format!("{} would lose the quorum; {}", units::partitions(crowded.len()), self.advice(kind)),
+        };
+        refusal(Some(false), &why)
+    }
+
+    /// The most of these nodes that are in one domain.
+    fn most_together(&self, kind: Domain, nodes: &[NodeId]) -> usize {
+        let domains = || nodes.iter().map(|node| kind.of(*node, &self.layout.hosts));
+        domains().map(|one| domains().filter(|other| *other == one).count()).max().unwrap_or(0)
+    }
+
+    /// What keeps replicas apart, if there are enough domains.
+    fn advice(&self, kind: Domain) -> String {
+        if !self.layout.spreads {
+            return "replicas move apart after `roundtable upgrade finish`".to_owned();
+        }
+        if matches!(self.node, MayStop::OnlyOne(_)) {
+            return format!("they have several replicas in one {}, and only one node may stop", kind.word());
+        }
+        let is_meant = self.layout.ring(self.view).is_some_and(|ring| {
+            ring.partitions()
+                .iter()
+                .any(|partition| self.most_together(kind, ring.replicas(partition)) > self.node.at_once())
+        });
+        let mut weights: BTreeMap<Option<&DomainName>, (u64, NodeId)> = BTreeMap::new();
+        for member in self.view.members.iter().filter(|member| member.on_ring) {
+            let domain = weights.entry(kind.of(member.node, &self.layout.hosts));
+            domain.or_insert((0, member.node)).0 += u64::from(member.weight);
+        }
+        match weights.into_values().min().filter(|_| is_meant) {
+            Some((_, lightest)) => {
+                format!(
+                    "the {0}s are very unequal: start another node in the {0} of {1}",
+                    kind.word(),
+                    name(lightest)
+                )
+            }
+            None => "wait until their replicas have moved".to_owned(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::testing::{node, replica, status, view};
+    use roundtable_core::ring::Host;
+    use roundtable_core::wire::PartitionStatus;
+
+    /// The health of a swarm whose members are on these machines, and whose only partition is on the first three.
+    fn health(machines: &str, zones: &str, spreads: bool) -> Health {
+        let numbers = 1..=u8::try_from(machines.len()).unwrap();
+        let view = SwarmView { partitions: 1, ..view(*numbers.end()) };
+        let held =
+            PartitionStatus { leader: Some(node(1)), has_quorum: true, ..replica(0, &[1, 2, 3], (9, 1)) };
+        let status = |number| NodeStatus {
+            links: numbers.clone().map(node).collect(),
+            ..status(number, if number <= 3 { vec![held.clone()] } else { Vec::new() })
+        };
+        let named = |names: &str, at: usize| names.get(at..=at)?.to_owned().try_into().ok();
+        let host = |at| Host { machine: named(machines, at), zone: named(zones, at), ..Host::default() };
+        let hosts = numbers.clone().enumerate().map(|(at, number)| (node(number), host(at))).collect();
+        let statuses: Vec<_> = numbers.clone().map(status).collect();
+        Health::judge(&view, &statuses, &Layout { hosts, spreads, ..Layout::default() })
+    }
+
+    #[test]
+    fn a_machine_may_stop_if_no_partition_has_two_voters_there() {
+        for (machines, spreads, may_stop, text) in [
+            ("abcabc", true, Some(true), "any one machine may stop now"),
+            ("aaa", true, Some(false), "there is only one"),
+            ("abab", true, Some(false), "there are only 2"),
+            ("aabbcc", true, Some(false), "1 partition would lose the quorum; wait until"),
+            ("aabbcc", false, Some(false), "upgrade finish"),
+            ("ab c", true, None, "cannot tell its machine"),
+        ] {
+            let health = health(machines, "", spreads);
+            assert_eq!(health.machine.may_stop, may_stop, "{machines}");
+            assert!(
+                health.text().contains(text) && health.text().ends_with("keeps a quorum"),
+                "{}",
+                health.text()
+            );
+            assert_eq!(health.beside(json!({}))["any_one_zone"], Value::Null);
+        }
+    }
+
+    #[test]
+    fn zones_are_judged_like_machines() {
+        let zone =
+            |zones| health("abcdef", zones, true).beside(json!({}))["any_one_zone"]["may_stop"].clone();
+        assert_eq!([zone("xyzxyz"), zone("xxyyzz"), zone("xyz")], [json!(true), json!(false), Value::Null]);
+    }
+}

@@ -1,0 +1,80 @@
+//! Where a key is: its position on the ring, and the nodes that hold it.
+
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::json::NamedBytes;
+use super::layout::Layout;
+use roundtable_core::id::{KeyRule, NodeId, PartitionId};
+use roundtable_core::ring::RingPosition;
+use roundtable_core::wire::SwarmView;
+
+/// The location of a key.
+#[derive(Debug)]
+pub struct KeyLocation {
+    pub key: Vec<u8>,
+    /// The part of the key that is hashed, if not the whole.
+    pub tag: Option<Vec<u8>>,
+    /// The swarm is older than tags, and the key looks as if it had one.
+    pub ignores_braces: bool,
+    pub hash: RingPosition,
+    pub partition: PartitionId,
+    pub partitions: u32,
+    /// The owner first.
+    pub replicas: Vec<NodeId>,
+    pub leader: Option<NodeId>,
+    answered_by: NodeId,
+}
+
+impl KeyLocation {
+    /// Finds a key in a node's view of the swarm; `None`: the view is damaged.
+    pub fn of(key: &[u8], view: &SwarmView, layout: &Layout) -> Option<Self> {
+        let ring = layout.ring(view)?;
+        let placed_by = view.swarm.placed_by(key);
+        let partition = ring.partition_of(placed_by);
+        let leader =
+            usize::try_from(partition.0).ok().and_then(|index| view.leaders.get(index).copied().flatten());
+        Some(Self {
+            key: key.to_vec(),
+            tag: (placed_by != key).then(|| placed_by.to_vec()),
+            ignores_braces: view.swarm.key_rule() == KeyRule::WholeKey && key.contains(&b'{'),
+            hash: ring.position_of(placed_by),
+            partition,
+            partitions: view.partitions,
+            replicas: ring.replicas(partition).to_vec(),
+            leader,
+            answered_by: view.node,
+        })
+    }
+
+    /// The location as JSON.
+    pub fn json(&self) -> Value {
+        let replicas: Vec<String> = self.replicas.iter().map(ToString::to_string).collect();
+        json!(LocationJson {
+            key: NamedBytes("key", &self.key),
+            tag: self.tag.as_ref().map(|tag| NamedBytes("tag", tag)),
+            hash: self.hash.to_string(),
+            partition: self.partition.0,
+            partitions: self.partitions,
+            owner: replicas.first(),
+            leader: self.leader.map(|leader| leader.to_string()),
+            replicas: &replicas,
+            answered_by: self.answered_by.to_string(),
+        })
+    }
+}
+
+#[derive(Serialize)]
+struct LocationJson<'a> {
+    #[serde(flatten)]
+    key: NamedBytes<'a>,
+    #[serde(flatten)]
+    tag: Option<NamedBytes<'a>>,
+    hash: String,
+    partition: u32,
+    partitions: u32,
+    owner: Option<&'a String>,
+    leader: Option<String>,
+    replicas: &'a [String],
+    answered_by: String,
+}

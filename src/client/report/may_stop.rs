@@ -1,0 +1,499 @@
+//! Tells how many nodes may stop now: what an operator needs to know before a restart or an upgrade.
+//!
+//! [`MayStop::look`] asks every member for its status; `MayStop::judge` combines the answers, without I/O. A node may
+//! stop if each partition keeps a majority of its voters without it. A voter counts only if it could accept a write
+//! now: it follows the leader, is not far behind, has a disk that works, and is linked with the other voters.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::discriminant;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::layout::replica_count;
+use super::units;
+use super::view::{is_small, missing_text, name};
+use crate::client::Client;
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::ring::ReplicaCount;
+use roundtable_core::wire::{NodeStatus, PartitionStatus, SwarmState, SwarmView};
+
+/// How long a member has to answer.
+const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+/// First pause between two checks of a [`MayStopWatch`]; doubles up to [`MAX_PAUSE`] while nothing changes.
+const MIN_PAUSE: Duration = Duration::from_secs(2);
+/// Longest pause between two checks.
+const MAX_PAUSE: Duration = Duration::from_secs(60);
+
+/// Whether any one node may stop.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum MayStop {
+    /// Every partition has all its replicas, and any nodes may stop, up to this many.
+    Any(usize),
+    /// The swarm keeps five replicas. Any one node may stop, but not two, for this reason.
+    OnlyOne(Obstacle),
+    /// Some node is needed, for this reason.
+    Needed(Obstacle),
+    /// These members (as text) did not answer.
+    Unknown(String),
+    /// The swarm is too large for each member to ask all others.
+    Unasked,
+}
+
+/// Why some node must not stop now; the most serious reason is reported.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Obstacle {
+    /// This many partitions have no quorum already.
+    NoQuorum(usize),
+    /// This many partitions have lost a replica already, on these nodes (as text).
+    Missing(usize, String),
+    /// Two voters of a partition have no link with each other: these nodes (as text).
+    Unlinked(String),
+    /// This many partitions have fewer replicas than there are nodes to hold them.
+    Copying(usize),
+    /// This many partitions lack a replica, and these nodes (as text) have no room for it.
+    TooLarge(usize, String),
+    /// The only voter goes on without these nodes (as text), which have stopped.
+    OneDisk(String),
+    /// There are only this many nodes.
+    Few(usize),
+}
+
+/// The statuses of all present members with data that answer.
+pub async fn statuses(client: &Client, view: &SwarmView) -> Vec<NodeStatus> {
+    client.statuses(view, ANSWER_LIMIT).await
+}
+
+impl MayStop {
+    /// Asks all members that are alive.
+    pub async fn look(client: &Client, view: &SwarmView) -> Self {
+        let replicas = replica_count(client, view.node).await.unwrap_or_default();
+        Self::judge(view, &statuses(client, view).await, replicas)
+    }
+
+    /// Like [`look`](Self::look), but cheap enough for every member to repeat. In a large swarm, it asks only the node whose view this is.
+    pub async fn look_briefly(client: &Client, view: &SwarmView) -> Self {
+        if is_small(view) {
+            return Self::look(client, view).await;
+        }
+        let replicas = client.status(view.node).await.map(|status| status.replicas).unwrap_or_default();
+        match replicas.iter().filter(|replica| !replica.has_quorum).count() {
+            0 => Self::Unasked,
+            count => Self::Needed(Obstacle::NoQuorum(count)),
+        }
+    }
+
+    /// Combines a node's view of the swarm with the statuses of its members.
+    pub(crate) fn judge(view: &SwarmView, statuses: &[NodeStatus], wanted: ReplicaCount) -> Self {
+        let is_member = |status: &&NodeStatus| matches!(status.state, SwarmState::Created { swarm, .. } if swarm == view.swarm);
+        let statuses: BTreeMap<NodeId, &NodeStatus> =
+            statuses.iter().filter(is_member).map(|status| (status.node, status)).collect();
+        let there: BTreeSet<NodeId> = view.holders().map(|member| member.node).collect();
+        let silent: Vec<NodeId> = there.iter().copied().filter(|node| !statuses.contains_key(node)).collect();
+        let named = |nodes: &[NodeId]| {
+            let text = |node: &NodeId| {
+                if statuses.contains_key(node) { name(*node) } else { missing_text(*node, &view.members) }
+            };
+            units::first_few(nodes.iter().map(text)).join(", ")
+        };
+        if let Some(stopped) = statuses.values().find_map(|status| stopped_beside(status, view)) {
+            return Self::Needed(Obstacle::OneDisk(named(stopped)));
+        }
+        if !silent.is_empty() {
+            return Self::Unknown(named(&silent));
+        }
+
+        let mut held: BTreeMap<PartitionId, BTreeMap<NodeId, &PartitionStatus>> = BTreeMap::new();
+        for status in statuses.values() {
+            for replica in &status.replicas {
+                held.entry(replica.partition).or_default().insert(status.node, replica);
+            }
+        }
+        let none = BTreeMap::new();
+        let (mut without_quorum, mut short, mut copying, mut too_large, mut few) = (0, 0, 0, 0, 0);
+        let (mut missing, mut too_small, mut unlinked) = (BTreeSet::new(), BTreeSet::new(), None);
+        let mut one_may_stop = wanted.minority() > 1;
+        for partition in NodeStatus::partitions(view.partitions, statuses.values().copied()) {
+            let replicas = held.get(&partition).unwrap_or(&none);
+            let leads = |(node, replica): &(&NodeId, &&PartitionStatus)| {
+                replica.has_quorum && replica.leader == Some(**node)
+            };
+            let Some((_, latest)) = replicas.iter().filter(leads).max_by_key(|(_, replica)| replica.term)
+            else {
+                without_quorum += 1;
+                continue;
+            };
+            let serves = |node: &NodeId| {
+                let is_full = statuses[node].storage.as_ref().is_some_and(|storage| storage.full);
+                replicas.get(node).is_some_and(|replica| !replica.damaged && replica.has_quorum && !is_full)
+            };
+            let (present, absent): (Vec<NodeId>, Vec<NodeId>) =
+                latest.voters.iter().partition(|node| statuses.contains_key(node) && serves(node));
+            let mut pairs = present.iter().flat_map(|one| present.iter().map(move |other| [*one, *other]));
+            let is_apart = |[one, other]: &[NodeId; 2]| one != other && !statuses[one].links.contains(other);
+            unlinked = unlinked.or_else(|| pairs.find(is_apart));
+            let behind = present.iter().filter(|node| needs_snapshot(replicas[*node], latest)).count();
+            // Voters beyond the wanted ones are about to go.
+            let may_fail = (latest.voters.len().saturating_sub(1) / 2).min(wanted.minority());
+            one_may_stop &= absent.len() + behind < may_fail;
+            if (!absent.is_empty() || present.len() < wanted.get()) && !latest.too_large_for.is_empty() {
+                too_large += 1;
+                too_small.extend(&latest.too_large_for);
+            } else if !absent.is_empty() {
+                short += 1;
+                missing.extend(absent);
+            } else if behind > 0 {
+                copying += 1;
+            } else if may_fail == wanted.minority() {
+                // The partition has all its replicas.
+            } else if latest.voters.len() < there.len() {
+                copying += 1;
+            } else {
+                few += 1;
+            }
+        }
+        let obstacle = if without_quorum > 0 {
+            return Self::Needed(Obstacle::NoQuorum(without_quorum));
+        } else if too_large > 0 {
+            Obstacle::TooLarge(too_large, named(&too_small.into_iter().collect::<Vec<_>>()))
+        } else if short > 0 {
+            Obstacle::Missing(short, named(&missing.into_iter().collect::<Vec<_>>()))
+        } else if let Some([one, other]) = unlinked {
+            Obstacle::Unlinked(format!("{} and {}", name(one), name(other)))
+        } else if copying > 0 {
+            Obstacle::Copying(copying)
+        } else if few > 0 {
+            Obstacle::Few(there.len())
+        } else {
+            return Self::Any(wanted.minority());
+        };
+        if one_may_stop && unlinked.is_none() { Self::OnlyOne(obstacle) } else { Self::Needed(obstacle) }
+    }
+
+    /// How many nodes are known to be free to stop at once, whichever they are.
+    pub fn at_once(&self) -> usize {
+        match self {
+            Self::Any(count) => *count,
+            Self::OnlyOne(_) => 1,
+            Self::Needed(_) | Self::Unknown(_) | Self::Unasked => 0,
+        }
+    }
+
+    /// Whether the answer stays the same until the membership changes.
+    fn is_settled(&self) -> bool {
+        match self {
+            Self::Any(_) | Self::Unasked => true,
+            Self::Needed(why) | Self::OnlyOne(why) => matches!(why, Obstacle::Few(_) | Obstacle::OneDisk(_)),
+            Self::Unknown(_) => false,
+        }
+    }
+
+    /// Whether both differ at most in numbers and times.
+    fn is_like(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Needed(why), Self::Needed(other)) | (Self::OnlyOne(why), Self::OnlyOne(other)) => {
+                discriminant(why) == discriminant(other)
+            }
+            _ => discriminant(self) == discriminant(other) && self.at_once() == other.at_once(),
+        }
+    }
+
+    /// The answer as one line of text.
+    pub fn text(&self) -> String {
+        match self {
+            Self::Any(count) => {
+                format!("any {} may stop now: every partition keeps a quorum", one_or_two(*count, "node"))
+            }
+            Self::OnlyOne(Obstacle::Few(count)) => {
+                format!("{}: there are only {count}; with 5, any two may stop", self.short())
+            }
+            Self::OnlyOne(why) => format!("{}: {}", self.short(), why.text()),
+            Self::Unasked => "`roundtable members` says whether a node may stop".to_owned(),
+            Self::Needed(why) => format!("do not stop a node now: {}", why.text()),
+            Self::Unknown(silent) => {
+                format!("do not stop a node now: no answer from {silent}, so other nodes may be needed")
+            }
+        }
+    }
+
+    /// The answer in at most 80 columns, without the names of nodes.
+    pub fn short(&self) -> String {
+        let why = match self {
+            Self::Any(_) | Self::Unasked => return self.text(),
+            Self::OnlyOne(_) => return "any one node may stop now, but not two".to_owned(),
+            Self::Needed(Obstacle::NoQuorum(count)) => {
+                format!("{} without a quorum", units::partitions(*count))
+            }
+            Self::Needed(Obstacle::Missing(count, _)) => {
+                format!("{} would lose the quorum", units::partitions(*count))
+            }
+            Self::Needed(Obstacle::Copying(count)) => {
+                format!("{} still to be copied", units::partitions(*count))
+            }
+            Self::Needed(Obstacle::TooLarge(count, _)) => {
+                format!("no room for a replica of {}", units::partitions(*count))
+            }
+            Self::Needed(Obstacle::OneDisk(_)) => "writes are on one disk until the other is back".to_owned(),
+            Self::Needed(Obstacle::Unlinked(_)) => "two nodes have no link with each other".to_owned(),
+            Self::Needed(why @ Obstacle::Few(_)) => why.text(),
+            Self::Unknown(_) => "not every node answers".to_owned(),
+        };
+        format!("do not stop a node now: {why}")
+    }
+
+    /// The answer as JSON; `may_stop` is `null` if it is unknown.
+    pub fn json(&self) -> Value {
+        let may_stop = match self {
+            Self::Any(_) | Self::OnlyOne(_) => Some(true),
+            Self::Needed(_) => Some(false),
+            Self::Unknown(_) | Self::Unasked => None,
+        };
+        json!(MayStopJson { may_stop, reason: &self.text() })
+    }
+}
+
+/// Whether any one node, machine or zone may stop; `None`: not known.
+#[derive(Serialize)]
+pub(super) struct MayStopJson<'a> {
+    pub(super) may_stop: Option<bool>,
+    pub(super) reason: &'a str,
+}
+
+/// `one node`, or `two nodes`.
+pub fn one_or_two(count: usize, word: &str) -> String {
+    if count > 1 { format!("two {word}s") } else { format!("one {word}") }
+}
+
+/// The learners that a node waits for, if it serves all partitions as their only voter.
+fn stopped_beside<'a>(status: &'a NodeStatus, view: &SwarmView) -> Option<&'a [NodeId]> {
+    let is_alone = |replica: &&PartitionStatus| replica.has_quorum && replica.voters == [status.node];
+    let learners = &status.replicas.first()?.learners;
+    let are_away = !learners.is_empty() && learners.iter().all(|node| !status.links.contains(node));
+    let serves_all = status.replicas.iter().filter(is_alone).count() >= view.partitions as usize;
+    (are_away && serves_all && status.storage.is_some()).then_some(learners)
+}
+
+/// Whether a replica lacks more than its leader's log has. Both must say so: they were asked at different moments, and
+/// the leader's `lag` may be that of a learner.
+fn needs_snapshot(replica: &PartitionStatus, leader: &PartitionStatus) -> bool {
+    leader.lag.min(leader.last.0.saturating_sub(replica.last.0)) > leader.log_entries
+}
+
+impl Obstacle {
+    fn text(&self) -> String {
+        match self {
+            Self::NoQuorum(count) => {
+                format!("{} without a quorum; `roundtable status` shows why", units::partitions(*count))
+            }
+            Self::Missing(count, nodes) => format!(
+                "{} would lose the quorum, because a replica is missing or refuses writes on {nodes}",
+                units::partitions(*count)
+            ),
+            Self::Unlinked(nodes) => {
+                format!("{nodes} have no link with each other; run `roundtable doctor` there")
+            }
+            Self::Copying(count) => {
+                format!("{} not copied to enough nodes yet; wait until they are", units::partitions(*count))
+            }
+            Self::TooLarge(count, nodes) => format!(
+                "{} not copied to enough nodes, because there is no room on {nodes}; raise --memory-limit there, or \
+                 start another node",
+                units::partitions(*count)
+            ),
+            Self::OneDisk(nodes) => format!("writes are on one disk until {nodes} is back"),
+            Self::Few(1) => "there is only one; with 3, any one may stop".to_owned(),
+            Self::Few(count) => format!("there are only {count}; with 3, any one may stop"),
+        }
+    }
+}
+
+/// Checks again after each change of the membership, until the answer is settled.
+#[derive(Debug)]
+pub struct MayStopWatch {
+    client: Client,
+    /// The pause before the next check; `None`: no check is needed.
+    pause: Option<Duration>,
+    reported: Option<MayStop>,
+}
+
+impl MayStopWatch {
+    pub fn new(client: Client) -> Self {
+        Self { client, pause: None, reported: None }
+    }
+
+    /// Notes a change of the membership.
+    pub fn note_change(&mut self) {
+        self.pause = Some(MIN_PAUSE);
+    }
+
+    /// Waits for an answer that differs from the last one. Nothing is lost if the future is dropped.
+    pub async fn next(&mut self) -> MayStop {
+        loop {
+            let Some(pause) = self.pause else { return std::future::pending().await };
+            tokio::time::sleep(pause).await;
+            let Ok(view) = super::names::named_view(&self.client).await else { continue };
+            let verdict = MayStop::look_briefly(&self.client, &view).await;
+            self.pause = (!verdict.is_settled()).then_some((pause * 2).min(MAX_PAUSE));
+            if !self.reported.as_ref().is_some_and(|last| last.is_like(&verdict)) {
+                self.reported = Some(verdict.clone());
+                return verdict;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::testing::{member, node, replica, status, view};
+    use roundtable_core::membership::MemberState;
+    use roundtable_core::wire::StorageStatus;
+
+    /// A swarm of two partitions with these voters.
+    fn swarm(members: &[u8], voters: [&[u8]; 2]) -> (SwarmView, Vec<NodeStatus>) {
+        let led = |partition: u32, voters: &[u8]| PartitionStatus {
+            leader: Some(node(voters[0])),
+            has_quorum: true,
+            ..replica(partition, voters, (9, 1))
+        };
+        let status = |number: &u8| {
+            let held = (0..).zip(voters).filter(|(_, voters)| voters.contains(number));
+            let held = held.map(|(partition, voters)| led(partition, voters)).collect();
+            NodeStatus {
+                links: members.iter().map(|number| node(*number)).collect(),
+                ..status(*number, held)
+            }
+        };
+        let view = SwarmView {
+            partitions: 2,
+            node: node(members[0]),
+            members: members.iter().map(|number| member(*number)).collect(),
+            ..view(1)
+        };
+        (view, members.iter().map(status).collect())
+    }
+
+    fn judge((view, statuses): &(SwarmView, Vec<NodeStatus>)) -> MayStop {
+        MayStop::judge(view, statuses, ReplicaCount::Three)
+    }
+
+    #[test]
+    fn with_three_copies_of_everything_any_one_may_stop() {
+        assert_eq!(judge(&swarm(&[1, 2, 3], [&[1, 2, 3], &[3, 1, 2]])), MayStop::Any(1));
+        assert_eq!(judge(&swarm(&[1, 2, 3, 4], [&[1, 2, 3], &[2, 3, 4]])), MayStop::Any(1));
+    }
+
+    #[test]
+    fn with_five_replicas_each_missing_one_takes_one_node_from_those_that_may_stop() {
+        let judge = |(view, statuses): &(_, Vec<_>)| MayStop::judge(view, statuses, ReplicaCount::Five);
+        let all = [1, 2, 3, 4, 5];
+        let mut five = swarm(&all, [&all, &all]);
+        assert_eq!(judge(&five).text(), "any two nodes may stop now: every partition keeps a quorum");
+        for left in [1, 0] {
+            five.1.pop();
+            five.0.members[five.1.len()].state = MemberState::Dead;
+            assert_eq!(judge(&five).at_once(), left);
+            assert!(judge(&five).text().contains("a replica is missing"));
+        }
+        assert_eq!(judge(&swarm(&all, [&all, &all[..3]])), MayStop::OnlyOne(Obstacle::Copying(1)));
+        assert_eq!(judge(&swarm(&all[..4], [&all[..4]; 2])), MayStop::OnlyOne(Obstacle::Few(4)));
+        assert_eq!(judge(&swarm(&all[..2], [&all[..2]; 2])), MayStop::Needed(Obstacle::Few(2)));
+    }
+
+    #[test]
+    fn three_nodes_with_two_copies_of_something_look_healthy_and_are_not() {
+        let verdict = judge(&swarm(&[1, 2, 3], [&[1, 2, 3], &[1, 2]]));
+        assert_eq!(verdict, MayStop::Needed(Obstacle::Copying(1)));
+        assert!(verdict.text().contains("1 partition not copied"), "{}", verdict.text());
+        assert_eq!((&verdict.json()["may_stop"], verdict.is_settled()), (&json!(false), false));
+    }
+
+    #[test]
+    fn a_partition_that_is_too_large_for_a_node_is_not_merely_being_copied() {
+        let mut swarm = swarm(&[1, 2, 3], [&[1, 2], &[1, 2]]);
+        for replica in &mut swarm.1[0].replicas {
+            replica.too_large_for.push(node(3));
+        }
+        let verdict = judge(&swarm);
+        assert!(matches!(verdict, MayStop::Needed(Obstacle::TooLarge(2, _))), "{verdict:?}");
+        assert!(verdict.text().contains("--memory-limit"), "{}", verdict.text());
+    }
+
+    #[test]
+    fn a_dead_voter_that_finds_no_room_elsewhere_is_reported_with_the_cure() {
+        let mut swarm = swarm(&[1, 2, 3, 4], [&[1, 2, 3], &[1, 2, 4]]);
+        swarm.0.members[2].state = MemberState::Dead;
+        swarm.1.remove(2);
+        swarm.1[0].replicas[0].too_large_for.push(node(4));
+        assert_eq!(judge(&swarm), MayStop::Needed(Obstacle::TooLarge(1, name(node(4)))));
+    }
+
+    #[test]
+    fn members_without_data_count_for_nothing() {
+        let mut swarm = swarm(&[1, 2], [&[1, 2], &[1, 2]]);
+        swarm.0.members.push(roundtable_core::wire::MemberView { weight: 0, on_ring: false, ..member(3) });
+        assert_eq!(judge(&swarm), MayStop::Needed(Obstacle::Few(2)));
+    }
+
+    #[test]
+    fn one_or_two_nodes_are_all_needed() {
+        assert_eq!(judge(&swarm(&[1], [&[1], &[1]])), MayStop::Needed(Obstacle::Few(1)));
+        assert_eq!(judge(&swarm(&[1, 2], [&[1, 2], &[1, 2]])), MayStop::Needed(Obstacle::Few(2)));
+    }
+
+    #[test]
+    fn a_replica_that_is_missing_or_refuses_writes_does_not_count() {
+        let healthy = || swarm(&[1, 2, 3], [&[1, 2, 3], &[1, 2, 3]]);
+        let short = |verdict: MayStop| matches!(verdict, MayStop::Needed(Obstacle::Missing(_, _)));
+        let mut dead = healthy();
+        dead.0.members[2].state = MemberState::Dead;
+        dead.1.pop();
+        let text = judge(&dead).text();
+        assert!(text.contains("2 partitions would lose") && text.contains("dead for 1"), "{text}");
+        assert_eq!(judge(&dead).short(), "do not stop a node now: 2 partitions would lose the quorum");
+        let mut damaged = healthy();
+        damaged.1[1].replicas[0].damaged = true;
+        damaged.1[1].replicas[0].has_quorum = false;
+        assert!(short(judge(&damaged)));
+        let mut full = healthy();
+        full.1[1].storage = Some(StorageStatus { full: true, ..StorageStatus::default() });
+        assert!(short(judge(&full)));
+    }
+
+    #[test]
+    fn a_voter_that_could_not_take_over_does_not_count() {
+        let healthy = || swarm(&[1, 2, 3], [&[1, 2, 3], &[1, 2, 3]]);
+        let mut deaf = healthy();
+        deaf.1[2].replicas[0].has_quorum = false;
+        assert!(matches!(judge(&deaf), MayStop::Needed(Obstacle::Missing(1, _))));
+        let mut behind = healthy();
+        behind.1[0].replicas[0].last.0 = 500;
+        behind.1[1].replicas[0].last.0 = 500;
+        assert_eq!(judge(&behind), MayStop::Any(1), "node 3 was asked earlier");
+        behind.1[0].replicas[0].lag = 491;
+        assert_eq!(judge(&behind), MayStop::Needed(Obstacle::Copying(1)));
+        let mut apart = healthy();
+        apart.1[1].links.retain(|other| *other != node(3));
+        let text = judge(&apart).text();
+        assert!(text.contains(&format!("{} and {} have no link", name(node(2)), name(node(3)))), "{text}");
+    }
+
+    #[test]
+    fn a_partition_without_a_quorum_is_the_gravest_reason() {
+        let mut swarm = swarm(&[1, 2, 3], [&[1, 2, 3], &[1, 2]]);
+        for status in &mut swarm.1 {
+            status.replicas[0].has_quorum = false;
+        }
+        assert_eq!(judge(&swarm), MayStop::Needed(Obstacle::NoQuorum(1)));
+    }
+
+    #[test]
+    fn a_node_that_does_not_answer_counts_neither_as_healthy_nor_as_gone() {
+        let mut swarm = swarm(&[1, 2, 3], [&[1, 2, 3], &[1, 2, 3]]);
+        swarm.1.pop();
+        let verdict = judge(&swarm);
+        assert!(matches!(verdict, MayStop::Unknown(_)), "{verdict:?}");
+        assert_eq!(verdict.json()["may_stop"], Value::Null);
+    }
+}

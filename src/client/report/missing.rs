@@ -1,0 +1,171 @@
+//! What helps when voters are missing.
+
+use std::collections::BTreeSet;
+
+use super::layout::Layout;
+use super::rivals::objection;
+use super::units::first_few;
+use super::view::name;
+use roundtable_core::id::NodeId;
+use roundtable_core::membership::MemberState;
+use roundtable_core::wire::{Diagnosis, MemberView, NodeStatus, PartitionStatus, SwarmView};
+
+/// The voters that a node has no link with, in its partitions without a quorum.
+pub fn voters(status: &NodeStatus) -> BTreeSet<NodeId> {
+    let stuck = status.replicas.iter().filter(|replica| !replica.has_quorum);
+    let voters = stuck.flat_map(|replica| replica.voters.iter().copied());
+    voters.filter(|node| *node != status.node && !status.links.contains(node)).collect()
+}
+
+/// The next step without these voters. It never advises to restart a node in memory: that would be a new one.
+pub fn advice(missing: &BTreeSet<NodeId>, layout: &Layout) -> String {
+    let (returning, in_memory): (Vec<_>, Vec<_>) = missing.iter().partition(|node| layout.may_return(**node));
+    match (names(returning).as_str(), names(in_memory).as_str()) {
+        ("", "") => "a new leader is being elected".to_owned(),
+        ("", in_memory) => format!(
+            "{in_memory} kept the data in memory, and can't return from a crash: unless only the network has failed, \
+             `roundtable recover` shows what is left"
+        ),
+        (returning, _) => {
+            format!(
+                "check the network, or start {returning} again; if that is impossible, `roundtable recover` shows what is left"
+            )
+        }
+    }
+}
+
+fn names<'a>(nodes: impl IntoIterator<Item = &'a NodeId, IntoIter: ExactSizeIterator>) -> String {
+    first_few(nodes.into_iter().map(|node| name(*node))).join(", ")
+}
+
+/// What is known while partitions have no quorum.
+#[derive(Debug, Clone, Copy)]
+pub struct QuorumLoss<'a> {
+    pub members: &'a [MemberView],
+    /// The statuses of the nodes that answer.
+    pub statuses: &'a [NodeStatus],
+    pub layout: &'a Layout,
+    pub diagnosis: &'a Diagnosis,
+}
+
+impl QuorumLoss<'_> {
+    /// The voters that are missed. If no replica without a quorum answers, the dead members with data.
+    pub fn missing(&self) -> BTreeSet<NodeId> {
+        if self.statuses.iter().flat_map(|status| &status.replicas).any(|replica| !replica.has_quorum) {
+            return self.statuses.iter().flat_map(voters).collect();
+        }
+        let dead = self.members.iter().filter(|it| it.holds_data() && it.state == MemberState::Dead);
+        dead.map(|member| member.node).collect()
+    }
+
+    /// Whether it helps to start this node.
+    pub fn may_start(&self, node: NodeId) -> bool {
+        self.layout.may_return(node)
+            && !self.is_out(node)
+            && !self.answers(node)
+            && objection(self.diagnosis).is_none()
+    }
+
+    fn is_out(&self, node: NodeId) -> bool {
+        self.diagnosis.expelled.contains(&node)
+            || self.members.iter().any(|member| member.node == node && member.state == MemberState::Left)
+    }
+
+    fn answers(&self, node: NodeId) -> bool {
+        self.statuses.iter().any(|status| status.node == node)
+    }
+
+    /// The cause, and then the steps: first the one that loses nothing.
+    pub fn advice(&self) -> String {
+        if let Some(cause) = objection(self.diagnosis) {
+            return format!("{cause}: don't run `roundtable recover` here");
+        }
+        let (out, missing): (BTreeSet<_>, BTreeSet<_>) =
+            self.missing().into_iter().partition(|node| self.is_out(*node));
+        let (running, silent): (BTreeSet<_>, BTreeSet<_>) =
+            missing.into_iter().partition(|node| self.answers(*node));
+        let damaged = self.statuses.iter().filter(|status| status.replicas.iter().any(|it| it.damaged));
+        let damaged = names(damaged.map(|status| &status.node).collect::<Vec<_>>());
+        if !running.is_empty() {
+            format!(
+                "links are missing between nodes that run: `roundtable doctor` on {} checks the network",
+                names(&running)
+            )
+        } else if !silent.is_empty() {
+            advice(&silent, self.layout)
+        } else if !out.is_empty() {
+            format!(
+                "{} can't return after `expel` or `leave`: `roundtable recover` shows what is left",
+                names(&out)
+            )
+        } else if !damaged.is_empty() {
+            format!(
+                "data is damaged on {damaged}: wait for the rebuild; without one, `roundtable recover` shows what is left"
+            )
+        } else if self.layout.disk_hangs {
+            "the disk of this node hangs: it goes on when the disk answers".to_owned()
+        } else {
+            advice(&silent, self.layout)
+        }
+    }
+}
+
+/// The number of partitions of which these nodes have no majority of sound voters.
+pub fn without_majority(view: &SwarmView, statuses: &[NodeStatus]) -> usize {
+    let replicas =
+        || statuses.iter().flat_map(|status| status.replicas.iter().map(|replica| (status.node, replica)));
+    let sound: BTreeSet<_> = replicas()
+        .filter(|(_, replica)| !replica.damaged)
+        .map(|(node, replica)| (replica.partition, node))
+        .collect();
+    let mut latest: Vec<&PartitionStatus> = replicas().map(|(_, replica)| replica).collect();
+    latest.sort_by_key(|replica| (replica.partition, std::cmp::Reverse((replica.term, replica.applied))));
+    latest.dedup_by_key(|replica| replica.partition);
+    latest.retain(|PartitionStatus { partition, voters, .. }| {
+        voters.iter().filter(|voter| sound.contains(&(*partition, **voter))).count() > voters.len() / 2
+    });
+    NodeStatus::partitions(view.partitions, statuses).len() - latest.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::testing::{member, node, replica, status};
+    use roundtable_core::ring::Host;
+    use roundtable_core::wire::{PartitionStatus, Rival, RivalKind};
+
+    #[test]
+    fn each_outage_is_named_by_its_cause() {
+        let members = [member(1), MemberView { state: MemberState::Dead, ..member(2) }];
+        let stuck = |number| status(number, vec![replica(0, &[1, 2], (9, 1))]);
+        let linked = NodeStatus { links: vec![node(2)], ..stuck(1) };
+        let damaged = status(1, vec![PartitionStatus { damaged: true, ..replica(0, &[1], (9, 1)) }]);
+        let none = Diagnosis::default;
+        let refused = Rival { kind: RivalKind::NewerSecret, host: None, prevails: true };
+        for (statuses, diagnosis, part, advises_start) in [
+            (vec![stuck(1)], none(), "check the network", true),
+            (vec![status(1, Vec::new())], none(), "check the network", true),
+            (vec![stuck(1), stuck(2)], none(), "links are missing", false),
+            (vec![stuck(1)], Diagnosis { expelled: vec![node(2)], ..none() }, "can't return", false),
+            (vec![stuck(1)], Diagnosis { rivals: vec![refused], ..none() }, "newer secret", false),
+            (vec![damaged], none(), "damaged", false),
+            (vec![linked], none(), "being elected", false),
+        ] {
+            let layout = Layout::default();
+            let text =
+                QuorumLoss { members: &members, statuses: &statuses, layout: &layout, diagnosis: &diagnosis }
+                    .advice();
+            assert!(text.contains(part) && text.contains("start") == advises_start, "{part}: {text}");
+        }
+    }
+
+    #[test]
+    fn only_nodes_with_a_disk_are_to_be_started_again() {
+        let hosts = [(node(1), Host { durable: true, ..Host::default() }), (node(2), Host::default())].into();
+        let layout = Layout { hosts, ..Layout::default() };
+        let both = advice(&[node(1), node(2)].into(), &layout);
+        assert!(both.starts_with(&format!("check the network, or start {} again;", name(node(1)))), "{both}");
+        let in_memory = advice(&[node(2)].into(), &layout);
+        assert!(!in_memory.contains("start") && in_memory.contains("roundtable recover"), "{in_memory}");
+    }
+}

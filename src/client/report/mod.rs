@@ -1,0 +1,16 @@
+//! What people and programs read about a swarm: words, numbers with units, and JSON, for `cli` and `http`.
+
+pub mod health;
+pub mod json;
+pub mod layout;
+pub mod location;
+pub mod may_stop;
+pub mod missing;
+pub mod names;
+pub mod plural;
+pub mod rivals;
+mod room;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+pub mod units;
+pub mod view;

@@ -1,0 +1,73 @@
+//! Swarm views and node statuses for tests.
+
+use super::layout::Layout;
+use roundtable_core::id::{NodeId, PartitionId, SwarmId};
+use roundtable_core::membership::MemberState;
+use roundtable_core::wire::{MemberView, MemoryStatus, NodeStatus, PartitionStatus, SwarmState, SwarmView};
+
+pub fn node(number: u8) -> NodeId {
+    NodeId::from_public_key([number; 32])
+}
+
+pub fn member(number: u8) -> MemberView {
+    MemberView {
+        node: node(number),
+        addresses: vec![format!("/ip4/10.0.0.{number}/tcp/7400")],
+        weight: 1,
+        state: MemberState::Alive,
+        since_ms: Some(1_000),
+        draining: false,
+        on_ring: true,
+    }
+}
+
+/// A replica without a quorum in a partition with these voters.
+pub fn replica(partition: u32, voters: &[u8], last: (u64, u64)) -> PartitionStatus {
+    PartitionStatus {
+        partition: PartitionId(partition),
+        leader: None,
+        has_quorum: false,
+        voters: voters.iter().map(|number| node(*number)).collect(),
+        learners: Vec::new(),
+        keys: 10,
+        bytes: 1000,
+        applied: last.0,
+        log_entries: 9,
+        lag: 0,
+        term: last.1,
+        last,
+        damaged: false,
+        too_large_for: Vec::new(),
+    }
+}
+
+/// A node in memory that serves these replicas.
+pub fn status(number: u8, replicas: Vec<PartitionStatus>) -> NodeStatus {
+    NodeStatus {
+        node: node(number),
+        version: "0.1.0".to_owned(),
+        name: "default".to_owned(),
+        state: SwarmState::Created { swarm: SwarmId(7), partitions: 64 },
+        addresses: Vec::new(),
+        uptime_ms: 5_000,
+        links: Vec::new(),
+        leaving: false,
+        replicas,
+        storage: None,
+        memory: MemoryStatus::default(),
+    }
+}
+
+pub fn view(members: u8) -> SwarmView {
+    let mut view = SwarmView {
+        swarm: SwarmId(7),
+        name: "default".to_owned(),
+        partitions: 64,
+        node: node(1),
+        members: (1..=members).map(member).collect(),
+        leaders: vec![None; 64],
+    };
+    let ring = Layout::default().ring(&view).expect("64 partitions");
+    view.leaders = (0..64).map(|number| ring.owner(PartitionId(number))).collect();
+    view
+}

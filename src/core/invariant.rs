@@ -1,0 +1,37 @@
+//! Checks of the invariants that are written at the fields of `replication`, `state_machine` and `storage`.
+//!
+//! A type's `check_invariants` reads all of it. Debug builds panic if that fails, and the simulator reports the seed.
+//! An invariant must hold for any input, also a forged one: only a bug in this program can break it.
+
+/// `Err`: the place and the text of the condition that is false.
+pub type Checked = Result<(), &'static str>;
+
+/// Returns from a check unless all conditions hold.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! ensure {
+    ($($holds:expr),+ $(,)?) => {$(
+        $holds.then_some(()).ok_or(concat!(file!(), ":", line!(), ": ", stringify!($holds)))?;
+    )+};
+}
+pub use ensure;
+
+/// What a check pays for an entry of a table whose bytes are not counted.
+pub(crate) const ENTRY_BYTES: usize = 128;
+/// Checks read this many bytes per step, on average.
+const BYTES_PER_STEP: usize = 4096;
+/// One check reads at most this many bytes: a few milliseconds of a debug build.
+const MAX_BYTES: usize = 256 * 1024;
+
+/// Checks a small structure at each step, a larger one less often, and a large one never.
+#[derive(Debug, Default)]
+pub(crate) struct CheckBudget(usize);
+
+impl CheckBudget {
+    /// Counts a step. Returns whether to check a structure of this size now.
+    pub(crate) fn allows(&mut self, bytes: usize) -> bool {
+        let earned = (self.0 + BYTES_PER_STEP).min(MAX_BYTES);
+        self.0 = if bytes <= earned { 0 } else { earned };
+        bytes <= earned
+    }
+}

@@ -1,0 +1,71 @@
+//! The protocols, the state machine and the storage of Roundtable: all that needs no link to another process.
+//!
+//! This crate uses no other crate of Roundtable, and no libp2p. Its protocols are pure: time and randomness are
+//! arguments, so the simulator runs the real code.
+//!
+//! **Don't depend on it.** It shows nothing and promises nothing. Use `roundtable`, or `roundtable-node` or
+//! `roundtable-client` for a smaller build.
+
+#![forbid(unsafe_code)]
+
+#[cfg(not(unix))]
+compile_error!("Roundtable needs Linux or macOS: on Windows, build and run it in WSL");
+
+// The crate `roundtable` exports these. `cfg_attr` keeps `missing_docs` at work in them.
+#[cfg_attr(doc, doc(hidden))]
+pub mod access;
+#[cfg_attr(doc, doc(hidden))]
+pub mod codec;
+#[cfg_attr(doc, doc(hidden))]
+pub mod compute;
+#[cfg_attr(doc, doc(hidden))]
+pub mod dataset;
+#[cfg_attr(doc, doc(hidden))]
+pub mod hidden;
+#[cfg_attr(doc, doc(hidden))]
+pub mod id;
+#[cfg_attr(doc, doc(hidden))]
+pub mod membership;
+#[cfg_attr(doc, doc(hidden))]
+pub mod replication;
+#[cfg_attr(doc, doc(hidden))]
+pub mod ring;
+#[cfg_attr(doc, doc(hidden))]
+pub mod sort;
+#[cfg_attr(doc, doc(hidden))]
+pub mod state_machine;
+#[cfg_attr(doc, doc(hidden))]
+pub mod storage;
+#[cfg_attr(doc, doc(hidden))]
+pub mod tcp;
+#[cfg_attr(doc, doc(hidden))]
+pub mod time;
+#[cfg_attr(doc, doc(hidden))]
+pub mod wire;
+
+// Only the crates of the workspace use these.
+#[doc(hidden)]
+pub mod future;
+#[doc(hidden)]
+pub mod invariant;
+#[doc(hidden)]
+pub mod level;
+#[doc(hidden)]
+pub mod log;
+#[doc(hidden)]
+pub mod mutation;
+#[doc(hidden)]
+pub mod pace;
+#[doc(hidden)]
+pub mod private;
+#[doc(hidden)]
+pub mod request_map;
+#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)]
+pub mod seeds;
+#[doc(hidden)]
+pub mod sync;
+#[doc(hidden)]
+pub mod table;
+#[doc(hidden)]
+pub mod text;

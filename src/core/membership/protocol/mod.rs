@@ -1,0 +1,674 @@
+//! The membership state machine.
+
+mod exchange;
+mod listening;
+mod sparse;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
+use std::mem::discriminant;
+use std::num::{NonZeroU8, NonZeroUsize};
+use std::time::Duration;
+
+use foca::{Foca, NoCustomBroadcast, Notification, PeriodicParams, Runtime, Timer};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use super::identity::{self, Fingerprint, Gossip, Identity, PacketCodec};
+use super::{Change, Me, Member, MemberState, MembershipConfig, MembershipError, Output};
+use crate::codec;
+use crate::id::NodeId;
+use crate::mutation::{Mutation, planted};
+use crate::time::Timestamp;
+use exchange::{MAX_COMPARISONS, MAX_OFFERS};
+use listening::Listening;
+use sparse::Sparse;
+pub use sparse::{SMALL_SWARM, neighbours};
+
+/// Maximum length of a gossip message, in bytes.
+pub const MAX_GOSSIP_BYTES: usize = 1024 * 1024;
+
+/// Maximum number of known members in any state. A message that would exceed it is refused.
+pub const MAX_MEMBERS: usize = 8192;
+
+/// Maximum number of remembered dead and left members. Beyond it, those next to expire are forgotten first.
+pub const MAX_DEPARTED: usize = 1024;
+
+/// A member without data is forgotten this soon: a test suite starts thousands, and if late gossip revives one, no replica
+/// moves.
+const REMEMBER_WITHOUT_DATA: Duration = Duration::from_secs(20);
+
+/// First byte of every gossip message.
+const GOSSIP_VERSION: u8 = 1;
+
+/// Maximum length of a SWIM packet, in bytes: a header and a few dozen members.
+const MAX_PACKET_BYTES: NonZeroUsize = NonZeroUsize::new(16 * 1024).expect("not zero");
+
+/// Number of members asked to probe one that did not answer, and number of members that get each round of gossip.
+const FANOUT: NonZeroUsize = NonZeroUsize::new(3).expect("not zero");
+
+/// How often a node repeats a change: enough for a few thousand members.
+const MAX_TRANSMISSIONS: NonZeroU8 = NonZeroU8::new(12).expect("not zero");
+
+/// The members of the swarm, as this node knows them.
+///
+/// Inputs: [`handle_message`](Self::handle_message), [`link_up`](Self::link_up),
+/// [`link_down`](Self::link_down), [`update_me`](Self::update_me), [`leave`](Self::leave), and
+/// [`handle_deadline`](Self::handle_deadline) at [`next_deadline`](Self::next_deadline). After each input, drain
+/// [`poll_output`](Self::poll_output). Result: [`members`](Self::members).
+pub struct Membership {
+    foca: Foca<Identity, PacketCodec, StdRng, NoCustomBroadcast>,
+    effects: Effects,
+    config: MembershipConfig,
+    rng: StdRng,
+    me: NodeId,
+    /// Includes this node. Invariant: each of foca's members is here, with the same incarnation. After each deadline,
+    /// at most `MAX_DEPARTED` are departed.
+    records: BTreeMap<NodeId, Record>,
+    // Invariant: the sum of Fingerprint::of over all records.
+    fingerprint: Fingerprint,
+    links: BTreeSet<NodeId>,
+    /// Nodes that may know other members than this one, and how often to compare the lists again.
+    differing: BTreeMap<NodeId, u8>,
+    /// How many lists may still be offered in this announce period.
+    offers: usize,
+    /// Members whose link broke, and when to suspect them if it is not restored.
+    lost: BTreeMap<NodeId, Timestamp>,
+    /// Members suspected for a broken link: when to declare them dead, and their incarnation and refutation then.
+    suspected: BTreeMap<NodeId, (Timestamp, u64, u16)>,
+    /// foca's timers, in order. The number distinguishes equal times.
+    timers: BTreeMap<(Timestamp, u64), Timer<Identity>>,
+    timers_set: u64,
+    next_announce: Timestamp,
+    next_exchange: Timestamp,
+    may_be_sparse: bool,
+    /// `None`: the swarm is small.
+    sparse: Option<Sparse>,
+    /// `None`: the node is a member.
+    listening: Option<Listening>,
+    /// Before this time, the node neither suspects a member for its link nor declares it dead.
+    accuses_from: Timestamp,
+    /// Before this time, it starts no probe.
+    probes_from: Timestamp,
+    outputs: VecDeque<Output>,
+}
+
+#[derive(Debug)]
+struct Record {
+    member: Member,
+    /// When to forget a departed member; `NEVER` while it is present.
+    forget_at: Timestamp,
+}
+
+/// foca's output.
+#[derive(Debug, Default)]
+struct Effects {
+    packets: Vec<(NodeId, Vec<u8>)>,
+    timers: Vec<(Duration, Timer<Identity>)>,
+}
+
+impl Runtime<Identity> for Effects {
+    /// Unused: foca's notifications don't include suspicion, so `update_records` compares the members instead.
+    fn notify(&mut self, _: Notification<'_, Identity>) {}
+
+    fn send_to(&mut self, to: Identity, data: &[u8]) {
+        self.packets.push((to.node, data.to_vec()));
+    }
+
+    fn submit_after(&mut self, event: Timer<Identity>, after: Duration) {
+        self.timers.push((after, event));
+    }
+}
+
+impl Membership {
+    /// Creates a swarm with only this node. `incarnation` must be higher than in all earlier runs of this node; 1 for a
+    /// new node.
+    pub fn new(me: Me, incarnation: u64, config: MembershipConfig, mut rng: StdRng, now: Timestamp) -> Self {
+        let identity = Identity::new(me, incarnation);
+        let mut this = Self {
+            me: identity.node,
+            foca: Foca::new(identity, swim_config(&config), StdRng::from_rng(&mut rng), PacketCodec),
+            effects: Effects::default(),
+            rng,
+            records: BTreeMap::new(),
+            fingerprint: Fingerprint::default(),
+            links: BTreeSet::new(),
+            differing: BTreeMap::new(),
+            offers: MAX_OFFERS,
+            lost: BTreeMap::new(),
+            suspected: BTreeMap::new(),
+            timers: BTreeMap::new(),
+            timers_set: 0,
+            next_announce: now + config.announce_period,
+            next_exchange: now + config.exchange_period,
+            may_be_sparse: false,
+            sparse: None,
+            listening: None,
+            accuses_from: now,
+            probes_from: now,
+            outputs: VecDeque::new(),
+            config,
+        };
+        this.settle(&BTreeMap::new(), now);
+        this
+    }
+
+    /// This node.
+    pub fn me(&self) -> NodeId {
+        self.me
+    }
+
+    /// All known members by node, including this node and those that left or died recently.
+    pub fn members(&self) -> impl Iterator<Item = &Member> {
+        self.records.values().map(|record| &record.member)
+    }
+
+    /// A member, if it is known.
+    pub fn member(&self, node: NodeId) -> Option<&Member> {
+        self.records.get(&node).map(|record| &record.member)
+    }
+
+    /// The next output; `None`: nothing to do until the next input.
+    pub fn poll_output(&mut self) -> Option<Output> {
+        self.outputs.pop_front()
+    }
+
+    /// The latest time for the next call of [`handle_deadline`](Self::handle_deadline).
+    pub fn next_deadline(&self) -> Timestamp {
+        if self.has_left() {
+            return Timestamp::NEVER;
+        }
+        // A round of gossip without changes would only wake the node, so it waits for the next timer.
+        let quiet = self.foca.updates_backlog() == 0;
+        let timers =
+            self.timers.iter().filter(|(_, timer)| !(quiet && matches!(timer, Timer::PeriodicGossip(_))));
+        let swim = timers.map(|((at, _), timer)| self.due(*at, timer)).min().unwrap_or(Timestamp::NEVER);
+        let links = self.next_accusation().max(self.accuses_from);
+        let news = self.sparse.as_ref().map_or(Timestamp::NEVER, Sparse::next_deadline);
+        swim.min(links).min(news).min(self.next_announce).min(self.next_exchange)
+    }
+
+    /// When the next member becomes suspect or dead because of its link.
+    fn next_accusation(&self) -> Timestamp {
+        let suspected = self.suspected.values().map(|(at, _, _)| *at);
+        self.lost.values().copied().chain(suspected).min().unwrap_or(Timestamp::NEVER)
+    }
+
+    /// When a timer of foca runs that is set for `at`. Those that choose members at random need links with all.
+    fn due(&self, at: Timestamp, timer: &Timer<Identity>) -> Timestamp {
+        match timer {
+            _ if self.is_listening() => Timestamp::NEVER,
+            Timer::ProbeRandomMember(_) | Timer::PeriodicGossip(_) if self.sparse.is_some() => {
+                Timestamp::NEVER
+            }
+            Timer::ProbeRandomMember(_) => at.max(self.probes_from),
+            _ => at,
+        }
+    }
+
+    /// Handles a new link to `node`, a member of our swarm or one that is joining, but not a client. Introduces this
+    /// node to it, and repeats that every second until it is known as alive.
+    pub fn link_up(&mut self, node: NodeId) {
+        if node == self.me {
+            return;
+        }
+        self.links.insert(node);
+        self.lost.remove(&node);
+        if self.sparse.is_some() {
+            self.suspected.remove(&node);
+        }
+        self.differing.insert(node, MAX_COMPARISONS);
+        self.compare(node, false);
+    }
+
+    /// Handles a broken link. `node` becomes suspect unless the link is soon restored: so all peers notice a crash
+    /// before the first probe fails. If it is alive, it refutes the suspicion through other members.
+    pub fn link_down(&mut self, node: NodeId, now: Timestamp) {
+        self.links.remove(&node);
+        self.differing.remove(&node);
+        let suspect_at = match &mut self.sparse {
+            Some(sparse) if !planted(Mutation::IdleCloseIsBreak) => sparse.lose(node, now),
+            _ => Some(now + self.config.probe_rtt),
+        };
+        if let Some(at) = suspect_at.filter(|_| self.is_present(node) && node != self.me) {
+            self.lost.entry(node).or_insert(at);
+        }
+    }
+
+    /// Announces new data about this node to all members.
+    pub fn update_me(&mut self, addresses: Vec<String>, draining: bool, now: Timestamp) {
+        let addresses = identity::bounded(addresses);
+        let me = self.foca.identity();
+        if self.has_left() || (&me.addresses, me.draining) == (&addresses, draining) {
+            return;
+        }
+        let incarnation = me.incarnation.saturating_add(1);
+        let me = Identity { incarnation, addresses, draining, ..me.clone() };
+        self.become_identity(me);
+        self.settle(&BTreeMap::new(), now);
+    }
+
+    /// Announces to all members that this node leaves; it no longer takes part. Call it when all data is handed over,
+    /// and leave the messages time to be sent before you close the links.
+    pub fn leave(&mut self, now: Timestamp) {
+        if self.has_left() {
+            return;
+        }
+        let me = self.foca.identity();
+        let incarnation = me.incarnation.saturating_add(1);
+        self.become_identity(Identity { incarnation, left: true, ..me.clone() });
+        let result = self.foca.leave_cluster(&mut self.effects);
+        log_refused("leave", result);
+        // `settle` sends each new identity to the linked nodes.
+        let unlinked: Vec<NodeId> = self.others_present().filter(|node| !self.links.contains(node)).collect();
+        for node in unlinked {
+            self.send_exchange(node, &[self.entry_of_me()], false);
+        }
+        self.settle(&BTreeMap::new(), now);
+        self.timers.clear();
+    }
+
+    /// Handles a message from `from`.
+    ///
+    /// # Errors
+    /// If it is refused; see [`MembershipError`]. A correct member of the same version never causes an error.
+    pub fn handle_message(
+        &mut self,
+        from: NodeId,
+        bytes: &[u8],
+        now: Timestamp,
+    ) -> Result<(), MembershipError> {
+        if bytes.len() > MAX_GOSSIP_BYTES {
+            return Err(MembershipError::TooLong);
+        }
+        let Some((&GOSSIP_VERSION, body)) = bytes.split_first() else {
+            return Err(MembershipError::Version);
+        };
+        if from == self.me {
+            return Err(MembershipError::NotTheSender { claimed: self.me, from });
+        }
+        let gossip: Gossip = codec::decode(body)?;
+        gossip.check_bounds()?;
+        match gossip {
+            Gossip::Swim(packet) => self.handle_packet(from, &packet, now),
+            Gossip::Exchange { entries, reply } => self.handle_exchange(from, &entries, reply, now),
+            Gossip::Comparison { sender, others, reply } => {
+                self.handle_comparison(from, &sender, others, reply, now)
+            }
+        }
+    }
+
+    /// Handles everything that is due.
+    pub fn handle_deadline(&mut self, now: Timestamp) {
+        if self.has_left() {
+            return;
+        }
+        self.notice_lateness(now);
+        while let Some(timer) = self.take_due_timer(now) {
+            let result = self.foca.handle_timer(timer, &mut self.effects);
+            log_refused("timer", result);
+            // Timers set by this one must run after those that are already due.
+            self.settle(&BTreeMap::new(), now);
+        }
+        if self.accuses_from <= now {
+            self.suspect_lost(now);
+        }
+        if self.next_announce <= now {
+            self.next_announce = now + self.config.announce_period;
+            self.forget_departed(now);
+            self.offers = MAX_OFFERS;
+            let unknown = self.links.iter().copied().filter(|node| !self.is_present(*node));
+            let neighbours: BTreeSet<NodeId> = unknown.chain(self.differing.keys().copied()).collect();
+            self.differing.retain(|_, comparisons| {
+                *comparisons -= 1;
+                *comparisons > 0
+            });
+            for node in neighbours {
+                self.compare(node, true);
+            }
+            if self.sparse.is_none() {
+                self.notify_suspects(now);
+            } else {
+                self.repeat_overdue_suspicions(now);
+            }
+        }
+        if self.next_exchange <= now {
+            self.next_exchange = now + self.config.exchange_period;
+            let present: Vec<NodeId> =
+                if self.sparse.is_some() { self.listeners() } else { self.others_present().collect() };
+            if !present.is_empty() {
+                let chosen = present[self.rng.random_range(0..present.len())];
+                self.compare(chosen, true);
+            }
+        }
+        if self.sparse.is_none() {
+            self.settle(&BTreeMap::new(), now);
+        }
+        self.tell_news_if_due(now);
+    }
+
+    fn take_due_timer(&mut self, now: Timestamp) -> Option<Timer<Identity>> {
+        let (key, _) = self.timers.iter().find(|((at, _), timer)| self.due(*at, timer) <= now)?;
+        self.timers.remove(&{ *key })
+    }
+
+    /// Suspects members whose link was not restored, and declares those dead that did not refute it. foca does the same
+    /// for members that don't answer its probes, but has no function to start it.
+    fn suspect_lost(&mut self, now: Timestamp) {
+        let due: Vec<NodeId> =
+            self.lost.iter().filter(|(_, at)| **at <= now).map(|(node, _)| *node).collect();
+        for node in due {
+            match self.sparse.as_ref().and_then(|sparse| sparse.accuse_again_at(node, now)) {
+                Some(again) => self.lost.insert(node, again),
+                None => self.lost.remove(&node),
+            };
+            let member = self.foca.iter_members().find(|member| member.id().node == node);
+            if let Some((identity, refutation)) =
+                member.map(|member| (member.id().clone(), member.incarnation()))
+            {
+                let notice = (now + self.config.suspect_after, identity.incarnation, refutation);
+                self.suspected.insert(node, notice);
+                self.apply_update(foca::Member::new(identity, refutation, foca::State::Suspect), now);
+            }
+        }
+        let due: Vec<NodeId> =
+            self.suspected.iter().filter(|(_, (at, _, _))| *at <= now).map(|(node, _)| *node).collect();
+        for node in due {
+            let Some((_, incarnation, refutation)) = self.suspected.remove(&node) else {
+                continue;
+            };
+            let unrefuted = self.foca.iter_members().find(|member| {
+                *member.id() == Identity::named(node, incarnation)
+                    && member.incarnation() == refutation
+                    && member.state() == foca::State::Suspect
+            });
+            if let Some(identity) = unrefuted.map(|member| member.id().clone()) {
+                self.apply_update(foca::Member::new(identity, refutation, foca::State::Down), now);
+            }
+        }
+    }
+
+    /// Tells suspect members, so that they can refute it: gossip may not reach them, and foca waits only for its own
+    /// suspicions. The answer to the announcement has the refutation.
+    fn notify_suspects(&mut self, now: Timestamp) {
+        let suspects: Vec<foca::Member<Identity>> = self
+            .foca
+            .iter_members()
+            .filter(|member| member.state() == foca::State::Suspect)
+            .cloned()
+            .collect();
+        for suspect in suspects {
+            let entry = self.entry_of(&suspect, now);
+            self.send_exchange(suspect.id().node, &[entry], false);
+            let result = self.foca.announce(suspect.id().clone(), &mut self.effects);
+            log_refused("notify suspects", result);
+        }
+    }
+
+    fn apply_update(&mut self, update: foca::Member<Identity>, now: Timestamp) {
+        let result = self.foca.apply_many(std::iter::once(update), self.sparse.is_none(), &mut self.effects);
+        log_refused("link", result);
+        self.settle(&BTreeMap::new(), now);
+    }
+
+    fn handle_packet(&mut self, from: NodeId, packet: &[u8], now: Timestamp) -> Result<(), MembershipError> {
+        let packet_read = identity::inspect(packet)?;
+        let claimed = packet_read.sender.node;
+        if claimed != from {
+            return Err(MembershipError::NotTheSender { claimed, from });
+        }
+        self.check_member_limit(&packet_read.named)?;
+        if self.has_left() {
+            return Ok(());
+        }
+        if packet_read.addressed_to > self.foca.identity().incarnation {
+            self.outbid(packet_read.addressed_to);
+        }
+        self.outbid_rumours(&packet_read.named);
+        let result = self.foca.handle_data(packet, &mut self.effects);
+        self.settle(&BTreeMap::new(), now);
+        result.map_err(|error| MembershipError::Protocol(error.to_string()))
+    }
+
+    /// Refuses a message if its new members would exceed the limit.
+    fn check_member_limit(&self, named: &[Identity]) -> Result<(), MembershipError> {
+        let nodes = named.iter().map(|identity| identity.node);
+        let new: BTreeSet<NodeId> = nodes.filter(|node| !self.records.contains_key(node)).collect();
+        if self.records.len() + new.len() > MAX_MEMBERS {
+            return Err(MembershipError::TooManyMembers);
+        }
+        Ok(())
+    }
+
+    fn has_left(&self) -> bool {
+        self.foca.identity().left
+    }
+
+    fn is_present(&self, node: NodeId) -> bool {
+        self.member(node).is_some_and(|member| member.state.is_present())
+    }
+
+    fn others_present(&self) -> impl Iterator<Item = NodeId> {
+        self.members()
+            .filter(|member| member.state.is_present() && member.node != self.me)
+            .map(|member| member.node)
+    }
+
+    /// Gives this node a new identity and continues with it.
+    fn become_identity(&mut self, me: Identity) {
+        let result = self.foca.change_identity(me, &mut self.effects);
+        log_refused("change of identity", result);
+    }
+
+    fn send(&mut self, to: NodeId, gossip: &Gossip) {
+        if !self.is_listening() {
+            self.transmit(to, gossip);
+        }
+    }
+
+    fn transmit(&mut self, to: NodeId, gossip: &Gossip) {
+        let mut bytes = vec![GOSSIP_VERSION];
+        bytes.extend(codec::encode(gossip));
+        debug_assert!(bytes.len() <= MAX_GOSSIP_BYTES);
+        self.outputs.push_back(Output::Send { to, bytes });
+    }
+
+    /// Call after each input to foca: sends its packets, stores its timers and updates our records. `forget_at` says
+    /// when to forget members that the input may have reported as departed.
+    fn settle(&mut self, forget_at: &BTreeMap<NodeId, Timestamp>, now: Timestamp) {
+        self.drop_rumours();
+        let known = self.member(self.me).map(|member| member.incarnation);
+        if known != Some(self.foca.identity().incarnation) {
+            // foca would wait for a message to its new identity before it probes again. This call makes it continue
+            // with the members that it knows.
+            let result = self.foca.apply_many(std::iter::empty(), false, &mut self.effects);
+            log_refused("new identity", result);
+            for node in self.links.clone() {
+                self.send_exchange(node, &[self.entry_of_me()], false);
+            }
+        }
+        for (to, packet) in std::mem::take(&mut self.effects.packets) {
+            self.send(to, &Gossip::Swim(packet));
+        }
+        for (after, timer) in std::mem::take(&mut self.effects.timers) {
+            if self.due(now, &timer) == Timestamp::NEVER {
+                // It replaces that of an earlier identity, which would wait for ever.
+                self.timers.retain(|_, earlier| discriminant(earlier) != discriminant(&timer));
+            }
+            self.timers.insert((now + after, self.timers_set), timer);
+            self.timers_set += 1;
+        }
+        let before = self.fingerprint;
+        self.update_records(forget_at, now);
+        if self.fingerprint != before {
+            self.choose_neighbours(now);
+        }
+        self.drop_backlog();
+        self.tell_news_if_due(now);
+    }
+
+    /// Other members may know an incarnation of this node that is higher than ours, or equal with other data: from an
+    /// earlier run, or a lie. It would win over ours everywhere, so take a higher one.
+    fn outbid_rumours(&mut self, named: &[Identity]) {
+        let node = self.me;
+        for rumour in named.iter().filter(|identity| identity.node == node) {
+            let me = self.foca.identity();
+            let above = rumour.incarnation > me.incarnation;
+            if above || (rumour == me && !rumour.has_same_data(me)) {
+                self.outbid(rumour.incarnation);
+            }
+        }
+    }
+
+    fn outbid(&mut self, incarnation: u64) {
+        let incarnation = incarnation.saturating_add(1);
+        self.become_identity(Identity { incarnation, ..self.foca.identity().clone() });
+    }
+
+    /// Removes entries about this node from foca, which takes them for members.
+    fn drop_rumours(&mut self) {
+        let rumours: Vec<Identity> = self
+            .foca
+            .iter_membership_state()
+            .filter(|member| member.id().node == self.me)
+            .map(|member| member.id().clone())
+            .collect();
+        for rumour in rumours {
+            let result = self.foca.handle_timer(Timer::RemoveDown(rumour), &mut self.effects);
+            log_refused("rumour", result);
+        }
+    }
+
+    /// Updates our records from foca's members, and reports the changes.
+    fn update_records(&mut self, forget_at: &BTreeMap<NodeId, Timestamp>, now: Timestamp) {
+        let me = self.foca.identity();
+        let mine = (me, if me.left { MemberState::Left } else { MemberState::Alive });
+        let others =
+            self.foca.iter_membership_state().filter(|member| member.id().node != self.me).map(|member| {
+                let state = match member.state() {
+                    _ if member.id().left => MemberState::Left,
+                    foca::State::Alive => MemberState::Alive,
+                    foca::State::Suspect => MemberState::Suspect,
+                    foca::State::Down => MemberState::Dead,
+                };
+                (member.id(), state)
+            });
+        for (identity, state) in std::iter::once(mine).chain(others) {
+            let record = self.records.get_mut(&identity.node);
+            let before = record.as_ref().map(|record| record.member.state);
+            if let Some(record) = record
+                && record.member.incarnation == identity.incarnation
+                && before == Some(state)
+            {
+                continue;
+            }
+            let previous = self.records.get(&identity.node).map(|record| &record.member);
+            let member = Member {
+                node: identity.node,
+                incarnation: identity.incarnation,
+                addresses: identity.addresses.clone(),
+                weight: identity.weight,
+                draining: identity.draining,
+                state,
+                since: previous.filter(|member| member.state == state).map_or(now, |member| member.since),
+            };
+            let has_same_data = previous.is_some_and(|previous| {
+                (&previous.addresses, previous.weight, previous.draining, previous.state)
+                    == (&member.addresses, member.weight, member.draining, member.state)
+            });
+            let was_departed = before.is_some_and(|state| !state.is_present());
+            let forget_at = match self.records.get(&identity.node) {
+                _ if state.is_present() => Timestamp::NEVER,
+                Some(record) if was_departed => record.forget_at,
+                _ => forget_at.get(&identity.node).copied().unwrap_or(now + self.remembers(identity)),
+            };
+            // For a member that departed before we heard of it, `forget_at` tells when that was.
+            let member = match before {
+                None if !state.is_present() => {
+                    Member { since: forget_at - self.remembers(identity), ..member }
+                }
+                _ => member,
+            };
+            if !has_same_data {
+                self.outputs.push_back(Output::Changed(Change { member: member.clone(), before }));
+            }
+            if let Some(previous) = previous {
+                self.fingerprint.remove(Fingerprint::of(previous));
+            }
+            self.fingerprint.add(Fingerprint::of(&member));
+            if let Some(sparse) = &mut self.sparse {
+                sparse.note(identity.node);
+            }
+            self.records.insert(identity.node, Record { member, forget_at });
+        }
+    }
+
+    /// How long a member is remembered after it has died or left.
+    fn remembers(&self, member: &Identity) -> Duration {
+        let most = if member.weight == 0 { REMEMBER_WITHOUT_DATA } else { Duration::MAX };
+        self.config.remember_departed.min(most)
+    }
+
+    /// Forgets departed members that have expired, and the next ones if there are too many.
+    fn forget_departed(&mut self, now: Timestamp) {
+        let mut departed: Vec<(Timestamp, NodeId)> = self
+            .records
+            .iter()
+            .filter(|(_, record)| record.forget_at < Timestamp::NEVER)
+            .map(|(node, record)| (record.forget_at, *node))
+            .collect();
+        departed.sort_unstable();
+        let surplus = departed.len().saturating_sub(MAX_DEPARTED);
+        for (index, (forget_at, node)) in departed.into_iter().enumerate() {
+            if index >= surplus && forget_at > now {
+                break;
+            }
+            if let Some(record) = self.records.remove(&node) {
+                self.fingerprint.remove(Fingerprint::of(&record.member));
+                self.outputs.push_back(Output::Forgotten { node });
+                let timer = Timer::RemoveDown(Identity::named(node, record.member.incarnation));
+                let result = self.foca.handle_timer(timer, &mut self.effects);
+                log_refused("forgetting", result);
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Membership {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Membership")
+            .field("me", &self.me)
+            .field("records", &self.records)
+            .field("links", &self.links)
+            .finish_non_exhaustive()
+    }
+}
+
+fn swim_config(config: &MembershipConfig) -> foca::Config {
+    foca::Config {
+        probe_period: config.probe_period,
+        probe_rtt: config.probe_rtt,
+        num_indirect_probes: FANOUT,
+        max_transmissions: MAX_TRANSMISSIONS,
+        suspect_to_down_after: config.suspect_after,
+        // `forget_departed` does that.
+        remove_down_after: None,
+        max_packet_size: MAX_PACKET_BYTES,
+        notify_down_members: true,
+        // Our exchanges do that.
+        periodic_announce: None,
+        periodic_announce_to_down_members: None,
+        periodic_gossip: Some(PeriodicParams { frequency: config.gossip_period, num_members: FANOUT }),
+    }
+}
+
+fn as_millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Logs an error of foca on our own inputs. Such an error doesn't stop foca, and the next exchange repairs it.
+fn log_refused(what: &str, result: Result<(), foca::Error>) {
+    if let Err(error) = result {
+        crate::log::warn!(%error, "membership: {what}");
+    }
+}

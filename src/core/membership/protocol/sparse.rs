@@ -1,0 +1,256 @@
+//! Gossip in a large swarm, where a member is linked with few others.
+//!
+//! **Problem.** SWIM probes and gossips at random, so it needs a link with every member.
+//!
+//! **Method.** As in Rapid (L. Suresh et al., "Stable and Consistent Membership at Scale with Rapid", 2018), the
+//! members form several cycles, each in another order. A member's *neighbours* are next to it in a cycle. That relation
+//! is mutual, a join changes few of its pairs, and any two members are a few steps apart. Neighbours keep a link, whose
+//! heartbeats take the place of probes. Each member passes every change on to its neighbours, once.
+//!
+//! Only a neighbour without a link is accused, so other links may close at any time. A node that runs late accuses no
+//! member for a while: the others have probably closed their links because of its own silence.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::{Effects, Membership};
+use crate::id::NodeId;
+use crate::membership::identity::{Entry, Standing};
+use crate::membership::{Member, MemberState};
+use crate::time::Timestamp;
+
+/// Up to this many present members, each is linked with all others.
+#[doc(hidden)]
+pub const SMALL_SWARM: usize = 16;
+/// The number of cycles. Each orders the members by another quarter of their public keys.
+const CYCLES: usize = 4;
+/// Least time between two messages with changes.
+const NEWS_INTERVAL: Duration = Duration::from_millis(100);
+/// Time to restore the link with a neighbour.
+const RELINK_LIMIT: Duration = Duration::from_millis(1500);
+/// Time to link with a new neighbour, or with all members when the swarm has become small.
+const LINK_LIMIT: Duration = Duration::from_secs(10);
+/// A neighbour that lives but cannot be linked is accused at growing intervals, up to this one.
+const MAX_ACCUSATION_INTERVAL: Duration = Duration::from_secs(600);
+/// A node that handles a deadline this late is short of CPU.
+const LATE: Duration = Duration::from_millis(250);
+/// A node that is short of CPU accuses no member for this long.
+const ACCUSATION_PAUSE: Duration = Duration::from_secs(5);
+/// A node that is always late postpones an accusation by this much at most.
+const MAX_ACCUSATION_PAUSE: Duration = Duration::from_secs(30);
+
+/// The state of gossip in a large swarm.
+#[derive(Debug, Default)]
+pub(super) struct Sparse {
+    /// The neighbours among the present members, each with the last time at which it was linked or new.
+    neighbours: BTreeMap<NodeId, Timestamp>,
+    /// Members whose change is still to be passed on.
+    news: BTreeSet<NodeId>,
+    next_news: Timestamp,
+}
+
+impl Sparse {
+    pub(super) fn note(&mut self, changed: NodeId) {
+        self.news.insert(changed);
+    }
+
+    pub(super) fn next_deadline(&self) -> Timestamp {
+        if self.news.is_empty() { Timestamp::NEVER } else { self.next_news }
+    }
+
+    /// A link broke. Returns when to suspect that node, if it is a neighbour.
+    pub(super) fn lose(&mut self, node: NodeId, now: Timestamp) -> Option<Timestamp> {
+        *self.neighbours.get_mut(&node)? = now;
+        Some(now + RELINK_LIMIT)
+    }
+
+    /// When to suspect a neighbour again, if it refutes this suspicion and still has no link.
+    pub(super) fn accuse_again_at(&self, node: NodeId, now: Timestamp) -> Option<Timestamp> {
+        Some(now + now.since(*self.neighbours.get(&node)?).clamp(LINK_LIMIT, MAX_ACCUSATION_INTERVAL))
+    }
+}
+
+/// The members that are next to `node` in a cycle.
+#[doc(hidden)]
+pub fn neighbours(node: NodeId, members: impl Iterator<Item = NodeId>) -> BTreeSet<NodeId> {
+    let places = |node: NodeId| -> [u64; CYCLES] {
+        let key = node.public_key();
+        std::array::from_fn(|cycle| u64::from_be_bytes(key.as_chunks().0[cycle]))
+    };
+    let own = places(node);
+    let mut nearest = [[None; 2]; CYCLES];
+    for member in members.filter(|member| *member != node) {
+        for ((place, own), nearest) in places(member).into_iter().zip(own).zip(&mut nearest) {
+            for (distance, best) in
+                [place.wrapping_sub(own), own.wrapping_sub(place)].into_iter().zip(nearest)
+            {
+                if best.is_none_or(|best| (distance, member) < best) {
+                    *best = Some((distance, member));
+                }
+            }
+        }
+    }
+    nearest.into_iter().flatten().flatten().map(|(_, member)| member).collect()
+}
+
+impl Membership {
+    /// Allows sparse gossip. Call it once the programs of all members support that.
+    #[doc(hidden)]
+    pub fn allow_sparse(&mut self, now: Timestamp) {
+        self.may_be_sparse = true;
+        self.choose_neighbours(now);
+        self.drop_backlog();
+    }
+
+    /// The members whose links this node watches. `None`: the swarm is small, so it watches all members.
+    #[doc(hidden)]
+    pub fn neighbours(&self) -> Option<impl Iterator<Item = NodeId>> {
+        Some(self.sparse.as_ref()?.neighbours.keys().copied())
+    }
+
+    /// The linked nodes that get this node's news: its neighbours, and others in place of those without a link.
+    #[doc(hidden)]
+    pub fn listeners(&self) -> Vec<NodeId> {
+        let Some(sparse) = &self.sparse else { return Vec::new() };
+        let (near, others): (Vec<_>, Vec<_>) =
+            self.links.iter().partition(|node| sparse.neighbours.contains_key(node));
+        near.into_iter().chain(others).take(sparse.neighbours.len()).collect()
+    }
+
+    /// Chooses the neighbours anew. Call it when members have changed.
+    pub(super) fn choose_neighbours(&mut self, now: Timestamp) {
+        if !self.may_be_sparse || self.others_present().count() < SMALL_SWARM {
+            if self.sparse.is_some() {
+                self.tell_news(now);
+                self.sparse = None;
+                self.probes_from = now + LINK_LIMIT;
+            }
+            return;
+        }
+        let chosen = neighbours(self.me, self.others_present());
+        let sparse = self.sparse.get_or_insert_default();
+        sparse.neighbours.retain(|node, _| chosen.contains(node));
+        self.lost.retain(|node, _| chosen.contains(node));
+        for node in chosen {
+            sparse.neighbours.entry(node).or_insert(now);
+            if !self.links.contains(&node) {
+                self.lost.entry(node).or_insert(now + LINK_LIMIT);
+            }
+        }
+    }
+
+    /// In a large swarm, empties foca's queue of changes to gossip. Nothing sends or updates it there, so when the swarm
+    /// is small again, it would revive members that are forgotten by then.
+    pub(super) fn drop_backlog(&mut self) {
+        let mut unsent = Effects::default();
+        while self.sparse.is_some() && self.foca.updates_backlog() > 0 {
+            if self.foca.gossip(&mut unsent).is_err() || unsent.packets.drain(..).len() == 0 {
+                break;
+            }
+        }
+    }
+
+    /// Postpones all accusations if this node runs late.
+    pub(super) fn notice_lateness(&mut self, now: Timestamp) {
+        if self.sparse.is_some() && !self.is_listening() && now.since(self.next_deadline()) >= LATE {
+            let limit = self.next_accusation().min(now) + MAX_ACCUSATION_PAUSE;
+            self.accuses_from = limit.min(now + ACCUSATION_PAUSE);
+        }
+    }
+
+    /// Passes changes on, at most once per [`NEWS_INTERVAL`].
+    pub(super) fn tell_news_if_due(&mut self, now: Timestamp) {
+        if self.sparse.as_ref().is_some_and(|sparse| sparse.next_deadline() <= now) {
+            self.tell_news(now);
+        }
+    }
+
+    fn tell_news(&mut self, now: Timestamp) {
+        let Some(sparse) = &mut self.sparse else { return };
+        let news = std::mem::take(&mut sparse.news);
+        sparse.next_news = now + NEWS_INTERVAL;
+        let changed = self.foca.iter_membership_state().filter(|member| news.contains(&member.id().node));
+        let entries: Vec<Entry> = changed.map(|member| self.entry_of(member, now)).collect();
+        for node in self.listeners() {
+            self.send_exchange(node, &entries, false);
+        }
+    }
+
+    /// Repeats the suspicions that should have ended long ago. The end of a suspicion is sent only once, so that
+    /// message was probably lost. A neighbour that knows better answers with [`Self::correct`].
+    pub(super) fn repeat_overdue_suspicions(&mut self, now: Timestamp) {
+        let Some(sparse) = &mut self.sparse else { return };
+        for Member { node, state, since, .. } in self.records.values().map(|record| &record.member) {
+            if *state == MemberState::Suspect && now.since(*since) >= 2 * self.config.suspect_after {
+                sparse.note(*node);
+            }
+        }
+    }
+
+    /// Answers outdated suspicions with the current entries. Fingerprints don't show suspicions.
+    pub(super) fn correct(&mut self, from: NodeId, entries: &[Entry], now: Timestamp) {
+        let suspects = entries.iter().filter(|entry| entry.standing == Standing::Suspect);
+        let said: BTreeMap<NodeId, (u64, u16)> = suspects
+            .map(|entry| (entry.identity.node, (entry.identity.incarnation, entry.refutation)))
+            .collect();
+        if self.sparse.is_none() || said.is_empty() {
+            return;
+        }
+        let ended = self.foca.iter_membership_state().filter(|known| {
+            said.get(&known.id().node).is_some_and(|said| {
+                *said < (known.id().incarnation, known.incarnation())
+                    || said.0 == known.id().incarnation && known.state() == foca::State::Down
+            })
+        });
+        let ended: Vec<Entry> = ended.map(|known| self.entry_of(known, now)).collect();
+        self.send_exchange(from, &ended, false);
+    }
+
+    /// Whether an entry can change anything. Most arrive once from each neighbour.
+    pub(super) fn is_news(&self, entry: &Entry) -> bool {
+        self.sparse.is_none()
+            || self.member(entry.identity.node).is_none_or(|known| {
+                let is_same = match entry.standing {
+                    Standing::Alive => known.state == MemberState::Alive,
+                    Standing::Suspect => false,
+                    Standing::Down => !known.state.is_present(),
+                };
+                known.incarnation < entry.identity.incarnation
+                    || known.incarnation == entry.identity.incarnation && !is_same
+            })
+    }
+
+    /// Refutes a suspicion with a new incarnation: foca's own refutation travels only in its packets.
+    pub(super) fn refute(&mut self, entries: &[Entry]) {
+        let me = self.foca.identity();
+        let accuses = |entry: &Entry| entry.identity == *me && entry.standing == Standing::Suspect;
+        if self.sparse.is_some() && entries.iter().any(accuses) {
+            self.outbid(me.incarnation);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::StdRng;
+    use rand::{RngExt, SeedableRng};
+
+    use super::*;
+
+    #[test]
+    fn neighbours_are_mutual_and_few_and_lead_everywhere_in_few_steps() {
+        let mut rng = StdRng::seed_from_u64(1);
+        let members: Vec<_> = (0..500).map(|_| NodeId::from_public_key(rng.random())).collect();
+        let of: BTreeMap<_, _> =
+            members.iter().map(|node| (*node, neighbours(*node, members.iter().copied()))).collect();
+        for (node, near) in &of {
+            assert!((2..=2 * CYCLES).contains(&near.len()));
+            assert!(near.iter().all(|other| of[other].contains(node)));
+        }
+        let mut reached = BTreeSet::from([members[0]]);
+        for _ in 0..5 {
+            reached = reached.iter().flat_map(|node| &of[node]).chain(&reached).copied().collect();
+        }
+        assert_eq!(reached.len(), members.len());
+    }
+}

@@ -1,0 +1,248 @@
+//! Faults to plant, to show that the simulator finds them.
+//!
+//! Without the feature `mutations`, `planted` is `false` at compile time and the faults are not compiled in. With
+//! it, the crate refuses to build as a release, because it would contain them.
+
+#[cfg(all(feature = "mutations", not(debug_assertions)))]
+compile_error!("the feature `mutations` plants faults: it is for `cargo test` and `--profile sim` only");
+
+/// A fault: a mistake that a programmer could make.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mutation {
+    /// A leader acknowledges a write as soon as it has stored it itself.
+    AckBeforeMajority,
+    /// A leader that ever had a lease serves reads without asking other replicas.
+    StaleLease,
+    /// Each replica expires keys and leases by its own clock.
+    ExpiryByOwnClock,
+    /// A new replica gets the id of a lost or removed one.
+    ReplicaIdReused,
+    /// A node that lost its disk returns with its old id, and its replicas vote before they have data.
+    WipedNodeVotes,
+    /// Snapshots omit which writes were applied.
+    RetryTableDropped,
+    /// Fencing tokens come from a counter that snapshots omit.
+    TokenRestarts,
+    /// A replica that lost part of what it had acknowledged continues with the rest.
+    DamageIgnored,
+    /// A partition that recovers without its majority continues versions and tokens from its last copy, and repeats
+    /// some.
+    VersionsRepeat,
+    /// A node handles no input while its disk is stalled.
+    StalledDiskStopsNode,
+    /// Reads do not wait for a transaction that is changing the key.
+    ReadsPassLocks,
+    /// The home of a transaction ignores that another one holds its keys.
+    HomeIgnoresLocks,
+    /// A transaction does not lock the keys that it only has conditions on.
+    ConditionsNotLocked,
+    /// A home forgets that it refused a transaction.
+    RefusalNotRecorded,
+    /// A home forgets a commit as soon as all participants have confirmed it.
+    CommitForgottenEarly,
+    /// A client that does not know whether its commit arrived tells the participants to release their keys.
+    ReleasedAfterCommit,
+    /// A piece of a transaction is added to whatever the partition holds of it.
+    PieceOutOfOrder,
+    /// A home commits whatever it holds of a staged transaction.
+    HalfPartCommitted,
+    /// A late abort releases the remaining pieces of a committed part.
+    DecidedTwice,
+    /// A backup or a recovery leaves out the remaining pieces of a committed part.
+    PiecesLeftOver,
+    /// A snapshot has the remaining pieces of a part, but not that it is committed.
+    SnapshotLacksDecision,
+    /// A leader proposes an entry of its program's level before the upgrade is finished.
+    EntryBeforeFinish,
+    /// A home answers that a transaction is aborted because it expires too far ahead, and commits it later.
+    AbortNotRecorded,
+    /// A new leader continues the partition's time from the last entry of the log.
+    IdleTimeForgotten,
+    /// A backup ends the log of each partition wherever it happened to read it.
+    CutIgnoresCauses,
+    /// A backup ignores its second look, and so has each partition at its own moment.
+    EachAtItsOwnMoment,
+    /// In a large swarm, a member suspects another one whose link was closed because nobody used it.
+    IdleCloseIsBreak,
+    /// A leader appends writes behind a split that it has not applied yet.
+    WriteBehindSplit,
+    /// A leader keeps its lease while the others may have applied its split.
+    LeaseBehindSplit,
+    /// A new leader splits a partition whose restore its predecessor waited for.
+    NewLeaderEndsRestore,
+    /// A node goes on splitting, though the halves that it must keep fill its memory.
+    HalvesUnbounded,
+    /// The half of a split counts beside the child, and beside the copies that are always counted.
+    HalfCountedTwice,
+    /// A partition that was split refuses the retry of a write without looking whether it was applied.
+    RetryNotRecalled,
+    /// A child lacks the sessions of its parent, though writes of released clients follow their keys.
+    SessionsNotInherited,
+    /// A child counts its versions from the beginning.
+    ChildCountsAnew,
+    /// Locks stay behind in a split.
+    LocksStayBehind,
+    /// A partition is split while a transaction holds its keys.
+    SplitIgnoresTransactions,
+    /// A node that restarts drops the replicas of children.
+    RestartDropsChildren,
+    /// A survivor that missed a split is recovered as it was.
+    RecoveryMissesSplit,
+    /// A recovered partition that missed a split lets the children of the earlier generation go on.
+    OldChildrenStay,
+    /// One of two nodes stops while a joint configuration still needs its vote.
+    OutgoingVoterStops,
+    /// A group keeps the vote of a removed node, as if that might return.
+    RemovedNodeAwaited,
+    /// A removed node that returns ends with replicas that a quorum may need.
+    RemovedNodeEndsEarly,
+    /// Datasets stay behind in a split.
+    DatasetsStayBehind,
+    /// A client renews its locks in the batches from before a split.
+    RenewalsNotRegrouped,
+    /// A watch of a partition that was split expects all its keys in the lower half.
+    WatchNotDivided,
+    /// A watch counts its deadline from the start of a wait, not from the start of the outage.
+    OutageCountedFromWait,
+    /// A watch that lists its keys again misses those that are gone.
+    ListingMissesDeletes,
+    /// A registered key stays after its lease.
+    RegisteredKeyStays,
+    /// What reads a partition that was split goes on in the lower half alone.
+    UpperHalfSkipped,
+    /// A backup goes on with the lower halves of partitions that were split.
+    BackupIgnoresSplit,
+    /// A leader takes writes before it has noted that its time stood still.
+    StandstillNotNoted,
+    /// A leader goes on counting a wait that was cancelled.
+    CancelledWaitCounted,
+    /// A session that writes again stays in the index of idle sessions under its earlier time, too.
+    IdleSessionIndexedTwice,
+    /// The store does not notice that a record has lengthened its segment, and would overwrite it with zeros.
+    AllocationNotAdvanced,
+    /// A program's node in memory becomes a voter in a swarm on disks.
+    ProgramTakesData,
+    /// A node accepts any replica that is smaller than its whole memory limit.
+    ReplicaIgnoresRoom,
+    /// A cache keeps a key whose grant arrives after its recall.
+    LateGrantKept,
+    /// The put of a cache doesn't recall what that cache was granted after sending it.
+    LatePutRecallsNothing,
+    /// A cache keeps the value of its put, although the key was recalled before the answer came.
+    RecalledPutKept,
+    /// A leader grants a key to a cache while a write of it waits or is proposed.
+    GrantBesideWrite,
+    /// A leader transfers its leadership, changes voters or splits while the leases of caches run.
+    HandOverUnderCaches,
+    /// A leader that has renewed the lease of a cache steps down, and votes at once.
+    LeaderWithoutGuard,
+    /// Transactions, flushes and restores recall nothing from caches.
+    OnlyPlainWritesRecall,
+    /// A cache keeps a key beyond its time to live.
+    CachedBeyondTtl,
+    /// The creation of a key recalls nothing from caches that have it as absent.
+    AbsenceNotRecalled,
+    /// A cache counts its lease from the arrival of the answer.
+    LeaseCountedFromAnswer,
+    /// A cache goes on when its renewal is refused, as that of a revoked ticket is.
+    RefusalRenews,
+    /// A transaction whose future is dropped leaves its leases to run out.
+    CancelKeepsLeases,
+}
+
+/// Whether this fault is planted on this thread.
+#[cfg(not(feature = "mutations"))]
+#[inline]
+pub const fn planted(_: Mutation) -> bool {
+    false
+}
+
+#[cfg(feature = "mutations")]
+mod planting {
+    use std::cell::Cell;
+
+    use super::Mutation;
+
+    thread_local! {
+        static PLANTED: Cell<Option<Mutation>> = const { Cell::new(None) };
+    }
+
+    /// Whether this fault is planted on this thread.
+    pub fn planted(mutation: Mutation) -> bool {
+        PLANTED.get() == Some(mutation)
+    }
+
+    /// Plants a fault on this thread; `None` removes it.
+    pub fn plant(mutation: Option<Mutation>) {
+        PLANTED.set(mutation);
+    }
+
+    impl Mutation {
+        /// The faults that the simulator finds. Tests that name them find the others.
+        pub const ALL: [Self; 28] = [
+            Self::AckBeforeMajority,
+            Self::StaleLease,
+            Self::ExpiryByOwnClock,
+            Self::ReplicaIdReused,
+            Self::WipedNodeVotes,
+            Self::RetryTableDropped,
+            Self::TokenRestarts,
+            Self::DamageIgnored,
+            Self::VersionsRepeat,
+            Self::StalledDiskStopsNode,
+            Self::ReadsPassLocks,
+            Self::HomeIgnoresLocks,
+            Self::ConditionsNotLocked,
+            Self::RefusalNotRecorded,
+            Self::CommitForgottenEarly,
+            Self::ReleasedAfterCommit,
+            Self::EntryBeforeFinish,
+            Self::AbortNotRecorded,
+            Self::IdleTimeForgotten,
+            Self::CutIgnoresCauses,
+            Self::EachAtItsOwnMoment,
+            Self::IdleCloseIsBreak,
+            Self::WriteBehindSplit,
+            Self::ChildCountsAnew,
+            Self::LocksStayBehind,
+            Self::RegisteredKeyStays,
+            Self::ListingMissesDeletes,
+            Self::IdleSessionIndexedTwice,
+        ];
+    }
+}
+
+/// Whether this thread searches a whole run for a planted fault.
+#[cfg(any(test, feature = "testing"))]
+pub fn is_searching() -> bool {
+    #[cfg(feature = "mutations")]
+    return Mutation::ALL.into_iter().any(planted);
+    #[cfg(not(feature = "mutations"))]
+    false
+}
+
+#[cfg(feature = "mutations")]
+pub use planting::plant;
+#[cfg(feature = "mutations")]
+pub use planting::planted;
+
+/// Runs a test. Where faults can be planted, runs it again with this one, and then it must fail.
+#[cfg(any(test, feature = "testing"))]
+pub fn finds(mutation: Mutation, test: impl Fn()) {
+    test();
+    #[cfg(feature = "mutations")]
+    {
+        plant(Some(mutation));
+        let is_found = std::panic::catch_unwind(std::panic::AssertUnwindSafe(test)).is_err();
+        plant(None);
+        assert!(is_found, "{mutation:?} was not found");
+    }
+    assert!(!planted(mutation));
+}
+
+/// [`finds`], for a test that runs on a paused clock.
+#[cfg(any(test, feature = "testing"))]
+pub fn finds_in_time(mutation: Mutation, test: impl AsyncFn()) {
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+    finds(mutation, || runtime().expect("a runtime needs only memory").block_on(test()));
+}

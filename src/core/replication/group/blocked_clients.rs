@@ -1,0 +1,246 @@
+//! Blocked clients: those that wait for the elements of a collection, as with `BLPOP`.
+//!
+//! **Method.** Clients wait in the leader's memory, in the order in which they began. Each element wakes one of them, which
+//! then sends an ordinary command to take it. Until then the element is *promised*, and wakes no other client. Nothing but
+//! fairness depends on this: after a change of leader they ask again, and have the same places.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use super::{Group, GroupContext};
+use crate::invariant::{Checked, ensure};
+use crate::replication::Refusal;
+use crate::state_machine::collection::Outline;
+use crate::state_machine::{Key, Want};
+use crate::time::Timestamp;
+
+/// Longest promise: its client may be gone.
+const PROMISE: Duration = Duration::from_secs(1);
+/// Maximum number of clients of one group that wait.
+const MAX_WAITING: usize = 16 * 1024;
+
+/// See [`Watch::Elements`](crate::state_machine::Watch::Elements).
+type Place = (u64, u32);
+
+/// The blocked clients of one partition.
+#[derive(Debug, Default)]
+#[doc(hidden)]
+pub struct BlockedClients {
+    queues: BTreeMap<Key, BlockedQueue>,
+    // Invariant: exactly the requests that wait in the queues, each with its key and place.
+    by_request: BTreeMap<u64, (Key, Place)>,
+}
+
+/// The blocked clients of one key.
+#[derive(Debug, Default)]
+struct BlockedQueue {
+    /// By place: the id of the request, and what it waits for.
+    waiting: BTreeMap<Place, (u64, Want)>,
+    /// The clients that were promised an element, and until when. Oldest first.
+    promised: VecDeque<(Place, Timestamp)>,
+    /// The length of the collection at the last wake.
+    length: usize,
+}
+
+impl BlockedQueue {
+    fn is_empty(&self) -> bool {
+        self.waiting.is_empty() && self.promised.is_empty()
+    }
+
+    /// Whether the oldest promise was not kept.
+    fn is_overdue(&self, now: Timestamp) -> bool {
+        self.promised.front().is_some_and(|(_, until)| *until <= now)
+    }
+}
+
+impl BlockedClients {
+    pub(super) fn is_empty(&self) -> bool {
+        self.queues.is_empty()
+    }
+
+    pub(super) fn has_promises(&self) -> bool {
+        self.queues.values().any(|queue| !queue.promised.is_empty())
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.by_request.len()
+    }
+
+    pub(super) fn check_invariants(&self) -> Checked {
+        let waiting = |key, place| self.queues.get(key)?.waiting.get(place).map(|(request, _)| request);
+        ensure!(
+            self.by_request.len() == self.queues.values().map(|queue| queue.waiting.len()).sum::<usize>()
+        );
+        ensure!(self.by_request.iter().all(|(request, (key, place))| waiting(key, place) == Some(request)));
+        Ok(())
+    }
+
+    /// A client begins to wait, or stops if it wants nothing. Returns the ids of the requests to answer now.
+    pub fn ask(
+        &mut self,
+        request: u64,
+        (key, place, want): (&Key, Place, Option<Want>),
+        holds: Option<Outline>,
+        now: Timestamp,
+    ) -> Vec<u64> {
+        let queue = self.queues.entry(key.clone()).or_default();
+        queue.promised.retain(|(other, _)| *other != place);
+        let mut answered = Vec::from_iter(queue.waiting.remove(&place).map(|(earlier, _)| earlier));
+        for earlier in &answered {
+            self.by_request.remove(earlier);
+        }
+        match want.filter(|want| holds.is_none_or(|holds| holds.kind == want.kind())) {
+            Some(want) => {
+                queue.waiting.insert(place, (request, want));
+                self.by_request.insert(request, (key.clone(), place));
+            }
+            None => answered.push(request),
+        }
+        answered.extend(self.wake(key, holds, now));
+        answered
+    }
+
+    /// A key may have changed. Returns the ids of the requests to answer now.
+    pub fn wake(&mut self, key: &Key, holds: Option<Outline>, now: Timestamp) -> Vec<u64> {
+        let Some(queue) = self.queues.get_mut(key) else { return Vec::new() };
+        let length = holds.map_or(0, |holds| holds.length);
+        // The clients that were woken have most likely taken the missing elements.
+        let taken = std::mem::replace(&mut queue.length, length).saturating_sub(length);
+        queue.promised.drain(..taken.min(queue.promised.len()));
+        // If one client is gone, the next may be gone too: wake all, so that they cause only one delay.
+        let is_broken = queue.is_overdue(now);
+        if is_broken {
+            queue.promised.clear();
+        }
+        let mut woken = Vec::new();
+        if let Some(holds) = holds {
+            for (place, (request, want)) in &queue.waiting {
+                match *want {
+                    Want::After(id) if holds.last_id > Some(id) => {}
+                    Want::Element(_) if queue.promised.len() >= length => break,
+                    Want::Element(kind) if kind == holds.kind && is_broken => {}
+                    Want::Element(kind) if kind == holds.kind => {
+                        queue.promised.push_back((*place, now + PROMISE));
+                    }
+                    _ => continue,
+                }
+                woken.push(*request);
+            }
+        }
+        for (_, place) in woken.iter().filter_map(|request| self.by_request.remove(request)) {
+            queue.waiting.remove(&place);
+        }
+        if queue.is_empty() {
+            self.queues.remove(key);
+        }
+        woken
+    }
+
+    /// The keys with a promise that was not kept.
+    fn overdue(&self, now: Timestamp) -> Vec<Key> {
+        self.queues.iter().filter(|(_, queue)| queue.is_overdue(now)).map(|(key, _)| key.clone()).collect()
+    }
+
+    pub fn cancel(&mut self, request: u64) {
+        let Some((key, place)) = self.by_request.remove(&request) else { return };
+        let Some(queue) = self.queues.get_mut(&key) else { return };
+        queue.waiting.remove(&place);
+        if queue.is_empty() {
+            self.queues.remove(&key);
+        }
+    }
+
+    /// Forgets all clients. Returns the ids of their requests.
+    pub(super) fn close(&mut self) -> impl Iterator<Item = u64> + use<> {
+        std::mem::take(self).by_request.into_keys()
+    }
+}
+
+impl Group {
+    /// Answers [`Watch::Elements`](crate::state_machine::Watch::Elements).
+    pub(super) fn wait_for_elements(
+        &mut self,
+        request: u64,
+        asked: (&Key, Place, Option<Want>),
+        cx: &mut GroupContext,
+    ) {
+        let (key, _, want) = asked;
+        match &mut self.lead {
+            None => cx.refuse(request, Refusal::NotLeader { leader: None }),
+            Some(lead) if want.is_some() && lead.blocked_clients.by_request.len() >= MAX_WAITING => {
+                cx.refuse(request, Refusal::Overloaded);
+            }
+            Some(lead) => {
+                cx.wake(lead.blocked_clients.ask(request, asked, self.machine.outline(key), cx.now));
+            }
+        }
+    }
+
+    /// Wakes the blocked clients of a key, as far as it has elements for them.
+    pub(super) fn wake_blocked(&mut self, key: &Key, cx: &mut GroupContext) {
+        if let Some(lead) = self.lead.as_mut().filter(|lead| lead.blocked_clients.queues.contains_key(key)) {
+            cx.wake(lead.blocked_clients.wake(key, self.machine.outline(key), cx.now));
+        }
+    }
+
+    /// Offers other clients the elements whose promises have expired.
+    pub(super) fn end_promises(&mut self, cx: &mut GroupContext) {
+        for key in self.lead.as_ref().map(|lead| lead.blocked_clients.overdue(cx.now)).unwrap_or_default() {
+            self.wake_blocked(&key, cx);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state_machine::logged::Kind;
+
+    const NOW: Timestamp = Timestamp::ZERO;
+    const NOBODY: [u64; 0] = [];
+
+    fn list(length: usize) -> Option<Outline> {
+        (length > 0).then_some(Outline { kind: Kind::List, length, last_id: None })
+    }
+
+    /// The id of a request is the time since which its client waits.
+    fn wait(blocked_clients: &mut BlockedClients, since: u64, length: usize) -> Vec<u64> {
+        blocked_clients.ask(
+            since,
+            (&"k".into(), (since, 0), Some(Want::Element(Kind::List))),
+            list(length),
+            NOW,
+        )
+    }
+
+    #[test]
+    fn each_element_wakes_the_one_who_has_waited_longest() {
+        let (mut blocked_clients, key) = (BlockedClients::default(), "k".into());
+        for since in [3, 1, 2, 4] {
+            assert_eq!(wait(&mut blocked_clients, since, 0), NOBODY);
+        }
+        assert_eq!(blocked_clients.wake(&key, list(1), NOW), [1]);
+        assert_eq!(wait(&mut blocked_clients, 5, 1), NOBODY, "the element is promised");
+        assert_eq!(blocked_clients.wake(&key, list(3), NOW), [2, 3]);
+        assert_eq!(blocked_clients.wake(&key, list(2), NOW), NOBODY);
+        assert_eq!(
+            blocked_clients.ask(9, (&key, (2, 0), None), list(2), NOW),
+            [9, 4],
+            "what it leaves goes to the next"
+        );
+        blocked_clients.cancel(5);
+        assert_eq!(blocked_clients.wake(&key, list(0), NOW), NOBODY);
+        assert!(blocked_clients.is_empty() && blocked_clients.by_request.is_empty());
+    }
+
+    #[test]
+    fn clients_that_are_gone_hold_up_the_others_only_once() {
+        let (mut blocked_clients, key) = (BlockedClients::default(), Key::from("k"));
+        for since in 1..=3 {
+            wait(&mut blocked_clients, since, 0);
+        }
+        assert_eq!(blocked_clients.wake(&key, list(1), NOW), [1]);
+        assert_eq!(blocked_clients.overdue(NOW + PROMISE), std::slice::from_ref(&key));
+        assert_eq!(blocked_clients.wake(&key, list(1), NOW + PROMISE), [2, 3]);
+    }
+}

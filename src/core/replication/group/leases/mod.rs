@@ -1,0 +1,123 @@
+//! Leases on keys: for a moment, the leader proposes no write of other clients to them.
+//!
+//! **Problem.** A transaction fails if a key changes after it was read. Clients near the leader are always faster than
+//! others, and some key of a large read or a backup always changes. So these would never succeed.
+//!
+//! **Method.** Such a client asks for a lease. While that runs, the leader refuses other transactions at its keys, so
+//! their clients ask for leases, too. It holds plain writes back, and proposes them before the next lease begins. The
+//! client gets its answer when earlier writes are applied and prepared transactions have released the keys.
+//!
+//! A transaction has the same *rank* in all partitions and attempts. It waits for older leases, and takes younger ones
+//! away (wound-wait: Rosenkrantz, Stearns and Lewis, 1978). So no clients wait in a circle, and the oldest succeeds.
+//!
+//! **Only progress depends on leases**: commits and second looks compare versions. A lease ends with its holder's write,
+//! on request, after its duration, and with the leadership.
+
+mod table;
+
+pub use table::{ClientWrite, LeaseTable, TableFull};
+
+use super::{Group, GroupContext};
+use crate::replication::Refusal;
+use crate::state_machine::{Answer, Operation, Origin, PartitionMark, Step, Target, Watch};
+
+impl Group {
+    /// Begins or ends a lease or a turn.
+    pub(super) fn ask_lease(&mut self, request: u64, watch: &Watch, cx: &mut GroupContext) {
+        let mark = self.mark();
+        let Some(lead) = &mut self.lead else {
+            return cx.refuse(request, Refusal::NotLeader { leader: None });
+        };
+        let unix_us = cx.wall_clocks.get(&cx.me).map_or(0, |own| own.shows(cx.now)).saturating_mul(1000);
+        let replaced = match watch {
+            Watch::Lease(asked) => lead.leases.ask(request, asked, unix_us),
+            Watch::Turn { key, turn, is_over: false } => lead.leases.ask_turn(request, key, *turn, unix_us),
+            Watch::Turn { key, turn, is_over: true } => {
+                lead.leases.end_turn(key, *turn);
+                return cx.wake([request]);
+            }
+            Watch::EndLease { holder } => {
+                cx.answer(request, Answer::Lease { rank: 0, mark });
+                Ok(lead.leases.end(*holder))
+            }
+            _ => unreachable!("the caller passes only watches about leases"),
+        };
+        match replaced {
+            Ok(Some(earlier)) => cx.refuse(earlier, Refusal::Locked),
+            Ok(None) => {}
+            Err(TableFull) => cx.refuse(request, Refusal::Overloaded),
+        }
+    }
+
+    fn mark(&self) -> PartitionMark {
+        let (term, changed) = self.lead.as_ref().map_or((0, 0), |lead| (lead.term, lead.changed));
+        self.machine.mark(term, self.applied(), changed)
+    }
+
+    /// Proposes a client's operation, or holds it back.
+    pub(in crate::replication) fn propose(
+        &mut self,
+        request: u64,
+        origin: Option<Origin>,
+        holder: u32,
+        operation: Operation,
+        cx: &mut GroupContext,
+    ) {
+        let write = ClientWrite { request, origin, holder, operation };
+        let Some(lead) = self.lead.as_mut().filter(|lead| !lead.leases.is_empty()) else {
+            return self.propose_now(write, cx);
+        };
+        // A write that has met the lock of a transaction goes first.
+        let is_urgent = write.operation.written_key().is_some_and(|key| lead.priority_keys.contains_key(key));
+        if let Some(write) = lead.leases.hold(write, is_urgent, cx.now) {
+            self.propose_now(write, cx);
+        }
+    }
+
+    /// Proposes the writes that need wait no longer, and grants the leases that are next.
+    pub(super) fn serve_leases(&mut self, cx: &mut GroupContext) {
+        let Some(lead) = self.lead.as_mut().filter(|lead| !lead.leases.is_empty()) else { return };
+        for write in lead.leases.freed_writes(cx.now) {
+            self.propose_now(write, cx);
+        }
+        let (mark, proposed) = (self.mark(), self.last_index() + self.proposals.queued() as u64);
+        // A write that waits for a cache would land under the new lease.
+        let Some(lead) = self.lead.as_mut().filter(|lead| !lead.caches.has_writes()) else { return };
+        for (request, answer) in lead.leases.grants(&self.machine, mark, proposed, cx.now) {
+            cx.answer(request, answer);
+        }
+    }
+
+    /// Whether an operation must yield: another client has a lease on one of its keys, or it would lock a key at which a
+    /// plain write has priority. Without that priority, successive transactions could starve the write.
+    pub(super) fn must_give_way(&mut self, operation: &Operation, holder: u32, cx: &GroupContext) -> bool {
+        let Some(lead) = &mut self.lead else { return false };
+        if !lead.leases.admit(operation, holder) {
+            return true;
+        }
+        if lead.priority_keys.is_empty() {
+            return false;
+        }
+        lead.priority_keys.retain(|_, until| cx.now < *until);
+        if let Target::Part(part, Step::Prepare) = operation.effect().target {
+            return part.keys().chain([ALL_KEYS]).any(|key| lead.priority_keys.contains_key(key));
+        }
+        if let Some(key) = awaited_key(operation).filter(|_| !self.machine.is_locked_for(operation)) {
+            // The write now precedes every later lock in the log.
+            lead.priority_keys.remove(key);
+        }
+        false
+    }
+}
+
+/// Stands for all keys among those that writes wait for. No key is empty.
+const ALL_KEYS: &[u8] = &[];
+
+/// The key that an operation waits for if it finds a lock.
+pub(super) fn awaited_key(operation: &Operation) -> Option<&[u8]> {
+    if matches!(operation, Operation::Clear { .. } | Operation::Flush { .. }) {
+        Some(ALL_KEYS)
+    } else {
+        operation.written_key()
+    }
+}

@@ -1,0 +1,392 @@
+//! The leases of one partition, and the writes that wait for them.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use crate::invariant::{Checked, ensure};
+use crate::state_machine::{
+    Answer, LeaseMode, LeaseRequest, LeaseScope, Operation, Origin, PartitionMark, StateMachine, Step, Target,
+};
+use crate::time::Timestamp;
+
+/// Longest lease: its client may be gone.
+const MAX_DURATION: Duration = Duration::from_secs(5);
+/// Duration of a turn.
+const TURN: Duration = Duration::from_secs(1);
+/// Longest time that a write is held back: half of that after which its client sends it again.
+const HOLD: Duration = Duration::from_millis(500);
+/// Most writes of one group that are held back, and most bytes of them. Others pass.
+const MAX_HELD: (usize, usize) = (1024, 4 * 1024 * 1024);
+/// Most leases of one group, running or waiting, and most keys of them all.
+const MAX_LEASES: (usize, usize) = (4096, 65_536);
+/// Most holders of one group whose end is remembered.
+const MAX_ENDED: usize = 64;
+
+/// Keys by the checksums of their names. Two keys with the same checksum only wait for each other without need.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct KeySet(BTreeMap<u32, LeaseMode>);
+
+impl KeySet {
+    fn of<'a>(names: impl IntoIterator<Item = (&'a [u8], LeaseMode)>) -> Self {
+        let mut set = Self::default();
+        names.into_iter().for_each(|(name, mode)| set.insert(crc32c::crc32c(name), mode));
+        set
+    }
+
+    fn of_turn(key: &[u8]) -> Self {
+        Self::of([(key, LeaseMode::Exclusive)])
+    }
+
+    fn of_write(operation: &Operation) -> Self {
+        match operation.effect().target {
+            Target::Part(part, _) => {
+                let read = part.conditions.iter().map(|(key, _)| (&key.name[..], LeaseMode::Shared));
+                Self::of(
+                    read.chain(part.changes.iter().map(|(key, _)| (&key.name[..], LeaseMode::Exclusive))),
+                )
+            }
+            _ => Self::of(operation.written_key().map(|key| (key, LeaseMode::Exclusive))),
+        }
+    }
+
+    fn insert(&mut self, key: u32, mode: LeaseMode) {
+        let known = self.0.entry(key).or_insert(mode);
+        *known = mode.max(*known);
+    }
+
+    fn add(&mut self, other: &Self) {
+        other.0.iter().for_each(|(key, mode)| self.insert(*key, *mode));
+    }
+
+    fn excludes(&self, key: u32, mode: LeaseMode) -> bool {
+        self.0.get(&key).is_some_and(|own| mode.max(*own) == LeaseMode::Exclusive)
+    }
+
+    fn conflicts_with(&self, other: &Self) -> bool {
+        let (few, many) = if self.0.len() < other.0.len() { (self, other) } else { (other, self) };
+        few.0.iter().any(|(key, mode)| many.excludes(*key, *mode))
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum LeaseKind {
+    /// On keys. The holder's write ends it.
+    Keys,
+    /// On one key, for a released client. It has one for each key, and ends each by a request.
+    Turn,
+    Partition,
+}
+
+#[derive(Debug)]
+struct Lease {
+    rank: u64,
+    holder: u32,
+    kind: LeaseKind,
+    keys: KeySet,
+    duration: Duration,
+    /// The request for it, until that is answered.
+    request: Option<u64>,
+    /// When it ends; `None`: it waits for others.
+    until: Option<Timestamp>,
+    /// The last entry that was proposed before it began.
+    after: u64,
+}
+
+/// A client's write on its way to the log.
+#[derive(Debug)]
+#[doc(hidden)]
+pub struct ClientWrite {
+    pub request: u64,
+    pub origin: Option<Origin>,
+    /// The client's number as a holder; 0: the client doesn't compute the write anew if it is refused.
+    pub holder: u32,
+    pub operation: Operation,
+}
+
+impl ClientWrite {
+    /// The memory that it takes.
+    pub(crate) fn bytes(&self) -> usize {
+        crate::codec::encoded_bytes(&self.operation) + self.operation.held_bytes()
+    }
+}
+
+#[derive(Debug)]
+struct HeldWrite {
+    write: ClientWrite,
+    rank: u64,
+    keys: KeySet,
+    bytes: usize,
+    until: Timestamp,
+}
+
+/// The table has as many leases as it can.
+#[derive(Debug)]
+#[doc(hidden)]
+pub struct TableFull;
+
+/// The leases of a partition.
+///
+/// Each write goes through [`hold`](Self::hold) and then [`admit`](Self::admit). After any input, propose the
+/// [`freed_writes`](Self::freed_writes), and then send the [`grants`](Self::grants).
+#[derive(Debug, Default)]
+#[doc(hidden)]
+pub struct LeaseTable {
+    // Invariant: ordered by (rank, holder); the keys of those that run don't conflict.
+    leases: Vec<Lease>,
+    // Invariant: ordered by rank.
+    held: Vec<HeldWrite>,
+    /// Holders that have lately ended their lease. If they were cancelled, their request for it may still arrive.
+    ended: VecDeque<u32>,
+    /// Leases or held writes have come or gone since the last grants.
+    has_changed: bool,
+}
+
+impl LeaseTable {
+    pub fn is_empty(&self) -> bool {
+        self.leases.is_empty() && self.held.is_empty()
+    }
+
+    /// Number of leased keys and held writes.
+    pub(crate) fn len(&self) -> usize {
+        self.leases.iter().map(|lease| lease.keys.0.len()).sum::<usize>() + self.held.len()
+    }
+
+    pub(crate) fn check_invariants(&self) -> Checked {
+        ensure!(self.leases.is_sorted_by_key(|lease| (lease.rank, lease.holder)));
+        ensure!(self.held.is_sorted_by_key(|held| held.rank));
+        let mut taken = KeySet::default();
+        for lease in self.running() {
+            ensure!(!taken.conflicts_with(&lease.keys));
+            taken.add(&lease.keys);
+        }
+        Ok(())
+    }
+
+    fn running(&self) -> impl Iterator<Item = &Lease> {
+        self.leases.iter().filter(|lease| lease.until.is_some())
+    }
+
+    /// A rank behind all others.
+    fn last_rank(&self) -> u64 {
+        let highest = self.leases.last().map(|lease| lease.rank).max(self.held.last().map(|held| held.rank));
+        highest.map_or(0, |rank| rank.saturating_add(1))
+    }
+
+    /// Queues a lease, in the place of its holder's earlier one. Returns a request that the caller must refuse.
+    /// A new rank is at least `unix_us`, so that the ranks of different leaders compare.
+    #[doc(hidden)]
+    pub fn ask(
+        &mut self,
+        request: u64,
+        asked: &LeaseRequest,
+        unix_us: u64,
+    ) -> Result<Option<u64>, TableFull> {
+        if let Some(at) = self.ended.iter().position(|holder| *holder == asked.holder) {
+            // A holder that does want another lease asks again.
+            self.ended.remove(at);
+            return Ok(Some(request));
+        }
+        let earlier = self.find(asked.holder, None);
+        let rank = asked.rank.or(earlier.map(|at| self.leases[at].rank));
+        let lease = Lease {
+            rank: rank.unwrap_or_else(|| self.last_rank().max(unix_us)),
+            holder: asked.holder,
+            kind: if asked.scope == LeaseScope::Partition { LeaseKind::Partition } else { LeaseKind::Keys },
+            keys: KeySet::of(asked.keys().iter().map(|(name, mode)| (&name[..], *mode))),
+            duration: Duration::from_millis(asked.duration_ms.into()).min(MAX_DURATION),
+            request: Some(request),
+            until: None,
+            after: 0,
+        };
+        self.replace(earlier, lease)
+    }
+
+    /// [`LeaseTable::ask`] for the turn of a released client.
+    #[doc(hidden)]
+    pub fn ask_turn(
+        &mut self,
+        request: u64,
+        key: &[u8],
+        holder: u32,
+        unix_us: u64,
+    ) -> Result<Option<u64>, TableFull> {
+        let earlier = self.find(holder, Some(key));
+        let rank = earlier.map_or_else(|| self.last_rank().max(unix_us), |at| self.leases[at].rank);
+        let (kind, keys, request) = (LeaseKind::Turn, KeySet::of_turn(key), Some(request));
+        self.replace(
+            earlier,
+            Lease { rank, holder, kind, keys, duration: TURN, request, until: None, after: 0 },
+        )
+    }
+
+    fn replace(&mut self, earlier: Option<usize>, lease: Lease) -> Result<Option<u64>, TableFull> {
+        if self.leases.len() >= MAX_LEASES.0 || self.len() + lease.keys.0.len() > MAX_LEASES.1 {
+            return Err(TableFull);
+        }
+        let open = earlier.and_then(|at| self.remove(at));
+        let at =
+            self.leases.partition_point(|other| (other.rank, other.holder) <= (lease.rank, lease.holder));
+        self.leases.insert(at, lease);
+        self.has_changed = true;
+        Ok(open)
+    }
+
+    /// The position of a holder's lease, or of its turn at a key.
+    fn find(&self, holder: u32, turn_at: Option<&[u8]>) -> Option<usize> {
+        let turn = turn_at.map(KeySet::of_turn);
+        self.leases.iter().position(|lease| {
+            lease.holder == holder && (lease.kind == LeaseKind::Turn).then_some(&lease.keys) == turn.as_ref()
+        })
+    }
+
+    fn remove(&mut self, at: usize) -> Option<u64> {
+        self.has_changed = true;
+        self.leases.remove(at).request
+    }
+
+    /// Ends a holder's lease. Returns the request for it, if that is still open.
+    pub fn end(&mut self, holder: u32) -> Option<u64> {
+        self.ended.truncate(MAX_ENDED - 1);
+        self.ended.push_front(holder);
+        self.remove(self.find(holder, None)?)
+    }
+
+    /// Ends a turn, if it was granted.
+    pub fn end_turn(&mut self, key: &[u8], holder: u32) {
+        self.end_granted(self.find(holder, Some(key)));
+    }
+
+    fn end_granted(&mut self, at: Option<usize>) {
+        if let Some(at) = at.filter(|at| self.leases[*at].request.is_none()) {
+            self.remove(at);
+        }
+    }
+
+    pub fn cancel(&mut self, request: u64) {
+        if let Some(at) = self.leases.iter().position(|lease| lease.request == Some(request)) {
+            self.remove(at);
+        }
+    }
+
+    /// Forgets everything. Returns the open requests.
+    pub fn close(&mut self) -> impl Iterator<Item = u64> + use<> {
+        let Self { leases, held, .. } = std::mem::take(self);
+        let asked = leases.into_iter().filter_map(|lease| lease.request);
+        asked.chain(held.into_iter().map(|held| held.write.request))
+    }
+
+    /// Holds a write back if it must wait, or else returns it. An urgent one waits only for a backup.
+    pub fn hold(&mut self, write: ClientWrite, is_urgent: bool, now: Timestamp) -> Option<ClientWrite> {
+        if self.leases.is_empty() || self.held.len() >= MAX_HELD.0 {
+            return Some(write);
+        }
+        let waits_at_keys = write.holder == 0 && !is_urgent;
+        let keys = if waits_at_keys { KeySet::of_write(&write.operation) } else { KeySet::default() };
+        if !self.running().any(|lease| lease.holds_back(&write.operation, &keys)) {
+            return Some(write);
+        }
+        let bytes = write.bytes();
+        if self.held.iter().map(|held| held.bytes).sum::<usize>() + bytes > MAX_HELD.1 {
+            return Some(write);
+        }
+        self.held.push(HeldWrite { write, rank: self.last_rank(), keys, bytes, until: now + HOLD });
+        None
+    }
+
+    /// Whether a write may be proposed: no other holder has one of its keys. It then ends its own holder's lease.
+    pub fn admit(&mut self, operation: &Operation, holder: u32) -> bool {
+        if holder == 0 || self.leases.is_empty() {
+            return true;
+        }
+        let keys = KeySet::of_write(operation);
+        let is_free = !self.running().any(|lease| lease.holder != holder && lease.keys.conflicts_with(&keys));
+        // More pieces may follow.
+        if is_free && !keys.0.is_empty() && !matches!(operation, Operation::Stage { .. }) {
+            self.end_granted(self.find(holder, None));
+        }
+        is_free
+    }
+
+    /// Ends the leases whose time is over, and takes the writes that need wait no longer.
+    pub fn freed_writes(&mut self, now: Timestamp) -> Vec<ClientWrite> {
+        let is_over =
+            |lease: &mut Lease| lease.request.is_none() && lease.until.is_some_and(|until| until <= now);
+        self.has_changed |= self.leases.extract_if(.., is_over).count() > 0;
+        self.has_changed |= self.held.first().is_some_and(|held| held.until <= now);
+        if !self.has_changed {
+            return Vec::new();
+        }
+        let running: Vec<_> = self.leases.iter().filter(|lease| lease.until.is_some()).collect();
+        let is_free = |held: &mut HeldWrite| {
+            held.until <= now
+                || !running.iter().any(|lease| lease.holds_back(&held.write.operation, &held.keys))
+        };
+        self.held.extract_if(.., is_free).map(|held| held.write).collect()
+    }
+
+    /// The answers to requests whose leases run, and whose keys no earlier write is about to change. `proposed` is the
+    /// index of the last proposal.
+    pub fn grants(
+        &mut self,
+        state: &StateMachine,
+        mark: PartitionMark,
+        proposed: u64,
+        now: Timestamp,
+    ) -> Vec<(u64, Answer)> {
+        if std::mem::take(&mut self.has_changed) {
+            self.begin_leases(proposed, now);
+        }
+        let grant = |lease: &mut Lease| {
+            let (request, until) = lease.request.zip(lease.until)?;
+            let is_locked =
+                || state.locked_names().any(|(name, mode)| lease.keys.excludes(crc32c::crc32c(name), mode));
+            let answer = match lease.kind {
+                LeaseKind::Turn => Answer::Turn,
+                _ if now < until && (mark.applied < lease.after || is_locked()) => return None,
+                _ => Answer::Lease { rank: lease.rank, mark },
+            };
+            lease.request = None;
+            Some((request, answer))
+        };
+        self.leases.iter_mut().filter_map(grant).collect()
+    }
+
+    /// Lets exactly those leases run that conflict with no older lease or held write.
+    fn begin_leases(&mut self, proposed: u64, now: Timestamp) {
+        let (mut taken, mut writes) = (KeySet::default(), self.held.iter().peekable());
+        self.leases.retain_mut(|lease| {
+            while let Some(held) = writes.next_if(|held| held.rank < lease.rank) {
+                taken.add(&held.keys);
+            }
+            if taken.conflicts_with(&lease.keys) {
+                lease.until = None;
+            } else if lease.until.is_none() {
+                (lease.until, lease.after) = (Some(now + lease.duration), proposed);
+            }
+            // A holder learns that its lease was taken away when its write is refused.
+            let stays = lease.until.is_some() || lease.request.is_some();
+            if stays {
+                taken.add(&lease.keys);
+            }
+            self.has_changed |= !stays;
+            stays
+        });
+    }
+}
+
+impl Lease {
+    fn holds_back(&self, operation: &Operation, keys: &KeySet) -> bool {
+        let may_wait = match (self.kind, operation.effect().target) {
+            (LeaseKind::Partition, _) => return operation.changes_contents(),
+            // The holder may be waiting for the locks of this transaction in another partition.
+            (_, Target::Part(_, Step::Prepare | Step::Commit(_))) => false,
+            // A released client with several turns sends its transaction without their number. This shape is a plain
+            // write to another database.
+            (LeaseKind::Turn, Target::Part(part, _)) => {
+                matches!((&part.conditions[..], &part.changes[..]), ([], [(key, _)]) if !key.is_plain())
+            }
+            _ => true,
+        };
+        may_wait && self.keys.conflicts_with(keys)
+    }
+}

@@ -1,0 +1,489 @@
+//! Adds proposals to the log, applies entries, and answers the proposers.
+//!
+//! **Rule.** A proposal is answered exactly once, and never with more than is known: with the reply when its own entry
+//! (same index *and* term) is applied; with *not leader* when it was never in the log or another entry has replaced it;
+//! with *unknown* when this node lost its leadership before either was known.
+//!
+//! The proposals of one pass go to the core as one message, so that they reach the followers as one.
+//!
+//! **No entry is skipped.** A newer version may have written entries that this program cannot read. A replica that
+//! skipped one would differ from the others without any sign of it. So it *halts*: it applies nothing from that entry
+//! on, serves nothing, does not lead, and accepts no more entries (as if its disk were full), until a program that can
+//! read the entry continues with its log.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+use raft::eraftpb::{self, EntryType};
+
+use super::disk_full::ProposalsPaused;
+use super::leases::{ClientWrite, awaited_key};
+use super::{Group, GroupContext};
+use crate::codec;
+use crate::invariant::{Checked, ensure};
+use crate::level::Level;
+use crate::mutation::{Mutation, planted};
+use crate::replication::{Outcome, Output, Refusal, convert};
+use crate::state_machine::{
+    Abort, Command, KeyFilter, KeyFingerprint, MAX_PART_BYTES, Operation, Origin, PartitionTime, Reply, Step,
+    Target, Transacted,
+};
+use crate::time::Timestamp;
+
+/// Maximum number of proposals of one group that are not applied yet.
+const MAX_PROPOSALS: usize = 4096;
+/// Maximum bytes of entries of one group that are not committed yet, or wait for the pacer.
+pub(super) const MAX_UNCOMMITTED_BYTES: usize = 16 * 1024 * 1024;
+/// Longest encoded command: a transaction with the most keys and bytes, and space for the other fields.
+const MAX_COMMAND_BYTES: usize = MAX_PART_BYTES + 512 * 1024;
+/// For this long after this node lost its leadership, proposals may still be applied or replaced.
+const PENDING_GRACE: Duration = Duration::from_millis(300);
+
+/// For this long after a transaction kept a key from being written, other transactions may not lock it.
+const WRITE_PRIORITY: Duration = Duration::from_millis(250);
+/// Maximum number of keys of one group at which a write has that priority.
+const MAX_PRIORITY_KEYS: usize = 1024;
+
+/// The proposals that are not answered yet. The leader's own have no request id.
+#[derive(Debug, Default)]
+pub(super) struct Proposals {
+    /// The commands that the next pass appends to the log.
+    queued: Vec<QueuedProposal>,
+    // Invariant: queued_bytes == sum over queued of command.len().
+    queued_bytes: usize,
+    // Invariant: the indexes ascend.
+    pending: VecDeque<PendingProposal>,
+    /// When to stop waiting for the pending proposals of a leadership that has ended.
+    give_up_at: Option<Timestamp>,
+}
+
+#[derive(Debug)]
+struct QueuedProposal {
+    request: Option<u64>,
+    command: Bytes,
+    changes: KeyFilter,
+}
+
+/// A proposal in the log that is not applied yet.
+#[derive(Debug)]
+struct PendingProposal {
+    index: u64,
+    term: u64,
+    request: Option<u64>,
+    changes: KeyFilter,
+}
+
+impl Proposals {
+    pub(super) fn len(&self) -> usize {
+        self.queued.len() + self.pending.len()
+    }
+
+    /// Number of proposals that are not in the log yet.
+    pub(super) fn queued(&self) -> usize {
+        self.queued.len()
+    }
+
+    /// Whether a queued or pending proposal may change this key.
+    pub(super) fn may_change(&self, key: KeyFingerprint) -> bool {
+        self.queued.iter().any(|queued| queued.changes.may_have(key))
+            || self.pending.iter().any(|pending| pending.changes.may_have(key))
+    }
+
+    pub(super) fn end_leadership(&mut self, now: Timestamp) {
+        self.give_up_at = Some(now + PENDING_GRACE);
+    }
+
+    pub(super) fn needs_tick(&self) -> bool {
+        self.give_up_at.is_some()
+    }
+
+    /// Answers *unknown* to the proposals up to an index, whose entries this replica will never apply.
+    pub(super) fn give_up_to(&mut self, index: u64, cx: &mut GroupContext) {
+        let count = self.pending.partition_point(|pending| pending.index <= index);
+        for request in self.pending.drain(..count).filter_map(|pending| pending.request) {
+            cx.outcome(request, Outcome::Unknown);
+        }
+    }
+
+    /// Answers all proposals, because the replica is gone.
+    pub(super) fn close(&mut self, cx: &mut GroupContext) {
+        self.queued_bytes = 0;
+        for request in self.queued.drain(..).filter_map(|queued| queued.request) {
+            cx.refuse(request, Refusal::NoReplica);
+        }
+        self.give_up_to(u64::MAX, cx);
+    }
+
+    pub(super) fn check_invariants(&self) -> Checked {
+        ensure!(self.queued_bytes == self.queued.iter().map(|queued| queued.command.len()).sum::<usize>());
+        ensure!(self.pending.iter().is_sorted_by(|one, next| one.index < next.index));
+        Ok(())
+    }
+}
+
+/// How much of the log this program can decode.
+#[derive(Debug, Default)]
+pub(super) struct Readability {
+    /// All entries up to this one can be read.
+    readable: u64,
+    /// The first entry that cannot be read, if the replica has found one.
+    unreadable: Option<u64>,
+}
+
+impl Readability {
+    /// The entries from `first` on are about to be replaced.
+    pub(super) fn forget_from(&mut self, first: u64) {
+        self.readable = self.readable.min(first - 1);
+        self.unreadable = self.unreadable.filter(|index| *index < first);
+    }
+}
+
+impl Group {
+    pub(super) fn propose_now(&mut self, write: ClientWrite, cx: &mut GroupContext) {
+        let request = write.request;
+        if let Some(refusal) = self.refusal(cx) {
+            return cx.refuse(request, refusal);
+        }
+        // This node may have become the leader after its last pass.
+        self.follow_role(cx);
+        if self.raw.raft.lead_transferee.is_some() || self.waits_for_split(&write.operation, cx) {
+            return cx.refuse(request, Refusal::NotLeader { leader: None });
+        }
+        match self.proposals_paused(cx) {
+            None => {}
+            Some(ProposalsPaused::AskAgain) => {
+                return cx.refuse(request, Refusal::NotLeader { leader: None });
+            }
+            Some(ProposalsPaused::Full) => return cx.refuse(request, Refusal::StorageFull),
+        }
+        let Some(ClientWrite { origin, holder, mut operation, .. }) = self.pass_caches(write, cx) else {
+            return;
+        };
+        operation.make_plain_put();
+        let is_drained =
+            matches!(operation, Operation::Prepare { .. } | Operation::Stage { after: None, .. })
+                && self.is_draining(cx);
+        if is_drained || self.must_give_way(&operation, holder, cx) {
+            match operation {
+                Operation::Prepare { .. } | Operation::Stage { .. } => {
+                    let reply = Reply::Transaction(Transacted::Aborted(Abort::Locked));
+                    return cx.outcome(request, Outcome::Reply(reply));
+                }
+                // Without a record, a late copy of the request could still commit.
+                Operation::Commit { id, .. } => operation = Operation::Refuse { id },
+                _ => return cx.refuse(request, Refusal::OthersTurn),
+            }
+        }
+        if let Err(refusal) = self.check_numbers(&operation, cx) {
+            return cx.refuse(request, refusal);
+        }
+        if self.lacks_memory(cx) && self.machine.needs_memory(&operation) {
+            return cx.refuse(request, Refusal::MemoryFull);
+        }
+        self.raise_before_grant(&operation, cx);
+        if let Err(refusal) = self.enqueue(Some(request), origin, operation, cx) {
+            cx.refuse(request, refusal);
+        }
+    }
+
+    /// Proposes a level. The caller knows that every replica is on a member of that level.
+    pub(in crate::replication) fn raise_level(&mut self, to: Level, cx: &mut GroupContext) {
+        let is_free = self.lead.as_ref().is_some_and(|lead| !lead.advancing)
+            && self.raw.raft.lead_transferee.is_none()
+            && self.proposals_paused(cx).is_none();
+        if is_free
+            && self.append(None, None, Operation::RaiseLevel { to }, cx).is_ok()
+            && let Some(lead) = &mut self.lead
+        {
+            lead.advancing = true;
+        }
+    }
+
+    /// Adds a command to this pass's proposals, unless it is above the partition's level.
+    pub(super) fn enqueue(
+        &mut self,
+        request: Option<u64>,
+        origin: Option<Origin>,
+        operation: Operation,
+        cx: &mut GroupContext,
+    ) -> Result<(), Refusal> {
+        if operation.level() > self.machine.level() {
+            return Err(Refusal::Unfinished);
+        }
+        self.append(request, origin, operation, cx)
+    }
+
+    fn append(
+        &mut self,
+        request: Option<u64>,
+        origin: Option<Origin>,
+        operation: Operation,
+        cx: &mut GroupContext,
+    ) -> Result<(), Refusal> {
+        // This node may have become the leader after its last pass.
+        self.follow_role(cx);
+        let Some(time) = self.stamp(cx) else { return Err(Refusal::NotLeader { leader: None }) };
+        if !matches!(operation, Operation::SetDate { .. }) {
+            self.note_standstill(cx);
+        }
+        let changes = KeyFilter::of(&operation);
+        let data = codec::encode(&Command { time, origin, operation });
+        // A command that cannot be decoded would halt every replica for good.
+        if data.len() > MAX_COMMAND_BYTES || codec::decode::<Command>(&data).is_err() {
+            return Err(Refusal::TooLarge);
+        }
+        let uncommitted =
+            self.raw.raft.uncommitted_size() + self.proposals.queued_bytes + self.committed.bytes();
+        if self.proposals.len() >= MAX_PROPOSALS || uncommitted + data.len() > MAX_UNCOMMITTED_BYTES {
+            return Err(Refusal::Overloaded);
+        }
+        self.proposals.queued_bytes += data.len();
+        // Without the encoder's unused capacity, because entries are kept for long.
+        self.proposals.queued.push(QueuedProposal {
+            request,
+            command: Bytes::copy_from_slice(&data),
+            changes,
+        });
+        Ok(())
+    }
+
+    pub(super) fn append_queued(&mut self, cx: &mut GroupContext) {
+        if self.proposals.queued.is_empty() {
+            return;
+        }
+        let mut queued = std::mem::take(&mut self.proposals.queued);
+        self.proposals.queued_bytes = 0;
+        let term = self.raw.raft.term;
+        let first = self.last_index() + 1;
+        if planted(Mutation::AckBeforeMajority) {
+            self.answer_early(&mut queued, cx);
+        }
+        let proposals =
+            convert::proposals(self.id, queued.iter_mut().map(|queued| std::mem::take(&mut queued.command)));
+        if self.is_leader() && self.raw.step(proposals).is_ok() {
+            // Proposals of an earlier term that are no longer in this log; they may still be in another.
+            while self.proposals.pending.back().is_some_and(|pending| pending.index >= first) {
+                if let Some(request) = self.proposals.pending.pop_back().and_then(|pending| pending.request) {
+                    cx.outcome(request, Outcome::Unknown);
+                }
+            }
+            let pending =
+                queued.into_iter().zip(first..).map(|(QueuedProposal { request, changes, .. }, index)| {
+                    PendingProposal { index, term, request, changes }
+                });
+            self.proposals.pending.extend(pending);
+            return;
+        }
+        // The proposals never entered the log.
+        if let Some(lead) = &mut self.lead {
+            lead.advancing = false;
+        }
+        let leader = self.leader(cx);
+        for request in queued.into_iter().filter_map(|queued| queued.request) {
+            cx.refuse(request, Refusal::NotLeader { leader });
+        }
+    }
+
+    /// The planted fault: answers proposals as if they were committed.
+    fn answer_early(&self, queued: &mut [QueuedProposal], cx: &mut GroupContext) {
+        let mut machine = self.machine.clone();
+        for (queued, index) in queued.iter_mut().zip(self.last_index() + 1..) {
+            if let (Some(request), Ok(command)) = (queued.request.take(), codec::decode(&queued.command)) {
+                cx.outcome(request, Outcome::Reply(machine.apply(index, command)));
+            }
+        }
+    }
+
+    pub(super) fn apply(&mut self, entries: Vec<eraftpb::Entry>, cx: &mut GroupContext) {
+        self.committed.extend(entries);
+        while let Some(entry) = self.next_committed(cx) {
+            let (index, term) = (entry.index, entry.term);
+            if self.readability.unreadable.is_some_and(|unreadable| index >= unreadable) {
+                continue;
+            }
+            let reply = if entry.get_entry_type() != EntryType::EntryNormal {
+                if self.apply_config(index, &entry.context, cx).is_err() {
+                    return self.halt_before(index, cx);
+                }
+                // Otherwise, in a group without writes, a restart would forget that the change is complete, and the
+                // replica could ask for the vote of one that is gone for good.
+                self.persist_commit(cx);
+                None
+            } else if entry.data.is_empty() {
+                None
+            } else {
+                let Ok(command) = codec::decode(&entry.data) else { return self.halt_before(index, cx) };
+                if !self.prepare_for(&command, cx) {
+                    return self.committed.put_back(entry);
+                }
+                let reply = self.apply_command(index, command, &entry.data, cx);
+                self.end_preparation(index, cx);
+                Some(reply)
+            };
+            #[cfg(any(test, feature = "testing"))]
+            self.report_to_simulator(&entry, cx);
+            self.raw.mut_store().set_applied(index, term);
+            self.answer(index, term, reply.as_ref(), cx);
+            if self.must_delete {
+                return;
+            }
+        }
+    }
+
+    /// This program cannot read the entry at `index`.
+    fn halt_before(&mut self, index: u64, cx: &mut GroupContext) {
+        self.readability.unreadable = Some(index);
+        cx.outputs.push_back(Output::Unreadable { partition: self.partition, index });
+    }
+
+    /// Whether an entry is committed that this program cannot read.
+    pub(super) fn is_halted(&self) -> bool {
+        self.readability.unreadable.is_some_and(|index| index <= self.raw.raft.raft_log.committed)
+    }
+
+    /// Whether this program can read the whole log: a leader has to apply it.
+    pub(super) fn can_read_log(&mut self, cx: &mut GroupContext) -> bool {
+        if self.readability.unreadable.is_none() {
+            let unreadable = self
+                .raw
+                .store()
+                .unapplied()
+                .filter(|entry| entry.index > self.readability.readable)
+                .find(|entry| !convert::from_core_entry(entry).is_readable())
+                .map(|entry| entry.index);
+            match unreadable {
+                Some(index) => self.halt_before(index, cx),
+                None => self.readability.readable = self.last_index(),
+            }
+        }
+        self.readability.unreadable.is_none()
+    }
+
+    /// Reports applied entries to the checks of a simulator.
+    #[cfg(any(test, feature = "testing"))]
+    fn report_to_simulator(&self, entry: &eraftpb::Entry, cx: &mut GroupContext) {
+        if !cx.observed.on {
+            return;
+        }
+        let is_config = entry.get_entry_type() != EntryType::EntryNormal;
+        let mut what = if is_config { entry.context.to_vec() } else { entry.data.to_vec() };
+        what.extend_from_slice(&entry.term.to_be_bytes());
+        cx.observed.applied.push((self.partition, entry.index, what));
+        if is_config && self.roster.config == entry.index {
+            let (voters, outgoing) = (self.voting.voters.clone(), self.voting.outgoing.clone());
+            let (partition, term, index) = (self.partition, entry.term, entry.index);
+            let config = super::super::AppliedConfig { partition, term, index, voters, outgoing };
+            cx.observed.configs.push(config);
+        }
+    }
+
+    /// Answers the proposal of the entry that was just applied, and those that it replaced.
+    fn answer(&mut self, index: u64, term: u64, reply: Option<&Reply>, cx: &mut GroupContext) {
+        while let Some(pending) = self.proposals.pending.front()
+            && pending.index <= index
+            && let Some(PendingProposal { index: pending_index, term: pending_term, request, .. }) =
+                self.proposals.pending.pop_front()
+        {
+            let ours = (pending_index, pending_term) == (index, term);
+            let Some(request) = request else {
+                if let Some(lead) = &mut self.lead {
+                    lead.advancing = false;
+                }
+                continue;
+            };
+            match reply {
+                Some(reply) if ours => cx.outcome(request, Outcome::Reply(reply.clone())),
+                _ if pending_index < index => cx.outcome(request, Outcome::Unknown),
+                // Another leader's entry has replaced it: the proposal had no effect.
+                _ => {
+                    let leader = self.leader(cx);
+                    cx.refuse(request, Refusal::NotLeader { leader });
+                }
+            }
+        }
+    }
+
+    /// After this node lost its leadership: answers the proposals that are neither applied nor replaced by now.
+    pub(super) fn give_up_pending(&mut self, cx: &mut GroupContext) {
+        if self.proposals.give_up_at.is_none_or(|until| cx.now < until) {
+            return;
+        }
+        self.proposals.give_up_at = None;
+        let term = self.lead.as_ref().map_or(0, |lead| lead.term);
+        for pending in std::mem::take(&mut self.proposals.pending) {
+            if pending.term == term {
+                self.proposals.pending.push_back(pending);
+            } else if let Some(request) = pending.request {
+                cx.outcome(request, Outcome::Unknown);
+            }
+        }
+    }
+
+    /// `data` is the encoded command.
+    fn apply_command(
+        &mut self,
+        index: u64,
+        mut command: Command,
+        data: &[u8],
+        cx: &mut GroupContext,
+    ) -> Reply {
+        if planted(Mutation::ExpiryByOwnClock) {
+            command.time = command.time.max(PartitionTime(cx.now.as_millis()));
+        }
+        self.report_time_off(index, command.time);
+        let watched = self.lead.as_ref().is_some_and(|lead| lead.watcher_count() > 0);
+        let has_blocked = self.lead.as_ref().is_some_and(|lead| !lead.blocked_clients.is_empty());
+        let keys =
+            if watched || has_blocked { self.machine.changed_by(&command.operation) } else { Vec::new() };
+        let expires = watched && self.machine.next_due().is_some_and(|due| due <= command.time);
+        let target = command.operation.effect().target;
+        let releases = matches!(target, Target::Held(_));
+        let locks = matches!(target, Target::Part(_, Step::Prepare | Step::Commit(_)))
+            || matches!(command.operation, Operation::CommitStaged { .. });
+        let clears = matches!(target, Target::AllKeys(_));
+        if let Some(lead) = &mut self.lead
+            && command.operation.changes_contents()
+        {
+            lead.changed = index;
+        }
+        let depth = self.machine.depth();
+        #[cfg(any(test, feature = "testing"))]
+        cx.observed.write(self.partition, depth, &command.operation);
+        let reply = if self.lead.as_ref().is_some_and(|lead| lead.recent.is_some()) {
+            self.apply_recorded(index, command, cx)
+        } else {
+            self.machine.apply(index, command)
+        };
+        if self.machine.depth() > depth {
+            self.has_split(cx);
+        }
+        if let (Reply::Locked, Some(lead)) = (&reply, &mut self.lead)
+            && lead.priority_keys.len() < MAX_PRIORITY_KEYS
+            // This is rare, so decoding again costs less than a copy of the key of every command.
+            && let Ok(Command { operation, .. }) = codec::decode(data)
+            && let Some(key) = awaited_key(&operation)
+        {
+            lead.priority_keys.insert(key.to_vec(), cx.now + WRITE_PRIORITY);
+        }
+        match &mut self.lead {
+            Some(lead) if watched && (expires || clears) => lead.watchers.notify(None, &self.machine, cx),
+            Some(lead) => {
+                for (key, _) in &keys {
+                    lead.watchers.notify(Some(&key.name), &self.machine, cx);
+                }
+            }
+            None => {}
+        }
+        for (key, _) in &keys {
+            self.wake_blocked(key, cx);
+        }
+        if releases {
+            self.serve_locked_reads(cx);
+        }
+        if locks && self.lead.is_some() {
+            cx.outputs.push_back(Output::Transactions { partition: self.partition });
+        }
+        reply
+    }
+}

@@ -1,0 +1,36 @@
+//! Assigns partitions to members: a pure function of the set of members.
+//!
+//! Every node computes the ring from the members that it knows; nodes that know the same members compute the same ring
+//! without exchanging a message. The ring never decides what a partition *accepts*, the partition's Raft group does: an
+//! outdated or wrong ring misplaces replicas for a while and loses nothing.
+//!
+//! - [`RingPosition`]: the position of a key or a member on the circle, by SHA-1;
+//! - [`Ring`]: the map position -> partition -> replica set;
+//! - [`Growth`]: how partitions double;
+//! - `placement` (private): assigns partitions with bounded loads;
+//! - [`Host`]: the machine and zone of a member; `spread` (private): the rule that keeps replicas apart;
+//! - [`PlacementPolicy`]: how many replicas there are, and which nodes get none;
+//! - [`plan()`]: the difference between two rings.
+
+mod growth;
+mod host;
+mod placement;
+mod plan;
+mod policy;
+mod position;
+mod recent;
+#[expect(clippy::module_inception, reason = "the file of the type `Ring`, named after it like its siblings")]
+mod ring;
+mod spread;
+
+pub use growth::Growth;
+pub use growth::{Division, Span};
+pub use host::{Domain, Hosts};
+pub use host::{DomainName, Host, MAX_ZONE_BYTES, ZoneError};
+pub use plan::{Move, plan};
+pub use policy::{PlacementPolicy, PolicyChange, ReplicaCount};
+pub use position::{MAX_PARTITIONS, PartitionCount, PartitionCountError, RingPosition};
+pub use ring::{DEFAULT_REPLICAS, MAX_WEIGHT, MIN_WEIGHT, Ring};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,12 @@
+//! How many seeds a test goes through.
+
+use std::ops::Range;
+
+/// `ROUNDTABLE_SEED=n` runs that one and `ROUNDTABLE_SEEDS=n` so many; otherwise these few, for which everybody waits.
+pub fn seeds(few: u64) -> Range<u64> {
+    let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
+    match number("ROUNDTABLE_SEED") {
+        Some(seed) => seed..seed + 1,
+        None => 0..number("ROUNDTABLE_SEEDS").unwrap_or(few),
+    }
+}

@@ -1,0 +1,146 @@
+//! What caches and leaders say to each other. `replication::caches` has the rules.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Database, Entry, Key, Operation, Target};
+use crate::codec::at_most;
+use crate::id::{NodeId, PartitionId};
+use crate::mutation::{Mutation, planted};
+
+/// Maximum length of each list in a [`CacheRenewal`] and in its answer.
+#[doc(hidden)]
+pub const MAX_CACHE_LIST: usize = 4096;
+
+/// Stands for a key. Two keys with the same fingerprint only displace each other from a cache.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct KeyFingerprint(u64);
+
+impl KeyFingerprint {
+    pub const MAX: Self = Self(u64::MAX);
+
+    pub fn new(database: Database, name: &[u8]) -> Self {
+        Self((database.index() as u64) << 32 | u64::from(crc32c::crc32c(name)))
+    }
+
+    pub fn of(key: &Key) -> Self {
+        Self::new(key.database, &key.name)
+    }
+}
+
+/// A set of keys in 64 bits, which may seem to have others, too.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct KeyFilter(u64);
+
+impl KeyFilter {
+    /// The keys that an operation may change.
+    pub(crate) fn of(operation: &Operation) -> Self {
+        Self(operation.uncached().map_or(u64::MAX, |keys| keys.fold(0, |bits, key| bits | Self::bit(key))))
+    }
+
+    fn bit(key: KeyFingerprint) -> u64 {
+        1 << (key.0 % 64)
+    }
+
+    pub(crate) fn may_have(self, key: KeyFingerprint) -> bool {
+        self.0 & Self::bit(key) != 0
+    }
+}
+
+impl Operation {
+    /// Turns the put of a cache into a plain one, and returns whether it was one.
+    #[doc(hidden)]
+    pub fn make_plain_put(&mut self) -> bool {
+        let Self::PutCached { key, value, .. } = self else { return false };
+        *self = Self::Put { key: std::mem::take(key), value: std::mem::take(value), ttl_ms: None };
+        true
+    }
+
+    /// The keys that no cache may answer for when this is proposed. `None`: all keys of the partition.
+    pub(crate) fn uncached(&self) -> Option<impl Iterator<Item = KeyFingerprint>> {
+        let (one, part) = match self.effect().target {
+            Target::Key { key, .. } => (Some(KeyFingerprint::new(Database::FIRST, key)), None),
+            _ if planted(Mutation::OnlyPlainWritesRecall) => (None, None),
+            Target::Collection(key, _) => (Some(KeyFingerprint::of(key)), None),
+            Target::Part(part, _) => (None, Some(part)),
+            Target::AllKeys(_) | Target::Imported(_) => return None,
+            // Clients go on in another swarm, which may have the keys that are absent here.
+            Target::Records if matches!(self, Self::Seal { .. }) => return None,
+            // Keys expire sooner than their times to live have said.
+            Target::Records if matches!(self, Self::SetDate { off_ms: 1.., .. }) => return None,
+            // Held keys were recalled when they were prepared, and nobody could read them since.
+            Target::Held(_) | Target::Lock(_) | Target::Dataset { .. } | Target::Records => (None, None),
+        };
+        let changes = part.into_iter().flat_map(|part| &part.changes);
+        Some(one.into_iter().chain(changes.map(|(key, _)| KeyFingerprint::of(key))))
+    }
+}
+
+/// An entry that a cache may keep, and answer with while this lease runs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CacheGrant {
+    #[doc(hidden)]
+    pub entry: Option<Entry>,
+    /// The leader, which renews the lease.
+    #[doc(hidden)]
+    pub node: NodeId,
+    #[doc(hidden)]
+    pub partition: PartitionId,
+    #[doc(hidden)]
+    pub lease: u64,
+}
+
+/// A cache asks a node for its recalls, and for more time.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CacheRenewal {
+    /// The cache's random number.
+    #[doc(hidden)]
+    pub holder: u64,
+    /// The number of the last recall that the cache has carried out.
+    #[doc(hidden)]
+    pub confirmed: Option<u64>,
+    /// The partitions whose leases are to be renewed.
+    #[serde(deserialize_with = "at_most::<_, _, MAX_CACHE_LIST>")]
+    #[doc(hidden)]
+    pub partitions: Vec<PartitionId>,
+    /// Keys that the cache has evicted, each with the number of the read that brought it.
+    #[serde(deserialize_with = "at_most::<_, _, MAX_CACHE_LIST>")]
+    #[doc(hidden)]
+    pub evicted: Vec<(PartitionId, KeyFingerprint, u64)>,
+    /// Whether the request stays at the node until there is a recall, or the next renewal is due.
+    #[doc(hidden)]
+    pub waits: bool,
+}
+
+impl CacheRenewal {
+    /// How long a request stays at the node at most.
+    #[doc(hidden)]
+    pub const INTERVAL: std::time::Duration = std::time::Duration::from_millis(25);
+
+    pub(crate) fn held_bytes(&self) -> usize {
+        size_of_val(self.partitions.as_slice()) + size_of_val(self.evicted.as_slice())
+    }
+}
+
+/// The answer to a [`CacheRenewal`]. Its leases hold only for a cache that has carried out its recalls.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CacheRenewed {
+    /// The recalls that the cache has not confirmed, oldest first.
+    #[serde(deserialize_with = "at_most::<_, _, MAX_CACHE_LIST>")]
+    #[doc(hidden)]
+    pub recalls: Vec<CacheRecall>,
+    /// Each lease that was asked for and exists, with the microseconds from the request's arrival to its end.
+    #[serde(deserialize_with = "at_most::<_, _, MAX_CACHE_LIST>")]
+    #[doc(hidden)]
+    pub leases: Vec<(u64, u32)>,
+}
+
+/// Tells a cache to forget something.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct CacheRecall {
+    pub partition: PartitionId,
+    /// `None`: the lease, and so all keys of the partition.
+    pub key: Option<KeyFingerprint>,
+    pub number: u64,
+}

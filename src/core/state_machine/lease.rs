@@ -1,0 +1,110 @@
+//! What clients and leaders say about leases on keys. The leader keeps them in memory: see `replication::group::leases`.
+
+use serde::{Deserialize, Serialize};
+
+use super::command::check_key;
+use super::{KeyBytes, LimitError, Operation, Sender, StateMachine, Target};
+use crate::mutation::{Mutation, planted};
+
+/// Maximum number of keys of one lease.
+#[doc(hidden)]
+pub const MAX_LEASED_KEYS: usize = 10_000;
+
+/// Which other leases a key may have at the same time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum LeaseMode {
+    /// Allows other shared leases: the holder only reads the key.
+    Shared,
+    /// Allows no other lease: the holder changes the key.
+    Exclusive,
+}
+
+/// What a lease covers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LeaseScope {
+    /// The keys of these names, in all databases.
+    Keys(
+        #[serde(deserialize_with = "crate::codec::at_most::<_, _, MAX_LEASED_KEYS>")]
+        Vec<(KeyBytes, LeaseMode)>,
+    ),
+    /// All keys, datasets and transactions of the partition, for a backup.
+    Partition,
+}
+
+/// Asks a leader to propose no writes of other clients for a moment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaseRequest {
+    /// The client's random number, which its writes have as their turn. A holder has one lease in a partition.
+    #[doc(hidden)]
+    pub holder: u32,
+    /// The lowest goes first. `None`: the leader assigns one, which the client then names in its other requests.
+    #[doc(hidden)]
+    pub rank: Option<u64>,
+    /// How long the lease lasts unless the client ends it. The leader may shorten that.
+    #[doc(hidden)]
+    pub duration_ms: u32,
+    #[doc(hidden)]
+    pub scope: LeaseScope,
+}
+
+impl LeaseRequest {
+    /// The lease of a backup.
+    #[doc(hidden)]
+    pub fn of_partition(holder: u32, duration_ms: u32) -> Self {
+        Self { holder, rank: None, duration_ms, scope: LeaseScope::Partition }
+    }
+
+    /// The keys that it names.
+    pub(crate) fn keys(&self) -> &[(KeyBytes, LeaseMode)] {
+        match &self.scope {
+            LeaseScope::Keys(keys) => keys,
+            LeaseScope::Partition => &[],
+        }
+    }
+
+    pub(super) fn check(&self) -> Result<(), LimitError> {
+        self.keys().iter().try_for_each(|(name, _)| check_key(name))
+    }
+}
+
+/// How far a partition has come, as its leader knows it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionMark {
+    pub(crate) generation: u64,
+    pub(crate) depth: u8,
+    pub(crate) term: u64,
+    /// The index of the last applied entry.
+    #[doc(hidden)]
+    pub applied: u64,
+    /// The index of the last entry that changed the contents while this leader led; 0: none did.
+    pub(crate) changed: u64,
+}
+
+impl PartitionMark {
+    /// Whether the partition's contents stayed the same from this mark to a later one, except that keys expired.
+    #[doc(hidden)]
+    pub fn is_unchanged_at(self, later: Self) -> bool {
+        Self { applied: later.applied, ..self } == later || planted(Mutation::EachAtItsOwnMoment)
+    }
+}
+
+impl Operation {
+    /// Whether it may change keys, datasets or transactions other than by the passing of time.
+    #[doc(hidden)]
+    pub fn changes_contents(&self) -> bool {
+        let effect = self.effect();
+        effect.sender != Sender::Leader && !matches!(effect.target, Target::Lock(_))
+    }
+}
+
+impl StateMachine {
+    #[doc(hidden)]
+    pub fn mark(&self, term: u64, applied: u64, changed: u64) -> PartitionMark {
+        PartitionMark { generation: self.generation, depth: self.depth, term, applied, changed }
+    }
+
+    /// The names of the keys that prepared transactions hold.
+    pub(crate) fn locked_names(&self) -> impl Iterator<Item = (&[u8], LeaseMode)> {
+        self.key_locks.names()
+    }
+}

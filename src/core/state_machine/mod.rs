@@ -1,0 +1,799 @@
+//! The replicated state machine of one partition: a deterministic function of its log.
+//!
+//! **Guarantee.** Replicas that applied the same commands at the same indexes are equal, byte for byte in their
+//! [`StateMachine::snapshot`]s, and gave the same replies. So nothing here reads a clock, uses randomness, or depends
+//! on the order of a hash map; each command carries its timestamp.
+//!
+//! **A command has the same effect for ever**, limits and evictions included: later programs replay today's logs. Change a
+//! rule before the command is proposed, or with a new operation. `tests/data/released` has the logs of released programs.
+//!
+//! **Expiry** happens only when a command is applied: the command first advances the partition's time, then removes
+//! what is due, then does its work. Reads do not expire anything. The leader keeps reads punctual by proposing
+//! [`Operation::Advance`] when something is due.
+//!
+//! **Versions** and fencing tokens are the log index plus an offset, added in one place. The offset serves a state that
+//! is not the first to assign versions to its keys: one restored from a backup, or recovered without the majority that
+//! may have continued. It only grows.
+//!
+//! **Retries** are recognised by sessions: see [`MAX_DEADLINE`], [`SESSION_TTL`].
+
+mod cache;
+mod calendar;
+#[doc(hidden)]
+pub mod collection;
+mod command;
+#[cfg(test)]
+mod database_tests;
+mod datasets;
+mod effect;
+mod excerpt;
+mod fence;
+#[cfg(test)]
+mod fence_tests;
+mod flush;
+#[cfg(test)]
+mod fuzz;
+mod garbage;
+mod import;
+#[cfg(test)]
+mod import_tests;
+mod key;
+mod kind;
+#[cfg(test)]
+mod kind_tests;
+mod kv;
+mod lease;
+mod listing;
+mod lock;
+#[cfg(test)]
+mod lock_tests;
+mod log_page;
+#[cfg(test)]
+mod longest_entries;
+mod memory;
+mod protocol_6;
+mod query;
+mod registrations;
+mod released;
+mod session;
+mod snapshot;
+mod split;
+#[cfg(test)]
+mod split_tests;
+#[cfg(test)]
+mod testing;
+#[cfg(test)]
+mod tests;
+mod transaction;
+mod work;
+
+pub(crate) use cache::KeyFilter;
+pub use cache::{CacheGrant, CacheRenewal, CacheRenewed};
+pub use cache::{CacheRecall, KeyFingerprint, MAX_CACHE_LIST};
+pub use collection::{Edited, Edits};
+pub use command::{
+    Command, LimitError, MAX_KEY_BYTES, MAX_VALUE_BYTES, Operation, Origin, PartitionTime, Reply,
+};
+pub use datasets::{MAX_DATASETS, MAX_LISTED_DATASETS, MAX_MANIFEST_BYTES, SealedDataset};
+pub use effect::{Effect, KeyWrite, Sender, Step, Target};
+pub use excerpt::Excerpt;
+pub use fence::MAX_DELETED_BYTES;
+pub use import::{ImportState, Imported, MAX_IMPORTED, MAX_IMPORTED_BYTES};
+pub use key::{Database, Key};
+pub use kind::joined;
+pub use kind::{KeyEvent, Verb, push_string, strings};
+pub use lease::MAX_LEASED_KEYS;
+pub use lease::{LeaseMode, LeaseRequest, LeaseScope, PartitionMark};
+pub(crate) use listing::Listing;
+pub use lock::{
+    Claim, ClaimState, ClaimView, LockMode, LockView, MAX_CLAIMS, MAX_HOLDERS, MAX_LEASE_MS, MAX_LISTED,
+    MAX_NOTE_BYTES, MAX_RENEWED, MAX_WAITERS, MIN_LEASE_MS,
+};
+pub use log_page::LogPage;
+pub use log_page::each_command;
+pub use protocol_6::Translator;
+pub use query::BYTES_PER_KEY;
+pub use query::{
+    Answer, DatabaseSize, Entry, KeyBytes, MAX_EVENTS, MAX_NAMES, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES,
+    MAX_TRIED, Position, Query, Stamp, Want, Watch,
+};
+pub use registrations::RegisterIf;
+pub use released::{Change, Condition, Kind};
+pub use session::{
+    MAX_DEADLINE, MAX_REMEMBERED, MAX_REMEMBERED_IN_ALL, MAX_SESSIONS, SESSION_GUARD, SESSION_TTL,
+};
+
+pub use snapshot::{Frozen, Restoring};
+pub use snapshot::{Verified, Verifying};
+pub use split::Cut;
+pub use split::Half;
+pub use transaction::{
+    Abort, Decision, HomeClock, MAX_PART_BYTES, MAX_PARTICIPANTS, MAX_TRANSACTION_KEYS, Part, Transacted,
+    TransactionId, Verdict,
+};
+pub use transaction::{MAX_STAGED_BYTES, MAX_STAGED_KEYS};
+pub(crate) use work::SLICE_US;
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::codec::DecodeError;
+use crate::id::{FencingToken, SwarmId, Version};
+use crate::invariant::{Checked, ensure};
+use crate::level::Level;
+use calendar::Calendar;
+use collection::{Collection, Precomputed};
+use datasets::Datasets;
+use fence::Fences;
+use kv::{Databases, KeyMap, KeySlot};
+use lock::{LockRequest, LockTable};
+use registrations::Registrations;
+use session::Sessions;
+use transaction::{Decisions, KeyLocks};
+
+/// The log's own forms of [`Kind`], [`Change`] and [`Condition`]. Unlike those, they can grow.
+pub mod logged {
+    pub use super::kind::Kind;
+    pub use super::transaction::{Change, Condition};
+}
+
+/// The highest offset that is added to log indexes: even the longest log stays below 2^61, and no sum overflows.
+pub const MAX_VERSION_FLOOR: u64 = 1 << 60;
+
+/// The state of one partition.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct StateMachine {
+    /// The highest level of the operations that its leader accepts. Never decreases.
+    level: Level,
+    /// How often the partition was split, and the upper half of the last split: see `split`.
+    depth: u8,
+    half: Option<Box<Half>>,
+    time: PartitionTime,
+    /// Converts partition time to the time by which keys expire.
+    calendar: Calendar,
+    /// Index of the command applied last.
+    applied: u64,
+    // Added to log indexes to make versions, and only ever raised. Invariant: at most MAX_VERSION_FLOOR.
+    version_offset: u64,
+    /// The offset after the last recovery without a majority; 0: there was none.
+    generation: u64,
+    keys: Databases,
+    fences: Fences,
+    /// Shared while a thread divides it for a split.
+    locks: Arc<LockTable>,
+    registrations: Registrations,
+    datasets: Datasets,
+    sessions: Sessions,
+    key_locks: KeyLocks,
+    decisions: Decisions,
+    /// Progress of the last backup that was restored here, if any.
+    import: Option<ImportState>,
+    /// A large collection that a restore or a snapshot is bringing, until it is whole and its key appears.
+    staged: Collection,
+    /// Results that the next command need not compute. Not replicated.
+    precomputed: Precomputed,
+    // Invariant: a sealed partition holds no key, lock, dataset or fencing token.
+    sealed: Option<Seal>,
+}
+
+/// A partition refuses writes because its swarm is dissolving into another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+struct Seal {
+    /// The swarm that remains.
+    into: SwarmId,
+    /// The attempt that holds the seal.
+    attempt: u128,
+    /// The version at which that attempt sealed the first partition, by that partition's log.
+    epoch: Version,
+    /// Whether the seal is permanent.
+    dissolved: bool,
+}
+
+impl StateMachine {
+    /// An empty state of this level.
+    pub fn at(level: Level) -> Self {
+        Self { level, ..Self::default() }
+    }
+
+    /// The highest level of the operations that the partition accepts.
+    pub fn level(&self) -> Level {
+        self.level
+    }
+
+    /// Applies the command at `index` of the log.
+    ///
+    /// Indexes must grow from call to call. Any command can be applied; the proposer checks its limits
+    /// ([`Operation::check`]).
+    pub fn apply(&mut self, index: u64, command: Command) -> Reply {
+        let offset = self.version_offset;
+        let reply = self.apply_with(index, command, |_, operation| operation);
+        self.precomputed = Precomputed::default();
+        debug_assert!(self.version_offset >= offset);
+        reply
+    }
+
+    fn locks_mut(&mut self) -> &mut LockTable {
+        Arc::make_mut(&mut self.locks)
+    }
+
+    /// Applies a command. If its operation is executed, `replace` may first exchange it for another one.
+    fn apply_with(
+        &mut self,
+        index: u64,
+        command: Command,
+        replace: impl FnOnce(&Self, Operation) -> Operation,
+    ) -> Reply {
+        self.time = self.time.max(command.time);
+        self.applied = index;
+        let version = self.version_at(index);
+        self.expire_keys(self.time, usize::MAX);
+        if self.locks.next_due().is_some_and(|due| due <= self.time) {
+            Arc::make_mut(&mut self.locks).expire(version, self.time);
+        }
+        self.sessions.expire(self.time);
+        self.decisions.expire(self.time);
+        if let Some(Seal { into, epoch, .. }) = self.sealed
+            && command.operation.is_about_content()
+        {
+            // The command has no effect and is not remembered, so its retry can succeed once the seal is broken.
+            return Reply::Sealed { into, epoch };
+        }
+        let Some(origin) = command.origin else {
+            if self.is_locked_for(&command.operation) {
+                return Reply::Locked;
+            }
+            return self.execute(version, replace(self, command.operation));
+        };
+        if let Err(answer) = self.sessions.admit(origin, self.time) {
+            return answer;
+        }
+        if self.is_locked_for(&command.operation) {
+            // Not remembered: the same write succeeds once the key is free.
+            return Reply::Locked;
+        }
+        let reply = self.execute(version, replace(self, command.operation));
+        // A released client repeats such a write under the same number.
+        if !matches!(reply, Reply::Split) {
+            self.sessions.remember(origin, reply.clone());
+        }
+        reply
+    }
+
+    /// Removes the first keys that are due at a time, at most so many. Returns their number.
+    fn expire_keys(&mut self, time: PartitionTime, most: usize) -> usize {
+        let mut count = 0;
+        while count < most
+            && let Some((key, token)) = self.keys.pop_due(self.calendar.for_keys(time))
+        {
+            if let Some(token) = token {
+                self.fences.remember(&key, token);
+            }
+            count += 1;
+        }
+        for key in self.lapsed(time).take(most - count).collect::<Vec<_>>() {
+            self.delete(&key);
+            count += 1;
+        }
+        count
+    }
+
+    /// Reads the whole state: see `invariant`.
+    pub(crate) fn check_invariants(&self) -> Checked {
+        let is_empty = self.keys.len() == 0 && self.locks.is_empty() && self.datasets.is_empty();
+        ensure!(self.sealed.is_none() || (is_empty && self.fences.is_empty()));
+        ensure!(self.version_offset <= MAX_VERSION_FLOOR);
+        for (database, keys) in self.keys.each() {
+            keys.check_invariants(|name| self.key_locks.refuses_write(&database.key(name)))?;
+        }
+        self.staged.check_invariants()?;
+        self.fences.check_invariants()?;
+        self.locks.check_invariants()?;
+        self.check_registrations()?;
+        self.datasets.check_invariants()?;
+        self.sessions.check_invariants()?;
+        self.key_locks.check_invariants()?;
+        self.decisions.check_invariants(self.time)?;
+        self.half().map_or(Ok(()), |half| half.state.check_invariants())
+    }
+
+    /// The only place where a log index becomes a version.
+    fn version_at(&self, index: u64) -> Version {
+        Version(index.saturating_add(self.version_offset))
+    }
+
+    /// The version of the command applied last.
+    pub fn latest(&self) -> Version {
+        self.version_at(self.applied)
+    }
+
+    /// At least every version and token assigned so far, and below every later one.
+    pub fn highest(&self) -> Version {
+        self.version_at(self.applied).max(Version(self.locks.last_token().0))
+    }
+
+    /// The highest fencing token that any write here had; 0: none had one.
+    pub fn highest_fence(&self) -> FencingToken {
+        self.fences.highest()
+    }
+
+    /// The highest fencing token that a key was written with, if that is known.
+    pub(crate) fn fence(&self, key: &Key) -> Option<FencingToken> {
+        match self.check_token(key, FencingToken(0)) {
+            Err(Reply::Fenced { current }) => Some(current),
+            _ => None,
+        }
+    }
+
+    /// Raises every later version and token by `leap`: for a state that was cut off from its majority, which may have
+    /// assigned more versions than this state knows. `leap` must exceed the number that it can have assigned.
+    ///
+    /// # Errors
+    /// If the offset would exceed [`MAX_VERSION_FLOOR`]; the state is then unchanged.
+    pub fn raise_by(&mut self, leap: u64) -> Result<(), LimitError> {
+        match self.version_offset.checked_add(leap) {
+            Some(version_offset) if version_offset <= MAX_VERSION_FLOOR => {
+                self.version_offset = version_offset;
+                self.generation = version_offset;
+                Ok(())
+            }
+            _ => Err(LimitError::VersionFloor),
+        }
+    }
+
+    /// Makes every later version higher than `above`; no effect if that is already so.
+    fn raise(&mut self, above: Version) -> Reply {
+        let needed = above.0.saturating_sub(self.applied).min(MAX_VERSION_FLOOR);
+        self.version_offset = self.version_offset.max(needed);
+        Reply::VersionsRaised { highest: self.highest() }
+    }
+
+    fn execute(&mut self, version: Version, operation: Operation) -> Reply {
+        let now = self.time;
+        match operation {
+            Operation::Put { key, value, ttl_ms } => self.put(key, &value, version, ttl_ms),
+            Operation::PutCached { key, value, .. } => self.put(key, &value, version, None),
+            Operation::Delete { key } => self.delete(&key.into()),
+            Operation::CompareAndSwap { key, expected, value, ttl_ms } => match self.version(&key) {
+                found if found == expected => self.put(key, &value, version, ttl_ms),
+                found => Reply::Conflict { version: found },
+            },
+            Operation::CompareAndDelete { key, expected } => match self.version(&key) {
+                Some(found) if found == expected => self.delete(&key.into()),
+                found => Reply::Conflict { version: found },
+            },
+            Operation::CompareAndReplace { key, expected, value } => {
+                match self.keys[Database::FIRST].get(&key) {
+                    Some(KeySlot { version: found, expiry, .. }) if found == expected => {
+                        self.insert(&key.into(), KeySlot { expiry, ..KeySlot::new(&value, version) })
+                    }
+                    found => Reply::Conflict { version: found.map(|slot| slot.version) },
+                }
+            }
+            Operation::Clear { .. } => self.clear(Some(Database::FIRST)),
+            Operation::Flush { database, .. } => self.clear(database),
+            Operation::Increment { key, by } => self.increment(&key.into(), by, version),
+            Operation::Expire { key, ttl_ms } => self.expire(&key.into(), ttl_ms, version),
+            Operation::Edit { key, edits } => Reply::Edited(self.edit(&key, &edits, version)),
+            Operation::Advance => Reply::Advanced,
+            Operation::SetDate { epoch_ms, off_ms } => self.set_date(epoch_ms, off_ms),
+            Operation::RaiseLevel { to } => {
+                self.level = self.level.max(to);
+                Reply::Advanced
+            }
+            Operation::Seal { into, attempt, epoch } => self.seal(into, attempt, epoch.unwrap_or(version)),
+            Operation::Unseal { attempt } => {
+                if self.sealed_by(attempt).is_some_and(|seal| !seal.dissolved) {
+                    self.sealed = None;
+                }
+                Reply::Unsealed
+            }
+            Operation::Dissolve { attempt, epoch } => self.dissolve(attempt, epoch),
+            Operation::RaiseVersions { above } => self.raise(above),
+            Operation::Import { backup, number, items } => self.import(backup, number, items, version),
+            Operation::Acquire { name, claim, mode, lease_ms, wait, note } => {
+                let request = LockRequest { name, claim, mode, lease_ms, note };
+                self.locks_mut().acquire(request, wait, version, now)
+            }
+            Operation::Renew { session, numbers, .. } => self.renew(session, &numbers),
+            Operation::Register { key, value, claim, lease_ms, when } => {
+                self.register(key.into(), KeySlot::new(&value, version), (claim, lease_ms), when)
+            }
+            Operation::Unregister { key, claim } => self.unregister(&key.into(), claim),
+            Operation::Release { name, claim } => self.locks_mut().release(&name, claim, version, now),
+            Operation::SetNote { name, claim, note } => {
+                self.locks_mut().set_note(&name, claim, note, version)
+            }
+            Operation::PutFenced { key, value, ttl_ms, token } => {
+                let (key, slot) =
+                    (key.into(), KeySlot { token: Some(token), ..KeySlot::new(&value, version) });
+                self.check_token(&key, token).err().unwrap_or_else(|| self.set(&key, slot, ttl_ms))
+            }
+            Operation::DeleteFenced { key, token } => {
+                let key = key.into();
+                self.check_token(&key, token).err().unwrap_or_else(|| self.delete_fenced(&key, token))
+            }
+            Operation::SealDataset { name, manifest } => self.datasets.seal(name, manifest, version),
+            Operation::RemoveDataset { name, id } => self.datasets.remove(&name, id),
+            Operation::Transact { part } => Reply::Transaction(self.transact(&part, version)),
+            Operation::Prepare { id, part } => Reply::Transaction(self.prepare(id, part, version)),
+            Operation::Abandon { id } => {
+                self.conclude(&id, None);
+                Reply::Transaction(Transacted::Done)
+            }
+            Operation::Commit { id, part, participants } => self.commit(id, &part, participants, version),
+            Operation::Stage { id, after, part } => Reply::Transaction(
+                self.stage_piece(id, after, part, version).unwrap_or_else(Transacted::Aborted),
+            ),
+            Operation::CommitStaged { own, participants } => self.commit_staged(own, participants, version),
+            Operation::FinishPiece { id } => {
+                self.finish_piece(&id);
+                Reply::Advanced
+            }
+            Operation::AgePrepared { up_to, by_ms } => self.age_prepared(up_to, by_ms),
+            Operation::Refuse { id } => self.refuse(id),
+            Operation::Decide { decisions } => {
+                self.decide(decisions);
+                Reply::Transaction(Transacted::Done)
+            }
+            Operation::Inquire { id, from } => {
+                Reply::Transaction(Transacted::Decided(self.inquire(id, from)))
+            }
+            Operation::Settle { confirmed } => {
+                self.settle(&confirmed);
+                Reply::Transaction(Transacted::Done)
+            }
+            Operation::Split { cut, term } => self.split(cut, term),
+            Operation::ForgetHalf { depth } => self.forget_half(depth),
+            Operation::Recall { transaction } => self.recall(transaction),
+        }
+    }
+
+    fn put(&mut self, key: Vec<u8>, value: &[u8], version: Version, ttl_ms: Option<u64>) -> Reply {
+        self.set(&key.into(), KeySlot::new(value, version), ttl_ms)
+    }
+
+    fn seal(&mut self, into: SwarmId, attempt: u128, epoch: Version) -> Reply {
+        match self.sealed {
+            Some(seal) if seal.dissolved => Reply::Dissolved { into: seal.into },
+            Some(seal) if seal.epoch > epoch => Reply::Unsealed,
+            // An attempt seals only the partitions that the swarm began with.
+            _ if self.depth > 0 => Reply::NotEmpty,
+            // A client that wrote recently may retry; its answers must not be lost with the swarm.
+            _ if !self.is_empty() || self.sessions.len() + self.decisions.len() > 0 => Reply::NotEmpty,
+            _ => {
+                self.sealed = Some(Seal { into, attempt, epoch, dissolved: false });
+                Reply::Sealed { into, epoch }
+            }
+        }
+    }
+
+    fn dissolve(&mut self, attempt: u128, epoch: Version) -> Reply {
+        let Some(seal) = self.sealed_by(attempt).filter(|seal| seal.epoch == epoch) else {
+            return Reply::Unsealed;
+        };
+        seal.dissolved = true;
+        Reply::Dissolved { into: seal.into }
+    }
+
+    fn sealed_by(&mut self, attempt: u128) -> Option<&mut Seal> {
+        self.sealed.as_mut().filter(|seal| seal.attempt == attempt)
+    }
+
+    /// Writes a key that expires after this time. The caller has checked its token, if there is one.
+    fn set(&mut self, key: &Key, slot: KeySlot<'_>, ttl_ms: Option<u64>) -> Reply {
+        if let Some(token) = slot.token {
+            self.fences.accepted(token);
+        }
+        let expiry = ttl_ms.map(|ttl| PartitionTime(self.calendar.for_keys(self.time).0.saturating_add(ttl)));
+        self.insert(key, KeySlot { expiry, ..slot })
+    }
+
+    /// Sets the time to live of a key, and keeps its value.
+    fn expire(&mut self, key: &Key, ttl_ms: Option<u64>, version: Version) -> Reply {
+        let Some(slot) = self.keys.get(key) else { return Reply::NotFound };
+        let (kind, value, large) = (slot.kind, slot.value.to_vec(), slot.large.cloned());
+        self.set(key, KeySlot { kind, large: large.as_ref(), ..KeySlot::new(&value, version) }, ttl_ms)
+    }
+
+    /// Removes a key with a token that it accepts.
+    fn delete_fenced(&mut self, key: &Key, token: FencingToken) -> Reply {
+        self.registrations.remove(key);
+        let existed = self.keys.remove(key);
+        self.fences.remember(key, token);
+        Reply::Deleted { existed }
+    }
+
+    /// Writes a key. Without a token, it keeps the one that it had, even if it was deleted since.
+    fn insert(&mut self, key: &Key, slot: KeySlot<'_>) -> Reply {
+        self.registrations.remove(key);
+        let mut known = None;
+        if self.keys[key.database].fenced() > 0 || !self.fences.is_empty() {
+            known = match self.keys.get(key) {
+                Some(slot) => slot.token,
+                None => self.fences.take(key),
+            };
+        }
+        let slot = KeySlot { token: slot.token.max(known), ..slot };
+        match Collection::enlarged(slot.kind, slot.value, self.level) {
+            Some(empty) if empty.len() == 0 => {
+                self.keys.insert(key, KeySlot { value: &empty.flat(), ..slot });
+            }
+            Some(large) => self.keys.insert(key, KeySlot { large: Some(&large), ..slot.bare() }),
+            None => self.keys.insert(key, slot),
+        }
+        Reply::Written { version: slot.version }
+    }
+
+    fn delete(&mut self, key: &Key) -> Reply {
+        let token = self.keys.get(key).and_then(|slot| slot.token);
+        self.registrations.remove(key);
+        let existed = self.keys.remove(key);
+        if let Some(token) = token {
+            self.fences.remember(key, token);
+        }
+        Reply::Deleted { existed }
+    }
+
+    /// `Err`: a write with this token must not be applied; this is its reply.
+    fn check_token(&self, key: &Key, token: FencingToken) -> Result<(), Reply> {
+        match self.keys.get(key) {
+            Some(KeySlot { token: Some(current), .. }) if current > token => Err(Reply::Fenced { current }),
+            Some(_) => Ok(()),
+            None => self.fences.check(key, token),
+        }
+    }
+
+    fn increment(&mut self, key: &Key, by: i64, version: Version) -> Reply {
+        let (sum, expiry) = match self.keys.get(key) {
+            Some(slot) => (slot.integer().and_then(|value| value.checked_add(by)), slot.expiry),
+            None => (Some(by), None),
+        };
+        let Some(value) = sum else { return Reply::NotAnInteger };
+        self.insert(key, KeySlot { expiry, ..KeySlot::new(value.to_string().as_bytes(), version) });
+        Reply::Incremented { value, version }
+    }
+
+    /// Answers a query from the current state.
+    pub fn query(&self, query: &Query) -> Answer {
+        self.query_at(query, self.time)
+    }
+
+    /// Whether the answer to a query may depend on the time that has passed since the last command. Few keys expire, so
+    /// most reads need no clock.
+    pub fn shows_time(&self, query: &Query) -> bool {
+        matches!(query, Query::HomeClock | Query::GetCached { .. })
+            || self.keys.next_due().is_some()
+            || self.registered() > 0
+    }
+
+    /// Answers a query with the times to live that keys have left at `now`, which may be later than the last command.
+    pub fn query_at(&self, query: &Query, now: PartitionTime) -> Answer {
+        let plain = &self.keys[Database::FIRST];
+        match query {
+            Query::Get { key } => {
+                self.with_leases(key, Answer::Entry(plain.entry(key, self.calendar.for_keys(now))), now)
+            }
+            Query::GetIn { key } | Query::GetCached { key, .. } => {
+                let entry = self.keys[key.database].brief_entry(&key.name, self.calendar.for_keys(now));
+                let answer = Answer::Entry(entry);
+                if key.is_plain() { self.with_leases(&key.name, answer, now) } else { answer }
+            }
+            Query::GetMany { keys } => {
+                let mut room = keys.len() * BYTES_PER_KEY;
+                let free = (0..).zip(keys).filter(|(_, key)| !self.key_locks.refuses_read(key));
+                let found = free.filter_map(|(number, key)| {
+                    room = room.checked_sub(self.keys.get(key).map_or(0, |slot| slot.value.len()))?;
+                    match self.query_at(&Query::GetIn { key: key.clone() }, now) {
+                        Answer::Entry(entry) => Some((number, entry)),
+                        _ => None,
+                    }
+                });
+                Answer::Entries(found.collect())
+            }
+            Query::Try { key, version, before, each } => {
+                Answer::Tried(self.try_edits(key, *version, (before, each), self.calendar.for_keys(now)))
+            }
+            Query::Scan { prefix, after, limit } => {
+                let page = plain.page(prefix, after, None, *limit, self.calendar.for_keys(now));
+                self.with_leases(prefix, page, now)
+            }
+            Query::Keys { from, limit, kind } => plain.by_checksum(*from, *limit, *kind),
+            Query::KeysIn { database, from, limit, kind } => {
+                self.keys[*database].by_checksum(*from, *limit, *kind)
+            }
+            // Only a leader keeps a listing from one page to the next.
+            Query::Names { database, prefix, after, listing } => {
+                let (names, more) = self.listing(*database, prefix, now).page(prefix, after);
+                Answer::Names { names, listing: more.then(|| listing.unwrap_or_default()) }
+            }
+            Query::Sizes => {
+                let size = |keys: &KeyMap| DatabaseSize {
+                    keys: keys.len() as u64,
+                    expiring: keys.expiring() as u64,
+                };
+                Answer::Sizes {
+                    level: self.level,
+                    sizes: self.keys.each().map(|(_, keys)| size(keys)).collect(),
+                }
+            }
+            Query::Stamps { keys } => {
+                let now = self.calendar.for_keys(now);
+                let stamps = keys.iter().map(|key| self.keys[key.database].stamp(&key.name, now));
+                Answer::Stamps { term: 0, stamps: stamps.collect() }
+            }
+            Query::Lock { name } => Answer::Lock(self.locks.view(name, self.time)),
+            Query::Claim { name, claim } => Answer::Claim(self.locks.claim_state(name, *claim)),
+            Query::Locks { after, limit } => self.locks.page(after, *limit, self.time),
+            Query::Dataset { name, with_blocks } => Answer::Dataset(self.datasets.get(name, *with_blocks)),
+            Query::Datasets { after, limit } => self.datasets.page(after, *limit),
+            Query::HomeClock => Answer::HomeClock(HomeClock { time: now, generation: self.generation }),
+            // Only the leader answers it, from its log.
+            Query::Log { .. } => Answer::Log(None),
+            Query::Contents => Answer::Contents {
+                empty: self.accepts_backup(),
+                import: self.import,
+                keys: plain.len() as u64,
+            },
+        }
+    }
+
+    /// The answer to a watch, if its condition holds.
+    pub fn look(&self, watch: &Watch) -> Option<Answer> {
+        match watch {
+            Watch::Key { key, seen }
+                if self.version(key) != *seen && !self.key_locks.refuses_read(&key[..].into()) =>
+            {
+                Some(self.query(&Query::Get { key: key.clone() }))
+            }
+            Watch::Claim { name, claim } => match self.locks.claim_state(name, *claim) {
+                ClaimState::Waiting { .. } => None,
+                state => Some(Answer::Claim(state)),
+            },
+            Watch::Lock { name, seen } if self.locks.changed(name) != *seen => {
+                Some(Answer::Lock(self.locks.view(name, self.time)))
+            }
+            // Unchanged, or known only to the leader.
+            Watch::Key { .. }
+            | Watch::Lock { .. }
+            | Watch::Prefix { .. }
+            | Watch::Events { .. }
+            | Watch::AllEvents { .. }
+            | Watch::Turn { .. }
+            | Watch::Lease(_)
+            | Watch::EndLease { .. }
+            | Watch::Elements { .. } => None,
+        }
+    }
+
+    /// The version of a key; `None` if it is absent.
+    pub fn version(&self, key: &[u8]) -> Option<Version> {
+        self.keys[Database::FIRST].get(key).map(|slot| slot.version)
+    }
+
+    /// The version of a key of any database, and what kind of value it has; `None` if it is absent.
+    pub(crate) fn find(&self, key: &Key) -> Option<(Version, logged::Kind)> {
+        self.keys.get(key).map(|slot| (slot.version, slot.kind))
+    }
+
+    /// The partition's time: the latest timestamp applied.
+    pub fn time(&self) -> PartitionTime {
+        self.time
+    }
+
+    /// The keys that expire at a partition time.
+    pub fn keys_due(&self, at: PartitionTime) -> impl Iterator<Item = Key> {
+        let (lapsed, at) = (self.lapsed(at), self.calendar.for_keys(at));
+        self.keys
+            .each()
+            .flat_map(move |(database, keys)| keys.due_by(at).map(move |name| database.key(name)))
+            .chain(lapsed)
+    }
+
+    /// When the next key, lease or session is due: the leader then proposes [`Operation::Advance`].
+    pub fn next_due(&self) -> Option<PartitionTime> {
+        let due = [
+            self.keys.next_due().map(|expiry| self.calendar.for_partition(expiry)),
+            self.locks.next_due(),
+            self.lease_ends().next().map(|(expiry, _)| expiry),
+            self.sessions.next_due(),
+            self.decisions.next_due(),
+        ];
+        due.into_iter().flatten().min()
+    }
+
+    /// The swarm into which this one dissolves, if the partition is sealed.
+    pub fn sealed(&self) -> Option<SwarmId> {
+        self.sealed.map(|seal| seal.into)
+    }
+
+    /// Number of keys, in all databases.
+    pub fn len(&self) -> usize {
+        self.keys.len()
+    }
+
+    /// Number of holders and waiters of locks.
+    pub fn claims(&self) -> usize {
+        self.locks.len()
+    }
+
+    /// Whether the partition holds nothing that a client may rely on: no key, no lock, no dataset, no fencing token,
+    /// and no transaction that another partition may still need.
+    pub fn is_empty(&self) -> bool {
+        self.datasets.is_empty()
+            && self.is_empty_but_for_datasets()
+            && self.half().is_none_or(|half| half.state.is_empty())
+    }
+
+    fn is_empty_but_for_datasets(&self) -> bool {
+        self.keys.len() == 0
+            && self.locks.is_empty()
+            && self.fences.is_empty()
+            && self.key_locks.is_empty()
+            && self.decisions.is_settled()
+    }
+
+    /// Bytes of keys and values, and of the records of locks, datasets, fencing tokens of deleted keys, and transactions.
+    pub fn bytes(&self) -> usize {
+        self.own_bytes() + self.half().map_or(0, |half| half.state.bytes())
+    }
+
+    fn own_bytes(&self) -> usize {
+        self.keys.sum(KeyMap::bytes)
+            + self.staged.bytes()
+            + self.locks.bytes()
+            + self.registrations.bytes()
+            + self.fences.bytes()
+            + self.datasets.bytes()
+            + self.key_locks.bytes()
+            + self.decisions.bytes()
+    }
+
+    /// The state as it is now, to be encoded piece by piece while this one changes.
+    pub fn freeze(&self) -> Frozen {
+        Frozen::whole(self)
+    }
+
+    /// [`StateMachine::freeze`] for a backup: of the lowest level that holds the state, so that older programs can read it.
+    pub fn export(&self) -> Frozen {
+        Frozen::new(self, self.level_of_contents())
+    }
+
+    /// The level that a program needs to read an export.
+    #[doc(hidden)]
+    pub fn level_of_contents(&self) -> Level {
+        if self.registered() > 0 {
+            return Level::THREE;
+        }
+        let used = self.keys.each().filter(|(_, keys)| keys.len() > 0).map(|(database, _)| database);
+        let fenced = self.fences.iter().next_back().map(|(key, _)| key.database);
+        let prepared = self.key_locks.iter().map(|(_, prepared)| prepared.level());
+        let newer = (self.keys.sum(KeyMap::newer) > 0 || !self.staged.is_absent()).then_some(Level::TWO);
+        used.chain(fenced).map(Database::level).chain(prepared).chain(newer).max().unwrap_or_default()
+    }
+
+    /// The whole state, encoded for [`StateMachine::restore`]. Equal states have equal snapshots. Takes a second per GiB:
+    /// [`StateMachine::freeze`] does it step by step.
+    pub fn snapshot(&self) -> Vec<u8> {
+        snapshot::write(self)
+    }
+
+    /// Decodes a snapshot.
+    ///
+    /// # Errors
+    /// If the bytes are not a complete, undamaged snapshot.
+    pub fn restore(snapshot: &[u8]) -> Result<Self, DecodeError> {
+        snapshot::read(snapshot)
+    }
+}
+
+/// Reads a decimal integer that is written as counters are: no `+`, no spaces, no zeros in front. So `007` is a text,
+/// which an increment must not change to `8`.
+#[doc(hidden)]
+pub fn integer(text: &[u8]) -> Option<i64> {
+    match text {
+        b"0" => Some(0),
+        [b'1'..=b'9', ..] | [b'-', b'1'..=b'9', ..] => std::str::from_utf8(text).ok()?.parse().ok(),
+        _ => None,
+    }
+}

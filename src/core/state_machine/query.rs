@@ -1,0 +1,622 @@
+//! Queries to a partition, and their answers.
+
+use serde::ser::SerializeStruct;
+use serde::{Deserialize, Serialize, Serializer};
+
+use super::cache::{CacheGrant, CacheRenewed};
+use super::collection::MAX_NAMED;
+use super::command::{LimitError, MAX_KEY_BYTES, at_most, check_key};
+use super::datasets::{MAX_LISTED_DATASETS, SealedDataset};
+use super::import::ImportState;
+use super::kind::KeyEvent;
+use super::lease::{LeaseRequest, PartitionMark};
+use super::lock::{Claim, ClaimState, LockView, MAX_LISTED};
+use super::log_page::LogPage;
+use super::transaction::HomeClock;
+use super::{Database, Edited, Edits, Key, Kind, MAX_PART_BYTES, logged};
+use crate::id::Version;
+use crate::level::Level;
+
+/// Maximum number of entries in one page of a scan.
+pub const MAX_SCAN_ENTRIES: u32 = 1000;
+/// A page of a scan ends after the entry that takes it over this many bytes of keys and values.
+pub const MAX_SCAN_BYTES: usize = 1024 * 1024;
+/// Maximum number of names in one page of a listing.
+pub const MAX_NAMES: usize = 10_000;
+/// Maximum number of events in one answer, and in the memory of a leader.
+pub const MAX_EVENTS: usize = 4096;
+/// An answer to [`Query::GetMany`] has at most this many bytes of values for each key that was asked for.
+#[doc(hidden)]
+pub const BYTES_PER_KEY: usize = 2048;
+/// Maximum number of steps in one [`Query::Try`].
+pub const MAX_TRIED: usize = 1024;
+
+/// A query to one partition. Keys are those of the first database, unless it names another.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Query {
+    /// One key. Answered by [`Answer::Entry`].
+    Get {
+        /// The key.
+        #[serde(with = "crate::codec::bytes")]
+        key: Vec<u8>,
+    },
+    /// The partition's keys with a prefix, in the order of their bytes. Answered by [`Answer::Page`].
+    Scan {
+        /// The common prefix of the keys.
+        #[serde(with = "crate::codec::bytes")]
+        prefix: Vec<u8>,
+        /// Start after this key; empty: at the first.
+        #[serde(with = "crate::codec::bytes")]
+        after: Vec<u8>,
+        /// Maximum number of entries; bounded by [`MAX_SCAN_ENTRIES`].
+        limit: u32,
+    },
+    /// The holders and waiters of a lock. Answered by [`Answer::Lock`].
+    Lock {
+        /// The lock.
+        #[serde(with = "crate::codec::bytes")]
+        name: Vec<u8>,
+    },
+    /// The state of a claim. Answered by [`Answer::Claim`].
+    Claim {
+        /// The lock.
+        #[serde(with = "crate::codec::bytes")]
+        name: Vec<u8>,
+        /// The claim.
+        claim: Claim,
+    },
+    /// The partition's held locks, in the order of the bytes of their names. Answered by [`Answer::Locks`].
+    Locks {
+        /// Start after this lock; empty: at the first.
+        #[serde(with = "crate::codec::bytes")]
+        after: Vec<u8>,
+        /// Maximum number of locks; bounded by [`MAX_LISTED`](super::MAX_LISTED).
+        limit: u32,
+    },
+    /// Whether the partition holds anything, and the progress of a restore. Answered by [`Answer::Contents`].
+    Contents,
+    /// A sealed dataset. Answered by [`Answer::Dataset`].
+    Dataset {
+        /// Its name.
+        #[serde(with = "crate::codec::bytes")]
+        name: Vec<u8>,
+        /// Whether to return its blocks too.
+        with_blocks: bool,
+    },
+    /// The partition's datasets, in the order of the bytes of their names. Answered by [`Answer::Datasets`].
+    Datasets {
+        /// Start after this name; empty: at the first.
+        #[serde(with = "crate::codec::bytes")]
+        after: Vec<u8>,
+        /// Maximum number of datasets; bounded by [`MAX_LISTED_DATASETS`](super::MAX_LISTED_DATASETS).
+        limit: u32,
+    },
+    /// What a client needs to begin a transaction whose home this is. Answered by [`Answer::HomeClock`].
+    HomeClock,
+    /// The partition's keys without their values, in the order of their checksums (CRC-32C). So 32 bits say where a
+    /// page begins, whatever was written or deleted in between. Answered by [`Answer::Keys`].
+    Keys {
+        /// Start with this checksum.
+        from: u32,
+        /// Maximum number of keys; bounded by [`MAX_SCAN_ENTRIES`]. Keys with the checksum `from` don't count.
+        limit: u32,
+        /// Only keys with this kind of value; `None`: all.
+        kind: Option<logged::Kind>,
+    },
+    /// The commands that the partition has applied, for a backup. Answered by [`Answer::Log`].
+    Log {
+        /// Identifies the backup: a random number.
+        reader: u64,
+        /// Start after this index; `None`: after the last command.
+        after: Option<u64>,
+        /// Whether the reader will ask again: the leader then keeps the commands after that index for a while.
+        keep: bool,
+    },
+    /// What tells whether keys have changed, also absent ones. Answered by [`Answer::Stamps`].
+    Stamps {
+        /// At most [`MAX_SCAN_ENTRIES`].
+        #[serde(deserialize_with = "crate::codec::at_most::<_, _, { MAX_SCAN_ENTRIES as usize }>")]
+        keys: Vec<Key>,
+    },
+    /// [`Get`](Self::Get) for any database, but without the elements of a large collection.
+    GetIn {
+        /// The key.
+        key: Key,
+    },
+    /// [`Keys`](Self::Keys) for any database.
+    KeysIn {
+        /// The database.
+        database: Database,
+        /// Start with this checksum.
+        from: u32,
+        /// Maximum number of keys.
+        limit: u32,
+        /// Only keys with this kind of value; `None`: all.
+        kind: Option<logged::Kind>,
+    },
+    /// The names of the keys with a prefix, in order. All pages of a listing show one moment. Answered by
+    /// [`Answer::Names`] or [`Answer::NoListing`].
+    Names {
+        /// The database.
+        database: Database,
+        /// The common prefix of the names.
+        #[serde(with = "crate::codec::bytes")]
+        prefix: Vec<u8>,
+        /// Start after this name; empty: at the first.
+        #[serde(with = "crate::codec::bytes")]
+        after: Vec<u8>,
+        /// From the page before; `None`: begin a listing.
+        listing: Option<u64>,
+    },
+    /// How many keys each database has. Answered by [`Answer::Sizes`].
+    Sizes,
+    /// The results that actions would have on a collection. Nothing changes. Answered by [`Answer::Tried`].
+    Try {
+        /// Its key.
+        key: Key,
+        /// The version that the key must be at, if any.
+        version: Option<Version>,
+        /// What to do first. May be empty.
+        before: Edits,
+        /// The steps. At most [`MAX_TRIED`].
+        #[serde(deserialize_with = "crate::codec::at_most::<_, _, MAX_TRIED>")]
+        each: Vec<Edits>,
+    },
+    /// [`GetIn`](Self::GetIn) for many keys, but leaves out those that a transaction is changing, or that would make the
+    /// answer too long. Answered by [`Answer::Entries`].
+    GetMany {
+        /// At most [`MAX_SCAN_ENTRIES`].
+        #[serde(deserialize_with = "crate::codec::at_most::<_, _, { MAX_SCAN_ENTRIES as usize }>")]
+        keys: Vec<Key>,
+    },
+    /// [`GetIn`](Self::GetIn) for a cache. Answered by [`Answer::Granted`] if that may keep the key.
+    GetCached {
+        /// The key.
+        key: Key,
+        /// The cache's random number.
+        holder: u64,
+        /// A number that grows whenever the cache asks for the key anew.
+        read: u64,
+    },
+}
+
+impl Query {
+    /// The level that introduced it.
+    pub(crate) fn level(&self) -> Level {
+        match self {
+            Self::Get { .. }
+            | Self::Scan { .. }
+            | Self::Lock { .. }
+            | Self::Claim { .. }
+            | Self::Locks { .. }
+            | Self::Contents
+            | Self::Dataset { .. }
+            | Self::Datasets { .. }
+            | Self::HomeClock
+            | Self::Keys { kind: None, .. } => Level::ONE,
+            Self::Keys { kind: Some(kind), .. } => kind.level(),
+            Self::Log { .. }
+            | Self::Try { .. }
+            | Self::Stamps { .. }
+            | Self::GetIn { .. }
+            | Self::KeysIn { .. }
+            | Self::Names { .. }
+            | Self::Sizes => Level::TWO,
+            Self::GetMany { .. } | Self::GetCached { .. } => Level::THREE,
+        }
+    }
+
+    /// The key, or the name of the lock or dataset, if the query has one.
+    pub fn key(&self) -> Option<&[u8]> {
+        match self {
+            Self::Get { key }
+            | Self::GetIn { key: Key { name: key, .. } }
+            | Self::GetCached { key: Key { name: key, .. }, .. }
+            | Self::Try { key: Key { name: key, .. }, .. }
+            | Self::Lock { name: key }
+            | Self::Claim { name: key, .. }
+            | Self::Dataset { name: key, .. } => Some(key),
+            Self::Scan { .. }
+            | Self::Keys { .. }
+            | Self::KeysIn { .. }
+            | Self::Names { .. }
+            | Self::Sizes
+            | Self::GetMany { .. }
+            | Self::Stamps { .. }
+            | Self::Locks { .. }
+            | Self::Contents
+            | Self::Datasets { .. }
+            | Self::Log { .. }
+            | Self::HomeClock => None,
+        }
+    }
+
+    /// Checks that the query is within the limits; call it before sending and before answering.
+    ///
+    /// # Errors
+    /// The limit that it exceeds.
+    pub fn check(&self) -> Result<(), LimitError> {
+        match self {
+            Self::Get { key }
+            | Self::GetIn { key: Key { name: key, .. } }
+            | Self::GetCached { key: Key { name: key, .. }, .. }
+            | Self::Lock { name: key }
+            | Self::Claim { name: key, .. }
+            | Self::Dataset { name: key, .. } => check_key(key),
+            Self::Locks { after, .. } | Self::Datasets { after, .. } => {
+                at_most("name to continue from", after.len(), MAX_KEY_BYTES)
+            }
+            Self::Scan { prefix, after, .. } | Self::Names { prefix, after, .. } => {
+                [("prefix", prefix), ("key to continue from", after)]
+                    .into_iter()
+                    .try_for_each(|(what, bytes)| at_most(what, bytes.len(), MAX_KEY_BYTES))
+            }
+            Self::Try { key, before, each, .. } => {
+                check_key(&key.name)?;
+                let all = || each.iter().chain([before]);
+                if all().map(Edits::named).sum::<usize>() > MAX_NAMED {
+                    return Err(LimitError::Elements);
+                }
+                at_most("command", all().map(Edits::bytes).sum(), MAX_PART_BYTES)
+            }
+            Self::Stamps { keys } | Self::GetMany { keys } => {
+                keys.iter().try_for_each(|key| check_key(&key.name))
+            }
+            Self::Contents
+            | Self::HomeClock
+            | Self::Keys { .. }
+            | Self::KeysIn { .. }
+            | Self::Sizes
+            | Self::Log { .. } => Ok(()),
+        }
+    }
+}
+
+/// The answer to a [`Query`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Answer {
+    /// To [`Query::Get`]: the entry, or `None` if the key is absent.
+    Entry(Option<Entry>),
+    /// To [`Query::Scan`].
+    Page {
+        /// In the order of their keys. At most [`MAX_SCAN_ENTRIES`].
+        #[serde(deserialize_with = "crate::codec::at_most::<_, _, { MAX_SCAN_ENTRIES as usize }>")]
+        entries: Vec<(KeyBytes, Entry)>,
+        /// Whether more entries follow.
+        more: bool,
+    },
+    /// To [`Query::Lock`]: the lock, or `None` if it is free.
+    Lock(Option<LockView>),
+    /// To [`Query::Claim`].
+    Claim(ClaimState),
+    /// To [`Query::Locks`].
+    Locks {
+        /// In the order of their names. At most [`MAX_LISTED`].
+        #[serde(deserialize_with = "crate::codec::at_most::<_, _, { MAX_LISTED as usize }>")]
+        locks: Vec<(KeyBytes, LockView)>,
+        /// Whether more locks follow.
+        more: bool,
+    },
+    /// To [`Query::Contents`].
+    Contents {
+        /// Whether the partition holds no key, no lock, no dataset, and no fencing token.
+        empty: bool,
+        /// The last backup that was restored here, if any.
+        import: Option<ImportState>,
+        /// Number of keys in the first database.
+        keys: u64,
+    },
+    /// To [`Query::Dataset`]: the dataset, or `None` if there is none of that name.
+    Dataset(Option<SealedDataset>),
+    /// To [`Query::Datasets`].
+    Datasets {
+        /// In the order of their names. At most [`MAX_LISTED_DATASETS`].
+        #[serde(deserialize_with = "crate::codec::at_most::<_, _, { MAX_LISTED_DATASETS as usize }>")]
+        datasets: Vec<(KeyBytes, SealedDataset)>,
+        /// Whether more datasets follow.
+        more: bool,
+    },
+    /// To [`Query::HomeClock`].
+    HomeClock(HomeClock),
+    /// To [`Query::Keys`].
+    Keys {
+        /// In no order.
+        keys: Vec<KeyBytes>,
+        /// Where the next page begins; `None`: this was the last one.
+        next: Option<u32>,
+    },
+    /// To [`Watch::Prefix`].
+    Changes {
+        /// The position to continue from.
+        position: Position,
+        /// The keys that changed, each with its present state (`None`: absent). The outer `None`: the leader does not
+        /// know what changed since the caller's position. List the keys, then continue.
+        changes: Option<Vec<(KeyBytes, Option<Entry>)>>,
+    },
+    /// To [`Watch::Events`].
+    Events {
+        /// The position to continue from.
+        position: Position,
+        /// What has happened, in order. At most [`MAX_EVENTS`]. Empty: the leader does not know what happened since the
+        /// caller's position.
+        #[serde(deserialize_with = "crate::codec::at_most::<_, _, MAX_EVENTS>")]
+        events: Vec<(Key, KeyEvent)>,
+    },
+    /// To [`Watch::Turn`] and [`Watch::Elements`].
+    Turn,
+    /// To [`Query::Log`]. `None`: the replica doesn't have these commands.
+    Log(Option<LogPage>),
+    /// To [`Query::Stamps`]. If two such answers are equal, no key has changed between them.
+    Stamps {
+        /// The leader's term: each replica counts for itself.
+        term: u64,
+        /// One for each key.
+        #[serde(deserialize_with = "crate::codec::at_most::<_, _, { MAX_SCAN_ENTRIES as usize }>")]
+        stamps: Vec<Stamp>,
+    },
+    /// To [`Query::Names`].
+    Names {
+        /// In order. At most [`MAX_NAMES`].
+        #[serde(deserialize_with = "crate::codec::at_most::<_, _, MAX_NAMES>")]
+        names: Vec<KeyBytes>,
+        /// The listing that has the next page; `None`: this was the last one.
+        listing: Option<u64>,
+    },
+    /// To [`Query::Names`]: the leader doesn't have this listing. Begin again.
+    NoListing,
+    /// To [`Query::Sizes`].
+    Sizes {
+        /// The level of the partition.
+        level: Level,
+        /// By database. Those after the last are empty.
+        #[serde(deserialize_with = "crate::codec::at_most::<_, _, { Database::COUNT as usize }>")]
+        sizes: Vec<DatabaseSize>,
+    },
+    /// To [`Query::Try`]: the results of the first steps. Empty: the key is at another version, or its time is over.
+    Tried(#[serde(deserialize_with = "crate::codec::at_most::<_, _, MAX_TRIED>")] Vec<Edited>),
+    /// To [`Watch::Lease`] and [`Watch::EndLease`].
+    Lease {
+        /// The rank of the lease; 0 at its end.
+        rank: u64,
+        /// How far the partition has come.
+        mark: PartitionMark,
+    },
+    /// To [`Query::GetMany`]: each entry with the position of its key in the query.
+    Entries(
+        #[serde(deserialize_with = "crate::codec::at_most::<_, _, { MAX_SCAN_ENTRIES as usize }>")]
+        Vec<(u32, Option<Entry>)>,
+    ),
+    /// To [`Query::GetCached`].
+    Granted(Box<CacheGrant>),
+    /// To a [`CacheRenewal`](super::CacheRenewal).
+    CacheRenewed(CacheRenewed),
+}
+
+/// How many keys a database has in a partition.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DatabaseSize {
+    /// The number of keys.
+    pub keys: u64,
+    /// The number of keys with a time to live.
+    pub expiring: u64,
+}
+
+/// What changes when a key does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Stamp {
+    /// The key is at this version.
+    At(Version),
+    /// The key is absent. The number grows when it is created, or one of the keys that share the number.
+    Absent(u32),
+}
+
+/// A change to wait for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Watch {
+    /// The key's version differs from `seen`. Answered by [`Answer::Entry`].
+    Key {
+        /// The key.
+        #[serde(with = "crate::codec::bytes")]
+        key: Vec<u8>,
+        /// The version that the caller knows; `None`: absent.
+        seen: Option<Version>,
+    },
+    /// A claim no longer waits: it holds the lock, or is gone. Answered by [`Answer::Claim`].
+    Claim {
+        /// The lock.
+        #[serde(with = "crate::codec::bytes")]
+        name: Vec<u8>,
+        /// The claim.
+        claim: Claim,
+    },
+    /// A lock's holders or their notes have changed. Answered by [`Answer::Lock`].
+    Lock {
+        /// The lock.
+        #[serde(with = "crate::codec::bytes")]
+        name: Vec<u8>,
+        /// The [`LockView::version`] that the caller knows; `None`: the lock is free.
+        seen: Option<Version>,
+    },
+    /// Keys of the partition with a prefix have changed. Answered by [`Answer::Changes`].
+    Prefix {
+        /// The common prefix of the keys.
+        #[serde(with = "crate::codec::bytes")]
+        prefix: Vec<u8>,
+        /// The position up to which the caller knows all changes; `None`: it begins.
+        after: Option<Position>,
+    },
+    /// Something has happened to any key of the first database. Answered by [`Answer::Events`].
+    Events {
+        /// The position up to which the caller knows all events; `None`: it begins.
+        after: Option<Position>,
+    },
+    /// It is the caller's turn to change a key, depending on what it has read. For a short time, others who do so are
+    /// refused. Answered by [`Answer::Turn`].
+    Turn {
+        /// The key.
+        #[serde(with = "crate::codec::bytes")]
+        key: Vec<u8>,
+        /// The caller's random number, which its writes have, too.
+        turn: u32,
+        /// Ends the turn: nothing is to be changed.
+        is_over: bool,
+    },
+    /// [`Events`](Self::Events) of all databases.
+    AllEvents {
+        /// The position up to which the caller knows all events; `None`: it begins.
+        after: Option<Position>,
+    },
+    /// A key has an element for the caller, or another kind of value. Answered by [`Answer::Turn`].
+    Elements {
+        /// The key.
+        key: Key,
+        /// What the caller waits for. `None`: it waits no longer, and takes nothing.
+        want: Option<Want>,
+        /// When the caller began to wait, in microseconds of Unix time, and a random number. The lowest goes first.
+        place: (u64, u32),
+    },
+    /// The caller has this lease. Answered by [`Answer::Lease`].
+    Lease(LeaseRequest),
+    /// Ends the caller's lease in the partition, if it has one. Answered by [`Answer::Lease`].
+    EndLease {
+        /// The holder that asked for the lease.
+        holder: u32,
+    },
+}
+
+/// What a client waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Want {
+    /// An element of a collection of this kind, to take it.
+    Element(logged::Kind),
+    /// An entry of a stream after this id, to read it.
+    After(u128),
+}
+
+impl Want {
+    pub(crate) fn kind(self) -> logged::Kind {
+        match self {
+            Self::Element(kind) => kind,
+            Self::After(_) => logged::Kind::Stream,
+        }
+    }
+}
+
+/// A position in the changes of a partition, as one leader records them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Position {
+    /// The leader's term.
+    pub term: u64,
+    /// Log index of the last known change.
+    pub index: u64,
+}
+
+impl Watch {
+    /// The level that introduced it.
+    pub(crate) fn level(&self) -> Level {
+        match self {
+            Self::Key { .. }
+            | Self::Claim { .. }
+            | Self::Lock { .. }
+            | Self::Prefix { .. }
+            | Self::Events { .. }
+            | Self::Turn { .. } => Level::ONE,
+            Self::AllEvents { .. } | Self::Elements { .. } => Level::TWO,
+            Self::Lease(_) | Self::EndLease { .. } => Level::THREE,
+        }
+    }
+
+    /// The key or lock that is watched, if it is one.
+    pub fn key(&self) -> Option<&[u8]> {
+        match self {
+            Self::Key { key, .. }
+            | Self::Claim { name: key, .. }
+            | Self::Lock { name: key, .. }
+            | Self::Elements { key: Key { name: key, .. }, .. }
+            | Self::Turn { key, .. } => Some(key),
+            Self::Prefix { .. }
+            | Self::Events { .. }
+            | Self::AllEvents { .. }
+            | Self::Lease(_)
+            | Self::EndLease { .. } => None,
+        }
+    }
+
+    /// Checks that the watch is within the limits; call it before sending and before registering.
+    ///
+    /// # Errors
+    /// The limit that it exceeds.
+    pub fn check(&self) -> Result<(), LimitError> {
+        match self {
+            Self::Key { key, .. }
+            | Self::Claim { name: key, .. }
+            | Self::Lock { name: key, .. }
+            | Self::Elements { key: Key { name: key, .. }, .. }
+            | Self::Turn { key, .. } => check_key(key),
+            Self::Prefix { prefix, .. } => at_most("prefix", prefix.len(), MAX_KEY_BYTES),
+            Self::Events { .. } | Self::AllEvents { .. } | Self::EndLease { .. } => Ok(()),
+            Self::Lease(lease) => lease.check(),
+        }
+    }
+}
+
+/// A key in a page.
+pub type KeyBytes = serde_bytes::ByteBuf;
+
+/// The value and metadata of a key.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(from = "Encoded")]
+pub struct Entry {
+    /// The value.
+    pub value: Vec<u8>,
+    /// What the bytes of the value mean.
+    pub kind: Kind,
+    /// The key's version.
+    pub version: Version,
+    /// Milliseconds until it expires, by the partition's time when it was read; `None`: never.
+    pub ttl_ms: Option<u64>,
+}
+
+/// An [`Entry`] in a message.
+#[derive(Deserialize)]
+struct Encoded {
+    #[serde(with = "crate::codec::bytes")]
+    value: Vec<u8>,
+    version: Version,
+    rest: Rest,
+}
+
+/// What most entries lack. So that a string costs no byte for its kind, this is encoded as an `Option` with the time to
+/// live, as long as there is nothing else to say.
+#[derive(Serialize, Deserialize)]
+enum Rest {
+    Nothing,
+    Ttl(u64),
+    Kind(Kind, Option<u64>),
+}
+
+impl Serialize for Entry {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let rest = match (self.kind, self.ttl_ms) {
+            (Kind::String, None) => Rest::Nothing,
+            (Kind::String, Some(ttl_ms)) => Rest::Ttl(ttl_ms),
+            (kind, ttl_ms) => Rest::Kind(kind, ttl_ms),
+        };
+        let mut entry = serializer.serialize_struct("Entry", 3)?;
+        entry.serialize_field("value", serde_bytes::Bytes::new(&self.value))?;
+        entry.serialize_field("version", &self.version)?;
+        entry.serialize_field("rest", &rest)?;
+        entry.end()
+    }
+}
+
+impl From<Encoded> for Entry {
+    fn from(Encoded { value, version, rest }: Encoded) -> Self {
+        let (kind, ttl_ms) = match rest {
+            Rest::Nothing => (Kind::String, None),
+            Rest::Ttl(ttl_ms) => (Kind::String, Some(ttl_ms)),
+            Rest::Kind(kind, ttl_ms) => (kind, ttl_ms),
+        };
+        Self { value, kind, version, ttl_ms }
+    }
+}

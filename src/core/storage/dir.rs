@@ -1,0 +1,442 @@
+//! A data directory: its lock, its format and its small files.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::disk::{Disk, File, Lock, RealDisk, is_full};
+use super::format;
+use crate::id::SwarmId;
+use crate::level::Level;
+
+/// The newest format that this version reads. The format of a directory is the [`Level`] of its swarm.
+pub const FORMAT: u32 = Level::LATEST.get() as u32;
+/// Text of the file `format`, before the number.
+const FORMAT_TEXT: &str = "roundtable data directory, format ";
+const FORMAT_FILE: &str = "format";
+const TEMP_FORMAT_FILE: &str = "format.tmp";
+const LOCK_FILE: &str = "lock";
+/// What the root of a new ext4 file system contains.
+const LOST_AND_FOUND: &str = "lost+found";
+/// Suffix of a file that is being written.
+pub(super) const TEMP_SUFFIX: &str = ".tmp";
+/// Suffix of a swarm's directory that is being removed.
+const REMOVED: &str = ".removed";
+/// Suffix of a swarm's directory that is kept until the user decides.
+const SET_ASIDE: &str = ".kept";
+/// Maximum length of a small file.
+const MAX_FILE_BYTES: u64 = 16 * 1024 * 1024;
+
+/// The directory in which a node keeps its data across restarts. One process at a time can open it.
+///
+/// It contains `lock`, `format`, the small files that the node [`save`](Self::save)s, and for each swarm a directory
+/// named by its id, which a [`Store`](super::Store) reads and writes.
+#[derive(Debug, Clone)]
+pub struct DataDir {
+    inner: Arc<LockedDir>,
+}
+
+#[derive(Debug)]
+struct LockedDir {
+    disk: Arc<dyn Disk>,
+    path: PathBuf,
+    _lock: Box<dyn Lock>,
+}
+
+impl DataDir {
+    /// Opens a directory, and creates it if it is missing or empty.
+    ///
+    /// # Errors
+    /// If another process uses it, if it holds something else, if a newer version wrote it, or if it cannot be read or
+    /// written. Nothing was changed.
+    pub fn open(path: &Path) -> Result<Self, OpenError> {
+        Self::open_on(Arc::new(RealDisk), path)
+    }
+
+    pub(super) fn open_on(disk: Arc<dyn Disk>, path: &Path) -> Result<Self, OpenError> {
+        let io = |source| OpenError::Io { path: path.to_owned(), source };
+        disk.make_dir(path).map_err(|source| match source.kind() {
+            io::ErrorKind::AlreadyExists | io::ErrorKind::NotADirectory => {
+                OpenError::NotADirectory { path: path.to_owned() }
+            }
+            _ => io(source),
+        })?;
+        // Check before locking, which would leave a file in a foreign directory.
+        is_ours(&disk.list(path).map_err(io)?, path)?;
+        let lock = disk
+            .lock(&path.join(LOCK_FILE))
+            .map_err(io)?
+            .ok_or_else(|| OpenError::Locked { path: path.to_owned() })?;
+        let names: BTreeSet<String> = disk.list(path).map_err(io)?.into_iter().collect();
+        let dir = Self { inner: Arc::new(LockedDir { disk, path: path.to_owned(), _lock: lock }) };
+        let has_format = names.contains(FORMAT_FILE);
+        if has_format {
+            check_format(&*dir.inner.disk, path)?;
+        } else {
+            dir.write_format(Level::ONE).map_err(io)?;
+        }
+        for name in names {
+            if name.ends_with(REMOVED) {
+                dir.inner.disk.remove_dir(&path.join(name)).map_err(io)?;
+            } else if name.ends_with(TEMP_SUFFIX) && (has_format || name != TEMP_FORMAT_FILE) {
+                dir.inner.disk.remove(&path.join(name)).map_err(io)?;
+            }
+        }
+        Ok(dir)
+    }
+
+    /// Whether this version can read a directory, which another process may have open.
+    ///
+    /// # Errors
+    /// As [`open`](Self::open).
+    pub fn check(path: &Path) -> Result<(), OpenError> {
+        let names = RealDisk.list(path).map_err(|source| OpenError::Io { path: path.to_owned(), source })?;
+        is_ours(&names, path)?;
+        if names.iter().any(|name| name == FORMAT_FILE) {
+            check_format(&RealDisk, path).map(drop)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Reads a small file of a directory, which another process may have open; `None` if it was never kept.
+    ///
+    /// # Errors
+    /// As [`load`](Self::load).
+    pub fn peek(path: &Path, name: &str) -> Result<Option<Vec<u8>>, FileError> {
+        check(name)?;
+        load(&RealDisk, &path.join(name))
+    }
+
+    /// The level of the data: programs below it refuse the directory.
+    #[doc(hidden)]
+    pub fn level(&self) -> Result<Level, OpenError> {
+        check_format(&*self.inner.disk, &self.inner.path)
+    }
+
+    /// Sets the level, durably and atomically.
+    #[doc(hidden)]
+    pub fn set_level(&self, level: Level) -> Result<(), FileError> {
+        self.write_format(level)
+            .map_err(|source| FileError::Io { path: self.inner.path.join(FORMAT_FILE), source })
+    }
+
+    fn write_format(&self, level: Level) -> io::Result<()> {
+        self.replace(FORMAT_FILE, format!("{FORMAT_TEXT}{level}\n").as_bytes())
+    }
+
+    /// The path of the directory.
+    pub fn path(&self) -> &Path {
+        &self.inner.path
+    }
+
+    pub(super) fn disk(&self) -> &Arc<dyn Disk> {
+        &self.inner.disk
+    }
+
+    pub(super) fn swarm_path(&self, swarm: SwarmId) -> PathBuf {
+        self.inner.path.join(swarm.to_string())
+    }
+
+    /// Writes a small file durably and atomically: after a crash, it has either the old or the new contents. Only the
+    /// user may read it.
+    ///
+    /// # Errors
+    /// If the disk fails, or the name has characters other than letters, digits, `-` and `_`.
+    pub fn save(&self, name: &str, contents: &[u8]) -> Result<(), FileError> {
+        check(name)?;
+        let io = |source| FileError::Io { path: self.inner.path.join(name), source };
+        self.replace(name, &format::wrap(contents)).map_err(io)
+    }
+
+    /// Reads a small file; `None` if it doesn't exist.
+    ///
+    /// # Errors
+    /// If the disk fails, or the file is damaged.
+    pub fn load(&self, name: &str) -> Result<Option<Vec<u8>>, FileError> {
+        check(name)?;
+        load(&*self.inner.disk, &self.inner.path.join(name))
+    }
+
+    /// Removes a small file, even from a full disk. A missing file is no error.
+    ///
+    /// # Errors
+    /// If the disk fails, or the name is invalid. The file may still exist.
+    pub fn forget(&self, name: &str) -> Result<(), FileError> {
+        check(name)?;
+        let path = self.inner.path.join(name);
+        let removed = match self.inner.disk.remove(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            removed => removed.and_then(|()| self.inner.disk.sync_dir(&self.inner.path)),
+        };
+        removed.map_err(|source| FileError::Io { path, source })
+    }
+
+    /// The swarms with data in this directory.
+    ///
+    /// # Errors
+    /// If the directory cannot be read.
+    pub fn swarms(&self) -> Result<Vec<SwarmId>, FileError> {
+        let names = self.inner.disk.list(&self.inner.path);
+        let names = names.map_err(|source| FileError::Io { path: self.inner.path.clone(), source })?;
+        Ok(names.iter().filter_map(|name| name.parse().ok()).collect())
+    }
+
+    /// Whether a swarm has a log in this directory.
+    ///
+    /// # Errors
+    /// If the directory cannot be read.
+    pub fn has_log(&self, swarm: SwarmId) -> Result<bool, FileError> {
+        Ok(self.names(swarm)?.iter().any(|name| name.ends_with("log")))
+    }
+
+    /// Whether [`put_away`](Self::put_away) moved a small file to the data of this swarm.
+    ///
+    /// # Errors
+    /// If the directory cannot be read.
+    pub fn has_put_away(&self, name: &str, swarm: SwarmId) -> Result<bool, FileError> {
+        Ok(self.names(swarm)?.iter().any(|found| found == name))
+    }
+
+    fn names(&self, swarm: SwarmId) -> Result<Vec<String>, FileError> {
+        let path = self.swarm_path(swarm);
+        match self.inner.disk.list(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            names => names.map_err(|source| FileError::Io { path, source }),
+        }
+    }
+
+    /// Moves a small file to the data of a swarm, atomically and even on a full disk: [`load`](Self::load) no longer
+    /// finds it. A missing file is no error.
+    ///
+    /// # Errors
+    /// If the disk fails, or the name is invalid. The file is in one of the two directories.
+    pub fn put_away(&self, name: &str, swarm: SwarmId) -> Result<(), FileError> {
+        check(name)?;
+        let (path, to) = (self.inner.path.join(name), self.swarm_path(swarm));
+        let moved = match self.inner.disk.rename(&path, &to.join(name)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return self.forget(name),
+            moved => moved,
+        };
+        moved
+            .and_then(|()| self.inner.disk.sync_dir(&to))
+            .and_then(|()| self.inner.disk.sync_dir(&self.inner.path))
+            .map_err(|source| FileError::Io { path, source })
+    }
+
+    /// Renames the directory of a swarm, so that no node uses or removes it, and returns the new path. Close its
+    /// [`Store`](super::Store) first.
+    ///
+    /// # Errors
+    /// If the disk fails. All data still exists, under the old or the new name.
+    pub fn set_aside(&self, swarm: SwarmId) -> Result<PathBuf, FileError> {
+        let path = self.swarm_path(swarm);
+        let io = |source| FileError::Io { path: path.clone(), source };
+        let names: BTreeSet<String> =
+            self.inner.disk.list(&self.inner.path).map_err(io)?.into_iter().collect();
+        let mut name = format!("{swarm}{SET_ASIDE}");
+        for number in 2.. {
+            if !names.contains(&name) {
+                break;
+            }
+            name = format!("{swarm}{SET_ASIDE}-{number}");
+        }
+        let kept = self.inner.path.join(name);
+        self.inner.disk.rename(&path, &kept).map_err(io)?;
+        self.inner.disk.sync_dir(&self.inner.path).map_err(io)?;
+        Ok(kept)
+    }
+
+    /// Removes all data of a swarm. Close its [`Store`](super::Store) first. Missing data is no error.
+    ///
+    /// # Errors
+    /// If the disk fails. Either all data still exists, or none of it is used again, though its files may take up space
+    /// until the directory is next opened.
+    pub fn remove_swarm(&self, swarm: SwarmId) -> Result<(), FileError> {
+        let path = self.swarm_path(swarm);
+        let removed = self.inner.path.join(format!("{swarm}{REMOVED}"));
+        let io = |source| FileError::Io { path: path.clone(), source };
+        match self.inner.disk.remove_dir(&removed) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            result => result.map_err(io)?,
+        }
+        match self.inner.disk.rename(&path, &removed) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            result => result.map_err(io)?,
+        }
+        self.inner.disk.sync_dir(&self.inner.path).map_err(io)?;
+        self.inner.disk.remove_dir(&removed).map_err(io)
+    }
+
+    fn replace(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        replace(&*self.inner.disk, &self.inner.path, name, bytes)
+    }
+}
+
+/// Checks that a directory is a data directory, or may become one.
+fn is_ours(names: &[String], path: &Path) -> Result<(), OpenError> {
+    let new = names.iter().all(|name| [LOCK_FILE, TEMP_FORMAT_FILE, LOST_AND_FOUND].contains(&name.as_str()));
+    if new || names.iter().any(|name| name == FORMAT_FILE) {
+        Ok(())
+    } else {
+        Err(OpenError::Foreign { path: path.to_owned() })
+    }
+}
+
+fn check_format(disk: &dyn Disk, dir: &Path) -> Result<Level, OpenError> {
+    let path = dir.join(FORMAT_FILE);
+    let io = |source| OpenError::Io { path: path.clone(), source };
+    let file = disk.open(&path).map_err(io)?;
+    let text = read_all(&*file).map_err(io)?;
+    let number = std::str::from_utf8(&text)
+        .ok()
+        .and_then(|text| text.strip_prefix(FORMAT_TEXT)?.strip_suffix('\n')?.parse::<u32>().ok());
+    match number {
+        Some(found) if found > FORMAT => Err(OpenError::Newer { path: dir.to_owned(), found, known: FORMAT }),
+        found => {
+            let level = found.and_then(|found| u8::try_from(found).ok()).map(Level);
+            level.filter(|level| *level >= Level::ONE).ok_or(OpenError::Unreadable { path })
+        }
+    }
+}
+
+/// Reads a small file.
+pub(super) fn load(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, FileError> {
+    let io = |source| FileError::Io { path: path.to_owned(), source };
+    let file = match disk.open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        result => result.map_err(io)?,
+    };
+    let bytes = read_all(&*file).map_err(io)?;
+    match format::unwrap(&bytes) {
+        Some(contents) => Ok(Some(contents.to_vec())),
+        None => Err(FileError::Damaged { path: path.to_owned() }),
+    }
+}
+
+/// Replaces a small file durably and atomically.
+pub(super) fn replace(disk: &dyn Disk, dir: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let unfinished = dir.join(format!("{name}{TEMP_SUFFIX}"));
+    let written = disk.create(&unfinished).and_then(|file| {
+        file.write_all_at(bytes, 0)?;
+        file.sync()
+    });
+    if written.as_ref().is_err_and(is_full) {
+        // Free the space that the unfinished file takes. If this fails, the next start removes it.
+        let _ = disk.remove(&unfinished);
+    }
+    written?;
+    disk.rename(&unfinished, &dir.join(name))?;
+    disk.sync_dir(dir)
+}
+
+fn read_all(file: &dyn File) -> io::Result<Vec<u8>> {
+    let size = file.size()?;
+    if size > MAX_FILE_BYTES {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "the file is too long"));
+    }
+    let mut bytes = vec![0; usize::try_from(size).unwrap_or(0)];
+    let read = file.read_full_at(&mut bytes, 0)?;
+    bytes.truncate(read);
+    Ok(bytes)
+}
+
+fn check(name: &str) -> Result<(), FileError> {
+    let plain = !name.is_empty()
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_')
+        && ![LOCK_FILE, FORMAT_FILE].contains(&name)
+        && name.parse::<SwarmId>().is_err();
+    if plain { Ok(()) } else { Err(FileError::Name(name.to_owned())) }
+}
+
+/// Why a data directory could not be opened. Nothing was changed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum OpenError {
+    /// Another process uses the directory.
+    #[error("the data directory {} is in use by another process", path.display())]
+    Locked {
+        /// The directory.
+        path: PathBuf,
+    },
+    /// The path, or a parent of it, is a file.
+    #[error("{} cannot be a data directory: it or a parent of it is a file", path.display())]
+    NotADirectory {
+        /// The path.
+        path: PathBuf,
+    },
+    /// The directory is not empty and is no data directory.
+    #[error(
+        "{} is not a data directory: it has other files, but no `{FORMAT_FILE}`; nothing was changed",
+        path.display()
+    )]
+    Foreign {
+        /// The directory.
+        path: PathBuf,
+    },
+    /// A newer version of Roundtable wrote it.
+    #[error(
+        "the data directory {} has format {found}, this version of Roundtable knows {known}: use a newer version",
+        path.display()
+    )]
+    Newer {
+        /// The directory.
+        path: PathBuf,
+        /// Its format.
+        found: u32,
+        /// The newest format that this version reads.
+        known: u32,
+    },
+    /// The file `format` is damaged.
+    #[error("{} is damaged: the format of the data directory is unknown", path.display())]
+    Unreadable {
+        /// The file.
+        path: PathBuf,
+    },
+    /// The disk cannot be read or written.
+    #[error("cannot open {}: {source}", path.display())]
+    Io {
+        /// The directory or file.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
+}
+
+impl OpenError {
+    /// Whether the disk is full.
+    pub fn is_full(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if is_full(source))
+    }
+}
+
+/// Why a small file could not be read or written.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum FileError {
+    /// The name is invalid.
+    #[error("{0:?} is not a valid file name in a data directory")]
+    Name(String),
+    /// The file is damaged.
+    #[error("{} is damaged", path.display())]
+    Damaged {
+        /// The file.
+        path: PathBuf,
+    },
+    /// The disk cannot be read or written.
+    #[error("cannot read or write {}: {source}", path.display())]
+    Io {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        source: io::Error,
+    },
+}
+
+impl FileError {
+    /// Whether the disk is full.
+    pub fn is_full(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if is_full(source))
+    }
+}

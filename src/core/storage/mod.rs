@@ -1,0 +1,169 @@
+//! A swarm's data on the disk of a node.
+//!
+//! **Problem.** A node holds replicas of many Raft groups. Each must write its terms, votes and entries to disk before
+//! it acknowledges them, but a disk syncs only a few thousand times a second. All of it must survive a crash at any
+//! time, and bytes that a bad disk changed must never be taken for valid data.
+//!
+//! **Guarantee.** [`Store::open`] returns everything that was reported as [`Event::Persisted`], in [`Stored`]. After it
+//! may come the first of the unreported batches, each whole or not at all (a batch of more than 64 MiB: each
+//! partition's writes whole or not at all), and nothing else. If the disk lost part of that, the store marks the
+//! affected replicas as damaged, and all replicas that it cannot prove intact.
+//!
+//! **Method.** All replicas share one log, in segments. A thread takes all waiting batches, writes them as one record
+//! and syncs once. Snapshots have their own files; large ones are written by another thread.
+//! `docs/storage.md` has the format, its assumptions and the measurements behind it.
+//!
+//! This is the only module that touches the disk for data.
+
+mod block_file;
+mod blocks;
+mod data_error;
+mod dir;
+mod disk;
+mod format;
+mod index;
+mod reader;
+mod reclaim;
+mod replay;
+mod saver;
+mod segment;
+mod snapshot;
+mod store;
+mod tail;
+#[cfg(test)]
+mod tests;
+mod writer;
+
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+pub use blocks::{BlockError, BlockLocation, BlockStore, DEFAULT_BLOCK_BUDGET};
+pub use data_error::DataError;
+pub use dir::{DataDir, FORMAT, FileError, OpenError};
+pub use disk::{SYNC_BYTES, evict, is_full};
+pub use replay::Finding;
+pub use store::{Event, Store, SubmitError};
+
+use crate::replication::Stored;
+
+/// Configuration of a [`Store`].
+#[derive(Debug, Clone)]
+pub struct StoreConfig {
+    /// Length of a log segment. The store can delete smaller ones earlier, but each costs a summary of all replicas
+    /// (some 60 bytes each) and three syncs. 64 MiB.
+    pub segment_bytes: u64,
+    /// Length of the log from which the store asks for new snapshots, to delete old segments; at least twice the size
+    /// of all snapshots. A longer log causes fewer writes, but a slower start. 64 MiB.
+    pub log_bytes: u64,
+    /// Length of the log from which it asks in any case: a start reads the whole log into memory. No limit.
+    pub most_log_bytes: u64,
+    /// Blocks allocated ahead of the log's end, as a reserve for a full disk: with it, replicas can still vote and old
+    /// segments can be deleted. At most one segment. 4 MiB.
+    pub reserve_bytes: u64,
+    /// Number of waiting batches from which [`Store::can_accept`] returns false. 1024.
+    pub queue_batches: usize,
+    /// Number of waiting bytes from which [`Store::can_accept`] returns false. 32 MiB.
+    pub queue_bytes: usize,
+    /// Idle time after which the store writes a proof that all earlier records were on disk. Without it, damage to the
+    /// last record looks like a crash. 1 s.
+    pub seal_after: Duration,
+    /// Interval between attempts to write to a full disk. 500 ms.
+    pub retry_after: Duration,
+}
+
+impl StoreConfig {
+    /// For a node that has about this many bytes to read its log with, beside the snapshots.
+    #[doc(hidden)]
+    pub fn for_reading_with(bytes: u64) -> Self {
+        let usual = Self::default();
+        // The log ends with a whole segment, and another one is the buffer.
+        let segment_bytes = (bytes / 8).next_power_of_two().clamp(usual.reserve_bytes, usual.segment_bytes);
+        Self { segment_bytes, most_log_bytes: bytes / 2, ..usual }
+    }
+}
+
+impl Default for StoreConfig {
+    fn default() -> Self {
+        Self {
+            segment_bytes: 64 * 1024 * 1024,
+            log_bytes: 64 * 1024 * 1024,
+            most_log_bytes: u64::MAX,
+            reserve_bytes: 4 * 1024 * 1024,
+            queue_batches: 1024,
+            queue_bytes: 32 * 1024 * 1024,
+            seal_after: Duration::from_secs(1),
+            retry_after: Duration::from_millis(500),
+        }
+    }
+}
+
+/// The contents of a store when it was opened.
+#[derive(Debug)]
+pub struct Recovered {
+    /// The result of all writes on disk.
+    pub stored: Stored,
+    /// Everything unexpected; empty after a clean shutdown. The store has logged each.
+    pub findings: Vec<Finding>,
+}
+
+/// Progress of opening a store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Progress {
+    /// Bytes read.
+    pub read: u64,
+    /// Upper limit of the bytes to read.
+    pub total: u64,
+}
+
+/// Statistics of a store since it was opened, and its size.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct StoreStats {
+    /// Syncs of files and directories.
+    pub fsyncs: u64,
+    /// Bytes written to log and snapshots, including reserves.
+    pub bytes_written: u64,
+    /// Length of the log.
+    pub log_bytes: u64,
+    /// Size of all snapshots.
+    pub snapshot_bytes: u64,
+}
+
+/// Why a store could not be opened.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StoreError {
+    /// The log is so damaged that the store doesn't know which replicas it held. Their votes are lost, so this node
+    /// must not continue under its old identity: remove the swarm's data *and* the identity, and join as a new node.
+    #[error(
+        "{} is damaged: its list of replicas is lost; nothing was deleted: start with another, \
+         empty data directory, as a new node, and keep this one if no other node has its data",
+        path.display()
+    )]
+    Forgotten {
+        /// The swarm's directory.
+        path: PathBuf,
+    },
+    /// A small file could not be read or written.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// The disk cannot be read or written. Existing data was not harmed.
+    #[error("cannot read or write {}: {source}", path.display())]
+    Io {
+        /// The swarm's directory.
+        path: PathBuf,
+        /// Why.
+        source: io::Error,
+    },
+}
+
+impl StoreError {
+    /// Whether the disk is full.
+    pub fn is_full(&self) -> bool {
+        match self {
+            Self::Forgotten { .. } => false,
+            Self::File(error) => error.is_full(),
+            Self::Io { source, .. } => is_full(source),
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! Where a server for other programs listens, and its connections.
+
+use std::fmt;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::str::FromStr;
+use std::time::Duration;
+
+use socket2::{SockRef, TcpKeepalive};
+use tokio::net::{TcpListener, TcpStream};
+
+/// Ports that are tried, from the usual one on.
+const PORTS: u16 = 100;
+
+/// Where to listen: an address and a port, or only one of them. `PORT` is the port of the first server on a machine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Address<const PORT: u16> {
+    ip: IpAddr,
+    /// `None`: the first free one from `PORT` on.
+    port: Option<u16>,
+}
+
+impl<const PORT: u16> Address<PORT> {
+    /// Whether only this machine can reach it.
+    #[doc(hidden)]
+    pub fn is_loopback(&self) -> bool {
+        self.ip.is_loopback()
+    }
+
+    /// Opens the port, and returns where it is.
+    #[doc(hidden)]
+    pub async fn listen(&self) -> io::Result<(TcpListener, SocketAddr)> {
+        let ports = match self.port {
+            Some(port) => port..=port,
+            None => PORT..=PORT + PORTS,
+        };
+        let mut failure = io::Error::from(io::ErrorKind::AddrInUse);
+        for port in ports {
+            match TcpListener::bind((self.ip, port)).await {
+                Ok(socket) => {
+                    let address = socket.local_addr()?;
+                    return Ok((socket, address));
+                }
+                Err(error) => failure = error,
+            }
+            if failure.kind() != io::ErrorKind::AddrInUse {
+                break;
+            }
+        }
+        Err(failure)
+    }
+}
+
+impl<const PORT: u16> Default for Address<PORT> {
+    /// The first free port of this machine's loopback interface.
+    fn default() -> Self {
+        Self { ip: Ipv4Addr::LOCALHOST.into(), port: None }
+    }
+}
+
+impl<const PORT: u16> From<SocketAddr> for Address<PORT> {
+    fn from(address: SocketAddr) -> Self {
+        Self { ip: address.ip(), port: Some(address.port()) }
+    }
+}
+
+impl<const PORT: u16> FromStr for Address<PORT> {
+    type Err = AddressError<PORT>;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let text = text.replace("localhost", "127.0.0.1");
+        let address = text.parse::<SocketAddr>().map(Self::from).ok();
+        let port = || text.parse().ok().map(|port| Self { port: Some(port), ..Self::default() });
+        let ip = || text.trim_start_matches('[').trim_end_matches(']').parse().ok();
+        address.or_else(port).or_else(|| ip().map(|ip| Self { ip, port: None })).ok_or(AddressError)
+    }
+}
+
+impl<const PORT: u16> fmt::Display for Address<PORT> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.port {
+            Some(port) => SocketAddr::new(self.ip, port).fmt(f),
+            None => self.ip.fmt(f),
+        }
+    }
+}
+
+/// The text is no address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("not an address: use for example 127.0.0.1:{PORT}, {PORT} or 0.0.0.0")]
+pub struct AddressError<const PORT: u16>;
+
+/// Prepares an accepted connection. Without traffic for `keepalive`, it is probed, so that one whose client has vanished
+/// ends.
+#[doc(hidden)]
+pub fn prepare(stream: &TcpStream, keepalive: Duration) {
+    // The connection works without either option, so errors are ignored.
+    drop(SockRef::from(stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(keepalive)));
+    drop(stream.set_nodelay(true));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_may_lack_its_port_or_its_host() {
+        for (text, shown) in [
+            ("127.0.0.1", "127.0.0.1"),
+            ("8080", "127.0.0.1:8080"),
+            ("localhost:1", "127.0.0.1:1"),
+            ("0.0.0.0:7480", "0.0.0.0:7480"),
+            ("[::1]:7480", "[::1]:7480"),
+            ("::1", "::1"),
+        ] {
+            assert_eq!(text.parse::<Address<7480>>().unwrap().to_string(), shown);
+        }
+        assert_eq!("example.org:80".parse::<Address<7480>>(), Err(AddressError));
+    }
+}

@@ -1,0 +1,41 @@
+//! The only code that reads a clock.
+
+use super::Timestamp;
+
+/// This machine's clock: never goes back, and counts the time that the machine was suspended.
+#[derive(Debug, Clone, Copy, Default)]
+#[doc(hidden)]
+pub struct Clock;
+
+impl Clock {
+    /// The wall clock, in milliseconds since 1970. It may jump: use it only where no other clock will do.
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "versions after a recovery must exceed those of an unknown earlier one"
+    )]
+    pub fn unix_ms() -> u64 {
+        let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+        u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+    }
+
+    #[cfg(unix)]
+    pub fn now(self) -> Timestamp {
+        // Linux's monotonic clock stands still in suspend; macOS's and the BSDs' does not.
+        #[cfg(any(target_os = "linux", target_os = "android"))]
+        const COUNTS_SUSPEND: rustix::time::ClockId = rustix::time::ClockId::Boottime;
+        #[cfg(not(any(target_os = "linux", target_os = "android")))]
+        const COUNTS_SUSPEND: rustix::time::ClockId = rustix::time::ClockId::Monotonic;
+        let time = rustix::time::clock_gettime(COUNTS_SUSPEND);
+        let micros = time.tv_sec.unsigned_abs() * 1_000_000 + time.tv_nsec.unsigned_abs() / 1000;
+        Timestamp::from_micros(micros)
+    }
+
+    #[cfg(not(unix))]
+    #[expect(clippy::disallowed_methods, reason = "the one clock reader")]
+    pub fn now(self) -> Timestamp {
+        use std::sync::OnceLock;
+        use std::time::Instant;
+        static START: OnceLock<Instant> = OnceLock::new();
+        Timestamp::ZERO + START.get_or_init(Instant::now).elapsed()
+    }
+}

@@ -1,0 +1,168 @@
+//! Requests about who may connect, and the rights that each request needs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::{BlockRequest, ChannelRequest, NodeRequest, Request};
+use crate::access::{AccessList, CheckKey, Grant, Need, Rights, TicketId};
+use crate::hidden::Hidden;
+use crate::id::NodeId;
+use crate::state_machine::{Key, Operation, Query, Sender, Target, Want, Watch};
+
+/// A request about the [`AccessList`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AccessRequest {
+    /// Answered by [`AccessResponse::Tickets`].
+    Tickets,
+    /// Change the list, and tell all members. Answered by [`AccessResponse::Changed`].
+    Change {
+        /// The change.
+        change: AccessChange,
+        /// How long to wait for the members, in milliseconds; at most [`MAX_WAIT_MS`](super::MAX_WAIT_MS).
+        timeout_ms: u32,
+    },
+    /// Another member's list. Answered by [`AccessResponse::Merged`].
+    Merge(AccessList),
+}
+
+/// A change of the [`AccessList`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AccessChange {
+    /// Accept a new ticket. Its secret stays with the client that drew it.
+    Issue(TicketId, CheckKey, Grant),
+    /// Refuse a ticket from now on.
+    Revoke(TicketId),
+    /// Change the secret of the members.
+    Rotate {
+        /// A member that does not get the new one, and is refused from now on.
+        expel: Option<NodeId>,
+    },
+}
+
+/// The answer to an [`AccessRequest`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AccessResponse {
+    /// The valid tickets of clients.
+    Tickets(BTreeMap<TicketId, Grant>),
+    /// The change is in effect at this node.
+    Changed {
+        /// The ticket of members, as it is now.
+        ticket: Hidden<String>,
+        /// Members that have not confirmed that they have saved the change.
+        unconfirmed: BTreeSet<NodeId>,
+    },
+    /// The node has the list; on disk, if it is durable.
+    Merged,
+}
+
+impl Rights {
+    /// Whether their bearer may send this request.
+    #[doc(hidden)]
+    pub fn allow(&self, request: &Request) -> bool {
+        self.cover(match request {
+            _ if matches!(self, Self::Member) => return true,
+            Request::Write { operation, .. } => return self.allow_operation(operation),
+            Request::Renew { renewals, .. } => {
+                return renewals.iter().all(|renewal| self.cover(Need::Write(&renewal.name)));
+            }
+            Request::Read { query: Query::Stamps { keys } | Query::GetMany { keys }, .. }
+            | Request::Glance { keys, .. } => {
+                return keys.iter().all(|key| self.cover(Need::Read(&key.name)));
+            }
+            Request::Read { query, .. } => need_of_query(query),
+            Request::Wait { watch: Watch::Lease(lease), .. } if !lease.keys().is_empty() => {
+                return lease.keys().iter().all(|(name, _)| self.cover(Need::Read(name)));
+            }
+            Request::Wait { watch, .. } => need_of_watch(watch),
+            // The node judges the request inside a relay before it passes that on. A cache has only keys that it
+            // was allowed to read, and only it knows its number.
+            Request::Relay { .. }
+            | Request::RenewCache { .. }
+            | Request::Node(
+                NodeRequest::View(_)
+                | NodeRequest::Routes(_)
+                | NodeRequest::GetPolicy(_)
+                | NodeRequest::Status(_)
+                | NodeRequest::Metrics(_)
+                | NodeRequest::Names(_)
+                | NodeRequest::Diagnose(_)
+                | NodeRequest::Describe(_),
+            ) => Need::Nothing,
+            Request::Blocks { request: BlockRequest::Get { .. } | BlockRequest::Held { .. }, .. }
+            | Request::Channels(
+                ChannelRequest::Receive { .. }
+                | ChannelRequest::Listen { .. }
+                | ChannelRequest::Count { .. }
+                | ChannelRequest::Topics { .. },
+            ) => Need::READ_ALL,
+            Request::Channels(ChannelRequest::Receivers { topic, .. }) => Need::Write(&topic.name),
+            Request::Channels(ChannelRequest::Publish(message)) => Need::Write(&message.channel),
+            Request::Blocks { .. } | Request::Work { .. } => Need::WRITE_ALL,
+            Request::Access(request) if matches!(**request, AccessRequest::Merge(_)) => Need::Member,
+            Request::Access(_)
+            | Request::Node(_)
+            | Request::Invite(_)
+            | Request::Export { .. }
+            | Request::ExportAll { .. }
+            | Request::Piece { .. } => Need::Admin,
+        })
+    }
+
+    fn allow_operation(&self, operation: &Operation) -> bool {
+        let effect = operation.effect();
+        self.cover(match (effect.sender, effect.target) {
+            (Sender::Member | Sender::Leader, _) => Need::Member,
+            (Sender::Admin, _) | (_, Target::Imported(_) | Target::Records) => Need::Admin,
+            (_, Target::Key { key, .. } | Target::Lock(key)) => Need::Write(key),
+            (_, Target::Collection(key, _)) => Need::Write(&key.name),
+            // Reading several keys at one moment is a transaction, too.
+            (_, Target::Part(part, _)) => {
+                return part.conditions.iter().all(|(key, _)| self.cover(Need::Read(&key.name)))
+                    && part.changes.iter().all(|(key, _)| self.cover(Need::Write(&key.name)));
+            }
+            // Only its client knows the id of a transaction.
+            (_, Target::Held(_)) => Need::Nothing,
+            (_, Target::AllKeys(_) | Target::Dataset { .. }) => Need::WRITE_ALL,
+        })
+    }
+}
+
+fn need_of_query(query: &Query) -> Need<'_> {
+    match query {
+        Query::Get { key }
+        | Query::GetIn { key: Key { name: key, .. } }
+        | Query::GetCached { key: Key { name: key, .. }, .. }
+        | Query::Try { key: Key { name: key, .. }, .. }
+        | Query::Scan { prefix: key, .. }
+        | Query::Names { prefix: key, .. }
+        | Query::Lock { name: key }
+        | Query::Claim { name: key, .. } => Need::Read(key),
+        Query::Stamps { .. }
+        | Query::GetMany { .. }
+        | Query::Keys { .. }
+        | Query::KeysIn { .. }
+        | Query::Locks { .. }
+        | Query::Dataset { .. }
+        | Query::Datasets { .. } => Need::READ_ALL,
+        Query::Contents | Query::Sizes | Query::HomeClock => Need::Nothing,
+        Query::Log { .. } => Need::Admin,
+    }
+}
+
+fn need_of_watch(watch: &Watch) -> Need<'_> {
+    match watch {
+        // Others don't get what is promised to it.
+        Watch::Elements { key, want: Some(Want::Element(_)), .. } => Need::Write(&key.name),
+        Watch::Key { key, .. }
+        | Watch::Elements { key: Key { name: key, .. }, .. }
+        | Watch::Turn { key, .. }
+        | Watch::Prefix { prefix: key, .. }
+        | Watch::Claim { name: key, .. }
+        | Watch::Lock { name: key, .. } => Need::Read(key),
+        Watch::Events { .. } | Watch::AllEvents { .. } => Need::READ_ALL,
+        Watch::Lease(_) => Need::Admin,
+        // Only its client knows the number of a holder.
+        Watch::EndLease { .. } => Need::Nothing,
+    }
+}

@@ -1,0 +1,115 @@
+//! The messages between nodes, their encoding, and the interface to the network.
+//!
+//! *Requests* have a response ([`Rpc`]); *messages* are one-way and may be lost. The modules above this one do no I/O:
+//! `net` transports the encoded bytes, and the simulator passes the values.
+
+mod access;
+mod blocks;
+mod channels;
+#[cfg(test)]
+mod fuzz;
+#[cfg(test)]
+mod growth;
+mod invite;
+mod message;
+mod node;
+#[cfg(test)]
+mod recorded;
+mod work;
+
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+pub use crate::codec::{DecodeError, MAX_MESSAGE_BYTES, decode, encode};
+pub use crate::table::{Keying, Tally};
+pub use access::{AccessChange, AccessRequest, AccessResponse};
+pub use blocks::{BlockRefusal, BlockRequest, BlockResponse, MAX_ASKED_BLOCKS};
+pub use channels::{
+    ChannelMessage, ChannelRequest, ChannelResponse, MAX_RECEIVED, MAX_TOPICS, Topic, TopicKind,
+};
+pub use invite::{InvitationState, InvitationView, InviteRequest};
+pub use message::{
+    Checksums, Consistency, Hello, MAX_GLANCED, MAX_NOTICES, MAX_PIECE_BYTES, MAX_RENEWALS, MAX_WAIT_MS,
+    Message, PROTOCOL_VERSION, Recipient, Refusal, Renewal, Renewed, Request, Response, SwarmState,
+    TransactionNotice,
+};
+// A glob, so that only one list names each request.
+pub use node::*;
+pub use work::{
+    Cut, Destination, InputRef, MAX_BLOCK_SAMPLES, MAX_PART_BYTES, MAX_RANGES, MAX_RUNS, MAX_TASK_BLOCKS,
+    MAX_TOLD_KEY_BYTES, MAX_TOLD_RANGE_BYTES, MapInput, ProgramCall, ProgramRef, RANGE_BLOCKS, RunRef, Site,
+    WorkError, WorkRequest, WorkResponse,
+};
+
+use crate::access::AccessList;
+use crate::id::NodeId;
+
+/// Sends a request to a node and returns its response. This is a client's whole interface to the network.
+pub trait Rpc: Clone + Send + Sync + 'static {
+    /// Sends a request to `to` and waits at most `timeout` for the response.
+    ///
+    /// # Errors
+    /// [`RpcError::NotSent`]: the request was not sent, so it was not applied. [`RpcError::Lost`]: it was sent, but
+    /// there was no response; it may have been applied.
+    fn call(
+        &self,
+        to: NodeId,
+        request: Request,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<Response, RpcError>> + Send;
+
+    /// As [`call`](Self::call) with `patience` as its timeout, which tells a node that hangs from a link that is slow: it
+    /// waits longer while a large request or response is on its way, but at most for `limit`.
+    ///
+    /// # Errors
+    /// As [`call`](Self::call).
+    fn call_patiently(
+        &self,
+        to: NodeId,
+        request: Request,
+        patience: Duration,
+        limit: Duration,
+    ) -> impl Future<Output = Result<Response, RpcError>> + Send {
+        self.call(to, request, patience.min(limit))
+    }
+
+    /// The nodes with a link, including this node itself if it is one.
+    fn linked(&self) -> Vec<NodeId>;
+
+    /// Whether `node` has a link.
+    fn is_linked(&self, node: NodeId) -> bool {
+        self.linked().contains(&node)
+    }
+
+    /// The calling node, if it is a member: requests go to its swarm. `None` for a client.
+    fn home(&self) -> Option<NodeId> {
+        None
+    }
+
+    /// Who may use the swarm, if the calling node is a member and the swarm has a secret.
+    fn access(&self) -> Option<watch::Receiver<Arc<AccessList>>> {
+        None
+    }
+
+    /// Whether the swarm has refused the caller because its ticket was revoked.
+    fn is_revoked(&self) -> bool {
+        false
+    }
+
+    /// Starts connecting to `node` at `addresses` and returns at once. Retries for a while.
+    fn request_link(&self, node: NodeId, addresses: &[String]);
+}
+
+/// Why there is no response.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RpcError {
+    /// There is no link to the node, or its queue is full. Not applied.
+    #[error("not sent: {0}")]
+    NotSent(&'static str),
+    /// The link broke, or the timeout passed, before the response arrived. May have been applied.
+    #[error("no response: {0}")]
+    Lost(&'static str),
+}

@@ -1,0 +1,59 @@
+//! Reading a node's own replicas, for a backup without a quorum.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Ask, Member};
+use crate::codec::at_most;
+use crate::id::{PartitionId, SwarmId};
+use crate::level::Level;
+use crate::replication::ReplicaCopy;
+use crate::ring::MAX_PARTITIONS;
+use crate::time::Timestamp;
+use crate::wire::Refusal;
+
+/// Which replicas the node has, and how fresh they are.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListCopies {
+    #[doc(hidden)]
+    pub swarm: SwarmId,
+}
+
+/// The answer to [`ListCopies`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaCopies(
+    #[serde(deserialize_with = "at_most::<_, _, { MAX_PARTITIONS as usize }>")]
+    #[doc(hidden)]
+    pub Vec<ReplicaCopy>,
+);
+
+impl Ask for ListCopies {
+    type Answer = ReplicaCopies;
+    const LEVEL: Level = Level::THREE;
+
+    fn answer(self, member: &mut impl Member, _: Timestamp) -> Result<ReplicaCopies, Refusal> {
+        member.copies(self.swarm)
+    }
+}
+
+/// Export a partition as one of the node's replicas has it. The answer is the export's number.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExportCopy {
+    #[doc(hidden)]
+    pub swarm: SwarmId,
+    #[doc(hidden)]
+    pub partition: PartitionId,
+    #[doc(hidden)]
+    pub depth: u8,
+    /// The partition of the replica: the same, or one that it was split from.
+    #[doc(hidden)]
+    pub from: PartitionId,
+}
+
+impl Ask for ExportCopy {
+    type Answer = u64;
+    const LEVEL: Level = Level::THREE;
+
+    fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<u64, Refusal> {
+        member.export_copy(self, now)
+    }
+}

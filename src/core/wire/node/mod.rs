@@ -1,0 +1,289 @@
+//! Requests about one node, or about the swarm as it sees it. The node answers them itself.
+//!
+//! Each request is a struct in its own file, with its answer type and the function by which a [`Member`] answers it. To
+//! add one, write its file and add it to the list below; `Client::ask` sends it.
+
+mod copies;
+mod diagnose;
+mod grow;
+mod leave;
+mod metrics;
+mod names;
+mod policy;
+mod recover;
+mod redis;
+mod status;
+mod stop;
+mod ticket;
+mod upgrade;
+mod view;
+
+use std::net::SocketAddr;
+
+use serde::{Deserialize, Serialize};
+
+pub use copies::ReplicaCopies;
+pub use diagnose::{Diagnosis, MAX_RIVALS, Rival, RivalKind};
+pub use metrics::{
+    JobMetrics, LATENCY_BOUNDS_US, Latency, NodeMetrics, RequestKind, RequestMetrics, RequestOutcome,
+};
+pub use names::{MemberNames, NodeName};
+pub use redis::RedisPorts;
+pub use status::{MemoryStatus, NodeStatus, PartitionStatus, StorageStatus};
+pub use upgrade::{Description, Facts};
+pub use view::{MAX_SHOWN_MEMBERS, MemberView, SwarmView};
+
+use super::{Refusal, Request, Response};
+use crate::hidden::Hidden;
+use crate::id::{NodeId, PartitionId, SwarmId};
+use crate::level::Level;
+use crate::ring::{Growth, PlacementPolicy, PolicyChange};
+use crate::time::Timestamp;
+
+/// A request that one node answers itself.
+pub trait Ask {
+    /// The type of the answer.
+    type Answer;
+
+    /// Whether the request changes anything. If its answer is lost, the change may have happened.
+    const CHANGES: bool = false;
+
+    /// The level that the request belongs to: programs below it are not asked.
+    const LEVEL: Level = Level::ONE;
+
+    /// Lets a member answer the request.
+    ///
+    /// # Errors
+    /// If the member refuses.
+    fn answer(self, member: &mut impl Member, now: Timestamp) -> Result<Self::Answer, Refusal>;
+}
+
+/// The functions of a member that answer requests.
+pub trait Member {
+    /// The swarm as this node sees it.
+    ///
+    /// # Errors
+    /// If the node has no swarm.
+    fn view(&self, now: Timestamp) -> Result<SwarmView, Refusal>;
+
+    /// The status of the node.
+    fn status(&self, now: Timestamp) -> NodeStatus;
+
+    /// What the node has counted since its start.
+    fn metrics(&self, now: Timestamp) -> NodeMetrics;
+
+    /// The ticket, with which another machine can join.
+    fn ticket(&self) -> Hidden<String>;
+
+    /// Starts to move all data to other nodes and to leave the swarm. With `discard`, deletes the data that no other
+    /// node takes.
+    ///
+    /// # Errors
+    /// Without `discard`: if data would be lost.
+    fn ask_to_leave(&mut self, discard: bool, now: Timestamp) -> Result<(), Refusal>;
+
+    /// Starts to transfer its leaderships and to stop. The node can restart with the data on its disk.
+    ///
+    /// # Errors
+    /// If the node stores nothing on disk.
+    fn stop(&mut self, now: Timestamp) -> Result<(), Refusal>;
+
+    /// Starts a new generation of a partition with this node's replica or, if `empty`, without data.
+    ///
+    /// # Errors
+    /// If the partition has a quorum, or there is no replica to start with.
+    fn recover(
+        &mut self,
+        swarm: SwarmId,
+        partition: PartitionId,
+        empty: bool,
+        now: Timestamp,
+    ) -> Result<(), Refusal>;
+
+    /// The node's replicas.
+    ///
+    /// # Errors
+    /// If the node is not in this swarm.
+    fn copies(&self, _swarm: SwarmId) -> Result<ReplicaCopies, Refusal> {
+        Err(Refusal::NotServing)
+    }
+
+    /// Exports one of them, and returns the number of the export.
+    ///
+    /// # Errors
+    /// If the node has no such replica, or no room for another export.
+    fn export_copy(&mut self, _request: ExportCopy, _now: Timestamp) -> Result<u64, Refusal> {
+        Err(Refusal::NotServing)
+    }
+
+    /// The levels of the node and of its replicas.
+    ///
+    /// # Errors
+    /// If the node has no swarm.
+    fn describe(&self, _now: Timestamp) -> Result<Description, Refusal> {
+        Err(Refusal::NotServing)
+    }
+
+    /// What the node knows to be wrong.
+    fn diagnose(&self, _now: Timestamp) -> Diagnosis {
+        Diagnosis::default()
+    }
+
+    /// The members that have a name.
+    fn names(&self) -> Vec<(NodeId, NodeName)> {
+        Vec::new()
+    }
+
+    /// Tells other members the node's own Redis port, and returns theirs.
+    ///
+    /// # Errors
+    /// If the node has no swarm.
+    fn redis_ports(&mut self, _own: SocketAddr) -> Result<Vec<(NodeId, SocketAddr)>, Refusal> {
+        Err(Refusal::NotServing)
+    }
+
+    /// Starts to raise the level of the swarm.
+    ///
+    /// # Errors
+    /// If the node, or a member that it is linked with, runs a program below that level.
+    fn finish(&mut self, _swarm: SwarmId, _level: Level) -> Result<(), Refusal> {
+        Err(Refusal::NotServing)
+    }
+
+    /// The placement policy, as far as the node knows it.
+    ///
+    /// # Errors
+    /// If the node has no swarm.
+    fn policy(&self) -> Result<PlacementPolicy, Refusal> {
+        Err(Refusal::NotServing)
+    }
+
+    /// Changes the placement policy.
+    ///
+    /// # Errors
+    /// If the swarm lacks the level for it.
+    fn change_policy(
+        &mut self,
+        _swarm: SwarmId,
+        _change: PolicyChange,
+        _now: Timestamp,
+    ) -> Result<(), Refusal> {
+        Err(Refusal::NotServing)
+    }
+
+    /// How far the swarm has grown, as far as the node knows.
+    fn growth(&self) -> Growth {
+        Growth::default()
+    }
+
+    /// Starts to split all partitions.
+    ///
+    /// # Errors
+    /// If the swarm lacks the level for it, is not at the depth before, or would have too many partitions.
+    fn grow(&mut self, _swarm: SwarmId, _depth: u8, _now: Timestamp) -> Result<(), Refusal> {
+        Err(Refusal::NotServing)
+    }
+}
+
+/// An [`Ask`] in the list of requests, which can therefore be sent.
+pub trait Listed: Ask + Into<Request> {
+    /// Takes the answer from a response; `None`: it answers another request.
+    fn answer_in(response: Response) -> Option<Self::Answer>;
+}
+
+/// Generates the request and response enums and their conversions.
+macro_rules! requests {
+    ($($(#[$doc:meta])* $file:ident::$name:ident,)*) => {
+        $(pub use $file::$name;)*
+
+        /// A request that one node answers itself.
+        #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+        pub enum NodeRequest {
+            $($(#[$doc])* $name($name),)*
+        }
+
+        /// The answer to the [`NodeRequest`] of the same name.
+        #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+        pub enum NodeResponse {
+            $($(#[$doc])* $name(<$name as Ask>::Answer),)*
+        }
+
+        impl NodeRequest {
+            /// The level that the request and its answer belong to.
+            pub fn level(&self) -> Level {
+                match self {
+                    $(Self::$name(_) => <$name as Ask>::LEVEL,)*
+                }
+            }
+
+            /// Lets a member answer the request.
+            pub fn answer(self, member: &mut impl Member, now: Timestamp) -> Response {
+                match self {
+                    $(Self::$name(request) => match request.answer(member, now) {
+                        Ok(answer) => Response::Node(NodeResponse::$name(answer)),
+                        Err(refusal) => Response::Refused(refusal),
+                    },)*
+                }
+            }
+        }
+
+        $(
+            impl From<$name> for Request {
+                fn from(request: $name) -> Self {
+                    Self::Node(NodeRequest::$name(request))
+                }
+            }
+
+            impl Listed for $name {
+                fn answer_in(response: Response) -> Option<<Self as Ask>::Answer> {
+                    match response {
+                        Response::Node(NodeResponse::$name(answer)) => Some(answer),
+                        _ => None,
+                    }
+                }
+            }
+        )*
+    };
+}
+
+// The order determines the encoding: append new requests at the end.
+requests! {
+    /// The members of the swarm, and the leaders of its partitions.
+    view::View,
+    /// The status of the node.
+    status::Status,
+    /// The ticket, with which another machine can join.
+    ticket::JoinTicket,
+    /// Leave the swarm if no data is lost.
+    leave::Leave,
+    /// Leave the swarm, and delete the data that no other node takes.
+    leave::Discard,
+    /// Stop the node; it can restart.
+    stop::Stop,
+    /// Continue a partition without its majority.
+    recover::Recover,
+    /// What the node has counted since its start.
+    metrics::Metrics,
+    /// The node's levels and facts.
+    upgrade::Describe,
+    /// Raise the level of the swarm.
+    upgrade::Finish,
+    /// The names of the members.
+    names::Names,
+    /// The Redis ports of members.
+    redis::RedisPort,
+    /// The view, and how far the swarm has grown.
+    grow::Routes,
+    /// Split all partitions.
+    grow::Grow,
+    /// What the node knows to be wrong.
+    diagnose::Diagnose,
+    /// The node's replicas, and how fresh they are.
+    copies::ListCopies,
+    /// Export one of the node's replicas, without a quorum.
+    copies::ExportCopy,
+    /// The number of replicas, and the removed nodes.
+    policy::GetPolicy,
+    /// Change the number of replicas, or remove a node.
+    policy::ChangePolicy,
+}

@@ -1,0 +1,339 @@
+//! A node of Roundtable, a peer-to-peer key-value store and lock service.
+//!
+//! Depend on this crate if your program embeds a [`Node`]. It builds no command line, and no Redis or HTTP port. Its
+//! names are those of the crate `roundtable`, whose documentation has the examples and the manual.
+//!
+//! This crate uses `roundtable-client` and `roundtable-core`. What its documentation shows keeps compiling with every
+//! 0.1 release. What it hides is for the other crates of Roundtable, and is not promised.
+
+// `Core` is the whole node without I/O. `runtime` drives it with a clock, randomness, a disk (`data`) and the inputs
+// from links (`inbox`). `builder` creates both from the user's options, with the help of the machine's runtime directory
+// (`local_nodes`). A member's work for datasets and jobs runs beside them: `blocks` and `jobs` of the client's crate.
+
+#![forbid(unsafe_code)]
+
+mod builder;
+mod core;
+mod counters;
+mod data;
+mod dissolve;
+mod ending;
+mod inbox;
+mod legacy;
+mod local_nodes;
+mod machine;
+mod older_work;
+mod pace;
+mod relay;
+mod rpc;
+mod runtime;
+mod share;
+#[cfg(any(test, feature = "sim"))]
+#[cfg_attr(doc, doc(hidden))]
+pub mod sim;
+mod test_swarm;
+#[cfg(test)]
+mod tests;
+mod twins;
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::{broadcast, oneshot};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+pub use builder::{DEFAULT_PARTITIONS, NodeBuilder, REPLICAS, Reach};
+pub use core::{MemberChange, NodeEvent};
+pub use data::KeptNode;
+pub use machine::MIN_MEMORY_LIMIT;
+pub use machine::id as machine_id;
+#[doc(inline)]
+pub use roundtable_client::{
+    api::*,
+    connection::{DEFAULT_SWARM, MAX_SWARM_NAME_BYTES},
+};
+pub use rpc::NodeRpc;
+pub use test_swarm::TestSwarm;
+
+use data::Data;
+use ending::Holder;
+use inbox::Input;
+use local_nodes::LocalNodes;
+use roundtable_client::blocks::{Fetcher, Repair, Scrub};
+use roundtable_client::connection::new_client;
+use roundtable_client::jobs::{Assignments, Programs, Worker};
+use roundtable_core::future::boxed;
+#[doc(inline)]
+pub use roundtable_core::ring::ReplicaCount;
+use roundtable_core::sync::lock;
+use runtime::{NodeSignals, Runtime};
+
+/// The most time that a stopping node waits for other nodes to take over its leaderships and votes: enough for
+/// slow disks, and less than the 10 s after which Docker kills a process.
+const HAND_OVER_LIMIT: Duration = Duration::from_secs(8);
+/// The most time that [`Node::ready`] waits for the node's replicas.
+const SHARE_LIMIT: Duration = Duration::from_secs(2);
+
+/// A member of a swarm, running in this process.
+///
+/// Created by [`Node::builder`]. It ends with [`Node::leave`], which hands everything over first, or with
+/// [`Node::stop`]; dropping it is like a crash. Without a data directory, a node's data is gone when it ends, and
+/// lives on in the other replicas. The next node of this process can have its directory and port at once, even after
+/// a drop.
+///
+/// In tests, use a [`TestSwarm`]: a node with the default options joins the user's own swarm.
+///
+/// ```
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let machine = tempfile::tempdir()?;
+/// # use roundtable_node::Node;
+/// let node = Node::builder()
+/// #   .port(0).runtime_directory(machine.path().join("run"))
+///     .start()
+///     .await?;
+/// node.ready().await;
+/// node.client().put("greeting", "hello").await?;
+/// node.leave().await;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug)]
+pub struct Node {
+    rpc: NodeRpc,
+    signals: Arc<NodeSignals>,
+    swarm: String,
+    reach: Reach,
+    tasks: Mutex<JoinSet<()>>,
+    /// The tasks that hold its data directory or its registration.
+    holding: TaskTracker,
+    /// Ends the registration: at the latest when the node stops.
+    unregister: CancellationToken,
+    /// Receives events from before the start, until the first listener takes it.
+    first_events: Mutex<Option<broadcast::Receiver<NodeEvent>>>,
+}
+
+/// The parts of a node.
+struct Parts {
+    rpc: NodeRpc,
+    signals: Arc<NodeSignals>,
+    swarm: String,
+    reach: Reach,
+    has_mdns: bool,
+    runtime: Runtime,
+    assignments: Assignments,
+    programs: Arc<Programs>,
+    job_memory: u64,
+}
+
+impl Node {
+    /// Configures a node; everything has a default.
+    pub fn builder() -> NodeBuilder {
+        NodeBuilder::default()
+    }
+
+    fn assemble(parts: Parts) -> Self {
+        let first_events = parts.signals.events.subscribe();
+        let unregister = parts.signals.stop.child_token();
+        let mut tasks = JoinSet::new();
+        let holding = parts.runtime.data().map(Data::holding).unwrap_or_default();
+        let holder = Holder {
+            directory: parts.runtime.data().and_then(|data| data.path().canonicalize().ok()),
+            addresses: parts.rpc.net.listen_addresses(),
+            stop: parts.signals.stop.clone(),
+            tasks: [holding.clone(), parts.rpc.net.tasks()],
+        };
+        holder.note();
+        tasks.spawn(boxed(holding.track_future(parts.runtime.run())));
+        let repair = Repair {
+            me: parts.rpc.me,
+            client: new_client(parts.rpc.clone()).into(),
+            blocks: Arc::clone(&parts.rpc.blocks),
+            stop: parts.signals.stop.clone(),
+        };
+        tasks.spawn(boxed(repair.run()));
+        let scrub = Scrub { blocks: Arc::clone(&parts.rpc.blocks), stop: parts.signals.stop.clone() };
+        tasks.spawn(boxed(scrub.run()));
+        let fetcher = Fetcher {
+            client: new_client(parts.rpc.clone()).into(),
+            blocks: Arc::clone(&parts.rpc.blocks),
+            stop: parts.signals.stop.clone(),
+        };
+        tasks.spawn(boxed(fetcher.run()));
+        let worker = Worker {
+            me: parts.rpc.me,
+            client: new_client(parts.rpc.clone()).into(),
+            blocks: Arc::clone(&parts.rpc.blocks),
+            programs: parts.programs,
+            memory: parts.job_memory,
+            assignments: parts.assignments,
+            stop: parts.signals.stop.clone(),
+        };
+        tasks.spawn(boxed(worker.run()));
+        let twins = boxed(twins::watch(parts.rpc.clone(), parts.swarm.clone(), parts.has_mdns));
+        let twins = parts.signals.stop.clone().run_until_cancelled_owned(twins);
+        tasks.spawn(boxed(async { twins.await.unwrap_or_default() }));
+        Self {
+            rpc: parts.rpc,
+            signals: parts.signals,
+            swarm: parts.swarm,
+            reach: parts.reach,
+            tasks: Mutex::new(tasks),
+            holding,
+            unregister,
+            first_events: Mutex::new(Some(first_events)),
+        }
+    }
+
+    /// Keeps the node registered until it stops or has left, so that other processes of this user find it.
+    fn keep_registered(&self, local_nodes: LocalNodes) {
+        let run = local_nodes.run(Arc::clone(&self.signals), self.rpc.inputs.clone());
+        let (unregister, left) = (self.unregister.clone(), self.signals.left.clone());
+        self.tasks().spawn(self.holding.track_future(async move {
+            tokio::select! {
+                biased;
+                () = unregister.cancelled() => {}
+                () = left.cancelled() => {}
+                () = run => {}
+            }
+        }));
+    }
+
+    /// The node's id.
+    pub fn id(&self) -> NodeId {
+        self.rpc.me
+    }
+
+    /// The name of its swarm.
+    pub fn swarm_name(&self) -> &str {
+        &self.swarm
+    }
+
+    /// The id of its swarm, once it has one.
+    pub fn swarm(&self) -> Option<SwarmId> {
+        *self.signals.swarm.borrow()
+    }
+
+    /// The multiaddresses that it listens on, the most useful first.
+    pub fn addresses(&self) -> Vec<String> {
+        self.rpc.net.listen_addresses()
+    }
+
+    /// Which processes can reach the node.
+    pub fn reach(&self) -> &Reach {
+        &self.reach
+    }
+
+    /// Whether the swarm has no secret, so that any process that reaches the node may join.
+    pub fn is_open(&self) -> bool {
+        self.rpc.net.secret().is_none()
+    }
+
+    /// The ticket with which other machines join (`roundtable up --join ...`). It contains the swarm's secret.
+    pub fn ticket(&self) -> String {
+        let net = &self.rpc.net;
+        Ticket::of_node(&self.swarm, self.swarm(), net.secret().as_ref(), &net.announced_addresses())
+            .to_string()
+    }
+
+    /// A client of the node's swarm. Cheap to create; its clones share one session.
+    pub fn client(&self) -> Client<NodeRpc> {
+        new_client(self.rpc.clone())
+    }
+
+    /// Events of the node and its swarm. The first listener receives all events since the start, others only new
+    /// ones. A listener that is too slow misses the oldest events.
+    pub fn events(&self) -> broadcast::Receiver<NodeEvent> {
+        let first = lock(&self.first_events).take();
+        first.unwrap_or_else(|| self.signals.events.subscribe())
+    }
+
+    /// Waits until the node has a swarm: at once, within the discovery window or, if it was told to join, as long as
+    /// it takes. `None`: the node ended without one; [`NodeEvent::StorageFailed`] says why.
+    ///
+    /// Then it waits up to 2 s more for the node's share of the replicas: until it votes in each partition that the
+    /// ring gives it. A node that is alone, or holds no data, has its share at once. A large swarm may need longer to
+    /// copy its data, and goes on with that afterwards. This never waits for a quorum; [`Node::healthy`] does.
+    pub async fn ready(&self) -> Option<SwarmId> {
+        let first = self.in_swarm().await?;
+        drop(tokio::time::timeout(SHARE_LIMIT, Box::pin(self.share())).await);
+        // An empty swarm may have dissolved into another one meanwhile.
+        self.swarm().or(Some(first))
+    }
+
+    /// Waits until the node has a swarm. `None`: it ended without one.
+    #[doc(hidden)]
+    pub async fn in_swarm(&self) -> Option<SwarmId> {
+        let mut swarm = self.signals.swarm.subscribe();
+        tokio::select! {
+            biased;
+            known = swarm.wait_for(Option::is_some) => known.ok().and_then(|known| *known),
+            () = self.signals.stop.cancelled() => None,
+        }
+    }
+
+    /// Waits until the node has left its swarm, because of [`Node::leave`] or a client's request, or has ended
+    /// otherwise.
+    pub async fn left(&self) {
+        tokio::select! {
+            () = self.signals.left.cancelled() => {}
+            () = self.signals.stop.cancelled() => {}
+        }
+    }
+
+    /// Hands over everything that the node holds, leaves the swarm and stops. This has no time limit; events report
+    /// the progress.
+    ///
+    /// If no other node can take over some data ([`NodeBuilder::replace_after`] is how long to wait for a dead one),
+    /// a node in memory loses it ([`NodeEvent::Lost`]). A node with a data directory keeps it and stops as with
+    /// [`Node::stop`] ([`NodeEvent::NotLeft`]).
+    pub async fn leave(&self) {
+        if self.rpc.inputs.send(Input::Leave).await.is_ok() {
+            self.left().await;
+        }
+        self.end().await;
+    }
+
+    /// Hands over leaderships and stops, without handing over data: the other nodes continue with their replicas. Of
+    /// two members, the other one goes on alone until this one is back. The last node in memory loses its data.
+    pub async fn stop(&self) {
+        self.hand_over().await;
+        self.end().await;
+    }
+
+    /// The first step of [`Node::stop`].
+    #[doc(hidden)]
+    pub async fn hand_over(&self) {
+        self.unregister.cancel();
+        let (done, handed_over) = oneshot::channel();
+        if self.rpc.inputs.send(Input::HandOver(done)).await.is_ok() {
+            // After the limit, it is a crash for the other nodes.
+            drop(tokio::time::timeout(HAND_OVER_LIMIT, handed_over).await);
+        }
+    }
+
+    /// Closes the links and the data directory.
+    #[doc(hidden)]
+    pub async fn end(&self) {
+        self.unregister.cancel();
+        // Close the links first, so that what is queued on them is still sent.
+        self.rpc.net.shutdown().await;
+        self.signals.stop.cancel();
+        let tasks = std::mem::take(&mut *self.tasks());
+        tasks.join_all().await;
+    }
+
+    fn tasks(&self) -> std::sync::MutexGuard<'_, JoinSet<()>> {
+        lock(&self.tasks)
+    }
+}
+
+impl Drop for Node {
+    /// Like a crash: clients that outlive the node lose their links as well.
+    fn drop(&mut self) {
+        self.signals.stop.cancel();
+        self.rpc.net.abort();
+    }
+}

@@ -1,0 +1,58 @@
+//! The simulator finds each mistake that a cache or its leader could make.
+
+use std::time::Duration;
+
+use super::super::run::{Failure, Options, Simulation};
+use super::handovers::Handover;
+use roundtable_core::mutation::{Mutation, plant};
+
+/// Without a fault, nothing is violated. With each of these, some seed has a stale read.
+fn cause_stale_reads(mutations: &[Mutation], part: impl Fn(&mut Simulation) -> Result<(), Failure>) {
+    let failure = |seed| {
+        let mut run = Simulation::new(seed, &Options::default());
+        run.create_small().and_then(|()| part(&mut run)).err()
+    };
+    assert_eq!(failure(0), None);
+    for mutation in mutations {
+        plant(Some(*mutation));
+        let property = (0..20).find_map(failure).map(|failure| failure.property);
+        plant(None);
+        assert_eq!(property.as_deref(), Some("cached reads are linearizable"), "{mutation:?}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_checker_finds_each_mistake_of_a_cache() {
+    let mutations = [
+        Mutation::LateGrantKept,
+        Mutation::LatePutRecallsNothing,
+        Mutation::RecalledPutKept,
+        Mutation::GrantBesideWrite,
+        Mutation::OnlyPlainWritesRecall,
+        Mutation::CachedBeyondTtl,
+        Mutation::AbsenceNotRecalled,
+        Mutation::LeaseCountedFromAnswer,
+    ];
+    cause_stale_reads(&mutations, |run| {
+        for disk in run.world.machines.values_mut().filter_map(|machine| machine.disk.as_mut()) {
+            disk.latency_us = (1_000, 30_000);
+        }
+        run.start_program("hits", super::read_and_write);
+        run.run_for(Duration::from_secs(15))?;
+        run.end_programs()
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn no_handover_gets_past_the_lease_of_a_cache() {
+    for (mutation, handover) in [
+        (Mutation::OnlyPlainWritesRecall, Handover::Flush),
+        (Mutation::RefusalRenews, Handover::Revocation),
+        (Mutation::HandOverUnderCaches, Handover::Transfer),
+        (Mutation::HandOverUnderCaches, Handover::Split),
+    ] {
+        cause_stale_reads(&[mutation], |run| run.write_after(handover));
+    }
+}

@@ -1,0 +1,723 @@
+//! One run: nodes create a swarm, clients use it while faults strike, everything heals, and then the results are
+//! checked.
+
+use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
+use std::time::Duration;
+
+use rand::RngExt;
+
+use super::calls::{Ask, Calls, Done};
+use super::checker::locks::{fairness, violations};
+use super::checker::{Verdict, set, transactions};
+use super::clients::{Clients, ELEMENT};
+use super::contenders::{Contenders, LOCKS};
+use super::growth::{DEPTH, GROWS};
+use super::invariants::available::{self, Available};
+use super::invariants::{
+    Violation, leaders_known, no_removed_voter, nobody_suspected, replicas_agree, rings_agree,
+    transactions_end, without_data,
+};
+use super::library::{FIRST_CALL, Library};
+use super::policy::{FIVE_REPLICAS, OPERATED};
+use super::registry::{self, REGISTRY};
+use super::storm::{Durability, Storm};
+use super::transactors::Transactors;
+use super::upgrade::FINISHED;
+use super::visitors::VISITED;
+use super::workers::Workers;
+use super::world::{Alarm, MAX_GAIN_PPM, Setting, StepOutcome, World};
+use super::{caches, engine, idle};
+use roundtable_client::net::UNUSED_AFTER;
+use roundtable_core::id::{PartitionId, SessionId};
+use roundtable_core::level::Level;
+use roundtable_core::mutation::is_searching;
+use roundtable_core::ring::ReplicaCount;
+use roundtable_core::state_machine::{Answer, Operation, Origin, Query, Reply};
+use roundtable_core::time::Timestamp;
+
+/// The most time until the swarm is created and every replica is where it belongs.
+const CREATED: Duration = Duration::from_secs(30);
+/// The most time from the heal until everything is where it belongs again.
+pub(super) const CONVERGED: Duration = Duration::from_secs(90);
+/// How often to check that.
+const LOOK: Duration = Duration::from_millis(250);
+/// The chance that a backup begins then, during the storm.
+const BACKS_UP: f64 = 0.5;
+/// The most time with faults, if the clients don't complete their operations.
+const LONGEST_STORM: Duration = Duration::from_secs(180);
+
+/// Seeds with these bits have so many nodes that they link on need, or soon will.
+pub const LARGE_SWARM: u64 = 0b100_0010;
+
+/// Seeds with this bit upgrade from level 2 instead of 1, if they upgrade.
+pub const FROM_LEVEL_TWO: u64 = 1 << 7;
+/// Seeds with this bit have transactions that take leases, and go in pieces.
+pub const STAGES: u64 = 1 << 7;
+/// Seeds with these bits begin with two durable nodes, which often stop.
+pub const PAIR: u64 = 1 << 9 | 1 << 2;
+
+/// The options of a run.
+#[derive(Debug, Clone)]
+pub struct Options {
+    /// The faults end once the clients have completed this many operations, but not before 20 s of simulated time.
+    pub operations: u64,
+    /// Include every step in [`Report::digest`]; otherwise it covers nothing.
+    pub full_digest: bool,
+    /// Keep a line for every step: [`Report::trace`].
+    pub trace: bool,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self { operations: 2_000, full_digest: false, trace: false }
+    }
+}
+
+/// The result of a run.
+#[derive(Debug)]
+pub struct Report {
+    /// Its seed.
+    pub seed: u64,
+    /// The violated property, if there is one.
+    pub failure: Option<Failure>,
+    /// Operations of clients that were answered.
+    pub operations: u64,
+    /// Operations with an outcome that their client never learned.
+    pub unknown: u64,
+    /// Operations that were refused, and did not happen.
+    pub refused: u64,
+    /// Critical sections under locks.
+    pub sections: u64,
+    /// The simulated time.
+    pub simulated: Duration,
+    /// Time from the heal until every partition had accepted a write and answered a read.
+    pub recovery: Option<Duration>,
+    /// Time from the heal until every replica was where the ring wants it.
+    pub convergence: Option<Duration>,
+    /// How often each fault struck, and other counts.
+    pub counts: BTreeMap<&'static str, u64>,
+    /// A hash of the run's events.
+    pub digest: u64,
+    /// One line for each step, if [`Options::trace`] asks for it.
+    pub trace: Vec<String>,
+}
+
+/// A violated property.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Failure {
+    /// The property, in a few words.
+    pub property: String,
+    /// What was seen; for a history, the smallest part that shows it.
+    pub what: String,
+    /// The history of one key as a picture (SVG).
+    pub picture: Option<String>,
+}
+
+impl From<Violation> for Failure {
+    fn from(violation: Violation) -> Self {
+        Self { property: violation.property.to_owned(), what: violation.what, picture: None }
+    }
+}
+
+/// Runs one seed.
+///
+/// A panic counts as a failure like any other, with its message on standard error.
+pub fn simulate(seed: u64, options: &Options) -> Report {
+    let run = AssertUnwindSafe(|| Simulation::new(seed, options).whole());
+    std::panic::catch_unwind(run).unwrap_or_else(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        let what = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic").to_owned();
+        Report {
+            seed,
+            failure: Some(Failure { property: "no panic".to_owned(), what, picture: None }),
+            operations: 0,
+            unknown: 0,
+            refused: 0,
+            sections: 0,
+            simulated: Duration::ZERO,
+            recovery: None,
+            convergence: None,
+            counts: BTreeMap::new(),
+            digest: 0,
+            trace: Vec::new(),
+        }
+    })
+}
+
+/// The seed with this number among those whose swarm grows.
+pub fn growing_seed(number: u64) -> u64 {
+    (number / GROWS * 2 + 1) * GROWS + number % GROWS
+}
+
+/// The first seeds whose runs can find a planted fault.
+#[cfg(feature = "mutations")]
+pub fn seeds_for(mutation: roundtable_core::mutation::Mutation, count: u64) -> impl Iterator<Item = u64> {
+    use roundtable_core::mutation::Mutation;
+    let bits = match mutation {
+        Mutation::IdleCloseIsBreak => LARGE_SWARM,
+        Mutation::RegisteredKeyStays | Mutation::ListingMissesDeletes => REGISTRY,
+        // Any seed can, but only one in five does, and none of the first 20.
+        Mutation::ConditionsNotLocked => 1 << 6,
+        Mutation::WriteBehindSplit | Mutation::ChildCountsAnew | Mutation::LocksStayBehind => GROWS,
+        _ => 0,
+    };
+    (0..).filter(move |seed| seed & bits == bits).zip(0..count).map(|(seed, _)| seed)
+}
+
+/// Writes to and reads from every partition after the heal, until it serves.
+#[derive(Debug)]
+struct Prober {
+    available: Available,
+    /// The partition of each call, and whether the call is the write.
+    by_call: BTreeMap<u64, (PartitionId, bool)>,
+    sequences: BTreeMap<PartitionId, u64>,
+    /// The elements of the set, and the number of partitions scanned for them.
+    found: Vec<Vec<u8>>,
+    scanned: usize,
+}
+
+pub(super) struct Simulation {
+    seed: u64,
+    options: Options,
+    pub(super) world: World,
+    pub(super) calls: Calls,
+    /// Calls that the run itself waits for, and their results.
+    pub(super) asked: BTreeMap<u64, Option<Done>>,
+    pub(super) clients: Option<Clients>,
+    contenders: Option<Contenders>,
+    pub(super) transactors: Option<Transactors>,
+    workers: Option<Workers>,
+    pub(super) library: Option<Library>,
+    pub(super) restored: Vec<transactions::Restored>,
+    storm: Option<Storm>,
+    /// Until then, clients are paused wherever they are, and no fault strikes.
+    rests_until: Timestamp,
+    prober: Option<Prober>,
+    recovery: Option<Duration>,
+    convergence: Option<Duration>,
+}
+
+impl Simulation {
+    pub(super) fn new(seed: u64, options: &Options) -> Self {
+        let setting = Setting {
+            has_short_slices: seed & STAGES != 0,
+            partitions: 8,
+            replace_after: Duration::from_secs(30),
+            gain_ppm: MAX_GAIN_PPM,
+            linking_ms: (1, 10),
+        };
+        let mut world = World::new(seed, setting);
+        world.setting.partitions = if world.rng.random() { 8 } else { 16 };
+        world.setting.replace_after = Duration::from_millis(world.rng.random_range(2_000..12_000));
+        world.setting.gain_ppm = [0, 200, MAX_GAIN_PPM][world.rng.random_range(0..3)];
+        world.physical = if seed.is_multiple_of(2) { 1 } else { 4 };
+        if seed & FIVE_REPLICAS != 0 {
+            world.replicas = ReplicaCount::Five;
+        }
+        world.trace.is_full = options.full_digest || options.trace;
+        world.trace.keeps_lines = options.trace;
+        Self {
+            seed,
+            options: options.clone(),
+            world,
+            calls: Calls::default(),
+            asked: BTreeMap::new(),
+            clients: None,
+            contenders: None,
+            transactors: None,
+            workers: None,
+            library: None,
+            restored: Vec::new(),
+            storm: None,
+            rests_until: Timestamp::ZERO,
+            prober: None,
+            recovery: None,
+            convergence: None,
+        }
+    }
+
+    fn whole(mut self) -> Report {
+        let failure = self.judged().err();
+        let world = &mut self.world;
+        let (clients, contenders) = (self.clients.as_ref(), self.contenders.as_ref());
+        if let Some(transactors) = &self.transactors {
+            let counts = [
+                ("transactions committed", transactors.committed),
+                ("transactions aborted", transactors.aborted),
+                ("transactions unknown", transactors.unknown),
+            ];
+            world.counts.extend(counts);
+        }
+        Report {
+            seed: self.seed,
+            failure,
+            operations: clients.map_or(0, |clients| clients.completed)
+                + contenders.map_or(0, |contenders| contenders.completed),
+            unknown: clients.map_or(0, |clients| clients.unknown),
+            refused: clients.map_or(0, |clients| clients.failed),
+            sections: contenders.map_or(0, |contenders| contenders.sections.len() as u64),
+            simulated: Duration::from_micros(world.now.as_micros()),
+            recovery: self.recovery,
+            convergence: self.convergence,
+            counts: std::mem::take(&mut world.counts),
+            digest: world.trace.digest(),
+            trace: std::mem::take(&mut world.trace.lines),
+        }
+    }
+
+    fn judged(&mut self) -> Result<(), Failure> {
+        self.create()?;
+        self.storm()?;
+        self.heal()?;
+        self.judge()?;
+        self.lose_majorities()?;
+        self.apart("outages", Self::outages)?;
+        self.apart("recoveries", Self::recoveries)?;
+        if !is_searching() {
+            self.apart("caches", Self::caches_at_handovers)?;
+            self.apart("contention", Self::contention)?;
+        }
+        self.apart("unequal machines", |run| {
+            run.world.replicas = ReplicaCount::Three;
+            run.unequal_machines()
+        })
+    }
+
+    /// Runs a part in a swarm of its own, and takes over the counts that begin with its name.
+    fn apart(&mut self, name: &str, part: fn(&mut Self) -> Result<(), Failure>) -> Result<(), Failure> {
+        let mut other = Self::new(self.seed, &self.options);
+        let result = part(&mut other);
+        self.world.counts.extend(other.world.counts.into_iter().filter(|(what, _)| what.starts_with(name)));
+        self.world.trace.lines.append(&mut other.world.trace.lines);
+        result
+    }
+
+    /// Creates the swarm: its first nodes start together.
+    fn create(&mut self) -> Result<(), Failure> {
+        let grows = self.seed & GROWS != 0;
+        self.world.setting.partitions >>= if grows { DEPTH } else { 0 };
+        let durable =
+            [Durability::None, Durability::All, Durability::Some][self.world.rng.random_range(0..3)];
+        let is_pair = self.seed & PAIR == PAIR;
+        let durable = if self.upgrades() || is_pair { Durability::All } else { durable };
+        if self.upgrades() {
+            self.world.released = if self.seed & FROM_LEVEL_TWO == 0 { Level::ONE } else { Level::TWO };
+            self.world.program = self.world.released;
+        }
+        let is_large = self.seed & LARGE_SWARM == LARGE_SWARM && !is_pair;
+        let count = self.world.rng.random_range(if is_large { 16..=24 } else { 3..=6 });
+        let count = if is_pair { 2 } else { count + self.world.replicas.get() - ReplicaCount::Three.get() };
+        for _ in 0..count {
+            let durable = durable.draw(&mut self.world);
+            self.world.start(durable, false);
+            let pause = self.world.ms(0, 100);
+            self.run_for(pause)?;
+        }
+        self.settle(CREATED)?;
+        if is_large {
+            self.run_for(2 * UNUSED_AFTER)?;
+            nobody_suspected::check(&self.world)?;
+        }
+        self.age_keys()?;
+        let nodes = self.world.up();
+        let think_ms = self.world.rng.random_range(20..80);
+        self.clients = Some(Clients::new(&mut self.world, &nodes, think_ms));
+        self.contenders = Some(Contenders::new(&mut self.world, &nodes));
+        self.transactors = Some(Transactors::new(&mut self.world, &nodes, self.seed & STAGES != 0));
+        // Half of all seeds have a queue.
+        self.workers = (self.seed & 32 != 0).then(|| Workers::new(&mut self.world, &nodes));
+        if self.seed & REGISTRY == REGISTRY {
+            self.start_program("registrations lapsed", registry::run);
+        }
+        // The faults that these programs find have their own tests, so a search for another fault skips them.
+        if !is_searching() {
+            self.start_program("cached reads", caches::read_and_write);
+            if self.seed & STAGES != 0 {
+                self.start_program("transfers by the engine", engine::transfer_in_storm);
+            }
+        }
+        let storm = self.storm.insert(Storm::new(
+            &mut self.world,
+            durable,
+            if is_pair { 3 } else { (count + 2).max(8) },
+        ));
+        if is_pair {
+            storm.stop_often();
+        }
+        if self.seed & OPERATED == OPERATED {
+            storm.operate(&self.world);
+        }
+        if self.seed & VISITED != 0 {
+            self.world.alarm(Duration::ZERO, Alarm::Visit);
+        }
+        if self.upgrades() {
+            self.world.alarm(Duration::from_secs(2), Alarm::Upgrade);
+        }
+        if grows {
+            let first = self.world.ms(500, 8_000);
+            self.world.alarm(first, Alarm::Grow);
+        }
+        Ok(())
+    }
+
+    /// Creates a swarm of three durable nodes and two partitions, for a part that makes its own faults.
+    pub(super) fn create_small(&mut self) -> Result<(), Failure> {
+        self.world.setting.partitions = 2;
+        for _ in 0..3 {
+            self.world.start(true, false);
+        }
+        self.settle(CREATED)
+    }
+
+    /// Whether the swarm begins with the old program.
+    fn upgrades(&self) -> bool {
+        self.seed % 4 == 3
+    }
+
+    fn storm(&mut self) -> Result<(), Failure> {
+        let mut began = self.world.now;
+        if let Some(rest) = idle::rest(self.seed, &mut self.world) {
+            let before = self.world.ms(3_000, 10_000);
+            self.run_for(before)?;
+            self.world.end_visits();
+            self.rests_until = self.world.now + rest;
+            self.run_for(rest)?;
+            began = began + rest;
+        }
+        let target = self.options.operations;
+        let is_enough = |run: &Self| {
+            let lasted = run.world.now.since(began);
+            let done = run.clients.as_ref().map_or(0, |clients| clients.completed)
+                + run.contenders.as_ref().map_or(0, |contenders| contenders.completed);
+            lasted >= LONGEST_STORM || (done >= target && lasted >= Duration::from_secs(20))
+        };
+        while !is_enough(self) {
+            self.run_for(LOOK)?;
+            if self.world.rng.random_bool(BACKS_UP) {
+                self.back_up()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Heals everything; the clients continue for a while.
+    fn heal(&mut self) -> Result<(), Failure> {
+        let Some(storm) = &mut self.storm else { return Ok(()) };
+        self.world.program = Level::LATEST;
+        for node in self.world.older() {
+            self.world.replace(node, Level::LATEST);
+        }
+        let healed = storm.end(&mut self.world);
+        let known = self.world.known_ids();
+        self.prober = Some(Prober {
+            available: Available::new(&known, healed),
+            by_call: BTreeMap::new(),
+            sequences: BTreeMap::new(),
+            found: Vec::new(),
+            scanned: 0,
+        });
+        for partition in known {
+            self.probe(partition, true);
+        }
+        let limit = healed + available::LIMIT;
+        while self.world.now < limit
+            && self.prober.as_ref().is_some_and(|prober| prober.available.took().is_none())
+        {
+            self.run_for(Duration::from_millis(50).min(limit.since(self.world.now)))?;
+        }
+        if let Some(prober) = &self.prober {
+            if let Err(mut violation) = prober.available.check() {
+                violation.what = format!("{}\n{}", violation.what, self.world.groups());
+                return Err(violation.into());
+            }
+            self.recovery = prober.available.took();
+        }
+        self.end_growth()?;
+        self.settle(CONVERGED)?;
+        self.convergence = Some(self.world.now.since(healed));
+        if self.upgrades()
+            && let Some(node) = self.world.up().pop()
+        {
+            // A node refuses to finish while it has a link to an older program, also to one that has ended unnoticed.
+            self.run_for(Duration::from_millis(super::network::SILENCE_MS.1))?;
+            self.world.finish(node);
+            self.run_for(FINISHED)?;
+        }
+        self.world.check_finished()?;
+        if let Some(clients) = &mut self.clients {
+            clients.close();
+        }
+        if let Some(contenders) = &mut self.contenders {
+            contenders.close();
+        }
+        if let Some(transactors) = &mut self.transactors {
+            transactors.close();
+        }
+        if let Some(workers) = &mut self.workers {
+            workers.close();
+        }
+        self.end_programs()?;
+        self.library = None;
+        // Longer than any call and any lease.
+        self.run_for(Duration::from_secs(15))?;
+        replicas_agree::check(&mut self.world)?;
+        leaders_known::check(&mut self.world)?;
+        nobody_suspected::any_more(&self.world)?;
+        transactions_end::check(&mut self.world)?;
+        if !self.calls.is_empty() {
+            let what = format!("{:?}", self.calls);
+            return Err(Violation::new("every call ends", what).into());
+        }
+        if let Some(transactors) = &mut self.transactors {
+            transactors.read_all(&mut self.world, &mut self.calls);
+        }
+        if let Some(workers) = &mut self.workers {
+            workers.read_all(&mut self.world, &mut self.calls);
+        }
+        self.read_set()
+    }
+
+    /// Runs until membership, rings and groups are where they belong.
+    pub(super) fn settle(&mut self, limit: Duration) -> Result<(), Failure> {
+        let until = self.world.now + limit;
+        loop {
+            let rings = rings_agree::check(&mut self.world);
+            let placed = rings.and_then(|()| no_removed_voter::check(&mut self.world));
+            match placed.and_then(|()| without_data::ended(&self.world)) {
+                Ok(()) => return Ok(()),
+                Err(violation) if self.world.now >= until => {
+                    let groups = self.world.groups();
+                    let what = format!("not within {limit:?}: {}\n{groups}", violation.what);
+                    return Err(Violation::new(violation.property, what).into());
+                }
+                Err(_) => self.run_for(LOOK)?,
+            }
+        }
+    }
+
+    /// Reads the elements of the set, by linearizable scans.
+    fn read_set(&mut self) -> Result<(), Failure> {
+        for partition in self.world.ids() {
+            self.scan(partition, Vec::new());
+        }
+        self.run_for(Duration::from_secs(8))?;
+        let scanned = self.prober.as_ref().map_or(0, |prober| prober.scanned);
+        if scanned != self.world.ids().len() {
+            let what = format!("only {scanned} partitions could be scanned");
+            return Err(Violation::new("available after the heal", what).into());
+        }
+        Ok(())
+    }
+
+    fn judge(&mut self) -> Result<(), Failure> {
+        if let (Some(clients), Some(prober)) = (&self.clients, &self.prober) {
+            let wrong = set::violations(&clients.elements, &prober.found);
+            if !wrong.is_empty() {
+                return Err(Violation::new("no element is lost", wrong.join("\n")).into());
+            }
+            let history = clients.recorder.history();
+            self.world.counts.insert("operations judged by key", history.len() as u64);
+            match history.check() {
+                Verdict::Linearizable => {}
+                Verdict::Violation(found) => {
+                    return Err(Failure {
+                        property: "linearizable".to_owned(),
+                        what: found.to_string(),
+                        picture: Some(found.svg()),
+                    });
+                }
+                Verdict::GaveUp(key) => {
+                    let what = format!("the search for {} took too long", key.escape_ascii());
+                    return Err(Violation::new("linearizable", what).into());
+                }
+            }
+        }
+        let history = self.transactors.as_ref().map_or(&[][..], Transactors::history);
+        if let Some(what) = transactions::violation(history) {
+            return Err(Violation::new("transactions are strictly serializable", what).into());
+        }
+        if let Some(what) = transactions::violation_with(history, &self.restored) {
+            return Err(Violation::new("a backup is of one moment", what).into());
+        }
+        if let Some(what) = self.restored.iter().find_map(|restored| restored.violation(history)) {
+            return Err(Violation::new("backups have whole transactions", what).into());
+        }
+        if let Some(what) = self.workers.as_ref().and_then(Workers::violation) {
+            return Err(Violation::new("a queue loses no job, and keeps their order", what).into());
+        }
+        let Some(contenders) = &self.contenders else { return Ok(()) };
+        for lock in 0..LOCKS {
+            let sections = contenders.sections_of(lock);
+            let mut wrong = violations(&sections);
+            wrong.extend(fairness(&sections, &[]).found);
+            if !wrong.is_empty() {
+                return Err(Violation::new("locks are exclusive and fair", wrong.join("\n")).into());
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn run_for(&mut self, duration: Duration) -> Result<(), Failure> {
+        let until = self.world.now + duration;
+        while let Some(outcome) = self.world.step(until) {
+            self.handle(outcome);
+        }
+        match self.world.violation.clone() {
+            Some(violation) => Err(violation.into()),
+            None => Ok(()),
+        }
+    }
+
+    fn handle(&mut self, outcome: StepOutcome) {
+        let (world, calls) = (&mut self.world, &mut self.calls);
+        match outcome {
+            StepOutcome::Inside => {}
+            StepOutcome::Alarm(alarm) if world.now < self.rests_until && idle::waits(alarm) => {
+                let after = self.rests_until.since(world.now) + world.ms(0, 500);
+                world.alarm(after, alarm);
+            }
+            StepOutcome::Answer(id, response) if id.call >= FIRST_CALL => {
+                if let Some(library) = &mut self.library {
+                    library.answered(id, response);
+                    if world.now >= self.rests_until {
+                        library.run_ready(world);
+                    }
+                }
+            }
+            StepOutcome::Alarm(Alarm::Library) => {
+                if let Some(library) = &mut self.library {
+                    library.tick(world);
+                }
+            }
+            StepOutcome::Answer(id, response) => {
+                if let Some(done) = calls.answered(world, id, response) {
+                    self.done(id.call, done);
+                }
+            }
+            StepOutcome::Alarm(Alarm::Attempt(id)) => calls.timed_out(world, id),
+            StepOutcome::Alarm(Alarm::Retry(call)) => {
+                if let Some(done) = calls.retry(world, call) {
+                    self.done(call, done);
+                }
+            }
+            StepOutcome::Alarm(Alarm::Client(index)) => {
+                if let Some(clients) = &mut self.clients {
+                    clients.act(world, calls, index);
+                }
+            }
+            StepOutcome::Alarm(Alarm::Contender(index)) => {
+                if let Some(contenders) = &mut self.contenders {
+                    contenders.act(world, calls, index);
+                }
+            }
+            StepOutcome::Alarm(Alarm::Transactor(index)) => {
+                if let Some(transactors) = &mut self.transactors {
+                    transactors.act(world, calls, index);
+                }
+            }
+            StepOutcome::Alarm(Alarm::Worker(index)) => {
+                if let Some(workers) = &mut self.workers {
+                    workers.act(world, calls, index);
+                }
+            }
+            StepOutcome::Alarm(Alarm::Renew(index)) => {
+                if let Some(contenders) = &mut self.contenders {
+                    contenders.renew(world, calls, index);
+                }
+            }
+            StepOutcome::Alarm(Alarm::Upgrade) => {
+                if self.storm.as_ref().is_some_and(|storm| !storm.is_over) {
+                    world.upgrade();
+                }
+            }
+            StepOutcome::Alarm(Alarm::Grow) => {
+                if self.storm.as_ref().is_some_and(|storm| !storm.is_over) {
+                    world.grow();
+                }
+            }
+            StepOutcome::Alarm(Alarm::Visit) => {
+                if self.storm.as_ref().is_some_and(|storm| !storm.is_over) {
+                    world.visit();
+                }
+            }
+            StepOutcome::Alarm(Alarm::Fault) => {
+                if let Some(storm) = &mut self.storm {
+                    storm.strike(world);
+                }
+            }
+            StepOutcome::Alarm(Alarm::Over(number)) => {
+                if let Some(storm) = &mut self.storm {
+                    storm.over(world, number);
+                }
+            }
+        }
+    }
+
+    /// A call is over: passes the result to its caller.
+    fn done(&mut self, call: u64, done: Done) {
+        if let Some(clients) = self.clients.as_mut().filter(|clients| clients.owns(call)) {
+            clients.done(&mut self.world, call, done);
+        } else if let Some(contenders) = self.contenders.as_mut().filter(|contenders| contenders.owns(call)) {
+            contenders.done(&mut self.world, &mut self.calls, call, done);
+        } else if let Some(transactors) = self.transactors.as_mut().filter(|all| all.owns(call)) {
+            transactors.done(&mut self.world, &mut self.calls, call, done);
+        } else if let Some(workers) = self.workers.as_mut().filter(|all| all.owns(call)) {
+            workers.done(&mut self.world, &mut self.calls, call, done);
+        } else if let Some(answer) = self.asked.get_mut(&call) {
+            *answer = Some(done);
+        } else {
+            self.probed(call, done);
+        }
+    }
+
+    // -- probes --
+
+    fn probe(&mut self, partition: PartitionId, writes: bool) {
+        let key = self.world.key_in(partition, "probe");
+        let Some(prober) = &mut self.prober else { return };
+        let ask = if writes {
+            let next = prober.sequences.entry(partition).or_default();
+            let sequence = *next;
+            *next += 1;
+            let origin = Origin { session: SessionId(1), sequence, settled_below: sequence };
+            Ask::Write(Operation::Put { key, value: b"probe".to_vec(), ttl_ms: None }, origin)
+        } else {
+            Ask::Read(Query::Get { key })
+        };
+        let call = self.calls.begin(&mut self.world, partition, ask, None);
+        prober.by_call.insert(call, (partition, writes));
+    }
+
+    fn probed(&mut self, call: u64, done: Done) {
+        let Some(prober) = &mut self.prober else { return };
+        let Some((partition, writes)) = prober.by_call.remove(&call) else { return };
+        match done {
+            Done::Reply(Reply::Written { .. }) => self.probe(partition, false),
+            Done::Answer(Answer::Entry(Some(_))) => {
+                let now = self.world.now;
+                prober.available.serves(partition, now);
+            }
+            // Its key has moved since it was written.
+            Done::Answer(Answer::Entry(None)) if !self.world.split.is_empty() => self.probe(partition, true),
+            Done::Answer(Answer::Page { entries, more }) => {
+                let last = entries.last().map(|(key, _)| key.to_vec()).unwrap_or_default();
+                prober.found.extend(entries.into_iter().map(|(key, _)| key.to_vec()));
+                if more {
+                    self.scan(partition, last);
+                } else {
+                    prober.scanned += 1;
+                }
+            }
+            _ => self.probe(partition, writes),
+        }
+    }
+
+    fn scan(&mut self, partition: PartitionId, after: Vec<u8>) {
+        let query = Query::Scan { prefix: ELEMENT.as_bytes().to_vec(), after, limit: 1000 };
+        let call = self.calls.begin(&mut self.world, partition, Ask::Read(query), None);
+        if let Some(prober) = &mut self.prober {
+            prober.by_call.insert(call, (partition, false));
+        }
+    }
+}

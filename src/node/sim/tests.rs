@@ -1,0 +1,59 @@
+//! Short runs of the simulator, and of its parts. The slow runs are in `tests/it/simulated.rs`.
+
+use super::{Options, simulate};
+use roundtable_core::seeds::seeds;
+
+#[test]
+fn nothing_is_violated() {
+    let mut backups = 0;
+    let options = Options { operations: 400, ..Options::default() };
+    for seed in seeds(2) {
+        let report = simulate(seed, &options);
+        assert_eq!(report.failure, None, "seed {seed} (ROUNDTABLE_SEED={seed})");
+        assert!(report.operations >= 400, "{report:?}");
+        assert!(report.counts["cached reads"] > 0, "{report:?}");
+        backups += report.counts.get("backups of one moment").unwrap_or(&0);
+    }
+    assert!(backups > 0 || seeds(2).count() < 2, "no backup found its moment");
+}
+
+#[test]
+fn nothing_is_violated_during_an_upgrade() {
+    let options = Options { operations: 400, ..Options::default() };
+    for seed in seeds(1).map(|seed| seed | 3) {
+        let report = simulate(seed, &options);
+        assert_eq!(report.failure, None, "seed {seed} (ROUNDTABLE_SEED={seed})");
+        assert!(report.counts.contains_key("programs replaced"), "{report:?}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn whatever_the_health_report_allows_to_stop_stops_nothing_else() {
+    for seed in seeds(6) {
+        let result = super::run::Simulation::new(seed, &Options::default()).outages();
+        assert_eq!(result, Ok(()), "seed {seed} (ROUNDTABLE_SEED={seed})");
+    }
+}
+
+#[test]
+fn small_machines_stay_within_their_memory() {
+    roundtable_core::mutation::finds(roundtable_core::mutation::Mutation::ReplicaIgnoresRoom, || {
+        for seed in seeds(2) {
+            let result = super::run::Simulation::new(seed, &Options::default()).unequal_machines();
+            assert_eq!(result, Ok(()), "seed {seed} (ROUNDTABLE_SEED={seed})");
+        }
+    });
+}
+
+#[test]
+fn a_recovered_generation_wins_over_the_children_of_the_earlier_one() {
+    use roundtable_core::mutation::{Mutation, finds, planted};
+    finds(Mutation::OldChildrenStay, || {
+        // About one seed in three finds it.
+        for seed in if planted(Mutation::OldChildrenStay) { 0..20 } else { seeds(2) } {
+            let result = super::run::Simulation::new(seed, &Options::default()).recoveries();
+            assert_eq!(result, Ok(()), "seed {seed} (ROUNDTABLE_SEED={seed})");
+        }
+    });
+}

@@ -1,0 +1,84 @@
+//! A rolling upgrade in the middle of a storm, by an operator who waits for nothing: machines get the new program and the
+//! old one again, and the node that is asked to finish may crash right then.
+
+use std::time::Duration;
+
+use rand::RngExt;
+use rand::seq::IndexedRandom;
+
+use super::invariants::Violation;
+use super::world::{Alarm, World};
+use crate::core::Core;
+use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
+use roundtable_core::wire::Member;
+
+impl World {
+    /// The operator's next step.
+    pub(super) fn upgrade(&mut self) {
+        let next = self.ms(200, 1_500);
+        self.alarm(next, Alarm::Upgrade);
+        let mut nodes = self.up();
+        nodes.retain(|node| !self.machines[node].is_paused && !self.machines[node].is_leaving);
+        let Some(node) = nodes.choose(&mut self.rng).copied() else { return };
+        let all_are_new = self.older().is_empty();
+        if all_are_new && self.machines[&node].core.as_ref().is_some_and(|core| core.level() < Level::LATEST)
+        {
+            self.count("finishes");
+            self.program = Level::LATEST;
+            self.finish(node);
+            if self.rng.random() {
+                self.replace(node, Level::LATEST);
+            }
+        }
+        let may_go_back = self.machines[&node].disk.as_ref().is_some_and(|disk| disk.level <= self.released);
+        if may_go_back && self.machines[&node].program == Level::LATEST && self.rng.random_bool(0.15) {
+            self.count("programs put back");
+            self.replace(node, self.released);
+        } else if let Some(older) = self.older().into_iter().find(|node| nodes.contains(node)) {
+            self.count("programs replaced");
+            self.replace(older, Level::LATEST);
+        }
+    }
+
+    /// The machines with the old program.
+    pub(super) fn older(&self) -> Vec<NodeId> {
+        let older =
+            self.machines.iter().filter(|(_, machine)| !machine.is_gone && machine.program < Level::LATEST);
+        older.map(|(node, _)| *node).collect()
+    }
+
+    /// Restarts a machine with another program.
+    pub(crate) fn replace(&mut self, node: NodeId, program: Level) {
+        self.crash(node, false);
+        if let Some(machine) = self.machines.get_mut(&node) {
+            machine.program = program;
+        }
+        let after = self.ms(20, 300);
+        self.restart_in(node, after);
+    }
+
+    /// Asks a node to finish; it may refuse.
+    pub(crate) fn finish(&mut self, node: NodeId) {
+        let swarm = self.swarm_of(node);
+        self.with(node, |core, _| drop(core.finish(swarm, Level::LATEST)));
+    }
+
+    /// Checks that every node and every replica has the latest level.
+    pub(crate) fn check_finished(&mut self) -> Result<(), Violation> {
+        let partitions = self.ids();
+        for (node, machine) in &mut self.machines {
+            let Some(swarm) = machine.core.as_mut().and_then(Core::serving) else { continue };
+            let own = swarm.level();
+            let states =
+                partitions.iter().filter_map(|partition| Some(swarm.driver().state(*partition)?.level()));
+            if states.chain([own]).any(|level| level < Level::LATEST) {
+                return Err(Violation::new("an upgrade finishes", format!("not on {node:?}")));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The most time from a finish in a healthy swarm until all replicas have the level.
+pub(super) const FINISHED: Duration = Duration::from_secs(10);

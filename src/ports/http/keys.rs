@@ -1,0 +1,207 @@
+//! Keys: a value is the body, its version the `ETag`, and conditions are the headers that HTTP has for them.
+
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+use futures::StreamExt;
+use hyper::StatusCode;
+use hyper::body::Incoming;
+use hyper::header::HeaderMap;
+use serde_json::json;
+
+use super::conditions::Conditions;
+use super::request::{Parameters, body};
+use super::response::{Answer, BodyJson, Problem, json_answer, whole, with_entity_tag};
+use roundtable_client::client::{Client, Error};
+use roundtable_client::report::json::{entry_json, merged, readable, version_json, with_bytes};
+use roundtable_client::report::layout::Layout;
+use roundtable_client::report::location::KeyLocation;
+use roundtable_core::id::FencingToken;
+use roundtable_core::state_machine::MAX_VALUE_BYTES;
+use roundtable_core::state_machine::logged::Kind;
+
+/// Keys in a page, if the request does not say how many.
+const DEFAULT_PAGE: usize = 100;
+/// Most keys in a page.
+const MAX_PAGE: usize = 1000;
+/// A page ends with the key that takes it over this many bytes.
+const MAX_PAGE_BYTES: usize = 4 * 1024 * 1024;
+/// The header with the time until a key expires.
+const TTL: &str = "roundtable-ttl-ms";
+
+/// The value of a key.
+pub(super) async fn get(
+    client: &Client,
+    key: Vec<u8>,
+    headers: &HeaderMap,
+    mut parameters: Parameters,
+) -> Result<Answer, Problem> {
+    let stale = parameters.flag("stale")?;
+    parameters.finish()?;
+    let conditions = Conditions::of(headers)?;
+    let client = if stale { client.stale() } else { client.clone() };
+    let Some(entry) = client.get_any(&key).await? else {
+        return Err(Problem::new(StatusCode::NOT_FOUND, "there is no such key"));
+    };
+    let (version, ttl_ms) = (entry.version, entry.ttl_ms);
+    if !conditions.if_match(Some(version)) {
+        return Err(Error::Conflict { version: Some(version) }.into());
+    }
+    if !conditions.if_none_match(Some(version)) {
+        return Ok(with_entity_tag(whole(StatusCode::NOT_MODIFIED, "application/octet-stream", ""), version));
+    }
+    let answer = match entry.kind {
+        Kind::String => whole(StatusCode::OK, "application/octet-stream", entry.value),
+        _ => whole(StatusCode::OK, "application/json", readable(&entry).into_owned()),
+    };
+    let mut answer = with_entity_tag(answer, version);
+    answer
+        .headers_mut()
+        .extend(ttl_ms.map(|ttl_ms| (hyper::header::HeaderName::from_static(TTL), ttl_ms.into())));
+    Ok(answer)
+}
+
+/// When a key may be changed.
+#[derive(Debug)]
+enum Precondition {
+    Always,
+    If(Conditions),
+    /// No later holder of the lock has written it.
+    Fenced(FencingToken),
+}
+
+impl Precondition {
+    fn of(headers: &HeaderMap, parameters: &mut Parameters) -> Result<Self, Problem> {
+        let fence = parameters.number("token")?.map(FencingToken);
+        let conditions = Conditions::of(headers)?;
+        match fence {
+            _ if conditions == Conditions::default() => Ok(fence.map_or(Self::Always, Self::Fenced)),
+            None => Ok(Self::If(conditions)),
+            Some(_) => {
+                Err(Problem::bad_request("give either a fencing token, or `If-Match` and `If-None-Match`"))
+            }
+        }
+    }
+}
+
+/// Sets a key to the body.
+pub(super) async fn put(
+    client: &Client,
+    key: Vec<u8>,
+    headers: &HeaderMap,
+    mut parameters: Parameters,
+    value: Incoming,
+) -> Result<Answer, Problem> {
+    let condition = Precondition::of(headers, &mut parameters)?;
+    let ttl = parameters.duration("ttl")?;
+    parameters.finish()?;
+    let value = body(value, MAX_VALUE_BYTES).await?;
+    let version = match (condition, ttl) {
+        (Precondition::Always, None) => client.put(key, value).await?,
+        (Precondition::Always, Some(ttl)) => client.put_with_ttl(key, value, ttl).await?,
+        (Precondition::Fenced(token), None) => client.put_fenced(key, value, token).await?,
+        (Precondition::Fenced(token), Some(ttl)) => {
+            client.put_fenced_with_ttl(key, value, ttl, token).await?
+        }
+        (Precondition::If(conditions), None) => {
+            let swap = |expected| client.compare_and_swap(key.clone(), expected, value.clone());
+            conditions.change(client, &key, swap).await?
+        }
+        (Precondition::If(conditions), Some(ttl)) => {
+            let swap = |expected| client.compare_and_swap_with_ttl(key.clone(), expected, value.clone(), ttl);
+            conditions.change(client, &key, swap).await?
+        }
+    };
+    Ok(with_entity_tag(json_answer(StatusCode::OK, &version_json(Some(version))), version))
+}
+
+/// Deletes a key.
+pub(super) async fn delete(
+    client: &Client,
+    key: Vec<u8>,
+    headers: &HeaderMap,
+    mut parameters: Parameters,
+) -> Result<Answer, Problem> {
+    let condition = Precondition::of(headers, &mut parameters)?;
+    parameters.finish()?;
+    let existed = match condition {
+        Precondition::Always => client.delete(key).await?,
+        Precondition::Fenced(token) => client.delete_fenced(key, token).await?,
+        Precondition::If(conditions) => {
+            let key = &key;
+            let swap = |expected| async move {
+                match expected {
+                    Some(version) => client.compare_and_delete(key.clone(), version).await.map(|()| true),
+                    None => match client.get_any(key).await? {
+                        Some(entry) => Err(Error::Conflict { version: Some(entry.version) }),
+                        None => Ok(false),
+                    },
+                }
+            };
+            conditions.change(client, key, swap).await?
+        }
+    };
+    Ok(BodyJson::Deleted { existed }.answer())
+}
+
+/// A page of keys, in the order of their bytes.
+pub(super) async fn list(client: &Client, mut parameters: Parameters) -> Result<Answer, Problem> {
+    let prefix = parameters.bytes("prefix").unwrap_or_default();
+    let after = match parameters.parsed("page", from_hex)? {
+        Some(last) => last,
+        None => parameters.bytes("after").unwrap_or_default(),
+    };
+    let limit = parameters.number("limit")?.unwrap_or(DEFAULT_PAGE).clamp(1, MAX_PAGE);
+    parameters.finish()?;
+    let mut scan = client.scan_any(&prefix, &after);
+    let (mut entries, mut bytes, mut last) = (Vec::new(), 0, Vec::new());
+    let mut more = false;
+    while let Some(found) = scan.next().await {
+        let (key, entry) = found?;
+        if entries.len() == limit || bytes > MAX_PAGE_BYTES {
+            more = true;
+            break;
+        }
+        bytes += key.len() + entry.value.len();
+        entries.push(entry_json(&key, &entry));
+        last = key;
+    }
+    // The cursor is hexadecimal, so that it needs no escaping in a URL.
+    let next = more.then(|| HEXLOWER.encode(&last));
+    Ok(BodyJson::KeyPage { entries, next }.answer())
+}
+
+/// Reads hexadecimal text.
+fn from_hex(text: &str) -> Result<Vec<u8>, String> {
+    HEXLOWER_PERMISSIVE
+        .decode(text.as_bytes())
+        .map_err(|_| "give `next` of the page before, as it is".to_owned())
+}
+
+/// Where a key is on the ring, which members hold it, and its value.
+pub(super) async fn location(client: &Client, key: &[u8], parameters: Parameters) -> Result<Answer, Problem> {
+    parameters.finish()?;
+    let view = client.view().await?;
+    let location = KeyLocation::of(key, &view, &Layout::look(client, &view).await)
+        .ok_or_else(|| Problem::new(StatusCode::BAD_GATEWAY, "the node's view of the swarm is damaged"))?;
+    // Where a key is can be said without its partition's quorum.
+    let read = match client.get_any(key).await {
+        Ok(Some(entry)) => with_bytes(&version_json(Some(entry.version)), "value", &readable(&entry)),
+        Ok(None) => version_json(None),
+        Err(error) => json!(BodyJson::ReadFailed { error: error.to_string() }),
+    };
+    Ok(json_answer(StatusCode::OK, &merged(location.json(), read)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_client_changes_where_a_list_goes_on() {
+        let key = b"a b/\xc3\xa9?&+%\0~";
+        assert!(HEXLOWER.encode(key).bytes().all(|letter| letter.is_ascii_alphanumeric()));
+        assert_eq!(from_hex(&HEXLOWER.encode(key)), Ok(key.to_vec()));
+        for wrong in ["a", "0g", "user%3A42", "+1"] {
+            assert!(from_hex(wrong).is_err(), "{wrong}");
+        }
+    }
+}

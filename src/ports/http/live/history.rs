@@ -1,0 +1,249 @@
+//! What only shows over time: events, and requests a second.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use serde_json::{Value, json};
+
+use roundtable_client::report::view::{name, plain_address, standing};
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::wire::{LATENCY_BOUNDS_US, NodeMetrics, RequestKind, RequestOutcome, SwarmView};
+
+/// Events that are kept.
+const MAX_EVENTS: usize = 100;
+/// Points of the graphs that are kept: one a second.
+const MAX_POINTS: usize = 120;
+
+/// After a longer time without a look, the graphs begin again.
+const MAX_GAP_MS: u64 = 5_000;
+
+/// What earlier looks at the swarm have shown.
+#[derive(Debug, Default)]
+pub(super) struct History {
+    /// The members in the order in which they were first seen, with their last state.
+    members: Vec<(NodeId, &'static str)>,
+    /// The number of partitions, and their leaders.
+    partitions: u32,
+    leaders: BTreeMap<PartitionId, NodeId>,
+    /// The newest last.
+    events: VecDeque<Value>,
+    counted: Option<(u64, BTreeMap<NodeId, Counts>)>,
+    points: VecDeque<Value>,
+}
+
+/// Requests that a member has answered.
+#[derive(Debug, Clone, Copy, Default)]
+struct Counts {
+    reads: u64,
+    writes: u64,
+    latencies: [u64; LATENCY_BOUNDS_US.len() + 1],
+}
+
+impl Counts {
+    fn of(metrics: &NodeMetrics) -> Self {
+        let mut counts = Self::default();
+        for requests in &metrics.requests {
+            let answered = requests.outcomes[RequestOutcome::Ok as usize]
+                + requests.outcomes[RequestOutcome::Conflict as usize];
+            match requests.kind {
+                RequestKind::Get => counts.reads += answered,
+                RequestKind::Put | RequestKind::Delete | RequestKind::Lock => counts.writes += answered,
+                // A watch is answered when something changes, however long that takes. And most lists are for this page.
+                RequestKind::Watch | RequestKind::List | RequestKind::Other => continue,
+            }
+            for (sum, bucket) in counts.latencies.iter_mut().zip(requests.latency.buckets) {
+                *sum += bucket;
+            }
+        }
+        counts
+    }
+
+    /// What has been added since `before`; all of it, if the member has restarted.
+    fn since(&self, before: &Self) -> Self {
+        let less = |now: u64, before: u64| if now >= before { now - before } else { now };
+        let mut latencies = self.latencies;
+        for (now, before) in latencies.iter_mut().zip(before.latencies) {
+            *now = less(*now, before);
+        }
+        Self { reads: less(self.reads, before.reads), writes: less(self.writes, before.writes), latencies }
+    }
+}
+
+impl History {
+    /// Notes who is a member, and tells what has changed.
+    pub(super) fn note_members(&mut self, view: &SwarmView, now_ms: u64) {
+        let is_first = self.members.is_empty();
+        if std::mem::replace(&mut self.partitions, view.partitions) != view.partitions && !is_first {
+            // The numbers mean other partitions now.
+            self.leaders.clear();
+            self.tell(&format!("the swarm has grown to {} partitions", view.partitions), now_ms);
+        }
+        for member in &view.members {
+            let state = standing(member);
+            let known = self.members.iter_mut().find(|(node, _)| *node == member.node);
+            let before = if let Some((_, known)) = known {
+                Some(std::mem::replace(known, state))
+            } else {
+                self.members.push((member.node, state));
+                None
+            };
+            if is_first || before == Some(state) {
+                continue;
+            }
+            let what = match (before, state) {
+                (None, "alive") => "joined".to_owned(),
+                (Some(_), "alive") => "is back".to_owned(),
+                (_, "suspect") => "does not answer".to_owned(),
+                (_, "left") => "left".to_owned(),
+                (_, state) => format!("is {state}"),
+            };
+            let at =
+                member.addresses.first().map_or_else(String::new, |at| format!(" at {}", plain_address(at)));
+            self.tell(&format!("{}{at} {what}", name(member.node)), now_ms);
+        }
+        let gone = |(node, _): &(NodeId, _)| !view.members.iter().any(|member| member.node == *node);
+        self.members.retain(|member| !gone(member));
+    }
+
+    /// Notes who leads, and tells what has moved: one event for all partitions of a look.
+    pub(super) fn note_leaders(&mut self, leaders: BTreeMap<PartitionId, NodeId>, now_ms: u64) {
+        let mut moved: BTreeMap<NodeId, usize> = BTreeMap::new();
+        for (partition, leader) in &leaders {
+            if self.leaders.get(partition).is_some_and(|before| before != leader) {
+                *moved.entry(*leader).or_default() += 1;
+            }
+        }
+        for (leader, count) in moved {
+            let what = roundtable_client::report::units::partitions(count);
+            self.tell(&format!("{} now leads {what} more", name(leader)), now_ms);
+        }
+        self.leaders.extend(leaders);
+    }
+
+    /// Notes what the members have counted: a point in the graphs.
+    pub(super) fn note_requests(&mut self, metrics: &[NodeMetrics], now_ms: u64) {
+        let counts: BTreeMap<NodeId, Counts> =
+            metrics.iter().map(|metrics| (metrics.status.node, Counts::of(metrics))).collect();
+        let Some((before_ms, before)) = self.counted.replace((now_ms, counts.clone())) else { return };
+        if now_ms.saturating_sub(before_ms) > MAX_GAP_MS {
+            self.points.clear();
+            return;
+        }
+        let mut sum = Counts::default();
+        // A member that did not answer before would add all that it ever did.
+        for (counts, before) in counts.iter().filter_map(|(node, counts)| Some((counts, before.get(node)?))) {
+            let new = counts.since(before);
+            sum.reads += new.reads;
+            sum.writes += new.writes;
+            sum.latencies.iter_mut().zip(new.latencies).for_each(|(sum, new)| *sum += new);
+        }
+        let took_ms = now_ms.saturating_sub(before_ms).max(1);
+        let a_second = |count: u64| count * 1000 / took_ms;
+        self.points.push_back(json!({
+            "at": now_ms,
+            "reads": a_second(sum.reads),
+            "writes": a_second(sum.writes),
+            "p50_us": quantile(&sum.latencies, 50),
+            "p99_us": quantile(&sum.latencies, 99),
+        }));
+        if self.points.len() > MAX_POINTS {
+            self.points.pop_front();
+        }
+    }
+
+    fn tell(&mut self, text: &str, now_ms: u64) {
+        self.events.push_back(json!({"at": now_ms, "text": text}));
+        if self.events.len() > MAX_EVENTS {
+            self.events.pop_front();
+        }
+    }
+
+    /// The position of a member in the order in which they were first seen.
+    pub(super) fn order(&self, node: NodeId) -> Option<usize> {
+        self.members.iter().position(|(known, _)| *known == node)
+    }
+
+    /// All events, the newest first.
+    pub(super) fn events(&self) -> Vec<&Value> {
+        self.events.iter().rev().collect()
+    }
+
+    /// All points of the graphs, the oldest first.
+    pub(super) fn points(&self) -> &VecDeque<Value> {
+        &self.points
+    }
+}
+
+/// The upper bound of the time in which this percentage of requests was answered; `None`: there were none.
+fn quantile(buckets: &[u64], percent: u64) -> Option<u64> {
+    let all: u64 = buckets.iter().sum();
+    let wanted = (all * percent).div_ceil(100);
+    let mut count = 0;
+    let bounds = LATENCY_BOUNDS_US.iter().chain(LATENCY_BOUNDS_US.last());
+    let enough = bounds.zip(buckets).find(|(_, bucket)| {
+        count += **bucket;
+        count >= wanted
+    });
+    enough.map(|(bound, _)| *bound).filter(|_| all > 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::http::metrics::example;
+    use roundtable_client::report::testing::{member, node, view};
+    use roundtable_core::membership::MemberState;
+
+    #[test]
+    fn events_tell_who_came_and_went_since_the_first_look() {
+        let mut history = History::default();
+        let mut swarm = view(3);
+        history.note_members(&swarm, 1);
+        assert!(history.events().is_empty());
+        swarm.members.push(member(4));
+        swarm.members[1].state = MemberState::Suspect;
+        history.note_members(&swarm, 2);
+        swarm.members[1].state = MemberState::Alive;
+        history.note_members(&swarm, 3);
+        history.note_members(&swarm, 4);
+        let texts: Vec<_> = history.events().iter().map(|event| event["text"].as_str().unwrap()).collect();
+        let at = |number: u8, what: &str| format!("{} at 10.0.0.{number}:7400 {what}", name(node(number)));
+        assert_eq!(texts, [at(2, "is back"), at(4, "joined"), at(2, "does not answer")]);
+        assert_eq!(history.order(node(4)), Some(3));
+    }
+
+    #[test]
+    fn a_leader_that_takes_over_is_one_event() {
+        let leads = |leader| (0..5).map(|partition| (PartitionId(partition), node(leader))).collect();
+        let mut history = History::default();
+        history.note_leaders(leads(1), 1);
+        history.note_leaders(leads(2), 2);
+        let text = format!("{} now leads 5 partitions more", name(node(2)));
+        assert_eq!(history.events(), [&json!({"at": 2, "text": text})]);
+    }
+
+    #[test]
+    fn a_growth_is_no_change_of_leaders() {
+        let (mut history, mut swarm) = (History::default(), view(3));
+        for (partitions, leader) in [(1, 1), (2, 2)] {
+            swarm.partitions = partitions;
+            history.note_members(&swarm, 1);
+            history.note_leaders([(PartitionId(0), node(leader))].into(), 1);
+        }
+        assert_eq!(history.events(), [&json!({"at": 1, "text": "the swarm has grown to 2 partitions"})]);
+    }
+
+    #[test]
+    fn rates_are_what_was_added_since_the_last_look() {
+        let mut history = History::default();
+        let mut metrics = example();
+        history.note_requests(std::slice::from_ref(&metrics), 1_000);
+        assert!(history.points().is_empty());
+        metrics.requests[0].outcomes[0] += 50;
+        metrics.requests[0].latency.buckets[2] += 50;
+        history.note_requests(&[metrics], 3_000);
+        let point = &history.points()[0];
+        assert_eq!((&point["reads"], &point["writes"]), (&json!(25), &json!(0)));
+        assert_eq!((&point["p50_us"], &point["p99_us"]), (&json!(500), &json!(500)));
+        assert_eq!(quantile(&[0; 15], 50), None);
+    }
+}

@@ -1,0 +1,167 @@
+//! The page, and the stream of snapshots that it shows.
+//!
+//! One task looks at the swarm for all pages, once a second while any is open. Otherwise it only looks who is a member,
+//! so that the next page knows what happened before.
+
+mod history;
+mod snapshot;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{StreamExt, TryStreamExt, stream};
+use hyper::StatusCode;
+use hyper::header::{CONTENT_SECURITY_POLICY, HeaderValue, REFERRER_POLICY};
+use serde_json::{Value, json};
+use tokio::sync::{Notify, watch};
+
+use super::connections::Lasting;
+use super::response::{Answer, Problem, event, json_answer, whole};
+use super::{HttpState, locks};
+use history::History;
+use roundtable_client::client::{Client, Error};
+use roundtable_client::report::json::{summary_json, with_bytes};
+use roundtable_client::report::layout::Layout;
+use roundtable_client::report::names::named_view;
+use roundtable_core::future::join_all;
+use roundtable_core::id::PartitionId;
+use roundtable_core::time::Clock;
+use roundtable_core::wire::{Metrics, NodeMetrics, SwarmView};
+use snapshot::{Contents, snapshot};
+
+const PAGE: &str = include_str!("page.html");
+/// The browser loads nothing from elsewhere, sends nothing elsewhere, and shows the page in no other.
+const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; connect-src 'self'; \
+     img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+
+/// Pause between two looks while a page is open.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Pause between two looks at the members while none is.
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a member has to answer.
+const ANSWER_LIMIT: Duration = Duration::from_millis(800);
+/// Members asked concurrently.
+const ASKED_AT_ONCE: usize = 64;
+/// Locks and datasets that the page lists.
+const MAX_LISTED: usize = 100;
+
+/// The page. It holds nothing about the swarm.
+pub(super) fn page() -> Answer {
+    let mut answer = whole(StatusCode::OK, "text/html; charset=utf-8", PAGE);
+    let headers = answer.headers_mut();
+    headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
+    headers.insert(REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
+    answer
+}
+
+/// Looks at the swarm for all pages of a server.
+#[derive(Clone)]
+pub(super) struct Feed {
+    client: Client,
+    /// `None`: no page is open.
+    latest: watch::Sender<Option<Arc<Value>>>,
+    opened: Arc<Notify>,
+}
+
+impl Feed {
+    pub(super) fn new(client: Client) -> Self {
+        Self { client, latest: watch::Sender::new(None), opened: Arc::default() }
+    }
+
+    /// Looks at the swarm until the future is dropped.
+    pub(super) async fn run(self) {
+        let mut history = History::default();
+        loop {
+            let pause = if self.latest.receiver_count() > 0 {
+                let look = self.look(&mut history).await;
+                self.latest.send_replace(Some(Arc::new(look)));
+                INTERVAL
+            } else {
+                self.latest.send_replace(None);
+                if let Ok(view) = named_view(&self.client).await {
+                    history.note_members(&view, Clock::unix_ms());
+                    let leaders = (0..).map(PartitionId).zip(&view.leaders);
+                    let known = leaders.filter_map(|(partition, leader)| Some((partition, (*leader)?)));
+                    history.note_leaders(known.collect(), Clock::unix_ms());
+                }
+                IDLE_INTERVAL
+            };
+            // A newly opened page ends the pause.
+            drop(tokio::time::timeout(pause, self.opened.notified()).await);
+        }
+    }
+
+    async fn look(&self, history: &mut History) -> Value {
+        let client = self.client.with_deadline(ANSWER_LIMIT);
+        let view = match named_view(&client).await {
+            Ok(view) => view,
+            Err(error) => return json!({"at": Clock::unix_ms(), "error": error.to_string()}),
+        };
+        let (metrics, layout) = tokio::join!(metrics(&client, &view), Layout::look(&client, &view));
+        // Only leaders count them.
+        let all_count = view.leaders.iter().flatten().count() == view.partitions as usize
+            && metrics.len() == view.members.iter().filter(|member| member.state.is_present()).count();
+        let has_locks = !all_count || metrics.iter().any(|metrics| metrics.locks > 0);
+        // Also without a quorum: the page is for the bad days.
+        let stale = client.stale();
+        let contents = contents(&stale, has_locks);
+        let contents = tokio::time::timeout(ANSWER_LIMIT, contents).await.unwrap_or_default();
+        snapshot(&view, &layout, &metrics, &contents, history, Clock::unix_ms())
+    }
+
+    /// One snapshot.
+    pub(super) async fn once(&self) -> Result<Answer, Problem> {
+        let mut latest = self.subscribe();
+        let next = async {
+            let look = latest.wait_for(Option::is_some).await.ok()?;
+            look.clone()
+        };
+        match tokio::time::timeout(self.client.deadline(), next).await.ok().flatten() {
+            Some(look) if look.get("error").is_some() => {
+                Ok(json_answer(StatusCode::SERVICE_UNAVAILABLE, &look))
+            }
+            Some(look) => Ok(json_answer(StatusCode::OK, &look)),
+            None => Err(Error::TimedOut.into()),
+        }
+    }
+
+    /// A snapshot each second, as server-sent events.
+    pub(super) fn follow(&self, site: &HttpState, lasting: Lasting) -> Answer {
+        let mut latest = self.subscribe();
+        // What is known already comes at once.
+        latest.mark_changed();
+        let news = stream::unfold(latest, |mut latest| async move {
+            loop {
+                latest.changed().await.ok()?;
+                let look = latest.borrow_and_update().clone();
+                if let Some(look) = look {
+                    return Some((event("swarm", &look), latest));
+                }
+            }
+        });
+        super::watch::stream_of(site, lasting, news.boxed())
+    }
+
+    fn subscribe(&self) -> watch::Receiver<Option<Arc<Value>>> {
+        let latest = self.latest.subscribe();
+        self.opened.notify_one();
+        latest
+    }
+}
+
+/// What all members that answer have counted.
+async fn metrics(client: &Client, view: &SwarmView) -> Vec<NodeMetrics> {
+    let there = view.members.iter().filter(|member| member.state.is_present());
+    let answers = join_all(ASKED_AT_ONCE, there.map(|member| client.ask(member.node, Metrics)));
+    answers.await.into_iter().flatten().map(|metrics| *metrics).collect()
+}
+
+/// The first locks and datasets.
+async fn contents(client: &Client, has_locks: bool) -> Contents {
+    let locks = if has_locks { locks::first(client, MAX_LISTED).await.ok() } else { Some(Vec::new()) };
+    let datasets = client
+        .datasets()
+        .take(MAX_LISTED)
+        .map_ok(|(name, dataset)| with_bytes(&summary_json(&dataset.summary), "name", &name));
+    Contents { locks, datasets: datasets.try_collect().await.ok() }
+}

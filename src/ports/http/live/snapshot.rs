@@ -1,0 +1,322 @@
+//! The swarm at one moment, as the page shows it. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+use super::history::History;
+use roundtable_client::report::health::Health;
+use roundtable_client::report::layout::Layout;
+use roundtable_client::report::may_stop::{MayStop, Obstacle, one_or_two};
+use roundtable_client::report::units::{self, partitions};
+use roundtable_client::report::view::{name, plain_address, standing};
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::wire::{NodeMetrics, NodeStatus, PartitionStatus, SwarmView};
+
+/// What the swarm holds beside keys; `None`: not known at the moment.
+#[derive(Debug, Default)]
+pub(super) struct Contents {
+    pub(super) locks: Option<Vec<Value>>,
+    pub(super) datasets: Option<Vec<Value>>,
+}
+
+/// Combines a node's view with what all members tell of themselves.
+pub(super) fn snapshot(
+    view: &SwarmView,
+    layout: &Layout,
+    metrics: &[NodeMetrics],
+    contents: &Contents,
+    history: &mut History,
+    now_ms: u64,
+) -> Value {
+    let statuses: Vec<NodeStatus> = metrics.iter().map(|metrics| metrics.status.clone()).collect();
+    let groups = groups(view, &statuses);
+    let leaders = groups.iter().filter_map(|(partition, group)| Some((*partition, group.leader?)));
+    history.note_members(view, now_ms);
+    history.note_leaders(leaders.collect(), now_ms);
+    history.note_requests(metrics, now_ms);
+    let health = Health::judge(view, &statuses, layout);
+    let (level, sentence) = sentence(&health, layout, &statuses, &groups);
+    health.beside(json!({
+        "at": now_ms,
+        "swarm": {"name": view.name, "id": view.swarm.to_string(), "partitions": view.partitions},
+        "answered_by": view.node.to_string(),
+        "level": level,
+        "sentence": sentence,
+        "members": members(view, metrics, &groups, history),
+        "ring": ring(view, layout, &groups),
+        "jobs": jobs(metrics),
+        "locks": contents.locks,
+        "datasets": contents.datasets,
+        "events": history.events(),
+        "points": history.points(),
+    }))
+}
+
+/// A partition, as its most recent replica that has a quorum knows it.
+#[derive(Debug, Clone)]
+struct PartitionState {
+    /// `None`: there is no quorum.
+    leader: Option<NodeId>,
+    voters: Vec<NodeId>,
+    learners: Vec<NodeId>,
+    /// Replicas that lost data on their disk.
+    damaged: Vec<NodeId>,
+    keys: u64,
+}
+
+fn groups(view: &SwarmView, statuses: &[NodeStatus]) -> BTreeMap<PartitionId, PartitionState> {
+    let mut held: BTreeMap<PartitionId, Vec<(NodeId, &PartitionStatus)>> = BTreeMap::new();
+    for status in statuses {
+        for replica in &status.replicas {
+            held.entry(replica.partition).or_default().push((status.node, replica));
+        }
+    }
+    let group = |partition: PartitionId| {
+        let replicas = held.get(&partition).map_or(&[][..], Vec::as_slice);
+        // With a quorum the latest term counts; without one, it still tells who votes.
+        let latest = replicas.iter().max_by_key(|(_, replica)| (replica.has_quorum, replica.term));
+        let damaged = replicas.iter().filter(|(_, replica)| replica.damaged).map(|(node, _)| *node).collect();
+        match latest {
+            Some((_, replica)) => PartitionState {
+                leader: replica.leader.filter(|_| replica.has_quorum),
+                voters: replica.voters.clone(),
+                learners: replica.learners.clone(),
+                damaged,
+                keys: replica.keys,
+            },
+            None => {
+                PartitionState { leader: None, voters: Vec::new(), learners: Vec::new(), damaged, keys: 0 }
+            }
+        }
+    };
+    NodeStatus::partitions(view.partitions, statuses)
+        .into_iter()
+        .map(|partition| (partition, group(partition)))
+        .collect()
+}
+
+/// The one question, answered: `good`, `care` or `bad`, and what to do.
+fn sentence(
+    health: &Health,
+    layout: &Layout,
+    statuses: &[NodeStatus],
+    groups: &BTreeMap<PartitionId, PartitionState>,
+) -> (&'static str, String) {
+    let answering: BTreeSet<NodeId> = statuses.iter().map(|status| status.node).collect();
+    let voters = groups.values().flat_map(|group| &group.voters).copied();
+    let missing: BTreeSet<NodeId> = voters.filter(|node| !answering.contains(node)).collect();
+    let returning: BTreeSet<NodeId> =
+        missing.iter().copied().filter(|node| layout.may_return(*node)).collect();
+    let missing = (!missing.is_empty()).then(|| named(&missing));
+    match health.node.clone() {
+        MayStop::Any(_) => healthy(health),
+        MayStop::OnlyOne(_) => ("care", format!("Working: {}", health.node.text())),
+        MayStop::Needed(Obstacle::NoQuorum(count)) => {
+            let verb = if count == 1 { "has" } else { "have" };
+            let advice = match missing {
+                Some(missing) if returning.is_empty() => {
+                    format!("{missing} kept the data in memory; `roundtable recover` shows what is left")
+                }
+                Some(_) => format!("start {} again", named(&returning)),
+                None => "a new leader is being elected".to_owned(),
+            };
+            ("bad", format!("{} {verb} no quorum: {advice}", partitions(count)))
+        }
+        MayStop::Needed(Obstacle::Few(1)) => {
+            ("care", "Working, but there is only one node: with three, any one may stop".to_owned())
+        }
+        MayStop::Needed(Obstacle::Few(count)) => {
+            ("care", format!("Working, but there are only {count} nodes: with three, any one may stop"))
+        }
+        MayStop::Needed(Obstacle::Unlinked(nodes)) => {
+            ("care", format!("Working, but do not stop a node: {nodes} have no link with each other"))
+        }
+        MayStop::Needed(Obstacle::Copying(count)) => {
+            ("care", format!("Working, but do not stop a node yet: {} still to be copied", partitions(count)))
+        }
+        MayStop::Needed(Obstacle::TooLarge(count, nodes)) => {
+            ("care", format!("Working, but {nodes} has no room for a replica of {}", partitions(count)))
+        }
+        MayStop::Needed(Obstacle::OneDisk(nodes)) => {
+            ("care", format!("Working, but writes are on one disk until {nodes} is back"))
+        }
+        // Without a missing node, a disk is full or damaged.
+        MayStop::Needed(Obstacle::Missing(_, nodes)) => {
+            let why =
+                missing.map_or_else(|| format!("see {nodes}"), |missing| format!("{missing} is missing"));
+            ("care", format!("Working, but do not stop another node: {why}"))
+        }
+        MayStop::Unasked => ("care", MayStop::Unasked.text()),
+        MayStop::Unknown(nodes) => {
+            let missing = missing.unwrap_or(nodes);
+            ("care", format!("Do not stop a node now: {missing} does not answer"))
+        }
+    }
+}
+
+/// The sentence if any one node may stop. On a single machine or in a single zone, nobody expects more.
+fn healthy(health: &Health) -> (&'static str, String) {
+    let domains = [("machine", Some(&health.machine)), ("zone", health.zone.as_ref())];
+    let mut may_stop = one_or_two(health.node.at_once(), "node");
+    for (word, verdict) in domains {
+        match verdict.filter(|verdict| verdict.count > 1) {
+            Some(verdict) if verdict.may_stop == Some(true) => {
+                let domains =
+                    if health.node.at_once() > 1 { &one_or_two(verdict.at_once, word) } else { word };
+                may_stop = format!("{may_stop} or {domains}");
+            }
+            Some(verdict) => return ("care", format!("Any {may_stop} may stop, but {}", verdict.text)),
+            None => {}
+        }
+    }
+    match &health.no_room {
+        Some(warning) => ("care", format!("Any {may_stop} may stop, but there is {warning}")),
+        None => ("good", format!("Healthy: any {may_stop} may stop now")),
+    }
+}
+
+/// Nodes by their names. Their cards on the page say more.
+fn named(nodes: &BTreeSet<NodeId>) -> String {
+    let names = units::first_few(nodes.iter().copied().map(name));
+    match names.split_last() {
+        Some((last, rest)) if !rest.is_empty() => format!("{} and {last}", rest.join(", ")),
+        _ => names.concat(),
+    }
+}
+
+fn members(
+    view: &SwarmView,
+    metrics: &[NodeMetrics],
+    groups: &BTreeMap<PartitionId, PartitionState>,
+    history: &History,
+) -> Vec<Value> {
+    let led = |node: NodeId| groups.values().filter(|group| group.leader == Some(node)).count();
+    let mut members: Vec<(Option<usize>, Value)> = Vec::new();
+    for member in &view.members {
+        let counted = metrics.iter().find(|metrics| metrics.status.node == member.node);
+        let status = counted.map(|metrics| &metrics.status);
+        let disk = status.and_then(|status| status.storage.as_ref()).map(|disk| {
+            json!({"path": disk.path, "bytes": disk.log_bytes + disk.snapshot_bytes, "full": disk.full})
+        });
+        let order = history.order(member.node);
+        let json = json!({
+            "id": member.node.to_string(),
+            "name": name(member.node),
+            "order": order,
+            "state": standing(member),
+            "answers": status.is_some(),
+            "since_ms": member.since_ms,
+            "address": member.addresses.first().map(|address| plain_address(address)),
+            "version": status.map(|status| &status.version),
+            "uptime_ms": status.map(|status| status.uptime_ms),
+            "memory": status.map(|status| status.memory),
+            "disk": disk,
+            "leads": led(member.node),
+            "holds": status.map(|status| status.replicas.len()),
+        });
+        members.push((order, json));
+    }
+    members.sort_by_key(|(order, _)| *order);
+    members.into_iter().map(|(_, json)| json).collect()
+}
+
+/// The partitions in their order on the circle.
+fn ring(view: &SwarmView, layout: &Layout, groups: &BTreeMap<PartitionId, PartitionState>) -> Vec<Value> {
+    let ring = layout.ring(view);
+    let ids = |nodes: &[NodeId]| nodes.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let partition = |(partition, group): (&PartitionId, &PartitionState)| {
+        // While the swarm grows, a child is a part of its parent's arc.
+        let child = groups.get(&PartitionId(partition.0 + view.partitions));
+        json!({
+            "leader": group.leader.map(|leader| leader.to_string()),
+            "voters": ids(&group.voters),
+            "learners": ids(&group.learners),
+            "damaged": ids(&group.damaged),
+            "wanted": ring.as_ref().map(|ring| ids(ring.replicas(*partition))),
+            "keys": group.keys + child.map_or(0, |child| child.keys),
+        })
+    };
+    groups.range(..PartitionId(view.partitions)).map(partition).collect()
+}
+
+/// Jobs that run on any member.
+fn jobs(metrics: &[NodeMetrics]) -> Vec<Value> {
+    let mut jobs: BTreeMap<_, (u32, u32, u32)> = BTreeMap::new();
+    for job in metrics.iter().flat_map(|metrics| &metrics.jobs) {
+        let (nodes, running, done) = jobs.entry(job.job).or_default();
+        *nodes += 1;
+        *running += job.running;
+        *done += job.done;
+    }
+    // A job whose client has vanished runs nowhere.
+    let running = jobs.into_iter().filter(|(_, (_, running, _))| *running > 0);
+    running
+        .map(|(job, (nodes, running, done))| {
+            let done = units::count(u64::from(done));
+            json!({"id": format!("{:08x}", job.0 >> 96), "nodes": nodes, "running": running, "done": done})
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::http::metrics::example;
+    use roundtable_client::report::testing::{node, replica, status, view};
+    use roundtable_core::membership::MemberState;
+
+    /// Three members with one partition on each of them.
+    fn swarm() -> (SwarmView, Vec<NodeMetrics>) {
+        let view = SwarmView { partitions: 1, ..view(3) };
+        let replica =
+            PartitionStatus { leader: Some(node(1)), has_quorum: true, ..replica(0, &[1, 2, 3], (9, 1)) };
+        let links = [1, 2, 3].map(node).to_vec();
+        let status = |number| NodeStatus { links: links.clone(), ..status(number, vec![replica.clone()]) };
+        let metrics = |number| NodeMetrics { status: status(number), ..example() };
+        (view, (1..=3).map(metrics).collect())
+    }
+
+    fn look((view, metrics): &(SwarmView, Vec<NodeMetrics>)) -> Value {
+        snapshot(view, &Layout::default(), metrics, &Contents::default(), &mut History::default(), 1_000)
+    }
+
+    #[test]
+    fn a_healthy_swarm_is_said_to_be_healthy() {
+        let look = look(&swarm());
+        assert_eq!(
+            (&look["level"], &look["ring"][0]["leader"]),
+            (&json!("good"), &json!(node(1).to_string()))
+        );
+        assert_eq!(look["sentence"], "Healthy: any one node may stop now");
+        assert_eq!(look["members"].as_array().unwrap().len(), 3);
+        assert_eq!((&look["members"][0]["leads"], &look["members"][1]["leads"]), (&json!(1), &json!(0)));
+        assert_eq!((&look["jobs"][0]["nodes"], &look["jobs"][0]["running"]), (&json!(3), &json!(6)));
+        assert_eq!(look["locks"], Value::Null);
+    }
+
+    #[test]
+    fn the_sentence_names_the_nodes_to_start_again() {
+        let mut swarm = swarm();
+        swarm.1.truncate(1);
+        swarm.1[0].status.replicas[0].has_quorum = false;
+        for member in &mut swarm.0.members[1..] {
+            member.state = MemberState::Dead;
+        }
+        let look = look(&swarm);
+        let missing = [name(node(2)), name(node(3))];
+        let sentence = look["sentence"].as_str().unwrap();
+        assert!(sentence.starts_with("1 partition has no quorum: start .."), "{sentence}");
+        assert!(missing.iter().all(|name| sentence.contains(name)), "{sentence}");
+        assert_eq!((&look["level"], &look["ring"][0]["leader"]), (&json!("bad"), &Value::Null));
+    }
+
+    #[test]
+    fn a_member_that_does_not_answer_is_not_shown_with_old_numbers() {
+        let mut swarm = swarm();
+        swarm.1.pop();
+        let look = look(&swarm);
+        assert_eq!((&look["level"], &look["members"][2]["answers"]), (&json!("care"), &json!(false)));
+        assert_eq!(look["members"][2]["memory"], Value::Null);
+    }
+}

@@ -1,0 +1,124 @@
+//! Locks for clients that come and go with each request.
+//!
+//! **Problem.** A connection is no sign of life: it ends with each `curl`, and a load balancer may send the next request
+//! to another member. So a server must not hold a lock for its client.
+//!
+//! **Method.** The client holds the lock itself. It names its `claim` to renew it and to release it, each time through
+//! any member. If it stops renewing, the lock is free when its lease is over. The lease counts from the moment *before* the
+//! client sent its last request; the `token` protects from a client that slept longer, see [`Client::put_fenced`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{StreamExt, TryStreamExt};
+use hyper::StatusCode;
+use serde_json::Value;
+
+use super::connections::Connection;
+use super::request::Parameters;
+use super::response::{Answer, BodyJson, Problem, json_answer};
+use roundtable_client::client::{ClaimTerms, Client, DEFAULT_LEASE, Error, claim_of};
+use roundtable_client::report::json::lock_json;
+use roundtable_core::id::FencingToken;
+
+/// Most locks in a list.
+const MAX_LISTED: usize = 1000;
+/// The most time that a request may wait for a lock.
+const MAX_WAIT: Duration = Duration::from_secs(60);
+
+/// All locks that are held, at most [`MAX_LISTED`].
+pub(super) async fn list(client: &Client, parameters: Parameters) -> Result<Answer, Problem> {
+    parameters.finish()?;
+    let locks = first(client, MAX_LISTED).await?;
+    Ok(BodyJson::Locks { locks }.answer())
+}
+
+/// The first locks that are held.
+pub(super) async fn first(client: &Client, limit: usize) -> Result<Vec<Value>, Error> {
+    client.locks().take(limit).map_ok(|(name, lock)| lock_json(&name, &lock)).try_collect().await
+}
+
+/// The holders and waiters of a lock.
+pub(super) async fn show(client: &Client, name: Vec<u8>, parameters: Parameters) -> Result<Answer, Problem> {
+    parameters.finish()?;
+    match client.lock_state(name.as_slice()).await? {
+        Some(lock) => Ok(json_answer(StatusCode::OK, &lock_json(&name, &lock))),
+        None => Err(Problem::new(StatusCode::NOT_FOUND, "the lock is free")),
+    }
+}
+
+/// Takes a lock, after waiting for it if the request says so.
+pub(super) async fn acquire(
+    client: &Client,
+    connection: &Arc<Connection>,
+    name: Vec<u8>,
+    mut parameters: Parameters,
+) -> Result<Answer, Problem> {
+    let lease = parameters.duration("lease")?.unwrap_or(DEFAULT_LEASE);
+    let wait = parameters.duration("wait")?.unwrap_or_default().min(MAX_WAIT);
+    let note = parameters.bytes("note").unwrap_or_default();
+    let named = claim_text(&mut parameters)?;
+    parameters.finish()?;
+    let _lasting = if wait.is_zero() { None } else { Some(connection.lasting()?) };
+    let is_own = named.is_none();
+    let text = named.unwrap_or_else(|| format!("{:032x}", rand::random::<u128>()));
+    let terms = ClaimTerms { claim: claim_of(&name, text.as_bytes()), name, lease, wait, note, is_own };
+    match client.claim(terms).await? {
+        Some(token) => Ok(held(&text, token)),
+        None => Err(Problem::new(StatusCode::CONFLICT, "the lock is taken")),
+    }
+}
+
+/// Renews the lease of a lock.
+pub(super) async fn renew(
+    client: &Client,
+    name: Vec<u8>,
+    mut parameters: Parameters,
+) -> Result<Answer, Problem> {
+    let text = named_claim(&mut parameters)?;
+    parameters.finish()?;
+    match client.renew_claim(&name, claim_of(&name, text.as_bytes())).await? {
+        Some(token) => Ok(held(&text, token)),
+        None => Err(lost()),
+    }
+}
+
+/// Releases a lock.
+pub(super) async fn release(
+    client: &Client,
+    name: Vec<u8>,
+    mut parameters: Parameters,
+) -> Result<Answer, Problem> {
+    let text = named_claim(&mut parameters)?;
+    parameters.finish()?;
+    let claim = claim_of(&name, text.as_bytes());
+    if client.release_claim(name, claim).await? {
+        Ok(BodyJson::Released { released: true }.answer())
+    } else {
+        Err(lost())
+    }
+}
+
+fn lost() -> Problem {
+    Problem::new(
+        StatusCode::CONFLICT,
+        "the lock is not held by this claim: its lease was over, or it was released",
+    )
+}
+
+fn held(claim: &str, token: FencingToken) -> Answer {
+    BodyJson::Held { claim, token: token.0 }.answer()
+}
+
+fn named_claim(parameters: &mut Parameters) -> Result<String, Problem> {
+    claim_text(parameters)?.ok_or_else(|| Problem::bad_request("give the claim, as POST has answered it"))
+}
+
+/// The claim that a request names.
+fn claim_text(parameters: &mut Parameters) -> Result<Option<String>, Problem> {
+    match parameters.bytes("claim") {
+        // An empty variable in a script: all its runs would share the lock.
+        Some(text) if text.is_empty() => Err(Problem::bad_request("the claim is empty")),
+        text => Ok(text.map(|text| String::from_utf8_lossy(&text).into_owned())),
+    }
+}

@@ -1,0 +1,266 @@
+//! What a member counts, in the text format of Prometheus.
+//!
+//! Names follow its conventions: the unit at the end, `_total` for what only grows.
+
+use std::fmt::{Display, Write as _};
+
+use roundtable_client::client::CacheStats;
+use roundtable_client::net::ClientPort;
+use roundtable_client::report::health::Health;
+use roundtable_core::wire::{
+    LATENCY_BOUNDS_US, NodeMetrics, PartitionStatus, RequestMetrics, RequestOutcome,
+};
+
+/// The type of the body.
+pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+/// Metrics as text. Writing to a `String` cannot fail.
+#[derive(Default)]
+struct MetricsText(String);
+
+impl MetricsText {
+    /// The lines before the samples of a metric.
+    fn describe(&mut self, name: &str, kind: &str, help: &str) {
+        let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
+    }
+
+    fn sample(&mut self, name: &str, labels: &str, value: impl Display) {
+        let _ = writeln!(self.0, "{name}{labels} {value}");
+    }
+
+    /// A metric that may fall.
+    fn gauge(&mut self, name: &str, help: &str, value: impl Display) {
+        self.describe(name, "gauge", help);
+        self.sample(name, "", value);
+    }
+
+    /// A metric that grows until the node restarts.
+    fn counter(&mut self, name: &str, help: &str, value: u64) {
+        self.describe(name, "counter", help);
+        self.sample(name, "", value);
+    }
+
+    fn requests(&mut self, requests: &[RequestMetrics]) {
+        let name = "roundtable_requests_total";
+        self.describe(name, "counter", "Requests about keys and locks that the node received.");
+        for request in requests {
+            for (outcome, count) in RequestOutcome::ALL.iter().zip(request.outcomes) {
+                let labels = format!("{{kind=\"{}\",outcome=\"{}\"}}", request.kind.name(), outcome.name());
+                self.sample(name, &labels, count);
+            }
+        }
+        let name = "roundtable_request_duration_seconds";
+        self.describe(name, "histogram", "Time from the arrival of a request to its answer by this node.");
+        for request in requests {
+            let (kind, mut count) = (request.kind.name(), 0);
+            let bounds = LATENCY_BOUNDS_US.iter().map(|bound| seconds(*bound)).chain(["+Inf".to_owned()]);
+            for (bound, bucket) in bounds.zip(request.latency.buckets) {
+                count += bucket;
+                self.sample(&format!("{name}_bucket"), &format!("{{kind=\"{kind}\",le=\"{bound}\"}}"), count);
+            }
+            let labels = format!("{{kind=\"{kind}\"}}");
+            self.sample(&format!("{name}_sum"), &labels, seconds(request.latency.sum_us));
+            self.sample(&format!("{name}_count"), &labels, count);
+        }
+    }
+}
+
+/// Microseconds as seconds, without rounding.
+fn seconds(micros: u64) -> String {
+    let text = format!("{}.{:06}", micros / 1_000_000, micros % 1_000_000);
+    text.trim_end_matches('0').trim_end_matches('.').to_owned()
+}
+
+/// The metrics of a node, and the health of its swarm if it has one.
+pub(super) fn text(metrics: &NodeMetrics, cache: CacheStats, health: Option<&Health>) -> String {
+    let mut page = MetricsText(of_node(metrics, cache));
+    let node = health.is_some_and(|health| health.node.at_once() > 0);
+    let machine = health.is_some_and(|health| health.machine.may_stop == Some(true));
+    page.gauge("roundtable_node_may_stop", "1 while any one node of the swarm may stop.", u8::from(node));
+    page.gauge("roundtable_machine_may_stop", "1 while any one machine may stop.", u8::from(machine));
+    if let Some(zone) = health.and_then(|health| health.zone.as_ref()) {
+        page.gauge(
+            "roundtable_zone_may_stop",
+            "1 while any one zone may stop.",
+            u8::from(zone.may_stop == Some(true)),
+        );
+    }
+    page.0
+}
+
+/// The metrics of a node alone.
+pub(super) fn of_node(metrics: &NodeMetrics, cache: CacheStats) -> String {
+    let mut page = MetricsText::default();
+    let status = &metrics.status;
+    let replicas = &status.replicas;
+    let count = |which: fn(&&PartitionStatus) -> bool| replicas.iter().filter(which).count();
+    let sum = |what: fn(&PartitionStatus) -> u64| replicas.iter().map(what).sum::<u64>();
+
+    page.describe("roundtable_build_info", "gauge", "The program's version, as a label.");
+    page.sample("roundtable_build_info", &format!("{{version=\"{}\"}}", status.version), 1);
+    page.gauge("roundtable_uptime_seconds", "Time since the start.", seconds(status.uptime_ms * 1000));
+    page.requests(&metrics.requests);
+    page.counter("roundtable_cache_hits_total", "Reads that the cache of the ports answered.", cache.hits);
+    page.counter("roundtable_cache_misses_total", "Reads that it passed to a leader.", cache.misses);
+    page.counter(
+        "roundtable_cache_recalls_total",
+        "How often leaders took keys back from it.",
+        cache.recalls,
+    );
+    page.gauge("roundtable_cache_bytes", "Memory that the cache of the ports uses.", cache.bytes);
+
+    let led = replicas.iter().filter(|replica| replica.leader == Some(status.node)).count();
+    page.gauge("roundtable_partitions_led", "Partitions that the node leads.", led);
+    page.gauge("roundtable_partitions_held", "Partitions that the node has a replica of.", replicas.len());
+    page.gauge(
+        "roundtable_partitions_without_quorum",
+        "Partitions held here that serve no requests, because too many other replicas are missing.",
+        count(|replica| !replica.has_quorum && !replica.damaged),
+    );
+    page.gauge(
+        "roundtable_partitions_damaged",
+        "Replicas that lost data on this node's disk and are not rebuilt yet.",
+        count(|replica| replica.damaged),
+    );
+    page.counter("roundtable_elections_total", "How often the node became a leader.", metrics.elections);
+    page.gauge(
+        "roundtable_replication_lag_entries",
+        "Entries that the slowest replica lacks, of the partitions that the node leads.",
+        replicas.iter().map(|replica| replica.lag).max().unwrap_or_default(),
+    );
+    page.gauge("roundtable_log_entries", "Entries in the logs.", sum(|replica| replica.log_entries));
+    page.gauge("roundtable_keys", "Keys on this node, replicas included.", sum(|replica| replica.keys));
+    page.gauge("roundtable_data_bytes", "Size of these keys and values.", sum(|replica| replica.bytes));
+
+    if let Some(disk) = &status.storage {
+        page.counter("roundtable_disk_syncs_total", "Writes that waited for the disk.", disk.fsyncs);
+        page.counter("roundtable_disk_written_bytes_total", "Bytes written to disk.", disk.bytes_written);
+        page.gauge("roundtable_disk_log_bytes", "Size of the log on disk.", disk.log_bytes);
+        page.gauge("roundtable_disk_snapshot_bytes", "Size of the snapshots on disk.", disk.snapshot_bytes);
+        page.gauge("roundtable_disk_full", "1 while the disk is full or hangs.", u8::from(disk.full));
+    }
+    page.gauge("roundtable_memory_used_bytes", "Memory for the data of the node.", status.memory.used);
+    page.gauge("roundtable_memory_limit_bytes", "The most that it may use.", status.memory.limit);
+    let full = u8::from(status.memory.full);
+    page.gauge("roundtable_memory_full", "1 while the node refuses writes that need more.", full);
+
+    let name = "roundtable_connections_refused_total";
+    page.describe(name, "counter", "Connections that were refused because a port had too many.");
+    for port in ClientPort::ALL {
+        page.sample(name, &format!("{{port=\"{}\"}}", port.name()), port.refusals());
+    }
+    page.gauge("roundtable_links", "Members that the node is connected with.", status.links.len());
+    page.gauge("roundtable_locks", "Holders and waiters of locks, where this node leads.", metrics.locks);
+    page.gauge("roundtable_watches", "Requests that wait here for a change.", metrics.watches);
+    page.counter(
+        "roundtable_scripts_over_limit_total",
+        "Redis scripts that failed for their size or time.",
+        crate::redis::scripts_over_limit(),
+    );
+    page.gauge("roundtable_jobs", "Jobs that the node works for.", metrics.jobs.len());
+    let tasks: u32 = metrics.jobs.iter().map(|job| job.running).sum();
+    page.gauge("roundtable_job_tasks", "Tasks of jobs that run or wait here.", tasks);
+    page.0
+}
+
+/// A node with a little of everything.
+#[cfg(test)]
+pub(super) fn example() -> NodeMetrics {
+    use roundtable_client::report::testing::{node, replica, status};
+    use roundtable_core::id::JobId;
+    use roundtable_core::wire::{JobMetrics, Latency, RequestKind, StorageStatus};
+
+    let mut buckets = [0; LATENCY_BOUNDS_US.len() + 1];
+    (buckets[0], buckets[3]) = (2, 1);
+    let requests = |kind| RequestMetrics {
+        kind,
+        outcomes: [3, 0, 0, 0, 4],
+        latency: Latency { buckets, sum_us: 1_250 },
+    };
+    let led =
+        PartitionStatus { leader: Some(node(1)), has_quorum: true, lag: 5, ..replica(0, &[1, 2], (9, 1)) };
+    let mut status = status(1, vec![led, replica(1, &[1, 2], (9, 1))]);
+    status.storage = Some(StorageStatus::default());
+    NodeMetrics {
+        status,
+        requests: RequestKind::ALL.into_iter().map(requests).collect(),
+        elections: 7,
+        locks: 2,
+        watches: 1,
+        jobs: vec![JobMetrics { job: JobId(1), running: 2, done: 8 }],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+    use std::process::{Command, Stdio};
+
+    use super::*;
+
+    #[test]
+    fn requests_are_counted_by_kind_and_outcome_and_timed() {
+        let text = text(&example(), CacheStats::default(), None);
+        for line in [
+            "roundtable_requests_total{kind=\"put\",outcome=\"forwarded\"} 4",
+            "roundtable_request_duration_seconds_bucket{kind=\"get\",le=\"0.0005\"} 2",
+            "roundtable_request_duration_seconds_bucket{kind=\"get\",le=\"0.001\"} 3",
+            "roundtable_request_duration_seconds_bucket{kind=\"get\",le=\"+Inf\"} 3",
+            "roundtable_request_duration_seconds_sum{kind=\"get\"} 0.00125",
+            "roundtable_partitions_led 1",
+            "roundtable_partitions_without_quorum 1",
+            "roundtable_replication_lag_entries 5",
+            "roundtable_uptime_seconds 5",
+        ] {
+            assert!(text.lines().any(|written| written == line), "no `{line}` in\n{text}");
+        }
+    }
+
+    /// Prometheus' own judgement, where its tool is installed (Debian's package `prometheus`).
+    #[test]
+    fn promtool_finds_nothing() {
+        let promtool = |arguments: [&str; 3]| {
+            let mut command = Command::new("promtool");
+            let arguments = arguments.into_iter().filter(|argument| !argument.is_empty());
+            let command = command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped());
+            command.stderr(Stdio::piped()).spawn()
+        };
+        let judged = |mut check: std::process::Child, input: &str| {
+            check.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+            let output = check.wait_with_output().unwrap();
+            assert!(output.status.success(), "{output:?}");
+        };
+        let Ok(check) = promtool(["check", "metrics", ""]) else {
+            let must_run = std::env::var_os("TESTS_MUST_RUN").is_some_and(|value| !value.is_empty());
+            return assert!(!must_run, "promtool is not installed");
+        };
+        judged(check, &text(&example(), CacheStats::default(), None));
+        let config = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/monitoring/prometheus.yml");
+        judged(promtool(["check", "config", config]).unwrap(), "");
+    }
+
+    #[test]
+    fn the_examples_name_metrics_that_exist() {
+        let text = text(&example(), CacheStats::default(), None);
+        let known = |name: &str| {
+            text.lines()
+                .any(|line| line.starts_with(&format!("{name}{{")) || line.starts_with(&format!("{name} ")))
+        };
+        let alerts = include_str!("../../../examples/monitoring/alerts.yml");
+        let dashboard = include_str!("../../../examples/monitoring/dashboard.json");
+        let mut count = 0;
+        for rest in [alerts, dashboard].iter().flat_map(|file| file.split("roundtable_").skip(1)) {
+            let end = rest.find(|letter: char| !letter.is_ascii_lowercase() && letter != '_').unwrap();
+            let name = format!("roundtable_{}", &rest[..end]);
+            assert!(known(&name), "there is no {name}");
+            count += 1;
+        }
+        assert!(count > 20, "{count}");
+        let dashboard: serde_json::Value = serde_json::from_str(dashboard).unwrap();
+        let panels = dashboard["panels"].as_array().unwrap();
+        let ids: std::collections::BTreeSet<_> =
+            panels.iter().map(|panel| panel["id"].as_u64().unwrap()).collect();
+        assert_eq!(ids.len(), panels.len());
+        assert!(panels.iter().all(|panel| panel["targets"][0]["expr"].is_string()));
+    }
+}

@@ -1,0 +1,261 @@
+//! The swarm over HTTP: a live page, health, metrics, keys, watches and locks.
+//!
+//! **Problem.** A browser, a load balancer, a shell script and Prometheus all speak HTTP, and none of them our protocol.
+//!
+//! **Guarantee.** The status of an answer says whether something was written: 412 and 409 not, because of the key; 503
+//! not, try again; 504 perhaps. Only who has the [`Token`] reads or writes anything of the swarm: see `access`.
+//! `roundtable::docs::http` shows it all from the shell.
+//!
+//! **Method.** Everything goes through a [`Client`], also what a member says of itself. So the same server runs in a
+//! member (`roundtable up --http`) and beside one (`roundtable dashboard`):
+//!
+//! ```no_run
+//! # use roundtable_ports as roundtable;
+//! # async fn example(client: roundtable_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+//! use roundtable::http::{Access, Address, Listener};
+//!
+//! let listener = Listener::bind(Address::default(), Access::default()).await?;
+//! let server = listener.serve(&client);
+//! println!("open {} in a browser", server.link());
+//! server.stop().await;
+//! # Ok(())
+//! # }
+//! ```
+
+mod access;
+mod conditions;
+mod connections;
+mod health;
+mod keys;
+mod live;
+mod locks;
+mod metrics;
+mod request;
+mod response;
+mod routes;
+mod socket;
+mod watch;
+
+use std::convert::Infallible;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+pub use access::{Access, Token};
+
+use crate::tls::{self, Certificate};
+use connections::{Connection, Connections};
+use live::Feed;
+use roundtable_client::client::Client;
+use roundtable_client::net::{ClientPort, LinkBudget};
+use roundtable_core::future::boxed;
+use roundtable_core::hidden::Hidden;
+use roundtable_core::tcp;
+use roundtable_core::wire::Rpc;
+use socket::Socket;
+
+/// The port of the first server on a machine.
+pub const DEFAULT_PORT: u16 = 7480;
+/// Where to listen: an address and a port, or only one of them.
+pub type Address = tcp::Address<DEFAULT_PORT>;
+/// Maximum number of watches of a prefix: each waits in every partition.
+const MAX_PREFIX_WATCHES: usize = 64;
+/// Lists of keys that are made at the same time. Further ones wait.
+const MAX_LISTS: usize = 4;
+/// Maximum number of headers of one request.
+const MAX_HEADERS: usize = 64;
+/// Maximum bytes of the headers of one request: the longest key, with every byte escaped, and as much again.
+const MAX_HEADER_BYTES: usize = 32 * 1024;
+/// Time in which a client must send its next headers. An idle connection is closed after it.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(60);
+/// A connection without traffic is probed after this time, so that one whose client has vanished ends.
+const KEEPALIVE: Duration = Duration::from_secs(60);
+/// Pause after a connection could not be accepted: the process may have too many open files.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// The most time that a stopping server takes to answer what it has read.
+const STOP_LIMIT: Duration = Duration::from_secs(5);
+
+/// A port that is open, but does not answer yet.
+#[derive(Debug)]
+pub struct Listener {
+    socket: TcpListener,
+    address: SocketAddr,
+    access: Access,
+    certificate: Option<Certificate>,
+}
+
+impl Listener {
+    /// Listens at an address.
+    ///
+    /// # Errors
+    /// If the address is in use, or not one of this machine.
+    pub async fn bind(address: Address, access: Access) -> Result<Self, BindError> {
+        match address.listen().await {
+            Ok((socket, address)) => Ok(Self { socket, address, access, certificate: None }),
+            Err(source) => Err(BindError { address, source }),
+        }
+    }
+
+    /// Speaks TLS with this certificate, and nothing else.
+    #[must_use]
+    pub fn tls(self, certificate: Certificate) -> Self {
+        Self { certificate: Some(certificate), ..self }
+    }
+
+    /// Answers from now on. Raises this process's soft limit of open files to the hard limit.
+    pub fn serve<R: Rpc>(self, client: &Client<R>) -> Server {
+        self.start(&client.erased())
+    }
+
+    fn start(self, client: &Client) -> Server {
+        let Self { socket, address, access, certificate } = self;
+        let stop = CancellationToken::new();
+        let link = link(if certificate.is_some() { "https" } else { "http" }, address, &access.token);
+        let site = HttpState {
+            client: client.clone(),
+            access,
+            certificate,
+            feed: Feed::new(client.clone()),
+            prefixes: Arc::new(Semaphore::new(MAX_PREFIX_WATCHES)),
+            lists: Semaphore::new(MAX_LISTS),
+            stop: stop.clone(),
+        };
+        let mut tasks = JoinSet::new();
+        let feed = stop.clone().run_until_cancelled_owned(site.feed.clone().run());
+        tasks.spawn(boxed(async move {
+            feed.await;
+        }));
+        tasks.spawn(boxed(accept(socket, Arc::new(site))));
+        Server { address, link, stop, tasks }
+    }
+}
+
+/// The page, with the token after the `#`: browsers never send that part.
+fn link(scheme: &str, address: SocketAddr, token: &Token) -> Hidden<String> {
+    let ip = match address.ip() {
+        // A browser on this machine reaches it here; one elsewhere needs the machine's name.
+        IpAddr::V4(ip) if ip.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
+        ip => ip,
+    };
+    Hidden(format!("{scheme}://{}/#{}", SocketAddr::new(ip, address.port()), token.text()))
+}
+
+/// Why a server does not listen.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot listen at {address} for HTTP: {source}")]
+pub struct BindError {
+    address: Address,
+    source: std::io::Error,
+}
+
+/// Answers HTTP requests until it is stopped or dropped.
+#[derive(Debug)]
+pub struct Server {
+    address: SocketAddr,
+    link: Hidden<String>,
+    stop: CancellationToken,
+    tasks: JoinSet<()>,
+}
+
+impl Server {
+    /// Where it listens.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// The link of the page. It contains the token: whoever has it can read and write everything.
+    pub fn link(&self) -> &str {
+        &self.link.0
+    }
+
+    /// The link without the token.
+    pub fn page(&self) -> &str {
+        self.link.0.split('#').next().unwrap_or_default()
+    }
+
+    /// Answers the requests that have arrived, then closes all connections.
+    pub async fn stop(self) {
+        self.stop.cancel();
+        // Dropping the tasks ends those that take longer.
+        drop(timeout(STOP_LIMIT, self.tasks.join_all()).await);
+    }
+}
+
+/// What all requests of a server share.
+struct HttpState {
+    client: Client,
+    access: Access,
+    certificate: Option<Certificate>,
+    feed: Feed,
+    prefixes: Arc<Semaphore>,
+    lists: Semaphore,
+    stop: CancellationToken,
+}
+
+async fn accept(socket: TcpListener, site: Arc<HttpState>) {
+    let mut connections = JoinSet::new();
+    // Ends with this function.
+    let _renewal: JoinSet<()> = site.certificate.clone().map(Certificate::follow).into_iter().collect();
+    // Further ones wait.
+    let most = LinkBudget::of_this_process().http;
+    let mut shares = Connections::new(most);
+    loop {
+        let accepted = tokio::select! {
+            () = site.stop.cancelled() => break,
+            Some(_) = connections.join_next() => continue,
+            accepted = socket.accept(), if connections.len() < most => accepted,
+        };
+        match accepted {
+            Ok((stream, peer)) => {
+                if let Some(counted) = shares.admit(peer.ip()) {
+                    connections.spawn(boxed(serve(stream, Arc::clone(&site), counted)));
+                    if connections.len() < most {
+                        continue;
+                    }
+                }
+                // Those that wait for a full port are not seen here, so they count as one.
+                ClientPort::Http.note_refusal();
+            }
+            Err(error) => {
+                roundtable_core::log::warn!(%error, "cannot accept an HTTP connection");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+            }
+        }
+    }
+    drop(socket);
+    connections.join_all().await;
+}
+
+async fn serve(stream: TcpStream, site: Arc<HttpState>, counted: Arc<Connection>) {
+    tcp::prepare(&stream, KEEPALIVE);
+    let stop = site.stop.clone();
+    let handshake = tls::accept(site.certificate.as_ref(), Socket::new(stream));
+    let Some(Ok(stream)) = stop.run_until_cancelled(handshake).await else { return };
+    let answer = service_fn(move |request| {
+        let (site, counted) = (Arc::clone(&site), Arc::clone(&counted));
+        async move { Ok::<_, Infallible>(routes::answer(&site, &counted, request).await) }
+    });
+    let connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEADER_TIMEOUT)
+        .max_headers(MAX_HEADERS)
+        .max_buf_size(MAX_HEADER_BYTES)
+        .serve_connection(TokioIo::new(stream), answer);
+    let mut connection = std::pin::pin!(connection);
+    tokio::select! {
+        // A connection that breaks is the client's business.
+        _ = &mut connection => return,
+        () = stop.cancelled() => connection.as_mut().graceful_shutdown(),
+    }
+    drop(connection.await);
+}

@@ -1,0 +1,269 @@
+//! Which request does what. `openapi.json` describes the same, and a test compares them.
+
+use std::sync::Arc;
+
+use futures::StreamExt;
+use hyper::body::{Body as _, Incoming};
+use hyper::header::{ALLOW, HeaderValue};
+use hyper::{Method, Request, StatusCode};
+
+use super::access::{Denied, given_token};
+use super::connections::Connection;
+use super::request::{Parameters, decoded};
+use super::response::{Answer, Body, Problem, whole};
+use super::{HttpState, health, keys, live, locks, metrics, watch};
+use roundtable_client::client::{Bearer, Error};
+use roundtable_client::report::health::Health;
+use roundtable_client::report::view::is_small;
+use roundtable_core::access::Need;
+use roundtable_core::wire::{Metrics, Rpc, SwarmState, SwarmView};
+
+/// The description of this interface.
+const DESCRIPTION: &str = include_str!("openapi.json");
+
+/// What a path stands for.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Resource {
+    Page,
+    Description,
+    Live,
+    Ready,
+    Metrics,
+    Swarm,
+    Feed,
+    Keys,
+    Key(Vec<u8>),
+    Location(Vec<u8>),
+    Watch,
+    Locks,
+    Lock(Vec<u8>),
+}
+
+impl Resource {
+    /// `None`: there is nothing at this path.
+    pub(super) fn at(path: &str) -> Result<Option<Self>, Problem> {
+        let named = [
+            ("/v1/kv/", Self::Key as fn(Vec<u8>) -> Self),
+            ("/v1/where/", Self::Location),
+            ("/v1/locks/", Self::Lock),
+        ];
+        for (start, resource) in named {
+            if let Some(name) = path.strip_prefix(start).filter(|name| !name.is_empty()) {
+                return decoded(name).map(resource).map(Some);
+            }
+        }
+        Ok(Some(match path {
+            "/" => Self::Page,
+            "/v1/openapi.json" => Self::Description,
+            "/livez" => Self::Live,
+            "/readyz" => Self::Ready,
+            "/metrics" => Self::Metrics,
+            "/v1/swarm" => Self::Swarm,
+            "/v1/swarm/events" => Self::Feed,
+            "/v1/kv" => Self::Keys,
+            "/v1/watch" => Self::Watch,
+            "/v1/locks" => Self::Locks,
+            _ => return Ok(None),
+        }))
+    }
+
+    /// The methods that it knows; `HEAD` goes with `GET`.
+    pub(super) fn methods(&self) -> &'static [Method] {
+        match self {
+            Self::Key(_) => &[Method::GET, Method::PUT, Method::DELETE],
+            Self::Lock(_) => &[Method::GET, Method::POST, Method::PUT, Method::DELETE],
+            _ => &[Method::GET],
+        }
+    }
+
+    /// Whether it needs no token: it tells no keys and no values.
+    pub(super) fn is_public(&self) -> bool {
+        matches!(self, Self::Page | Self::Description | Self::Live | Self::Ready | Self::Metrics)
+    }
+}
+
+/// Answers a request.
+pub(super) async fn answer(
+    site: &HttpState,
+    connection: &Arc<Connection>,
+    request: Request<Incoming>,
+) -> Answer {
+    guarded(site, connection, request).await.unwrap_or_else(Problem::answer)
+}
+
+/// Finds out who asks. What a ticket has begun ends when it is revoked.
+async fn guarded(
+    site: &HttpState,
+    connection: &Arc<Connection>,
+    request: Request<Incoming>,
+) -> Result<Answer, Problem> {
+    let resource = Resource::at(request.uri().path())?;
+    let bearer = match site.access.check(request.headers()) {
+        _ if resource.as_ref().is_some_and(Resource::is_public) => None,
+        Ok(()) => None,
+        Err(Denied::Token) => {
+            let given = given_token(request.headers()).zip(site.client.rpc().access());
+            Some(given.and_then(|(token, tickets)| Bearer::of(token, tickets)).ok_or(Denied::Token)?)
+        }
+        Err(denied) => return Err(denied.into()),
+    };
+    let answer = tokio::select! {
+        biased;
+        () = Bearer::revoked(bearer.clone()) => return Err(Error::Unknown.into()),
+        answer = routed(site, connection, resource, bearer.as_ref(), request) => answer?,
+    };
+    Ok(answer.map(|body| match body {
+        Body::Stream(stream) => Body::Stream(stream.take_until(Bearer::revoked(bearer)).boxed()),
+        whole @ Body::Whole(_) => whole,
+    }))
+}
+
+async fn routed(
+    site: &HttpState,
+    connection: &Arc<Connection>,
+    resource: Option<Resource>,
+    bearer: Option<&Bearer>,
+    request: Request<Incoming>,
+) -> Result<Answer, Problem> {
+    let (head, body) = request.into_parts();
+    let Some(resource) = resource else {
+        let why =
+            format!("there is nothing at {}; /v1/openapi.json describes what there is", head.uri.path());
+        return Err(Problem::new(StatusCode::NOT_FOUND, why));
+    };
+    // `hyper` sends no body in answer to `HEAD`.
+    let method = if head.method == Method::HEAD { Method::GET } else { head.method };
+    if !resource.methods().contains(&method) {
+        let known = resource.methods().iter().map(Method::as_str).collect::<Vec<_>>().join(", ");
+        let why = format!("{} knows only {known}", head.uri.path());
+        let mut answer = Problem::new(StatusCode::METHOD_NOT_ALLOWED, why).answer();
+        answer.headers_mut().extend(HeaderValue::try_from(known).ok().map(|known| (ALLOW, known)));
+        return Ok(answer);
+    }
+    if matches!(resource, Resource::Lock(_)) && !body.is_end_stream() {
+        // `curl -d lease=5m` would get a lock with another lease.
+        return Err(Problem::bad_request(
+            "requests for locks have no body: write the parameters behind a `?`",
+        ));
+    }
+    if let (Resource::Swarm | Resource::Feed, Some(bearer)) = (&resource, bearer) {
+        // These answers show the names of all locks.
+        bearer.check(Need::READ_ALL)?;
+    }
+    let client = &site.client.on_behalf_of(bearer);
+    let parameters = Parameters::parse(head.uri.query())?;
+    match resource {
+        Resource::Page => Ok(live::page()),
+        Resource::Description => Ok(whole(StatusCode::OK, "application/json", DESCRIPTION)),
+        Resource::Live => Ok(health::live(client).await),
+        Resource::Ready => Ok(health::ready(client).await),
+        Resource::Metrics => counted(site).await,
+        Resource::Swarm => site.feed.once().await,
+        Resource::Feed => Ok(site.feed.follow(site, connection.lasting()?)),
+        Resource::Keys => {
+            // Each holds a page of every partition.
+            let _permit = site.lists.acquire().await;
+            keys::list(client, parameters).await
+        }
+        Resource::Key(key) if method == Method::GET => {
+            keys::get(client, key, &head.headers, parameters).await
+        }
+        Resource::Key(key) if method == Method::PUT => {
+            keys::put(client, key, &head.headers, parameters, body).await
+        }
+        Resource::Key(key) => keys::delete(client, key, &head.headers, parameters).await,
+        Resource::Location(key) => keys::location(client, &key, parameters).await,
+        Resource::Watch => watch::follow(site, connection, bearer, parameters),
+        Resource::Locks => locks::list(client, parameters).await,
+        Resource::Lock(name) if method == Method::GET => locks::show(client, name, parameters).await,
+        Resource::Lock(name) if method == Method::POST => {
+            locks::acquire(client, connection, name, parameters).await
+        }
+        Resource::Lock(name) if method == Method::PUT => locks::renew(client, name, parameters).await,
+        Resource::Lock(name) => locks::release(client, name, parameters).await,
+    }
+}
+
+/// The metrics of the member that this server runs in.
+async fn counted(site: &HttpState) -> Result<Answer, Problem> {
+    let Some(node) = site.client.rpc().home() else {
+        let why = "this process is a client: only members have metrics (`roundtable up --http`)";
+        return Err(Problem::new(StatusCode::NOT_FOUND, why));
+    };
+    let metrics = site.client.ask(node, Metrics).await.map_err(|error| match error {
+        // The request writes nothing.
+        Error::Refused(why) => Problem::new(StatusCode::BAD_GATEWAY, why),
+        error => error.into(),
+    })?;
+    let cache = site.client.cache_stats();
+    let text = match metrics.status.state {
+        SwarmState::Created { .. } => match site.client.view().await? {
+            view if reports_health(&view) => {
+                metrics::text(&metrics, cache, Some(&Health::look(&site.client, &view).await))
+            }
+            _ => metrics::of_node(&metrics, cache),
+        },
+        SwarmState::Searching { .. } | SwarmState::Client => metrics::text(&metrics, cache, None),
+    };
+    Ok(whole(StatusCode::OK, metrics::CONTENT_TYPE, text))
+}
+
+/// Whether the node of this view asks all members for its metrics. In a large swarm, only the three with the smallest ids
+/// do: otherwise each scrape would link every member with every other.
+fn reports_health(view: &SwarmView) -> bool {
+    let before = view.holders().filter(|member| member.node < view.node);
+    is_small(view) || before.count() < 3
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use serde_json::Value;
+
+    use super::*;
+
+    /// All paths, as the description writes them.
+    const PATHS: [&str; 13] = [
+        "/",
+        "/livez",
+        "/metrics",
+        "/readyz",
+        "/v1/kv",
+        "/v1/kv/{key}",
+        "/v1/locks",
+        "/v1/locks/{name}",
+        "/v1/openapi.json",
+        "/v1/swarm",
+        "/v1/swarm/events",
+        "/v1/watch",
+        "/v1/where/{key}",
+    ];
+
+    #[test]
+    fn the_description_has_each_path_with_its_methods() {
+        let description: Value = serde_json::from_str(DESCRIPTION).unwrap();
+        let paths = description["paths"].as_object().unwrap();
+        let described: BTreeSet<&str> = paths.keys().map(String::as_str).collect();
+        assert_eq!(described, BTreeSet::from(PATHS));
+        for (path, methods) in paths {
+            let resource = Resource::at(path).ok().flatten().unwrap_or_else(|| panic!("nothing at {path}"));
+            let methods = methods.as_object().unwrap();
+            let described: BTreeSet<String> = methods.keys().map(|method| method.to_uppercase()).collect();
+            let known = resource.methods().iter().map(ToString::to_string).collect();
+            assert_eq!(described, known, "{path}");
+            for (method, operation) in methods {
+                let is_public = operation["security"].as_array().is_some_and(Vec::is_empty);
+                assert_eq!(is_public, resource.is_public(), "{method} {path}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_key_may_look_like_a_path() {
+        let at = |path| Resource::at(path).ok().flatten();
+        assert_eq!(at("/v1/kv/a/b%2Fc/"), Some(Resource::Key(b"a/b/c/".to_vec())));
+        assert_eq!(at("/v1/kv/"), None);
+        assert_eq!(at("/v1/other"), None);
+    }
+}

@@ -1,0 +1,116 @@
+//! Watches keys, as server-sent events.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::stream::{self, BoxStream};
+use futures::{Stream, StreamExt};
+use hyper::StatusCode;
+use hyper::body::Bytes;
+use serde_json::json;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::HttpState;
+use super::connections::{Connection, Lasting};
+use super::request::Parameters;
+use super::response::{Answer, BodyJson, Problem, event, events};
+use roundtable_client::client::{AnyChange, Bearer, Error};
+use roundtable_client::report::json::{entry_json, version_json, with_bytes};
+use roundtable_core::access::Need;
+
+/// Without an event for this long, a comment tells the client (and every proxy on the way) that the connection works.
+const HEARTBEAT: Duration = Duration::from_secs(15);
+
+/// Streams all keys with a prefix, then their changes: events `put` and `deleted`, and `listed` between the two.
+pub(super) fn follow(
+    site: &HttpState,
+    connection: &Arc<Connection>,
+    bearer: Option<&Bearer>,
+    mut parameters: Parameters,
+) -> Result<Answer, Problem> {
+    let key = parameters.bytes("key");
+    let prefix = parameters.bytes("prefix");
+    parameters.finish()?;
+    if key.is_some() && prefix.is_some() {
+        return Err(Problem::bad_request("give `key` or `prefix`, not both"));
+    }
+    if let Some(bearer) = bearer {
+        bearer.check(Need::Read(key.as_deref().or(prefix.as_deref()).unwrap_or_default()))?;
+    }
+    let changes = if let Some(key) = key {
+        site.client.watch_any(key, true)
+    } else {
+        let permit = permit(&site.prefixes)?;
+        holding(permit, site.client.watch_any(prefix.unwrap_or_default(), false))
+    };
+    Ok(stream_of(site, connection.lasting()?, changes.map(|change| told(&change)).boxed()))
+}
+
+/// A change as an event.
+fn told(change: &Result<AnyChange, Error>) -> Bytes {
+    match change {
+        Ok(AnyChange::Put { key, entry }) => event("put", &entry_json(key, entry)),
+        Ok(AnyChange::Deleted { key, version }) => {
+            event("deleted", &with_bytes(&version_json(Some(*version)), "key", key))
+        }
+        Ok(AnyChange::Listed) => event("listed", &json!({})),
+        Err(error) => event("error", &json!(BodyJson::ReadFailed { error: error.to_string() })),
+    }
+}
+
+/// An endless answer: it ends with the server, and tells now and then that it goes on.
+pub(super) fn stream_of(site: &HttpState, lasting: Lasting, news: BoxStream<'static, Bytes>) -> Answer {
+    let stop = site.stop.clone();
+    let news = with_heartbeat(news).take_until(stop.cancelled_owned());
+    events(holding(lasting, news.boxed()))
+}
+
+/// Keeps the permit as long as the stream.
+fn holding<T: 'static>(permit: impl Send + 'static, stream: BoxStream<'static, T>) -> BoxStream<'static, T> {
+    let hold = move |item| {
+        let _ = &permit;
+        item
+    };
+    stream.map(hold).boxed()
+}
+
+fn permit(semaphore: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, Problem> {
+    Arc::clone(semaphore).try_acquire_owned().map_err(|_| {
+        let why = "too many watches: no more are served here until others end";
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, why)
+    })
+}
+
+fn with_heartbeat(news: BoxStream<'static, Bytes>) -> impl Stream<Item = Bytes> + Send + 'static {
+    // The first comment opens the connection for clients that wait for a first byte.
+    let begin = stream::iter([Bytes::from_static(b": hello\n\n")]);
+    begin.chain(stream::unfold(news, |mut news| async move {
+        match tokio::time::timeout(HEARTBEAT, news.next()).await {
+            Ok(bytes) => bytes.map(|bytes| (bytes, news)),
+            Err(_) => Some((Bytes::from_static(b": still here\n\n"), news)),
+        }
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use roundtable_core::id::Version;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_watch_gives_a_sign_of_life() {
+        let mut news = Box::pin(with_heartbeat(stream::pending().boxed()));
+        assert_eq!(news.next().await.unwrap(), ": hello\n\n");
+        assert_eq!(news.next().await.unwrap(), ": still here\n\n");
+    }
+
+    #[test]
+    fn a_change_is_one_event() {
+        let deleted = AnyChange::Deleted { key: b"a\n".to_vec(), version: Version(9) };
+        let text = told(&Ok(deleted));
+        assert_eq!(
+            text,
+            "event: deleted\ndata: {\"key\":\"a\\n\",\"key_encoding\":\"utf8\",\"version\":9}\n\n"
+        );
+    }
+}

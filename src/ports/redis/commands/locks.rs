@@ -1,0 +1,89 @@
+//! Roundtable's own commands: fair locks with fencing tokens, writes that they protect, and where a key is.
+//!
+//! **Problem.** What most clients use for a lock, `SET ... NX PX`, is neither fair nor safe: whoever asks at the right
+//! moment gets it, and a holder that was paused writes after its time. The swarm's own locks have a queue, and fencing
+//! tokens.
+//!
+//! **Method.** As in Redis, the client names the lock's *owner*, a word that only it knows, and how long it needs the
+//! lock. The same owner can ask again through any member: it gets the same token, and its time begins again. So a client
+//! that sends a command again, as most do after their connection broke, takes the lock once.
+
+use std::time::Duration;
+
+use super::expiry::{Life, life};
+use super::{Arguments, Command, ONE_KEY, Planned, alone, not_an_integer, read, server, write};
+use crate::redis::plan::{Plan, ServerCommand};
+use crate::redis::reply::Reply;
+use crate::redis::session::Session;
+use roundtable_client::client::{ClaimTerms, DEFAULT_LEASE, claim_of};
+use roundtable_core::id::FencingToken;
+use roundtable_core::state_machine::integer;
+
+pub(super) const COMMANDS: &[Command] = &[
+    alone(server("rt.lock", -3, take)),
+    alone(server("rt.unlock", 3, release)),
+    write("rt.set", -5, ONE_KEY, set),
+    alone(read("rt.where", 2, ONE_KEY, |mut it| Ok(Plan::Server(ServerCommand::Where { key: it.word() })))),
+];
+
+/// The longest that a client can wait for a lock.
+const MAX_WAIT: Duration = Duration::from_secs(60 * 60);
+
+/// `RT.LOCK name owner [EX seconds | PX milliseconds] [WAIT milliseconds]`
+fn take(session: &mut Session, mut arguments: Arguments) -> Planned {
+    let (name, owner) = (arguments.word(), arguments.word());
+    let (mut lease, mut wait) = (DEFAULT_LEASE, Duration::ZERO);
+    while let Some(option) = arguments.option() {
+        if option == b"wait" {
+            let ms = integer(&arguments.value()?).and_then(|ms| u64::try_from(ms).ok());
+            wait = Duration::from_millis(ms.ok_or_else(not_an_integer)?);
+        } else if let ([b'e' | b'p', b'x'], Some(Life::Ms(ms))) =
+            (&option[..], life(&option, &mut arguments)?)
+        {
+            lease = Duration::from_millis(ms);
+        } else {
+            return Err(Reply::syntax_error());
+        }
+    }
+    if wait > MAX_WAIT {
+        return Err(Reply::error(format!("a client can wait {} ms for a lock", MAX_WAIT.as_millis())));
+    }
+    if !wait.is_zero() && session.subscriber.is_some() {
+        return Err(Reply::error(
+            "a connection that listens to channels cannot wait for a lock: use another one",
+        ));
+    }
+    // Others see who holds the lock.
+    let note = session.name.clone();
+    let claim = claim_of(&name, &owner);
+    Ok(Plan::Lock(ClaimTerms { name, claim, lease, wait, note, is_own: false }))
+}
+
+fn release(_: &mut Session, mut arguments: Arguments) -> Planned {
+    let (name, owner) = (arguments.word(), arguments.word());
+    Ok(Plan::Unlock { claim: claim_of(&name, &owner), name })
+}
+
+/// `RT.SET key value TOKEN token [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds]`
+fn set(mut arguments: Arguments) -> Planned {
+    let (key, value) = (arguments.key(), arguments.word());
+    let (mut token, mut lives) = (None, None);
+    while let Some(option) = arguments.option() {
+        let is_new = if option == b"token" {
+            let given = integer(&arguments.value()?).and_then(|token| u64::try_from(token).ok());
+            token.replace(FencingToken(given.ok_or_else(not_an_integer)?)).is_none()
+        } else {
+            let given = life(&option, &mut arguments)?.ok_or_else(Reply::syntax_error)?;
+            lives.replace(given).is_none()
+        };
+        if !is_new {
+            return Err(Reply::syntax_error());
+        }
+    }
+    let (token, lives) = (token.ok_or_else(Reply::syntax_error)?, lives.unwrap_or(Life::Forever));
+    Ok(Plan::one(key, move |slot| {
+        lives.put(slot, value.clone());
+        slot.token = slot.token.max(Some(token));
+        Ok(Reply::OK)
+    }))
+}

@@ -1,0 +1,298 @@
+//! Commands about all keys of the swarm: they ask every partition.
+//!
+//! **`SCAN`.** Any member can continue a scan that another one began, so the cursor itself says where: the partition
+//! and its depth, and the checksum of the next key within it. Each partition returns its keys in the order of their
+//! checksums. So a key that is there throughout is returned, whatever else is written or deleted meanwhile, and it may
+//! be returned twice.
+//!
+//! **`KEYS`** sees each partition at one moment: its leader keeps a listing until the last page is read.
+
+use std::mem::take;
+use std::sync::atomic::Ordering;
+
+use futures::{StreamExt as _, stream};
+use rand::seq::IndexedRandom as _;
+
+use super::store::PipelineStore;
+use crate::redis::failure::{ExecFailure, all_deleted};
+use crate::redis::reply::Reply;
+use roundtable_client::channels::glob;
+use roundtable_client::client::{Error, PartitionRef, unexpected};
+use roundtable_core::future::{join_all, try_join_all};
+use roundtable_core::id::PartitionId;
+use roundtable_core::level::{Level, UNFINISHED};
+use roundtable_core::state_machine::logged::Kind;
+use roundtable_core::state_machine::{
+    Answer, Database, DatabaseSize, KeyBytes, MAX_SCAN_ENTRIES, Operation, Query,
+};
+
+/// Partitions that one command asks at the same time.
+pub(super) const PARALLEL_PARTITIONS: usize = 16;
+/// Fewest keys that a scan asks a partition for, whatever the client wants: each page costs the partition a look at
+/// each of its chunks.
+const MIN_PAGE_KEYS: u32 = 500;
+
+/// Where a scan continues. The number that clients see is below 2^53: some keep it as a floating-point number.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+struct ScanCursor {
+    /// The depth of all partitions when the scan began.
+    depth: u8,
+    // Invariant: at most 4096, as a ring has no more partitions.
+    partition: u32,
+    checksum: u32,
+}
+
+impl ScanCursor {
+    fn of(number: u64) -> Option<Self> {
+        let depth = u8::try_from(number >> 48).ok()?;
+        let partition = u32::try_from(number >> 32 & u64::from(u16::MAX)).ok()?;
+        let checksum = u32::try_from(number & u64::from(u32::MAX)).ok()?;
+        Some(Self { depth, partition, checksum })
+    }
+
+    fn number(self) -> u64 {
+        u64::from(self.depth) << 48 | u64::from(self.partition) << 32 | u64::from(self.checksum)
+    }
+}
+
+/// Some keys of a partition, and the checksum of the next one.
+type Page = (Vec<Vec<u8>>, Option<u32>);
+
+/// The size of each database in a partition.
+type Sizes = (PartitionRef, Vec<DatabaseSize>);
+
+/// How many keys a database has in these partitions, and how many of them expire.
+pub(super) fn total(all: &[Sizes], database: Database) -> (u64, u64) {
+    let sizes = all.iter().filter_map(|(_, sizes)| sizes.get(database.index()));
+    sizes.fold((0, 0), |(keys, expiring), size| (keys + size.keys, expiring + size.expiring))
+}
+
+impl PipelineStore<'_> {
+    /// Asks whether the swarm has all databases. The first answer counts: other partitions may have no quorum.
+    pub(in crate::redis) async fn look_for_databases(&self) -> Result<(), ExecFailure> {
+        let asked = self.partitions().await?.into_iter().map(|place| self.sizes_of(place));
+        let mut answers = stream::iter(asked).buffer_unordered(PARALLEL_PARTITIONS);
+        let mut last = unexpected();
+        while let Some(answer) = answers.next().await {
+            match answer {
+                Ok((level, _)) if level < Level::TWO => {
+                    return Err(ExecFailure::Refused(Reply::error(UNFINISHED)));
+                }
+                Ok(_) | Err(Error::Split) => {
+                    self.shared.has_databases.store(true, Ordering::Relaxed);
+                    return Ok(());
+                }
+                Err(error) => last = error,
+            }
+        }
+        Err(last.into())
+    }
+
+    async fn partitions(&self) -> Result<Vec<PartitionRef>, Error> {
+        Ok(self.client()?.known_view().await?.places().collect())
+    }
+
+    async fn page(
+        &self,
+        place: PartitionRef,
+        database: Database,
+        from: u32,
+        limit: u32,
+        kind: Option<Kind>,
+    ) -> Result<Page, Error> {
+        let query = match database {
+            Database::FIRST => Query::Keys { from, limit, kind },
+            database => Query::KeysIn { database, from, limit, kind },
+        };
+        let client = self.client()?;
+        let (mut all, mut end) = (Vec::new(), None);
+        for answer in place.in_parts(|part| client.read_at(part, query.clone())).await? {
+            match answer {
+                Answer::Keys { keys, next } if next.is_none_or(|next| next > from) => {
+                    all.extend(keys.into_iter().map(KeyBytes::into_vec));
+                    end = end.into_iter().chain(next).min();
+                }
+                _ => return Err(unexpected()),
+            }
+        }
+        // After a split, the page ends where that of the first part with more does: maybe between equal checksums.
+        all.retain(|key| end.is_none_or(|end| crc32c::crc32c(key) <= end));
+        self.count(all.iter().map(Vec::len).sum())?;
+        Ok((all, end))
+    }
+
+    /// At least `count` keys, unless these are the last, and the next cursor.
+    pub(super) async fn scan(
+        &self,
+        database: Database,
+        cursor: u64,
+        count: usize,
+        kind: Option<Kind>,
+    ) -> Result<(Vec<Vec<u8>>, u64), Error> {
+        let view = self.client()?.known_view().await?;
+        let begin = ScanCursor { depth: view.division().depth(), ..ScanCursor::default() };
+        let (mut keys, at) = (Vec::new(), if cursor == 0 { Some(begin) } else { ScanCursor::of(cursor) });
+        let Some(mut at) = at else { return Ok((keys, 0)) };
+        if at.depth > begin.depth && at.depth > self.client()?.map().await?.growth.target() {
+            // No member has issued this cursor.
+            return Ok((keys, 0));
+        }
+        let limit = u32::try_from(count).unwrap_or(MAX_SCAN_ENTRIES).clamp(MIN_PAGE_KEYS, MAX_SCAN_ENTRIES);
+        let places = (at.partition..).map_while(|number| view.numbered(at.depth, PartitionId(number)));
+        let mut places = places.collect::<Vec<_>>().into_iter();
+        let first = places.next().map(|place| self.page(place, database, at.checksum, limit, kind));
+        // Partitions with few keys: several in one answer.
+        let others = stream::iter(places).map(|place| self.page(place, database, 0, limit, kind));
+        let mut pages = stream::iter(first).buffered(1).chain(others.buffered(PARALLEL_PARTITIONS));
+        while let Some((more, next)) = pages.next().await.transpose()? {
+            keys.extend(more);
+            (at.partition, at.checksum) = next.map_or((at.partition + 1, 0), |next| (at.partition, next));
+            if next.is_some() || keys.len() >= count {
+                return Ok((keys, at.number()));
+            }
+        }
+        Ok((keys, 0))
+    }
+
+    /// The names that fit a pattern, in order.
+    pub(super) async fn keys(&self, database: Database, pattern: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
+        let ask = |place: PartitionRef| place.in_parts(move |part| self.keys_of(part, database, pattern));
+        let asked = try_join_all(PARALLEL_PARTITIONS, self.partitions().await?.into_iter().map(ask));
+        let mut keys: Vec<_> = asked.await?.into_iter().flatten().flatten().collect();
+        keys.sort();
+        Ok(keys)
+    }
+
+    /// The names in a partition that fit a pattern, at one moment.
+    async fn keys_of(
+        &self,
+        place: PartitionRef,
+        database: Database,
+        pattern: &[u8],
+    ) -> Result<Vec<Vec<u8>>, Error> {
+        let prefix = glob::literal_prefix(pattern);
+        let bytes = |name: &Vec<u8>| size_of::<Reply>() + name.len();
+        let (mut found, mut after, mut listing) = (Vec::new(), Vec::new(), None);
+        loop {
+            let query = Query::Names { database, prefix: prefix.to_vec(), after: after.clone(), listing };
+            let names: Vec<_> = match self.client()?.read_at(place, query).await {
+                Ok(Answer::Names { names, listing: next }) => {
+                    listing = next;
+                    names.into_iter().map(KeyBytes::into_vec).collect()
+                }
+                Ok(Answer::NoListing) => {
+                    self.give_back(take(&mut found).iter().map(bytes).sum());
+                    (after, listing) = (Vec::new(), None);
+                    continue;
+                }
+                Ok(_) => return Err(unexpected()),
+                // A program of level 1 reads each page at its own moment. A newer leader doesn't have this listing.
+                Err(Error::Unfinished) if database == Database::FIRST => {
+                    let (entries, more) =
+                        self.client()?.page_of(place, prefix, &after, MAX_SCAN_ENTRIES).await?;
+                    listing = more.then_some(0);
+                    entries.into_iter().map(|(name, _)| name).collect()
+                }
+                Err(error) => {
+                    self.give_back(found.iter().map(bytes).sum());
+                    return Err(error);
+                }
+            };
+            after = names.last().cloned().unwrap_or_default();
+            for name in names.into_iter().filter(|name| glob::matches(pattern, name)) {
+                self.count(bytes(&name))?;
+                found.push(name);
+            }
+            if listing.is_none() {
+                return Ok(found);
+            }
+        }
+    }
+
+    /// The level of a partition, and the sizes of its databases.
+    async fn sizes_of(&self, place: PartitionRef) -> Result<(Level, Vec<DatabaseSize>), Error> {
+        let answer = match self.client()?.read_at(place, Query::Sizes).await {
+            Err(Error::Unfinished) => self.client()?.read_at(place, Query::Contents).await,
+            answer => answer,
+        };
+        match answer? {
+            Answer::Sizes { level, sizes } => Ok((level, sizes)),
+            Answer::Contents { keys, .. } => Ok((Level::ONE, vec![DatabaseSize { keys, expiring: 0 }])),
+            _ => Err(unexpected()),
+        }
+    }
+
+    pub(super) async fn sizes(&self) -> Result<Vec<Sizes>, Error> {
+        let ask = move |part| async move { self.sizes_of(part).await.map(|(_, sizes)| (part, sizes)) };
+        let asked = self.partitions().await?.into_iter().map(|place| place.in_parts(ask));
+        Ok(try_join_all(PARALLEL_PARTITIONS, asked).await?.into_iter().flatten().collect())
+    }
+
+    pub(super) async fn random_key(&self, database: Database) -> Result<Option<Vec<u8>>, Error> {
+        let mut places = self.sizes().await?;
+        let keys = |it: &Sizes| it.1.get(database.index()).map_or(0, |size| size.keys);
+        // A partition may have lost its keys since.
+        loop {
+            let Ok(&(place, _)) = places.choose_weighted(&mut rand::rng(), keys) else {
+                return Ok(None);
+            };
+            for from in [rand::random(), 0] {
+                if let Some(key) = self.page(place, database, from, 1, None).await?.0.pop() {
+                    return Ok(Some(key));
+                }
+            }
+            places.retain(|(other, _)| *other != place);
+        }
+    }
+
+    /// The name of any key that a partition has in a database; `None`: in any.
+    async fn any_name(&self, place: PartitionRef, only: Option<Database>) -> Result<Option<Vec<u8>>, Error> {
+        let mut database = only.unwrap_or_default();
+        loop {
+            let name = self.page(place, database, 0, 1, None).await?.0.pop();
+            if name.is_some() || only.is_some() {
+                return Ok(name);
+            }
+            let (_, sizes) = self.sizes_of(place).await?;
+            let Some((used, _)) = Database::all().zip(sizes).find(|(_, size)| size.keys > 0) else {
+                return Ok(None);
+            };
+            database = used;
+        }
+    }
+
+    /// Deletes the keys of each partition at once.
+    pub(super) async fn flush(&self, database: Option<Database>) -> Result<Reply, ExecFailure> {
+        let clear = |place| async move {
+            let Some(key) = self.any_name(place, database).await? else { return Ok(Reply::Integer(0)) };
+            if database != Some(Database::FIRST) {
+                let flush = Operation::Flush { key: key.clone(), database };
+                match self.client()?.write_within(place, flush).await {
+                    // The partition has only the first database.
+                    Err(Error::Unfinished) if database.is_none() => {}
+                    result => return result.map(|_| Reply::OK),
+                }
+            }
+            self.client()?.write_within(place, Operation::Clear { key }).await.map(|_| Reply::OK)
+        };
+        let in_parts = |place: PartitionRef| async move {
+            let replies = place.in_parts(clear).await?;
+            Ok(replies.into_iter().find(|reply| *reply == Reply::OK).unwrap_or(Reply::Integer(0)))
+        };
+        let places = self.partitions().await?;
+        all_deleted(join_all(PARALLEL_PARTITIONS, places.into_iter().map(in_parts)).await).map(|_| Reply::OK)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cursors_are_small_numbers_and_only_the_end_is_zero() {
+        let last = ScanCursor { depth: 12, partition: 4095, checksum: u32::MAX };
+        assert!(last.number() < 1 << 53);
+        assert_eq!(ScanCursor::of(last.number()), Some(last));
+        assert_ne!(ScanCursor { depth: 0, partition: 1, checksum: 0 }.number(), 0);
+    }
+}

@@ -1,0 +1,108 @@
+//! A command on keys, as a pure function of them.
+//!
+//! **Why.** Redis runs one command at a time. Here many clients change a key at once, through different members. So a
+//! command says what it does with the keys that it names, and the server reads them, runs the function,
+//! and writes the result only if no key has changed meanwhile; otherwise it starts again. The function reads no clock
+//! and keeps no state, so it can run as often as needed.
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::slot::Slot;
+use crate::redis::reply::Reply;
+use roundtable_core::state_machine::collection::{Action, Returned};
+use roundtable_core::state_machine::logged::{Change, Kind};
+use roundtable_core::state_machine::{Edits, Key};
+
+/// A function of keys that returns the answer. `Err` is an answer, too.
+pub(in crate::redis) trait OnKeys<T: ?Sized>:
+    Fn(&mut T) -> Result<Reply, Reply> + Send + Sync + 'static
+{
+}
+impl<T: ?Sized, F: Fn(&mut T) -> Result<Reply, Reply> + Send + Sync + 'static> OnKeys<T> for F {}
+
+/// A command that is actions on one collection, and an answer to what the first returns.
+pub(in crate::redis) struct Single {
+    pub(in crate::redis) kind: Kind,
+    pub(in crate::redis) edits: Edits,
+    pub(in crate::redis) answer: Box<dyn Fn(Returned) -> Reply + Send + Sync>,
+}
+
+/// What a command does with the keys that it names: all of it, or nothing.
+pub(in crate::redis) struct Update {
+    // Invariant: distinct.
+    pub(in crate::redis) keys: Vec<Key>,
+    run: Box<dyn OnKeys<[Slot]>>,
+    /// One change that does the same, without reading first.
+    pub(in crate::redis) shortcut: Option<Change>,
+    /// The actions that a leader can run instead.
+    pub(in crate::redis) single: Option<Arc<Single>>,
+    /// It is a `GET`, which a cache may answer outside of transactions.
+    pub(in crate::redis) is_get: bool,
+    pub(in crate::redis) only_reads: bool,
+    /// How often it may go through each byte of what the keys hold.
+    pub(in crate::redis) passes: usize,
+}
+
+impl Update {
+    /// A function of several keys, which must be distinct.
+    pub(in crate::redis) fn several(keys: Vec<Key>, run: impl OnKeys<[Slot]>) -> Self {
+        let run = Box::new(run);
+        Self { keys, run, shortcut: None, single: None, is_get: false, only_reads: false, passes: 1 }
+    }
+
+    /// A function of one key.
+    pub(in crate::redis) fn one(key: Key, run: impl OnKeys<Slot>) -> Self {
+        Self::several(vec![key], move |slots| run(&mut slots[0]))
+    }
+
+    /// Actions on a collection.
+    pub(in crate::redis) fn edit(
+        key: Key,
+        kind: Kind,
+        edits: Edits,
+        answer: impl Fn(Returned) -> Reply + Send + Sync + 'static,
+    ) -> Self {
+        let changes = edits.iter().any(|(_, action)| action.verb().is_some());
+        let is_quick = |(_, action)| {
+            matches!(action, Action::Put { .. } | Action::Push { .. } | Action::Increment { .. })
+        };
+        let passes = usize::from(!edits.iter().all(is_quick));
+        let single = Arc::new(Single { kind, edits, answer: Box::new(answer) });
+        let same = Arc::clone(&single);
+        let update = Self::one(key, move |slot| slot.edit(kind, &same.edits).map(&same.answer));
+        Self { single: Some(single), only_reads: !changes, passes, ..update }
+    }
+
+    /// Says that its answer needs only the number that its action returns. So a transaction need not read its key.
+    pub(in crate::redis) fn by_number(self) -> Self {
+        let change = |it: &Single| Change::Edit { edits: it.edits.clone(), sets_ttl: false, ttl_ms: None };
+        Self { shortcut: self.single.as_deref().filter(|_| !self.only_reads).map(change), ..self }
+    }
+
+    /// Says that it changes nothing.
+    pub(in crate::redis) fn only_reading(self) -> Self {
+        Self { only_reads: true, ..self }
+    }
+
+    /// Adds a change of its key that does the same. The number that the partition returns must be the answer.
+    pub(in crate::redis) fn or(self, shortcut: Change) -> Self {
+        Self { shortcut: Some(shortcut), ..self }
+    }
+
+    /// Says that it goes through what the keys hold up to so many times.
+    pub(in crate::redis) fn with_passes(self, passes: usize) -> Self {
+        Self { passes: passes.max(1), ..self }
+    }
+
+    /// Runs the function on the keys, in their order.
+    pub(in crate::redis) fn run(&self, slots: &mut [Slot]) -> Reply {
+        (self.run)(slots).unwrap_or_else(|refusal| refusal)
+    }
+}
+
+impl fmt::Debug for Update {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Update").field("keys", &self.keys).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,191 @@
+//! Tells clients what happens to keys: what Redis calls keyspace notifications.
+//!
+//! **Method.** While a client of this server listens to such a channel, the server asks the leaders of all partitions what
+//! happens there, and turns it into messages for its own clients. So they learn every change, whoever made it, and what
+//! has expired. A swarm in which nobody listens does nothing for it.
+//!
+//! **Guarantee.** At most once, as in Redis. Events of one key are in order. Some are lost when a partition gets another
+//! leader or is split, or when more happens at once than a leader remembers.
+
+use std::fmt;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use roundtable_client::client::{Client, Error, PartitionRef};
+use roundtable_core::state_machine::logged::Kind;
+use roundtable_core::state_machine::{Key, KeyEvent, Verb, Watch};
+use roundtable_core::wire::ChannelMessage;
+
+/// The names of all channels for events begin so.
+pub(super) const PREFIX: &[u8] = b"__key";
+/// Pause before a partition that did not answer is asked again.
+const PAUSE: Duration = Duration::from_millis(200);
+/// For this long, a partition whose leader runs a program of level 1 is asked only about the first database.
+const OLDER_PAUSE: Duration = Duration::from_secs(1);
+/// The classes of events, as Redis writes them; `A` stands for all but the last one.
+const CLASSES: &str = "g$lshzxetdn";
+
+/// Whether a channel or pattern can only be about events.
+pub(super) fn is_named(name: &[u8]) -> bool {
+    name.starts_with(PREFIX)
+}
+
+/// Which events clients are told, as `CONFIG SET notify-keyspace-events` selects them: classes, and `K` and `E` for the
+/// two kinds of channels.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(in crate::redis) struct Selection(String);
+
+impl Selection {
+    /// Reads flags in any order. `None`: one is unknown.
+    pub(in crate::redis) fn read(flags: &[u8]) -> Option<Self> {
+        let flags = std::str::from_utf8(flags).ok()?;
+        let all = CLASSES.trim_end_matches('n');
+        let given = flags.replace('A', all);
+        let known = || CLASSES.chars().chain("KEm".chars());
+        let is_known = given.chars().all(|flag| known().any(|known| known == flag));
+        is_known.then(|| Self(known().filter(|flag| given.contains(*flag)).collect()))
+    }
+
+    /// Whether no client is told anything.
+    pub(super) fn is_empty(&self) -> bool {
+        !self.0.contains(['K', 'E']) || !self.0.contains(|flag| CLASSES.contains(flag))
+    }
+}
+
+impl fmt::Display for Selection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.replace(CLASSES.trim_end_matches('n'), "A"))
+    }
+}
+
+/// The name and the class that Redis has for an event.
+fn named(event: KeyEvent) -> (&'static str, char) {
+    match event {
+        KeyEvent::Set(Kind::String) => ("set", '$'),
+        KeyEvent::Set(Kind::Hash) => ("hset", 'h'),
+        KeyEvent::Set(kind) => named(KeyEvent::Edited(kind, Verb::Add)),
+        KeyEvent::Edited(kind, verb) => {
+            // By verb.
+            let (names, class) = match kind {
+                Kind::List => (["rpush", "lpush", "linsert", "lset", "lpop", "rpop", "lrem", "ltrim"], 'l'),
+                Kind::Set => (["sadd", "sadd", "sadd", "sadd", "spop", "spop", "srem", "srem"], 's'),
+                Kind::SortedSet => {
+                    (["zadd", "zadd", "zadd", "zincr", "zpopmin", "zpopmax", "zrem", "zrem"], 'z')
+                }
+                Kind::Stream => (["xadd", "xadd", "xadd", "xsetid", "xdel", "xdel", "xdel", "xtrim"], 't'),
+                Kind::String | Kind::Hash => return named(KeyEvent::Set(kind)),
+            };
+            (names[verb as usize], class)
+        }
+        KeyEvent::Incremented => ("incrby", '$'),
+        KeyEvent::Expire => ("expire", 'g'),
+        KeyEvent::Persist => ("persist", 'g'),
+        KeyEvent::Deleted => ("del", 'g'),
+        KeyEvent::Expired => ("expired", 'x'),
+    }
+}
+
+/// The messages about an event: to the channel of its key, and to that of its name.
+pub(super) fn messages(
+    key: &Key,
+    event: KeyEvent,
+    selected: Option<&Selection>,
+) -> impl Iterator<Item = ChannelMessage> {
+    let (name, class) = named(event);
+    let selects =
+        |flag| selected.is_none_or(|selected| selected.0.contains(class) && selected.0.contains(flag));
+    let message = |kind: &str, about: &[u8], message: &[u8]| ChannelMessage {
+        channel: Bytes::from([format!("__key{kind}@{}__:", key.database).as_bytes(), about].concat()),
+        message: Bytes::copy_from_slice(message),
+        sharded: false,
+    };
+    let by_key = selects('K').then(|| message("space", &key.name, name.as_bytes()));
+    let by_name = selects('E').then(|| message("event", name.as_bytes(), &key.name));
+    [by_key, by_name].into_iter().flatten()
+}
+
+/// Listens to all partitions, until the swarm is another one. It is `ready` when all have begun.
+pub(super) async fn listen(client: &Client, ready: &watch::Sender<bool>, tell: &impl Fn(&Key, KeyEvent)) {
+    // A wait outlives every failover.
+    let client = &client.with_attempt_timeout(client.deadline()).telling_unfinished();
+    let Ok(view) = client.known_view().await else { return sleep(PAUSE).await };
+    let missing = AtomicUsize::new(view.partitions as usize);
+    let follow = |place| follow(client, place, (&missing, ready), tell);
+    let mut partitions: FuturesUnordered<_> = view.places().map(follow).collect();
+    while let Some(Some(halves)) = partitions.next().await {
+        partitions.extend(halves.map(follow));
+    }
+}
+
+/// Tells what happens in one partition. `missing`: how many partitions have not begun. Returns its halves when it is
+/// split.
+async fn follow(
+    client: &Client,
+    place: PartitionRef,
+    (missing, ready): (&AtomicUsize, &watch::Sender<bool>),
+    tell: &impl Fn(&Key, KeyEvent),
+) -> Option<[PartitionRef; 2]> {
+    let (mut position, mut older_until) = (None, client.now());
+    loop {
+        let is_older = client.now() < older_until;
+        let watch =
+            if is_older { |after| Watch::Events { after } } else { |after| Watch::AllEvents { after } };
+        match client.events_at(place, position, watch).await {
+            Ok((next, events)) => {
+                if position.is_none() && next.is_some() && missing.fetch_sub(1, Ordering::Relaxed) == 1 {
+                    ready.send_replace(true);
+                }
+                position = next;
+                for (key, event) in events {
+                    tell(&key, event);
+                }
+            }
+            Err(Error::Split) => {
+                missing.fetch_add(1 + usize::from(position.is_some()), Ordering::Relaxed);
+                return place.halves().ok();
+            }
+            Err(Error::Unfinished) => older_until = client.now() + OLDER_PAUSE,
+            Err(_) if client.known_view().await.is_ok_and(|view| view.swarm != place.swarm) => return None,
+            Err(_) => sleep(PAUSE).await,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_are_those_of_redis() {
+        for (given, shown) in [("KEA", "AKE"), ("xE", "xE"), ("EK$gg", "g$KE"), ("", ""), ("nA", "An")] {
+            assert_eq!(Selection::read(given.as_bytes()).unwrap().to_string(), shown, "{given}");
+        }
+        assert_eq!(Selection::read(b"KEy"), None);
+        for (flags, is_empty) in [("KEA", false), ("A", true), ("KE", true), ("Kx", false)] {
+            assert_eq!(Selection::read(flags.as_bytes()).unwrap().is_empty(), is_empty, "{flags}");
+        }
+    }
+
+    #[test]
+    fn an_event_goes_to_the_channels_that_are_selected() {
+        let told = |flags: Option<&str>| {
+            let selection = flags.map(|flags| Selection::read(flags.as_bytes()).unwrap());
+            let key = "k".into();
+            let messages = messages(&key, KeyEvent::Expired, selection.as_ref());
+            messages
+                .map(|it| format!("{} {}", it.channel.escape_ascii(), it.message.escape_ascii()))
+                .collect::<Vec<_>>()
+        };
+        let both = ["__keyspace@0__:k expired", "__keyevent@0__:expired k"];
+        assert_eq!(told(None), both);
+        assert_eq!(told(Some("KEA")), both);
+        assert_eq!(told(Some("Ex")), both[1..]);
+        assert_eq!(told(Some("KEg")), [""; 0]);
+    }
+}
