@@ -1,6 +1,5 @@
 //! `status`: shows the state of one node; its exit code says whether the node serves.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
@@ -22,6 +21,7 @@ use roundtable_client::report::missing::QuorumLoss;
 use roundtable_client::report::plural::{counted, some_of};
 use roundtable_client::report::{names, rivals};
 use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{MemberView, MemoryStatus, NodeStatus, StorageStatus, SwarmState};
 
 /// Show the state of a node
@@ -129,7 +129,7 @@ struct WithoutQuorum {
 }
 
 fn without_quorum(status: &NodeStatus) -> Vec<WithoutQuorum> {
-    let mut groups: BTreeMap<(bool, Vec<NodeId>), Vec<PartitionId>> = BTreeMap::new();
+    let mut groups: VecMap<(bool, Vec<NodeId>), Vec<PartitionId>> = VecMap::new();
     for replica in status.replicas.iter().filter(|replica| !replica.has_quorum) {
         let mut voters = replica.voters.clone();
         voters.sort_unstable();

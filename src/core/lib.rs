@@ -69,3 +69,5 @@ pub mod sync;
 pub mod table;
 #[doc(hidden)]
 pub mod text;
+#[doc(hidden)]
+pub mod vec_map;

@@ -3,7 +3,6 @@
 //! Frames are decoded on the tasks of their links and queued here, bounded in number and bytes. Requests about blocks,
 //! jobs, channels and invitations don't enter the queue: their services answer them directly.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -28,6 +27,7 @@ use roundtable_core::level::Level;
 use roundtable_core::state_machine::MAX_DEADLINE;
 use roundtable_core::sync::lock;
 use roundtable_core::time::{Clock, Timestamp};
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{Message, Refusal, Renewed, Request, Response, Rival};
 
 /// The most inputs queued for the core, per node. Beyond it, requests are refused and messages dropped.
@@ -145,7 +145,7 @@ impl RenewalBatch {
 /// Changes of the links with nodes since the core last checked: at most one entry per node, however often its link
 /// changed. The core doesn't need to know the clients.
 #[derive(Debug, Default)]
-pub(super) struct LinkChanges(Mutex<BTreeMap<NodeId, LinkChange>>);
+pub(super) struct LinkChanges(Mutex<VecMap<NodeId, LinkChange>>);
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct LinkChange {
@@ -168,7 +168,7 @@ impl LinkChanges {
         change(lock(&self.0).entry(node).or_default());
     }
 
-    pub(super) fn take(&self) -> BTreeMap<NodeId, LinkChange> {
+    pub(super) fn take(&self) -> VecMap<NodeId, LinkChange> {
         std::mem::take(&mut *lock(&self.0))
     }
 }

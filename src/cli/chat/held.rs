@@ -1,6 +1,5 @@
 //! The locks that the user of a chat holds or waits for.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::task::{AbortHandle, JoinSet};
@@ -10,21 +9,22 @@ use crate::connect::Client;
 use crate::exit::Failure;
 use roundtable_client::client::{LockError, LockGuard};
 use roundtable_core::future::boxed;
+use roundtable_core::vec_map::VecMap;
 
 /// Locks by name. Dropping it gives all of them up.
 pub(super) struct Held {
     screen: Screen,
     /// Each with the task that reports its loss.
-    guards: BTreeMap<String, (LockGuard, AbortHandle)>,
+    guards: VecMap<String, (LockGuard, AbortHandle)>,
     /// Each with its task in `waits`.
-    wanted: BTreeMap<String, AbortHandle>,
+    wanted: VecMap<String, AbortHandle>,
     waits: JoinSet<(String, Result<LockGuard, LockError>)>,
     reports: JoinSet<()>,
 }
 
 impl Held {
     pub(super) fn new(screen: Screen) -> Self {
-        let (guards, wanted) = (BTreeMap::new(), BTreeMap::new());
+        let (guards, wanted) = (VecMap::new(), VecMap::new());
         Self { screen, guards, wanted, waits: JoinSet::new(), reports: JoinSet::new() }
     }
 

@@ -12,7 +12,6 @@ mod room;
 mod screen;
 mod words;
 
-use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 
@@ -44,6 +43,7 @@ use roundtable_client::report::names::named_view;
 use roundtable_client::report::plural::counted;
 use roundtable_core::future::boxed;
 use roundtable_core::id::{NodeId, Version};
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::SwarmView;
 use screen::Screen;
 
@@ -433,7 +433,7 @@ fn help() -> String {
 
 /// A line for each member whose state changed between two views.
 fn changes(before: &SwarmView, now: &SwarmView) -> Vec<String> {
-    let standings = |view: &SwarmView| -> BTreeMap<NodeId, &'static str> {
+    let standings = |view: &SwarmView| -> VecMap<NodeId, &'static str> {
         view.members.iter().map(|member| (member.node, standing(member))).collect()
     };
     let (old, new) = (standings(before), standings(now));

@@ -10,7 +10,7 @@ mod survey;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args;
@@ -28,6 +28,7 @@ use roundtable_client::client::{Error, Map};
 use roundtable_client::report::plural::some_of;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::ring::Span;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::SwarmView;
 use survey::{ANSWER_LIMIT, Findings, Outage, Survey};
 
@@ -87,7 +88,7 @@ impl Command for Recover {
             return Err(Failure::new(Code::NoQuorum, self.what_next(&findings)));
         }
         let asked: BTreeSet<PartitionId> = actions.iter().map(|action| action.partition).collect();
-        let (mut refused, mut done, mut served) = (BTreeMap::new(), 0, BTreeSet::new());
+        let (mut refused, mut done, mut served) = (VecMap::new(), 0, BTreeSet::new());
         for actions in children_first(&first, actions) {
             if done > 0 {
                 // The survivors must have heard that those serve.
@@ -182,7 +183,7 @@ async fn watch(
 
 /// The actions in rounds. A survivor that has missed a split gives up the keys of the child when it is recovered.
 fn children_first(view: &Map, actions: Vec<Action>) -> impl Iterator<Item = Vec<Action>> + use<> {
-    let mut by_birth: BTreeMap<u8, Vec<Action>> = BTreeMap::new();
+    let mut by_birth: VecMap<u8, Vec<Action>> = VecMap::new();
     for action in actions {
         let span = view.division().numbered(action.partition);
         let born = span.and_then(|span| view.division().newborn(span.id()));
@@ -198,8 +199,8 @@ async fn carry_out(
     actions: &[Action],
     (mut done, of): (usize, usize),
     output: Output,
-) -> Result<BTreeMap<PartitionId, Error>, Failure> {
-    let mut refused = BTreeMap::new();
+) -> Result<VecMap<PartitionId, Error>, Failure> {
+    let mut refused = VecMap::new();
     let client = &session.client;
     let ask = |action: Action| async move {
         (action, client.recover_by(view, action.node, action.partition, action.empty).await)
@@ -234,7 +235,7 @@ async fn carry_out(
 /// Reports the result of a new survey, because an answer may have been lost.
 fn conclude(
     asked: &BTreeSet<PartitionId>,
-    refused: &BTreeMap<PartitionId, Error>,
+    refused: &VecMap<PartitionId, Error>,
     after: &Findings,
     output: Output,
 ) -> Result<(), Failure> {

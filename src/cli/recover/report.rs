@@ -1,7 +1,5 @@
 //! Reports what is left of each partition, what is missing and what may be lost.
 
-use std::collections::BTreeMap;
-
 use serde_json::{Value, json};
 
 use super::survey::{Findings, Outage, Survey};
@@ -10,6 +8,7 @@ use crate::view::{missing_json, missing_text, name};
 use roundtable_client::report::json::ids;
 use roundtable_client::report::plural::counted;
 use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::PartitionStatus;
 
 impl Survey {
@@ -179,8 +178,8 @@ majority of the voters each partition continues by itself, with all its data. If
   - cannot be undone.";
 
 /// Groups the partitions by their condition.
-fn grouped(findings: &Findings) -> BTreeMap<&Outage, Vec<PartitionId>> {
-    let mut groups: BTreeMap<&Outage, Vec<PartitionId>> = BTreeMap::new();
+fn grouped(findings: &Findings) -> VecMap<&Outage, Vec<PartitionId>> {
+    let mut groups: VecMap<&Outage, Vec<PartitionId>> = VecMap::new();
     for (partition, condition) in findings {
         groups.entry(condition).or_default().push(*partition);
     }

@@ -1,7 +1,7 @@
 //! What is left of each partition, according to all members that can be reached.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::StreamExt as _;
@@ -11,6 +11,7 @@ use crate::exit::Failure;
 use roundtable_client::report::layout::Layout;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::membership::MemberState;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{MemberView, NodeStatus, PartitionStatus, SwarmState, SwarmView};
 
 /// How long a member has to answer one survey.
@@ -22,7 +23,7 @@ const ASKED_AT_ONCE: usize = 64;
 pub(super) const HAS_GROWN: &str = "the swarm has grown meanwhile; run `roundtable recover` again";
 
 /// Partitions that do not serve, and why.
-pub(super) type Findings = BTreeMap<PartitionId, Outage>;
+pub(super) type Findings = VecMap<PartitionId, Outage>;
 
 /// Why a partition does not serve.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,7 +65,7 @@ pub(super) struct Survey {
     pub(super) view: SwarmView,
     /// Every member with data that at least one of them knows.
     pub(super) members: Vec<MemberView>,
-    pub(super) statuses: BTreeMap<NodeId, NodeStatus>,
+    pub(super) statuses: VecMap<NodeId, NodeStatus>,
 }
 
 impl Survey {
@@ -76,8 +77,8 @@ impl Survey {
                 "the swarm dissolved into another one meanwhile; run `roundtable recover` again",
             ));
         }
-        let mut members: BTreeMap<NodeId, MemberView> = BTreeMap::new();
-        let mut statuses = BTreeMap::new();
+        let mut members: VecMap<NodeId, MemberView> = VecMap::new();
+        let mut statuses = VecMap::new();
         let mut asked: BTreeSet<NodeId> = BTreeSet::new();
         let mut news = view.members.clone();
         // The members that answer may know others.
@@ -119,7 +120,7 @@ impl Survey {
 
     /// Which of these partitions do not serve, and why.
     pub(super) fn findings(&self, selected: &BTreeSet<PartitionId>) -> Findings {
-        let mut replicas: BTreeMap<PartitionId, Vec<(NodeId, &PartitionStatus)>> = BTreeMap::new();
+        let mut replicas: VecMap<PartitionId, Vec<(NodeId, &PartitionStatus)>> = VecMap::new();
         for (node, status) in &self.statuses {
             for replica in &status.replicas {
                 replicas.entry(replica.partition).or_default().push((*node, replica));
@@ -209,7 +210,7 @@ impl Survey {
 
 /// Keeps the best of several views of one member: from a node that sees it alive, otherwise from the node that has
 /// missed it for longest.
-pub(super) fn learn(members: &mut BTreeMap<NodeId, MemberView>, news: Vec<MemberView>) {
+pub(super) fn learn(members: &mut VecMap<NodeId, MemberView>, news: Vec<MemberView>) {
     let rank = |member: &MemberView| {
         (!member.state.is_present(), member.since_ms.is_none(), Reverse(member.since_ms))
     };

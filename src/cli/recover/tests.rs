@@ -1,7 +1,5 @@
 //! Surveys of a swarm of four members, some of which answer.
 
-use std::collections::BTreeMap;
-
 use serde_json::json;
 
 use super::survey::{Findings, Outage, Remains, Survey, learn};
@@ -10,6 +8,7 @@ use crate::testing::{self, node, replica};
 use crate::view::name;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::membership::MemberState;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{MemberView, NodeStatus, PartitionStatus, SwarmState, SwarmView};
 
 fn member(number: u8) -> MemberView {
@@ -187,7 +186,7 @@ fn the_view_of_a_node_that_sees_the_member_alive_wins() {
     let unknown = MemberView { since_ms: None, ..member(2) };
     for order in [[0, 1, 2], [2, 1, 0], [1, 2, 0]] {
         let views = [unknown.clone(), member(2), alive.clone()];
-        let mut members = BTreeMap::new();
+        let mut members = VecMap::new();
         for at in order {
             learn(&mut members, vec![views[at].clone()]);
         }

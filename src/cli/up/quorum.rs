@@ -1,6 +1,6 @@
 //! How many more nodes the swarm needs, and whether it needs this one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use crate::may_stop::statuses;
 use crate::units;
@@ -10,6 +10,7 @@ use roundtable_client::report::missing::QuorumLoss;
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::rivals::diagnose;
 use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{NodeStatus, PartitionStatus};
 use roundtable_node::Node;
 
@@ -71,8 +72,8 @@ async fn ask(node: &Node) -> Vec<NodeStatus> {
 }
 
 /// Each partition, according to the replica with the latest term.
-fn latest(statuses: &[NodeStatus]) -> BTreeMap<PartitionId, &PartitionStatus> {
-    let mut latest: BTreeMap<PartitionId, &PartitionStatus> = BTreeMap::new();
+fn latest(statuses: &[NodeStatus]) -> VecMap<PartitionId, &PartitionStatus> {
+    let mut latest: VecMap<PartitionId, &PartitionStatus> = VecMap::new();
     for replica in statuses.iter().flat_map(|status| &status.replicas) {
         let known = latest.entry(replica.partition).or_insert(replica);
         if (replica.has_quorum, replica.term) > (known.has_quorum, known.term) {

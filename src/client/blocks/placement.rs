@@ -4,7 +4,6 @@
 //! few partitions there are, and keeps the replicas of a block in different zones or on different machines. Older clients
 //! don't know that ring, so nodes fetch blocks for them (`older`).
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::report::layout::Layout;
@@ -12,6 +11,7 @@ use roundtable_core::dataset::BlockId;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::membership::MemberState;
 use roundtable_core::ring::{DEFAULT_REPLICAS, Hosts, PartitionCount, Ring};
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{MemberView, SwarmView};
 
 /// The arcs of the ring of blocks. Part of level 2.
@@ -24,7 +24,7 @@ pub struct Placement {
     ring: Ring,
     /// The ring of level 1, if that is another one.
     earlier: Option<Ring>,
-    addresses: BTreeMap<NodeId, Vec<String>>,
+    addresses: VecMap<NodeId, Vec<String>>,
     draining: Vec<NodeId>,
     workers: Vec<NodeId>,
 }

@@ -1,6 +1,6 @@
 //! Fetches everything that is published from all members.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::stream::{self, FuturesUnordered};
@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::client::{AnyRpc, Client};
 use roundtable_core::id::NodeId;
 use roundtable_core::membership::MemberState;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{
     ChannelMessage, ChannelRequest, ChannelResponse, Request, Response, Rpc, RpcError, SwarmView,
 };
@@ -29,7 +30,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 pub async fn receive_all(client: &Client, ready: &watch::Sender<bool>, deliver: impl Fn(ChannelMessage)) {
     let mailbox = rand::random();
     let mut looks = std::pin::pin!(looks(client));
-    let mut members: BTreeMap<NodeId, Vec<String>> = BTreeMap::new();
+    let mut members: VecMap<NodeId, Vec<String>> = VecMap::new();
     // Members that are being asked, and those that have answered.
     let (mut asked, mut known) = (BTreeSet::new(), BTreeSet::new());
     let mut polls = FuturesUnordered::new();
@@ -70,7 +71,7 @@ pub async fn receive_all(client: &Client, ready: &watch::Sender<bool>, deliver: 
 }
 
 /// The members that can have publishers.
-fn alive(view: &SwarmView) -> BTreeMap<NodeId, Vec<String>> {
+fn alive(view: &SwarmView) -> VecMap<NodeId, Vec<String>> {
     let alive = view.holders().filter(|member| member.state == MemberState::Alive);
     alive.map(|member| (member.node, member.addresses.clone())).collect()
 }

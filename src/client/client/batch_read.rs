@@ -2,13 +2,13 @@
 //!
 //! This is only a faster way: it tries once, and the caller reads by itself what is missing.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{Client, Map, PartitionRef};
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
 use roundtable_core::state_machine::{Answer, Key, Query};
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{MAX_GLANCED, Request, Response, Rpc};
 
 /// A silent leader leaves most of the deadline for the reads that follow.
@@ -28,7 +28,7 @@ impl Client {
             return if with_values { self.read_by_partition(&view, keys).await } else { answers };
         }
         let timeout = TIMEOUT.min(self.deadline());
-        let mut by_leader = BTreeMap::<NodeId, Vec<usize>>::new();
+        let mut by_leader = VecMap::<NodeId, Vec<usize>>::new();
         for (number, key) in keys.iter().enumerate().filter(|(_, key)| key.check().is_ok()) {
             if let Some(leader) = router.leader(view.place_of(&key.name).span.id()) {
                 by_leader.entry(leader).or_default().push(number);
@@ -53,7 +53,7 @@ impl Client {
     }
 
     async fn read_by_partition(&self, view: &Map, keys: &[&Key]) -> Vec<Option<Answer>> {
-        let mut by_place = BTreeMap::<_, Vec<usize>>::new();
+        let mut by_place = VecMap::<_, Vec<usize>>::new();
         for (number, key) in keys.iter().enumerate().filter(|(_, key)| key.check().is_ok()) {
             by_place.entry(view.place_of(&key.name)).or_default().push(number);
         }

@@ -4,7 +4,6 @@
 //! shared. Its answers arrive together, once the last is known. So a partition that has moved costs the others nothing,
 //! and one that is stuck costs them that attempt.
 
-use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -13,6 +12,7 @@ use tokio::sync::{Notify, oneshot};
 use super::AnyRpc;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::sync::lock;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{MAX_RENEWALS, Renewal, Request, Response, Rpc, RpcError};
 
 /// Requests that wait to be sent.
@@ -63,7 +63,7 @@ impl RenewalOutbox {
 
     /// Takes all waiting requests, bundled by node as far as they fit into one message.
     pub(super) fn take(&self) -> Vec<Bundle> {
-        let mut by_node: BTreeMap<(NodeId, Option<SwarmId>), Vec<Bundle>> = BTreeMap::new();
+        let mut by_node: VecMap<(NodeId, Option<SwarmId>), Vec<Bundle>> = VecMap::new();
         for waiting in std::mem::take(&mut *lock(&self.waiting)) {
             let to = waiting.to;
             let swarm = Renewal::of(&waiting.request).map(|(swarm, _)| swarm);

@@ -5,7 +5,7 @@
 //! when its swarm dissolves into another. If it restarted, a node that isn't told which of the two swarms is meant
 //! could take a write for the retry of an older one.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -15,12 +15,13 @@ use super::PartitionRef;
 use roundtable_core::id::{PartitionId, SessionId};
 use roundtable_core::state_machine::{MAX_REMEMBERED, Origin};
 use roundtable_core::sync::lock;
+use roundtable_core::vec_map::VecMap;
 
 /// The sequence numbers of one session.
 #[derive(Debug)]
 pub(super) struct Session {
     id: SessionId,
-    windows: Mutex<BTreeMap<PartitionId, Window>>,
+    windows: Mutex<VecMap<PartitionId, Window>>,
     /// Notified when a partition has a free number again.
     settled: Notify,
 }

@@ -23,6 +23,7 @@ use roundtable_core::future::boxed;
 use roundtable_core::id::Version;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::{Answer, Key, KeyEvent, MAX_SCAN_ENTRIES, Position, Query, Watch};
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{Consistency, Rpc};
 
 /// Most keys that one watch knows in one partition.
@@ -127,7 +128,7 @@ pub struct Watcher {
     /// Only the key that is the prefix.
     is_key: bool,
     /// Empty until the client has a view of the swarm.
-    parts: BTreeMap<PartitionRef, PartitionWatch>,
+    parts: VecMap<PartitionRef, PartitionWatch>,
     /// What is known from a swarm that another one has replaced.
     inherited: Known,
     /// The partitions that may have changes of which the watcher would not hear at once.
@@ -167,7 +168,7 @@ impl Watcher {
             client: client.patient(),
             prefix,
             is_key,
-            parts: BTreeMap::new(),
+            parts: VecMap::new(),
             inherited: Known::new(),
             behind: BTreeSet::new(),
             new: BTreeSet::new(),

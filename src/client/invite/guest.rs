@@ -4,7 +4,7 @@
 //! proves that it has it. The inviter doesn't notice, and the code stays valid. A guest shows proofs to three nodes at
 //! most, so three false ones can also keep it from the real one. Neither is possible if the caller gives the address.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -21,6 +21,7 @@ use roundtable_core::codec::{decode, encode};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::sync::lock;
+use roundtable_core::vec_map::VecMap;
 
 /// Pause before a node that doesn't know the invitation, or doesn't answer, is asked again.
 const RETRY: Duration = Duration::from_secs(1);
@@ -160,7 +161,7 @@ struct Guest {
     identity: Identity,
     code: Code,
     /// All nodes that have answered. A node may have several addresses, but must see only one attempt.
-    nodes: Mutex<BTreeMap<NodeId, Visit>>,
+    nodes: Mutex<VecMap<NodeId, Visit>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -10,7 +10,6 @@
 //! **Not prevented.** A machine that takes four addresses ends every invitation with ten wrong codes. In an IPv6 network,
 //! all hosts count as one, so a host that guesses gets the others refused, too. A ticket needs no code.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -20,6 +19,7 @@ use super::code::{Code, MAX_NUMBER};
 use super::exchange::Denial;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{InvitationState, InvitationView, InviteRequest};
 
 /// How long an invitation is good.
@@ -55,9 +55,9 @@ pub(super) enum NotKept {
 
 #[derive(Debug, Default)]
 pub(super) struct Invitations {
-    by_id: BTreeMap<u128, Invitation>,
+    by_id: VecMap<u128, Invitation>,
     /// Number of wrong codes of a host, and until when they count. At most [`MAX_HOSTS`].
-    wrong: BTreeMap<Option<IpAddr>, (u32, Timestamp)>,
+    wrong: VecMap<Option<IpAddr>, (u32, Timestamp)>,
 }
 
 #[derive(Debug)]

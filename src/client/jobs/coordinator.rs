@@ -4,7 +4,7 @@
 //! defines what the tasks do. No node is special. If the coordinating process ends, the nodes delete what they keep for
 //! the job after a while.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use roundtable_core::dataset::{BlockId, Manifest};
 use roundtable_core::future::boxed;
 use roundtable_core::id::{JobId, NodeId};
 use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{
     InputRef, Refusal, Request, Response, Rpc, RpcError, WorkError, WorkRequest, WorkResponse,
 };
@@ -173,9 +174,9 @@ pub(super) async fn end(client: &Client, job: JobId) {
 #[derive(Debug, Default)]
 struct JobWorkers {
     /// Tasks assigned to each node.
-    busy: BTreeMap<NodeId, usize>,
+    busy: VecMap<NodeId, usize>,
     /// Nodes that failed, and until when they get no new task.
-    resting: BTreeMap<NodeId, Timestamp>,
+    resting: VecMap<NodeId, Timestamp>,
     /// Nodes that do not have the program.
     without: BTreeSet<NodeId>,
     /// Since when no node is available.

@@ -12,7 +12,7 @@
 //!
 //! Time is an argument.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,6 +20,7 @@ use bytes::Bytes;
 use super::frame::{self, FRAME_OVERHEAD_BYTES, FrameKind, MAX_BODY_BYTES};
 use roundtable_core::pace::{PIECE_BYTES, Pace, SMALL_BYTES};
 use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
 
 /// The widest window: 28 MB/s at 150 ms of round trip.
 const MAX_WINDOW_BYTES: usize = 4 * 1024 * 1024;
@@ -39,7 +40,7 @@ pub(super) struct Bulk {
     // Invariant: the sum of the lengths of `rest` in `waiting`.
     waiting_bytes: usize,
     /// The number of waiting frames of each flow that has some.
-    flows: BTreeMap<Flow, usize>,
+    flows: VecMap<Flow, usize>,
     /// Flows of which a frame was refused.
     gaps: BTreeSet<Flow>,
     /// The marks that are not confirmed. Each stands for 4 KiB or more.
@@ -75,7 +76,7 @@ impl Bulk {
             used_at: Timestamp::ZERO,
             waiting: VecDeque::new(),
             waiting_bytes: 0,
-            flows: BTreeMap::new(),
+            flows: VecMap::new(),
             gaps: BTreeSet::new(),
             marks: VecDeque::new(),
             unconfirmed: 0,

@@ -4,7 +4,6 @@
 //! A small request tests the way first. So no block travels towards a dead member, and a request for such a member is
 //! still known not to have been sent.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use rand::seq::IteratorRandom;
@@ -15,6 +14,7 @@ use super::{Net, exchange};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::sync::lock;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{Names, Refusal, Request, Response, RpcError, encode};
 
 /// How long the test of a relay may take.
@@ -24,7 +24,7 @@ const RELAY_TTL: Duration = Duration::from_secs(30);
 const NO_LINK: RpcError = RpcError::NotSent("no link");
 
 /// For each member out of reach: the node that relays to it, and since when.
-pub(super) type Relays = BTreeMap<NodeId, (NodeId, Instant)>;
+pub(super) type Relays = VecMap<NodeId, (NodeId, Instant)>;
 
 impl Net {
     /// Sends an encoded request to a member without a link, if dialling it has not helped.

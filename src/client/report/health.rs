@@ -2,7 +2,7 @@
 //!
 //! A machine or zone may stop if no partition has more voters there than nodes may stop ([`MayStop`]).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
@@ -13,6 +13,7 @@ use super::{room, units};
 use crate::client::Client;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::ring::{Domain, DomainName};
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{NodeStatus, SwarmView};
 
 /// What may stop now.
@@ -156,7 +157,7 @@ impl Reports<'_> {
                 .iter()
                 .any(|partition| self.most_together(kind, ring.replicas(partition)) > self.node.at_once())
         });
-        let mut weights: BTreeMap<Option<&DomainName>, (u64, NodeId)> = BTreeMap::new();
+        let mut weights: VecMap<Option<&DomainName>, (u64, NodeId)> = VecMap::new();
         for member in self.view.members.iter().filter(|member| member.on_ring) {
             let domain = weights.entry(kind.of(member.node, &self.layout.hosts));
             domain.or_insert((0, member.node)).0 += u64::from(member.weight);

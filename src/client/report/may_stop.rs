@@ -4,7 +4,7 @@
 //! stop if each partition keeps a majority of its voters without it. A voter counts only if it could accept a write
 //! now: it follows the leader, is not far behind, has a disk that works, and is linked with the other voters.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::mem::discriminant;
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use super::view::{is_small, missing_text, name};
 use crate::client::Client;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::ring::ReplicaCount;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{NodeStatus, PartitionStatus, SwarmState, SwarmView};
 
 /// How long a member has to answer.
@@ -87,7 +88,7 @@ impl MayStop {
     /// Combines a node's view of the swarm with the statuses of its members.
     pub(crate) fn judge(view: &SwarmView, statuses: &[NodeStatus], wanted: ReplicaCount) -> Self {
         let is_member = |status: &&NodeStatus| matches!(status.state, SwarmState::Created { swarm, .. } if swarm == view.swarm);
-        let statuses: BTreeMap<NodeId, &NodeStatus> =
+        let statuses: VecMap<NodeId, &NodeStatus> =
             statuses.iter().filter(is_member).map(|status| (status.node, status)).collect();
         let there: BTreeSet<NodeId> = view.holders().map(|member| member.node).collect();
         let silent: Vec<NodeId> = there.iter().copied().filter(|node| !statuses.contains_key(node)).collect();
@@ -104,13 +105,13 @@ impl MayStop {
             return Self::Unknown(named(&silent));
         }
 
-        let mut held: BTreeMap<PartitionId, BTreeMap<NodeId, &PartitionStatus>> = BTreeMap::new();
+        let mut held: VecMap<PartitionId, VecMap<NodeId, &PartitionStatus>> = VecMap::new();
         for status in statuses.values() {
             for replica in &status.replicas {
                 held.entry(replica.partition).or_default().insert(status.node, replica);
             }
         }
-        let none = BTreeMap::new();
+        let none = VecMap::new();
         let (mut without_quorum, mut short, mut copying, mut too_large, mut few) = (0, 0, 0, 0, 0);
         let (mut missing, mut too_small, mut unlinked) = (BTreeSet::new(), BTreeSet::new(), None);
         let mut one_may_stop = wanted.minority() > 1;

@@ -2,19 +2,19 @@
 //!
 //! A node's id is unique in the world, so one table serves all swarms and clients of a process.
 
-use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
 use crate::client::{Client, Error};
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{MAX_SHOWN_MEMBERS, SwarmView};
 
 /// Longest wait for names: a text is useful without them.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 
-static KNOWN: Mutex<BTreeMap<NodeId, String>> = Mutex::new(BTreeMap::new());
+static KNOWN: Mutex<VecMap<NodeId, String>> = Mutex::new(VecMap::new());
 
 /// The name of a node, if it has one and this process has learnt it.
 pub fn of(node: NodeId) -> Option<String> {
@@ -23,14 +23,14 @@ pub fn of(node: NodeId) -> Option<String> {
 
 /// Asks the swarm for its members' names. Nodes of level 1 know none.
 pub async fn learn(client: &Client) {
-    let Ok(mut names) = client.with_deadline(client.deadline().min(ANSWER_LIMIT)).node_names().await else {
+    let Ok(names) = client.with_deadline(client.deadline().min(ANSWER_LIMIT)).node_names().await else {
         return;
     };
     let mut known = lock(&KNOWN);
     if known.len() > MAX_SHOWN_MEMBERS {
         known.clear();
     }
-    known.append(&mut names);
+    known.extend(names);
 }
 
 /// [`Client::view`], for a text that mentions the members.

@@ -1,6 +1,6 @@
 //! Members as text and as JSON, shared by several commands.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::units;
 use roundtable_core::id::NodeId;
 use roundtable_core::membership::{MemberState, SMALL_SWARM};
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{MemberView, MemoryStatus, NodeStatus, SwarmView};
 
 /// A node for people: its name if that is known, and the end of its id, as in `kitchen..9fK2aQ`.
@@ -110,8 +111,8 @@ pub fn confirm_leaders(view: &mut SwarmView, statuses: &[NodeStatus]) {
 }
 
 /// How many partitions each node leads.
-pub fn leads(view: &SwarmView) -> BTreeMap<NodeId, usize> {
-    let mut leads = BTreeMap::new();
+pub fn leads(view: &SwarmView) -> VecMap<NodeId, usize> {
+    let mut leads = VecMap::new();
     for leader in view.leaders.iter().flatten() {
         *leads.entry(*leader).or_insert(0) += 1;
     }

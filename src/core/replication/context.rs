@@ -19,6 +19,7 @@ use crate::id::{KeyRule, NodeId, PartitionId, Version};
 use crate::ring::{Division, Span};
 use crate::state_machine::Answer;
 use crate::time::Timestamp;
+use crate::vec_map::VecMap;
 
 /// The context of all groups of a node.
 #[derive(Debug)]
@@ -33,7 +34,7 @@ pub(super) struct GroupContext {
     /// Replicas of children that splits have made, for the driver to found.
     pub(super) children: Vec<Group>,
     pub(super) linked: BTreeSet<NodeId>,
-    pub(super) outbox: BTreeMap<NodeId, Vec<GroupMessage>>,
+    pub(super) outbox: VecMap<NodeId, Vec<GroupMessage>>,
     pub(super) outputs: VecDeque<Output>,
     pub(super) timers: BTreeSet<(Timestamp, PartitionId)>,
     /// The partition of each wait, so that it can be cancelled.
@@ -49,7 +50,7 @@ pub(super) struct GroupContext {
     /// The minimum for the numbers of a new generation of a group: see `group::recovery`.
     pub(super) clock_floor: u64,
     /// The wall clocks of this node and of linked ones: see `group::dates`.
-    pub(super) wall_clocks: BTreeMap<NodeId, WallClock>,
+    pub(super) wall_clocks: VecMap<NodeId, WallClock>,
     pub(super) ignores_time_off: bool,
     /// The highest version or token that is known from any partition: see `group::numbers`.
     pub(super) issued: Version,
@@ -80,7 +81,7 @@ impl GroupContext {
             rule: KeyRule::Tag,
             children: Vec::new(),
             linked: BTreeSet::new(),
-            outbox: BTreeMap::new(),
+            outbox: VecMap::new(),
             outputs: VecDeque::new(),
             timers: BTreeSet::new(),
             waits: BTreeMap::new(),
@@ -92,7 +93,7 @@ impl GroupContext {
             pacer: Pacer::default(),
             dropped: 0,
             clock_floor: 0,
-            wall_clocks: BTreeMap::new(),
+            wall_clocks: VecMap::new(),
             ignores_time_off: false,
             issued: Version(0),
             full_disk: None,

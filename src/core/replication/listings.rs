@@ -3,11 +3,11 @@
 //! A listing with one page is not kept. A client that comes too late for its next page, or meets another leader, begins
 //! again.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::state_machine::{Answer, Listing};
 use crate::time::Timestamp;
+use crate::vec_map::VecMap;
 
 /// The most listings on a node.
 const MAX_LISTINGS: usize = 64;
@@ -24,7 +24,7 @@ struct OpenListing {
 
 /// The listings of one node, by their numbers.
 #[derive(Debug, Default)]
-pub(super) struct Listings(BTreeMap<u64, OpenListing>);
+pub(super) struct Listings(VecMap<u64, OpenListing>);
 
 impl Listings {
     /// Keeps a listing, unless all would need more than `most_bytes`. One always fits. `number` must be random: that of

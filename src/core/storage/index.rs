@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::format::{LoggedWrite, ReplicaOutline, SnapshotFile, Summary};
 use crate::id::{PartitionId, ReplicaId};
+use crate::vec_map::VecMap;
 
 /// The current index, updated with each write. It agrees with the result of
 /// [`Stored::apply`](crate::replication::Stored::apply) for the same writes.
@@ -13,7 +14,7 @@ pub(super) struct SegmentIndex {
     pub(super) summary: Summary,
     /// For each replica, the segments of its entries.
     // Invariant: `first` increases, and `segment` never decreases.
-    extents: BTreeMap<PartitionId, VecDeque<Extent>>,
+    extents: VecMap<PartitionId, VecDeque<Extent>>,
     /// Snapshot files that are no longer referenced.
     obsolete: Vec<String>,
 }

@@ -16,7 +16,7 @@
 //! allocated one by one would leave gaps between long-lived data. So they are in a few large [`Arena`]s, which an
 //! allocator maps one by one and returns to the system whole.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 
 use bytes::{Bytes, BytesMut};
@@ -27,6 +27,7 @@ use super::format::{
 use super::index::SegmentIndex;
 use crate::id::PartitionId;
 use crate::replication::{LogEntry, Stored, StoredReplica, StoredSnapshot, Write};
+use crate::vec_map::VecMap;
 
 /// Something unexpected in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -140,7 +141,7 @@ pub(super) struct Replay {
     /// The last segment with a valid record, and the end of its last one.
     last_valid: Option<(u64, u64)>,
     /// For each replica that lost data, the index up to which its entries may be outdated.
-    unproven: BTreeMap<PartitionId, u64>,
+    unproven: VecMap<PartitionId, u64>,
     arena: Arena,
 }
 
@@ -187,7 +188,7 @@ impl Replay {
             doubt: BTreeSet::new(),
             next_segment: None,
             last_valid: None,
-            unproven: BTreeMap::new(),
+            unproven: VecMap::new(),
             arena: Arena::default(),
         }
     }

@@ -4,7 +4,7 @@
 //! the log names its file. One that is discarded before that is deleted.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError};
@@ -17,6 +17,7 @@ use super::segment::WriteError;
 use super::snapshot::write_snapshot;
 use super::store::StoreCore;
 use crate::replication::LargeSnapshot;
+use crate::vec_map::VecMap;
 
 /// The longest pause between two attempts to write to a full disk: each may write a large part of the snapshot.
 const MAX_PAUSE: Duration = Duration::from_secs(60);
@@ -30,7 +31,7 @@ pub(super) struct SaveQueue {
     /// The snapshot that is being written; `None`: there is none, or it was discarded.
     current: Option<u64>,
     /// The snapshots that are on the disk, but that no record names yet.
-    done: BTreeMap<u64, (String, SnapshotFile)>,
+    done: VecMap<u64, (String, SnapshotFile)>,
     /// Whether the thread runs.
     runs: bool,
     /// Whether the thread waits for free space.

@@ -1,6 +1,6 @@
 //! The interface of a swarm's store: a queue of batches, events, and the thread that writes.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -16,6 +16,7 @@ use super::{DataDir, Progress, Recovered, StoreConfig, StoreError, StoreStats};
 use crate::id::{PartitionId, SwarmId};
 use crate::replication::{LargeSnapshot, Write};
 use crate::sync::lock;
+use crate::vec_map::VecMap;
 
 /// Batches of up to this many bytes in total become one record. A longer batch gets its own.
 const RECORD_BYTES: usize = 4 * 1024 * 1024;
@@ -232,7 +233,7 @@ impl Store {
         }
         let bytes = writes.iter().map(weight).sum();
         state.waiting_bytes += bytes;
-        let mut saved = BTreeMap::new();
+        let mut saved = VecMap::new();
         for write in &writes {
             if let Write::Saved { id, .. } = write {
                 saved.extend(state.saves.take(*id).map(|file| (*id, file)));
@@ -380,8 +381,8 @@ impl PendingEvents {
 
 /// Splits a long batch by partition. The batch is on disk only with its last part, so the parts before have the
 /// previous batch's number.
-fn parts(number: u64, writes: Vec<Write>, saved: &BTreeMap<u64, SnapshotFile>) -> Vec<Batch> {
-    let mut partitions: BTreeMap<PartitionId, Vec<Write>> = BTreeMap::new();
+fn parts(number: u64, writes: Vec<Write>, saved: &VecMap<u64, SnapshotFile>) -> Vec<Batch> {
+    let mut partitions: VecMap<PartitionId, Vec<Write>> = VecMap::new();
     for write in writes {
         partitions.entry(write.partition()).or_default().push(write);
     }

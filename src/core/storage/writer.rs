@@ -1,7 +1,7 @@
 //! Writes the log of one swarm. Has one caller and no thread of its own.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use super::tail::DirectWriter;
 use super::{Progress, StoreConfig, StoreError, StoreStats};
 use crate::id::PartitionId;
 use crate::replication::{Stored, StoredSnapshot, Write};
+use crate::vec_map::VecMap;
 
 /// The log's id, and whether the log has begun.
 const LOG_FILE: &str = "log";
@@ -60,7 +61,7 @@ struct RequestedSnapshots {
     /// Requested, but not yet written.
     open: BTreeSet<PartitionId>,
     /// For each partition, the segment that was current at the last request: at most one request per segment.
-    asked: BTreeMap<PartitionId, u64>,
+    asked: VecMap<PartitionId, u64>,
 }
 
 /// The writes of one pass of the driver.
@@ -70,7 +71,7 @@ pub(super) struct Batch {
     pub(super) writes: Vec<Write>,
     pub(super) bytes: usize,
     /// The files of its [`Write::Saved`], by the ids of their snapshots.
-    pub(super) saved: BTreeMap<u64, SnapshotFile>,
+    pub(super) saved: VecMap<u64, SnapshotFile>,
 }
 
 /// The result of [`LogWriter::open`].

@@ -13,7 +13,7 @@ mod search;
 mod swarm;
 mod warnings;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use rand::rngs::StdRng;
@@ -34,6 +34,7 @@ use roundtable_core::ring::{
     DomainName, Growth, Hosts, PartitionCount, PlacementPolicy, PolicyChange, ReplicaCount, Span,
 };
 use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{
     Hello, JobMetrics, Message, PartitionStatus, Refusal, Request, RequestMetrics, Response, StorageStatus,
     SwarmState,
@@ -195,9 +196,9 @@ pub(super) struct Core {
     rng: StdRng,
     started: Timestamp,
     /// The linked nodes, and their last hellos. Clients are not among them: a node may have thousands.
-    peers: BTreeMap<NodeId, Option<Hello>>,
+    peers: VecMap<NodeId, Option<Hello>>,
     /// The level of the link with each of them.
-    link_levels: BTreeMap<NodeId, Level>,
+    link_levels: VecMap<NodeId, Level>,
     /// No peer is in another swarm than this one, so iterations need not look for one. `None`: not known.
     only_swarm: Option<SwarmId>,
     stage: Stage,
@@ -216,7 +217,7 @@ pub(super) struct Core {
     unix_ms: u64,
     /// Dissolved swarms that this node was a member of, and what they dissolved into. The node never joins them
     /// again.
-    dissolved: BTreeMap<SwarmId, SwarmId>,
+    dissolved: VecMap<SwarmId, SwarmId>,
     /// The nodes that are shut out for good.
     expelled: BTreeSet<NodeId>,
     /// The last reported status of the disk.
@@ -245,8 +246,8 @@ impl Core {
             config,
             rng: StdRng::seed_from_u64(seed),
             started: now,
-            peers: BTreeMap::new(),
-            link_levels: BTreeMap::new(),
+            peers: VecMap::new(),
+            link_levels: VecMap::new(),
             only_swarm: None,
             stage: Stage::Searching(search),
             empty: true,
@@ -257,7 +258,7 @@ impl Core {
             reported_apart: BTreeSet::new(),
             rivals: Rivals::default(),
             unix_ms: 0,
-            dissolved: BTreeMap::new(),
+            dissolved: VecMap::new(),
             expelled: BTreeSet::new(),
             storage: None,
             requests: Vec::new(),

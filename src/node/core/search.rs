@@ -11,12 +11,12 @@
 //! A node that *expects* others may create a swarm only while it is linked with enough new nodes. Its hello says so, and
 //! it then listens for another window, in which it learns whether a smaller node may as well.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::ring::PartitionCount;
 use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{Hello, SwarmState};
 
 /// How long a node without a swarm waits for a linked peer's hello before it ignores the peer: long enough for a slow
@@ -60,15 +60,15 @@ pub(super) struct SwarmSearch {
     /// The node creates no swarm before this time.
     listen_until: Timestamp,
     /// Nodes that answered but didn't let this one in, and until when that counts. At most [`MAX_BUSY`].
-    busy: BTreeMap<NodeId, Timestamp>,
+    busy: VecMap<NodeId, Timestamp>,
     /// Nodes with which a handshake is in progress, and until when that counts. At most [`MAX_BUSY`].
-    answered: BTreeMap<NodeId, Timestamp>,
+    answered: VecMap<NodeId, Timestamp>,
     /// Until when nodes without a proof count in either.
     unproven_until: Timestamp,
     /// Whether such a node was reported.
     reported_busy: bool,
     /// Linked nodes, since when, and their last hello.
-    peers: BTreeMap<NodeId, (Timestamp, Option<Hello>)>,
+    peers: VecMap<NodeId, (Timestamp, Option<Hello>)>,
 }
 
 /// What to do now.
@@ -91,11 +91,11 @@ impl SwarmSearch {
             window,
             latest: now + window * MAX_WINDOWS,
             listen_until: now + window,
-            busy: BTreeMap::new(),
-            answered: BTreeMap::new(),
+            busy: VecMap::new(),
+            answered: VecMap::new(),
             unproven_until: now + UNPROVEN_LIMIT,
             reported_busy: false,
-            peers: BTreeMap::new(),
+            peers: VecMap::new(),
         }
     }
 

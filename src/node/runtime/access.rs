@@ -1,6 +1,6 @@
 //! Changes the access list, saves it, and spreads it: to all linked members when it changes, and over each new link.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -16,6 +16,7 @@ use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
 use roundtable_core::membership::MemberState;
 use roundtable_core::time::Clock;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{
     AccessChange, AccessRequest, AccessResponse, MAX_WAIT_MS, Member, MemberView, Refusal, Request, Response,
     Rpc,
@@ -32,7 +33,7 @@ const TELL_PAUSE: Duration = Duration::from_millis(250);
 #[derive(Debug, Default)]
 pub(super) struct AccessTasks {
     /// One task for each member: a newer one replaces it.
-    telling: BTreeMap<NodeId, JoinSet<bool>>,
+    telling: VecMap<NodeId, JoinSet<bool>>,
     answering: JoinSet<()>,
 }
 

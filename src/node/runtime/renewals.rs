@@ -3,12 +3,11 @@
 //! Such a client renews all its claims of a partition at once, and takes those for lost that the answer lacks. But some
 //! may have moved with a split, and it may have grouped them before an earlier one.
 
-use std::collections::BTreeMap;
-
 use super::FORWARD_TIMEOUT;
 use roundtable_core::id::SwarmId;
 use roundtable_core::ring::Span;
 use roundtable_core::state_machine::{Operation, Reply};
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{Refusal, Request, Response, Rpc};
 
 /// Sends the renewal to all parts of `named`; if claims are missing then, to all parts of its first ancestor.
@@ -18,7 +17,7 @@ pub(super) async fn renew(rpc: impl Rpc, id: SwarmId, named: Span, mut request: 
     else {
         return Response::Refused(Refusal::NotServing);
     };
-    let (claims, mut alive) = (numbers.len(), BTreeMap::new());
+    let (claims, mut alive) = (numbers.len(), VecMap::new());
     let mut open = vec![named.before(0), named];
     open.dedup();
     while let Some(span) = open.pop().filter(|_| alive.len() < claims) {

@@ -20,10 +20,11 @@ use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::{
     Command, Decision, Operation, StateMachine, TransactionId, Verdict, each_command,
 };
+use roundtable_core::vec_map::VecMap;
 
 /// An index in the log of each partition.
 #[doc(hidden)]
-pub type LogEnds = BTreeMap<PartitionId, u64>;
+pub type LogEnds = VecMap<PartitionId, u64>;
 
 /// A step of a transaction in one partition.
 type Step = (PartitionId, TransactionId, Phase);
@@ -107,7 +108,7 @@ impl Cutter {
 /// Completes the transactions that are committed at a cut. The others stay without effect.
 #[derive(Debug, Default)]
 #[doc(hidden)]
-pub struct Completion(BTreeMap<PartitionId, Vec<Decision>>);
+pub struct Completion(VecMap<PartitionId, Vec<Decision>>);
 
 impl Completion {
     /// Takes the partitions at the cut along the ring: so a home comes before its participants.

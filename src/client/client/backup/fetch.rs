@@ -10,7 +10,6 @@
 //!
 //! The two halves of a partition that is split start again. The file names partitions by their ids, as their logs do.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
@@ -31,6 +30,7 @@ use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::{Answer, LogPage, Operation, Query, Verified, Verifying};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{Refusal, Request, Response, Rpc, RpcError};
 
 /// Exports of one partition to try before the backup fails.
@@ -236,7 +236,7 @@ struct BackupFetch<'a, W, P> {
     writer: Writer<'a, W>,
     logs: Logs,
     has_logs: bool,
-    partitions: BTreeMap<PartitionRef, Partition>,
+    partitions: VecMap<PartitionRef, Partition>,
     logs_due: Timestamp,
     progress: P,
 }

@@ -1,6 +1,6 @@
 //! Reads a backup of any format: first all of it, for its checksum and an index, then partition by partition.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io::{self, SeekFrom};
 use std::ops::Range;
 
@@ -16,6 +16,7 @@ use roundtable_core::codec;
 use roundtable_core::id::{PartitionId, SwarmId};
 use roundtable_core::ring::{Division, MAX_PARTITIONS, PartitionCount, Span};
 use roundtable_core::state_machine::{Excerpt, Restoring, StateMachine};
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::MAX_PIECE_BYTES;
 
 /// Longest header, in bytes.
@@ -31,7 +32,7 @@ const TOO_MANY_SECTIONS: FileError = FileError::Damaged("it has too many section
 #[derive(Debug, Default)]
 #[doc(hidden)]
 pub struct Index {
-    partitions: BTreeMap<PartitionId, PartitionIndex>,
+    partitions: VecMap<PartitionId, PartitionIndex>,
     depth: u8,
     /// The first section of each complete dataset.
     pub datasets: Vec<u64>,

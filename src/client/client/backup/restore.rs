@@ -8,7 +8,6 @@
 //! **Parts are always cut the same way**: from the file's partitions in their order, and the end of each ends a part.
 //! They depend only on the file and the number of partitions of the swarm.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +24,7 @@ use roundtable_core::state_machine::{
     Answer, ImportState, Imported, MAX_IMPORTED, MAX_IMPORTED_BYTES, MAX_VERSION_FLOOR, Operation, Query,
     Reply,
 };
+use roundtable_core::vec_map::VecMap;
 
 /// A partition is not split for some seconds after a part of a restore, so each gets one this often.
 const REMIND_AFTER: Duration = Duration::from_secs(3);
@@ -254,14 +254,14 @@ struct ImportParts {
     /// The number of each partition's open part, or of its next one.
     numbers: Vec<u64>,
     /// The open parts, with their size in bytes.
-    open: BTreeMap<PartitionRef, (usize, Vec<Imported>)>,
-    closed: BTreeMap<PartitionRef, Vec<(u64, Vec<Imported>)>>,
+    open: VecMap<PartitionRef, (usize, Vec<Imported>)>,
+    closed: VecMap<PartitionRef, Vec<(u64, Vec<Imported>)>>,
     /// Total bytes of `closed`.
     bytes: usize,
     /// Keys of the parts that were sent.
     put_back: u64,
     /// Keys that each partition did not restore because they had been written, as last reported.
-    kept: BTreeMap<PartitionId, u64>,
+    kept: VecMap<PartitionId, u64>,
     /// Keys that an earlier restore has restored.
     skipped: u64,
 }
@@ -274,8 +274,8 @@ impl ImportParts {
             // Part 0 is the empty part that begins the import.
             numbers: vec![1; view.partitions as usize],
             view,
-            open: BTreeMap::new(),
-            closed: BTreeMap::new(),
+            open: VecMap::new(),
+            closed: VecMap::new(),
             bytes: 0,
             put_back: 0,
             kept,

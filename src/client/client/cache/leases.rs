@@ -2,7 +2,6 @@
 //!
 //! Each read of a granted key pays for one renewal. So a cache that is seldom read renews nothing.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::keys::KeyCopy;
@@ -12,6 +11,7 @@ use roundtable_core::state_machine::{
     CacheGrant, CacheRenewal, CacheRenewed, KeyFingerprint, MAX_CACHE_LIST,
 };
 use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
 
 /// Renewals begin when reads have paid for this long, and are never paid further ahead than that.
 const PAID_AHEAD: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(250));
@@ -63,8 +63,8 @@ impl NodeRenewals {
 
 #[derive(Default)]
 pub(super) struct CacheLeases {
-    leases: BTreeMap<PartitionId, HeldLease>,
-    nodes: BTreeMap<NodeId, NodeRenewals>,
+    leases: VecMap<PartitionId, HeldLease>,
+    nodes: VecMap<NodeId, NodeRenewals>,
 }
 
 impl CacheLeases {
@@ -131,7 +131,7 @@ impl CacheLeases {
             (renewed.recalls.last().map(|last| last.number), true);
         renewals.note_pace(now);
         let from = if planted(Mutation::LeaseCountedFromAnswer) { now } else { renewals.sent_at };
-        let lasting: BTreeMap<_, _> = renewed
+        let lasting: VecMap<_, _> = renewed
             .leases
             .iter()
             .map(|(number, us)| (*number, Duration::from_micros((*us).into())))

@@ -33,6 +33,7 @@ use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::{MAX_RENEWED, Operation, Reply};
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
 
 /// A failed renewal is retried after this part of the lease.
 const RETRY_SHARE: u32 = 10;
@@ -241,7 +242,7 @@ impl Keeper {
             }
         }
         soon.retain(|_, leader| due.contains(leader));
-        let mut batches: BTreeMap<ClaimPartition, Vec<ClaimBatch>> = BTreeMap::new();
+        let mut batches: VecMap<ClaimPartition, Vec<ClaimBatch>> = VecMap::new();
         for (number, one) in kept {
             let (partition, _) = place(&one.name);
             if !soon.contains_key(&partition) {
@@ -326,7 +327,7 @@ fn trusted_until(sent: Timestamp, lease: Duration, subject: Subject) -> Timestam
 
 async fn renew(shared: Weak<ClientState>, news: Arc<Notify>) {
     let outbox = Arc::new(RenewalOutbox::default());
-    let mut under_way: BTreeMap<ClaimPartition, usize> = BTreeMap::new();
+    let mut under_way: VecMap<ClaimPartition, usize> = VecMap::new();
     let mut renewals: FuturesUnordered<BoxFuture<'static, ClaimPartition>> = FuturesUnordered::new();
     let mut deliveries: FuturesUnordered<BoxFuture<'static, ()>> = FuturesUnordered::new();
     loop {

@@ -22,6 +22,7 @@ use roundtable_core::state_machine::{
 };
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
 
 /// A transaction may reach its home this long after the client's deadline, by its home's time, which the client can only
 /// estimate.
@@ -44,7 +45,7 @@ const MAX_UNSTAGED_BYTES: usize = 4 * 1024 * 1024;
 pub(super) type Results = BTreeMap<Key, i64>;
 
 /// Which conditions of a transaction went into each part, to say which one failed.
-type Numbers = BTreeMap<Span, Vec<usize>>;
+type Numbers = VecMap<Span, Vec<usize>>;
 
 async fn divide(
     conditions: &[(Key, Condition)],

@@ -16,13 +16,14 @@ use roundtable_core::ring::Span;
 use roundtable_core::state_machine::{
     Abort, Decision, Key, LimitError, Operation, Part, Transacted, TransactionId, Verdict,
 };
+use roundtable_core::vec_map::VecMap;
 
 /// A round takes no further piece once it has this many bytes: other requests wait behind it, on links and disks.
 const FULL_ROUND_BYTES: usize = 3 * 512 * 1024;
 
 /// The parts of a transaction, by partition.
 #[doc(hidden)]
-pub type Parts = BTreeMap<Span, Part>;
+pub type Parts = VecMap<Span, Part>;
 
 /// The state of one attempt.
 #[derive(Debug)]
@@ -33,13 +34,13 @@ pub struct Coordinator {
     /// The part that goes with the commit; `None`: the transaction is staged.
     at_home: Option<Part>,
     /// Of each partition that prepares: the pieces that are not sent yet, the next one last.
-    unsent: BTreeMap<Span, Vec<Part>>,
+    unsent: VecMap<Span, Vec<Part>>,
     /// Requests of this round without a reply.
     awaited: usize,
     /// The keys of each part whose changes have results.
-    keys: BTreeMap<Span, Vec<Key>>,
+    keys: VecMap<Span, Vec<Key>>,
     /// The lock and the results of each partition that has prepared its part.
-    prepared: BTreeMap<Span, (Version, Vec<i64>)>,
+    prepared: VecMap<Span, (Version, Vec<i64>)>,
 }
 
 /// What to do after a reply.
@@ -68,7 +69,7 @@ impl Coordinator {
         let keys = parts.iter().map(|(span, part)| (*span, keys_with_results(part))).collect();
         let at_home = parts.remove(&home);
         let unsent = parts.into_iter().map(|(span, part)| (span, vec![part])).collect();
-        Self { id, home, at_home, unsent, awaited: 0, keys, prepared: BTreeMap::new() }
+        Self { id, home, at_home, unsent, awaited: 0, keys, prepared: VecMap::new() }
     }
 
     /// As [`Coordinator::new`], but sends each part in about so many pieces.
@@ -179,7 +180,7 @@ mod tests {
         let home = Coordinator::home_of(&parts).unwrap();
         let id = TransactionId { expiry: PartitionTime(1), home: home.id(), generation: 0, random: 0 };
         let mut coordinator = Coordinator::staged(id, home, parts, 12).unwrap();
-        let mut states = BTreeMap::<Span, StateMachine>::new();
+        let mut states = VecMap::<Span, StateMachine>::new();
         let mut apply = |span, index, operation: Operation| {
             operation.check().unwrap();
             let state = states.entry(span).or_default();

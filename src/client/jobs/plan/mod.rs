@@ -7,7 +7,7 @@
 //!
 //! The plan is pure: the caller reports which attempts begin and end, and when.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::blocks::Placement;
@@ -15,6 +15,7 @@ use roundtable_core::dataset::MAX_BLOCK_BYTES;
 use roundtable_core::id::NodeId;
 use roundtable_core::sort::RunPart;
 use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{InputRef, MAX_RUNS, MAX_TASK_BLOCKS, RunRef, WorkError};
 
 /// Bytes of memory that a sort task needs per record, beside the record itself.
@@ -471,7 +472,7 @@ pub(in crate::jobs) fn cut_blocks(
     let total: u64 = input.iter().map(|block| u64::from(block.info.length)).sum();
     let least = total / (MAX_RUNS as u64 / 2);
     let sizes = Sizes { task_bytes: sizes.task_bytes.max(least), ..sizes };
-    let mut shares: BTreeMap<NodeId, (u64, Vec<InputRef>)> =
+    let mut shares: VecMap<NodeId, (u64, Vec<InputRef>)> =
         placement.members().iter().map(|node| (*node, (0, Vec::new()))).collect();
     for block in input {
         let replicas = placement.replicas(block.block);

@@ -1,6 +1,5 @@
 //! The programs of a member, and single attempts to run them.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use roundtable_core::compute::{
     Shape, TaskError, ready,
 };
 use roundtable_core::storage::is_full;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{ProgramCall, ProgramRef, Site, WorkError};
 
 /// Programs by name and version, built-in or registered by the embedding process; and WebAssembly programs by their
@@ -21,7 +21,7 @@ use roundtable_core::wire::{ProgramCall, ProgramRef, Site, WorkError};
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct Programs {
-    by_name: BTreeMap<String, BTreeMap<u32, Arc<dyn Executable>>>,
+    by_name: VecMap<String, VecMap<u32, Arc<dyn Executable>>>,
     uploaded: UploadedPrograms,
 }
 
@@ -41,7 +41,7 @@ impl Programs {
     /// The built-in programs and these.
     #[doc(hidden)]
     pub fn new(registered: &[Program]) -> Result<Self, ProgramsError> {
-        let mut by_name: BTreeMap<String, BTreeMap<u32, Arc<dyn Executable>>> = BTreeMap::new();
+        let mut by_name: VecMap<String, VecMap<u32, Arc<dyn Executable>>> = VecMap::new();
         for program in ready::programs().iter().chain(registered) {
             let ProgramName { name, version } = program.name().clone();
             if !program.name().is_sound() {
@@ -71,7 +71,7 @@ impl Programs {
         let versions = self.by_name.get(name).ok_or(WorkError::NoProgram)?;
         let found = match version {
             Some(version) => versions.get_key_value(&version),
-            None => versions.last_key_value(),
+            None => versions.iter().next_back(),
         };
         found.map(|(version, found)| (*version, Arc::clone(found))).ok_or(WorkError::NoProgram)
     }

@@ -1,7 +1,6 @@
 //! WebAssembly programs on a node: each is fetched and compiled once, however many tasks need it at the same time, and
 //! cached within limits.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use tokio::sync::{OnceCell, Semaphore};
@@ -12,6 +11,7 @@ use crate::jobs::UploadError;
 use crate::wasm::{CompiledProgram, Runtime};
 use roundtable_core::compute::{Executable, ProgramError};
 use roundtable_core::sync::lock;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{Site, WorkError};
 
 /// Most compiled programs in the cache.
@@ -87,7 +87,7 @@ struct SharedCache<T> {
 }
 
 struct CachedValues<T> {
-    values: BTreeMap<[u8; 32], Value<T>>,
+    values: VecMap<[u8; 32], Value<T>>,
     /// Counts the requests.
     asked: u64,
 }
@@ -101,7 +101,7 @@ struct Value<T> {
 
 impl<T: Clone> SharedCache<T> {
     fn new(most: usize, most_bytes: usize) -> Self {
-        Self { most, most_bytes, kept: Mutex::new(CachedValues { values: BTreeMap::new(), asked: 0 }) }
+        Self { most, most_bytes, kept: Mutex::new(CachedValues { values: VecMap::new(), asked: 0 }) }
     }
 
     /// The value for this hash. If there is none, and no other caller is computing it, `make` returns it with its

@@ -10,7 +10,7 @@
 //! Only a neighbour without a link is accused, so other links may close at any time. A node that runs late accuses no
 //! member for a while: the others have probably closed their links because of its own silence.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{Effects, Membership};
@@ -18,6 +18,7 @@ use crate::id::NodeId;
 use crate::membership::identity::{Entry, Standing};
 use crate::membership::{Member, MemberState};
 use crate::time::Timestamp;
+use crate::vec_map::VecMap;
 
 /// Up to this many present members, each is linked with all others.
 #[doc(hidden)]
@@ -43,7 +44,7 @@ const MAX_ACCUSATION_PAUSE: Duration = Duration::from_secs(30);
 #[derive(Debug, Default)]
 pub(super) struct Sparse {
     /// The neighbours among the present members, each with the last time at which it was linked or new.
-    neighbours: BTreeMap<NodeId, Timestamp>,
+    neighbours: VecMap<NodeId, Timestamp>,
     /// Members whose change is still to be passed on.
     news: BTreeSet<NodeId>,
     next_news: Timestamp,
@@ -190,7 +191,7 @@ impl Membership {
     /// Answers outdated suspicions with the current entries. Fingerprints don't show suspicions.
     pub(super) fn correct(&mut self, from: NodeId, entries: &[Entry], now: Timestamp) {
         let suspects = entries.iter().filter(|entry| entry.standing == Standing::Suspect);
-        let said: BTreeMap<NodeId, (u64, u16)> = suspects
+        let said: VecMap<NodeId, (u64, u16)> = suspects
             .map(|entry| (entry.identity.node, (entry.identity.incarnation, entry.refutation)))
             .collect();
         if self.sparse.is_none() || said.is_empty() {
@@ -241,7 +242,7 @@ mod tests {
     fn neighbours_are_mutual_and_few_and_lead_everywhere_in_few_steps() {
         let mut rng = StdRng::seed_from_u64(1);
         let members: Vec<_> = (0..500).map(|_| NodeId::from_public_key(rng.random())).collect();
-        let of: BTreeMap<_, _> =
+        let of: VecMap<_, _> =
             members.iter().map(|node| (*node, neighbours(*node, members.iter().copied()))).collect();
         for (node, near) in &of {
             assert!((2..=2 * CYCLES).contains(&near.len()));

@@ -24,6 +24,7 @@ use crate::mutation::{Mutation, planted};
 use crate::ring::Division;
 use crate::state_machine::{Answer, Operation, Origin, Query, StateMachine, Watch};
 use crate::time::Timestamp;
+use crate::vec_map::VecMap;
 
 /// Interval at which a damaged replica asks whether its group has removed it.
 const INQUIRE_DAMAGED: Duration = Duration::from_secs(5);
@@ -38,10 +39,10 @@ pub struct Driver {
     groups: PartitionMap<Group>,
     /// Per partition, the highest id of a replica that was on this node and was deleted: late messages must not create
     /// it again.
-    destroyed: BTreeMap<PartitionId, ReplicaId>,
+    destroyed: VecMap<PartitionId, ReplicaId>,
     /// Replicas that lost data on the disk. They take no part in their groups; their leaders are told, and replace
     /// them. What is left of them is kept for [`Driver::recover`].
-    damaged: BTreeMap<PartitionId, DamagedReplica>,
+    damaged: VecMap<PartitionId, DamagedReplica>,
     /// Children that wait until their first state is on the disk.
     founding: BTreeMap<PartitionId, Group>,
     /// The depth that all partitions have reached, and partitions that have had a leader.
@@ -71,8 +72,8 @@ impl Driver {
             had_leader: PartitionSet::default(),
             split_at: Timestamp::NEVER,
             groups: PartitionMap::default(),
-            destroyed: BTreeMap::new(),
-            damaged: BTreeMap::new(),
+            destroyed: VecMap::new(),
+            damaged: VecMap::new(),
             touched: PartitionSet::default(),
             ticking: PartitionSet::default(),
             next_tick,
@@ -116,7 +117,7 @@ impl Driver {
     pub fn restore(&mut self, partitions: u32, stored: Stored, now: Timestamp) {
         self.advance_to(now);
         self.join(partitions);
-        self.destroyed = stored.destroyed;
+        self.destroyed = stored.destroyed.into_iter().collect();
         for (partition, replica) in stored.replicas {
             let born = self.cx.division.and_then(|division| division.newborn(partition));
             let Some(born) =
@@ -772,7 +773,7 @@ impl Driver {
         if let Some(persist) = self.cx.close_batch() {
             self.cx.outputs.push_back(persist);
         }
-        while let Some((to, mut messages)) = self.cx.outbox.pop_first() {
+        for (to, mut messages) in self.cx.outbox.drain() {
             while !messages.is_empty() {
                 let mut bytes = 0;
                 let fitting = messages.iter().take_while(|message| {

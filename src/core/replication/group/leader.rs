@@ -24,6 +24,7 @@ use crate::replication::convert;
 use crate::replication::message::Body;
 use crate::state_machine::{Operation, PartitionTime};
 use crate::time::Timestamp;
+use crate::vec_map::VecMap;
 
 /// If a joint configuration lasts longer than this, the driver proposes to leave it.
 const JOINT_STUCK_AFTER: Duration = Duration::from_secs(2);
@@ -69,21 +70,21 @@ pub(super) struct LeaderState {
     pub(super) commit_sent_to_all: u64,
     pub(super) joint_since: Option<Timestamp>,
     /// Removed replicas, each with its node and the time until which the leader tells it so.
-    pub(super) retired: BTreeMap<ReplicaId, (NodeId, Timestamp)>,
+    pub(super) retired: VecMap<ReplicaId, (NodeId, Timestamp)>,
     /// Replicas whose nodes report that they have lost persisted data.
     pub(super) lost: BTreeSet<ReplicaId>,
     /// When each follower last responded.
-    pub(super) heard: BTreeMap<ReplicaId, Timestamp>,
+    pub(super) heard: VecMap<ReplicaId, Timestamp>,
     /// The disk status in each follower's last heartbeat response.
-    pub(super) disks: BTreeMap<ReplicaId, FollowerDisk>,
+    pub(super) disks: VecMap<ReplicaId, FollowerDisk>,
     /// Followers whose last response reported full memory.
     pub(super) memory_full: BTreeSet<ReplicaId>,
     /// Replicas that have received a snapshot and lack the entries after it.
-    pub(super) catching_up: BTreeMap<ReplicaId, CatchingUp>,
+    pub(super) catching_up: VecMap<ReplicaId, CatchingUp>,
     /// Replicas that get the entries after a snapshot a part at a time, each with its smallest lag: see `backlog`.
-    pub(super) paced: BTreeMap<ReplicaId, u64>,
+    pub(super) paced: VecMap<ReplicaId, u64>,
     /// Replicas whose nodes can never hold the state, each with the time when its node last reported that.
-    pub(super) too_large_for: BTreeMap<ReplicaId, Timestamp>,
+    pub(super) too_large_for: VecMap<ReplicaId, Timestamp>,
     /// Replicas that were offered the leadership in this round, because this node's disk is full.
     pub(super) offered: BTreeSet<ReplicaId>,
     /// When the next round of offers starts.

@@ -3,7 +3,6 @@
 //! **Rule.** The leader keeps the entries that a reader has not fetched, but not for long and not at any price: a reader
 //! that finds them gone copies the partition again.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft::eraftpb::EntryType;
@@ -13,6 +12,7 @@ use crate::level::Level;
 use crate::replication::Refusal;
 use crate::state_machine::Answer;
 use crate::time::Timestamp;
+use crate::vec_map::VecMap;
 
 /// The most readers of one group.
 const MAX_READERS: usize = 8;
@@ -22,7 +22,7 @@ const READER_TTL: Duration = Duration::from_secs(30);
 const MAX_BYTES_IF_FULL: usize = 1024 * 1024;
 
 /// Of each reader: the index after which it needs the entries, and until when.
-pub(super) type LogReaders = BTreeMap<u64, (u64, Timestamp)>;
+pub(super) type LogReaders = VecMap<u64, (u64, Timestamp)>;
 
 impl Group {
     /// Answers [`Query::Log`](crate::state_machine::Query::Log).

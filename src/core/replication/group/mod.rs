@@ -65,6 +65,7 @@ use crate::id::{NodeId, PartitionId, ReplicaId};
 use crate::level::Level;
 use crate::state_machine::StateMachine;
 use crate::time::Timestamp;
+use crate::vec_map::VecMap;
 pub use blocked_clients::BlockedClients;
 use committed::CommittedEntries;
 pub(super) use dates::WallClock;
@@ -95,7 +96,7 @@ pub(super) struct Group {
     /// Whether the replica has a state: its leader sends the first one as a snapshot.
     initialised: bool,
     /// Nodes of replicas that the roster does not have: learned from their messages.
-    node_hints: BTreeMap<ReplicaId, NodeId>,
+    node_hints: VecMap<ReplicaId, NodeId>,
     /// When a leader last sent a message, and when this replica last asked whether it is still a member.
     heard_at: Timestamp,
     inquired_at: Timestamp,
@@ -182,7 +183,7 @@ impl Group {
             roster,
             voting,
             initialised: false,
-            node_hints: BTreeMap::new(),
+            node_hints: VecMap::new(),
             heard_at: cx.now,
             inquired_at: cx.now,
             quorum_linked: false,

@@ -7,7 +7,6 @@
 //!    group changes no replicas while it keeps the half, so all find the same voters, whenever they come to it.
 //! 4. The leader lets the group forget the half when the child has committed an entry on every voter that may need it.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft::eraftpb::EntryType;
@@ -24,6 +23,7 @@ use crate::replication::{Refusal, convert};
 use crate::ring::Growth;
 use crate::state_machine::{Command, Cut, Operation, Sender, Target};
 use crate::time::Timestamp;
+use crate::vec_map::VecMap;
 
 /// A split waits until no transaction holds a key. For this long, the leader lets no other one lock any.
 const DRAIN: Duration = Duration::from_millis(250);
@@ -40,7 +40,7 @@ pub(super) struct SplitProgress {
     split_at: u64,
     forgets_at: u64,
     /// What each follower has reported: see [`Body::Grown`].
-    pub(super) grown: BTreeMap<ReplicaId, Growth>,
+    pub(super) grown: VecMap<ReplicaId, Growth>,
     /// When the leader last began to wait for transactions.
     drains_since: Option<Timestamp>,
     restores_until: Timestamp,

@@ -12,7 +12,6 @@
 //! (see `pass`): otherwise, a replica of a large partition that is written to would need one snapshot after the other.
 //! A state is refused, and that is reported, only if the receiving node has no room for it (see `memory`).
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use raft::SnapshotStatus;
@@ -29,6 +28,7 @@ use crate::replication::snapshot::{
 };
 use crate::replication::{MAX_REPLICAS, Output, convert};
 use crate::time::Timestamp;
+use crate::vec_map::VecMap;
 
 /// A node that had not enough memory for a state is asked again after this time.
 const ASK_AGAIN: Duration = Duration::from_secs(10);
@@ -54,7 +54,7 @@ pub(super) struct CatchingUp {
 /// The snapshots that a replica sends and receives.
 #[derive(Debug, Default)]
 pub(super) struct SnapshotTransfers {
-    outgoing: BTreeMap<ReplicaId, OutgoingSnapshot>,
+    outgoing: VecMap<ReplicaId, OutgoingSnapshot>,
     incoming: Option<IncomingSnapshot>,
     /// The last transfer that was installed.
     finished: Option<u64>,

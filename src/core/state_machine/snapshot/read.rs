@@ -85,7 +85,6 @@ impl Restoring {
     ///
     /// # Errors
     /// If this is no snapshot: then push no more. [`finish`](Self::finish) fails as well.
-    #[doc(hidden)]
     pub fn push(&mut self, piece: &[u8]) -> Result<(), DecodeError> {
         let mut arrived = mem::take(&mut self.rest);
         arrived.extend_from_slice(piece);

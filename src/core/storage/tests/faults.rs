@@ -16,6 +16,7 @@ use crate::storage::disk::Disk;
 use crate::storage::segment::WriteError;
 use crate::storage::writer::{Batch, LogWriter, OpenedLog};
 use crate::storage::{Finding, StoreConfig, StoreError};
+use crate::vec_map::VecMap;
 
 /// The default.
 const SEEDS: u64 = 25;
@@ -59,7 +60,7 @@ impl Workload {
             let writes: Vec<Write> =
                 (0..self.rng.random_range(1..=5)).map(|_| self.write(&mut after)).collect();
             self.batch += 1;
-            Batch { number: self.batch, writes, bytes: 0, saved: BTreeMap::new() }
+            Batch { number: self.batch, writes, bytes: 0, saved: VecMap::new() }
         });
         (batches.collect(), after)
     }
@@ -334,7 +335,7 @@ fn the_log_continues_in_the_reserve_when_a_segment_ends_on_a_full_disk() {
             number: index,
             writes: vec![write.clone()],
             bytes: 0,
-            saved: BTreeMap::new(),
+            saved: VecMap::new(),
         }])?;
         kept.apply(write).unwrap();
         Ok::<_, WriteError>(kept.clone())
@@ -414,7 +415,7 @@ fn rebuild_damaged(disk: &MemoryDisk, opened: OpenedLog) {
     let mut commit = |writer: &mut LogWriter, kept: &mut Stored, write: Write| {
         number += 1;
         kept.apply(write.clone()).unwrap();
-        writer.commit(&[Batch { number, writes: vec![write], bytes: 0, saved: BTreeMap::new() }]).unwrap();
+        writer.commit(&[Batch { number, writes: vec![write], bytes: 0, saved: VecMap::new() }]).unwrap();
     };
     for (&partition, replica) in &stored.replicas {
         if let Some(state) = replica.state.clone() {

@@ -3,7 +3,7 @@
 //! Gossip forgets a dead member after an hour. As long as that member has a replica in a group of this node, the node
 //! keeps dialling it, remembers it across a restart, and names it to clients. No group waits for a member without data.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::{JoinedSwarm, RememberedMember};
 use crate::core::Output;
@@ -12,17 +12,18 @@ use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::membership::{Member, MemberState};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
 
 /// The members that gossip doesn't know as present, and that may return.
 #[derive(Debug, Default)]
 pub(super) struct AbsentMembers {
     /// Members that this node knew before it restarted. Until it hears from them, they keep their positions on the
     /// ring, for as long as a dead member does.
-    pub(super) remembered: BTreeMap<NodeId, RememberedMember>,
+    pub(super) remembered: VecMap<NodeId, RememberedMember>,
     pub(super) remembered_until: Timestamp,
     /// The dead members with data, including those that gossip has forgotten.
     // Invariant: none of them is in `remembered`.
-    pub(super) dead: BTreeMap<NodeId, Member>,
+    pub(super) dead: VecMap<NodeId, Member>,
     /// The nodes that are shut out for good.
     pub(super) expelled: BTreeSet<NodeId>,
 }

@@ -8,20 +8,21 @@
 //! in for either of the others. With its replicas rebuilt in those two, it could not. So a group waits for a durable
 //! voter there, until a third domain has members again or the voter is expelled or removed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::JoinedSwarm;
 use crate::core::Output;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::level::Level;
 use roundtable_core::ring::{Domain, Host, Hosts};
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{MAX_SHOWN_MEMBERS, Message, NodeName};
 
 /// Where the other members run, and their names.
 #[derive(Debug, Default)]
 pub(super) struct KnownHosts {
     pub(super) of: Hosts,
-    pub(super) names: BTreeMap<NodeId, NodeName>,
+    pub(super) names: VecMap<NodeId, NodeName>,
     /// The member that this node last compared them with.
     told_to: Option<NodeId>,
 }
@@ -126,8 +127,7 @@ impl JoinedSwarm {
             _ => *node == self.me || self.linked.contains(node),
         };
         let here = hosts.iter().filter(|(node, _)| is_here(node)).map(|(_, host)| host.clone());
-        let renamed: BTreeMap<_, _> =
-            here.filter_map(|host| host.previous_machine.zip(host.machine)).collect();
+        let renamed: VecMap<_, _> = here.filter_map(|host| host.previous_machine.zip(host.machine)).collect();
         for (_, host) in hosts.iter_mut().filter(|(node, _)| !is_here(node)) {
             if let Some(name) = host.machine.as_ref().and_then(|name| renamed.get(name)) {
                 host.machine = Some(name.clone());
@@ -170,7 +170,7 @@ impl JoinedSwarm {
             |node: &NodeId| self.is_away(*node) && hosts.get(node).is_some_and(|host| host.durable);
         let awaited = kind.of(absent.iter().copied().find(may_return)?, hosts)?;
         let replicas = self.policy.replicas();
-        let mut domains = BTreeMap::new();
+        let mut domains = VecMap::new();
         let mut targets = Vec::new();
         for node in staying.iter().chain(wanted).chain(members) {
             let taken = domains.entry(kind.of(*node, hosts)?).or_insert(0);

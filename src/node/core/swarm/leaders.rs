@@ -1,6 +1,6 @@
 //! Which node leads each partition, as far as this one knows: it forwards requests there.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::JoinedSwarm;
 use super::placement::STEP_INTERVAL;
@@ -9,6 +9,7 @@ use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::replication::Role;
 use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::Message;
 
 #[derive(Debug, Default)]
@@ -17,7 +18,7 @@ pub(super) struct KnownLeaders {
     terms: Vec<Option<(u64, NodeId)>>,
     /// The leaders that have said so themselves.
     // Invariant: all of them are linked.
-    announced: BTreeMap<PartitionId, NodeId>,
+    announced: VecMap<PartitionId, NodeId>,
     /// Partitions that this node has come to lead since its last announcement.
     unannounced: BTreeSet<PartitionId>,
     /// How often this node became the leader of a partition.

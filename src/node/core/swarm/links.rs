@@ -7,7 +7,7 @@
 //! A member behind a firewall can dial, but not be dialled. So a node whose dial fails asks for a call back, through a
 //! neighbour of that member.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rand::seq::IteratorRandom;
@@ -17,6 +17,7 @@ use crate::core::Output;
 use roundtable_core::id::NodeId;
 use roundtable_core::membership::{MemberState, neighbours};
 use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::Message;
 
 /// The most messages that wait for links, all together.
@@ -34,11 +35,11 @@ pub(super) struct NeededLinks {
     /// Its neighbours if no member were away. Dialling them heals a cut.
     beside: BTreeSet<NodeId>,
     /// Messages that wait for a link, until the next hello.
-    unsent: BTreeMap<NodeId, Vec<Message>>,
+    unsent: VecMap<NodeId, Vec<Message>>,
     next_call_back: Timestamp,
     /// Members that it dials only for a call back, and until when. If that fails, it asks for none: two that cannot dial
     /// each other would do so for ever.
-    calling: BTreeMap<NodeId, Timestamp>,
+    calling: VecMap<NodeId, Timestamp>,
 }
 
 impl JoinedSwarm {

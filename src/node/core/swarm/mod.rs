@@ -27,7 +27,7 @@ mod transactions;
 mod upgrade;
 mod weight;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use rand::rngs::StdRng;
@@ -58,6 +58,7 @@ use roundtable_core::replication::{
 };
 use roundtable_core::ring::{Division, DomainName, Growth, Host, PartitionCount, PlacementPolicy};
 use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{Facts, MemoryStatus, Message, Response};
 use stopping::Stops;
 use transactions::Transactions;
@@ -81,7 +82,7 @@ pub(crate) struct JoinedSwarm {
     program: Level,
     /// What this node tells the others about itself, and what they have told.
     facts: Facts,
-    told: BTreeMap<NodeId, Facts>,
+    told: VecMap<NodeId, Facts>,
     membership: Membership,
     placement: ReplicaPlacement,
     hosts: KnownHosts,
@@ -170,7 +171,7 @@ impl JoinedSwarm {
                 host,
                 growth: Growth::default(),
             },
-            told: BTreeMap::new(),
+            told: VecMap::new(),
             membership,
             placement: ReplicaPlacement::alone(me, partitions, config, now),
             hosts: KnownHosts::default(),

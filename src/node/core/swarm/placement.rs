@@ -1,7 +1,6 @@
 //! Places partitions on members: each change of the members produces a new ring, and the groups that this node leads
 //! move towards it.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -16,6 +15,7 @@ use roundtable_core::membership::{self, Change, MemberState};
 use roundtable_core::replication::{self, GroupStatus, Role};
 use roundtable_core::ring::{Hosts, PartitionCount, ReplicaCount, Ring};
 use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::Message;
 
 /// How long the groups wait for another change of the ring before they move.
@@ -58,7 +58,7 @@ pub(super) struct ReplicaPlacement {
     /// When to compare the groups with the ring next.
     pub(super) reconcile_at: Timestamp,
     /// When this node last transferred the leadership of each group.
-    transferred: BTreeMap<PartitionId, Timestamp>,
+    transferred: VecMap<PartitionId, Timestamp>,
     /// Whether the node has reported that its data depends on members in memory.
     pub(super) depends_on_memory: bool,
 }
@@ -76,7 +76,7 @@ impl ReplicaPlacement {
             next_build: now,
             grace_ends: Timestamp::NEVER,
             reconcile_at: now,
-            transferred: BTreeMap::new(),
+            transferred: VecMap::new(),
             depends_on_memory: false,
         }
     }

@@ -17,6 +17,7 @@ use roundtable_core::id::{NodeId, PartitionId, Version};
 use roundtable_core::replication::Outcome;
 use roundtable_core::state_machine::{Decision, Operation, Reply, Transacted, TransactionId, Verdict};
 use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{MAX_NOTICES, Message, TransactionNotice};
 
 /// Interval at which a leader repeats decisions, and asks for those that it has not heard.
@@ -34,13 +35,13 @@ const OWN_TAG: u64 = 1 << 63;
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
     /// Partitions with transactions that are not settled.
-    open: BTreeMap<PartitionId, TransactionProgress>,
+    open: VecMap<PartitionId, TransactionProgress>,
     /// Partitions that may have decided something since the last iteration.
     changed: BTreeSet<PartitionId>,
     /// Decisions to propose to their participants.
-    decided: BTreeMap<PartitionId, Vec<Decision>>,
+    decided: VecMap<PartitionId, Vec<Decision>>,
     /// Confirmations to propose to their homes.
-    confirmed: BTreeMap<PartitionId, Vec<(TransactionId, PartitionId)>>,
+    confirmed: VecMap<PartitionId, Vec<(TransactionId, PartitionId)>>,
     /// When to propose them; only if there are any.
     settle_at: Option<Timestamp>,
     /// Transactions of which a home has to tell a participant.
@@ -205,7 +206,7 @@ impl JoinedSwarm {
     /// Sends each notice to the leader of its partition, as far as that is known. Without a link to it, another member
     /// passes the notice on. What gets lost is repeated.
     fn send_notices(&mut self, notices: Vec<TransactionNotice>, forwarded: bool, now: Timestamp) {
-        let mut by_node: BTreeMap<NodeId, Vec<TransactionNotice>> = BTreeMap::new();
+        let mut by_node: VecMap<NodeId, Vec<TransactionNotice>> = VecMap::new();
         for notice in notices {
             let known = self.leaders.of(notice.to());
             let Some(leader) = self.driver.leader(notice.to()).or(known) else { continue };

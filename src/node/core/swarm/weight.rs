@@ -7,7 +7,6 @@
 //! members and which of them have disks. Without data it keeps listening until the swarm has level 3, because older
 //! programs take the weight 0 for 1.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::JoinedSwarm;
@@ -16,6 +15,7 @@ use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
 
 /// How long a joiner waits to learn whether a member has a disk. Then it goes by the other members, and asks again.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
@@ -39,7 +39,7 @@ pub(super) struct Undecided {
     /// Its weight if it takes data.
     weight: u32,
     /// The members that it has asked whether they have a disk, and their answers. Programs of level 1 tell no host.
-    asked: BTreeMap<NodeId, Option<bool>>,
+    asked: VecMap<NodeId, Option<bool>>,
     /// When it stops waiting for answers; `None`: it doesn't know the members yet.
     pub(super) waits_until: Option<Timestamp>,
 }
@@ -52,7 +52,7 @@ impl JoinedSwarm {
         } else if rule == TakesData::Always {
             return;
         } else {
-            self.undecided = Some(Undecided { rule, weight, asked: BTreeMap::new(), waits_until: None });
+            self.undecided = Some(Undecided { rule, weight, asked: VecMap::new(), waits_until: None });
         }
         self.membership.listen(now);
         self.place(now);

@@ -1,11 +1,12 @@
 //! What only shows over time: events, and requests a second.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use serde_json::{Value, json};
 
 use roundtable_client::report::view::{name, plain_address, standing};
 use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{LATENCY_BOUNDS_US, NodeMetrics, RequestKind, RequestOutcome, SwarmView};
 
 /// Events that are kept.
@@ -23,10 +24,10 @@ pub(super) struct History {
     members: Vec<(NodeId, &'static str)>,
     /// The number of partitions, and their leaders.
     partitions: u32,
-    leaders: BTreeMap<PartitionId, NodeId>,
+    leaders: VecMap<PartitionId, NodeId>,
     /// The newest last.
     events: VecDeque<Value>,
-    counted: Option<(u64, BTreeMap<NodeId, Counts>)>,
+    counted: Option<(u64, VecMap<NodeId, Counts>)>,
     points: VecDeque<Value>,
 }
 
@@ -105,8 +106,8 @@ impl History {
     }
 
     /// Notes who leads, and tells what has moved: one event for all partitions of a look.
-    pub(super) fn note_leaders(&mut self, leaders: BTreeMap<PartitionId, NodeId>, now_ms: u64) {
-        let mut moved: BTreeMap<NodeId, usize> = BTreeMap::new();
+    pub(super) fn note_leaders(&mut self, leaders: VecMap<PartitionId, NodeId>, now_ms: u64) {
+        let mut moved: VecMap<NodeId, usize> = VecMap::new();
         for (partition, leader) in &leaders {
             if self.leaders.get(partition).is_some_and(|before| before != leader) {
                 *moved.entry(*leader).or_default() += 1;
@@ -121,7 +122,7 @@ impl History {
 
     /// Notes what the members have counted: a point in the graphs.
     pub(super) fn note_requests(&mut self, metrics: &[NodeMetrics], now_ms: u64) {
-        let counts: BTreeMap<NodeId, Counts> =
+        let counts: VecMap<NodeId, Counts> =
             metrics.iter().map(|metrics| (metrics.status.node, Counts::of(metrics))).collect();
         let Some((before_ms, before)) = self.counted.replace((now_ms, counts.clone())) else { return };
         if now_ms.saturating_sub(before_ms) > MAX_GAP_MS {
@@ -227,7 +228,7 @@ mod tests {
         for (partitions, leader) in [(1, 1), (2, 2)] {
             swarm.partitions = partitions;
             history.note_members(&swarm, 1);
-            history.note_leaders([(PartitionId(0), node(leader))].into(), 1);
+            history.note_leaders([(PartitionId(0), node(leader))].into_iter().collect(), 1);
         }
         assert_eq!(history.events(), [&json!({"at": 1, "text": "the swarm has grown to 2 partitions"})]);
     }

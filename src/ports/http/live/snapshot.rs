@@ -1,6 +1,6 @@
 //! The swarm at one moment, as the page shows it. Pure.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
@@ -11,6 +11,7 @@ use roundtable_client::report::may_stop::{MayStop, Obstacle, one_or_two};
 use roundtable_client::report::units::{self, partitions};
 use roundtable_client::report::view::{name, plain_address, standing};
 use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{NodeMetrics, NodeStatus, PartitionStatus, SwarmView};
 
 /// What the swarm holds beside keys; `None`: not known at the moment.
@@ -65,8 +66,8 @@ struct PartitionState {
     keys: u64,
 }
 
-fn groups(view: &SwarmView, statuses: &[NodeStatus]) -> BTreeMap<PartitionId, PartitionState> {
-    let mut held: BTreeMap<PartitionId, Vec<(NodeId, &PartitionStatus)>> = BTreeMap::new();
+fn groups(view: &SwarmView, statuses: &[NodeStatus]) -> VecMap<PartitionId, PartitionState> {
+    let mut held: VecMap<PartitionId, Vec<(NodeId, &PartitionStatus)>> = VecMap::new();
     for status in statuses {
         for replica in &status.replicas {
             held.entry(replica.partition).or_default().push((status.node, replica));
@@ -101,7 +102,7 @@ fn sentence(
     health: &Health,
     layout: &Layout,
     statuses: &[NodeStatus],
-    groups: &BTreeMap<PartitionId, PartitionState>,
+    groups: &VecMap<PartitionId, PartitionState>,
 ) -> (&'static str, String) {
     let answering: BTreeSet<NodeId> = statuses.iter().map(|status| status.node).collect();
     let voters = groups.values().flat_map(|group| &group.voters).copied();
@@ -188,7 +189,7 @@ fn named(nodes: &BTreeSet<NodeId>) -> String {
 fn members(
     view: &SwarmView,
     metrics: &[NodeMetrics],
-    groups: &BTreeMap<PartitionId, PartitionState>,
+    groups: &VecMap<PartitionId, PartitionState>,
     history: &History,
 ) -> Vec<Value> {
     let led = |node: NodeId| groups.values().filter(|group| group.leader == Some(node)).count();
@@ -222,7 +223,7 @@ fn members(
 }
 
 /// The partitions in their order on the circle.
-fn ring(view: &SwarmView, layout: &Layout, groups: &BTreeMap<PartitionId, PartitionState>) -> Vec<Value> {
+fn ring(view: &SwarmView, layout: &Layout, groups: &VecMap<PartitionId, PartitionState>) -> Vec<Value> {
     let ring = layout.ring(view);
     let ids = |nodes: &[NodeId]| nodes.iter().map(ToString::to_string).collect::<Vec<_>>();
     let partition = |(partition, group): (&PartitionId, &PartitionState)| {
@@ -237,12 +238,12 @@ fn ring(view: &SwarmView, layout: &Layout, groups: &BTreeMap<PartitionId, Partit
             "keys": group.keys + child.map_or(0, |child| child.keys),
         })
     };
-    groups.range(..PartitionId(view.partitions)).map(partition).collect()
+    groups.iter().take_while(|(id, _)| id.0 < view.partitions).map(partition).collect()
 }
 
 /// Jobs that run on any member.
 fn jobs(metrics: &[NodeMetrics]) -> Vec<Value> {
-    let mut jobs: BTreeMap<_, (u32, u32, u32)> = BTreeMap::new();
+    let mut jobs: VecMap<_, (u32, u32, u32)> = VecMap::new();
     for job in metrics.iter().flat_map(|metrics| &metrics.jobs) {
         let (nodes, running, done) = jobs.entry(job.job).or_default();
         *nodes += 1;

@@ -7,7 +7,6 @@
 //! master does. A member with a quorum publishes a switch to itself when another's port is gone, and when its own quorum
 //! is back. Any member will do, so they need not agree.
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -22,6 +21,7 @@ use roundtable_core::id::NodeId;
 use roundtable_core::state_machine::Query;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{RedisPort, Rpc as _, SwarmView, TopicKind};
 
 /// Pause between two looks at the member.
@@ -50,7 +50,7 @@ pub(in crate::redis) struct Failover {
     /// The ports of the linked members, at the last look.
     linked: Mutex<Vec<(NodeId, SocketAddr)>>,
     /// The ports that it has lost since it last had a quorum.
-    pub(in crate::redis) lost: Mutex<BTreeMap<NodeId, SocketAddr>>,
+    pub(in crate::redis) lost: Mutex<VecMap<NodeId, SocketAddr>>,
 }
 
 impl Failover {
