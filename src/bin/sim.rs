@@ -3,6 +3,7 @@
 //! ```text
 //! cargo run --profile sim --features sim --bin sim -- --seeds 1000
 //! cargo run --profile sim --features sim --bin sim -- --seed 17 --trace
+//! cargo run --profile sim --features sim --bin sim -- --with growth,five-replicas --without rest
 //! cargo run --profile sim --features mutations --bin sim -- --mutations
 //! ```
 
@@ -14,8 +15,10 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use clap::Parser;
-use roundtable::sim::{Options, Report, growing_seed, simulate};
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use clap::error::ErrorKind;
+use clap::{CommandFactory as _, Parser};
+use roundtable::sim::{Coverage, Feature, Options, Report, Scenario};
 use tracing_subscriber::filter::LevelFilter;
 
 /// Simulates whole nodes under faults and checks them after every step. Exit code 1 if anything is violated.
@@ -31,7 +34,13 @@ struct Args {
     /// Run only this seed
     #[arg(long, conflicts_with_all = ["seeds", "first"])]
     seed: Option<u64>,
-    /// Count only the seeds whose swarm grows
+    /// Force these features on in every run
+    #[arg(long, value_name = "FEATURE", value_delimiter = ',', value_parser = feature_parser())]
+    with: Vec<Feature>,
+    /// Force these features off in every run
+    #[arg(long, value_name = "FEATURE", value_delimiter = ',', value_parser = feature_parser())]
+    without: Vec<Feature>,
+    /// The same as `--with growth`
     #[arg(long, conflicts_with = "seed")]
     growing: bool,
     /// Print every step (of a single seed)
@@ -52,13 +61,37 @@ struct Args {
     pictures: PathBuf,
 }
 
+fn feature_parser() -> impl TypedValueParser<Value = Feature> {
+    PossibleValuesParser::new(Feature::ALL.map(Feature::name)).try_map(|name| name.parse::<Feature>())
+}
+
+impl Args {
+    /// Why no run can have the forced features; `None` if a run can.
+    fn contradiction(&self) -> Option<String> {
+        self.with.iter().find_map(|a| {
+            if self.without.contains(a) {
+                return Some(format!("{a} is forced both on and off"));
+            }
+            self.with.iter().find_map(|b| Some(format!("no run has {a} and {b}: {}", a.conflict_with(*b)?)))
+        })
+    }
+
+    fn force(&self, scenario: Scenario) -> Scenario {
+        scenario.with(&self.with).without(&self.without)
+    }
+}
+
 fn main() -> ExitCode {
-    let args = Args::parse();
+    let mut args = Args::parse();
+    args.with.extend(args.growing.then_some(Feature::Growth));
+    if let Some(contradiction) = args.contradiction() {
+        Args::command().error(ErrorKind::ArgumentConflict, contradiction).exit();
+    }
     // `ROUNDTABLE_LOG=debug` adds the nodes' logs to the trace of a single seed.
     roundtable::cli::log(LevelFilter::OFF);
     #[cfg(feature = "mutations")]
     if args.mutations {
-        return find_mutations(args.seeds.min(20), args.operations);
+        return find_mutations(&args);
     }
     let seeds = match args.seed {
         Some(seed) => seed..seed.saturating_add(1),
@@ -79,8 +112,9 @@ fn main() -> ExitCode {
                     if seed >= seeds.end {
                         return;
                     }
-                    let report = simulate(if args.growing { growing_seed(seed) } else { seed }, &options);
-                    progress.suspend(|| show(&report, &args));
+                    let scenario = args.force(Scenario::of(seed));
+                    let report = scenario.simulate(&options);
+                    progress.suspend(|| show(&scenario, &report, &options, &args));
                     progress.inc(1);
                     if let Ok(mut sum) = sum.lock() {
                         sum.add(report);
@@ -97,17 +131,18 @@ fn main() -> ExitCode {
 
 /// Plants each fault and looks for a seed that finds it.
 #[cfg(feature = "mutations")]
-fn find_mutations(seeds: u64, operations: u64) -> ExitCode {
+fn find_mutations(args: &Args) -> ExitCode {
     use roundtable::mutation::{Mutation, plant};
-    let options = Options { operations, ..Options::default() };
+    let (seeds, options) =
+        (args.seeds.min(20), Options { operations: args.operations, ..Options::default() });
     // A panic counts as a find, and needs no backtrace.
     std::panic::set_hook(Box::new(|_| {}));
     let mut all_found = true;
     for mutation in Mutation::ALL {
-        let found: Vec<(u64, String)> = roundtable::sim::seeds_for(mutation, seeds)
+        let found: Vec<(u64, String)> = (0..seeds)
             .filter_map(|seed| {
                 plant(Some(mutation));
-                let report = simulate(seed, &options);
+                let report = args.force(Scenario::for_finding(mutation, seed)).simulate(&options);
                 plant(None);
                 Some((seed, report.failure?.property))
             })
@@ -128,13 +163,14 @@ fn say(line: &str) {
     drop(writeln!(std::io::stdout(), "{line}"));
 }
 
-fn show(report: &Report, args: &Args) {
+fn show(scenario: &Scenario, report: &Report, options: &Options, args: &Args) {
     for line in &report.trace {
         say(line);
     }
+    let features = scenario.features().map(Feature::name).collect::<Vec<_>>().join(", ");
     if args.seed.is_some() {
         say(&format!(
-            "seed {}: digest {:016x}, {:?} simulated",
+            "seed {}: digest {:016x}, {:?} simulated, features: {features}",
             report.seed, report.digest, report.simulated
         ));
     }
@@ -148,10 +184,7 @@ fn show(report: &Report, args: &Args) {
             Err(error) => say(&format!("no picture, {}: {error}", path.display())),
         }
     }
-    say(&format!(
-        "replay: cargo run --profile sim --features sim --bin sim -- --seed {} --trace",
-        report.seed
-    ));
+    say(&format!("features: {features}\nreplay: {}", scenario.replay_command(options)));
 }
 
 /// The totals of all runs.
@@ -167,12 +200,14 @@ struct Sum {
     recovery: Vec<Duration>,
     convergence: Vec<Duration>,
     counts: BTreeMap<&'static str, u64>,
+    coverage: Coverage,
     failed: Vec<u64>,
 }
 
 impl Sum {
     fn add(&mut self, report: Report) {
         self.runs += 1;
+        self.coverage.add(&report);
         self.operations += report.operations;
         let fewest = self.fewest_operations.unwrap_or(u64::MAX).min(report.operations);
         self.fewest_operations = Some(fewest);
@@ -209,6 +244,9 @@ impl std::fmt::Display for Sum {
         writeln!(f, "{}", counts.join(", "))?;
         writeln!(f, "from the heal until every partition serves: {}", Percentiles(&self.recovery))?;
         writeln!(f, "from the heal until all is in place: {}", Percentiles(&self.convergence))?;
+        if self.runs > 1 {
+            writeln!(f, "{}", self.coverage)?;
+        }
         match self.failed.len() {
             0 => write!(f, "nothing violated"),
             count => write!(f, "{count} seeds violate something: {:?}", self.failed),

@@ -1,77 +1,59 @@
 //! Slow runs of the simulator. They are here because `.ci/run` optimises the library, but not its unit tests.
 
 use roundtable::mutation::{Mutation, plant};
-use roundtable::sim::{
-    FIVE_REPLICAS, FROM_LEVEL_TWO, LARGE_SWARM, OPERATED, Options, PAIR, REGISTRY, STAGES, VISITED,
-    growing_seed, seeds_for, simulate,
-};
+use roundtable::sim::{Coverage, Feature, Options, Report, Scenario};
 
 use crate::seeds::seeds;
+
+/// The most runs that may force features until every pair has occurred. Four do if every forced feature occurs.
+const MAX_FORCED_RUNS: u64 = 12;
+
+/// Runs a scenario with few operations, and checks that it violates nothing.
+fn run(scenario: &Scenario) -> Report {
+    let options = Options { operations: 400, ..Options::default() };
+    let report = scenario.simulate(&options);
+    assert_eq!(report.failure, None, "{}", scenario.replay_command(&options));
+    report
+}
+
+/// A scenario that has only these features.
+fn only(features: &[Feature], seed: u64) -> Scenario {
+    Scenario::of(seed).without(&Feature::ALL).with(features)
+}
 
 #[test]
 #[ignore = "slow"]
 fn the_same_seed_gives_the_same_run() {
     let options = Options { operations: 40, full_digest: true, ..Options::default() };
+    let run = |seed| only(&[Feature::Growth, Feature::Registry], seed).simulate(&options);
     for seed in seeds(1) {
-        let (first, second) = (simulate(seed, &options), simulate(seed, &options));
+        let (first, second) = (run(seed), run(seed));
         assert_eq!(first.digest, second.digest, "seed {seed}");
         assert_eq!(first.counts, second.counts, "seed {seed}");
-        assert_ne!(first.digest, simulate(seed + 100, &options).digest);
+        assert_ne!(first.digest, run(seed + 100).digest);
     }
 }
 
 #[test]
 #[ignore = "slow"]
-fn nothing_is_violated_while_the_swarm_grows() {
-    let options = Options { operations: 400, ..Options::default() };
-    for seed in seeds(1).map(growing_seed) {
-        let report = simulate(seed, &options);
-        assert_eq!(report.failure, None, "seed {seed} (ROUNDTABLE_SEED={seed})");
-        assert!(report.counts.get("splits") > Some(&0), "{report:?}");
+fn every_possible_pair_of_features_occurs_and_violates_nothing() {
+    let (mut coverage, drawn) = (Coverage::default(), seeds(1));
+    for seed in drawn.clone() {
+        coverage.add(&run(&Scenario::of(seed)));
     }
-}
-
-#[test]
-#[ignore = "long"]
-fn nothing_is_violated_by_leases_and_transactions_in_pieces() {
-    let options = Options { operations: 400, ..Options::default() };
-    for seed in seeds(2).flat_map(|seed| [seed, growing_seed(seed)]).map(|seed| seed | STAGES) {
-        let report = simulate(seed, &options);
-        assert_eq!(report.failure, None, "seed {seed} (ROUNDTABLE_SEED={seed})");
-        assert!(report.counts.contains_key("staged transactions"), "{report:?}");
+    for seed in drawn.end..drawn.end + MAX_FORCED_RUNS {
+        let Some(scenario) = coverage.next_scenario(seed) else { break };
+        coverage.add(&run(&scenario));
     }
+    assert!(coverage.missing_pairs().is_empty(), "{coverage}");
 }
 
 #[test]
 #[ignore = "slow"]
 fn a_queue_loses_no_job() {
-    let options = Options { operations: 400, ..Options::default() };
-    for seed in seeds(2).map(|seed| (seed & !2) | 32) {
-        let report = simulate(seed, &options);
-        assert_eq!(report.failure, None, "seed {seed} (ROUNDTABLE_SEED={seed})");
+    for seed in seeds(2) {
+        let report = run(&only(&[Feature::Queue], seed));
         assert!(report.counts.get("pops") > Some(&10), "{report:?}");
-    }
-}
-
-#[test]
-#[ignore = "slow"]
-fn registered_keys_end_with_their_leases_and_mirrors_equal_the_swarm() {
-    let options = Options { operations: 400, ..Options::default() };
-    for seed in seeds(1).map(|seed| seed | REGISTRY) {
-        let report = simulate(seed, &options);
-        assert_eq!(report.failure, None, "seed {seed} (ROUNDTABLE_SEED={seed})");
-        // An upgrade may finish too late for any.
-        assert!(seed % 4 == 3 || report.counts["registrations lapsed"] > 0, "{report:?}");
-    }
-}
-
-#[test]
-#[ignore = "slow"]
-fn nothing_is_violated_with_links_on_need() {
-    let options = Options { operations: 400, ..Options::default() };
-    for seed in seeds(1).map(|seed| seed | LARGE_SWARM) {
-        let report = simulate(seed, &options);
-        assert_eq!(report.failure, None, "seed {seed} (ROUNDTABLE_SEED={seed})");
     }
 }
 
@@ -104,11 +86,11 @@ fn planted_faults_are_found() {
     let find_all = || {
         // A fault is planted on one thread.
         while let Some(mutation) = next() {
-            let mut seeds: Vec<u64> = seeds_for(mutation, 20).collect();
+            let mut seeds: Vec<u64> = (0..20).collect();
             seeds.sort_by_key(|seed| Some(*seed) != likely_finder(mutation));
             let finder = seeds.into_iter().find_map(|seed| {
                 plant(Some(mutation));
-                let report = simulate(seed, &Options::default());
+                let report = Scenario::for_finding(mutation, seed).simulate(&Options::default());
                 plant(None);
                 Some((seed, report.failure?.property))
             });
@@ -123,27 +105,11 @@ fn planted_faults_are_found() {
 }
 
 #[test]
-#[ignore = "slow"]
-fn nothing_is_violated_by_visitors_nor_in_a_swarm_of_two() {
-    let options = Options { operations: 400, ..Options::default() };
-    for (bits, count) in [(VISITED | FROM_LEVEL_TWO | 3, "visitors"), (PAIR, "stops")] {
-        for seed in seeds(1).map(|seed| seed | bits) {
-            let report = simulate(seed, &options);
-            assert_eq!(report.failure, None, "seed {seed} (ROUNDTABLE_SEED={seed})");
-            assert!(report.counts.contains_key(count), "{report:?}");
-        }
-    }
-}
-
-#[test]
 #[ignore = "long"]
 fn nothing_is_violated_by_removals_with_three_or_five_replicas() {
-    let options = Options { operations: 400, ..Options::default() };
-    let mut counts = std::collections::BTreeMap::new();
-    for seed in seeds(2).flat_map(|seed| [seed | OPERATED, seed | OPERATED | FIVE_REPLICAS]) {
-        let report = simulate(seed, &options);
-        assert_eq!(report.failure, None, "seed {seed} (ROUNDTABLE_SEED={seed})");
-        counts.extend(report.counts);
+    let mut removed = Vec::new();
+    for features in [&[Feature::Removals][..], &[Feature::Removals, Feature::FiveReplicas]] {
+        removed.extend(seeds(2).map(|seed| Feature::Removals.occurred_in(&run(&only(features, seed)))));
     }
-    assert!(counts.contains_key("removals"), "{counts:?}");
+    assert!(removed.contains(&true), "no node was removed");
 }

@@ -189,7 +189,7 @@ impl Simulation {
 fn a_cancelled_transaction_holds_up_no_other() {
     roundtable_core::mutation::finds(roundtable_core::mutation::Mutation::CancelKeepsLeases, || {
         for seed in roundtable_core::seeds::seeds(1) {
-            let result = Simulation::new(seed, &super::Options::default()).contention();
+            let result = Simulation::new(super::Scenario::of(seed), &super::Options::default()).contention();
             assert_eq!(result, Ok(()), "seed {seed} (ROUNDTABLE_SEED={seed})");
         }
     });

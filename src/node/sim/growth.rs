@@ -7,6 +7,7 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 
+use super::features::Feature;
 use super::invariants::{Violation, one_holder};
 use super::run::{CONVERGED, Failure, Simulation};
 use super::world::{Alarm, World};
@@ -14,9 +15,7 @@ use roundtable_core::id::PartitionId;
 use roundtable_core::ring::{Division, Growth, RingPosition, Span};
 use roundtable_core::wire::Member;
 
-/// Seeds with this bit begin with a quarter of their partitions, and grow.
-pub(super) const GROWS: u64 = 0b1_0000;
-/// The depth that they grow to.
+/// The depth that a swarm grows to.
 pub(super) const DEPTH: u8 = 2;
 /// The part of all refusals by which clients learn of a split.
 const LEARNED: f64 = 0.2;
@@ -105,7 +104,7 @@ impl Simulation {
         }
         self.world.learn_splits();
         let splits = self.world.split.len() as u64;
-        self.world.counts.insert("splits", splits);
+        self.world.counts.insert(Feature::Growth.evidence(), splits);
         Ok(())
     }
 }

@@ -10,6 +10,7 @@ use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
 use super::calls::{Ask, Done};
+use super::features::Feature;
 use super::invariants::Violation;
 use super::machine::Machine;
 use super::run::{CONVERGED, Failure, Simulation};
@@ -26,19 +27,14 @@ const PAUSE: Duration = Duration::from_secs(3);
 const MAX_ADDED: Duration = PAUSE.saturating_add(Duration::from_secs(2));
 /// What a power failure of all machines may add.
 const MAX_ADDED_WHILE_OFF: Duration = Duration::from_secs(2);
-/// One of so many seeds rests for minutes in the middle of its storm, and one of so many for hours.
-const RESTS_FOR_MINUTES: u64 = 15;
-const RESTS_FOR_HOURS: u64 = 401;
+/// The part of all rests that last for hours instead of minutes.
+const RESTS_FOR_HOURS: f64 = 0.04;
 
-/// For how long the clients of this run are paused in the middle of the storm, if they are.
-pub(super) fn rest(seed: u64, world: &mut World) -> Option<Duration> {
-    let minutes = match seed.wrapping_add(1) {
-        number if number.is_multiple_of(RESTS_FOR_HOURS) => (60, 180),
-        number if number.is_multiple_of(RESTS_FOR_MINUTES) => (1, 20),
-        _ => return None,
-    };
-    world.count("rests of minutes or hours");
-    Some(world.ms(minutes.0 * 60_000, minutes.1 * 60_000))
+/// Draws for how long the clients are paused in the middle of the storm.
+pub(super) fn rest(world: &mut World) -> Duration {
+    let minutes = if world.rng.random_bool(RESTS_FOR_HOURS) { (60, 180) } else { (1, 20) };
+    world.count(Feature::Rest.evidence());
+    world.ms(minutes.0 * 60_000, minutes.1 * 60_000)
 }
 
 /// Whether an alarm waits until a rest is over. Calls that have begun end by their deadline, and so do faults.

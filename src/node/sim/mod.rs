@@ -15,8 +15,9 @@
 //!
 //! - `world`: machines, network and one queue of events, with the faults as methods; `network`, `machine`, `disk`,
 //!   `clock`: its parts;
+//! - `features`: what only some runs have; `coverage`: which pairs of them have occurred;
 //! - `storm`: which faults strike when; `disaster`: loss of majorities, after all other checks; `upgrade`:
-//!   machines change their programs meanwhile, in every fourth run; `idle`: stretches without clients;
+//!   machines change their programs meanwhile; `idle`: stretches without clients;
 //! - `policy`: five replicas, and an operator who removes nodes;
 //! - `outages`: whole machines and zones stop, whenever the health report allows it; `unequal`: small machines beside large
 //!   ones; `visitors`: members without data come and go; `recoveries`: nodes return after a forced recovery;
@@ -32,9 +33,11 @@ mod checker;
 mod clients;
 pub(super) mod clock;
 mod contenders;
+mod coverage;
 mod disaster;
 pub(super) mod disk;
 mod engine;
+mod features;
 mod growth;
 mod idle;
 pub(super) mod invariants;
@@ -57,12 +60,12 @@ mod visitors;
 mod workers;
 pub(super) mod world;
 
-#[cfg(feature = "mutations")]
-pub use run::seeds_for;
-pub use run::{Failure, Options, Report, growing_seed, simulate};
-pub use {
-    policy::{FIVE_REPLICAS, OPERATED},
-    registry::REGISTRY,
-    run::{FROM_LEVEL_TWO, LARGE_SWARM, PAIR, STAGES},
-    visitors::VISITED,
+pub use coverage::Coverage;
+#[allow(deprecated, reason = "released items")]
+pub use features::seed_bits::{
+    FIVE_REPLICAS, FROM_LEVEL_TWO, LARGE_SWARM, OPERATED, PAIR, REGISTRY, STAGES, VISITED,
 };
+#[cfg(feature = "mutations")]
+pub use features::seeds_for;
+pub use features::{Feature, Scenario, UnknownFeature, growing_seed};
+pub use run::{Failure, Options, Report, simulate};

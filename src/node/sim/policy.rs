@@ -4,16 +4,13 @@
 
 use rand::seq::IteratorRandom;
 
+use super::features::Feature;
 use super::storm::Durability;
 use super::world::World;
 use roundtable_core::id::NodeId;
 use roundtable_core::ring::{PlacementPolicy, PolicyChange, ReplicaCount};
 use roundtable_core::wire::Member as _;
 
-/// Seeds with this bit create their swarms with five replicas.
-pub const FIVE_REPLICAS: u64 = 1 << 10;
-/// Seeds with these bits have the operator.
-pub const OPERATED: u64 = 1 << 7 | 1 << 5;
 /// The most removals in one run.
 const MAX_REMOVALS: u64 = 3;
 
@@ -40,12 +37,23 @@ impl World {
         let others = members.filter(|node| *node != asked && !policy.has_removed(*node));
         let away = others.clone().filter(|node| !links.contains_key(node)).choose(&mut self.rng);
         let Some(node) = away.or_else(|| others.choose(&mut self.rng)) else { return };
-        if self.counts.get("removals") < Some(&MAX_REMOVALS)
+        if self.counts.get(Feature::Removals.evidence()) < Some(&MAX_REMOVALS)
             && self.change_policy(asked, PolicyChange::Remove(node))
         {
-            self.count("removals");
+            self.count(Feature::Removals.evidence());
             let durable = durable.draw(self);
             self.start(durable, true);
+        }
+    }
+
+    /// Older programs create swarms with three replicas. Asks for five until a node has accepted that once.
+    pub(super) fn raise_replicas(&mut self, asked: NodeId) {
+        const RAISED: &str = "replicas raised after an upgrade";
+        if self.replicas == ReplicaCount::Five
+            && !self.counts.contains_key(RAISED)
+            && self.change_policy(asked, PolicyChange::Replicas(ReplicaCount::Five))
+        {
+            self.count(RAISED);
         }
     }
 

@@ -20,8 +20,6 @@ use roundtable_client::client::{Client, Error, Mirror};
 use roundtable_core::future::{ALL_AT_ONCE, try_join_all};
 use roundtable_core::id::Version;
 
-/// Seeds with these bits have a registry.
-pub const REGISTRY: u64 = 1 << 7 | 1 << 3;
 const SERVERS: usize = 4;
 const LEASE: Duration = Duration::from_secs(2);
 /// What changes of leaders and slow clocks may add to a lease, beside the time without a leader.

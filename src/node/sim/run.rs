@@ -1,7 +1,7 @@
 //! One run: nodes create a swarm, clients use it while faults strike, everything heals, and then the results are
 //! checked.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
@@ -12,22 +12,20 @@ use super::checker::locks::{fairness, violations};
 use super::checker::{Verdict, set, transactions};
 use super::clients::{Clients, ELEMENT};
 use super::contenders::{Contenders, LOCKS};
-use super::growth::{DEPTH, GROWS};
+use super::features::{Feature, Scenario};
+use super::growth::DEPTH;
 use super::invariants::available::{self, Available};
 use super::invariants::{
     Violation, leaders_known, no_removed_voter, nobody_suspected, replicas_agree, rings_agree,
     transactions_end, without_data,
 };
 use super::library::{FIRST_CALL, Library};
-use super::policy::{FIVE_REPLICAS, OPERATED};
-use super::registry::{self, REGISTRY};
 use super::storm::{Durability, Storm};
 use super::transactors::Transactors;
 use super::upgrade::FINISHED;
-use super::visitors::VISITED;
 use super::workers::Workers;
 use super::world::{Alarm, MAX_GAIN_PPM, Setting, StepOutcome, World};
-use super::{caches, engine, idle};
+use super::{caches, engine, idle, registry};
 use roundtable_client::net::UNUSED_AFTER;
 use roundtable_core::id::{PartitionId, SessionId};
 use roundtable_core::level::Level;
@@ -46,16 +44,6 @@ const LOOK: Duration = Duration::from_millis(250);
 const BACKS_UP: f64 = 0.5;
 /// The most time with faults, if the clients don't complete their operations.
 const LONGEST_STORM: Duration = Duration::from_secs(180);
-
-/// Seeds with these bits have so many nodes that they link on need, or soon will.
-pub const LARGE_SWARM: u64 = 0b100_0010;
-
-/// Seeds with this bit upgrade from level 2 instead of 1, if they upgrade.
-pub const FROM_LEVEL_TWO: u64 = 1 << 7;
-/// Seeds with this bit have transactions that take leases, and go in pieces.
-pub const STAGES: u64 = 1 << 7;
-/// Seeds with these bits begin with two durable nodes, which often stop.
-pub const PAIR: u64 = 1 << 9 | 1 << 2;
 
 /// The options of a run.
 #[derive(Debug, Clone)]
@@ -120,49 +108,36 @@ impl From<Violation> for Failure {
     }
 }
 
-/// Runs one seed.
-///
-/// A panic counts as a failure like any other, with its message on standard error.
+/// Runs one seed, with the features that it draws: see [`Scenario::simulate`].
 pub fn simulate(seed: u64, options: &Options) -> Report {
-    let run = AssertUnwindSafe(|| Simulation::new(seed, options).whole());
-    std::panic::catch_unwind(run).unwrap_or_else(|panic| {
-        let text = panic.downcast_ref::<String>().map(String::as_str);
-        let what = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic").to_owned();
-        Report {
-            seed,
-            failure: Some(Failure { property: "no panic".to_owned(), what, picture: None }),
-            operations: 0,
-            unknown: 0,
-            refused: 0,
-            sections: 0,
-            simulated: Duration::ZERO,
-            recovery: None,
-            convergence: None,
-            counts: BTreeMap::new(),
-            digest: 0,
-            trace: Vec::new(),
-        }
-    })
+    Scenario::of(seed).simulate(options)
 }
 
-/// The seed with this number among those whose swarm grows.
-pub fn growing_seed(number: u64) -> u64 {
-    (number / GROWS * 2 + 1) * GROWS + number % GROWS
-}
-
-/// The first seeds whose runs can find a planted fault.
-#[cfg(feature = "mutations")]
-pub fn seeds_for(mutation: roundtable_core::mutation::Mutation, count: u64) -> impl Iterator<Item = u64> {
-    use roundtable_core::mutation::Mutation;
-    let bits = match mutation {
-        Mutation::IdleCloseIsBreak => LARGE_SWARM,
-        Mutation::RegisteredKeyStays | Mutation::ListingMissesDeletes => REGISTRY,
-        // Any seed can, but only one in five does, and none of the first 20.
-        Mutation::ConditionsNotLocked => 1 << 6,
-        Mutation::WriteBehindSplit | Mutation::ChildCountsAnew | Mutation::LocksStayBehind => GROWS,
-        _ => 0,
-    };
-    (0..).filter(move |seed| seed & bits == bits).zip(0..count).map(|(seed, _)| seed)
+impl Scenario {
+    /// Runs the scenario.
+    ///
+    /// A panic counts as a failure like any other, with its message on standard error.
+    pub fn simulate(&self, options: &Options) -> Report {
+        let run = AssertUnwindSafe(|| Simulation::new(self.clone(), options).whole());
+        std::panic::catch_unwind(run).unwrap_or_else(|panic| {
+            let text = panic.downcast_ref::<String>().map(String::as_str);
+            let what = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic").to_owned();
+            Report {
+                seed: self.seed,
+                failure: Some(Failure { property: "no panic".to_owned(), what, picture: None }),
+                operations: 0,
+                unknown: 0,
+                refused: 0,
+                sections: 0,
+                simulated: Duration::ZERO,
+                recovery: None,
+                convergence: None,
+                counts: BTreeMap::new(),
+                digest: 0,
+                trace: Vec::new(),
+            }
+        })
+    }
 }
 
 /// Writes to and reads from every partition after the heal, until it serves.
@@ -178,7 +153,7 @@ struct Prober {
 }
 
 pub(super) struct Simulation {
-    seed: u64,
+    scenario: Scenario,
     options: Options,
     pub(super) world: World,
     pub(super) calls: Calls,
@@ -199,26 +174,26 @@ pub(super) struct Simulation {
 }
 
 impl Simulation {
-    pub(super) fn new(seed: u64, options: &Options) -> Self {
+    pub(super) fn new(scenario: Scenario, options: &Options) -> Self {
         let setting = Setting {
-            has_short_slices: seed & STAGES != 0,
+            has_short_slices: scenario.has(Feature::Stages),
             partitions: 8,
             replace_after: Duration::from_secs(30),
             gain_ppm: MAX_GAIN_PPM,
             linking_ms: (1, 10),
         };
-        let mut world = World::new(seed, setting);
+        let mut world = World::new(scenario.seed, setting);
         world.setting.partitions = if world.rng.random() { 8 } else { 16 };
         world.setting.replace_after = Duration::from_millis(world.rng.random_range(2_000..12_000));
         world.setting.gain_ppm = [0, 200, MAX_GAIN_PPM][world.rng.random_range(0..3)];
-        world.physical = if seed.is_multiple_of(2) { 1 } else { 4 };
-        if seed & FIVE_REPLICAS != 0 {
+        world.physical = if scenario.has(Feature::Machines) { 4 } else { 1 };
+        if scenario.has(Feature::FiveReplicas) {
             world.replicas = ReplicaCount::Five;
         }
         world.trace.is_full = options.full_digest || options.trace;
         world.trace.keeps_lines = options.trace;
         Self {
-            seed,
+            scenario,
             options: options.clone(),
             world,
             calls: Calls::default(),
@@ -250,7 +225,7 @@ impl Simulation {
             world.counts.extend(counts);
         }
         Report {
-            seed: self.seed,
+            seed: self.scenario.seed,
             failure,
             operations: clients.map_or(0, |clients| clients.completed)
                 + contenders.map_or(0, |contenders| contenders.completed),
@@ -278,15 +253,12 @@ impl Simulation {
             self.apart("caches", Self::caches_at_handovers)?;
             self.apart("contention", Self::contention)?;
         }
-        self.apart("unequal machines", |run| {
-            run.world.replicas = ReplicaCount::Three;
-            run.unequal_machines()
-        })
+        self.apart("unequal machines", Self::unequal_machines)
     }
 
     /// Runs a part in a swarm of its own, and takes over the counts that begin with its name.
     fn apart(&mut self, name: &str, part: fn(&mut Self) -> Result<(), Failure>) -> Result<(), Failure> {
-        let mut other = Self::new(self.seed, &self.options);
+        let mut other = Self::new(self.scenario.clone(), &self.options);
         let result = part(&mut other);
         self.world.counts.extend(other.world.counts.into_iter().filter(|(what, _)| what.starts_with(name)));
         self.world.trace.lines.append(&mut other.world.trace.lines);
@@ -295,17 +267,18 @@ impl Simulation {
 
     /// Creates the swarm: its first nodes start together.
     fn create(&mut self) -> Result<(), Failure> {
-        let grows = self.seed & GROWS != 0;
+        let grows = self.scenario.has(Feature::Growth);
         self.world.setting.partitions >>= if grows { DEPTH } else { 0 };
         let durable =
             [Durability::None, Durability::All, Durability::Some][self.world.rng.random_range(0..3)];
-        let is_pair = self.seed & PAIR == PAIR;
+        let is_pair = self.scenario.has(Feature::TwoNodes);
         let durable = if self.upgrades() || is_pair { Durability::All } else { durable };
         if self.upgrades() {
-            self.world.released = if self.seed & FROM_LEVEL_TWO == 0 { Level::ONE } else { Level::TWO };
+            self.world.released =
+                if self.scenario.has(Feature::UpgradeFromOne) { Level::ONE } else { Level::TWO };
             self.world.program = self.world.released;
         }
-        let is_large = self.seed & LARGE_SWARM == LARGE_SWARM && !is_pair;
+        let is_large = self.scenario.has(Feature::LargeSwarm);
         let count = self.world.rng.random_range(if is_large { 16..=24 } else { 3..=6 });
         let count = if is_pair { 2 } else { count + self.world.replicas.get() - ReplicaCount::Three.get() };
         for _ in 0..count {
@@ -318,22 +291,23 @@ impl Simulation {
         if is_large {
             self.run_for(2 * UNUSED_AFTER)?;
             nobody_suspected::check(&self.world)?;
+            self.world.count(Feature::LargeSwarm.evidence());
         }
         self.age_keys()?;
         let nodes = self.world.up();
         let think_ms = self.world.rng.random_range(20..80);
         self.clients = Some(Clients::new(&mut self.world, &nodes, think_ms));
         self.contenders = Some(Contenders::new(&mut self.world, &nodes));
-        self.transactors = Some(Transactors::new(&mut self.world, &nodes, self.seed & STAGES != 0));
-        // Half of all seeds have a queue.
-        self.workers = (self.seed & 32 != 0).then(|| Workers::new(&mut self.world, &nodes));
-        if self.seed & REGISTRY == REGISTRY {
-            self.start_program("registrations lapsed", registry::run);
+        self.transactors =
+            Some(Transactors::new(&mut self.world, &nodes, self.scenario.has(Feature::Stages)));
+        self.workers = self.scenario.has(Feature::Queue).then(|| Workers::new(&mut self.world, &nodes));
+        if self.scenario.has(Feature::Registry) {
+            self.start_program(Feature::Registry.evidence(), registry::run);
         }
         // The faults that these programs find have their own tests, so a search for another fault skips them.
         if !is_searching() {
             self.start_program("cached reads", caches::read_and_write);
-            if self.seed & STAGES != 0 {
+            if self.scenario.has(Feature::Stages) {
                 self.start_program("transfers by the engine", engine::transfer_in_storm);
             }
         }
@@ -345,10 +319,10 @@ impl Simulation {
         if is_pair {
             storm.stop_often();
         }
-        if self.seed & OPERATED == OPERATED {
+        if self.scenario.has(Feature::Removals) {
             storm.operate(&self.world);
         }
-        if self.seed & VISITED != 0 {
+        if self.scenario.has(Feature::Visitors) {
             self.world.alarm(Duration::ZERO, Alarm::Visit);
         }
         if self.upgrades() {
@@ -372,12 +346,13 @@ impl Simulation {
 
     /// Whether the swarm begins with the old program.
     fn upgrades(&self) -> bool {
-        self.seed % 4 == 3
+        self.scenario.has(Feature::UpgradeFromOne) || self.scenario.has(Feature::UpgradeFromTwo)
     }
 
     fn storm(&mut self) -> Result<(), Failure> {
         let mut began = self.world.now;
-        if let Some(rest) = idle::rest(self.seed, &mut self.world) {
+        if self.scenario.has(Feature::Rest) {
+            let rest = idle::rest(&mut self.world);
             let before = self.world.ms(3_000, 10_000);
             self.run_for(before)?;
             self.world.end_visits();
@@ -394,11 +369,29 @@ impl Simulation {
         };
         while !is_enough(self) {
             self.run_for(LOOK)?;
+            self.note_features();
             if self.world.rng.random_bool(BACKS_UP) {
                 self.back_up()?;
             }
         }
         Ok(())
+    }
+
+    /// Counts the features that show in the state of the swarm.
+    fn note_features(&mut self) {
+        let world = &mut self.world;
+        let machines: BTreeSet<_> = world.up().iter().map(|node| world.machines[node].spot.machine).collect();
+        if machines.len() > 1 {
+            world.counts.insert(Feature::Machines.evidence(), 1);
+        }
+        if world.policy().replicas() == ReplicaCount::Five {
+            world.counts.insert(Feature::FiveReplicas.evidence(), 1);
+        }
+        if self.scenario.has(Feature::TwoNodes)
+            && let Some(stops) = world.counts.get("stops").copied()
+        {
+            world.counts.insert(Feature::TwoNodes.evidence(), stops);
+        }
     }
 
     /// Heals everything; the clients continue for a while.

@@ -1,15 +1,21 @@
 //! Short runs of the simulator, and of its parts. The slow runs are in `tests/it/simulated.rs`.
 
-use super::{Options, simulate};
+use super::run::Simulation;
+use super::{Feature, Options, Scenario};
 use roundtable_core::seeds::seeds;
+
+/// A scenario without the features that take long in a build without optimisation.
+fn quick(seed: u64) -> Scenario {
+    Scenario::of(seed).without(&[Feature::LargeSwarm, Feature::Visitors, Feature::Stages, Feature::Rest])
+}
 
 #[test]
 fn nothing_is_violated() {
     let mut backups = 0;
     let options = Options { operations: 400, ..Options::default() };
-    for seed in seeds(2) {
-        let report = simulate(seed, &options);
-        assert_eq!(report.failure, None, "seed {seed} (ROUNDTABLE_SEED={seed})");
+    for scenario in seeds(2).map(quick) {
+        let report = scenario.simulate(&options);
+        assert_eq!(report.failure, None, "{}", scenario.replay_command(&options));
         assert!(report.operations >= 400, "{report:?}");
         assert!(report.counts["cached reads"] > 0, "{report:?}");
         backups += report.counts.get("backups of one moment").unwrap_or(&0);
@@ -20,10 +26,10 @@ fn nothing_is_violated() {
 #[test]
 fn nothing_is_violated_during_an_upgrade() {
     let options = Options { operations: 400, ..Options::default() };
-    for seed in seeds(1).map(|seed| seed | 3) {
-        let report = simulate(seed, &options);
-        assert_eq!(report.failure, None, "seed {seed} (ROUNDTABLE_SEED={seed})");
-        assert!(report.counts.contains_key("programs replaced"), "{report:?}");
+    for scenario in seeds(1).map(|seed| quick(seed).with(&[Feature::UpgradeFromOne])) {
+        let report = scenario.simulate(&options);
+        assert_eq!(report.failure, None, "{}", scenario.replay_command(&options));
+        assert!(Feature::UpgradeFromOne.occurred_in(&report), "{report:?}");
     }
 }
 
@@ -31,7 +37,7 @@ fn nothing_is_violated_during_an_upgrade() {
 #[ignore = "slow"]
 fn whatever_the_health_report_allows_to_stop_stops_nothing_else() {
     for seed in seeds(6) {
-        let result = super::run::Simulation::new(seed, &Options::default()).outages();
+        let result = Simulation::new(Scenario::of(seed), &Options::default()).outages();
         assert_eq!(result, Ok(()), "seed {seed} (ROUNDTABLE_SEED={seed})");
     }
 }
@@ -40,7 +46,7 @@ fn whatever_the_health_report_allows_to_stop_stops_nothing_else() {
 fn small_machines_stay_within_their_memory() {
     roundtable_core::mutation::finds(roundtable_core::mutation::Mutation::ReplicaIgnoresRoom, || {
         for seed in seeds(2) {
-            let result = super::run::Simulation::new(seed, &Options::default()).unequal_machines();
+            let result = Simulation::new(Scenario::of(seed), &Options::default()).unequal_machines();
             assert_eq!(result, Ok(()), "seed {seed} (ROUNDTABLE_SEED={seed})");
         }
     });
@@ -52,7 +58,8 @@ fn a_recovered_generation_wins_over_the_children_of_the_earlier_one() {
     finds(Mutation::OldChildrenStay, || {
         // About one seed in three finds it.
         for seed in if planted(Mutation::OldChildrenStay) { 0..20 } else { seeds(2) } {
-            let result = super::run::Simulation::new(seed, &Options::default()).recoveries();
+            let scenario = Scenario::of(seed).without(&[Feature::FiveReplicas]);
+            let result = Simulation::new(scenario, &Options::default()).recoveries();
             assert_eq!(result, Ok(()), "seed {seed} (ROUNDTABLE_SEED={seed})");
         }
     });

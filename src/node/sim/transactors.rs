@@ -15,6 +15,7 @@ use rand::seq::IteratorRandom as _;
 
 use super::calls::{Ask, Calls, Done, turn_of};
 use super::checker::transactions::{Name, Seen};
+use super::features::Feature;
 use super::world::{Alarm, World};
 use roundtable_client::client::{Coordinator, Next, Parts};
 use roundtable_core::id::{NodeId, PartitionId, SessionId, Version};
@@ -331,6 +332,9 @@ impl Transactors {
             Step::Commit(coordinator) => {
                 self.ended(world, index, reply.as_ref());
                 match reply {
+                    Some(Transacted::Committed { .. }) if coordinator.is_staged() => {
+                        world.count(Feature::Stages.evidence());
+                    }
                     Some(Transacted::Committed { .. }) => {}
                     Some(refusal) => {
                         self.release(world, calls, index, &coordinator);

@@ -15,6 +15,7 @@ use super::machine::{Machine, Size};
 use super::run::{CONVERGED, Failure, Simulation};
 use crate::core::Core;
 use roundtable_core::id::{NodeId, PartitionId, SessionId};
+use roundtable_core::ring::ReplicaCount;
 use roundtable_core::state_machine::{Operation, Origin};
 use roundtable_core::wire::Member as _;
 
@@ -31,6 +32,7 @@ const ROUNDS: usize = 3;
 impl Simulation {
     pub(super) fn unequal_machines(&mut self) -> Result<(), Failure> {
         (self.world.setting.partitions, self.world.physical) = (PARTITIONS, 1);
+        self.world.replicas = ReplicaCount::Three;
         let large = Size { weight: 4, ..Size::default() };
         for _ in 0..self.world.rng.random_range(3..=4) {
             self.start_sized(large, false);

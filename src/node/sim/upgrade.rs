@@ -6,6 +6,7 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 
+use super::features::Feature;
 use super::invariants::Violation;
 use super::world::{Alarm, World};
 use crate::core::Core;
@@ -21,6 +22,7 @@ impl World {
         let mut nodes = self.up();
         nodes.retain(|node| !self.machines[node].is_paused && !self.machines[node].is_leaving);
         let Some(node) = nodes.choose(&mut self.rng).copied() else { return };
+        self.raise_replicas(node);
         let all_are_new = self.older().is_empty();
         if all_are_new && self.machines[&node].core.as_ref().is_some_and(|core| core.level() < Level::LATEST)
         {
@@ -36,7 +38,10 @@ impl World {
             self.count("programs put back");
             self.replace(node, self.released);
         } else if let Some(older) = self.older().into_iter().find(|node| nodes.contains(node)) {
-            self.count("programs replaced");
+            let is_from_one = self.released == Level::ONE;
+            self.count(
+                if is_from_one { Feature::UpgradeFromOne } else { Feature::UpgradeFromTwo }.evidence(),
+            );
             self.replace(older, Level::LATEST);
         }
     }

@@ -3,14 +3,13 @@
 use rand::RngExt;
 use rand::seq::IteratorRandom;
 
+use super::features::Feature;
 use super::machine::{Machine, Size};
 use super::world::{Alarm, World};
 use crate::core::{Core, TakesData};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 
-/// Seeds with this bit have visitors during the storm.
-pub const VISITED: u64 = 1 << 8;
 /// The most that are up at once: enough to turn a small swarm into one that links on need.
 const MAX_VISITORS: usize = 14;
 
@@ -18,7 +17,7 @@ impl World {
     /// Starts a node in memory with the latest program. Beside members on disks it finds out by itself that it should
     /// hold no data; otherwise it is told.
     pub(crate) fn start_visitor(&mut self) -> NodeId {
-        self.count("visitors");
+        self.count(Feature::Visitors.evidence());
         let is_on_disks = self.machines.values().all(|it| it.is_visitor || it.is_durable());
         let size =
             Size { weight: u32::from(is_on_disks), takes_data: TakesData::UnlessOnDisks, ..Size::default() };

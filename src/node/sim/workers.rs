@@ -8,6 +8,7 @@ use rand::RngExt;
 use super::calls::{Ask, Calls, Done};
 use super::checker::queue::History;
 use super::checker::set::Added;
+use super::features::Feature;
 use super::world::{Alarm, World};
 use roundtable_core::id::{NodeId, SessionId};
 use roundtable_core::state_machine::collection::Action;
@@ -124,7 +125,11 @@ impl Workers {
             }
             (Doing::Pop, Done::Reply(Reply::Edited(taken))) => {
                 world.count("pops");
-                self.history.pops.push((time, jobs(&taken).pop()));
+                let job = jobs(&taken).pop();
+                if job.is_some() {
+                    world.count(Feature::Queue.evidence());
+                }
+                self.history.pops.push((time, job));
             }
             (Doing::Pop, Done::Unknown) => self.history.unknown_pops += 1,
             _ => {}

@@ -143,7 +143,8 @@ impl Coordinator {
     }
 
     /// Whether the parts go in pieces.
-    pub(crate) fn is_staged(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_staged(&self) -> bool {
         self.at_home.is_none()
     }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::super::features::{Feature, Scenario};
 use super::super::run::{Failure, Options, Simulation};
 use super::handovers::Handover;
 use roundtable_core::mutation::{Mutation, plant};
@@ -9,7 +10,7 @@ use roundtable_core::mutation::{Mutation, plant};
 /// Without a fault, nothing is violated. With each of these, some seed has a stale read.
 fn cause_stale_reads(mutations: &[Mutation], part: impl Fn(&mut Simulation) -> Result<(), Failure>) {
     let failure = |seed| {
-        let mut run = Simulation::new(seed, &Options::default());
+        let mut run = Simulation::new(Scenario::of(seed).without(&Feature::ALL), &Options::default());
         run.create_small().and_then(|()| part(&mut run)).err()
     };
     assert_eq!(failure(0), None);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use super::super::features::{Feature, Scenario};
 use super::super::library::TICK;
 use super::super::network::LinkConditions;
 use super::super::run::{Options, Simulation};
@@ -14,7 +15,7 @@ use roundtable_core::sync::lock;
 
 /// A swarm with exact clocks in which a round trip takes 2 ms, the link of a reader, and a writer.
 fn steady_swarm() -> (Simulation, ReaderLink, Client) {
-    let mut run = Simulation::new(0, &Options::default());
+    let mut run = Simulation::new(Scenario::of(0).without(&Feature::ALL), &Options::default());
     run.world.setting.gain_ppm = 0;
     run.world.network.conditions = LinkConditions { latency_us: (1000, 1000), ..LinkConditions::fair() };
     run.create_small().unwrap();
