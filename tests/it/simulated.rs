@@ -105,7 +105,7 @@ fn planted_faults_are_found() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn nothing_is_violated_by_removals_with_three_or_five_replicas() {
     let mut removed = Vec::new();
     for features in [&[Feature::Removals][..], &[Feature::Removals, Feature::FiveReplicas]] {

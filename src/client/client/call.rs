@@ -704,6 +704,30 @@ impl<'a> Call<'a> {
     }
 }
 
+/// For the simulator, which scripts the steps of transactions and backups.
+#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)]
+impl Client {
+    /// Writes to the given partition, as the lease holder with the number `turn`.
+    pub async fn write_at(
+        &self,
+        place: PartitionRef,
+        turn: u32,
+        operation: Operation,
+    ) -> Result<Reply, Error> {
+        let client = self.with(|options| options.turn = turn);
+        if !operation.is_idempotent() {
+            return client.write_within(place, operation).await;
+        }
+        Call::new(&client, Action::Commit { place, operation }).run().await?.reply()
+    }
+
+    /// Waits for a change in the given partition. `None`: there was none until the deadline.
+    pub async fn wait_at(&self, place: PartitionRef, watch: Watch) -> Result<Option<Answer>, Error> {
+        Ok(Call::new(self, Action::WaitAt { place, watch }).run().await?.answer().ok())
+    }
+}
+
 /// Sends one node, which need not be linked yet, a request that can safely be repeated. `to` is `None`: the client's
 /// own node, or any linked one.
 pub(super) async fn ask<R, A: Listed>(

@@ -18,7 +18,7 @@ use roundtable_core::wire::SwarmView;
 #[doc(hidden)]
 pub struct PartitionRef {
     pub swarm: SwarmId,
-    pub(crate) span: Span,
+    pub span: Span,
 }
 
 impl PartitionRef {

@@ -38,7 +38,7 @@ impl Simulation {
     /// Tries a backup; faults may prevent it.
     pub(super) fn back_up(&mut self) -> Result<(), Failure> {
         let (began, division) = (Duration::from_micros(self.world.now.as_micros()), self.world.division());
-        let recorder = self.clients.as_ref().map(|clients| clients.recorder.clone()).unwrap_or_default();
+        let recorder = self.clients.recorder.clone();
         recorder.set_time(began);
         let single = REGISTERS.iter().chain(&SWAPPED).chain(&COUNTERS);
         let reads: Vec<_> =
@@ -123,12 +123,7 @@ impl Simulation {
     ) -> Result<Vec<Option<PartitionMark>>, Failure> {
         let mut calls = Vec::new();
         for Fetched { span, .. } in fetched {
-            let call = self.calls.begin_in(
-                &mut self.world,
-                *span,
-                Ask::Wait(watch.clone(), Duration::from_secs(1)),
-                None,
-            );
+            let call = self.calls.begin_in(*span, Ask::Wait(watch.clone(), Duration::from_secs(1)), None);
             self.asked.insert(call, None);
             calls.push(call);
             let pause = self.world.ms(0, pause_ms);
@@ -174,7 +169,7 @@ impl Simulation {
         let pause = self.world.ms(0, 10);
         self.run_for(pause)?;
         let query = Query::Log { reader: 1, after, keep: true };
-        let call = self.calls.begin_in(&mut self.world, partition, Ask::Read(query), None);
+        let call = self.calls.begin_in(partition, Ask::Read(query), None);
         Ok(match self.wait_for(&[call])?.pop() {
             Some(Done::Answer(Answer::Log(page))) => page,
             _ => None,

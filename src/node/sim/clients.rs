@@ -1,33 +1,43 @@
-//! Clients of the store: each runs one operation at a time and remembers the answers.
+//! Users of keys, with the real client: each runs one operation at a time and remembers the answers.
 //!
 //! Kinds of keys: registers (put, get, delete), swapped ones (compare-and-swap, get), counters (increment, get),
 //! brief ones (put with a time to live, get), and a set, whose elements are separate keys, spread over all
 //! partitions.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use rand::RngExt;
+use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
+use rand::{RngExt as _, SeedableRng as _};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
-use super::calls::{Ask, Calls, Done};
 use super::checker::set::Added;
-use super::checker::{Op, Pending, Recorder, Ret};
-use super::world::{Alarm, MAX_GAIN_PPM, World};
-use roundtable_client::client::Error;
-use roundtable_core::id::{NodeId, PartitionId, SessionId, Version};
-use roundtable_core::ring::RingPosition;
-use roundtable_core::state_machine::{Answer, Operation, Origin, Query, Reply};
+use super::checker::{Op, Recorder, Ret};
+use super::library::Seen;
+use super::rpc::{Position, SimulatedRpc};
+use super::world::MAX_GAIN_PPM;
+use roundtable_client::client::{Client, Error};
+use roundtable_core::future::{ALL_AT_ONCE, join_all};
+use roundtable_core::id::{NodeId, Version};
+use roundtable_core::sync::lock;
+use roundtable_core::time::Timestamp;
 
 /// Number of clients that read and write.
-const CLIENTS: usize = 8;
-/// So many of them run a program of level 1.
-const OLDER: usize = 3;
+const CLIENTS: u32 = 8;
+/// So many of them have links of level 1.
+const OLDER: u32 = 3;
 /// Number of clients that only read, each time beside another node. If a leader was cut off lately, that is most
 /// often the one: it must not answer with old data.
-const READERS: usize = 4;
+const READERS: u32 = 4;
 /// How often a reader is beside that leader then, and another client writes the key that it led.
 const DRAWN_TO_DEPOSED: f64 = 0.7;
+/// A client's next name in the history is this much higher: client 3 becomes 1003.
+const NAME_STEP: u32 = 1000;
+/// How often a client first asks any node instead of the leader, so that nodes have requests to forward.
+const DETOURS: f64 = 0.1;
 pub(super) const REGISTERS: [&str; 4] = ["r0", "r1", "r2", "r3"];
 pub(super) const SWAPPED: [&str; 2] = ["s0", "s1"];
 pub(super) const COUNTERS: [&str; 3] = ["n0", "n1", "n2"];
@@ -35,249 +45,175 @@ const BRIEF: [&str; 2] = ["b0", "b1"];
 /// The prefix of every element of the set.
 pub(super) const ELEMENT: &str = "e.";
 
-#[derive(Debug)]
-enum Doing {
-    Key { pending: Pending, key: String, reads: bool },
-    Element(Vec<u8>),
-}
-
-#[derive(Debug)]
-struct Client {
-    session: SessionId,
-    /// The number of its next write, by partition.
-    sequences: BTreeMap<PartitionId, u64>,
-    /// Its name in the history; it takes a new one after each unknown outcome.
-    name: u32,
-    anchor: Option<NodeId>,
-    doing: Option<Doing>,
-    /// For compare-and-swap: the last version that it saw of each key.
-    seen: BTreeMap<String, Option<Version>>,
-}
-
-/// All clients, and their history.
-#[derive(Debug)]
+/// What all clients saw. Clones share it.
+#[derive(Debug, Clone, Default)]
 pub(super) struct Clients {
-    all: Vec<Client>,
-    /// The client of each call.
-    by_call: BTreeMap<u64, usize>,
     pub(super) recorder: Recorder,
+    pub(super) results: Arc<Mutex<Results>>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Results {
     pub(super) elements: BTreeMap<Vec<u8>, Added>,
-    /// Makes values unique.
-    number: u64,
-    names: u32,
-    /// The longest pause between two operations, in milliseconds.
-    think_ms: u64,
-    is_closing: bool,
+    /// The number of operations so far, which makes values unique.
+    begun: u64,
     pub(super) completed: u64,
     pub(super) unknown: u64,
     pub(super) failed: u64,
 }
 
 impl Clients {
-    /// Some clients run beside a node and share its fate when the network is cut; others reach every node that is up.
-    pub(super) fn new(world: &mut World, nodes: &[NodeId], think_ms: u64) -> Self {
-        let mut all = Vec::new();
-        for number in 0..CLIENTS + READERS {
-            let anchor = if number % 2 == 0 { nodes.choose(&mut world.rng).copied() } else { None };
-            all.push(Client {
-                session: SessionId(world.rng.random()),
-                sequences: BTreeMap::new(),
-                name: u32::try_from(number).unwrap_or(u32::MAX),
+    /// Runs all clients; every second one beside one of `nodes`. Returns how many of their operations were answered.
+    pub(super) async fn run(
+        self,
+        nodes: Vec<NodeId>,
+        rpc: SimulatedRpc,
+        mut rng: StdRng,
+        closing: CancellationToken,
+    ) -> Seen {
+        let think_ms = rng.random_range(20..80);
+        let user = |index| {
+            let anchor = nodes.choose(&mut rng).copied().filter(|_| index % 2 == 0);
+            let rpc = if index < OLDER { rpc.beside(anchor).older() } else { rpc.beside(anchor) };
+            let user = User {
+                all: self.clone(),
+                client: rpc.client(&mut rng).0,
+                rpc,
+                rng: StdRng::from_rng(&mut rng),
+                only_reads: index >= CLIENTS,
                 anchor,
-                doing: None,
+                name: index,
                 seen: BTreeMap::new(),
-            });
-            world.alarm(Duration::from_millis(number as u64), Alarm::Client(number));
-        }
-        Self {
-            all,
-            by_call: BTreeMap::new(),
-            recorder: Recorder::default(),
-            elements: BTreeMap::new(),
-            number: 0,
-            names: 1000,
-            think_ms,
-            is_closing: false,
-            completed: 0,
-            unknown: 0,
-            failed: 0,
-        }
-    }
-
-    /// Lets clients start no more operations.
-    pub(super) fn close(&mut self) {
-        self.is_closing = true;
-    }
-
-    pub(super) fn owns(&self, call: u64) -> bool {
-        self.by_call.contains_key(&call)
-    }
-
-    /// A client starts its next operation.
-    pub(super) fn act(&mut self, world: &mut World, calls: &mut Calls, index: usize) {
-        if self.is_closing {
-            return;
-        }
-        self.recorder.set_time(Duration::from_micros(world.now.as_micros()));
-        self.number += 1;
-        let number = self.number;
-        let drawn = world.deposed.filter(|_| world.rng.random_bool(DRAWN_TO_DEPOSED));
-        let (key, op, operation) = self.draw(world, index, number, drawn.map(|(_, led)| led));
-        let client = &mut self.all[index];
-        if index >= CLIENTS {
-            let somewhere = world.up().choose(&mut world.rng).copied();
-            client.anchor = drawn.map(|(leader, _)| leader).or(somewhere);
-        }
-        let is_older = index < OLDER;
-        let in_view = world.division().holding(RingPosition::of_key(key.as_bytes()));
-        let partition = if is_older { in_view.number() } else { world.partition_of(key.as_bytes()) };
-        let ask = match operation {
-            Some(operation) => {
-                let next = client.sequences.entry(partition).or_default();
-                let sequence = *next;
-                *next += 1;
-                let origin = Origin { session: client.session, sequence, settled_below: sequence };
-                Ask::Write(operation, origin)
-            }
-            None => Ask::Read(Query::Get { key: key.clone().into_bytes() }),
+            };
+            user.run(think_ms, closing.clone())
         };
-        client.doing = Some(match op {
-            Some(op) => {
-                let reads = op == Op::Get;
-                Doing::Key { pending: self.recorder.invoke(client.name, key.as_bytes(), op), key, reads }
-            }
-            None => Doing::Element(key.into_bytes()),
-        });
-        let call = if index >= CLIENTS {
-            calls.begin_beside(world, partition, ask, client.anchor)
-        } else if is_older {
-            calls.begin_older(world, in_view, ask, client.anchor)
-        } else {
-            calls.begin(world, partition, ask, client.anchor)
-        };
-        self.by_call.insert(call, index);
+        join_all(ALL_AT_ONCE, (0..CLIENTS + READERS).map(user)).await;
+        Ok(self.completed())
     }
 
-    /// The key, the operation for the history (`None` for an element), and the write (`None` for a read).
-    fn draw(
-        &mut self,
-        world: &mut World,
-        index: usize,
-        number: u64,
-        led: Option<&str>,
-    ) -> (String, Option<Op>, Option<Operation>) {
-        let rng = &mut world.rng;
-        let value = number.to_string().into_bytes();
-        let mut pick = |keys: &[&str]| keys.choose(rng).copied().unwrap_or_default().to_owned();
-        let (register, swapped, counter, brief) =
-            (pick(&REGISTERS), pick(&SWAPPED), pick(&COUNTERS), pick(&BRIEF));
-        let bytes = |key: &str| key.as_bytes().to_vec();
-        let register = led.map_or(register, str::to_owned);
-        if index >= CLIENTS {
-            return (register, Some(Op::Get), None);
-        }
-        if led.is_some() {
-            let operation = Operation::Put { key: bytes(&register), value: value.clone(), ttl_ms: None };
-            return (register, Some(Op::Put(value)), Some(operation));
-        }
-        match rng.random_range(0..100) {
-            0..14 => (register, Some(Op::Get), None),
-            14..26 => {
-                let operation = Operation::Put { key: bytes(&register), value: value.clone(), ttl_ms: None };
-                (register, Some(Op::Put(value)), Some(operation))
-            }
-            26..30 => {
-                let operation = Operation::Delete { key: bytes(&register) };
-                (register, Some(Op::Delete), Some(operation))
-            }
-            30..36 => (swapped, Some(Op::Get), None),
-            36..46 => {
-                let expected = self.all[index].seen.get(&swapped).copied().flatten();
-                let key = bytes(&swapped);
-                let operation =
-                    Operation::CompareAndSwap { key, expected, value: value.clone(), ttl_ms: None };
-                (swapped, Some(Op::Swap(expected, value)), Some(operation))
-            }
-            46..62 => {
-                let by = rng.random_range(1..1000);
-                let operation = Operation::Increment { key: bytes(&counter), by };
-                (counter, Some(Op::Increment(by)), Some(operation))
-            }
-            62..68 => (counter, Some(Op::Get), None),
-            68..76 => (brief, Some(Op::Get), None),
-            76..84 => {
-                let ttl_ms = rng.random_range(200..1500);
-                let operation =
-                    Operation::Put { key: bytes(&brief), value: value.clone(), ttl_ms: Some(ttl_ms) };
-                (brief, Some(Op::PutFor(value, least_life(ttl_ms))), Some(operation))
-            }
-            _ => {
-                let key = format!("{ELEMENT}{number}");
-                let operation = Operation::Put { key: bytes(&key), value, ttl_ms: None };
-                (key, None, Some(operation))
-            }
-        }
+    /// The number of operations that were answered.
+    pub(super) fn completed(&self) -> u64 {
+        lock(&self.results).completed
     }
 
-    /// Handles the result of a client's call.
-    pub(super) fn done(&mut self, world: &mut World, call: u64, done: Done) {
-        let Some(index) = self.by_call.remove(&call) else { return };
-        self.recorder.set_time(Duration::from_micros(world.now.as_micros()));
-        let result = result_of(done);
-        match &result {
-            Ok(_) => self.completed += 1,
-            Err(Error::Unknown) => self.unknown += 1,
-            Err(_) => self.failed += 1,
+    fn count<T>(&self, result: &Result<T, Error>) {
+        let mut results = lock(&self.results);
+        match result {
+            Ok(_) | Err(Error::Conflict { .. }) => results.completed += 1,
+            Err(Error::Unknown) => results.unknown += 1,
+            Err(_) => results.failed += 1,
         }
-        let client = &mut self.all[index];
-        match client.doing.take() {
-            Some(Doing::Key { pending, key, reads }) => {
-                match &result {
-                    Ok(Ret::Entry(entry)) => {
-                        client.seen.insert(key, entry.as_ref().map(|(_, version)| *version));
-                    }
-                    Ok(Ret::Written(version)) => drop(client.seen.insert(key, Some(*version))),
-                    Ok(Ret::Conflict(version)) => drop(client.seen.insert(key, *version)),
-                    _ => {}
-                }
-                if matches!(result, Err(Error::Unknown)) {
-                    self.names += 1;
-                    client.name = self.names;
-                }
-                // A read without an answer had no effect.
-                pending.settle(if reads { result.map_err(|_| Error::NoQuorum) } else { result });
-            }
-            Some(Doing::Element(element)) => {
-                let added = match result {
-                    Ok(_) => Added::Surely,
-                    Err(Error::Unknown) => Added::Perhaps,
-                    Err(_) => Added::Never,
-                };
-                self.elements.insert(element, added);
-            }
-            None => {}
-        }
-        let think = world.ms(1, self.think_ms);
-        world.alarm(think, Alarm::Client(index));
     }
 }
 
-/// The result that the client library would return.
-fn result_of(done: Done) -> Result<Ret, Error> {
-    Ok(match done {
-        Done::Reply(Reply::Written { version }) => Ret::Written(version),
-        Done::Reply(Reply::Deleted { existed }) => Ret::Deleted(existed),
-        Done::Reply(Reply::Incremented { value, .. }) => Ret::Sum(value),
-        Done::Reply(Reply::Conflict { version }) => Ret::Conflict(version),
-        Done::Answer(Answer::Entry(entry)) => Ret::Entry(entry.map(|entry| (entry.value, entry.version))),
-        Done::Unknown => return Err(Error::Unknown),
-        _ => return Err(Error::NoQuorum),
-    })
+struct User {
+    all: Clients,
+    client: Client,
+    rpc: SimulatedRpc,
+    rng: StdRng,
+    only_reads: bool,
+    anchor: Option<NodeId>,
+    /// Its name in the history; it takes a new one after each unknown outcome.
+    name: u32,
+    /// For compare-and-swap: the last version that it saw of each key.
+    seen: BTreeMap<&'static str, Option<Version>>,
+}
+
+impl User {
+    /// `think_ms` is the longest pause between two operations.
+    async fn run(mut self, think_ms: u64, closing: CancellationToken) {
+        while !closing.is_cancelled() {
+            self.act().await;
+            sleep(Duration::from_millis(self.rng.random_range(1..=think_ms))).await;
+        }
+    }
+
+    async fn act(&mut self) {
+        let number = {
+            let mut results = lock(&self.all.results);
+            results.begun += 1;
+            results.begun
+        };
+        let value = number.to_string().into_bytes();
+        let deposed = self.rpc.deposed().filter(|_| self.rng.random_bool(DRAWN_TO_DEPOSED));
+        let somewhere = self.rpc.nodes().choose(&mut self.rng).copied();
+        let [register, swapped, counter, brief] = [&REGISTERS[..], &SWAPPED, &COUNTERS, &BRIEF]
+            .map(|keys| keys.choose(&mut self.rng).copied().unwrap_or_default());
+        if self.only_reads {
+            let (node, key) = deposed.map_or((somewhere, register), |(leader, led)| (Some(leader), led));
+            self.rpc.move_to(Position { anchor: node, first: node });
+            return self.record(key, Op::Get).await;
+        }
+        let first = somewhere.filter(|_| self.rng.random_bool(DETOURS));
+        self.rpc.move_to(Position { anchor: self.anchor, first });
+        if let Some((_, led)) = deposed {
+            return self.record(led, Op::Put(value)).await;
+        }
+        let (key, op) = match self.rng.random_range(0..100) {
+            0..14 => (register, Op::Get),
+            14..26 => (register, Op::Put(value)),
+            26..30 => (register, Op::Delete),
+            30..36 => (swapped, Op::Get),
+            36..46 => (swapped, Op::Swap(self.seen.get(swapped).copied().flatten(), value)),
+            46..62 => (counter, Op::Increment(self.rng.random_range(1..1000))),
+            62..68 => (counter, Op::Get),
+            68..76 => (brief, Op::Get),
+            76..84 => (brief, Op::PutFor(value, Duration::from_millis(self.rng.random_range(200..1500)))),
+            _ => return self.add_element(format!("{ELEMENT}{number}"), value).await,
+        };
+        self.record(key, op).await;
+    }
+
+    /// Runs an operation, and records it in the history.
+    async fn record(&mut self, key: &'static str, op: Op) {
+        let promised = match op.clone() {
+            Op::PutFor(value, ttl) => Op::PutFor(value, least_life(ttl)),
+            op => op,
+        };
+        self.note_time();
+        let pending = self.all.recorder.invoke(self.name, key.as_bytes(), promised);
+        let client = &self.client;
+        let result = match op {
+            Op::Get => client.get(key).await.map(|entry| Ret::Entry(entry.map(|it| (it.value, it.version)))),
+            Op::Put(value) => client.put(key, value).await.map(Ret::Written),
+            Op::PutFor(value, ttl) => client.put_with_ttl(key, value, ttl).await.map(Ret::Written),
+            Op::Delete => client.delete(key).await.map(Ret::Deleted),
+            Op::Swap(expected, value) => {
+                client.compare_and_swap(key, expected, value).await.map(Ret::Written)
+            }
+            Op::Increment(by) => client.increment(key, by).await.map(Ret::Sum),
+        };
+        match &result {
+            Ok(Ret::Entry(entry)) => _ = self.seen.insert(key, entry.as_ref().map(|(_, version)| *version)),
+            Ok(Ret::Written(version)) => _ = self.seen.insert(key, Some(*version)),
+            Err(Error::Conflict { version }) => _ = self.seen.insert(key, *version),
+            Err(Error::Unknown) => self.name += NAME_STEP,
+            _ => {}
+        }
+        self.all.count(&result);
+        self.note_time();
+        pending.settle(result);
+    }
+
+    async fn add_element(&self, key: String, value: Vec<u8>) {
+        let result = self.client.put(key.as_str(), value).await;
+        self.all.count(&result);
+        let added = match result {
+            Ok(_) => Added::Surely,
+            Err(Error::Unknown) => Added::Perhaps,
+            Err(_) => Added::Never,
+        };
+        lock(&self.all.results).elements.insert(key.into_bytes(), added);
+    }
+
+    fn note_time(&self) {
+        self.all.recorder.set_time(self.rpc.now().since(Timestamp::ZERO));
+    }
 }
 
 /// The shortest time that a key with this time to live must exist: the leader's clock may be fast, and a partition's
 /// time is in whole milliseconds.
-pub(super) fn least_life(ttl_ms: u64) -> Duration {
-    let fast = u64::try_from(1_000_000 + MAX_GAIN_PPM).unwrap_or(u64::MAX);
-    Duration::from_micros((ttl_ms * 1000 * 1_000_000 / fast).saturating_sub(2_000))
+pub(super) fn least_life(ttl: Duration) -> Duration {
+    let fast = u32::try_from(1_000_000 + MAX_GAIN_PPM).unwrap_or(u32::MAX);
+    (ttl * 1_000_000 / fast).saturating_sub(Duration::from_millis(2))
 }

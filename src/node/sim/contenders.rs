@@ -1,292 +1,120 @@
-//! Contenders for locks. Each requests a lock, waits in the queue, writes under its token when its section begins and
-//! again when it ends, reads the queue in between, and releases the lock. It trusts a grant only as long as its lease
-//! runs by its own clock, counted from when it sent the last acknowledged request.
+//! Contenders for locks, with the real client. Each acquires a lock, writes under its token when its section begins and
+//! again when it ends, reads the queue in between, and releases the lock. It goes on if the lock is lost meanwhile: the
+//! token must keep it from doing harm.
+//!
+//! **Property.** A claim is not lost while its lease runs. The client hides such a loss, because it queues again. So
+//! each contender's link watches the answers.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use rand::RngExt as _;
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
-use super::calls::{Ask, Calls, Done};
 use super::checker::locks::{LockRequest, Queue, Section};
 use super::invariants::Violation;
-use super::world::{Alarm, MAX_WAIT, World};
-use roundtable_core::id::{FencingToken, NodeId, PartitionId, SessionId, Version};
-use roundtable_core::state_machine::{
-    Answer, Claim, ClaimState, LockMode, LockView, Operation, Origin, Query, Reply, Watch,
-};
+use super::library::Seen;
+use super::rpc::SimulatedRpc;
+use roundtable_client::client::{ClaimView, Client, Error, LockGuard};
+use roundtable_core::future::{ALL_AT_ONCE, try_join_all};
+use roundtable_core::id::{NodeId, PartitionId, Version};
+use roundtable_core::state_machine::{Answer, ClaimState, Operation, Reply, Watch};
+use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{Request, Response, Rpc, RpcError};
 
 /// Number of contenders, two for each lock.
-const CONTENDERS: usize = 4;
-pub(super) const LOCKS: usize = 2;
+const CONTENDERS: u32 = 4;
+pub(super) const LOCKS: u32 = 2;
 const LEASE: Duration = Duration::from_millis(1500);
-/// The part of its lease that a holder trusts: clocks run at different rates.
+/// The part of a lease that a claim must last for: clocks run at different rates.
 const TRUST: f64 = 0.9;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Step {
-    Idle,
-    Acquire,
-    Wait,
-    Enter,
-    Look,
-    Leave,
-    Release,
-}
+/// What all contenders saw. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Contenders(Arc<Mutex<Results>>);
 
-#[derive(Debug)]
-struct Contender {
-    lock: Vec<u8>,
-    guarded: Vec<u8>,
-    session: SessionId,
-    /// Renewals have their own session, because they run beside all other requests.
-    renewing: SessionId,
-    sequences: BTreeMap<(bool, PartitionId), u64>,
-    request: LockRequest,
-    anchor: Option<NodeId>,
-    step: Step,
-    began: Timestamp,
-    asked: Timestamp,
-    /// When it sent the last acknowledged request that kept its position.
-    kept: Timestamp,
-    section: Option<Section>,
-    lost: bool,
-}
-
-/// All contenders, and what they saw.
-#[derive(Debug)]
-pub(super) struct Contenders {
-    all: Vec<Contender>,
-    by_call: BTreeMap<u64, (usize, bool, Timestamp)>,
-    pub(super) sections: Vec<Section>,
-    is_closing: bool,
-    pub(super) completed: u64,
+#[derive(Debug, Default)]
+struct Results {
+    sections: Vec<Section>,
+    completed: u64,
 }
 
 impl Contenders {
-    pub(super) fn new(world: &mut World, nodes: &[NodeId]) -> Self {
-        let mut all = Vec::new();
-        for number in 0..CONTENDERS {
-            let lock = number % LOCKS;
-            let process = u32::try_from(number).unwrap_or(u32::MAX);
-            all.push(Contender {
-                lock: format!("lock{lock}").into_bytes(),
-                guarded: format!("guarded{lock}").into_bytes(),
-                session: SessionId(world.rng.random()),
-                renewing: SessionId(world.rng.random()),
-                sequences: BTreeMap::new(),
-                request: LockRequest { process, lane: u32::try_from(lock).unwrap_or(0), number: 0 },
-                anchor: (number == 0).then(|| nodes.first().copied()).flatten(),
-                step: Step::Idle,
-                began: Timestamp::ZERO,
-                asked: Timestamp::ZERO,
-                kept: Timestamp::ZERO,
-                section: None,
-                lost: false,
-            });
-            world.alarm(Duration::from_millis(5), Alarm::Contender(number));
-            world.alarm(LEASE / 3, Alarm::Renew(number));
-        }
-        Self { all, by_call: BTreeMap::new(), sections: Vec::new(), is_closing: false, completed: 0 }
-    }
-
-    /// Lets contenders start no more requests.
-    pub(super) fn close(&mut self) {
-        self.is_closing = true;
-    }
-
-    pub(super) fn owns(&self, call: u64) -> bool {
-        self.by_call.contains_key(&call)
-    }
-
-    /// The sections under one lock.
-    pub(super) fn sections_of(&self, lock: usize) -> Vec<Section> {
-        let of_it = self.sections.iter().filter(|section| section.request.lane as usize == lock);
-        of_it.cloned().collect()
-    }
-
-    fn begin(
-        &mut self,
-        world: &mut World,
-        calls: &mut Calls,
-        index: usize,
-        is_renewal: bool,
-        what: Result<Operation, Ask>,
-    ) {
-        let contender = &mut self.all[index];
-        let key = match &what {
-            Ok(operation) | Err(Ask::Write(operation, _)) => operation.key().unwrap_or_default(),
-            Err(Ask::Read(query)) => query.key().unwrap_or_default(),
-            Err(Ask::Wait(watch, _)) => watch.key().unwrap_or_default(),
+    /// Runs all contenders, the first beside `anchor`. Returns how many of their operations were answered.
+    pub(super) async fn run(
+        self,
+        anchor: Option<NodeId>,
+        rpc: SimulatedRpc,
+        mut rng: StdRng,
+        closing: CancellationToken,
+    ) -> Seen {
+        let contend = |process| {
+            let link =
+                WatchedLink { rpc: rpc.beside(anchor.filter(|_| process == 0)), claims: Arc::default() };
+            let client = Client::new(link.clone(), rpc.clock(0), StdRng::from_rng(&mut rng)).erased();
+            let (rng, lane) = (StdRng::from_rng(&mut rng), process % LOCKS);
+            Contender { all: self.clone(), client, link, rng, process, lane }.run(closing.clone())
         };
-        let partition = world.partition_of(key);
-        let ask = match what {
-            Ok(operation) => {
-                let session = if is_renewal { contender.renewing } else { contender.session };
-                let next = contender.sequences.entry((is_renewal, partition)).or_default();
-                let sequence = *next;
-                *next += 1;
-                Ask::Write(operation, Origin { session, sequence, settled_below: sequence })
-            }
-            Err(ask) => ask,
-        };
-        let call = calls.begin(world, partition, ask, contender.anchor);
-        self.by_call.insert(call, (index, is_renewal, world.now));
+        try_join_all(ALL_AT_ONCE, (0..CONTENDERS).map(contend)).await?;
+        Ok(self.completed())
     }
 
-    fn claim(&self, index: usize) -> Claim {
-        let contender = &self.all[index];
-        Claim { session: contender.session, number: u64::from(contender.request.number) }
+    /// The number of operations that were answered.
+    pub(super) fn completed(&self) -> u64 {
+        lock(&self.0).completed
     }
 
-    /// A contender continues after a pause: to request a lock, or to work under it.
-    pub(super) fn act(&mut self, world: &mut World, calls: &mut Calls, index: usize) {
-        let claim = self.claim(index);
-        let contender = &mut self.all[index];
-        let name = contender.lock.clone();
-        match contender.step {
-            Step::Idle if !self.is_closing => {
-                contender.step = Step::Acquire;
-                contender.asked = world.now;
-                contender.kept = world.now;
-                contender.lost = false;
-                let note = contender.request.note();
-                let lease_ms = u64::try_from(LEASE.as_millis()).unwrap_or(u64::MAX);
-                let mode = LockMode::Exclusive;
-                let acquire = Operation::Acquire { name, claim, mode, lease_ms, wait: true, note };
-                self.begin(world, calls, index, false, Ok(acquire));
+    /// The sections under all locks. The lane of each is its lock.
+    pub(super) fn sections(&self) -> Vec<Section> {
+        lock(&self.0).sections.clone()
+    }
+
+    fn count<T, E>(&self, result: Result<T, E>) -> Result<T, E> {
+        lock(&self.0).completed += u64::from(result.is_ok());
+        result
+    }
+}
+
+struct Contender {
+    all: Contenders,
+    client: Client,
+    link: WatchedLink,
+    rng: StdRng,
+    process: u32,
+    /// The number of its lock.
+    lane: u32,
+}
+
+impl Contender {
+    async fn run(mut self, closing: CancellationToken) -> Result<(), Violation> {
+        let note = LockRequest { process: self.process, lane: self.lane, number: 0 }.note();
+        while !closing.is_cancelled() {
+            let asked = self.now();
+            let wanted = self.client.lock(format!("lock{}", self.lane)).lease(LEASE).note(note.clone());
+            if let Ok(guard) = self.all.count(wanted.acquire().await) {
+                let section = self.section(&guard, asked).await;
+                lock(&self.all.0).sections.push(section);
+                drop(self.all.count(guard.release().await));
             }
-            Step::Look => {
-                let look = Ask::Read(Query::Lock { name });
-                self.begin(world, calls, index, false, Err(look));
+            if let Some(violation) = lock(&self.link.claims).violation.take() {
+                return Err(violation);
             }
-            Step::Leave => self.write(world, calls, index),
-            _ => {}
+            self.pause(120).await;
         }
+        Ok(())
     }
 
-    /// The first or last write of a section.
-    fn write(&mut self, world: &mut World, calls: &mut Calls, index: usize) {
-        let contender = &mut self.all[index];
-        let Some(section) = &contender.section else { return };
-        let (key, value) = (contender.guarded.clone(), contender.request.note());
-        let put = Operation::PutFenced { key, value, ttl_ms: None, token: section.token };
-        contender.began = world.now;
-        self.begin(world, calls, index, false, Ok(put));
-    }
-
-    /// Renews the lease, if there is anything to keep.
-    pub(super) fn renew(&mut self, world: &mut World, calls: &mut Calls, index: usize) {
-        world.alarm(LEASE / 3, Alarm::Renew(index));
-        let claim = self.claim(index);
-        let contender = &self.all[index];
-        let under_way = self.by_call.values().any(|(owner, is_renewal, _)| *owner == index && *is_renewal);
-        if under_way || matches!(contender.step, Step::Idle | Step::Acquire | Step::Release) {
-            return;
-        }
-        let (name, session) = (contender.lock.clone(), contender.session);
-        let renew = Operation::Renew { name, session, numbers: vec![claim.number] };
-        self.begin(world, calls, index, true, Ok(renew));
-    }
-
-    /// Handles the result of a contender's call.
-    pub(super) fn done(&mut self, world: &mut World, calls: &mut Calls, call: u64, done: Done) {
-        let Some((index, is_renewal, sent)) = self.by_call.remove(&call) else { return };
-        self.completed += u64::from(!matches!(done, Done::Failed | Done::Unknown));
-        self.notice_loss(world, index);
-        if is_renewal {
-            return self.renewed(index, sent, &done);
-        }
-        match self.all[index].step {
-            Step::Acquire | Step::Wait => self.position_answered(world, calls, index, sent, &done),
-            Step::Enter | Step::Leave => self.written(world, calls, index, &done),
-            Step::Look => {
-                if let Done::Answer(Answer::Lock(Some(view))) = done {
-                    self.seen(world, index, &view);
-                }
-                self.all[index].step = Step::Leave;
-                let work = world.ms(1, 40);
-                world.alarm(work, Alarm::Contender(index));
-            }
-            Step::Release => self.rest(world, index),
-            Step::Idle => {}
-        }
-    }
-
-    /// By the contender's own clock, the lease may be over.
-    fn notice_loss(&mut self, world: &World, index: usize) {
-        let contender = &mut self.all[index];
-        contender.lost |= world.now.since(contender.kept) >= LEASE.mul_f64(TRUST);
-    }
-
-    fn renewed(&mut self, index: usize, sent: Timestamp, done: &Done) {
-        let number = u64::from(self.all[index].request.number);
-        let contender = &mut self.all[index];
-        if let Done::Reply(Reply::Renewed { alive }) = done {
-            if alive.iter().any(|(alive, _)| *alive == number) {
-                contender.kept = contender.kept.max(sent);
-            } else {
-                contender.lost = true;
-            }
-        }
-    }
-
-    fn position_answered(
-        &mut self,
-        world: &mut World,
-        calls: &mut Calls,
-        index: usize,
-        sent: Timestamp,
-        done: &Done,
-    ) {
-        let is_first = self.all[index].step == Step::Acquire;
-        match done {
-            Done::Reply(Reply::Granted { token } | Reply::AlreadyHeld { token })
-            | Done::Answer(Answer::Claim(ClaimState::Held { token })) => {
-                self.granted(world, calls, index, *token);
-            }
-            Done::Reply(Reply::Queued { .. }) => {
-                self.all[index].kept = sent;
-                self.wait(world, calls, index);
-            }
-            Done::Answer(Answer::Claim(ClaimState::Gone)) => {
-                self.check_excuse(world, index);
-                self.release(world, calls, index);
-            }
-            _ if is_first => self.release(world, calls, index),
-            // Unchanged, or no node could be asked.
-            _ if self.all[index].lost => self.release(world, calls, index),
-            _ => self.wait(world, calls, index),
-        }
-    }
-
-    /// A position must not be lost while its lease runs.
-    fn check_excuse(&self, world: &mut World, index: usize) {
-        let contender = &self.all[index];
-        let kept = world.now.since(contender.kept);
-        if !contender.lost && kept < LEASE.mul_f64(TRUST) {
-            let what =
-                format!("{:?} lost its position {kept:?} into a lease of {LEASE:?}", contender.request);
-            world.violate(Violation::new("leases are kept", what));
-        }
-    }
-
-    fn wait(&mut self, world: &mut World, calls: &mut Calls, index: usize) {
-        let claim = self.claim(index);
-        let contender = &mut self.all[index];
-        contender.step = Step::Wait;
-        let watch = Watch::Claim { name: contender.lock.clone(), claim };
-        self.begin(world, calls, index, false, Err(Ask::Wait(watch, MAX_WAIT)));
-    }
-
-    fn granted(&mut self, world: &mut World, calls: &mut Calls, index: usize, token: FencingToken) {
-        let contender = &mut self.all[index];
-        contender.section = Some(Section {
-            request: contender.request,
-            token,
-            asked: since_start(contender.asked),
-            granted: since_start(world.now),
+    async fn section(&mut self, guard: &LockGuard, asked: Duration) -> Section {
+        let number = lock(&self.link.claims).latest;
+        let mut section = Section {
+            request: LockRequest { process: self.process, lane: self.lane, number: short(number) },
+            token: guard.token(),
+            asked,
+            granted: self.now(),
             released: Duration::ZERO,
             entered: None,
             left: None,
@@ -294,68 +122,130 @@ impl Contenders {
             queue: None,
             fenced: false,
             lost: false,
-        });
-        contender.step = Step::Enter;
-        self.write(world, calls, index);
-    }
-
-    fn written(&mut self, world: &mut World, calls: &mut Calls, index: usize, done: &Done) {
-        let contender = &mut self.all[index];
-        let is_first = contender.step == Step::Enter;
-        let Some(section) = &mut contender.section else { return };
-        match done {
-            Done::Reply(Reply::Written { version }) if is_first => {
-                section.entered = Some(*version);
-                contender.step = Step::Look;
-                let work = world.ms(1, 40);
-                return world.alarm(work, Alarm::Contender(index));
-            }
-            Done::Reply(Reply::Written { version }) => {
-                section.left = Some(*version);
-                section.wrote_within = world.now.since(contender.began);
-            }
-            Done::Reply(Reply::Fenced { .. }) => section.fenced = true,
-            _ => {}
+        };
+        section.entered = self.write(&mut section).await;
+        if section.entered.is_some() {
+            self.pause(40).await;
+            section.queue = self.queue(guard.name(), section.request).await;
+            self.pause(40).await;
+            let began = self.now();
+            section.left = self.write(&mut section).await;
+            section.wrote_within = self.now().saturating_sub(began);
         }
-        self.release(world, calls, index);
+        Section { released: self.now(), lost: !guard.is_held(), ..section }
     }
 
-    /// Records what the contender sees of the queue, if it holds the lock.
-    fn seen(&mut self, world: &World, index: usize, view: &LockView) {
-        let claim = self.claim(index);
-        let contender = &mut self.all[index];
-        let Some(section) = &mut contender.section else { return };
-        if let Some(me) = view.holders.iter().find(|holder| holder.claim == claim) {
-            let waiters = view.waiters.iter();
-            let waiters = waiters.filter_map(|waiter| Some((waiter.arrival, LockRequest::of(&waiter.note)?)));
-            let (holder, waiters): (Version, _) = (me.arrival, waiters.collect());
-            section.queue = Some(Queue { at: since_start(world.now), holder, waiters });
-        }
+    /// The first or last write of a section.
+    async fn write(&self, section: &mut Section) -> Option<Version> {
+        let key = format!("guarded{}", self.lane);
+        let written =
+            self.all.count(self.client.put_fenced(key, section.request.note(), section.token).await);
+        section.fenced |= matches!(written, Err(Error::Fenced { .. }));
+        written.ok()
     }
 
-    fn release(&mut self, world: &mut World, calls: &mut Calls, index: usize) {
-        let claim = self.claim(index);
-        let contender = &mut self.all[index];
-        contender.step = Step::Release;
-        if let Some(mut section) = contender.section.take() {
-            section.released = since_start(world.now);
-            section.lost = contender.lost;
-            self.sections.push(section);
-        }
-        let name = contender.lock.clone();
-        self.begin(world, calls, index, false, Ok(Operation::Release { name, claim }));
+    /// The lock's queue, if this request holds the lock.
+    async fn queue(&self, name: &[u8], request: LockRequest) -> Option<Queue> {
+        let view = self.all.count(self.client.lock_state(name).await).ok()??;
+        let holder = view.holders.iter().find(|holder| request_of(holder) == Some(request))?.arrival;
+        let waiters = view.waiters.iter().filter_map(|waiter| Some((waiter.arrival, request_of(waiter)?)));
+        Some(Queue { at: self.now(), holder, waiters: waiters.collect() })
     }
 
-    fn rest(&mut self, world: &mut World, index: usize) {
-        let contender = &mut self.all[index];
-        contender.step = Step::Idle;
-        // A request is never repeated: it may have lost its position.
-        contender.request.number += 1;
-        let think = world.ms(1, 120);
-        world.alarm(think, Alarm::Contender(index));
+    async fn pause(&mut self, most_ms: u64) {
+        sleep(Duration::from_millis(self.rng.random_range(1..=most_ms))).await;
+    }
+
+    fn now(&self) -> Duration {
+        self.client.now().since(Timestamp::ZERO)
     }
 }
 
-fn since_start(time: Timestamp) -> Duration {
-    Duration::from_micros(time.as_micros())
+/// Each claim is a request of its own: a client that has lost its position queues again with the same note.
+fn request_of(view: &ClaimView) -> Option<LockRequest> {
+    Some(LockRequest { number: short(view.claim.number), ..LockRequest::of(&view.note)? })
+}
+
+fn short(number: u64) -> u32 {
+    u32::try_from(number).expect("a run has few claims")
+}
+
+/// A contender's link, which notes what becomes of its claims.
+#[derive(Clone)]
+struct WatchedLink {
+    rpc: SimulatedRpc,
+    claims: Arc<Mutex<Claims>>,
+}
+
+#[derive(Default)]
+struct Claims {
+    /// The number of the last claim that was requested.
+    latest: u64,
+    /// When each write was first sent, by its partition and sequence number. A retry may get the first attempt's answer.
+    first_sent: BTreeMap<(PartitionId, u64), Timestamp>,
+    /// For each claim that is not released: when the last acknowledged request that kept it was sent.
+    kept: BTreeMap<u64, Timestamp>,
+    violation: Option<Violation>,
+}
+
+impl Claims {
+    /// Notes a request. Returns when it was first sent.
+    fn sending(&mut self, request: &Request, now: Timestamp) -> Timestamp {
+        let Request::Write { partition, origin, operation, .. } = request else { return now };
+        match operation {
+            Operation::Acquire { claim, .. } => self.latest = claim.number,
+            Operation::Release { claim, .. } => _ = self.kept.remove(&claim.number),
+            _ => {}
+        }
+        *self.first_sent.entry((*partition, origin.sequence)).or_insert(now)
+    }
+
+    fn answered(&mut self, request: &Request, response: &Response, sent: Timestamp, now: Timestamp) {
+        match (request, response) {
+            (
+                Request::Write { operation: Operation::Acquire { claim, .. }, .. },
+                Response::Reply(Reply::Queued { .. } | Reply::Granted { .. } | Reply::AlreadyHeld { .. }),
+            ) => _ = self.kept.insert(claim.number, sent),
+            (
+                Request::Write { operation: Operation::Renew { numbers, .. }, .. },
+                Response::Reply(Reply::Renewed { alive }),
+            ) => {
+                for number in numbers {
+                    if alive.iter().any(|(alive, _)| alive == number) {
+                        self.kept.entry(*number).and_modify(|kept| *kept = sent.max(*kept));
+                    } else {
+                        self.gone(*number, now);
+                    }
+                }
+            }
+            (
+                Request::Wait { watch: Watch::Claim { claim, .. }, .. },
+                Response::Answer { answer: Answer::Claim(ClaimState::Gone), .. },
+            ) => self.gone(claim.number, now),
+            _ => {}
+        }
+    }
+
+    fn gone(&mut self, number: u64, now: Timestamp) {
+        let age = self.kept.remove(&number).map(|kept| now.since(kept));
+        if let Some(age) = age.filter(|age| *age < LEASE.mul_f64(TRUST)) {
+            let what = format!("at {now:?}, claim {number} was gone {age:?} into a lease of {LEASE:?}");
+            self.violation.get_or_insert(Violation::new("leases are kept", what));
+        }
+    }
+}
+
+impl Rpc for WatchedLink {
+    async fn call(&self, to: NodeId, request: Request, limit: Duration) -> Result<Response, RpcError> {
+        let sent = lock(&self.claims).sending(&request, self.rpc.now());
+        let response = self.rpc.call(to, request.clone(), limit).await?;
+        lock(&self.claims).answered(&request, &response, sent, self.rpc.now());
+        Ok(response)
+    }
+
+    fn linked(&self) -> Vec<NodeId> {
+        self.rpc.linked()
+    }
+
+    fn request_link(&self, _: NodeId, _: &[String]) {}
 }

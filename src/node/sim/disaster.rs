@@ -19,9 +19,7 @@ use super::world::{CallId, World};
 use crate::core::{Core, NodeEvent};
 use roundtable_core::id::{NodeId, PartitionId, SessionId};
 use roundtable_core::replication::Role;
-use roundtable_core::state_machine::{
-    Answer, Claim, Entry, LockMode, Operation, Origin, Query, Reply, StateMachine,
-};
+use roundtable_core::state_machine::{Answer, Claim, Entry, LockMode, Operation, Query, Reply, StateMachine};
 use roundtable_core::wire::{PartitionStatus, Recover};
 
 /// Longer than a dead member keeps its position on the ring, and than a replica refuses recovery after it heard a
@@ -119,7 +117,7 @@ impl Simulation {
     pub(super) fn ask_all(&mut self, asks: Vec<(PartitionId, Ask)>) -> Result<Vec<Done>, Failure> {
         let mut calls = Vec::new();
         for (partition, ask) in asks {
-            let call = self.calls.begin(&mut self.world, partition, ask, None);
+            let call = self.calls.begin_in(self.world.span_with(partition), ask, None);
             self.asked.insert(call, None);
             calls.push(call);
         }
@@ -216,7 +214,6 @@ impl Simulation {
         let session = SessionId(self.world.rng.random());
         let mut asks = Vec::new();
         for partition in partitions.keys().copied() {
-            let origin = |sequence| Origin { session, sequence, settled_below: 0 };
             let key = self.world.key_in(partition, "after");
             let put = Operation::Put { key, value: b"new".to_vec(), ttl_ms: None };
             let acquire = Operation::Acquire {
@@ -227,8 +224,8 @@ impl Simulation {
                 wait: false,
                 note: Vec::new(),
             };
-            asks.push((partition, Ask::Write(put, origin(0))));
-            asks.push((partition, Ask::Write(acquire, origin(1))));
+            asks.push((partition, Ask::Write(put)));
+            asks.push((partition, Ask::Write(acquire)));
         }
         let asked: Vec<PartitionId> = asks.iter().map(|(partition, _)| *partition).collect();
         for (partition, done) in asked.into_iter().zip(self.ask_all(asks)?) {
@@ -301,5 +298,5 @@ pub(super) fn recover(world: &mut World, partition: PartitionId) {
     let (swarm, partition) = (world.swarm_of(node).at_depth(span.depth()), span.number());
     let request = Recover { swarm, partition, empty: copies.is_empty() };
     // The answer is not needed: the result is checked later.
-    world.ask(node, CallId { call: u64::MAX, attempt: 0 }, request.into());
+    world.ask(node, CallId(u64::MAX), request.into());
 }

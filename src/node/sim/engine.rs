@@ -15,8 +15,9 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::invariants::Violation;
-use super::library::{Seen, SimulatedRpc};
+use super::library::Seen;
 use super::network::LinkConditions;
+use super::rpc::SimulatedRpc;
 use super::run::{Failure, Simulation};
 use roundtable_client::client::{Attempt, Client, Error, TransactionError};
 use roundtable_core::future::{ALL_AT_ONCE, Boxed, boxed, try_join_all};
@@ -167,7 +168,7 @@ impl Simulation {
 
         self.world.network.conditions = LinkConditions::fair();
         self.run_for(Duration::from_secs(10))?;
-        let rpc = self.library_rpc();
+        let rpc = self.library.rpc();
         let [mut hasty, mut next] = [(); 2].map(|()| Teller::new(&rpc, &mut self.world.rng));
         let cancel_each = async move {
             for polls in 1..=MAX_POLLS {

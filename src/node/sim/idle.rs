@@ -15,9 +15,9 @@ use super::invariants::Violation;
 use super::machine::Machine;
 use super::run::{CONVERGED, Failure, Simulation};
 use super::world::{Alarm, MAX_GAIN_PPM, World};
-use roundtable_core::id::{PartitionId, SessionId};
+use roundtable_core::id::PartitionId;
 use roundtable_core::level::Level;
-use roundtable_core::state_machine::{Answer, Operation, Origin, Query};
+use roundtable_core::state_machine::{Answer, Operation, Query};
 
 /// The time to live of the keys that age, in milliseconds.
 const LIFE_MS: u64 = 1_000_000;
@@ -37,18 +37,17 @@ pub(super) fn rest(world: &mut World) -> Duration {
     world.ms(minutes.0 * 60_000, minutes.1 * 60_000)
 }
 
-/// Whether an alarm waits until a rest is over. Calls that have begun end by their deadline, and so do faults.
+/// Whether an alarm waits until a rest is over. Faults that have begun end on time.
 pub(super) fn waits(alarm: Alarm) -> bool {
-    !matches!(alarm, Alarm::Attempt(_) | Alarm::Retry(_) | Alarm::Over(_))
+    !matches!(alarm, Alarm::Over(_))
 }
 
 impl Simulation {
     /// Lets a key age in each partition, across an idle stretch and changes of leaders.
     pub(super) fn age_keys(&mut self) -> Result<(), Failure> {
-        let origin = |sequence| Origin { session: SessionId(3), sequence, settled_below: sequence };
         let asked = self.world.now;
         let put = |key| Operation::Put { key, value: Vec::new(), ttl_ms: Some(LIFE_MS) };
-        self.ask_each(|key| Ask::Write(put(key), origin(0)))?;
+        self.ask_each(|key| Ask::Write(put(key)))?;
         let written = self.world.now;
         let idle = self.world.ms(8_000, 12_000);
         self.run_for(idle)?;
@@ -73,7 +72,7 @@ impl Simulation {
                 return Err(Violation::new("keys age with real time", what).into());
             }
         }
-        self.ask_each(|key| Ask::Write(Operation::Delete { key }, origin(1))).map(drop)
+        self.ask_each(|key| Ask::Write(Operation::Delete { key })).map(drop)
     }
 
     /// If all machines have disks, they are off for minutes, and one may return with a wrong clock. Returns what that may
@@ -108,7 +107,7 @@ impl Simulation {
 
     /// Sends all these at once, and runs until each has its result.
     pub(super) fn ask_and_wait(&mut self, asks: Vec<(PartitionId, Ask)>) -> Result<Vec<Done>, Failure> {
-        let begin = |(partition, ask)| self.calls.begin(&mut self.world, partition, ask, None);
+        let begin = |(partition, ask)| self.calls.begin_in(self.world.span_with(partition), ask, None);
         let calls: Vec<_> = asks.into_iter().map(begin).collect();
         self.wait_for(&calls)
     }

@@ -10,7 +10,7 @@
 //! **What runs** is the whole node above its links and its store: membership, ring, placement, all Raft groups, state
 //! machines, forwarding of requests, creating a swarm, joining, leaving, restarts (`node::core` and everything below
 //! it). **What does not**: the tasks and queues of `node::runtime`, libp2p, sockets and frames, the files of
-//! `storage`, parts of the client library, swarms that dissolve into others, and discovery. Those are tested with real
+//! `storage`, swarms that dissolve into others, and discovery. Those are tested with real
 //! processes (`tests/it`).
 //!
 //! - `world`: machines, network and one queue of events, with the faults as methods; `network`, `machine`, `disk`,
@@ -21,8 +21,9 @@
 //! - `policy`: five replicas, and an operator who removes nodes;
 //! - `outages`: whole machines and zones stop, whenever the health report allows it; `unequal`: small machines beside large
 //!   ones; `visitors`: members without data come and go; `recoveries`: nodes return after a forced recovery;
-//! - `calls`, `clients`, `contenders`, `transactors`, `workers`, `backups`: the users of the swarm;
-//! - `library` runs the real client for `registry` (registrations and mirrors), `caches` and `engine` (transactions);
+//! - `library` runs the real client, over the links of `rpc`. Its programs are `clients` (keys), `contenders` (locks),
+//!   `registry` (registrations and mirrors), `caches` and `engine` (transactions);
+//! - `calls` runs single operations of that client, for `transactors`, `workers`, `backups` and the checks;
 //! - `invariants`: one property per file; `checker`: whether operations were linearizable, transactions strictly
 //!   serializable, locks exclusive and fair, and a set and a queue lost nothing.
 
@@ -49,6 +50,7 @@ mod outages;
 mod policy;
 mod recoveries;
 mod registry;
+mod rpc;
 mod run;
 mod storm;
 #[cfg(test)]

@@ -162,6 +162,11 @@ impl Network {
         self.blocked.contains(&(from, to))
     }
 
+    /// From which node to which nothing arrives.
+    pub(super) fn blocked(&self) -> &BTreeSet<(NodeId, NodeId)> {
+        &self.blocked
+    }
+
     pub(crate) fn block(&mut self, from: NodeId, to: NodeId) -> bool {
         self.blocked.insert((from, to))
     }

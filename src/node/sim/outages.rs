@@ -15,9 +15,9 @@ use super::invariants::Violation;
 use super::machine::Spot;
 use super::run::{CONVERGED, Failure, Simulation};
 use roundtable_client::report::health::{DomainVerdict, Health};
-use roundtable_core::id::{NodeId, SessionId};
+use roundtable_core::id::NodeId;
 use roundtable_core::ring::{Domain, ReplicaCount};
-use roundtable_core::state_machine::{Answer, Operation, Origin, Query, Reply};
+use roundtable_core::state_machine::{Answer, Operation, Query, Reply};
 
 /// The nodes on each machine.
 const SIZES: [&[usize]; 7] =
@@ -218,16 +218,13 @@ impl Simulation {
 
     /// Checks that every partition accepts a write, and answers a read with it.
     pub(super) fn goes_on(&mut self, without: &str) -> Result<(), Failure> {
-        let session = SessionId(self.world.rng.random());
-        let (origin, value) =
-            (Origin { session, sequence: 0, settled_below: 0 }, format!("{session:?}").into_bytes());
+        let value = self.world.rng.random::<u64>().to_string().into_bytes();
         self.world.learn_splits();
         let partitions = self.world.known_ids().into_iter();
         let keys: Vec<_> =
             partitions.map(|partition| (partition, self.world.key_in(partition, "outage"))).collect();
         let put = |key: &Vec<u8>| Operation::Put { key: key.clone(), value: value.clone(), ttl_ms: None };
-        let written =
-            self.ask_all(keys.iter().map(|(at, key)| (*at, Ask::Write(put(key), origin))).collect())?;
+        let written = self.ask_all(keys.iter().map(|(at, key)| (*at, Ask::Write(put(key)))).collect())?;
         let read =
             self.ask_all(keys.into_iter().map(|(at, key)| (at, Ask::Read(Query::Get { key }))).collect())?;
         let is_served = |results: &(&Done, &Done)| matches!(results, (Done::Reply(Reply::Written { .. }), Done::Answer(Answer::Entry(Some(entry)))) if entry.value == value);

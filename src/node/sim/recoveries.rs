@@ -13,7 +13,7 @@ use super::disaster::{ANNOUNCED, UNATTENDED};
 use super::invariants::{Violation, replicas_agree};
 use super::run::{CONVERGED, Failure, Simulation};
 use roundtable_core::id::{NodeId, SessionId};
-use roundtable_core::state_machine::{Answer, Claim, LockMode, Operation, Origin, Query, Reply};
+use roundtable_core::state_machine::{Answer, Claim, LockMode, Operation, Query, Reply};
 use roundtable_core::wire::Member as _;
 
 const PARTITIONS: u32 = 2;
@@ -145,10 +145,8 @@ impl Simulation {
     /// Delays every split by some seconds, as much data would: a split waits for a restore.
     fn hold_splits(&mut self) {
         for partition in self.world.known_ids() {
-            let origin =
-                Origin { session: SessionId(self.world.rng.random()), sequence: 0, settled_below: 0 };
-            let import = Ask::Write(Operation::Import { backup: 1, number: 1, items: Vec::new() }, origin);
-            let call = self.calls.begin(&mut self.world, partition, import, None);
+            let import = Ask::Write(Operation::Import { backup: 1, number: 1, items: Vec::new() });
+            let call = self.calls.begin_in(self.world.span_with(partition), import, None);
             self.asked.insert(call, None);
         }
     }
@@ -157,6 +155,7 @@ impl Simulation {
     fn recover_alone(&mut self, node: NodeId) -> Result<(), Failure> {
         self.world.restart_in(node, Duration::ZERO);
         self.run_for(UNATTENDED)?;
+        self.calls.replace_clients();
         let depths = 0..self.world.growth().target();
         self.world.split = depths.flat_map(|depth| self.world.division_at(depth).spans()).collect();
         for partition in self.world.ids().into_iter().rev() {
@@ -169,7 +168,7 @@ impl Simulation {
     fn put_all(&mut self, written: &mut Written) -> Result<(), Failure> {
         written.last += 1;
         let value = written.last;
-        let put = |key, origin| Ask::Write(Operation::Put { key, value: vec![value], ttl_ms: None }, origin);
+        let put = |key, _| Ask::Write(Operation::Put { key, value: vec![value], ttl_ms: None });
         self.expect_of_all("key", put, |number, done| {
             if matches!(done, Done::Reply(Reply::Written { .. })) {
                 written.acknowledged[number] = value;
@@ -190,28 +189,24 @@ impl Simulation {
     }
 
     fn lock_all(&mut self, prefix: &str, is_right: impl Fn(&Reply) -> bool) -> Result<(), Failure> {
-        let acquire = |name, origin: Origin| {
-            let claim = Claim { session: origin.session, number: origin.sequence };
-            let (mode, note) = (LockMode::Exclusive, Vec::new());
-            Ask::Write(
-                Operation::Acquire { name, claim, mode, lease_ms: LEASE_MS, wait: false, note },
-                origin,
-            )
+        let session = SessionId(self.world.rng.random());
+        let acquire = |name, number| {
+            let (claim, mode, note) = (Claim { session, number }, LockMode::Exclusive, Vec::new());
+            Ask::Write(Operation::Acquire { name, claim, mode, lease_ms: LEASE_MS, wait: false, note })
         };
         self.expect_of_all(prefix, acquire, |_, done| matches!(done, Done::Reply(reply) if is_right(reply)))
     }
 
-    /// Sends one request for each name, in a new session, and checks the results.
+    /// Sends one request for each name and its number, and checks the results.
     fn expect_of_all(
         &mut self,
         prefix: &str,
-        ask: impl Fn(Vec<u8>, Origin) -> Ask,
+        ask: impl Fn(Vec<u8>, u64) -> Ask,
         mut is_right: impl FnMut(usize, &Done) -> bool,
     ) -> Result<(), Failure> {
-        let session = SessionId(self.world.rng.random());
-        let asks = (0..NAMES as u64).map(|sequence| {
-            let name = format!("{prefix} {sequence}").into_bytes();
-            (self.world.partition_of(&name), ask(name, Origin { session, sequence, settled_below: 0 }))
+        let asks = (0..NAMES as u64).map(|number| {
+            let name = format!("{prefix} {number}").into_bytes();
+            (self.world.partition_of(&name), ask(name, number))
         });
         let results = self.ask_all(asks.collect())?;
         let Some((name, done)) = results.iter().enumerate().find(|(number, done)| !is_right(*number, done))

@@ -15,7 +15,8 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::invariants::Violation;
-use super::library::{Seen, SimulatedRpc};
+use super::library::Seen;
+use super::rpc::SimulatedRpc;
 use roundtable_client::client::{Client, Error, Mirror};
 use roundtable_core::future::{ALL_AT_ONCE, try_join_all};
 use roundtable_core::id::Version;

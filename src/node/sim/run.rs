@@ -19,7 +19,7 @@ use super::invariants::{
     Violation, leaders_known, no_removed_voter, nobody_suspected, replicas_agree, rings_agree,
     transactions_end, without_data,
 };
-use super::library::{FIRST_CALL, Library};
+use super::library::Library;
 use super::storm::{Durability, Storm};
 use super::transactors::Transactors;
 use super::upgrade::FINISHED;
@@ -27,11 +27,12 @@ use super::workers::Workers;
 use super::world::{Alarm, MAX_GAIN_PPM, Setting, StepOutcome, World};
 use super::{caches, engine, idle, registry};
 use roundtable_client::net::UNUSED_AFTER;
-use roundtable_core::id::{PartitionId, SessionId};
+use roundtable_core::id::PartitionId;
 use roundtable_core::level::Level;
 use roundtable_core::mutation::is_searching;
 use roundtable_core::ring::ReplicaCount;
-use roundtable_core::state_machine::{Answer, Operation, Origin, Query, Reply};
+use roundtable_core::state_machine::{Answer, Operation, Query, Reply};
+use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 
 /// The most time until the swarm is created and every replica is where it belongs.
@@ -146,7 +147,6 @@ struct Prober {
     available: Available,
     /// The partition of each call, and whether the call is the write.
     by_call: BTreeMap<u64, (PartitionId, bool)>,
-    sequences: BTreeMap<PartitionId, u64>,
     /// The elements of the set, and the number of partitions scanned for them.
     found: Vec<Vec<u8>>,
     scanned: usize,
@@ -159,11 +159,11 @@ pub(super) struct Simulation {
     pub(super) calls: Calls,
     /// Calls that the run itself waits for, and their results.
     pub(super) asked: BTreeMap<u64, Option<Done>>,
-    pub(super) clients: Option<Clients>,
-    contenders: Option<Contenders>,
+    pub(super) clients: Clients,
+    contenders: Contenders,
     pub(super) transactors: Option<Transactors>,
     workers: Option<Workers>,
-    pub(super) library: Option<Library>,
+    pub(super) library: Library,
     pub(super) restored: Vec<transactions::Restored>,
     storm: Option<Storm>,
     /// Until then, clients are paused wherever they are, and no fault strikes.
@@ -195,14 +195,14 @@ impl Simulation {
         Self {
             scenario,
             options: options.clone(),
+            library: Library::new(world.now),
             world,
             calls: Calls::default(),
             asked: BTreeMap::new(),
-            clients: None,
-            contenders: None,
+            clients: Clients::default(),
+            contenders: Contenders::default(),
             transactors: None,
             workers: None,
-            library: None,
             restored: Vec::new(),
             storm: None,
             rests_until: Timestamp::ZERO,
@@ -215,7 +215,7 @@ impl Simulation {
     fn whole(mut self) -> Report {
         let failure = self.judged().err();
         let world = &mut self.world;
-        let (clients, contenders) = (self.clients.as_ref(), self.contenders.as_ref());
+        let clients = lock(&self.clients.results);
         if let Some(transactors) = &self.transactors {
             let counts = [
                 ("transactions committed", transactors.committed),
@@ -227,11 +227,10 @@ impl Simulation {
         Report {
             seed: self.scenario.seed,
             failure,
-            operations: clients.map_or(0, |clients| clients.completed)
-                + contenders.map_or(0, |contenders| contenders.completed),
-            unknown: clients.map_or(0, |clients| clients.unknown),
-            refused: clients.map_or(0, |clients| clients.failed),
-            sections: contenders.map_or(0, |contenders| contenders.sections.len() as u64),
+            operations: clients.completed + self.contenders.completed(),
+            unknown: clients.unknown,
+            refused: clients.failed,
+            sections: self.contenders.sections().len() as u64,
             simulated: Duration::from_micros(world.now.as_micros()),
             recovery: self.recovery,
             convergence: self.convergence,
@@ -295,9 +294,12 @@ impl Simulation {
         }
         self.age_keys()?;
         let nodes = self.world.up();
-        let think_ms = self.world.rng.random_range(20..80);
-        self.clients = Some(Clients::new(&mut self.world, &nodes, think_ms));
-        self.contenders = Some(Contenders::new(&mut self.world, &nodes));
+        let (clients, anchors) = (self.clients.clone(), nodes.clone());
+        self.start_program("operations on keys", |rpc, rng, closing| clients.run(anchors, rpc, rng, closing));
+        let (contenders, anchor) = (self.contenders.clone(), nodes.first().copied());
+        self.start_program("operations under locks", |rpc, rng, closing| {
+            contenders.run(anchor, rpc, rng, closing)
+        });
         self.transactors =
             Some(Transactors::new(&mut self.world, &nodes, self.scenario.has(Feature::Stages)));
         self.workers = self.scenario.has(Feature::Queue).then(|| Workers::new(&mut self.world, &nodes));
@@ -363,8 +365,7 @@ impl Simulation {
         let target = self.options.operations;
         let is_enough = |run: &Self| {
             let lasted = run.world.now.since(began);
-            let done = run.clients.as_ref().map_or(0, |clients| clients.completed)
-                + run.contenders.as_ref().map_or(0, |contenders| contenders.completed);
+            let done = run.clients.completed() + run.contenders.completed();
             lasted >= LONGEST_STORM || (done >= target && lasted >= Duration::from_secs(20))
         };
         while !is_enough(self) {
@@ -406,7 +407,6 @@ impl Simulation {
         self.prober = Some(Prober {
             available: Available::new(&known, healed),
             by_call: BTreeMap::new(),
-            sequences: BTreeMap::new(),
             found: Vec::new(),
             scanned: 0,
         });
@@ -438,12 +438,6 @@ impl Simulation {
             self.run_for(FINISHED)?;
         }
         self.world.check_finished()?;
-        if let Some(clients) = &mut self.clients {
-            clients.close();
-        }
-        if let Some(contenders) = &mut self.contenders {
-            contenders.close();
-        }
         if let Some(transactors) = &mut self.transactors {
             transactors.close();
         }
@@ -451,19 +445,18 @@ impl Simulation {
             workers.close();
         }
         self.end_programs()?;
-        self.library = None;
         // Longer than any call and any lease.
         self.run_for(Duration::from_secs(15))?;
         replicas_agree::check(&mut self.world)?;
         leaders_known::check(&mut self.world)?;
         nobody_suspected::any_more(&self.world)?;
         transactions_end::check(&mut self.world)?;
-        if !self.calls.is_empty() {
-            let what = format!("{:?}", self.calls);
+        if !self.calls.open().is_empty() {
+            let what = format!("not the calls {:?}", self.calls.open());
             return Err(Violation::new("every call ends", what).into());
         }
         if let Some(transactors) = &mut self.transactors {
-            transactors.read_all(&mut self.world, &mut self.calls);
+            transactors.read_all(&self.world, &mut self.calls);
         }
         if let Some(workers) = &mut self.workers {
             workers.read_all(&mut self.world, &mut self.calls);
@@ -504,12 +497,12 @@ impl Simulation {
     }
 
     fn judge(&mut self) -> Result<(), Failure> {
-        if let (Some(clients), Some(prober)) = (&self.clients, &self.prober) {
-            let wrong = set::violations(&clients.elements, &prober.found);
+        if let Some(prober) = &self.prober {
+            let wrong = set::violations(&lock(&self.clients.results).elements, &prober.found);
             if !wrong.is_empty() {
                 return Err(Violation::new("no element is lost", wrong.join("\n")).into());
             }
-            let history = clients.recorder.history();
+            let history = self.clients.recorder.history();
             self.world.counts.insert("operations judged by key", history.len() as u64);
             match history.check() {
                 Verdict::Linearizable => {}
@@ -539,9 +532,9 @@ impl Simulation {
         if let Some(what) = self.workers.as_ref().and_then(Workers::violation) {
             return Err(Violation::new("a queue loses no job, and keeps their order", what).into());
         }
-        let Some(contenders) = &self.contenders else { return Ok(()) };
-        for lock in 0..LOCKS {
-            let sections = contenders.sections_of(lock);
+        for lane in 0..LOCKS {
+            let mut sections = self.contenders.sections();
+            sections.retain(|section| section.request.lane == lane);
             let mut wrong = violations(&sections);
             wrong.extend(fairness(&sections, &[]).found);
             if !wrong.is_empty() {
@@ -553,12 +546,29 @@ impl Simulation {
 
     pub(super) fn run_for(&mut self, duration: Duration) -> Result<(), Failure> {
         let until = self.world.now + duration;
+        self.exchange_calls();
         while let Some(outcome) = self.world.step(until) {
-            self.handle(outcome);
+            if !matches!(outcome, StepOutcome::Inside) {
+                self.handle(outcome);
+                self.exchange_calls();
+            }
         }
         match self.world.violation.clone() {
             Some(violation) => Err(violation.into()),
             None => Ok(()),
+        }
+    }
+
+    /// Starts new calls and passes on results, until no result leads to another one.
+    fn exchange_calls(&mut self) {
+        loop {
+            let results = self.calls.exchange(&mut self.world, &mut self.library);
+            if results.is_empty() {
+                return;
+            }
+            for (call, done) in results {
+                self.done(call, done);
+            }
         }
     }
 
@@ -570,40 +580,13 @@ impl Simulation {
                 let after = self.rests_until.since(world.now) + world.ms(0, 500);
                 world.alarm(after, alarm);
             }
-            StepOutcome::Answer(id, response) if id.call >= FIRST_CALL => {
-                if let Some(library) = &mut self.library {
-                    library.answered(id, response);
-                    if world.now >= self.rests_until {
-                        library.run_ready(world);
-                    }
-                }
-            }
-            StepOutcome::Alarm(Alarm::Library) => {
-                if let Some(library) = &mut self.library {
-                    library.tick(world);
-                }
-            }
             StepOutcome::Answer(id, response) => {
-                if let Some(done) = calls.answered(world, id, response) {
-                    self.done(id.call, done);
+                self.library.answered(world, id, response);
+                if world.now >= self.rests_until {
+                    self.library.run_ready(world);
                 }
             }
-            StepOutcome::Alarm(Alarm::Attempt(id)) => calls.timed_out(world, id),
-            StepOutcome::Alarm(Alarm::Retry(call)) => {
-                if let Some(done) = calls.retry(world, call) {
-                    self.done(call, done);
-                }
-            }
-            StepOutcome::Alarm(Alarm::Client(index)) => {
-                if let Some(clients) = &mut self.clients {
-                    clients.act(world, calls, index);
-                }
-            }
-            StepOutcome::Alarm(Alarm::Contender(index)) => {
-                if let Some(contenders) = &mut self.contenders {
-                    contenders.act(world, calls, index);
-                }
-            }
+            StepOutcome::Alarm(Alarm::Library) => self.library.tick(world),
             StepOutcome::Alarm(Alarm::Transactor(index)) => {
                 if let Some(transactors) = &mut self.transactors {
                     transactors.act(world, calls, index);
@@ -612,11 +595,6 @@ impl Simulation {
             StepOutcome::Alarm(Alarm::Worker(index)) => {
                 if let Some(workers) = &mut self.workers {
                     workers.act(world, calls, index);
-                }
-            }
-            StepOutcome::Alarm(Alarm::Renew(index)) => {
-                if let Some(contenders) = &mut self.contenders {
-                    contenders.renew(world, calls, index);
                 }
             }
             StepOutcome::Alarm(Alarm::Upgrade) => {
@@ -649,11 +627,7 @@ impl Simulation {
 
     /// A call is over: passes the result to its caller.
     fn done(&mut self, call: u64, done: Done) {
-        if let Some(clients) = self.clients.as_mut().filter(|clients| clients.owns(call)) {
-            clients.done(&mut self.world, call, done);
-        } else if let Some(contenders) = self.contenders.as_mut().filter(|contenders| contenders.owns(call)) {
-            contenders.done(&mut self.world, &mut self.calls, call, done);
-        } else if let Some(transactors) = self.transactors.as_mut().filter(|all| all.owns(call)) {
+        if let Some(transactors) = self.transactors.as_mut().filter(|all| all.owns(call)) {
             transactors.done(&mut self.world, &mut self.calls, call, done);
         } else if let Some(workers) = self.workers.as_mut().filter(|all| all.owns(call)) {
             workers.done(&mut self.world, &mut self.calls, call, done);
@@ -670,15 +644,11 @@ impl Simulation {
         let key = self.world.key_in(partition, "probe");
         let Some(prober) = &mut self.prober else { return };
         let ask = if writes {
-            let next = prober.sequences.entry(partition).or_default();
-            let sequence = *next;
-            *next += 1;
-            let origin = Origin { session: SessionId(1), sequence, settled_below: sequence };
-            Ask::Write(Operation::Put { key, value: b"probe".to_vec(), ttl_ms: None }, origin)
+            Ask::Write(Operation::Put { key, value: b"probe".to_vec(), ttl_ms: None })
         } else {
             Ask::Read(Query::Get { key })
         };
-        let call = self.calls.begin(&mut self.world, partition, ask, None);
+        let call = self.calls.begin(ask, None);
         prober.by_call.insert(call, (partition, writes));
     }
 
@@ -708,7 +678,7 @@ impl Simulation {
 
     fn scan(&mut self, partition: PartitionId, after: Vec<u8>) {
         let query = Query::Scan { prefix: ELEMENT.as_bytes().to_vec(), after, limit: 1000 };
-        let call = self.calls.begin(&mut self.world, partition, Ask::Read(query), None);
+        let call = self.calls.begin_in(self.world.span_with(partition), Ask::Read(query), None);
         if let Some(prober) = &mut self.prober {
             prober.by_call.insert(call, (partition, false));
         }

@@ -18,13 +18,13 @@ use super::checker::transactions::{Name, Seen};
 use super::features::Feature;
 use super::world::{Alarm, World};
 use roundtable_client::client::{Coordinator, Next, Parts};
-use roundtable_core::id::{NodeId, PartitionId, SessionId, Version};
+use roundtable_core::id::{NodeId, Version};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::ring::Span;
 use roundtable_core::state_machine::logged::{Change, Condition};
 use roundtable_core::state_machine::{
-    Abort, Answer, HomeClock, LeaseMode, LeaseRequest, LeaseScope, Operation, Origin, PartitionTime, Query,
-    Reply, Transacted, TransactionId, Watch,
+    Abort, Answer, HomeClock, LeaseMode, LeaseRequest, LeaseScope, Operation, PartitionTime, Query, Reply,
+    Transacted, TransactionId, Watch,
 };
 use roundtable_core::time::Timestamp;
 
@@ -76,8 +76,6 @@ enum Step {
 
 #[derive(Debug)]
 struct Transactor {
-    session: SessionId,
-    sequences: BTreeMap<PartitionId, u64>,
     anchor: Option<NodeId>,
     step: Step,
     name: Name,
@@ -135,8 +133,6 @@ impl Transactors {
         let mut all = Vec::new();
         for number in 0..TRANSACTORS {
             all.push(Transactor {
-                session: SessionId(world.rng.random()),
-                sequences: BTreeMap::new(),
                 anchor: nodes.get(number).copied().filter(|_| number % 2 == 1),
                 step: Step::Idle,
                 name: 0,
@@ -179,7 +175,7 @@ impl Transactors {
     }
 
     /// Reads every key once more, so that the last writes are seen.
-    pub(super) fn read_all(&mut self, world: &mut World, calls: &mut Calls) {
+    pub(super) fn read_all(&mut self, world: &World, calls: &mut Calls) {
         self.all[0].step = Step::Release;
         for number in 0..KEYS {
             self.read(world, calls, 0, key(number));
@@ -203,7 +199,7 @@ impl Transactors {
             }
             let request = (commit.home(), commit.commit());
             self.all[index].step = if is_needed { Step::Commit(commit) } else { Step::Release };
-            return self.send(world, calls, index, [request]);
+            return self.send(calls, index, [request]);
         }
         if self.is_closing {
             return;
@@ -232,41 +228,36 @@ impl Transactors {
                 Watch::Turn { key, turn, is_over: self.names.is_multiple_of(2) }
             };
             let asked = Asked { index, partition, what: What::Turn };
-            self.ask(world, calls, partition, Ask::Wait(watch, MAX_WAIT), asked);
+            self.ask(calls, partition, Ask::Wait(watch, MAX_WAIT), asked);
         }
         for key in keys {
             self.read(world, calls, index, key);
         }
     }
 
-    fn read(&mut self, world: &mut World, calls: &mut Calls, index: usize, key: String) {
+    fn read(&mut self, world: &World, calls: &mut Calls, index: usize, key: String) {
         let partition = world.span_of(key.as_bytes());
         let ask = Ask::Read(Query::Get { key: key.clone().into_bytes() });
         let began = Duration::from_micros(world.now.as_micros());
-        self.ask(world, calls, partition, ask, Asked { index, partition, what: What::Read(key, began) });
+        self.ask(calls, partition, ask, Asked { index, partition, what: What::Read(key, began) });
     }
 
-    fn ask(&mut self, world: &mut World, calls: &mut Calls, partition: Span, ask: Ask, asked: Asked) {
+    fn ask(&mut self, calls: &mut Calls, partition: Span, ask: Ask, asked: Asked) {
         let transactor = &mut self.all[asked.index];
         transactor.waiting += 1;
-        let call = calls.begin_in(world, partition, ask, transactor.anchor);
+        let call = calls.begin_in(partition, ask, transactor.anchor);
         self.by_call.insert(call, asked);
     }
 
     fn send(
         &mut self,
-        world: &mut World,
         calls: &mut Calls,
         index: usize,
         requests: impl IntoIterator<Item = (Span, Operation)>,
     ) {
         for (partition, operation) in requests {
-            let transactor = &mut self.all[index];
-            let next = transactor.sequences.entry(partition.id()).or_default();
-            let origin = Origin { session: transactor.session, sequence: *next, settled_below: *next };
-            *next += 1;
-            let ask = Ask::Write(operation, origin);
-            self.ask(world, calls, partition, ask, Asked { index, partition, what: What::Step });
+            let ask = Ask::Write(operation);
+            self.ask(calls, partition, ask, Asked { index, partition, what: What::Step });
         }
     }
 
@@ -308,7 +299,7 @@ impl Transactors {
                     Next::Prepare => {
                         let requests = coordinator.prepares();
                         self.all[index].step = Step::Prepare(coordinator);
-                        self.send(world, calls, index, requests);
+                        self.send(calls, index, requests);
                     }
                     Next::Commit if self.all[index].pauses => self.pause(world, index, coordinator),
                     Next::Commit if world.rng.random_bool(GIVES_UP) => {
@@ -317,11 +308,11 @@ impl Transactors {
                     Next::Commit => {
                         let request = (coordinator.home(), coordinator.commit());
                         self.all[index].step = Step::Commit(coordinator);
-                        self.send(world, calls, index, [request]);
+                        self.send(calls, index, [request]);
                     }
                     Next::Release(_) => {
                         self.aborted += 1;
-                        self.release(world, calls, index, &coordinator);
+                        self.release(calls, index, &coordinator);
                     }
                 }
             }
@@ -337,7 +328,7 @@ impl Transactors {
                     }
                     Some(Transacted::Committed { .. }) => {}
                     Some(refusal) => {
-                        self.release(world, calls, index, &coordinator);
+                        self.release(calls, index, &coordinator);
                         if refusal == Transacted::Aborted(Abort::Locked) {
                             self.delay(world, index, coordinator, false, SOON_MS);
                         } else if is_decided && world.rng.random_bool(ARRIVES_TWICE) {
@@ -345,7 +336,7 @@ impl Transactors {
                         }
                     }
                     None if planted(Mutation::ReleasedAfterCommit) => {
-                        self.release(world, calls, index, &coordinator);
+                        self.release(calls, index, &coordinator);
                     }
                     None => {}
                 }
@@ -379,7 +370,7 @@ impl Transactors {
         };
         let requests = coordinator.prepares();
         self.all[index].step = Step::Prepare(coordinator);
-        self.send(world, calls, index, requests);
+        self.send(calls, index, requests);
     }
 
     /// All clients are paused, this one before its commit.
@@ -394,7 +385,7 @@ impl Transactors {
     fn given_up(&mut self, world: &mut World, calls: &mut Calls, index: usize, coordinator: Coordinator) {
         self.ended(world, index, None);
         if planted(Mutation::ReleasedAfterCommit) {
-            self.release(world, calls, index, &coordinator);
+            self.release(calls, index, &coordinator);
         }
         self.delay(world, index, coordinator, false, MAX_DELAY_MS);
     }
@@ -406,10 +397,10 @@ impl Transactors {
         world.alarm(delay, Alarm::Transactor(index));
     }
 
-    fn release(&mut self, world: &mut World, calls: &mut Calls, index: usize, coordinator: &Coordinator) {
+    fn release(&mut self, calls: &mut Calls, index: usize, coordinator: &Coordinator) {
         self.all[index].step = Step::Release;
         let requests: Vec<_> = coordinator.release().collect();
-        self.send(world, calls, index, requests);
+        self.send(calls, index, requests);
     }
 
     /// Starts the next transaction after a pause, once the last one has no open calls.
@@ -469,7 +460,7 @@ impl Transactors {
         if parts.len() > 1 {
             transactor.step = Step::Clock(parts);
             let asked = Asked { index, partition: home, what: What::Step };
-            return self.ask(world, calls, home, Ask::Read(Query::HomeClock), asked);
+            return self.ask(calls, home, Ask::Read(Query::HomeClock), asked);
         }
         transactor.step = Step::Alone;
         let requests: Vec<_> = parts
@@ -487,7 +478,7 @@ impl Transactors {
                 _ => (partition, Operation::Transact { part }),
             })
             .collect();
-        self.send(world, calls, index, requests);
+        self.send(calls, index, requests);
     }
 
     /// Records the outcome of a transaction; `None`: unknown.

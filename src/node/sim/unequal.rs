@@ -14,9 +14,9 @@ use super::invariants::Violation;
 use super::machine::{Machine, Size};
 use super::run::{CONVERGED, Failure, Simulation};
 use crate::core::Core;
-use roundtable_core::id::{NodeId, PartitionId, SessionId};
+use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::ring::ReplicaCount;
-use roundtable_core::state_machine::{Operation, Origin};
+use roundtable_core::state_machine::Operation;
 use roundtable_core::wire::Member as _;
 
 const PARTITIONS: u32 = 8;
@@ -84,11 +84,10 @@ impl Simulation {
     fn fill(&mut self) -> Result<(), Failure> {
         let mut puts = Vec::new();
         for partition in (0..PARTITIONS).map(PartitionId) {
-            for sequence in 0..VALUES {
-                let key = self.world.key_in(partition, &format!("ballast {sequence} "));
-                let origin = Origin { session: SessionId(2), sequence, settled_below: 0 };
+            for number in 0..VALUES {
+                let key = self.world.key_in(partition, &format!("ballast {number} "));
                 let put = Operation::Put { key, value: vec![0; VALUE_BYTES], ttl_ms: None };
-                puts.push((partition, Ask::Write(put, origin)));
+                puts.push((partition, Ask::Write(put)));
             }
         }
         self.ask_all(puts).map(drop)

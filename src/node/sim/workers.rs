@@ -10,11 +10,11 @@ use super::checker::queue::History;
 use super::checker::set::Added;
 use super::features::Feature;
 use super::world::{Alarm, World};
-use roundtable_core::id::{NodeId, SessionId};
+use roundtable_core::id::NodeId;
 use roundtable_core::state_machine::collection::Action;
 use roundtable_core::state_machine::logged::Kind;
 use roundtable_core::state_machine::{
-    Answer, Edited, Edits, Operation, Origin, Query, Reply, Want, Watch, joined, strings,
+    Answer, Edited, Edits, Operation, Query, Reply, Want, Watch, joined, strings,
 };
 use roundtable_core::time::Timestamp;
 
@@ -36,8 +36,8 @@ enum Doing {
 /// All of them, and what they saw.
 #[derive(Debug, Default)]
 pub(super) struct Workers {
-    /// The session of each, the number of its next write, and the node that it runs beside.
-    all: Vec<(SessionId, u64, Option<NodeId>)>,
+    /// The node that each runs beside.
+    anchors: Vec<Option<NodeId>>,
     by_call: BTreeMap<u64, (usize, Doing, Timestamp)>,
     jobs: u64,
     history: History,
@@ -49,9 +49,9 @@ impl Workers {
     pub(super) fn new(world: &mut World, nodes: &[NodeId]) -> Self {
         let worker = |number| {
             world.alarm(Duration::from_millis(10), Alarm::Worker(number));
-            (SessionId(world.rng.random()), 0, nodes.get(number).copied().filter(|_| number % 2 == 1))
+            nodes.get(number).copied().filter(|_| number % 2 == 1)
         };
-        Self { all: (0..PRODUCERS + CONSUMERS).map(worker).collect(), ..Self::default() }
+        Self { anchors: (0..PRODUCERS + CONSUMERS).map(worker).collect(), ..Self::default() }
     }
 
     pub(super) fn close(&mut self) {
@@ -79,12 +79,9 @@ impl Workers {
     }
 
     fn begin(&mut self, world: &mut World, calls: &mut Calls, index: usize, doing: Doing) {
-        let (session, sequence, anchor) = self.all[index];
-        self.all[index].1 += 1;
-        let (key, origin) = (QUEUE.into(), Origin { session, sequence, settled_below: sequence });
-        let write = |action| {
-            Ask::Write(Operation::Edit { key: QUEUE.into(), edits: Edits::of(Kind::List, action) }, origin)
-        };
+        let key = QUEUE.into();
+        let write =
+            |action| Ask::Write(Operation::Edit { key: QUEUE.into(), edits: Edits::of(Kind::List, action) });
         let ask = match doing {
             Doing::Push(job) => write(Action::Push {
                 elements: &joined([format!("{job:0JOB_BYTES$}")]),
@@ -102,8 +99,7 @@ impl Workers {
                 Ask::Read(Query::Try { key, version: None, before: Edits::default(), each })
             }
         };
-        let partition = world.partition_of(QUEUE.as_bytes());
-        let call = calls.begin(world, partition, ask, anchor);
+        let call = calls.begin(ask, self.anchors[index]);
         self.by_call.insert(call, (index, doing, world.now));
     }
 

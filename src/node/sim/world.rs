@@ -33,7 +33,7 @@ use roundtable_core::wire::{
 /// How long a forwarded request may take, as in `node::runtime`; waits are bounded by their callers.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest wait that a simulated client requests.
-pub(crate) const MAX_WAIT: Duration = Duration::from_secs(5);
+const MAX_WAIT: Duration = Duration::from_secs(5);
 /// The most that clocks gain or lose, in millionths: fifty times as much as the worst quartz, and well below what the
 /// leases allow for.
 pub(crate) const MAX_GAIN_PPM: i64 = 50_000;
@@ -76,32 +76,19 @@ pub(crate) enum Event {
     Alarm(Alarm),
 }
 
-/// One attempt of a client's call.
+/// Identifies a client's request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct CallId {
-    pub(crate) call: u64,
-    pub(crate) attempt: u32,
-}
+pub(crate) struct CallId(pub(crate) u64);
 
 /// The alarms that the driver of the world can set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Alarm {
-    /// The attempt has timed out.
-    Attempt(CallId),
-    /// A pause between two attempts is over.
-    Retry(u64),
-    /// A client starts its next operation.
-    Client(usize),
     /// A client starts its next transaction.
     Transactor(usize),
     /// A client of the queue continues.
     Worker(usize),
     /// The tasks of the client library continue.
     Library,
-    /// A contender for a lock continues.
-    Contender(usize),
-    /// A contender renews its lease.
-    Renew(usize),
     /// The next step of an upgrade.
     Upgrade,
     /// The operator lets the swarm grow.
@@ -119,7 +106,7 @@ pub(crate) enum Alarm {
 pub(crate) enum StepOutcome {
     /// Nothing that concerns clients.
     Inside,
-    /// A response to an attempt; `None`: its connection broke.
+    /// A response to a request; `None`: its connection broke.
     Answer(CallId, Option<Response>),
     /// An alarm is due.
     Alarm(Alarm),
@@ -181,7 +168,7 @@ pub(crate) struct World {
     /// The partitions that clients know to be split.
     pub(crate) split: BTreeSet<Span>,
     /// The calls of clients of level 1.
-    pub(crate) older_calls: BTreeSet<u64>,
+    pub(crate) older_calls: BTreeSet<CallId>,
     /// The level of the program on new machines.
     pub(crate) program: Level,
     /// The replicas of a new swarm.
@@ -723,7 +710,7 @@ impl World {
         let request_id = self.next_request_id;
         self.next_request_id += 1;
         self.asked.insert((node, request_id), asker);
-        let is_older = matches!(asker, Asker::Client(id) if self.older_calls.contains(&id.call));
+        let is_older = matches!(asker, Asker::Client(id) if self.older_calls.contains(&id));
         let ask = if is_older { Core::request_of_older } else { Core::request };
         self.with(node, |core, now| ask(core, request_id, Box::new(request), now));
     }

@@ -127,7 +127,7 @@ fn write_at_once(scenario: &mut Scenario, nodes: &[NodeId]) {
         let (node, partition) = (nodes[scenario.index(nodes.len())], partition_of(&key));
         let swarm = scenario.swarm_of(node);
         let write = Request::Write { swarm, partition, origin, turn: 0, operation, forwarded: false };
-        scenario.world.ask(node, CallId { call: u64::MAX - number, attempt: 0 }, write);
+        scenario.world.ask(node, CallId(u64::MAX - number), write);
         scenario.run(Duration::from_millis(2));
     }
 }

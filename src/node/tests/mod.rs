@@ -160,7 +160,7 @@ impl Scenario {
         node: NodeId,
         request: impl Into<Request>,
     ) -> Option<Response> {
-        let id = CallId { call: self.next_call, attempt: 0 };
+        let id = CallId(self.next_call);
         self.next_call += 1;
         self.world.ask(node, id, request.into());
         let deadline = self.now() + limit;

@@ -320,6 +320,8 @@ impl LockSession {
             let client = self.client.with_deadline(remaining.min(MAX_DEADLINE));
             let watch = Watch::Claim { name: self.name.clone(), claim: self.claim };
             let told = tokio::select! {
+                // In a fixed order, so that a simulated run can be repeated.
+                biased;
                 told = async { Call::new(&client, Action::Wait(watch)).run().await } => told,
                 // The renewals report the grant and the loss as well.
                 state = changed(&mut trust) => return state,

@@ -85,7 +85,7 @@ impl Simulation {
         let moves =
             |key: &String| child.is_some_and(|child| child.holds(RingPosition::of_key(key.as_bytes())));
         let key = (0..u32::MAX).map(|number| format!("c{number}")).find(moves).unwrap_or_default();
-        let rpc = self.library_rpc();
+        let rpc = self.library.rpc();
         let link = ReaderLink::new(&rpc, &mut self.world.rng, Delays { recalls: 1.0, ..Delays::default() });
         let (reader, writer) = (link.client(1 << 20), rpc.client(&mut self.world.rng).0);
         self.keep_cached(&key, &reader, &writer)?;

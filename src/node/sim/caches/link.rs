@@ -7,7 +7,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::sleep;
 
-use super::super::library::SimulatedRpc;
+use super::super::rpc::SimulatedRpc;
 use super::super::world::MAX_GAIN_PPM;
 use roundtable_client::client::Client;
 use roundtable_core::access::Rights;

@@ -21,7 +21,8 @@ use tokio_util::sync::CancellationToken;
 use super::checker::{Op, Pending, Recorder, Ret, Verdict};
 use super::clients::least_life;
 use super::invariants::Violation;
-use super::library::{Seen, SimulatedRpc, TICK};
+use super::library::{Seen, TICK};
+use super::rpc::SimulatedRpc;
 use link::{Delays, ReaderLink};
 use roundtable_client::client::{Client, Error, TransactionError};
 use roundtable_core::future::{ALL_AT_ONCE, boxed, join_all};
@@ -116,9 +117,9 @@ impl Users {
                     self.settle(key, pending, client.delete(key).await.map(Ret::Deleted));
                 }
                 2 => {
-                    let ttl_ms = rng.random_range(100..500);
-                    let pending = self.invoke(user, key, Op::PutFor(value.clone(), least_life(ttl_ms)));
-                    let written = client.put_with_ttl(key, value, Duration::from_millis(ttl_ms)).await;
+                    let ttl = Duration::from_millis(rng.random_range(100..500));
+                    let pending = self.invoke(user, key, Op::PutFor(value.clone(), least_life(ttl)));
+                    let written = client.put_with_ttl(key, value, ttl).await;
                     self.settle(key, pending, written.map(Ret::Written));
                 }
                 3 => self.write_both(user, client, [key, KEYS[(at + 1) % KEYS.len()]], &value).await,

@@ -23,7 +23,7 @@ fn steady_swarm() -> (Simulation, ReaderLink, Client) {
         disk.latency_us = (0, 0);
     }
     run.run_for(Duration::from_secs(5)).unwrap();
-    let (rpc, rng) = (run.library_rpc(), &mut run.world.rng);
+    let (rpc, rng) = (run.library.rpc(), &mut run.world.rng);
     let (link, writer) = (ReaderLink::new(&rpc, rng, Delays::default()), rpc.client(rng).0);
     (run, link, writer)
 }

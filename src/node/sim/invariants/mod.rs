@@ -2,7 +2,7 @@
 //!
 //! After every step, the node that took it is checked ([`Judge::look`]): [`one_leader`], [`committed_stays`],
 //! [`quorums_intersect`], [`one_holder`], [`fields_agree`], [`within_memory`], [`without_data`]; and the disks:
-//! [`disk_stops_nothing`], [`within_level`]. Before the faults:
+//! [`disk_stops_nothing`], [`within_level`]; and the answers to clients: [`memory_refusals`]. Before the faults:
 //! [`nobody_suspected`]. After the heal: [`available`], [`rings_agree`],
 //! [`no_removed_voter`], [`replicas_agree`], [`leaders_known`], [`transactions_end`].
 
@@ -11,6 +11,7 @@ mod committed_stays;
 pub(crate) mod disk_stops_nothing;
 mod fields_agree;
 pub(crate) mod leaders_known;
+pub(crate) mod memory_refusals;
 pub(crate) mod no_removed_voter;
 pub(crate) mod nobody_suspected;
 pub(crate) mod one_holder;

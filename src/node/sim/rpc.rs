@@ -1,0 +1,165 @@
+//! The network of a real client in a simulated world. `library` carries its requests to the nodes.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use rand::SeedableRng as _;
+use rand::rngs::StdRng;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use super::clock::MachineClock;
+use super::world::World;
+use roundtable_client::client::{Client, Clock};
+use roundtable_core::future::{ALL_AT_ONCE, try_join_all};
+use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
+use roundtable_core::sync::lock;
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{Refusal, Renewal, Request, Response, Rpc, RpcError};
+
+/// A client's links: one with each node that is up, and that the client reaches.
+#[derive(Clone, Default)]
+pub(super) struct SimulatedRpc {
+    shared: Arc<Mutex<ClientLinks>>,
+    position: Arc<Mutex<Position>>,
+    is_older: bool,
+    drops_renewals: Arc<AtomicBool>,
+}
+
+/// What all clients see of the world, and what they have for it.
+#[derive(Default)]
+struct ClientLinks {
+    now: Timestamp,
+    nodes: Vec<NodeId>,
+    /// As in the network: from which node to which nothing arrives.
+    blocked: BTreeSet<(NodeId, NodeId)>,
+    deposed: Option<(NodeId, &'static str)>,
+    unsent: Vec<Outgoing>,
+}
+
+/// Where a client is in the network.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Position {
+    /// The client runs beside this node, and shares its fate when the network is cut. `None`: it reaches all nodes.
+    pub(super) anchor: Option<NodeId>,
+    /// The client's next request goes to this node, whichever node leads.
+    pub(super) first: Option<NodeId>,
+}
+
+/// A request of a client, until it is answered.
+pub(super) struct Outgoing {
+    pub(super) anchor: Option<NodeId>,
+    pub(super) to: NodeId,
+    pub(super) request: Request,
+    /// Whether the link is of level 1.
+    pub(super) is_older: bool,
+    pub(super) caller: oneshot::Sender<Response>,
+}
+
+impl SimulatedRpc {
+    /// The links of another client, which runs beside `anchor`.
+    pub(super) fn beside(&self, anchor: Option<NodeId>) -> Self {
+        Self { position: Arc::new(Mutex::new(Position { anchor, first: None })), ..self.clone() }
+    }
+
+    /// These links at level 1, over which a client learns of no splits.
+    pub(super) fn older(self) -> Self {
+        Self { is_older: true, ..self }
+    }
+
+    /// A new client, and a switch that keeps the renewals of its locks from being sent.
+    pub(super) fn client(&self, rng: &mut StdRng) -> (Client, Arc<AtomicBool>) {
+        let switch = Arc::default();
+        let rpc = Self { drops_renewals: Arc::clone(&switch), ..self.clone() };
+        (Client::new(rpc, self.clock(0), StdRng::from_rng(rng)).erased(), switch)
+    }
+
+    /// Moves the clients of these links.
+    pub(super) fn move_to(&self, position: Position) {
+        *lock(&self.position) = position;
+    }
+
+    /// The world's time.
+    pub(super) fn now(&self) -> Timestamp {
+        lock(&self.shared).now
+    }
+
+    /// The nodes that are up, with visitors.
+    pub(super) fn nodes(&self) -> Vec<NodeId> {
+        lock(&self.shared).nodes.clone()
+    }
+
+    /// A leader that is currently cut off, and a key that it led.
+    pub(super) fn deposed(&self) -> Option<(NodeId, &'static str)> {
+        lock(&self.shared).deposed
+    }
+
+    /// A clock that gains so many millionths.
+    pub(super) fn clock(&self, gain_ppm: i64) -> Clock {
+        let (rpc, clock) = (self.clone(), MachineClock::new(0, gain_ppm));
+        Arc::new(move || clock.show(rpc.now()))
+    }
+
+    /// Shows all clients the world's time.
+    pub(super) fn set_time(&self, now: Timestamp) {
+        lock(&self.shared).now = now;
+    }
+
+    /// Lets all clients notice which nodes are up, and which are cut off.
+    pub(super) fn look_at(&self, world: &World) {
+        let mut shared = lock(&self.shared);
+        shared.nodes = world.up();
+        shared.nodes.extend(world.visitors());
+        shared.deposed = world.deposed;
+        if shared.blocked != *world.network.blocked() {
+            shared.blocked.clone_from(world.network.blocked());
+        }
+    }
+
+    /// Takes the new requests of all clients.
+    pub(super) fn take_unsent(&self) -> Vec<Outgoing> {
+        std::mem::take(&mut lock(&self.shared).unsent)
+    }
+
+    async fn send(&self, to: NodeId, request: Request, limit: Duration) -> Result<Response, RpcError> {
+        if self.drops_renewals.load(Ordering::Relaxed) && Renewal::of(&request).is_some() {
+            return Err(RpcError::NotSent("no renewals"));
+        }
+        let level = if self.is_older { Level::ONE } else { Level::LATEST };
+        if request.level() > level {
+            return Ok(Response::Refused(Refusal::Unfinished));
+        }
+        let anchor = lock(&self.position).anchor;
+        self.move_to(Position { anchor, first: None });
+        let (caller, response) = oneshot::channel();
+        lock(&self.shared).unsent.push(Outgoing { anchor, to, request, is_older: self.is_older, caller });
+        let response = timeout(limit, response).await.ok().and_then(Result::ok);
+        response.map(|response| response.at(level)).ok_or(RpcError::Lost("no response"))
+    }
+}
+
+impl Rpc for SimulatedRpc {
+    async fn call(&self, to: NodeId, request: Request, limit: Duration) -> Result<Response, RpcError> {
+        let Request::Renew { swarm, renewals } = request else { return self.send(to, request, limit).await };
+        // A node's runtime does this, and the world has only its core.
+        let each = renewals.into_iter().map(|renewal| self.send(to, renewal.alone(swarm), limit));
+        Ok(Response::Renewals(try_join_all(ALL_AT_ONCE, each).await?.into_iter().map(Into::into).collect()))
+    }
+
+    fn linked(&self) -> Vec<NodeId> {
+        let Position { anchor, first } = *lock(&self.position);
+        let ClientLinks { nodes, blocked, .. } = &*lock(&self.shared);
+        let is_reached = |node: &NodeId| {
+            anchor.is_none_or(|at| !blocked.contains(&(at, *node)) && !blocked.contains(&(*node, at)))
+        };
+        match first.filter(|first| nodes.contains(first) && is_reached(first)) {
+            Some(first) => vec![first],
+            None => nodes.iter().copied().filter(is_reached).collect(),
+        }
+    }
+
+    fn request_link(&self, _: NodeId, _: &[String]) {}
+}
