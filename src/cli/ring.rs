@@ -1,6 +1,7 @@
 //! `ring`: shows how partitions are spread over the nodes.
 
 use clap::Args;
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::command::Command;
@@ -102,21 +103,33 @@ pub(super) fn ring_text(view: &SwarmView, layout: &Layout, output: Output) -> St
     )
 }
 
+#[derive(Serialize)]
+struct RingJson {
+    partitions: u32,
+    members: Vec<ShareJson>,
+}
+
+#[derive(Serialize)]
+struct ShareJson {
+    node: String,
+    weight: u32,
+    owns: usize,
+    holds: usize,
+    leads: usize,
+    load: f64,
+}
+
 fn ring_json(view: &SwarmView, layout: &Layout) -> Value {
-    let members: Vec<Value> = shares(view, layout)
-        .iter()
-        .map(|share| {
-            json!({
-                "node": share.node.to_string(),
-                "weight": share.weight,
-                "owns": share.owns,
-                "holds": share.holds,
-                "leads": share.leads,
-                "load": (share.load * 1000.0).round() / 1000.0,
-            })
-        })
-        .collect();
-    json!({"partitions": view.partitions, "members": members})
+    let member = |Share { node, weight, owns, holds, leads, load }| ShareJson {
+        node: node.to_string(),
+        weight,
+        owns,
+        holds,
+        leads,
+        load: (load * 1000.0).round() / 1000.0,
+    };
+    let members = shares(view, layout).into_iter().map(member).collect();
+    json!(RingJson { partitions: view.partitions, members })
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::io::{self, IsTerminal as _};
 
 use clap::Args;
+use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -244,10 +245,31 @@ fn text(summary: &SortSummary, start: Instant) -> String {
     format!("{}: sorted in {}", parts.join(", "), units::duration(start.elapsed()))
 }
 
+#[derive(Serialize)]
+struct SortJson {
+    output: Value,
+    records: u64,
+    dropped: u64,
+    tasks: usize,
+    ranges: usize,
+    again: u64,
+    fetched_blocks: u64,
+    moved_bytes: u64,
+    seconds: f64,
+}
+
 fn json(summary: &SortSummary, seconds: f64) -> Value {
-    json!({"output": summary_json(&summary.output), "records": summary.records, "dropped": summary.dropped,
-        "tasks": summary.tasks.0, "ranges": summary.tasks.1, "again": summary.again,
-        "fetched_blocks": summary.fetched_blocks, "moved_bytes": summary.moved_bytes, "seconds": seconds})
+    json!(SortJson {
+        output: summary_json(&summary.output),
+        records: summary.records,
+        dropped: summary.dropped,
+        tasks: summary.tasks.0,
+        ranges: summary.tasks.1,
+        again: summary.again,
+        fetched_blocks: summary.fetched_blocks,
+        moved_bytes: summary.moved_bytes,
+        seconds
+    })
 }
 
 impl From<SortError> for Failure {

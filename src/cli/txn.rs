@@ -4,6 +4,7 @@ use std::io::Read;
 use std::time::Duration;
 
 use clap::Args;
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::command::Command;
@@ -14,7 +15,7 @@ use super::render::{Output, printable};
 use super::units::parse_positive_duration;
 use super::words::split;
 use roundtable_client::client::{Change, Committed, Condition, TransactionError};
-use roundtable_client::report::json::with_bytes;
+use roundtable_client::report::json::NamedBytes;
 use roundtable_core::id::{FencingToken, Version};
 use roundtable_core::state_machine::{MAX_PART_BYTES, MAX_TRANSACTION_KEYS};
 use roundtable_core::text::Reader;
@@ -118,24 +119,51 @@ fn as_text(steps: &[Step], committed: &Committed) -> String {
     lines.join("\n")
 }
 
+#[derive(Serialize)]
+struct CommittedJson {
+    committed: bool,
+    /// One for each read and each change, in the order of the input.
+    results: Vec<Value>,
+}
+
+#[derive(Serialize)]
+#[serde(untagged)]
+enum ChangeJson<'a> {
+    Written {
+        #[serde(flatten)]
+        name: NamedBytes<'a>,
+    },
+    Deleted {
+        #[serde(flatten)]
+        name: NamedBytes<'a>,
+        existed: bool,
+    },
+    Incremented {
+        #[serde(flatten)]
+        name: NamedBytes<'a>,
+        value: Option<i64>,
+    },
+}
+
 fn as_json(steps: &[Step], committed: &Committed) -> Value {
     let results = steps.iter().filter_map(|step| match step {
         Step::If(..) => None,
         Step::Get(key) => Some(committed.any_entry(key).map_or(Value::Null, |entry| entry_json(key, &entry))),
         Step::Change(key, change) => {
+            let name = NamedBytes("key", key);
             let result = match change {
                 Change::Put { .. }
                 | Change::PutKind { .. }
                 | Change::Replace { .. }
                 | Change::Splice { .. }
-                | Change::Expire { .. } => json!({}),
-                Change::Delete { .. } => json!({"existed": committed.existed(key)}),
-                Change::Increment { .. } => json!({"value": committed.sum(key)}),
+                | Change::Expire { .. } => ChangeJson::Written { name },
+                Change::Delete { .. } => ChangeJson::Deleted { name, existed: committed.existed(key) },
+                Change::Increment { .. } => ChangeJson::Incremented { name, value: committed.sum(key) },
             };
-            Some(with_bytes(&result, "key", key))
+            Some(json!(result))
         }
     });
-    json!({"committed": true, "results": results.collect::<Vec<_>>()})
+    json!(CommittedJson { committed: true, results: results.collect() })
 }
 
 /// Parses the input.

@@ -1,6 +1,7 @@
 //! `upgrade`: shows each node's program and the swarm's level, and finishes an upgrade.
 
 use clap::{Args, Subcommand};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::command::Command;
@@ -73,10 +74,16 @@ pub(super) fn program_text(status: &UpgradeStatus, node: NodeId) -> String {
     )
 }
 
+#[derive(Serialize)]
+struct ProgramJson<'a> {
+    version: &'a str,
+    level: Level,
+}
+
 /// The version and level of a node's program as JSON; `null` if the node didn't answer.
 pub(super) fn program_json(status: &UpgradeStatus, node: NodeId) -> Value {
     program_of(status, node)
-        .map_or(Value::Null, |program| json!({"version": program.version, "level": program.level}))
+        .map_or(Value::Null, |program| json!(ProgramJson { version: &program.version, level: program.level }))
 }
 
 fn program_of(status: &UpgradeStatus, node: NodeId) -> Option<&NodeProgram> {
@@ -121,14 +128,30 @@ fn obstacles(status: &UpgradeStatus) -> String {
     steps.into_iter().flatten().collect::<Vec<_>>().join("; ")
 }
 
+#[derive(Serialize)]
+struct UpgradeJson {
+    level: Level,
+    finished: bool,
+    begun: bool,
+    ready: bool,
+    partitions_behind: usize,
+    nodes: Vec<NodeJson>,
+}
+
+#[derive(Serialize)]
+struct NodeJson {
+    node: String,
+    program: Value,
+}
+
 fn status_json(status: &UpgradeStatus) -> Value {
-    let node = |node: &NodeId| json!({"node": node.to_string(), "program": program_json(status, *node)});
-    json!({
-        "level": status.level,
-        "finished": status.is_finished(),
-        "begun": status.has_begun(),
-        "ready": status.is_ready(),
-        "partitions_behind": status.behind.len(),
-        "nodes": status.nodes.keys().map(node).collect::<Vec<_>>(),
+    let node = |node: &NodeId| NodeJson { node: node.to_string(), program: program_json(status, *node) };
+    json!(UpgradeJson {
+        level: status.level,
+        finished: status.is_finished(),
+        begun: status.has_begun(),
+        ready: status.is_ready(),
+        partitions_behind: status.behind.len(),
+        nodes: status.nodes.keys().map(node).collect(),
     })
 }

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{ArgMatches, Args};
+use serde::Serialize;
 use serde_json::json;
 
 use super::{Terms, save};
@@ -56,12 +57,21 @@ impl Command for Ticket {
     }
 }
 
+#[derive(Serialize)]
+struct TicketJson<'a> {
+    id: &'a str,
+    rights: &'a str,
+    prefix: &'a str,
+    note: &'a str,
+}
+
 async fn list(client: &Client, output: Output) -> Result<(), Failure> {
     let mut table = Table::new(&["TICKET", "RIGHTS", "PREFIX", "NOTE"]);
     let mut rows = Vec::new();
     for (id, grant) in client.tickets().await? {
         let (id, rights, prefix) = (id.to_string(), grant.rights.name(), grant.rights.prefix());
-        rows.push(json!({"id": id, "rights": rights, "prefix": String::from_utf8_lossy(prefix), "note": grant.note}));
+        let row = TicketJson { id: &id, rights, prefix: &String::from_utf8_lossy(prefix), note: &grant.note };
+        rows.push(json!(row));
         table.row([id, rights.to_owned(), printable(prefix), printable(grant.note.as_bytes())]);
     }
     let none = "no client has a ticket of its own: `roundtable ticket --rights read` makes one";

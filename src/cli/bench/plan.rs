@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use serde::Serialize;
 
 use roundtable_core::state_machine::MAX_VALUE_BYTES;
 
@@ -11,7 +12,8 @@ const MAX_IN_FLIGHT: usize = 4096;
 
 /// The operation to measure.
 // No doc comments inside: clap would give each a line of the help.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum, Serialize)]
+#[serde(rename_all = "lowercase")]
 pub(super) enum Mix {
     #[default]
     Put,

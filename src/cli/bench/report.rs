@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::plan::{Mix, Plan};
@@ -30,6 +31,30 @@ pub(super) struct Report {
     pub(super) cycles: (u64, u64),
     /// Successful operations in each full second.
     pub(super) per_second: Vec<u64>,
+}
+
+#[derive(Serialize)]
+struct ReportJson<'a> {
+    op: Mix,
+    stale: bool,
+    cached: bool,
+    clients: usize,
+    pipeline: usize,
+    keys: usize,
+    value_bytes: usize,
+    connections: usize,
+    seconds: f64,
+    operations: u64,
+    ops_per_second: u64,
+    /// The percentiles by their names, and `max`.
+    latency_us: BTreeMap<&'static str, u64>,
+    per_second: &'a [u64],
+    fewest_per_lane: u64,
+    most_per_lane: u64,
+    most_to_fewest: f64,
+    missing: u64,
+    failed: u64,
+    errors: &'a BTreeMap<String, u64>,
 }
 
 impl Report {
@@ -128,32 +153,30 @@ impl Report {
     /// The full result as JSON; latencies in microseconds.
     pub(super) fn json(&self) -> Value {
         let micros = |nanos: u64| nanos.div_ceil(1000);
-        let mut latency = serde_json::Map::new();
-        for (name, percentile) in PERCENTILES {
-            latency.insert(name.to_owned(), json!(micros(self.latencies.value_at_percentile(percentile))));
-        }
-        latency.insert("max".to_owned(), json!(micros(self.latencies.max())));
+        let percentiles =
+            PERCENTILES.map(|(name, percentile)| (name, self.latencies.value_at_percentile(percentile)));
+        let latencies = percentiles.into_iter().chain([("max", self.latencies.max())]);
         let plan = &self.plan;
-        json!({
-            "op": match plan.mix { Mix::Put => "put", Mix::Get => "get", Mix::Mixed => "mixed", Mix::Lock => "lock", Mix::Txn1 => "txn1", Mix::Txn2 => "txn2", Mix::Day => "day" },
-            "stale": plan.stale,
-            "cached": plan.cached,
-            "clients": plan.clients,
-            "pipeline": plan.pipeline,
-            "keys": plan.keys,
-            "value_bytes": plan.value_bytes,
-            "connections": plan.connections,
-            "seconds": self.elapsed.as_secs_f64(),
-            "operations": self.latencies.len(),
-            "ops_per_second": self.rate(),
-            "latency_us": latency,
-            "per_second": self.per_second,
-            "fewest_per_lane": self.cycles.0,
-            "most_per_lane": self.cycles.1,
-            "most_to_fewest": self.unevenness(),
-            "missing": self.missing,
-            "failed": self.failed(),
-            "errors": self.errors,
+        json!(ReportJson {
+            op: plan.mix,
+            stale: plan.stale,
+            cached: plan.cached,
+            clients: plan.clients,
+            pipeline: plan.pipeline,
+            keys: plan.keys,
+            value_bytes: plan.value_bytes,
+            connections: plan.connections,
+            seconds: self.elapsed.as_secs_f64(),
+            operations: self.latencies.len(),
+            ops_per_second: self.rate(),
+            latency_us: latencies.map(|(name, nanos)| (name, micros(nanos))).collect(),
+            per_second: &self.per_second,
+            fewest_per_lane: self.cycles.0,
+            most_per_lane: self.cycles.1,
+            most_to_fewest: self.unevenness(),
+            missing: self.missing,
+            failed: self.failed(),
+            errors: &self.errors,
         })
     }
 }

@@ -11,6 +11,7 @@ mod swarm;
 use std::path::PathBuf;
 
 use clap::Args;
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::command::Command;
@@ -53,7 +54,8 @@ impl Command for Doctor {
 }
 
 /// How much a finding matters.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
 enum Severity {
     Ok,
     /// Worth knowing; it may be as it should be.
@@ -72,8 +74,8 @@ impl Severity {
     }
 }
 
-/// What a check found.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// What a check found. The fields are the keys of its JSON.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 struct Finding {
     level: Severity,
     check: &'static str,
@@ -108,10 +110,7 @@ fn text(findings: &[Finding], output: Output) -> String {
 }
 
 fn as_json(findings: &[Finding]) -> Value {
-    let findings = findings.iter().map(|Finding { level, check, text, fix }| {
-        json!({"level": level.word(), "check": check, "text": text, "fix": fix})
-    });
-    Value::Array(findings.collect())
+    json!(findings)
 }
 
 #[cfg(test)]

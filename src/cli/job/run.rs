@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use clap::Args;
 use indicatif::ProgressBar;
+use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -22,6 +23,7 @@ use crate::render::Output;
 use crate::table::TableOptions;
 use crate::units::{self, parse_bytes, parse_positive_duration};
 use roundtable_client::jobs::{Job, JobError, JobProgress, JobStage, JobSummary, UploadError};
+use roundtable_client::report::json::ids;
 use roundtable_client::report::plural::counted;
 use roundtable_core::compute::{Limits, MAX_COMPONENT_BYTES, ProgramName};
 use roundtable_core::dataset::Format;
@@ -245,13 +247,41 @@ fn text(summary: &JobSummary, start: Instant) -> String {
     format!("{}: in {}", parts.join(", "), units::duration(start.elapsed()))
 }
 
+#[derive(Serialize)]
+struct JobJson {
+    output: Option<Value>,
+    input_records: u64,
+    records: u64,
+    pairs: u64,
+    combined_pairs: u64,
+    tasks: usize,
+    local: usize,
+    ranges: usize,
+    again: u64,
+    second_attempts: u64,
+    fetched_blocks: u64,
+    moved_bytes: u64,
+    without: Vec<String>,
+    seconds: f64,
+}
+
 fn json(summary: &JobSummary, seconds: f64) -> Value {
-    let without: Vec<String> = summary.without.iter().map(ToString::to_string).collect();
-    json!({"output": summary.output.as_ref().map(summary_json), "input_records": summary.input_records,
-        "records": summary.records, "pairs": summary.pairs, "combined_pairs": summary.combined_pairs,
-        "tasks": summary.tasks.0, "local": summary.local, "ranges": summary.tasks.1, "again": summary.again,
-        "second_attempts": summary.second_attempts, "fetched_blocks": summary.fetched_blocks,
-        "moved_bytes": summary.moved_bytes, "without": without, "seconds": seconds})
+    json!(JobJson {
+        output: summary.output.as_ref().map(summary_json),
+        input_records: summary.input_records,
+        records: summary.records,
+        pairs: summary.pairs,
+        combined_pairs: summary.combined_pairs,
+        tasks: summary.tasks.0,
+        local: summary.local,
+        ranges: summary.tasks.1,
+        again: summary.again,
+        second_attempts: summary.second_attempts,
+        fetched_blocks: summary.fetched_blocks,
+        moved_bytes: summary.moved_bytes,
+        without: ids(&summary.without),
+        seconds
+    })
 }
 
 impl From<JobError> for Failure {

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use clap::Args;
 use futures::StreamExt as _;
+use serde::Serialize;
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -220,16 +221,33 @@ async fn carry_out(
             let why = why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
             format!("[{done}/{of}] partition {partition}: {} {what}{why}", name(node))
         };
-        let json = || {
-            json!({"event": event, "partition": partition.0, "node": node.to_string(), "empty": empty,
-                "reason": why})
-        };
+        let json =
+            || json!(AnswerJson { event, partition, node: node.to_string(), empty, reason: why.as_deref() });
         output.answer(text, json)?;
         if let Err(error) = result {
             refused.insert(partition, error);
         }
     }
     Ok(refused)
+}
+
+/// A node's answer to the request to recover a partition.
+#[derive(Serialize)]
+struct AnswerJson<'a> {
+    event: &'static str,
+    partition: PartitionId,
+    node: String,
+    empty: bool,
+    reason: Option<&'a str>,
+}
+
+/// The last event of `recover --force`.
+#[derive(Serialize)]
+struct DoneJson {
+    event: &'static str,
+    serving: usize,
+    refused: usize,
+    remaining: Vec<PartitionId>,
 }
 
 /// Reports the result of a new survey, because an answer may have been lost.
@@ -248,8 +266,8 @@ fn conclude(
             )
         },
         || {
-            let remaining: Vec<u32> = after.keys().map(|partition| partition.0).collect();
-            json!({"event": "done", "serving": serving, "refused": refused.len(), "remaining": remaining})
+            let remaining = after.keys().copied().collect();
+            json!(DoneJson { event: "done", serving, refused: refused.len(), remaining })
         },
     )?;
     if after.is_empty() {

@@ -1,8 +1,9 @@
 //! Reports what is left of each partition, what is missing and what may be lost.
 
+use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::survey::{Findings, Outage, Survey};
+use super::survey::{Findings, Outage, Survey, Survivor};
 use crate::units;
 use crate::view::{missing_json, missing_text, name};
 use roundtable_client::report::json::ids;
@@ -121,50 +122,79 @@ impl Survey {
     /// The survey and its findings as JSON.
     pub(super) fn json(&self, findings: &Findings) -> Value {
         let answered: Vec<String> = self.statuses.keys().map(ToString::to_string).collect();
-        let groups = grouped(findings);
-        let groups: Vec<Value> =
-            groups.iter().map(|(condition, partitions)| self.group_json(condition, partitions)).collect();
-        json!({
-            "event": "found",
-            "swarm": self.view.swarm.to_string(),
-            "name": self.view.name,
-            "partitions": self.view.partitions,
-            "answered": answered,
-            "not_serving": findings.len(),
-            "groups": groups,
+        let group = |(outage, partitions): (&Outage, Vec<PartitionId>)| GroupJson {
+            outage: self.outage_json(outage, &partitions),
+            partitions,
+        };
+        json!(FoundJson {
+            event: "found",
+            swarm: self.view.swarm.to_string(),
+            name: &self.view.name,
+            partitions: self.view.partitions,
+            answered,
+            not_serving: findings.len(),
+            groups: grouped(findings).into_iter().map(group).collect(),
         })
     }
 
-    fn group_json(&self, condition: &Outage, partitions: &[PartitionId]) -> Value {
-        let numbers: Vec<u32> = partitions.iter().map(|partition| partition.0).collect();
-        match condition {
-            Outage::NoMajority(rest) => {
-                let survivors: Vec<Value> = rest
-                    .survivors
-                    .iter()
-                    .map(|survivor| {
-                        let (keys, bytes) = self.holds(survivor.node, partitions);
-                        json!({"node": survivor.node.to_string(), "damaged": survivor.damaged, "keys": keys,
-                            "bytes": bytes})
-                    })
-                    .collect();
-                let missing: Vec<Value> =
-                    rest.missing.iter().map(|node| missing_json(*node, &self.members)).collect();
-                json!({"partitions": numbers, "condition": "no_quorum", "voters": ids(&rest.voters),
-                    "missing": missing, "survivors": survivors, "lossless": rest.lossless})
-            }
-            Outage::Lost { heir } => {
-                let missing: Vec<Value> =
-                    self.missing().map(|node| missing_json(node, &self.members)).collect();
-                json!({"partitions": numbers, "condition": "lost", "heir": heir.map(|heir| heir.to_string()),
-                    "missing": missing})
-            }
-            Outage::Electing => json!({"partitions": numbers, "condition": "electing"}),
-            Outage::Doubtful(nodes) => {
-                json!({"partitions": numbers, "condition": "doubtful", "unseen": ids(nodes)})
-            }
+    fn outage_json(&self, outage: &Outage, partitions: &[PartitionId]) -> OutageJson {
+        let missing = |node: NodeId| missing_json(node, &self.members);
+        let survivor = |&Survivor { node, damaged }: &Survivor| {
+            let (keys, bytes) = self.holds(node, partitions);
+            SurvivorJson { node: node.to_string(), damaged, keys, bytes }
+        };
+        match outage {
+            Outage::NoMajority(rest) => OutageJson::NoQuorum {
+                voters: ids(&rest.voters),
+                missing: rest.missing.iter().copied().map(missing).collect(),
+                survivors: rest.survivors.iter().map(survivor).collect(),
+                lossless: rest.lossless,
+            },
+            Outage::Lost { heir } => OutageJson::Lost {
+                heir: heir.map(|heir| heir.to_string()),
+                missing: self.missing().map(missing).collect(),
+            },
+            Outage::Electing => OutageJson::Electing,
+            Outage::Doubtful(nodes) => OutageJson::Doubtful { unseen: ids(nodes) },
         }
     }
+}
+
+/// The first event of `recover`.
+#[derive(Serialize)]
+struct FoundJson<'a> {
+    event: &'static str,
+    swarm: String,
+    name: &'a str,
+    partitions: u32,
+    answered: Vec<String>,
+    not_serving: usize,
+    groups: Vec<GroupJson>,
+}
+
+/// Partitions that have the same outage.
+#[derive(Serialize)]
+struct GroupJson {
+    partitions: Vec<PartitionId>,
+    #[serde(flatten)]
+    outage: OutageJson,
+}
+
+#[derive(Serialize)]
+#[serde(tag = "condition", rename_all = "snake_case")]
+enum OutageJson {
+    NoQuorum { voters: Vec<String>, missing: Vec<Value>, survivors: Vec<SurvivorJson>, lossless: bool },
+    Lost { heir: Option<String>, missing: Vec<Value> },
+    Electing,
+    Doubtful { unseen: Vec<String> },
+}
+
+#[derive(Serialize)]
+struct SurvivorJson {
+    node: String,
+    damaged: bool,
+    keys: u64,
+    bytes: u64,
 }
 
 /// What to know before using `--force`.

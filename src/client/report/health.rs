@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::layout::Layout;
@@ -74,13 +75,21 @@ impl Health {
         report["no_room_to_rebuild"] = json!(self.no_room);
         report["any_one_machine"] = json(&self.machine);
         report["any_one_zone"] = self.zone.as_ref().map_or(Value::Null, json);
-        report["may_stop_at_once"] = json!({
-            "nodes": self.node.at_once(),
-            "machines": self.machine.at_once,
-            "zones": self.zone.as_ref().map(|zone| zone.at_once),
+        report["may_stop_at_once"] = json!(AtOnceJson {
+            nodes: self.node.at_once(),
+            machines: self.machine.at_once,
+            zones: self.zone.as_ref().map(|zone| zone.at_once),
         });
         report
     }
+}
+
+/// How many nodes, machines or zones may stop at the same time.
+#[derive(Serialize)]
+struct AtOnceJson {
+    nodes: usize,
+    machines: usize,
+    zones: Option<usize>,
 }
 
 struct Reports<'a> {

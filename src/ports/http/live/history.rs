@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use roundtable_client::report::view::{name, plain_address, standing};
 use roundtable_core::id::{NodeId, PartitionId};
@@ -26,9 +26,29 @@ pub(super) struct History {
     partitions: u32,
     leaders: VecMap<PartitionId, NodeId>,
     /// The newest last.
-    events: VecDeque<Value>,
+    events: VecDeque<Event>,
     counted: Option<(u64, VecMap<NodeId, Counts>)>,
-    points: VecDeque<Value>,
+    points: VecDeque<Point>,
+}
+
+/// A line in the list of events. The fields are the keys of its JSON.
+#[derive(Debug, Serialize)]
+pub(super) struct Event {
+    /// Milliseconds since 1970.
+    at: u64,
+    text: String,
+}
+
+/// A point of the graphs. The fields are the keys of its JSON.
+#[derive(Debug, Serialize)]
+pub(super) struct Point {
+    /// Milliseconds since 1970.
+    at: u64,
+    /// Requests a second.
+    reads: u64,
+    writes: u64,
+    p50_us: Option<u64>,
+    p99_us: Option<u64>,
 }
 
 /// Requests that a member has answered.
@@ -139,20 +159,20 @@ impl History {
         }
         let took_ms = now_ms.saturating_sub(before_ms).max(1);
         let a_second = |count: u64| count * 1000 / took_ms;
-        self.points.push_back(json!({
-            "at": now_ms,
-            "reads": a_second(sum.reads),
-            "writes": a_second(sum.writes),
-            "p50_us": quantile(&sum.latencies, 50),
-            "p99_us": quantile(&sum.latencies, 99),
-        }));
+        self.points.push_back(Point {
+            at: now_ms,
+            reads: a_second(sum.reads),
+            writes: a_second(sum.writes),
+            p50_us: quantile(&sum.latencies, 50),
+            p99_us: quantile(&sum.latencies, 99),
+        });
         if self.points.len() > MAX_POINTS {
             self.points.pop_front();
         }
     }
 
     fn tell(&mut self, text: &str, now_ms: u64) {
-        self.events.push_back(json!({"at": now_ms, "text": text}));
+        self.events.push_back(Event { at: now_ms, text: text.to_owned() });
         if self.events.len() > MAX_EVENTS {
             self.events.pop_front();
         }
@@ -164,12 +184,12 @@ impl History {
     }
 
     /// All events, the newest first.
-    pub(super) fn events(&self) -> Vec<&Value> {
+    pub(super) fn events(&self) -> Vec<&Event> {
         self.events.iter().rev().collect()
     }
 
     /// All points of the graphs, the oldest first.
-    pub(super) fn points(&self) -> &VecDeque<Value> {
+    pub(super) fn points(&self) -> &VecDeque<Point> {
         &self.points
     }
 }
@@ -189,6 +209,8 @@ fn quantile(buckets: &[u64], percent: u64) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
     use crate::http::metrics::example;
     use roundtable_client::report::testing::{member, node, view};
@@ -206,7 +228,7 @@ mod tests {
         swarm.members[1].state = MemberState::Alive;
         history.note_members(&swarm, 3);
         history.note_members(&swarm, 4);
-        let texts: Vec<_> = history.events().iter().map(|event| event["text"].as_str().unwrap()).collect();
+        let texts: Vec<_> = history.events().iter().map(|event| event.text.as_str()).collect();
         let at = |number: u8, what: &str| format!("{} at 10.0.0.{number}:7400 {what}", name(node(number)));
         assert_eq!(texts, [at(2, "is back"), at(4, "joined"), at(2, "does not answer")]);
         assert_eq!(history.order(node(4)), Some(3));
@@ -219,7 +241,7 @@ mod tests {
         history.note_leaders(leads(1), 1);
         history.note_leaders(leads(2), 2);
         let text = format!("{} now leads 5 partitions more", name(node(2)));
-        assert_eq!(history.events(), [&json!({"at": 2, "text": text})]);
+        assert_eq!(json!(history.events()), json!([{"at": 2, "text": text}]));
     }
 
     #[test]
@@ -230,7 +252,10 @@ mod tests {
             history.note_members(&swarm, 1);
             history.note_leaders([(PartitionId(0), node(leader))].into_iter().collect(), 1);
         }
-        assert_eq!(history.events(), [&json!({"at": 1, "text": "the swarm has grown to 2 partitions"})]);
+        assert_eq!(
+            json!(history.events()),
+            json!([{"at": 1, "text": "the swarm has grown to 2 partitions"}])
+        );
     }
 
     #[test]
@@ -242,7 +267,7 @@ mod tests {
         metrics.requests[0].outcomes[0] += 50;
         metrics.requests[0].latency.buckets[2] += 50;
         history.note_requests(&[metrics], 3_000);
-        let point = &history.points()[0];
+        let point = json!(history.points()[0]);
         assert_eq!((&point["reads"], &point["writes"]), (&json!(25), &json!(0)));
         assert_eq!((&point["p50_us"], &point["p99_us"]), (&json!(500), &json!(500)));
         assert_eq!(quantile(&[0; 15], 50), None);

@@ -1,24 +1,92 @@
 //! The swarm at one moment, as the page shows it. Pure.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
+use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::history::History;
+use super::history::{Event, History, Point};
 use roundtable_client::report::health::Health;
+use roundtable_client::report::json::ids;
 use roundtable_client::report::layout::Layout;
 use roundtable_client::report::may_stop::{MayStop, Obstacle, one_or_two};
 use roundtable_client::report::units::{self, partitions};
 use roundtable_client::report::view::{name, plain_address, standing};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{NodeMetrics, NodeStatus, PartitionStatus, SwarmView};
+use roundtable_core::wire::{MemoryStatus, NodeMetrics, NodeStatus, PartitionStatus, SwarmView};
 
 /// What the swarm holds beside keys; `None`: not known at the moment.
 #[derive(Debug, Default)]
 pub(super) struct Contents {
     pub(super) locks: Option<Vec<Value>>,
     pub(super) datasets: Option<Vec<Value>>,
+}
+
+/// The answer of `/v1/swarm`, to which the health report is added.
+#[derive(Serialize)]
+struct SnapshotJson<'a> {
+    at: u64,
+    swarm: SwarmJson<'a>,
+    answered_by: String,
+    level: &'static str,
+    sentence: String,
+    members: Vec<MemberJson<'a>>,
+    ring: Vec<PartitionJson>,
+    jobs: Vec<JobJson>,
+    locks: Option<&'a [Value]>,
+    datasets: Option<&'a [Value]>,
+    events: Vec<&'a Event>,
+    points: &'a VecDeque<Point>,
+}
+
+#[derive(Serialize)]
+struct SwarmJson<'a> {
+    name: &'a str,
+    id: String,
+    partitions: u32,
+}
+
+#[derive(Serialize)]
+struct MemberJson<'a> {
+    id: String,
+    name: String,
+    order: Option<usize>,
+    state: &'static str,
+    answers: bool,
+    since_ms: Option<u64>,
+    address: Option<String>,
+    version: Option<&'a str>,
+    uptime_ms: Option<u64>,
+    memory: Option<MemoryStatus>,
+    disk: Option<DiskJson<'a>>,
+    leads: usize,
+    holds: Option<usize>,
+}
+
+#[derive(Serialize)]
+struct DiskJson<'a> {
+    path: &'a str,
+    bytes: u64,
+    full: bool,
+}
+
+#[derive(Serialize)]
+struct PartitionJson {
+    leader: Option<String>,
+    voters: Vec<String>,
+    learners: Vec<String>,
+    damaged: Vec<String>,
+    wanted: Option<Vec<String>>,
+    keys: u64,
+}
+
+#[derive(Serialize)]
+struct JobJson {
+    id: String,
+    nodes: u32,
+    running: u32,
+    done: String,
 }
 
 /// Combines a node's view with what all members tell of themselves.
@@ -38,19 +106,19 @@ pub(super) fn snapshot(
     history.note_requests(metrics, now_ms);
     let health = Health::judge(view, &statuses, layout);
     let (level, sentence) = sentence(&health, layout, &statuses, &groups);
-    health.beside(json!({
-        "at": now_ms,
-        "swarm": {"name": view.name, "id": view.swarm.to_string(), "partitions": view.partitions},
-        "answered_by": view.node.to_string(),
-        "level": level,
-        "sentence": sentence,
-        "members": members(view, metrics, &groups, history),
-        "ring": ring(view, layout, &groups),
-        "jobs": jobs(metrics),
-        "locks": contents.locks,
-        "datasets": contents.datasets,
-        "events": history.events(),
-        "points": history.points(),
+    health.beside(json!(SnapshotJson {
+        at: now_ms,
+        swarm: SwarmJson { name: &view.name, id: view.swarm.to_string(), partitions: view.partitions },
+        answered_by: view.node.to_string(),
+        level,
+        sentence,
+        members: members(view, metrics, &groups, history),
+        ring: ring(view, layout, &groups),
+        jobs: jobs(metrics),
+        locks: contents.locks.as_deref(),
+        datasets: contents.datasets.as_deref(),
+        events: history.events(),
+        points: history.points(),
     }))
 }
 
@@ -186,63 +254,66 @@ fn named(nodes: &BTreeSet<NodeId>) -> String {
     }
 }
 
-fn members(
-    view: &SwarmView,
-    metrics: &[NodeMetrics],
+fn members<'a>(
+    view: &'a SwarmView,
+    metrics: &'a [NodeMetrics],
     groups: &VecMap<PartitionId, PartitionState>,
     history: &History,
-) -> Vec<Value> {
+) -> Vec<MemberJson<'a>> {
     let led = |node: NodeId| groups.values().filter(|group| group.leader == Some(node)).count();
-    let mut members: Vec<(Option<usize>, Value)> = Vec::new();
+    let mut members = Vec::new();
     for member in &view.members {
         let counted = metrics.iter().find(|metrics| metrics.status.node == member.node);
         let status = counted.map(|metrics| &metrics.status);
-        let disk = status.and_then(|status| status.storage.as_ref()).map(|disk| {
-            json!({"path": disk.path, "bytes": disk.log_bytes + disk.snapshot_bytes, "full": disk.full})
+        let disk = status.and_then(|status| status.storage.as_ref()).map(|disk| DiskJson {
+            path: &disk.path,
+            bytes: disk.log_bytes + disk.snapshot_bytes,
+            full: disk.full,
         });
-        let order = history.order(member.node);
-        let json = json!({
-            "id": member.node.to_string(),
-            "name": name(member.node),
-            "order": order,
-            "state": standing(member),
-            "answers": status.is_some(),
-            "since_ms": member.since_ms,
-            "address": member.addresses.first().map(|address| plain_address(address)),
-            "version": status.map(|status| &status.version),
-            "uptime_ms": status.map(|status| status.uptime_ms),
-            "memory": status.map(|status| status.memory),
-            "disk": disk,
-            "leads": led(member.node),
-            "holds": status.map(|status| status.replicas.len()),
+        members.push(MemberJson {
+            id: member.node.to_string(),
+            name: name(member.node),
+            order: history.order(member.node),
+            state: standing(member),
+            answers: status.is_some(),
+            since_ms: member.since_ms,
+            address: member.addresses.first().map(|address| plain_address(address)),
+            version: status.map(|status| status.version.as_str()),
+            uptime_ms: status.map(|status| status.uptime_ms),
+            memory: status.map(|status| status.memory),
+            disk,
+            leads: led(member.node),
+            holds: status.map(|status| status.replicas.len()),
         });
-        members.push((order, json));
     }
-    members.sort_by_key(|(order, _)| *order);
-    members.into_iter().map(|(_, json)| json).collect()
+    members.sort_by_key(|member| member.order);
+    members
 }
 
 /// The partitions in their order on the circle.
-fn ring(view: &SwarmView, layout: &Layout, groups: &VecMap<PartitionId, PartitionState>) -> Vec<Value> {
+fn ring(
+    view: &SwarmView,
+    layout: &Layout,
+    groups: &VecMap<PartitionId, PartitionState>,
+) -> Vec<PartitionJson> {
     let ring = layout.ring(view);
-    let ids = |nodes: &[NodeId]| nodes.iter().map(ToString::to_string).collect::<Vec<_>>();
     let partition = |(partition, group): (&PartitionId, &PartitionState)| {
         // While the swarm grows, a child is a part of its parent's arc.
         let child = groups.get(&PartitionId(partition.0 + view.partitions));
-        json!({
-            "leader": group.leader.map(|leader| leader.to_string()),
-            "voters": ids(&group.voters),
-            "learners": ids(&group.learners),
-            "damaged": ids(&group.damaged),
-            "wanted": ring.as_ref().map(|ring| ids(ring.replicas(*partition))),
-            "keys": group.keys + child.map_or(0, |child| child.keys),
-        })
+        PartitionJson {
+            leader: group.leader.map(|leader| leader.to_string()),
+            voters: ids(&group.voters),
+            learners: ids(&group.learners),
+            damaged: ids(&group.damaged),
+            wanted: ring.as_ref().map(|ring| ids(ring.replicas(*partition))),
+            keys: group.keys + child.map_or(0, |child| child.keys),
+        }
     };
     groups.iter().take_while(|(id, _)| id.0 < view.partitions).map(partition).collect()
 }
 
 /// Jobs that run on any member.
-fn jobs(metrics: &[NodeMetrics]) -> Vec<Value> {
+fn jobs(metrics: &[NodeMetrics]) -> Vec<JobJson> {
     let mut jobs: VecMap<_, (u32, u32, u32)> = VecMap::new();
     for job in metrics.iter().flat_map(|metrics| &metrics.jobs) {
         let (nodes, running, done) = jobs.entry(job.job).or_default();
@@ -255,7 +326,7 @@ fn jobs(metrics: &[NodeMetrics]) -> Vec<Value> {
     running
         .map(|(job, (nodes, running, done))| {
             let done = units::count(u64::from(done));
-            json!({"id": format!("{:08x}", job.0 >> 96), "nodes": nodes, "running": running, "done": done})
+            JobJson { id: format!("{:08x}", job.0 >> 96), nodes, running, done }
         })
         .collect()
 }
