@@ -11,7 +11,7 @@ compile_error!("the feature `mutations` plants faults: it is for `cargo test` an
 pub enum Mutation {
     /// A leader acknowledges a write as soon as it has stored it itself.
     AckBeforeMajority,
-    /// A leader that ever had a lease serves reads without asking other replicas.
+    /// A leader that ever had a leader lease serves reads without asking other replicas.
     StaleLease,
     /// Each replica expires keys and leases by its own clock.
     ExpiryByOwnClock,
@@ -66,7 +66,7 @@ pub enum Mutation {
     IdleCloseIsBreak,
     /// A leader appends writes behind a split that it has not applied yet.
     WriteBehindSplit,
-    /// A leader keeps its lease while the others may have applied its split.
+    /// A leader keeps its leader lease while the others may have applied its split.
     LeaseBehindSplit,
     /// A new leader splits a partition whose restore its predecessor waited for.
     NewLeaderEndsRestore,
@@ -132,9 +132,9 @@ pub enum Mutation {
     RecalledPutKept,
     /// A leader grants a key to a cache while a write of it waits or is proposed.
     GrantBesideWrite,
-    /// A leader transfers its leadership, changes voters or splits while the leases of caches run.
+    /// A leader transfers its leadership, changes voters or splits while cache leases run.
     HandOverUnderCaches,
-    /// A leader that has renewed the lease of a cache steps down, and votes at once.
+    /// A leader that has renewed a cache lease steps down, and votes at once.
     LeaderWithoutGuard,
     /// Transactions, flushes and restores recall nothing from caches.
     OnlyPlainWritesRecall,
@@ -142,11 +142,11 @@ pub enum Mutation {
     CachedBeyondTtl,
     /// The creation of a key recalls nothing from caches that have it as absent.
     AbsenceNotRecalled,
-    /// A cache counts its lease from the arrival of the answer.
+    /// A cache counts its cache lease from the arrival of the answer.
     LeaseCountedFromAnswer,
     /// A cache goes on when its renewal is refused, as that of a revoked ticket is.
     RefusalRenews,
-    /// A transaction whose future is dropped leaves its leases to run out.
+    /// A transaction whose future is dropped leaves its key leases to run out.
     CancelKeepsLeases,
 }
 

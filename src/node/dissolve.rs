@@ -124,10 +124,10 @@ impl<R: Rpc> DissolveAttempt<'_, R> {
             operation,
             forwarded: false,
         };
-        let home = self.rpc.home()?;
+        let local = self.rpc.home()?;
         let asking = async {
             loop {
-                let response = self.rpc.call(home, request.clone(), STEP_TIMEOUT).await;
+                let response = self.rpc.call(local, request.clone(), STEP_TIMEOUT).await;
                 if let Ok(Response::Reply(reply)) = response {
                     return reply;
                 }

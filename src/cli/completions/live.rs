@@ -6,7 +6,7 @@ use clap::{Args as _, FromArgMatches as _};
 use futures::{Stream, TryStreamExt as _};
 
 use super::MAX_CANDIDATES;
-use super::place::Live;
+use super::line_end::Live;
 use crate::connect::{self, Client, Target};
 use crate::view::{name, plain_address, standing};
 use roundtable_client::client::Error;

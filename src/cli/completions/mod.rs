@@ -1,11 +1,11 @@
 //! `completions`: a script that lets a shell complete this program's command lines.
 //!
 //! The script of each shell is short: for each completion it runs this command again, with what is typed so far, and
-//! gets the candidates. `place` finds what fits there, `live` asks the swarm for keys, locks, datasets and members.
+//! gets the candidates. `line_end` finds what fits, `live` asks the swarm for keys, locks, datasets and members.
 
 mod bash;
+mod line_end;
 mod live;
-mod place;
 
 use std::ffi::OsString;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use super::connect::Target;
 use super::exit::Failure;
 use super::render::{Output, write_line};
 use super::units::parse_duration;
-use place::Place;
+use line_end::LineEnd;
 
 /// Most candidates that are shown.
 const MAX_CANDIDATES: usize = 50;
@@ -121,15 +121,15 @@ impl Answer {
 /// Completes the last of the words after the program's name.
 async fn complete(mut definition: clap::Command, words: &[String], wait: Duration) -> Answer {
     definition.build();
-    let place = Place::find(&definition, words);
-    let mut candidates = place.fixed();
-    if let Some(kind) = place.live() {
-        candidates.extend(live::names(kind, place.typed, &place.connection, wait).await);
+    let end = LineEnd::find(&definition, words);
+    let mut candidates = end.fixed();
+    if let Some(kind) = end.live() {
+        candidates.extend(live::names(kind, end.typed, &end.connection, wait).await);
     }
-    candidates.retain(|(word, _)| word.starts_with(place.typed) && !word.contains(char::is_control));
+    candidates.retain(|(word, _)| word.starts_with(end.typed) && !word.contains(char::is_control));
     candidates.truncate(MAX_CANDIDATES);
     for (word, _) in &mut candidates {
-        word.insert_str(0, place.before);
+        word.insert_str(0, end.before);
     }
-    Answer { others: place.others(), candidates }
+    Answer { others: end.others(), candidates }
 }

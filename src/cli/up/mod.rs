@@ -3,8 +3,8 @@
 //! Ctrl-C (or SIGTERM, SIGHUP) stops the node, which keeps its data: other nodes take over what it leads. A node in
 //! memory leaves instead: it moves its data to other nodes, and a second Ctrl-C ends the process at once.
 
+mod directories;
 mod events;
-mod home;
 mod nearby;
 mod quorum;
 mod screen;
@@ -39,8 +39,8 @@ use super::tls::Tls;
 use super::units::{parse_bytes, parse_duration};
 use super::view::{name, plain_address};
 use crate::event::EventJson;
+use directories::{Candidates, Storage};
 use events::EventPrinter;
-use home::{Home, Storage};
 use nearby::OtherSwarms;
 use roundtable_client::connection::rendezvous::{running_beside, running_here, swarms_here};
 use roundtable_client::net::{AddressError, Ticket, canonical};
@@ -524,7 +524,7 @@ impl Up {
         let is_new = match &self.data_dir {
             Some(path) => !path.exists() || has_nothing(path),
             None if self.in_memory || self.new => true,
-            None => Home::open(&self.request(target)?)?.is_new(),
+            None => Candidates::open(&self.request(target)?)?.is_new(),
         };
         let (directory, swarm) = (target.runtime_dir.as_deref(), &target.swarm);
         Ok(is_new && running_here(directory, swarm).is_empty() && swarms_here(directory, swarm).is_empty())
@@ -550,11 +550,15 @@ impl Up {
         if self.in_memory {
             return Ok((node.start().await?, Storage::Memory));
         }
-        self.start_at_home(node, target).await
+        self.start_in_default_directory(node, target).await
     }
 
     /// Starts the node in the first of its own directories that no other node uses.
-    async fn start_at_home(&self, node: NodeBuilder, target: &Target) -> Result<(Node, Storage), Failure> {
+    async fn start_in_default_directory(
+        &self,
+        node: NodeBuilder,
+        target: &Target,
+    ) -> Result<(Node, Storage), Failure> {
         let request = self.request(target)?;
         if self.new && !(request.running.is_empty() && request.running_in.is_empty()) {
             return Err(Failure::other(format!(
@@ -563,9 +567,9 @@ impl Up {
                 target.swarm
             )));
         }
-        let mut home = Home::open(&request)?;
+        let mut candidates = Candidates::open(&request)?;
         if self.new {
-            for path in home.set_aside()? {
+            for path in candidates.set_aside()? {
                 note(&format!("set aside: {}; delete it when you no longer need its data", path.display()));
             }
         }
@@ -573,22 +577,22 @@ impl Up {
         let running = |swarm: &str| !running_here(target.runtime_dir.as_deref(), swarm).is_empty();
         let until = Instant::now() + CHANGING_LIMIT;
         let mut waits = false;
-        let mut next = home.next();
+        let mut next = candidates.next();
         loop {
             let directory =
                 next.clone().ok_or_else(|| Failure::other("not started: no directory is free"))?;
             let node = if has_secret || running(&target.swarm) {
                 node.clone()
             } else {
-                home.share_secret(node.clone(), &target.swarm)
+                candidates.share_secret(node.clone(), &target.swarm)
             };
             match start_in(node, &directory).await {
-                Err(error) if home::is_in_use(&error) => {
+                Err(error) if directories::is_in_use(&error) => {
                     // The node has locked the directory but is not registered: it is starting or stopping. If this
                     // node did not wait, it would create another swarm.
-                    let is_changing = home.swarm_in_last().is_some_and(|swarm| !running(swarm));
+                    let is_changing = candidates.swarm_in_last().is_some_and(|swarm| !running(swarm));
                     if !is_changing || !request.join.is_empty() || Instant::now() >= until {
-                        next = home.next();
+                        next = candidates.next();
                         continue;
                     }
                     if !std::mem::replace(&mut waits, true) {
@@ -599,18 +603,18 @@ impl Up {
                     }
                     sleep(POLL_INTERVAL).await;
                 }
-                Err(error) => return Err(home::failure(error, &request)),
+                Err(error) => return Err(directories::failure(error, &request)),
                 Ok(node) => {
-                    if let Some(advice) = home.missing_nodes(&request) {
+                    if let Some(advice) = candidates.missing_nodes(&request) {
                         note(&advice);
                     }
-                    return Ok((node, Storage::Home { path: directory, up: request.command() }));
+                    return Ok((node, Storage::Default { path: directory, up: request.command() }));
                 }
             }
         }
     }
 
-    fn request(&self, target: &Target) -> Result<home::HomeRequest, Failure> {
+    fn request(&self, target: &Target) -> Result<directories::DirectoryRequest, Failure> {
         let join = self.join.clone();
         let tickets = join.iter().filter(|Hidden(text)| Ticket::looks_like(text));
         let tickets: Vec<Ticket> =
@@ -621,7 +625,7 @@ impl Up {
         } else {
             (Vec::new(), Vec::new())
         };
-        Ok(home::HomeRequest {
+        Ok(directories::DirectoryRequest {
             swarm: target.swarm.clone(),
             invited_to: tickets.iter().filter_map(|ticket| ticket.swarm).collect(),
             join,

@@ -204,7 +204,7 @@ impl BlockTransfer {
         let mut nodes = placement.replicas(block).to_vec();
         let offset = block.number as usize % nodes.len().max(1);
         nodes.rotate_left(offset);
-        if let Some(at) = rpc.home().and_then(|home| nodes.iter().position(|node| *node == home)) {
+        if let Some(at) = rpc.home().and_then(|local| nodes.iter().position(|node| *node == local)) {
             nodes.swap(0, at);
         }
         for node in rpc.linked() {

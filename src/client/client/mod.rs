@@ -20,7 +20,7 @@ mod elements;
 mod error;
 mod grow;
 mod key_error;
-mod lease;
+mod key_leases;
 mod list;
 mod lock;
 mod map;
@@ -164,7 +164,7 @@ struct CallOptions {
     deadline: Duration,
     timeout: Duration,
     consistency: Consistency,
-    /// The client's number as a lease holder; 0: it doesn't recompute a refused write.
+    /// The client's number as the holder of key leases; 0: it doesn't recompute a refused write.
     turn: u32,
     /// The rights of the Redis or HTTP client that this client works for.
     rights: Rights,

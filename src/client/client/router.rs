@@ -149,7 +149,7 @@ impl Router {
             let known = self.cached();
             let is_known = |node| known.as_ref().is_some_and(|known| is_member(known, node));
             let mut nodes = match self.rpc.home() {
-                Some(home) => vec![home],
+                Some(local) => vec![local],
                 None => self.rpc.linked(),
             };
             nodes.shuffle(&mut lock(&self.rng));

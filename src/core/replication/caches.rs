@@ -4,13 +4,13 @@
 //! 1989; Burrows, *Chubby*, 2006).
 //!
 //! **Method.** A read may come with a *grant*: the leader notes that the cache has the key. The cache answers with it only
-//! while its *lease* on the partition runs. Only a *renewal* lets a lease run, and its answer brings all *recalls* that
-//! the cache has not confirmed. So a write recalls its keys, and waits until each recall is confirmed, or until the end
-//! that the lease had at the time of the recall. A lease that has lapsed costs writers nothing, and can be renewed later.
-//! A cache that puts a key drops its copy by itself, and so gets no recall.
+//! while its *cache lease* on the partition runs. Only a *renewal* lets a lease run, and its answer brings all
+//! *recalls* that the cache has not confirmed. So a write recalls its keys, and waits until each recall is confirmed,
+//! or until the end that the lease had at the time of the recall. A lease that has lapsed costs writers nothing, and
+//! can be renewed later. A cache that puts a key drops its copy by itself, and so gets no recall.
 //!
 //! A closed link ends nothing here: the cache's process may still run. `group::cache_leases` keeps other leaders from
-//! writing under these leases.
+//! writing under these cache leases.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
@@ -25,7 +25,7 @@ use crate::mutation::{Mutation, planted};
 use crate::state_machine::{CacheRecall, CacheRenewal, CacheRenewed, KeyFingerprint, MAX_CACHE_LIST};
 use crate::time::Timestamp;
 
-/// Most grants, leases and recalls of a node: about 16 MiB.
+/// Most grants, cache leases and recalls of a node: about 16 MiB.
 const MAX_ENTRIES: usize = 256 * 1024;
 /// A node has at most one of them for so many bytes of its memory limit.
 const LIMIT_PER_ENTRY: usize = 2048;
@@ -64,7 +64,7 @@ pub(super) struct RenewalTasks {
     pub(super) replaced: Option<u64>,
     /// Look at the writes that wait in these partitions.
     pub(super) confirmed: Vec<PartitionId>,
-    /// Renew the leader's own lease in these.
+    /// Renew the leader lease of these partitions.
     pub(super) leased: BTreeSet<PartitionId>,
 }
 
@@ -75,7 +75,7 @@ pub(super) struct CacheTable {
     // Invariant: each has a holder.
     leases: BTreeMap<(PartitionId, u64), CacheLease>,
     /// Each with the number of the holder's latest read of the key.
-    // Invariant: each has a lease.
+    // Invariant: each has a cache lease.
     grants: BTreeMap<(PartitionId, KeyFingerprint, u64), u64>,
     // Invariant: the sum over holders of recalls.len().
     recalls: usize,
@@ -84,7 +84,7 @@ pub(super) struct CacheTable {
     awaited: BTreeMap<CacheRecall, Timestamp>,
     // Invariant: exactly the holders with a waiting renewal.
     due: BTreeSet<(Timestamp, u64)>,
-    /// The last number of a lease or recall. It begins at random, so that none means anything to another process.
+    /// The last number of a cache lease or recall. It begins at random, so that none means anything to another process.
     last_number: u64,
     next_sweep: Timestamp,
     /// The partition that a sweep recalled last.
@@ -128,7 +128,7 @@ impl CacheTable {
         Ok(())
     }
 
-    /// Notes that a holder has a key by the read with this number. Returns the number of its lease.
+    /// Notes that a holder has a key by the read with this number. Returns the number of its cache lease.
     pub(super) fn grant(
         &mut self,
         (partition, key): (PartitionId, KeyFingerprint),
@@ -175,7 +175,7 @@ impl CacheTable {
         self.awaited_until(partition, None, None).max(self.awaited_until(partition, Some(key), Some(key)))
     }
 
-    /// Ends all leases on a partition. Returns the time until which a cache may still answer for any of its keys.
+    /// Ends all cache leases on a partition. Returns the time until which a cache may still answer for any of its keys.
     pub(super) fn recall_all(&mut self, partition: PartitionId, now: Timestamp) -> Timestamp {
         take(&mut self.grants, grants_of(partition, None));
         for ((_, holder), lease) in take(&mut self.leases, (partition, 0)..=(partition, u64::MAX)) {
@@ -255,7 +255,7 @@ impl CacheTable {
         self.due.first().map_or(Timestamp::NEVER, |(due, _)| *due)
     }
 
-    /// The next request that is due, and its answer. `promise` says until when a lease on a partition may run.
+    /// The next request that is due, and its answer. `promise` says until when a cache lease on a partition may run.
     pub(super) fn answer_due(
         &mut self,
         now: Timestamp,
@@ -280,7 +280,7 @@ impl CacheTable {
         Some((request, CacheRenewed { recalls, leases }))
     }
 
-    /// Forgets the caches that are no longer in use. Their leases are long over.
+    /// Forgets the caches that are no longer in use. Their cache leases are long over.
     ///
     /// A full table also recalls the next partition: notices of evictions may be lost, and other caches want a share.
     pub(super) fn sweep(&mut self, memory_limit: usize, now: Timestamp) {

@@ -13,7 +13,7 @@ use crate::id::{NodeId, ReplicaId};
 #[derive(Debug, Clone)]
 pub struct DriverConfig {
     /// The interval at which the driver handles groups with pending work; it handles all groups with each heartbeat.
-    /// The durations below are counted in ticks, except the lease.
+    /// The durations below are counted in ticks, except `lease`.
     pub tick: Duration,
     /// Interval between a leader's heartbeats. At least twice the round trip.
     pub heartbeat: Duration,

@@ -12,10 +12,10 @@
 //! one node into one [`Output::Frame`]. Consensus is `TiKV`'s Raft core (Ongaro's dissertation: pre-vote 9.6, leader
 //! transfer 3.10, joint consensus 4.3, `ReadIndex` 6.4); only this module depends on it.
 //!
-//! - **Leases** rest on `ReadIndex` rounds alone. A follower that hears from its leader supports no other node for
-//!   [`DriverConfig::lease`], by its own clock: its *vote guard*. A leader whose round a quorum confirmed serves reads
-//!   for four fifths of that time, counted from *before* it sent the round. Leadership transfers override vote guards,
-//!   so a leader that has started one serves no lease reads until the end of its term.
+//! - **Leader leases** rest on `ReadIndex` rounds alone. A follower that hears from its leader supports no other node
+//!   for [`DriverConfig::lease`], by its own clock: its *vote guard*. A leader whose round a quorum confirmed serves
+//!   reads for four fifths of that time, counted from *before* it sent the round. Leadership transfers override vote
+//!   guards, so a leader that has started one serves no lease reads until the end of its term.
 //! - **Failover.** When the leader's link breaks, the survivors do not wait for election timeouts: the first of them
 //!   campaigns as soon as its vote guard has passed, the next a little later. A replica that still hears from the
 //!   leader refuses to vote, so a broken link alone disturbs no group.

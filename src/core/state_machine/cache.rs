@@ -76,12 +76,12 @@ impl Operation {
     }
 }
 
-/// An entry that a cache may keep, and answer with while this lease runs.
+/// An entry that a cache may keep, and answer with while this cache lease runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CacheGrant {
     #[doc(hidden)]
     pub entry: Option<Entry>,
-    /// The leader, which renews the lease.
+    /// The leader, which renews the cache lease.
     #[doc(hidden)]
     pub node: NodeId,
     #[doc(hidden)]
@@ -99,7 +99,7 @@ pub struct CacheRenewal {
     /// The number of the last recall that the cache has carried out.
     #[doc(hidden)]
     pub confirmed: Option<u64>,
-    /// The partitions whose leases are to be renewed.
+    /// The partitions whose cache leases are to be renewed.
     #[serde(deserialize_with = "at_most::<_, _, MAX_CACHE_LIST>")]
     #[doc(hidden)]
     pub partitions: Vec<PartitionId>,
@@ -122,14 +122,14 @@ impl CacheRenewal {
     }
 }
 
-/// The answer to a [`CacheRenewal`]. Its leases hold only for a cache that has carried out its recalls.
+/// The answer to a [`CacheRenewal`]. Its cache leases hold only for a cache that has carried out its recalls.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CacheRenewed {
     /// The recalls that the cache has not confirmed, oldest first.
     #[serde(deserialize_with = "at_most::<_, _, MAX_CACHE_LIST>")]
     #[doc(hidden)]
     pub recalls: Vec<CacheRecall>,
-    /// Each lease that was asked for and exists, with the microseconds from the request's arrival to its end.
+    /// Each cache lease that was asked for and exists, with the microseconds from the request's arrival to its end.
     #[serde(deserialize_with = "at_most::<_, _, MAX_CACHE_LIST>")]
     #[doc(hidden)]
     pub leases: Vec<(u64, u32)>,
@@ -140,7 +140,7 @@ pub struct CacheRenewed {
 #[doc(hidden)]
 pub struct CacheRecall {
     pub partition: PartitionId,
-    /// `None`: the lease, and so all keys of the partition.
+    /// `None`: the cache lease, and so all keys of the partition.
     pub key: Option<KeyFingerprint>,
     pub number: u64,
 }

@@ -374,7 +374,8 @@ pub enum Operation {
         /// No effect at another depth.
         depth: u8,
     },
-    /// Change nothing. Proposed by the leader in place of a write that was meant for the partition before a split.
+    /// Look up a reply, and change nothing; this is no recall from a cache.
+    /// Proposed by the leader in place of a write that was meant for the partition before a split.
     /// Answered like that write if it was applied, otherwise by [`Reply::Split`].
     Recall {
         /// The transaction, if the write was its [`Commit`](Self::Commit).

@@ -38,11 +38,11 @@ mod import;
 #[cfg(test)]
 mod import_tests;
 mod key;
+mod key_lease;
 mod kind;
 #[cfg(test)]
 mod kind_tests;
 mod kv;
-mod lease;
 mod listing;
 mod lock;
 #[cfg(test)]
@@ -80,10 +80,10 @@ pub use excerpt::Excerpt;
 pub use fence::MAX_DELETED_BYTES;
 pub use import::{ImportState, Imported, MAX_IMPORTED, MAX_IMPORTED_BYTES};
 pub use key::{Database, Key};
+pub use key_lease::MAX_LEASED_KEYS;
+pub use key_lease::{LeaseMode, LeaseRequest, LeaseScope, PartitionMark};
 pub use kind::joined;
 pub use kind::{KeyEvent, Verb, push_string, strings};
-pub use lease::MAX_LEASED_KEYS;
-pub use lease::{LeaseMode, LeaseRequest, LeaseScope, PartitionMark};
 pub(crate) use listing::Listing;
 pub use lock::{
     Claim, ClaimState, ClaimView, LockMode, LockView, MAX_CLAIMS, MAX_HOLDERS, MAX_LEASE_MS, MAX_LISTED,
@@ -445,7 +445,7 @@ impl StateMachine {
             }
             Operation::Split { cut, term } => self.split(cut, term),
             Operation::ForgetHalf { depth } => self.forget_half(depth),
-            Operation::Recall { transaction } => self.recall(transaction),
+            Operation::Recall { transaction } => self.reply_from_before_split(transaction),
         }
     }
 

@@ -8,8 +8,8 @@ use super::collection::MAX_NAMED;
 use super::command::{LimitError, MAX_KEY_BYTES, at_most, check_key};
 use super::datasets::{MAX_LISTED_DATASETS, SealedDataset};
 use super::import::ImportState;
+use super::key_lease::{LeaseRequest, PartitionMark};
 use super::kind::KeyEvent;
-use super::lease::{LeaseRequest, PartitionMark};
 use super::lock::{Claim, ClaimState, LockView, MAX_LISTED};
 use super::log_page::LogPage;
 use super::transaction::HomeClock;
@@ -376,7 +376,7 @@ pub enum Answer {
     Tried(#[serde(deserialize_with = "crate::codec::at_most::<_, _, MAX_TRIED>")] Vec<Edited>),
     /// To [`Watch::Lease`] and [`Watch::EndLease`].
     Lease {
-        /// The rank of the lease; 0 at its end.
+        /// The rank of the key lease; 0 at its end.
         rank: u64,
         /// How far the partition has come.
         mark: PartitionMark,
@@ -475,11 +475,11 @@ pub enum Watch {
         /// When the caller began to wait, in microseconds of Unix time, and a random number. The lowest goes first.
         place: (u64, u32),
     },
-    /// The caller has this lease. Answered by [`Answer::Lease`].
+    /// The caller has this key lease. Answered by [`Answer::Lease`].
     Lease(LeaseRequest),
-    /// Ends the caller's lease in the partition, if it has one. Answered by [`Answer::Lease`].
+    /// Ends the caller's key lease in the partition, if it has one. Answered by [`Answer::Lease`].
     EndLease {
-        /// The holder that asked for the lease.
+        /// The holder that asked for the key lease.
         holder: u32,
     },
 }

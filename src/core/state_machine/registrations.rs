@@ -30,13 +30,13 @@ pub enum RegisterIf {
 
 /// The lease of a registered key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct KeyLease {
+pub(super) struct RegistrationLease {
     claim: Claim,
     lease_ms: u64,
     expiry: PartitionTime,
 }
 
-impl KeyLease {
+impl RegistrationLease {
     fn new(claim: Claim, lease_ms: u64, now: PartitionTime) -> Self {
         Self { claim, lease_ms, expiry: PartitionTime(now.0.saturating_add(lease_ms)) }
     }
@@ -46,7 +46,7 @@ impl KeyLease {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Registrations {
     // Invariant: each of these keys exists, and has no time to live.
-    by_key: BTreeMap<Key, KeyLease>,
+    by_key: BTreeMap<Key, RegistrationLease>,
     // Invariant: by_claim[c] == k exactly when by_key[k].claim == c.
     by_claim: BTreeMap<Claim, Key>,
     // Invariant: exactly the expiry and the claim of each lease.
@@ -64,7 +64,7 @@ impl Registrations {
         self.bytes
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&Key, &KeyLease)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&Key, &RegistrationLease)> {
         self.by_key.iter()
     }
 
@@ -73,7 +73,7 @@ impl Registrations {
     }
 
     /// Adds a key that has no registration. `false`: the claim has another key.
-    fn insert(&mut self, key: Key, lease: KeyLease) -> bool {
+    fn insert(&mut self, key: Key, lease: RegistrationLease) -> bool {
         self.bytes += 2 * key.name.len();
         self.due.insert((lease.expiry, lease.claim));
         self.by_key.insert(key.clone(), lease);
@@ -94,7 +94,7 @@ impl Registrations {
             return false;
         };
         self.due.remove(&(lease.expiry, claim));
-        *lease = KeyLease::new(claim, lease.lease_ms, now);
+        *lease = RegistrationLease::new(claim, lease.lease_ms, now);
         self.due.insert((lease.expiry, claim))
     }
 
@@ -128,7 +128,7 @@ impl StateMachine {
     }
 
     /// Restores a registration from a snapshot. `false`: it contradicts the rest.
-    pub(super) fn restore_registration(&mut self, key: Key, lease: KeyLease) -> bool {
+    pub(super) fn restore_registration(&mut self, key: Key, lease: RegistrationLease) -> bool {
         self.level >= Level::THREE && self.registrations.insert(key, lease)
     }
 
@@ -154,7 +154,7 @@ impl StateMachine {
             return Reply::TooManyLocks;
         }
         let reply = self.insert(&key, slot);
-        self.registrations.insert(key, KeyLease::new(claim, lease_ms, self.time));
+        self.registrations.insert(key, RegistrationLease::new(claim, lease_ms, self.time));
         reply
     }
 

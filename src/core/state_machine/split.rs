@@ -212,7 +212,7 @@ impl StateMachine {
     }
 
     /// The answer to a write from before a split, which its session doesn't remember.
-    pub(super) fn recall(&self, transaction: Option<TransactionId>) -> Reply {
+    pub(super) fn reply_from_before_split(&self, transaction: Option<TransactionId>) -> Reply {
         transaction.and_then(|id| self.decided(&id)).unwrap_or(Reply::Split)
     }
 }

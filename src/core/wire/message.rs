@@ -178,7 +178,7 @@ pub enum Request {
         #[serde(with = "crate::codec::bytes")]
         request: Vec<u8>,
     },
-    /// Renew the leases of a cache. Answered by [`Answer::CacheRenewed`].
+    /// Renew cache leases. Answered by [`Answer::CacheRenewed`].
     RenewCache {
         /// The node that has granted them.
         node: NodeId,
@@ -198,7 +198,7 @@ pub enum Recipient {
     Leader(SwarmId, PartitionId),
     /// Any replica of a partition.
     Replica(SwarmId, PartitionId),
-    /// The node that has an export, or the leases of a cache.
+    /// The node that has an export, or that granted a cache's leases.
     Exporter(NodeId),
 }
 

@@ -84,7 +84,8 @@ pub trait Rpc: Clone + Send + Sync + 'static {
         self.linked().contains(&node)
     }
 
-    /// The calling node, if it is a member: requests go to its swarm. `None` for a client.
+    /// The local node, if the caller is a member: requests go to its swarm. `None` for a client. This is not the home
+    /// of a transaction.
     fn home(&self) -> Option<NodeId> {
         None
     }

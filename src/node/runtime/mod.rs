@@ -322,7 +322,7 @@ impl Runtime {
                 inputs.push(input);
             }
         }
-        // All inputs have arrived by now, so a lease that holds now has held during each of their reads.
+        // All inputs have arrived by now, so a leader lease that holds now has held during each of their reads.
         let now = self.clock.now();
         for input in inputs.drain(..) {
             self.handle(input, now);

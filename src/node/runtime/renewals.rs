@@ -12,7 +12,7 @@ use roundtable_core::wire::{Refusal, Request, Response, Rpc};
 
 /// Sends the renewal to all parts of `named`; if claims are missing then, to all parts of its first ancestor.
 pub(super) async fn renew(rpc: impl Rpc, id: SwarmId, named: Span, mut request: Request) -> Response {
-    let (Request::Write { operation: Operation::Renew { numbers, .. }, .. }, Some(home)) =
+    let (Request::Write { operation: Operation::Renew { numbers, .. }, .. }, Some(local)) =
         (&request, rpc.home())
     else {
         return Response::Refused(Refusal::NotServing);
@@ -24,7 +24,7 @@ pub(super) async fn renew(rpc: impl Rpc, id: SwarmId, named: Span, mut request: 
         if let Request::Write { swarm, partition, .. } = &mut request {
             (*swarm, *partition) = (id.at_depth(span.depth()), span.id());
         }
-        match rpc.call(home, request.clone(), FORWARD_TIMEOUT).await {
+        match rpc.call(local, request.clone(), FORWARD_TIMEOUT).await {
             Ok(Response::Reply(Reply::Renewed { alive: found })) => alive.extend(found),
             Ok(Response::Refused(Refusal::Split)) => open.extend(span.halves().into_iter().flatten()),
             Ok(other) => return other,

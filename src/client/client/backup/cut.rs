@@ -1,4 +1,4 @@
-//! Where a backup without leases ends the log of each partition, so that it has each transaction whole or not at all.
+//! Where a backup without key leases ends the log of each partition, so that no transaction is half in it.
 //!
 //! **Problem.** Partitions cannot be read at one moment without stopping their writers. Read one after the other, a
 //! participant may have made the changes of a commit that its home's copy lacks.

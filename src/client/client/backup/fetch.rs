@@ -4,9 +4,9 @@
 //! it in pieces, verifies that each can be restored, and writes it at once. If the export expires or its node stops
 //! before the last piece, that partition starts again.
 //!
-//! Meanwhile the client follows the log of each partition that it has begun, and writes that too. In the end, a short lease
-//! on all partitions gives an index in each log, such that the swarm had exactly that state at one moment. Older programs
-//! have no leases: see `cut`.
+//! Meanwhile the client follows the log of each partition that it has begun, and writes that too. In the end, a short
+//! key lease on all partitions gives an index in each log, such that the swarm had exactly that state at one moment.
+//! Older programs have no key leases: see `cut`.
 //!
 //! The two halves of a partition that is split start again. The file names partitions by their ids, as their logs do.
 
@@ -44,9 +44,9 @@ const CONCURRENT_LOGS: usize = 8;
 /// Tries to find a moment, and the pause in which writers catch up after each. The first usually succeeds.
 const MAX_MOMENTS: u32 = 20;
 const MOMENT_PAUSE: Duration = Duration::from_millis(200);
-/// The lease for which writers wait if the client dies. A leader ends it at its next tick, up to 50 ms later.
-const LEASE_MS: u32 = 45;
-/// Tries with [`LEASE_MS`]. After them the leaders count as distant, and a lease lasts 1.5 times the fastest try.
+/// The key lease for which writers wait if the client dies. A leader ends it at its next tick, up to 50 ms later.
+const KEY_LEASE_MS: u32 = 45;
+/// Tries with [`KEY_LEASE_MS`]. After them the leaders count as distant, and the lease is 1.5 times the fastest try.
 const SHORT_MOMENTS: u32 = 3;
 /// Rounds in search of a cut before the backup fails. It usually takes three.
 const MAX_ROUNDS: u32 = 100;
@@ -404,7 +404,7 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
         for tries in 0..MAX_MOMENTS {
             let needed = u32::try_from(fastest.as_millis() * 3 / 2).ok().filter(|_| tries >= SHORT_MOMENTS);
             let began = client.now();
-            let moment = client.common_moment(&places, needed.unwrap_or(0).max(LEASE_MS)).await;
+            let moment = client.common_moment(&places, needed.unwrap_or(0).max(KEY_LEASE_MS)).await;
             fastest = fastest.min(client.now().since(began));
             if self.round(None).await?.is_none() {
                 return Ok(None);

@@ -1,4 +1,4 @@
-//! The leases of a cache, and when they are worth a renewal.
+//! The cache leases of a client, and when they are worth a renewal.
 //!
 //! Each read of a granted key pays for one renewal. So a cache that is seldom read renews nothing.
 
@@ -27,7 +27,7 @@ pub(super) fn safe_share(duration: Duration) -> Duration {
     duration / 5 * 4
 }
 
-struct HeldLease {
+struct HeldCacheLease {
     node: NodeId,
     number: u64,
     until: Timestamp,
@@ -63,7 +63,7 @@ impl NodeRenewals {
 
 #[derive(Default)]
 pub(super) struct CacheLeases {
-    leases: VecMap<PartitionId, HeldLease>,
+    leases: VecMap<PartitionId, HeldCacheLease>,
     nodes: VecMap<NodeId, NodeRenewals>,
 }
 
@@ -71,8 +71,12 @@ impl CacheLeases {
     /// A new lease doesn't run until it is renewed.
     pub(super) fn note_grant(&mut self, grant: &CacheGrant, now: Timestamp) {
         if self.leases.get(&grant.partition).is_none_or(|lease| lease.number != grant.lease) {
-            let lease =
-                HeldLease { node: grant.node, number: grant.lease, until: Timestamp::ZERO, used_at: now };
+            let lease = HeldCacheLease {
+                node: grant.node,
+                number: grant.lease,
+                until: Timestamp::ZERO,
+                used_at: now,
+            };
             self.leases.insert(grant.partition, lease);
             if !self.nodes.contains_key(&grant.node) {
                 self.nodes.retain(|node, at| {
@@ -116,7 +120,7 @@ impl CacheLeases {
             return None;
         }
         let is_wanted =
-            |lease: &HeldLease| is_paid && lease.node == node && now < lease.used_at + UNUSED_AFTER;
+            |lease: &HeldCacheLease| is_paid && lease.node == node && now < lease.used_at + UNUSED_AFTER;
         let wanted = self.leases.iter().filter(|(_, lease)| is_wanted(lease)).take(MAX_CACHE_LIST);
         renewals.sent = wanted.map(|(partition, lease)| (*partition, lease.number)).collect();
         renewals.sent_at = now;

@@ -77,7 +77,7 @@ impl Client {
     }
 
     /// Fails with [`TransactionError::Contended`] as soon as it meets another transaction. Also returns the partitions in
-    /// which its writes have ended the client's leases.
+    /// which its writes have ended the client's key leases.
     pub(super) async fn commit(
         &self,
         conditions: &[(Key, Condition)],

@@ -1,11 +1,11 @@
 //! Reads, computes, commits, and tries again: the one loop of all transactions.
 //!
 //! The caller's function reads keys and returns a [`Draft`]. The engine commits that if nothing that was read has
-//! changed. Otherwise it leases the draft's keys, and calls the function again. So a transaction that meets no other
-//! pays nothing for leases, and one that does mostly succeeds at its second attempt.
+//! changed. Otherwise it takes key leases on the draft's keys, and calls the function again. So a transaction that
+//! meets no other pays nothing for leases, and one that does mostly succeeds at its second attempt.
 //!
-//! The engine returns when it holds no lease and no lock, so the process may end then. If its future is dropped, a task
-//! releases them.
+//! The engine returns when it holds no key lease and no lock, so the process may end then. If its future is dropped, a
+//! task releases them.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,7 +15,7 @@ use rand::RngExt as _;
 
 use super::TransactionError;
 use super::commit::Results;
-use crate::client::lease::Leases;
+use crate::client::key_leases::KeyLeases;
 use crate::client::{Client, Error};
 use roundtable_core::future::{Boxed, Yielder, boxed};
 use roundtable_core::state_machine::{Condition, Key, LeaseMode, logged};
@@ -23,14 +23,14 @@ use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::Consistency;
 
-/// First pause after an attempt that failed in spite of its leases; doubles up to [`MAX_PAUSE`].
+/// First pause after an attempt that failed in spite of its key leases; doubles up to [`MAX_PAUSE`].
 const MIN_PAUSE: Duration = Duration::from_millis(2);
 const MAX_PAUSE: Duration = Duration::from_millis(100);
 /// No further attempt begins in this last part of the deadline: it would end as unknown.
 const RESERVE_SHARE: u32 = 20;
-/// A lease lasts this long, and twice as long as the last attempt on top of that.
-const MIN_LEASE: Duration = Duration::from_millis(500);
-/// Without leases, a second look may take this much longer than the reads: some key of many may always be locked.
+/// A key lease lasts this long, and twice as long as the last attempt on top of that.
+const MIN_KEY_LEASE: Duration = Duration::from_millis(500);
+/// Without key leases, a second look may take this much longer than the reads: some key of many may always be locked.
 const LOOK_SLACK: Duration = Duration::from_millis(250);
 /// A read that has lost this often goes through the log. Other keys can spoil a second look at an absent one.
 const MAX_LOOKS: u32 = 3;
@@ -82,11 +82,11 @@ pub struct Engine {
     extra_time: Duration,
     max_attempts: u32,
     may_stage: bool,
-    leases: Leases,
-    /// The keys to lease before the next attempt.
+    key_leases: KeyLeases,
+    /// The keys on which the next attempt needs key leases.
     wanted: BTreeMap<Vec<u8>, LeaseMode>,
-    /// The next attempt has its leases.
-    is_leased: bool,
+    /// The next attempt has its key leases.
+    has_key_leases: bool,
     /// Attempts that other clients have spoilt.
     lost: u32,
     /// When the last attempt began.
@@ -102,9 +102,9 @@ impl Engine {
             extra_time: Duration::ZERO,
             max_attempts: u32::MAX,
             may_stage: false,
-            leases: Leases::new(&client),
+            key_leases: KeyLeases::new(&client),
             wanted: BTreeMap::new(),
-            is_leased: false,
+            has_key_leases: false,
             lost: 0,
             began: client.now(),
             client,
@@ -123,8 +123,8 @@ impl Engine {
         Self { may_stage: true, ..self }
     }
 
-    /// Leases these keys for all further attempts.
-    pub fn lease<'k>(&mut self, keys: impl IntoIterator<Item = (&'k [u8], LeaseMode)>) {
+    /// Takes key leases on these keys for all further attempts.
+    pub fn lease_keys<'k>(&mut self, keys: impl IntoIterator<Item = (&'k [u8], LeaseMode)>) {
         for (name, mode) in keys {
             let wanted = self.wanted.entry(name.to_vec()).or_insert(mode);
             *wanted = mode.max(*wanted);
@@ -152,7 +152,7 @@ impl Engine {
             if let Err(error) = self.begin().await {
                 break Err(error.into());
             }
-            self.is_leased = false;
+            self.has_key_leases = false;
             let (value, draft) = match compute(self.client()).await {
                 Ok(computed) => computed,
                 Err(error) => break Err(error),
@@ -161,8 +161,8 @@ impl Engine {
                 break Ok((value, outcome));
             }
         };
-        if !self.leases.is_empty() {
-            self.leases.end().await;
+        if !self.key_leases.is_empty() {
+            self.key_leases.end().await;
         }
         result
     }
@@ -172,16 +172,16 @@ impl Engine {
     }
 
     fn client(&self) -> Client {
-        self.client.with_deadline(self.left()).with(|options| options.turn = self.leases.turn())
+        self.client.with_deadline(self.left()).with(|options| options.turn = self.key_leases.turn())
     }
 
     /// Waits until the next attempt may begin.
     pub fn begin(&mut self) -> Boxed<'_, Result<(), TransactionError>> {
         boxed(async move {
-            if self.wanted.is_empty() || self.is_leased {
+            if self.wanted.is_empty() || self.has_key_leases {
                 return Ok(());
             }
-            let duration = MIN_LEASE + self.client.now().since(self.began) * 2;
+            let duration = MIN_KEY_LEASE + self.client.now().since(self.began) * 2;
             if self.lost >= self.max_attempts {
                 return Err(TransactionError::Contended);
             }
@@ -194,11 +194,11 @@ impl Engine {
             if limit.is_zero() {
                 return Err(TransactionError::Contended);
             }
-            match tokio::time::timeout(limit, self.leases.take(&self.wanted, duration)).await {
+            match tokio::time::timeout(limit, self.key_leases.take(&self.wanted, duration)).await {
                 Err(_) => return Err(TransactionError::Contended),
                 Ok(Err(Error::NoQuorum)) => return Err(Error::NoQuorum.into()),
-                // The attempt may succeed without leases, or fail with an error of its own.
-                Ok(_) => (self.began, self.is_leased) = (self.client.now(), true),
+                // The attempt may succeed without key leases, or fail with an error of its own.
+                Ok(_) => (self.began, self.has_key_leases) = (self.client.now(), true),
             }
             Ok(())
         })
@@ -209,12 +209,12 @@ impl Engine {
         boxed(async move {
             self.extra_time = self.extra_time.max(draft.extra_time);
             let first = draft.changes.first().map(|(key, _)| &key.name[..]);
-            // The commit would probably fail, and its locks would hold up the holders of leases.
+            // The commit would probably fail, and its locks would hold up the holders of key leases.
             let queues = self.wanted.is_empty()
                 && self.max_attempts > 1
                 && first.is_some_and(|key| self.client.is_contended(key));
             if let Basis::Outdated(name) = &draft.basis {
-                self.lease([(&name[..], LeaseMode::Exclusive)]);
+                self.lease_keys([(&name[..], LeaseMode::Exclusive)]);
                 self.lost += 1;
             } else if !queues {
                 match self.commit(&draft).await {
@@ -229,7 +229,7 @@ impl Engine {
             }
             let mut yielder = Yielder::default();
             for (name, mode) in draft.keys().collect::<Vec<_>>() {
-                self.lease([(name, mode)]);
+                self.lease_keys([(name, mode)]);
                 yielder.after(name.len()).await;
             }
             None
@@ -253,7 +253,7 @@ impl Engine {
         }
         match self.client().commit(&draft.conditions, &draft.changes, self.may_stage).await {
             Ok((results, written)) => {
-                self.leases.note_ended(&written);
+                self.key_leases.note_ended(&written);
                 Ok(results)
             }
             // Nothing can have changed. Earlier attempts may have used up most of the time.
@@ -265,7 +265,7 @@ impl Engine {
     }
 }
 
-/// The keys at which a client has lately lost to others. Keys share marks, which costs them a needless lease.
+/// The keys at which a client has lately lost to others. Keys share marks, which costs them a needless key lease.
 pub(in crate::client) struct ContendedKeys([AtomicU64; MARKS]);
 
 impl Default for ContendedKeys {

@@ -1,4 +1,4 @@
-//! Renews the leases of caches: one request covers all partitions that this node leads.
+//! Renews cache leases: one request covers all partitions that this node leads.
 
 use super::Driver;
 use crate::replication::Refusal;
@@ -20,7 +20,11 @@ impl Driver {
             self.touched.insert(partition);
         }
         for partition in tasks.leased {
-            if self.groups.get_mut(partition).is_some_and(|group| group.renew_lease_early(&mut self.cx)) {
+            if self
+                .groups
+                .get_mut(partition)
+                .is_some_and(|group| group.renew_leader_lease_early(&mut self.cx))
+            {
                 self.touched.insert(partition);
             }
         }

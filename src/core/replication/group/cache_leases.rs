@@ -1,8 +1,8 @@
 //! The leader's part in cached reads: `caches` has the table.
 //!
-//! **Rule.** A cache's lease ends before anybody but this leader can change a key. It lies within the leader's own lease,
+//! **Rule.** A cache lease ends before anybody but this leader can change a key. It lies within the leader lease,
 //! so the vote guards of a majority cover it; the leader takes such a guard, too. A transfer, a change of voters and a
-//! split get past those guards, so they wait until no lease runs.
+//! split get past those guards, so they wait until no cache lease runs.
 
 use std::time::Duration;
 
@@ -55,14 +55,14 @@ impl Group {
     }
 
     fn may_promise(&self, now: Timestamp) -> bool {
-        self.holds_lease(now)
+        self.holds_leader_lease(now)
             && self.quorum_linked
             && !self.is_changing()
             && self.machine.sealed().is_none()
             && self.lead.as_ref().is_some_and(|lead| lead.caches.paused_until <= now)
     }
 
-    /// The time until which a cache's lease may run. This replica supports no other leader until then.
+    /// The time until which a cache lease may run. This replica supports no other leader until then.
     pub(in crate::replication) fn promise_to_cache(&mut self, now: Timestamp) -> Option<Timestamp> {
         let until = self.lead.as_ref().filter(|_| self.may_promise(now))?.lease_until;
         if !planted(Mutation::LeaderWithoutGuard) {
@@ -71,7 +71,7 @@ impl Group {
         Some(until)
     }
 
-    /// Ends all leases of caches, and grants none for a while. Returns whether the last one is over.
+    /// Ends all cache leases, and grants none for a while. Returns whether the last one is over.
     pub(super) fn drain_caches(&mut self, cx: &mut GroupContext) -> bool {
         if planted(Mutation::HandOverUnderCaches) {
             return true;

@@ -166,7 +166,7 @@ impl Group {
         self.roster.config = index;
         self.retire_removed(cx);
         if let Some(lead) = &mut self.lead {
-            // The lease was confirmed under the previous configuration; a new round is cheap.
+            // The leader lease was confirmed under the previous configuration; a new round is cheap.
             lead.lease_until = Timestamp::ZERO;
         }
         self.relink(cx);

@@ -1,7 +1,7 @@
 //! Committed entries that wait until the node has time for them: see `pacer`.
 //!
-//! **Rule.** Entries are applied in order, so later writes of the partition wait, too. Reads under the lease go on: no entry
-//! that waits is acknowledged.
+//! **Rule.** Entries are applied in order, so later writes of the partition wait, too. Reads under the leader lease go
+//! on: no entry that waits is acknowledged.
 
 use std::collections::VecDeque;
 use std::mem;

@@ -1,8 +1,8 @@
 //! Votes and campaigns.
 //!
-//! **Rule.** A replica that hears from its leader supports no other one for the length of a lease: its *vote guard*.
-//! The leader's lease reads rely on it. So within its vote guard a replica neither votes (except in a leadership
-//! transfer, before which the leader has given up its lease) nor campaigns.
+//! **Rule.** A replica that hears from its leader supports no other one for a fixed time: its *vote guard*.
+//! Reads under the leader lease rely on it. So within its vote guard a replica neither votes (except in a leadership
+//! transfer, before which the leader has given up that lease) nor campaigns.
 //!
 //! When the leader's link breaks, the survivors do not wait for election timeouts: the linked one with the lowest id
 //! campaigns as soon as its vote guard has passed, the next a step later. The core's own timeouts remain, for leaders

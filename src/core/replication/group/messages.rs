@@ -18,7 +18,7 @@ const MAX_NODE_HINTS: usize = 32;
 const MAX_CONTEXT_BYTES: usize = 64;
 /// Terms and indices above this are invalid: far below the point where arithmetic overflows.
 pub(super) const MAX_NUMBER: u64 = 1 << 60;
-/// Marks a vote that overrides leases; defined by the Raft core.
+/// Marks a vote that overrides vote guards; defined by the Raft core.
 const TRANSFER_CONTEXT: &[u8] = raft::CAMPAIGN_TRANSFER;
 
 impl Group {

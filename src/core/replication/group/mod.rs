@@ -11,7 +11,7 @@
 //! - `reads`: decides when the state is recent enough to be read;
 //! - `watchers`: clients that wait for a change of one key or lock;
 //! - `recent`: which keys changed, for clients that watch a prefix;
-//! - `leases`: keeps writes from keys that a client reads or changes;
+//! - `leases`: key leases, which keep writes from keys that a client reads or changes;
 //! - `cache_leases`: keeps writes from keys that a cache answers for;
 //! - `blocked_clients`: clients that wait for the elements of a collection;
 //! - `log_readers`: lets backups read the log;

@@ -95,7 +95,7 @@ impl Group {
             self.propose_recalled(cx);
             self.serve_leases(cx);
             self.propose_piece(cx);
-            // Serving may have queued proposals: the time, or the writes that waited for a lease.
+            // Serving may have queued proposals: the time, or the writes that waited for a key lease.
             if !has_begun_round && self.proposals.queued() == 0 {
                 break;
             }

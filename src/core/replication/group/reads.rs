@@ -2,7 +2,7 @@
 //!
 //! **Rule.** The state that answers a read has every write that was acknowledged before the read began. There are two
 //! ways. In a *round* (Ongaro 6.4), a quorum confirms *after* the read arrived that this replica still leads, and the
-//! state has reached the index that was committed then. Or the *lease* of an earlier round is still valid: each
+//! state has reached the index that was committed then. Or the *leader lease* of an earlier round is still valid: each
 //! follower that responded supports no other node for a while after the leader asked, so no other node can have
 //! acknowledged a write. In both cases the leader must first have applied an entry of its own term: before that it does
 //! not know which entries its predecessors committed.
@@ -37,8 +37,8 @@ const LOCKED_READ_TIMEOUT: Duration = Duration::from_millis(500);
 const ROUND_RETRY: Duration = Duration::from_millis(100);
 /// Maximum number of attempts of one round that still count.
 const MAX_ROUND_ATTEMPTS: usize = 32;
-/// The share of the vote guard that a leader uses as its lease: the rest allows for clocks that run at different rates.
-const LEASE_SHARE: f64 = 0.8;
+/// The share of the vote guard that is the leader lease: the rest allows for clocks that run at different rates.
+const LEADER_LEASE_SHARE: f64 = 0.8;
 
 /// A linearizable read that waits for a round, or a wait before its first check.
 #[derive(Debug)]
@@ -64,19 +64,19 @@ pub(super) enum ReadRequest {
 pub(super) struct ReadRound {
     pub(super) attempts: VecDeque<(u64, Timestamp)>,
     pub(super) reads: VecDeque<PendingRead>,
-    /// A quorum has confirmed the round: without a lease, the reads wait until this index is applied.
+    /// A quorum has confirmed the round: without a leader lease, the reads wait until this index is applied.
     pub(super) confirmed: Option<u64>,
 }
 
 impl Group {
-    /// Reads a key under the lease, if that changes nothing in the group. Most reads end here, and need no pass.
+    /// Reads a key under the leader lease, if that changes nothing in the group. Most reads end here, and need no pass.
     pub(in crate::replication) fn get_at_once(&self, query: &Query, cx: &GroupContext) -> Option<Answer> {
         let is_plain =
             matches!(query, Query::Get { .. } | Query::GetIn { .. }) && !self.machine.shows_time(query);
         if is_plain && self.may_answer(cx) { self.machine.read(query, self.machine.time()) } else { None }
     }
 
-    /// Answers any query about given keys under the lease. `None`: it would have to wait.
+    /// Answers any query about given keys under the leader lease. `None`: it would have to wait.
     pub(in crate::replication) fn read_at_once(
         &mut self,
         query: &Query,
@@ -87,7 +87,7 @@ impl Group {
     }
 
     fn may_answer(&self, cx: &GroupContext) -> bool {
-        self.holds_lease(cx.now) && self.quorum_linked && !self.lease_is_due(cx)
+        self.holds_leader_lease(cx.now) && self.quorum_linked && !self.leader_lease_is_due(cx)
     }
 
     /// Answers from the current state. `None`: a transaction is changing a key.
@@ -141,8 +141,8 @@ impl Group {
             return cx.refuse(read.request, refusal);
         }
         self.follow_role(cx);
-        if self.holds_lease(cx.now) {
-            if self.lease_is_due(cx) {
+        if self.holds_leader_lease(cx.now) {
+            if self.leader_lease_is_due(cx) {
                 self.begin_round(cx);
             }
             return self.serve(read, cx);
@@ -158,16 +158,17 @@ impl Group {
         self.begin_round(cx);
     }
 
-    /// Whether it is time to renew the lease.
-    fn lease_is_due(&self, cx: &GroupContext) -> bool {
+    /// Whether it is time to renew the leader lease.
+    fn leader_lease_is_due(&self, cx: &GroupContext) -> bool {
         self.lead.as_ref().is_some_and(|lead| {
-            lead.round.is_none() && cx.now + cx.config.lease.mul_f64(LEASE_SHARE / 3.0) >= lead.lease_until
+            lead.round.is_none()
+                && cx.now + cx.config.lease.mul_f64(LEADER_LEASE_SHARE / 3.0) >= lead.lease_until
         })
     }
 
-    /// Renews the lease while most of it is left, for caches: theirs end with it. Returns whether a pass is due.
-    pub(in crate::replication) fn renew_lease_early(&mut self, cx: &mut GroupContext) -> bool {
-        let needed = cx.now + cx.config.lease.mul_f64(LEASE_SHARE * 5.0 / 6.0);
+    /// Renews the leader lease while most of it is left, as cache leases end with it. Returns whether a pass is due.
+    pub(in crate::replication) fn renew_leader_lease_early(&mut self, cx: &mut GroupContext) -> bool {
+        let needed = cx.now + cx.config.lease.mul_f64(LEADER_LEASE_SHARE * 5.0 / 6.0);
         let is_due = self.lead.as_ref().is_some_and(|lead| lead.round.is_none() && lead.lease_until < needed);
         if is_due {
             self.follow_role(cx);
@@ -177,7 +178,7 @@ impl Group {
     }
 
     /// Whether the current state can serve reads: no other node can lead, and the state has every acknowledged write.
-    pub(super) fn holds_lease(&self, now: Timestamp) -> bool {
+    pub(super) fn holds_leader_lease(&self, now: Timestamp) -> bool {
         self.is_leader()
             && self.raw.store().applied().1 == self.raw.raft.term
             && !self.awaits_time_off(now)
@@ -224,7 +225,7 @@ impl Group {
     }
 
     pub(super) fn confirm_round(&mut self, context: &[u8], index: u64, cx: &GroupContext) {
-        let lease = cx.config.lease.mul_f64(LEASE_SHARE);
+        let lease = cx.config.lease.mul_f64(LEADER_LEASE_SHARE);
         let Ok(context) = context.try_into().map(u64::from_be_bytes) else { return };
         let Some(lead) = &mut self.lead else { return };
         let Some(round) = &mut lead.round else { return };
@@ -233,11 +234,12 @@ impl Group {
         round.confirmed = Some(round.confirmed.map_or(index, |earlier| earlier.max(index)));
     }
 
-    /// Answers the reads of a confirmed round once its index is applied. Under the lease the round ends at once, so that an
-    /// entry that waits for the pacer doesn't block the next renewal. Returns whether it started a new round.
+    /// Answers the reads of a confirmed round once its index is applied. Under the leader lease the round ends at once,
+    /// so that an entry that waits for the pacer doesn't block the next renewal. Returns whether it started a new
+    /// round.
     pub(super) fn finish_round(&mut self, cx: &mut GroupContext) -> bool {
         let (applied, waits) = (self.applied(), self.awaits_time_off(cx.now));
-        let has_lease = self.holds_lease(cx.now);
+        let has_lease = self.holds_leader_lease(cx.now);
         let Some(lead) = self.lead.as_mut().filter(|_| !waits) else { return false };
         let confirmed = lead.round.as_ref().and_then(|round| round.confirmed);
         if confirmed.is_some_and(|index| index <= applied || has_lease) {
@@ -333,7 +335,7 @@ impl Group {
                 self.watch_changes(request, EventInterest::AllEvents, after, cx);
             }
             ReadRequest::Wait(watch @ (Watch::Lease(_) | Watch::EndLease { .. } | Watch::Turn { .. })) => {
-                self.ask_lease(request, &watch, cx);
+                self.ask_key_lease(request, &watch, cx);
             }
             ReadRequest::Wait(Watch::Elements { key, want, place }) => {
                 self.wait_for_elements(request, (&key, place, want), cx);

@@ -1,8 +1,8 @@
 //! A replica's part in a split.
 //!
 //! 1. Each replica prepares its two halves while it serves, and tells the leader when it is ready.
-//! 2. The leader proposes the split. Until that is applied, it takes no client's write and has no lease. So each write is
-//!    applied at the depth at which it was proposed, and no read misses a write to the child.
+//! 2. The leader proposes the split. Until that is applied, it takes no client's write and has no leader lease. So each
+//!    write is applied at the depth at which it was proposed, and no read misses a write to the child.
 //! 3. Each voter *founds* its replica of the child from the half in its state, with its own id and the same voters. The
 //!    group changes no replicas while it keeps the half, so all find the same voters, whenever they come to it.
 //! 4. The leader lets the group forget the half when the child has committed an entry on every voter that may need it.

@@ -23,7 +23,7 @@ use super::command::{PartitionTime, Reply};
 use super::import::ImportState;
 use super::kind::Kind;
 use super::lock::{Claim, LockMode};
-use super::registrations::KeyLease;
+use super::registrations::RegistrationLease;
 use super::transaction::{DecisionRecord, TransactionId};
 use super::{Database, Seal};
 use crate::codec::DecodeError;
@@ -204,7 +204,7 @@ enum Record<'a> {
     Registration {
         #[serde(borrow, with = "serde_bytes")]
         key: &'a [u8],
-        lease: KeyLease,
+        lease: RegistrationLease,
     },
     /// The [`Record::Prepared`] before it is decided.
     Decided { id: TransactionId, commits: bool },

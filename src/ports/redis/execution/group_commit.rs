@@ -1,14 +1,14 @@
 //! Group commit: transactions that meet at a key wait in a queue, and commit together.
 //!
-//! **Problem.** Of many transactions that read and change one key at the same time, one succeeds. Leases make that fair,
-//! but each still costs a commit, so many clients would be no faster than one.
+//! **Problem.** Of many transactions that read and change one key at the same time, one succeeds. Key leases make that
+//! fair, but each still costs a commit, so many clients would be no faster than one.
 //!
 //! **Method.** Within a server they wait in a queue. Its head runs the commands of all that have come meanwhile as one
 //! transaction. Each sees what those before it have written, and all were sent before it began, so no client can tell. If
 //! that is refused for the sake of one of them, each runs by itself.
 //!
 //! All [pipelines](super::pipeline) share one queue: each would cost two log entries in each of its partitions. If
-//! those of different servers meet, the servers take turns: one lease costs less than one in each partition.
+//! those of different servers meet, the servers take turns: one key lease costs less than one in each partition.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,9 +24,9 @@ use roundtable_core::sync::lock;
 
 /// The name of the queue of pipelines. No key is empty.
 const PIPELINES: &[u8] = &[];
-/// The key that servers lease to take turns with their pipelines. Nothing is stored there.
+/// The key on which servers get a key lease, to take turns with their pipelines. Nothing is stored there.
 const TURN: &[u8] = b"\0pipelines";
-/// Longest wait for that lease: most of the deadline must be left for the commands.
+/// Longest wait for that key lease: most of the deadline must be left for the commands.
 const MAX_TURN_WAIT: Duration = Duration::from_millis(500);
 /// Attempts of pipelines together, before each runs by itself.
 const PIPELINE_ATTEMPTS: u32 = 3;
@@ -132,7 +132,7 @@ impl PipelineStore<'_> {
     /// This server's turn, which ends when it is dropped. `None`: its partition has no quorum, or another server hangs.
     async fn take_turn(&self) -> Option<Engine> {
         let mut turn = Engine::new(&self.client.with_deadline(MAX_TURN_WAIT.min(self.client.deadline() / 4)));
-        turn.lease([(TURN, LeaseMode::Exclusive)]);
+        turn.lease_keys([(TURN, LeaseMode::Exclusive)]);
         turn.begin().await.ok().map(|()| turn)
     }
 
@@ -211,15 +211,15 @@ impl RedisTransaction {
             .then_some(key)
     }
 
-    /// Leases the keys that its commands name, and its scripts declare.
+    /// Takes key leases on the keys that its commands name, and its scripts declare.
     fn lease_keys(&self, engine: &mut Engine) {
         let mode = |only_reads| if only_reads { LeaseMode::Shared } else { LeaseMode::Exclusive };
         for step in &self.steps {
             let mode = mode(step.only_reads());
-            engine.lease(step.keys().map(|key| (&key.name[..], mode)));
+            engine.lease_keys(step.keys().map(|key| (&key.name[..], mode)));
         }
         for script in self.scripts() {
-            engine.lease(script.keys.iter().map(|name| (&name[..], mode(script.is_read_only))));
+            engine.lease_keys(script.keys.iter().map(|name| (&name[..], mode(script.is_read_only))));
         }
     }
 }

@@ -130,8 +130,8 @@ impl PipelineStore<'_> {
     /// The memory for data of this node. A process without data tells that of the fullest among some linked nodes.
     async fn data_memory(&self) -> Option<MemoryStatus> {
         let client = self.client().ok()?;
-        if let Some(home) = client.rpc().home() {
-            let status = client.status(home).await.ok()?;
+        if let Some(local) = client.rpc().home() {
+            let status = client.status(local).await.ok()?;
             if !status.replicas.is_empty() {
                 return Some(status.memory);
             }

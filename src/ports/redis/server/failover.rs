@@ -60,8 +60,8 @@ impl Failover {
         client: &Client,
         own: SocketAddr,
     ) -> Result<Vec<(NodeId, SocketAddr)>, Error> {
-        let Some(home) = client.rpc().home() else { return Ok(Vec::new()) };
-        let ports = client.ask(home, RedisPort(own)).await?.0;
+        let Some(local) = client.rpc().home() else { return Ok(Vec::new()) };
+        let ports = client.ask(local, RedisPort(own)).await?.0;
         let before = std::mem::replace(&mut *lock(&self.linked), ports.clone());
         let mut lost = lock(&self.lost);
         let room = MAX_LOST_PORTS - lost.len();
@@ -72,7 +72,7 @@ impl Failover {
     /// Whether most of this member's replicas have a quorum. A process without any tries the swarm.
     pub(in crate::redis) async fn has_quorum(&self, client: &Client) -> Result<bool, Error> {
         let replicas = match client.rpc().home() {
-            Some(home) => client.status(home).await?.replicas,
+            Some(local) => client.status(local).await?.replicas,
             None => Vec::new(),
         };
         let has_quorum = match replicas.len() {

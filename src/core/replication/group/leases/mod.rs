@@ -1,17 +1,17 @@
-//! Leases on keys: for a moment, the leader proposes no write of other clients to them.
+//! Key leases: for a moment, the leader proposes no write of other clients to them.
 //!
 //! **Problem.** A transaction fails if a key changes after it was read. Clients near the leader are always faster than
 //! others, and some key of a large read or a backup always changes. So these would never succeed.
 //!
-//! **Method.** Such a client asks for a lease. While that runs, the leader refuses other transactions at its keys, so
-//! their clients ask for leases, too. It holds plain writes back, and proposes them before the next lease begins. The
-//! client gets its answer when earlier writes are applied and prepared transactions have released the keys.
+//! **Method.** Such a client asks for a key lease. While that runs, the leader refuses other transactions at its keys,
+//! so their clients ask for leases, too. It holds plain writes back, and proposes them before the next lease begins.
+//! The client gets its answer when earlier writes are applied and prepared transactions have released the keys.
 //!
 //! A transaction has the same *rank* in all partitions and attempts. It waits for older leases, and takes younger ones
 //! away (wound-wait: Rosenkrantz, Stearns and Lewis, 1978). So no clients wait in a circle, and the oldest succeeds.
 //!
-//! **Only progress depends on leases**: commits and second looks compare versions. A lease ends with its holder's write,
-//! on request, after its duration, and with the leadership.
+//! **Only progress depends on key leases**: commits and second looks compare versions. A lease ends with its holder's
+//! write, on request, after its duration, and with the leadership.
 
 mod table;
 
@@ -22,8 +22,8 @@ use crate::replication::Refusal;
 use crate::state_machine::{Answer, Operation, Origin, PartitionMark, Step, Target, Watch};
 
 impl Group {
-    /// Begins or ends a lease or a turn.
-    pub(super) fn ask_lease(&mut self, request: u64, watch: &Watch, cx: &mut GroupContext) {
+    /// Begins or ends a key lease or a turn.
+    pub(super) fn ask_key_lease(&mut self, request: u64, watch: &Watch, cx: &mut GroupContext) {
         let mark = self.mark();
         let Some(lead) = &mut self.lead else {
             return cx.refuse(request, Refusal::NotLeader { leader: None });
@@ -74,22 +74,22 @@ impl Group {
         }
     }
 
-    /// Proposes the writes that need wait no longer, and grants the leases that are next.
+    /// Proposes the writes that need wait no longer, and grants the key leases that are next.
     pub(super) fn serve_leases(&mut self, cx: &mut GroupContext) {
         let Some(lead) = self.lead.as_mut().filter(|lead| !lead.leases.is_empty()) else { return };
         for write in lead.leases.freed_writes(cx.now) {
             self.propose_now(write, cx);
         }
         let (mark, proposed) = (self.mark(), self.last_index() + self.proposals.queued() as u64);
-        // A write that waits for a cache would land under the new lease.
+        // A write that waits for a cache would land under the new key lease.
         let Some(lead) = self.lead.as_mut().filter(|lead| !lead.caches.has_writes()) else { return };
         for (request, answer) in lead.leases.grants(&self.machine, mark, proposed, cx.now) {
             cx.answer(request, answer);
         }
     }
 
-    /// Whether an operation must yield: another client has a lease on one of its keys, or it would lock a key at which a
-    /// plain write has priority. Without that priority, successive transactions could starve the write.
+    /// Whether an operation must yield: another client has a key lease on one of its keys, or it would lock a key at
+    /// which a plain write has priority. Without that priority, successive transactions could starve the write.
     pub(super) fn must_give_way(&mut self, operation: &Operation, holder: u32, cx: &GroupContext) -> bool {
         let Some(lead) = &mut self.lead else { return false };
         if !lead.leases.admit(operation, holder) {

@@ -1,4 +1,4 @@
-//! The leases of one partition, and the writes that wait for them.
+//! The key leases of one partition, and the writes that wait for them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use crate::state_machine::{
 };
 use crate::time::Timestamp;
 
-/// Longest lease: its client may be gone.
+/// Longest key lease: its client may be gone.
 const MAX_DURATION: Duration = Duration::from_secs(5);
 /// Duration of a turn.
 const TURN: Duration = Duration::from_secs(1);
@@ -17,8 +17,8 @@ const TURN: Duration = Duration::from_secs(1);
 const HOLD: Duration = Duration::from_millis(500);
 /// Most writes of one group that are held back, and most bytes of them. Others pass.
 const MAX_HELD: (usize, usize) = (1024, 4 * 1024 * 1024);
-/// Most leases of one group, running or waiting, and most keys of them all.
-const MAX_LEASES: (usize, usize) = (4096, 65_536);
+/// Most key leases of one group, running or waiting, and most keys of them all.
+const MAX_KEY_LEASES: (usize, usize) = (4096, 65_536);
 /// Most holders of one group whose end is remembered.
 const MAX_ENDED: usize = 64;
 
@@ -69,7 +69,7 @@ impl KeySet {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum LeaseKind {
+enum KeyLeaseKind {
     /// On keys. The holder's write ends it.
     Keys,
     /// On one key, for a released client. It has one for each key, and ends each by a request.
@@ -78,10 +78,10 @@ enum LeaseKind {
 }
 
 #[derive(Debug)]
-struct Lease {
+struct KeyLease {
     rank: u64,
     holder: u32,
-    kind: LeaseKind,
+    kind: KeyLeaseKind,
     keys: KeySet,
     duration: Duration,
     /// The request for it, until that is answered.
@@ -119,12 +119,12 @@ struct HeldWrite {
     until: Timestamp,
 }
 
-/// The table has as many leases as it can.
+/// The table has as many key leases as it can.
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct TableFull;
 
-/// The leases of a partition.
+/// The key leases of a partition.
 ///
 /// Each write goes through [`hold`](Self::hold) and then [`admit`](Self::admit). After any input, propose the
 /// [`freed_writes`](Self::freed_writes), and then send the [`grants`](Self::grants).
@@ -132,12 +132,12 @@ pub struct TableFull;
 #[doc(hidden)]
 pub struct LeaseTable {
     // Invariant: ordered by (rank, holder); the keys of those that run don't conflict.
-    leases: Vec<Lease>,
+    leases: Vec<KeyLease>,
     // Invariant: ordered by rank.
     held: Vec<HeldWrite>,
-    /// Holders that have lately ended their lease. If they were cancelled, their request for it may still arrive.
+    /// Holders that have lately ended their key lease. If they were cancelled, their request for it may still arrive.
     ended: VecDeque<u32>,
-    /// Leases or held writes have come or gone since the last grants.
+    /// Key leases or held writes have come or gone since the last grants.
     has_changed: bool,
 }
 
@@ -162,7 +162,7 @@ impl LeaseTable {
         Ok(())
     }
 
-    fn running(&self) -> impl Iterator<Item = &Lease> {
+    fn running(&self) -> impl Iterator<Item = &KeyLease> {
         self.leases.iter().filter(|lease| lease.until.is_some())
     }
 
@@ -172,7 +172,7 @@ impl LeaseTable {
         highest.map_or(0, |rank| rank.saturating_add(1))
     }
 
-    /// Queues a lease, in the place of its holder's earlier one. Returns a request that the caller must refuse.
+    /// Queues a key lease, in the place of its holder's earlier one. Returns a request that the caller must refuse.
     /// A new rank is at least `unix_us`, so that the ranks of different leaders compare.
     #[doc(hidden)]
     pub fn ask(
@@ -182,16 +182,20 @@ impl LeaseTable {
         unix_us: u64,
     ) -> Result<Option<u64>, TableFull> {
         if let Some(at) = self.ended.iter().position(|holder| *holder == asked.holder) {
-            // A holder that does want another lease asks again.
+            // A holder that does want another key lease asks again.
             self.ended.remove(at);
             return Ok(Some(request));
         }
         let earlier = self.find(asked.holder, None);
         let rank = asked.rank.or(earlier.map(|at| self.leases[at].rank));
-        let lease = Lease {
+        let lease = KeyLease {
             rank: rank.unwrap_or_else(|| self.last_rank().max(unix_us)),
             holder: asked.holder,
-            kind: if asked.scope == LeaseScope::Partition { LeaseKind::Partition } else { LeaseKind::Keys },
+            kind: if asked.scope == LeaseScope::Partition {
+                KeyLeaseKind::Partition
+            } else {
+                KeyLeaseKind::Keys
+            },
             keys: KeySet::of(asked.keys().iter().map(|(name, mode)| (&name[..], *mode))),
             duration: Duration::from_millis(asked.duration_ms.into()).min(MAX_DURATION),
             request: Some(request),
@@ -212,15 +216,15 @@ impl LeaseTable {
     ) -> Result<Option<u64>, TableFull> {
         let earlier = self.find(holder, Some(key));
         let rank = earlier.map_or_else(|| self.last_rank().max(unix_us), |at| self.leases[at].rank);
-        let (kind, keys, request) = (LeaseKind::Turn, KeySet::of_turn(key), Some(request));
+        let (kind, keys, request) = (KeyLeaseKind::Turn, KeySet::of_turn(key), Some(request));
         self.replace(
             earlier,
-            Lease { rank, holder, kind, keys, duration: TURN, request, until: None, after: 0 },
+            KeyLease { rank, holder, kind, keys, duration: TURN, request, until: None, after: 0 },
         )
     }
 
-    fn replace(&mut self, earlier: Option<usize>, lease: Lease) -> Result<Option<u64>, TableFull> {
-        if self.leases.len() >= MAX_LEASES.0 || self.len() + lease.keys.0.len() > MAX_LEASES.1 {
+    fn replace(&mut self, earlier: Option<usize>, lease: KeyLease) -> Result<Option<u64>, TableFull> {
+        if self.leases.len() >= MAX_KEY_LEASES.0 || self.len() + lease.keys.0.len() > MAX_KEY_LEASES.1 {
             return Err(TableFull);
         }
         let open = earlier.and_then(|at| self.remove(at));
@@ -231,11 +235,12 @@ impl LeaseTable {
         Ok(open)
     }
 
-    /// The position of a holder's lease, or of its turn at a key.
+    /// The position of a holder's key lease, or of its turn at a key.
     fn find(&self, holder: u32, turn_at: Option<&[u8]>) -> Option<usize> {
         let turn = turn_at.map(KeySet::of_turn);
         self.leases.iter().position(|lease| {
-            lease.holder == holder && (lease.kind == LeaseKind::Turn).then_some(&lease.keys) == turn.as_ref()
+            lease.holder == holder
+                && (lease.kind == KeyLeaseKind::Turn).then_some(&lease.keys) == turn.as_ref()
         })
     }
 
@@ -244,7 +249,7 @@ impl LeaseTable {
         self.leases.remove(at).request
     }
 
-    /// Ends a holder's lease. Returns the request for it, if that is still open.
+    /// Ends a holder's key lease. Returns the request for it, if that is still open.
     pub fn end(&mut self, holder: u32) -> Option<u64> {
         self.ended.truncate(MAX_ENDED - 1);
         self.ended.push_front(holder);
@@ -293,7 +298,7 @@ impl LeaseTable {
         None
     }
 
-    /// Whether a write may be proposed: no other holder has one of its keys. It then ends its own holder's lease.
+    /// Whether a write may be proposed: no other holder has one of its keys. It then ends its own holder's key lease.
     pub fn admit(&mut self, operation: &Operation, holder: u32) -> bool {
         if holder == 0 || self.leases.is_empty() {
             return true;
@@ -307,10 +312,10 @@ impl LeaseTable {
         is_free
     }
 
-    /// Ends the leases whose time is over, and takes the writes that need wait no longer.
+    /// Ends the key leases whose time is over, and takes the writes that need wait no longer.
     pub fn freed_writes(&mut self, now: Timestamp) -> Vec<ClientWrite> {
         let is_over =
-            |lease: &mut Lease| lease.request.is_none() && lease.until.is_some_and(|until| until <= now);
+            |lease: &mut KeyLease| lease.request.is_none() && lease.until.is_some_and(|until| until <= now);
         self.has_changed |= self.leases.extract_if(.., is_over).count() > 0;
         self.has_changed |= self.held.first().is_some_and(|held| held.until <= now);
         if !self.has_changed {
@@ -324,8 +329,8 @@ impl LeaseTable {
         self.held.extract_if(.., is_free).map(|held| held.write).collect()
     }
 
-    /// The answers to requests whose leases run, and whose keys no earlier write is about to change. `proposed` is the
-    /// index of the last proposal.
+    /// The answers to requests whose key leases run, and whose keys no earlier write is about to change. `proposed` is
+    /// the index of the last proposal.
     pub fn grants(
         &mut self,
         state: &StateMachine,
@@ -336,12 +341,12 @@ impl LeaseTable {
         if std::mem::take(&mut self.has_changed) {
             self.begin_leases(proposed, now);
         }
-        let grant = |lease: &mut Lease| {
+        let grant = |lease: &mut KeyLease| {
             let (request, until) = lease.request.zip(lease.until)?;
             let is_locked =
                 || state.locked_names().any(|(name, mode)| lease.keys.excludes(crc32c::crc32c(name), mode));
             let answer = match lease.kind {
-                LeaseKind::Turn => Answer::Turn,
+                KeyLeaseKind::Turn => Answer::Turn,
                 _ if now < until && (mark.applied < lease.after || is_locked()) => return None,
                 _ => Answer::Lease { rank: lease.rank, mark },
             };
@@ -351,7 +356,7 @@ impl LeaseTable {
         self.leases.iter_mut().filter_map(grant).collect()
     }
 
-    /// Lets exactly those leases run that conflict with no older lease or held write.
+    /// Lets exactly those key leases run that conflict with no older lease or held write.
     fn begin_leases(&mut self, proposed: u64, now: Timestamp) {
         let (mut taken, mut writes) = (KeySet::default(), self.held.iter().peekable());
         self.leases.retain_mut(|lease| {
@@ -363,7 +368,7 @@ impl LeaseTable {
             } else if lease.until.is_none() {
                 (lease.until, lease.after) = (Some(now + lease.duration), proposed);
             }
-            // A holder learns that its lease was taken away when its write is refused.
+            // A holder learns that its key lease was taken away when its write is refused.
             let stays = lease.until.is_some() || lease.request.is_some();
             if stays {
                 taken.add(&lease.keys);
@@ -374,15 +379,15 @@ impl LeaseTable {
     }
 }
 
-impl Lease {
+impl KeyLease {
     fn holds_back(&self, operation: &Operation, keys: &KeySet) -> bool {
         let may_wait = match (self.kind, operation.effect().target) {
-            (LeaseKind::Partition, _) => return operation.changes_contents(),
+            (KeyLeaseKind::Partition, _) => return operation.changes_contents(),
             // The holder may be waiting for the locks of this transaction in another partition.
             (_, Target::Part(_, Step::Prepare | Step::Commit(_))) => false,
             // A released client with several turns sends its transaction without their number. This shape is a plain
             // write to another database.
-            (LeaseKind::Turn, Target::Part(part, _)) => {
+            (KeyLeaseKind::Turn, Target::Part(part, _)) => {
                 matches!((&part.conditions[..], &part.changes[..]), ([], [(key, _)]) if !key.is_plain())
             }
             _ => true,

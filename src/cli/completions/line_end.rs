@@ -18,7 +18,7 @@ const CONNECTION: [&str; 4] = ["server", "swarm", "secret-file", "runtime-dir"];
 
 /// The end of a command line.
 #[derive(Debug)]
-pub(super) struct Place<'a> {
+pub(super) struct LineEnd<'a> {
     fits: Fits<'a>,
     /// The word to complete, as far as it is typed.
     pub(super) typed: &'a str,
@@ -38,7 +38,7 @@ enum Fits<'a> {
     Nothing,
 }
 
-impl<'a> Place<'a> {
+impl<'a> LineEnd<'a> {
     /// Reads the words after the program's name; the last one, which may be empty, is to be completed.
     pub(super) fn find(root: &'a Command, words: &'a [String]) -> Self {
         let (typed, words) = words.split_last().map_or(("", words), |(typed, words)| (typed.as_str(), words));
@@ -184,10 +184,10 @@ mod tests {
         let mut definition = crate::args::definition();
         definition.build();
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        let place = Place::find(&definition, &words);
-        let fixed = place.fixed().into_iter().map(|(word, _)| word);
-        let fixed: Vec<_> = fixed.filter(|word| word.starts_with(place.typed)).collect();
-        (place.live(), place.others(), fixed.join(" "))
+        let end = LineEnd::find(&definition, &words);
+        let fixed = end.fixed().into_iter().map(|(word, _)| word);
+        let fixed: Vec<_> = fixed.filter(|word| word.starts_with(end.typed)).collect();
+        (end.live(), end.others(), fixed.join(" "))
     }
 
     #[test]
@@ -231,6 +231,9 @@ mod tests {
         definition.build();
         let words = ["get", "--server=10.0.0.5:7400", "--timeout", "9s", "--swarm", "party", ""];
         let words = words.map(str::to_owned);
-        assert_eq!(Place::find(&definition, &words).connection, ["--server=10.0.0.5:7400", "--swarm=party"]);
+        assert_eq!(
+            LineEnd::find(&definition, &words).connection,
+            ["--server=10.0.0.5:7400", "--swarm=party"]
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! A client's leases on keys and partitions: `replication::group::leases` has the rules.
+//! A client's key leases, on keys or on whole partitions: `replication::group::leases` has the rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -16,26 +16,26 @@ use roundtable_core::state_machine::{
 };
 use roundtable_core::sync::lock;
 
-/// Requests about leases that are sent at the same time.
+/// Requests about key leases that are sent at the same time.
 const PARALLEL: usize = 512;
-/// Most bytes of the names in one lease.
+/// Most bytes of the names in one key lease.
 const MAX_NAME_BYTES: usize = 1024 * 1024;
-/// Time to tell leaders that leases have ended. They would end by themselves, later.
+/// Time to tell leaders that key leases have ended. They would end by themselves, later.
 const END_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The leases of one holder. Dropping it ends them in the background.
-pub(super) struct Leases {
+/// The key leases of one holder. Dropping it ends them in the background.
+pub(super) struct KeyLeases {
     client: Client,
     holder: u32,
-    /// The partitions in which it may have a lease.
+    /// The partitions in which it may have a key lease.
     places: BTreeSet<PartitionRef>,
-    /// The holder's rank; `None` before its first lease.
+    /// The holder's rank; `None` before its first key lease.
     rank: Option<u64>,
-    /// The key at which it has a turn, because a leader knows no leases; and whether that is its only key.
+    /// The key at which it has a turn, because a leader knows no key leases; and whether that is its only key.
     turn: Option<(Vec<u8>, bool)>,
 }
 
-impl Leases {
+impl KeyLeases {
     pub(super) fn new(client: &Client) -> Self {
         let holder = lock(&client.shared.router.rng).random_range(1..=u32::MAX);
         Self {
@@ -56,7 +56,7 @@ impl Leases {
         if matches!(self.turn, Some((_, false))) { 0 } else { self.holder }
     }
 
-    /// Waits until it has leases on these keys, or on as many as fit a request.
+    /// Waits until it has key leases on these keys, or on as many as fit a request.
     pub(super) async fn take(
         &mut self,
         keys: &BTreeMap<Vec<u8>, LeaseMode>,
@@ -101,14 +101,14 @@ impl Leases {
         try_join_all(PARALLEL, others).await.map(drop)
     }
 
-    /// Notes that the holder's writes have ended its leases in these partitions.
+    /// Notes that the holder's writes have ended its key leases in these partitions.
     pub(super) fn note_ended(&mut self, places: &[PartitionRef]) {
         for place in places {
             self.places.remove(place);
         }
     }
 
-    /// Ends all leases, also if the future is dropped.
+    /// Ends all key leases, also if the future is dropped.
     pub(super) fn end(&mut self) -> Boxed<'static, ()> {
         let (client, holder) = (self.client.with_deadline(END_TIMEOUT), self.holder);
         let (places, turn) = (take(&mut self.places), self.turn.take());
@@ -140,7 +140,7 @@ fn scope_of(mut keys: Vec<(KeyBytes, LeaseMode)>) -> LeaseScope {
     LeaseScope::Keys(keys)
 }
 
-impl Drop for Leases {
+impl Drop for KeyLeases {
     fn drop(&mut self) {
         if !self.is_empty() && !planted(Mutation::CancelKeepsLeases) {
             drop(self.end());
@@ -150,7 +150,7 @@ impl Drop for Leases {
 
 impl Client {
     /// Tries to find a moment at which each of these partitions had the contents of its mark. `None`: one of them changed
-    /// in spite of its lease.
+    /// in spite of its key lease.
     ///
     /// It looks at all partitions, and then again. If none has changed, the moment is between the two rounds.
     ///
@@ -161,7 +161,7 @@ impl Client {
         places: &[PartitionRef],
         lease_ms: u32,
     ) -> Result<Option<Vec<PartitionMark>>, Error> {
-        let mut leases = Leases::new(self);
+        let mut leases = KeyLeases::new(self);
         leases.places.extend(places);
         let (client, holder) = (&leases.client, leases.holder);
         let look = |watch: Watch| {
@@ -174,7 +174,7 @@ impl Client {
         Ok(looks.map(|((_, first), (_, second))| first.is_unchanged_at(second).then_some(first)).collect())
     }
 
-    /// Begins or ends a lease. Returns its rank, and the partition's mark.
+    /// Begins or ends a key lease. Returns its rank, and the partition's mark.
     async fn ask_leader(&self, place: PartitionRef, watch: Watch) -> Result<(u64, PartitionMark), Error> {
         let mut call = Call::new(self, Action::WaitAt { place, watch });
         match tokio::time::timeout(self.deadline(), call.run()).await.map_err(|_| Error::TimedOut)?? {

@@ -1,8 +1,8 @@
 //! Where a node keeps its data by default: in its own directory below the user's state directory.
 //!
-//! [`HomeRequest::fits`] decides which of the existing directories the node may continue with, and [`Home::next`] orders
-//! them. Both are pure. The lock of a directory decides which node gets it, so nodes that start at the same time take
-//! different ones.
+//! [`DirectoryRequest::fits`] decides which of the existing directories the node may continue with, and
+//! [`Candidates::next`] orders them. Both are pure. The lock of a directory decides which node gets it, so nodes that
+//! start at the same time take different ones.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -39,7 +39,7 @@ pub(super) enum Storage {
     /// In the `--data-dir`.
     Directory(PathBuf),
     /// In its own directory below the user's state directory.
-    Home {
+    Default {
         path: PathBuf,
         /// The command that starts a node there.
         up: String,
@@ -50,13 +50,13 @@ impl Storage {
     pub(super) fn path(&self) -> Option<&Path> {
         match self {
             Self::Memory => None,
-            Self::Directory(path) | Self::Home { path, .. } => Some(path),
+            Self::Directory(path) | Self::Default { path, .. } => Some(path),
         }
     }
 
     pub(super) fn how_to_continue(&self) -> String {
         match self {
-            Self::Home { up, .. } => format!("`{up}` continues with it"),
+            Self::Default { up, .. } => format!("`{up}` continues with it"),
             _ => "start it again with the same --data-dir".to_owned(),
         }
     }
@@ -67,7 +67,7 @@ impl Storage {
         if to_start == 0 || *self == Self::Memory {
             return Some(format!("no quorum: {which}"));
         }
-        let up = if let Self::Home { up, .. } = self { Some(up) } else { None };
+        let up = if let Self::Default { up, .. } = self { Some(up) } else { None };
         let again = up.map(|up| format!(" (`{up}`)")).unwrap_or_default();
         let anew = up.filter(|_| cure.has_met_none);
         let anew =
@@ -93,7 +93,7 @@ impl Storage {
 
 /// What the node is to do.
 #[derive(Debug, Clone, Default)]
-pub(super) struct HomeRequest {
+pub(super) struct DirectoryRequest {
     /// The name of the swarm.
     pub(super) swarm: String,
     /// The addresses and tickets to join.
@@ -123,7 +123,7 @@ struct Directory {
 
 /// The directories that the node may use, best first.
 #[derive(Debug)]
-pub(super) struct Home {
+pub(super) struct Candidates {
     path: PathBuf,
     fitting: VecDeque<Directory>,
     /// Numbers of new directories.
@@ -135,7 +135,7 @@ pub(super) struct Home {
     swarms: Vec<SwarmId>,
 }
 
-impl HomeRequest {
+impl DirectoryRequest {
     /// The command that starts another node like this one.
     pub(super) fn command(&self) -> String {
         let lan = match (self.lan, self.open) {
@@ -185,9 +185,9 @@ impl Directory {
     }
 }
 
-impl Home {
+impl Candidates {
     /// Reads the user's directories.
-    pub(super) fn open(request: &HomeRequest) -> Result<Self, Failure> {
+    pub(super) fn open(request: &DirectoryRequest) -> Result<Self, Failure> {
         let path = state::directory().ok_or_else(|| {
             Failure::other(format!("not started: XDG_STATE_HOME and HOME are not set{ELSEWHERE}"))
         })?;
@@ -196,7 +196,7 @@ impl Home {
         })
     }
 
-    fn read(path: PathBuf, request: &HomeRequest) -> io::Result<Self> {
+    fn read(path: PathBuf, request: &DirectoryRequest) -> io::Result<Self> {
         let entries = match fs::read_dir(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Ok(Self::new(path, 0, Vec::new(), request));
@@ -219,7 +219,7 @@ impl Home {
     }
 
     /// `last` is the highest number in use.
-    fn new(path: PathBuf, last: u32, mut directories: Vec<Directory>, request: &HomeRequest) -> Self {
+    fn new(path: PathBuf, last: u32, mut directories: Vec<Directory>, request: &DirectoryRequest) -> Self {
         directories.retain(|directory| request.fits(directory));
         // The nodes that stopped last have the newest data.
         directories.sort_by_key(|directory| (directory.is_blank(), Reverse(directory.last_used)));
@@ -254,7 +254,7 @@ impl Home {
 
     /// What to tell the user at once if the directory that was returned last belongs to a swarm whose nodes all ran on this
     /// machine, and too few of them run. For other swarms, only the running node finds out what is missing.
-    pub(super) fn missing_nodes(&self, request: &HomeRequest) -> Option<String> {
+    pub(super) fn missing_nodes(&self, request: &DirectoryRequest) -> Option<String> {
         let node = self.tried.as_ref()?;
         let (all, here) = (node.members.len() + 1, self.swarms.iter().filter(|it| Some(**it) == node.swarm));
         let running = node.members.iter().filter(|member| request.running.contains(member)).count() + 1;
@@ -294,7 +294,7 @@ impl Home {
 }
 
 /// Why a node did not start in one of these directories, and what to do.
-pub(super) fn failure(error: StartError, request: &HomeRequest) -> Failure {
+pub(super) fn failure(error: StartError, request: &DirectoryRequest) -> Failure {
     let advice = match &error {
         StartError::Data(
             DataError::Full { .. } | DataError::Open(OpenError::Io { .. } | OpenError::NotADirectory { .. }),
@@ -384,15 +384,15 @@ mod tests {
         directory
     }
 
-    fn plain() -> HomeRequest {
-        HomeRequest { swarm: "default".to_owned(), ..HomeRequest::default() }
+    fn plain() -> DirectoryRequest {
+        DirectoryRequest { swarm: "default".to_owned(), ..DirectoryRequest::default() }
     }
 
     /// The directories that are tried first, if other nodes use all but the last.
-    fn tried(request: &HomeRequest, directories: &[Directory], count: usize) -> Vec<String> {
+    fn tried(request: &DirectoryRequest, directories: &[Directory], count: usize) -> Vec<String> {
         let last = u32::try_from(directories.len()).expect("few");
-        let mut home = Home::new(PathBuf::from("/"), last, directories.to_vec(), request);
-        (0..count).map(|_| home.next().expect("one more").display().to_string()).collect()
+        let mut candidates = Candidates::new(PathBuf::from("/"), last, directories.to_vec(), request);
+        (0..count).map(|_| candidates.next().expect("one more").display().to_string()).collect()
     }
 
     #[test]
@@ -407,28 +407,28 @@ mod tests {
         // Even if the first node is still starting, and not registered yet.
         let found = [directory(1, 7), directory(2, 8), directory(3, 7)];
         assert_eq!(tried(&plain(), &found, 3), ["/3", "/1", "/4"]);
-        let beside = |running| HomeRequest { running: vec![node(running)], ..plain() };
+        let beside = |running| DirectoryRequest { running: vec![node(running)], ..plain() };
         assert_eq!(tried(&beside(1), &found, 1), ["/3"]);
         assert_eq!(tried(&beside(9), &found, 1), ["/4"]);
     }
 
     #[test]
     fn one_of_three_nodes_of_this_machine_says_how_to_start_the_others() {
-        let advice = |directories: u64, members: &[u8], request: &HomeRequest| {
+        let advice = |directories: u64, members: &[u8], request: &DirectoryRequest| {
             let mut found: Vec<_> = (1..=directories).map(|number| directory(number, 7)).collect();
             for directory in &mut found {
                 directory.node.as_mut().expect("readable").members =
                     members.iter().copied().map(node).collect();
             }
-            let mut home = Home::new(PathBuf::from("/"), 9, found, request);
-            home.next();
-            home.missing_nodes(request)
+            let mut candidates = Candidates::new(PathBuf::from("/"), 9, found, request);
+            candidates.next();
+            candidates.missing_nodes(request)
         };
-        let text = advice(3, &[1, 2], &HomeRequest { lan: true, ..plain() }).expect("advice");
+        let text = advice(3, &[1, 2], &DirectoryRequest { lan: true, ..plain() }).expect("advice");
         assert!(text.contains("the other 2, each with `roundtable up --lan`"), "{text}");
         assert!(text.ends_with("`roundtable up --lan --new`"), "{text}");
         assert_eq!(
-            advice(3, &[1, 2], &HomeRequest { running: vec![node(1)], ..plain() }),
+            advice(3, &[1, 2], &DirectoryRequest { running: vec![node(1)], ..plain() }),
             None,
             "a majority"
         );
@@ -438,7 +438,7 @@ mod tests {
 
     #[test]
     fn a_swarm_of_another_name_is_left_alone() {
-        let other = HomeRequest { swarm: "other".to_owned(), ..HomeRequest::default() };
+        let other = DirectoryRequest { swarm: "other".to_owned(), ..DirectoryRequest::default() };
         assert_eq!(tried(&other, &[directory(1, 7)], 1), ["/2"]);
     }
 
@@ -446,7 +446,7 @@ mod tests {
     fn a_swarm_entered_by_its_ticket_is_found_by_its_own_name_too() {
         let mut joined = directory(1, 7);
         joined.node.as_mut().expect("readable").swarm_name = "prod".to_owned();
-        let prod = HomeRequest { swarm: "prod".to_owned(), ..HomeRequest::default() };
+        let prod = DirectoryRequest { swarm: "prod".to_owned(), ..DirectoryRequest::default() };
         assert_eq!(tried(&prod, &[joined.clone()], 1), ["/1"]);
         assert_eq!(tried(&plain(), &[joined], 1), ["/1"]);
     }
@@ -455,7 +455,7 @@ mod tests {
     fn data_with_a_secret_is_not_shown_to_everyone() {
         let mut private = directory(1, 7);
         private.node.as_mut().expect("readable").secret = Some(roundtable_client::net::Secret::random());
-        assert_eq!(tried(&HomeRequest { open: true, ..plain() }, &[private.clone()], 1), ["/2"]);
+        assert_eq!(tried(&DirectoryRequest { open: true, ..plain() }, &[private.clone()], 1), ["/2"]);
         assert_eq!(tried(&plain(), &[private], 1), ["/1"]);
     }
 
@@ -463,7 +463,7 @@ mod tests {
     fn machines_that_share_a_home_directory_keep_their_own_nodes() {
         let mut theirs = directory(1, 7);
         theirs.node.as_mut().expect("readable").machine = Some("a".to_owned());
-        let on = |machine: &str| HomeRequest { machine: Some(machine.to_owned()), ..plain() };
+        let on = |machine: &str| DirectoryRequest { machine: Some(machine.to_owned()), ..plain() };
         assert_eq!(tried(&on("b"), &[theirs.clone()], 1), ["/2"]);
         assert_eq!(tried(&on("a"), &[theirs], 1), ["/1"]);
     }
@@ -471,7 +471,7 @@ mod tests {
     #[test]
     fn joining_takes_a_directory_of_that_swarm_or_a_new_one() {
         let found = [directory(1, 7), directory(2, 8), joined(3, 9, "db1:7400")];
-        let join = |to: &str, swarm: &[u128]| HomeRequest {
+        let join = |to: &str, swarm: &[u128]| DirectoryRequest {
             join: vec![to.to_owned().into()],
             invited_to: swarm.iter().copied().map(SwarmId).collect(),
             ..plain()

@@ -1,4 +1,6 @@
-//! What clients and leaders say about leases on keys. The leader keeps them in memory: see `replication::group::leases`.
+//! What clients and leaders say about key leases. The leader keeps them in memory: see `replication::group::leases`.
+//!
+//! The released names say only "lease"; in this file it always means a key lease.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,11 +8,11 @@ use super::command::check_key;
 use super::{KeyBytes, LimitError, Operation, Sender, StateMachine, Target};
 use crate::mutation::{Mutation, planted};
 
-/// Maximum number of keys of one lease.
+/// Maximum number of keys of one key lease.
 #[doc(hidden)]
 pub const MAX_LEASED_KEYS: usize = 10_000;
 
-/// Which other leases a key may have at the same time.
+/// Which other key leases a key may have at the same time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum LeaseMode {
     /// Allows other shared leases: the holder only reads the key.
@@ -19,7 +21,7 @@ pub enum LeaseMode {
     Exclusive,
 }
 
-/// What a lease covers.
+/// What a key lease covers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaseScope {
     /// The keys of these names, in all databases.
@@ -31,16 +33,16 @@ pub enum LeaseScope {
     Partition,
 }
 
-/// Asks a leader to propose no writes of other clients for a moment.
+/// The request for a key lease: it asks a leader to propose no writes of other clients for a moment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseRequest {
-    /// The client's random number, which its writes have as their turn. A holder has one lease in a partition.
+    /// The client's random number, which its writes carry in `turn`. A holder has one key lease in a partition.
     #[doc(hidden)]
     pub holder: u32,
     /// The lowest goes first. `None`: the leader assigns one, which the client then names in its other requests.
     #[doc(hidden)]
     pub rank: Option<u64>,
-    /// How long the lease lasts unless the client ends it. The leader may shorten that.
+    /// How long the key lease lasts unless the client ends it. The leader may shorten that.
     #[doc(hidden)]
     pub duration_ms: u32,
     #[doc(hidden)]
@@ -48,7 +50,7 @@ pub struct LeaseRequest {
 }
 
 impl LeaseRequest {
-    /// The lease of a backup.
+    /// The key lease of a backup, which covers the whole partition.
     #[doc(hidden)]
     pub fn of_partition(holder: u32, duration_ms: u32) -> Self {
         Self { holder, rank: None, duration_ms, scope: LeaseScope::Partition }
