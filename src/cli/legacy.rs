@@ -14,7 +14,7 @@ use super::render::note;
 use roundtable_client::connection::rendezvous::running_here;
 use roundtable_core::hidden::Hidden;
 
-/// Today it is for `up`; in 898ac0d, clients read it too.
+/// The variable of `up --join`. In release 898ac0d, clients read it too.
 const JOIN_VARIABLE: &str = "ROUNDTABLE_JOIN";
 
 /// A word of a command line, with the value that follows it if it is an option that has one.

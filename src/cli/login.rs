@@ -116,7 +116,8 @@ pub(super) fn saved(swarm: &str) -> Result<Option<Ticket>, Failure> {
     Ok(is_meant.then_some(ticket))
 }
 
-/// Saves the addresses of new members: in the end, all nodes of the login's day may be gone. The command works without.
+/// Adds the addresses of new members to the saved login, because all nodes that it knew at first may go. A failure is
+/// ignored.
 pub(super) async fn refresh(ticket: &Ticket, client: &Client) {
     let Ok(view) = client.with_deadline(REFRESH_LIMIT).view().await else { return };
     let fresh = with_members(ticket.clone(), &view);

@@ -20,7 +20,7 @@ use roundtable_core::sync::lock;
 
 /// Bytes that may wait for one output.
 const MAX_QUEUED_BYTES: usize = 1 << 20;
-/// What a job counts for, beside its lines.
+/// Bytes that each queued job is charged in addition to its lines.
 const JOB_BYTES: usize = 64;
 /// Pause between two attempts to say that lines were dropped.
 const RETRY: Duration = Duration::from_secs(1);
@@ -211,7 +211,7 @@ struct Sink<W> {
 }
 
 impl<W: FnMut(&[u8]) -> io::Result<usize>> Sink<W> {
-    /// Says how many lines were dropped, if any. `false`: the output does not take that.
+    /// Writes a line that says how many lines were dropped, if any were. `false`: that write has failed.
     fn admit(&mut self) -> bool {
         let count = self.dropped;
         if count == 0 {

@@ -95,7 +95,7 @@ impl Partial {
         self.file.flush().await?;
         self.file.sync_all().await?;
         let mut whole = tokio::fs::File::create(&self.whole).await?;
-        // Meanwhile it may be the only copy.
+        // Keep the partial file from here on: while it is being copied, it is the only complete copy.
         self.finished = true;
         let copy = async {
             tokio::io::copy(&mut tokio::fs::File::open(&self.path).await?, &mut whole).await?;

@@ -147,8 +147,8 @@ impl SwarmId {
         self.key_rule().placed_by(key)
     }
 
-    /// How requests name the swarm whose partitions have been split so often. So every request says which partitions it
-    /// means, even one of a released client: to that, a swarm that has grown is another one.
+    /// The id by which requests name this swarm after `depth` splits. So every request says which partitions it means,
+    /// even one from a client of an older release, which sees a grown swarm as a different one.
     #[doc(hidden)]
     #[must_use]
     pub const fn at_depth(self, depth: u8) -> Self {

@@ -16,7 +16,7 @@ macro_rules! ensure {
 }
 pub use ensure;
 
-/// What a check pays for an entry of a table whose bytes are not counted.
+/// The bytes that a check is charged for each entry of a table that doesn't count its own size.
 pub(crate) const ENTRY_BYTES: usize = 128;
 /// Checks read this many bytes per step, on average.
 const BYTES_PER_STEP: usize = 4096;

@@ -108,7 +108,7 @@ pub enum Mutation {
     ListingMissesDeletes,
     /// A registered key stays after its lease.
     RegisteredKeyStays,
-    /// What reads a partition that was split goes on in the lower half alone.
+    /// A reader of a partition that was split goes on with the lower half only.
     UpperHalfSkipped,
     /// A backup goes on with the lower halves of partitions that were split.
     BackupIgnoresSplit,

@@ -2,7 +2,8 @@
 
 use std::ops::Range;
 
-/// `ROUNDTABLE_SEED=n` runs that one and `ROUNDTABLE_SEEDS=n` so many; otherwise these few, for which everybody waits.
+/// The seeds for a randomised test: only n with `ROUNDTABLE_SEED=n`, the first n with `ROUNDTABLE_SEEDS=n`, and
+/// otherwise the first `few`.
 pub fn seeds(few: u64) -> Range<u64> {
     let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     match number("ROUNDTABLE_SEED") {

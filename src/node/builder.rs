@@ -407,7 +407,7 @@ impl NodeBuilder {
             node_name,
             partitions: PartitionCount::new(self.partitions)?,
             replicas: self.replicas,
-            // Not by what else runs in the control group at this moment: a restart moves no replicas.
+            // The weight ignores what else runs in the control group now, so that a restart moves no replicas.
             weight: self.weight.unwrap_or_else(|| machine::weight(self.memory_limit.unwrap_or(shares.kept))),
             takes_data: self.takes_data(),
             memory_limit,
@@ -509,7 +509,7 @@ impl NodeBuilder {
                 Err(StartError::OtherSwarmKept { kept: kept.name.clone(), swarm: requested })
             }
             Some(kept) => Ok(kept.name.clone()),
-            // Earlier versions have created such swarms, and those go on.
+            // Refuse this only for a new swarm: earlier versions allowed such names, and those swarms must go on.
             None if self.join.is_empty() && requested.contains(char::is_control) => Err(StartError::Name(
                 format!("the swarm's name {requested:?} has control characters: choose another"),
             )),

@@ -46,7 +46,7 @@ impl Command for Doctor {
         findings.extend(disk.into_iter().chain([multicast]).chain(swarm));
         output.answer(|| text(&findings, output), || as_json(&findings))?;
         if findings.iter().any(|finding| finding.level == Severity::Problem) {
-            // The findings have said it.
+            // No message: the findings above have described the problem.
             return Err(Failure::other(""));
         }
         Ok(())

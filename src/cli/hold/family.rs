@@ -4,7 +4,7 @@ use std::process::Command;
 
 use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 
-/// Has the marks of the commands that a process descends from.
+/// The environment variable that lists the marks of all commands that a process descends from.
 const MARKS: &str = "ROUNDTABLE_LOCK_MARKS";
 
 /// The process group of a command, and the groups that its children have started, as `timeout`, shells and daemons do.
@@ -48,7 +48,8 @@ impl Family {
     }
 
     pub(super) fn kill(&mut self) {
-        // At once, because the search takes time; and while they exist, they lead to their children.
+        // Stop them at once, because the search takes time. Kill them only after it: it finds children through their
+        // parents.
         self.signal(Signal::STOP);
         self.find_groups(&processes(&self.mark));
         self.signal(Signal::KILL);

@@ -131,7 +131,7 @@ impl ProcessGroup {
             drop(watchdog.tell(Deadlines { terminate: Timestamp::NEVER, kill: Clock.now() + self.grace }));
         }
         let mut family = Family::of(self.id, &self.mark);
-        // A gate that continued would run the command.
+        // Without a watchdog, the command is still stopped at its gate, and `terminate` would let it start.
         if self.watchdog.is_some() {
             family.terminate();
             // The children may outlive the leader.

@@ -92,7 +92,7 @@ impl Command for Recover {
         let (mut refused, mut done, mut served) = (VecMap::new(), 0, BTreeSet::new());
         for actions in children_first(&first, actions) {
             if done > 0 {
-                // The survivors must have heard that those serve.
+                // The survivors must first learn that the partitions of the earlier rounds serve again.
                 watch(&client, &first, &served).await?;
             }
             refused.extend(carry_out(&session, &first, &actions, (done, asked.len()), output).await?);
@@ -182,7 +182,8 @@ async fn watch(
     }
 }
 
-/// The actions in rounds. A survivor that has missed a split gives up the keys of the child when it is recovered.
+/// Groups the actions into rounds, children before their parents. A parent that has missed a split drops the child's
+/// keys when it is recovered.
 fn children_first(view: &Map, actions: Vec<Action>) -> impl Iterator<Item = Vec<Action>> + use<> {
     let mut by_birth: VecMap<u8, Vec<Action>> = VecMap::new();
     for action in actions {

@@ -161,7 +161,7 @@ async fn print_entry(client: &Client, key: &Key, entry: &AnyEntry, lines: &mut L
     if entry.length.is_none() {
         return Ok(lines.print(key, Shown::whole(kind, &entry.value, ttl_ms))?);
     }
-    // In one request if it fits, so that it may change meanwhile.
+    // Try to read it in one request, which concurrent changes can't interrupt.
     let each = vec![Edits::of(kind, Action::Flat)];
     let tried = client.try_edits(key.clone(), None, Edits::default(), each).await?.pop();
     match tried.filter(|tried| tried.exists).and_then(|tried| tried.result.ok()) {
@@ -195,7 +195,7 @@ async fn large(
     let head = if kind == Kind::Stream { ask(Action::Head).await?.strings } else { Vec::new() };
     let (head, mut skip) = (strings(&head).next().and_then(Head::decode), 0);
     while skip < length {
-        // As many as the `import` of 0.1.1 can add at once, with a head.
+        // The most elements that `import` of release 0.1.1 adds at once, less one for a stream's head.
         let limit = MAX_NAMED as u64 - 1;
         let page = ask(Action::Range { span: Span::ALL, reverse: false, skip, limit }).await?.strings;
         let next = skip + strings(&page).count().max(1) as u64;

@@ -87,7 +87,7 @@ impl<'a> ImportWriter<'a> {
         self.tally.take()
     }
 
-    /// Tells the user about all but a write.
+    /// Returns a write, or prints any other item as a note.
     fn report(&self, found: SourceItem) -> Option<ImportWrite> {
         match found {
             SourceItem::Write(write) => return Some(write),

@@ -91,7 +91,7 @@ impl Storage {
     }
 }
 
-/// What the node is to do.
+/// The options of a node that decide which directory it may use.
 #[derive(Debug, Clone, Default)]
 pub(super) struct DirectoryRequest {
     /// The name of the swarm.

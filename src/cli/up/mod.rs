@@ -248,7 +248,7 @@ impl Command for Up {
     }
 
     async fn run(mut self, target: &Target, output: Output) -> Result<(), Failure> {
-        // First what may fail: a code is good for one use.
+        // Open the ports first: that may fail, and an invitation's code can be used only once.
         let mut ports = self.open_ports().await?;
         let mut others = OtherSwarms::default();
         let reach = self.settle(target, &mut others, output).await?;

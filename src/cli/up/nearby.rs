@@ -83,7 +83,7 @@ impl OtherSwarms {
     /// `false`: the event is about something else.
     pub(super) fn ask(&mut self, name: &str, event: &NodeEvent) -> bool {
         let NodeEvent::Refused { address, .. } = event else { return false };
-        // Who dialled us has a port that doesn't listen.
+        // The address of an incoming connection has no port that could be dialled.
         if !address.contains("/tcp/") || self.asked.len() >= MAX_SWARMS {
             return false;
         }

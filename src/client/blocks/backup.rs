@@ -138,8 +138,8 @@ fn is_script(name: &[u8]) -> bool {
     name.starts_with(SCRIPT_PREFIX.as_bytes())
 }
 
-/// Adds to the file the scripts if it `wants(true)`, and the other datasets if it `wants(false)`. Calls `written` with the
-/// file's length.
+/// Adds datasets and scripts to the file. `wants` is told whether one is a script, and says whether to copy it. Calls
+/// `written` with the file's length.
 async fn copy<W: AsyncWrite + Unpin + Send>(
     client: &Client,
     writer: &mut Writer<'_, W>,

@@ -44,7 +44,7 @@ pub struct Blocks {
     /// Notified when the repair task should check the blocks.
     look: Notify,
     leaving: AtomicBool,
-    /// Takes the blocks that older clients ask for in the wrong place.
+    /// The queue of the task that fetches blocks which older clients ask for here, though other nodes store them.
     fetcher: OnceLock<mpsc::Sender<Wanted>>,
 }
 

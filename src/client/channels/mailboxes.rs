@@ -62,7 +62,7 @@ impl Mailboxes {
             Ok(response) => respond(response),
             Err((mailbox, limit)) => {
                 let mailboxes = Arc::clone(self);
-                // As many as there are mailboxes: a new request ends the one before it.
+                // At most one task for each mailbox: a new request ends the one before it.
                 self.tasks.spawn(boxed(async move { respond(mailboxes.receive(mailbox, limit).await) }));
             }
         }
@@ -140,7 +140,8 @@ impl Mailboxes {
         Some((mailbox.request, Arc::clone(&mailbox.news)))
     }
 
-    /// Takes messages for a request. `None`: there are none, unless `anyway`, or a later request has begun.
+    /// Answers a request with the mailbox's messages. `None`: a later request has begun, or the mailbox is empty and
+    /// `anyway` is false.
     fn take(&self, number: u128, request: u64, anyway: bool) -> Option<Response> {
         let mut mailboxes = lock(&self.by_number);
         let mailbox = mailboxes.get_mut(&number).filter(|mailbox| mailbox.request == request)?;

@@ -76,7 +76,7 @@ fn alive(view: &SwarmView) -> VecMap<NodeId, Vec<String>> {
     alive.map(|member| (member.node, member.addresses.clone())).collect()
 }
 
-/// The swarm, again and again.
+/// An endless stream of views of the swarm, one for each `LOOK_INTERVAL`.
 fn looks(client: &Client) -> impl futures::Stream<Item = SwarmView> {
     stream::unfold(Instant::now(), async move |next| {
         sleep_until(next).await;

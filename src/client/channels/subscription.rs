@@ -92,7 +92,8 @@ impl SubscriptionBuilder {
         let (client, name) = (self.client.clone(), self.names[0].clone());
         let failed = |error: Error| KeyError::new(&name, error);
         client.link_with_member().await.map_err(failed)?;
-        // The receiver takes every refusal for an outage. This request needs the same rights.
+        // Check the rights now, with a request that needs the same ones: the receiver would treat a denial as an
+        // outage.
         let first = [Topic { kind: self.kind, name: name.clone().into() }];
         if let Err(denied @ Error::Denied(_)) = topics.listeners_elsewhere(&client, &first).await {
             return Err(failed(denied));

@@ -20,7 +20,7 @@ use roundtable_core::wire::{
 
 /// A server tells members at least this often that it is still there. They have as long to answer.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Pause before a member that did not take them is told again.
+/// Pause before the topics are sent again to a member that didn't accept them.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// The topics of a server.
@@ -105,7 +105,7 @@ impl Topics {
         if is_in_step {
             return self.send(rpc, node, false, changes).await;
         }
-        // Only a member that understands it is worth a copy of all topics.
+        // Send an empty list first, so that the topics are copied only for a member that understands the request.
         if !self.send(rpc, node, true, &[]).await {
             return false;
         }

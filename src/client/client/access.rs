@@ -174,7 +174,8 @@ pub struct Bearer {
 }
 
 impl Bearer {
-    /// `None`: this is no valid ticket of a client. That of members is none: these ports may lack TLS.
+    /// Checks a password as a client's ticket; `None`: it is not valid. The members' ticket is refused, because these
+    /// ports may lack TLS.
     pub fn of(password: &[u8], list: watch::Receiver<Arc<AccessList>>) -> Option<Self> {
         let text = str::from_utf8(password).ok().filter(|text| text.len() <= MAX_PASSWORD_CHARS)?;
         let id = text.parse::<Ticket>().ok()?.secret?.id();
@@ -182,7 +183,7 @@ impl Bearer {
         Some(Self { id, rights, list })
     }
 
-    /// For what a port answers without asking the swarm.
+    /// Checks the bearer's rights, for requests that a port answers without asking the swarm.
     #[doc(hidden)]
     pub fn check(&self, need: Need<'_>) -> Result<(), Error> {
         if self.rights.cover(need) { Ok(()) } else { Err(Error::Denied(self.rights.clone())) }

@@ -143,7 +143,7 @@ enum NextStep {
     Fail(Error),
     /// Ask another node at once.
     Hop,
-    /// Ask at once, of another partition or in another form.
+    /// Retry at once, with another partition or another form of the request.
     Move,
     /// Retry after a pause.
     Pause,
@@ -155,7 +155,7 @@ pub(super) struct Call<'a> {
     options: &'a CallOptions,
     action: Action,
     deadline: Timestamp,
-    /// The partition of a write whose keys or claims belong together only until that is split.
+    /// The partition that a write of several keys or claims is bound to. If it is split, the write fails.
     whole: Option<PartitionRef>,
     /// The swarm of the last attempt.
     swarm: Option<SwarmId>,
@@ -696,7 +696,7 @@ impl<'a> Call<'a> {
         self.refresh_view = true;
     }
 
-    /// The node cannot serve the request.
+    /// Notes that a node cannot serve the request: the call prefers other nodes, and requests a new view.
     fn silence(&mut self, node: NodeId, partition: PartitionId) {
         self.asked.silent.insert(node);
         self.client.router.forget_leader(partition, node);

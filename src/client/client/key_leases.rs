@@ -31,7 +31,8 @@ pub(super) struct KeyLeases {
     places: BTreeSet<PartitionRef>,
     /// The holder's rank; `None` before its first key lease.
     rank: Option<u64>,
-    /// The key at which it has a turn, because a leader knows no key leases; and whether that is its only key.
+    /// The fallback for a leader that knows no key leases: the key at which this holder has a turn, and whether that is
+    /// its only key.
     turn: Option<(Vec<u8>, bool)>,
 }
 
@@ -51,7 +52,8 @@ impl KeyLeases {
         self.places.is_empty() && self.turn.is_none()
     }
 
-    /// The number for its writes. Clients with turns at different keys would refuse each other's, so they send none.
+    /// The `turn` to send with its writes; 0 if it has a turn at only one of several keys. Otherwise clients with turns
+    /// at different keys would block each other's writes.
     pub(super) fn turn(&self) -> u32 {
         if matches!(self.turn, Some((_, false))) { 0 } else { self.holder }
     }
@@ -112,7 +114,7 @@ impl KeyLeases {
     pub(super) fn end(&mut self) -> Boxed<'static, ()> {
         let (client, holder) = (self.client.with_deadline(END_TIMEOUT), self.holder);
         let (places, turn) = (take(&mut self.places), self.turn.take());
-        // Leaders take another request with that number for a late one.
+        // Take a new number: a leader would refuse the next request with the old one as a late copy.
         self.holder = holder.checked_add(1).unwrap_or(1);
         finish_anyway(boxed(async move {
             let ends = places.into_iter().map(|place| client.ask_leader(place, Watch::EndLease { holder }));

@@ -153,7 +153,7 @@ impl Client {
             all.extend(entries.into_iter().map(|(name, entry)| (name.into_vec(), entry)));
         }
         if parts > 1 {
-            // The page ends where that of the first part with more does.
+            // Cut at the earliest end of a page that has more: beyond it, the names of that part would be missing.
             all.retain(|(name, _)| end.as_ref().is_none_or(|end| name <= end));
             all.sort_by(|(one, _), (other, _)| one.cmp(other));
         }

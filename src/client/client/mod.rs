@@ -555,7 +555,8 @@ impl<R: Rpc> Client<R> {
         Ok(reply)
     }
 
-    /// Writes what is about several names of a partition. [`Error::Split`]: they may not belong together any more.
+    /// Sends a write of several keys or locks to their partition. After [`Error::Split`], the caller must group them by
+    /// partition again.
     #[doc(hidden)]
     pub async fn write_within(&self, place: PartitionRef, operation: Operation) -> Result<Reply, Error> {
         operation.check()?;

@@ -328,7 +328,8 @@ impl Router {
         Some(node)
     }
 
-    /// The node to ask for what only `node` has: itself, or, while it is not linked, one that may forward the request.
+    /// Where to send a request that only `node` can answer: to it if it is linked, or else to a linked node, which
+    /// forwards it.
     pub(super) fn towards(&self, node: NodeId) -> Option<NodeId> {
         if self.rpc.is_linked(node) {
             return Some(node);

@@ -108,7 +108,7 @@ impl Client {
 
 /// Watches the keys with a prefix, or only the key that `is_key`.
 pub(super) fn changes(client: Client, prefix: Vec<u8>, is_key: bool) -> Changes {
-    // One partition without its changes would make the whole watch a lie, so the first error ends it.
+    // The first error ends the watch, which would otherwise silently miss the changes of one partition.
     let steps = stream::try_unfold(Watcher::new(client, prefix, is_key), async |mut watcher| {
         let changes = watcher.step().await?;
         Ok::<_, Error>(Some((stream::iter(changes).map(Ok), watcher)))
@@ -162,7 +162,7 @@ enum PartitionNews {
 
 impl Watcher {
     pub fn new(mut client: Client, prefix: Vec<u8>, is_key: bool) -> Self {
-        // A stale list could lack a change from before the record began.
+        // A stale listing could miss a change from before the leader began to record changes.
         client.options.consistency = Consistency::Linearizable;
         Self {
             client: client.patient(),
@@ -182,7 +182,7 @@ impl Watcher {
         !self.parts.is_empty() && self.behind.is_empty()
     }
 
-    /// Whether further steps after this error still miss no final state.
+    /// Whether the watcher can go on after this error, and still report the final state of every key.
     pub fn survives(error: &Error) -> bool {
         error.is_outage() || *error == Error::Dissolved
     }
@@ -290,7 +290,7 @@ impl Watcher {
 type KeyState = (Vec<u8>, Option<Entry>);
 
 impl PartitionWatch {
-    /// Moves on by an answer, and returns the keys that it covers.
+    /// Advances the watch by a partition's answer, and returns the present state of the keys that it covers.
     fn states(&mut self, news: PartitionNews) -> Result<Vec<KeyState>, Error> {
         match news {
             PartitionNews::Interrupted | PartitionNews::Waited(CallOutcome::Unchanged) => Ok(Vec::new()),

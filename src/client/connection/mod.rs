@@ -92,7 +92,8 @@ impl ConnectionBuilder {
         self
     }
 
-    /// Adds the login's ticket to what is joined, if it counts. Returns it if the connection is to follow its swarm.
+    /// Adds the login's ticket to `join`, unless the given addresses lead to another swarm. Returns it if the
+    /// connection should search the network for that swarm when it loses its links.
     async fn apply_login(&mut self) -> Option<Ticket> {
         let login = self.login.take()?;
         if self.join.is_empty() {
@@ -206,7 +207,7 @@ fn neighbours(
     }
     match meant(&here) {
         Ok(nodes) => Ok(nodes),
-        // The address decides, and the secret of one of them may fit.
+        // The given address selects the swarm. Keep all nodes, because one of them may have its secret.
         Err(_) if !given.is_empty() => Ok(here),
         Err(several) => Err(ConnectError::SeveralSwarms {
             swarm: several[0].swarm.clone(),

@@ -215,7 +215,7 @@ impl Guest {
                 let (host, words) = (node.host.clone(), key.words().join(" "));
                 Answer::Admitted(Admission { ticket, host, words })
             }
-            // Somebody who doesn't have the code says so, or pretends to have it.
+            // The node doesn't have this code: it has said so, or its proof is wrong.
             Ok(FromMember::Refused(Denial::WrongCode) | FromMember::Welcome { .. }) => {
                 Answer::Failed(RedeemError::WrongCode)
             }

@@ -92,7 +92,7 @@ impl Invitations {
     ) -> Result<u64, NotKept> {
         self.clean(now);
         if !self.by_id.contains_key(id) {
-            // A new code under the same id would look like the last one to its inviter.
+            // Don't reopen a forgotten invitation: its inviter would not notice that the code has changed.
             if *known > 0 {
                 return Err(NotKept::Forgotten);
             }

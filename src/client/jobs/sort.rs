@@ -164,7 +164,7 @@ struct SortSpec {
 #[derive(Debug, Clone)]
 #[doc(hidden)]
 pub struct Rows {
-    /// The dataset from whose beginning the rest is known.
+    /// The id of the dataset whose first rows were examined for the other fields. The input must still have this id.
     pub dataset: DatasetId,
     pub keying: Box<Keying>,
     /// What stands above the sorted rows.

@@ -35,7 +35,7 @@ const MAX_KEPT_BACKOFF: Duration = Duration::from_secs(30);
 const MAX_ADDRESS_BACKOFF: Duration = Duration::from_secs(30);
 /// Maximum wait between two dials of a node that is known only from discovery and belongs to another swarm.
 const MAX_STRANGER_BACKOFF: Duration = Duration::from_secs(60);
-/// How much later than the smaller node the larger one dials.
+/// Of two nodes, the one with the larger id dials this much later, so that their dials rarely cross.
 const LARGER_WAITS: Duration = Duration::from_millis(500);
 /// In a large swarm, a discovered node is dialled this much later: by then, gossip says whether its link is needed.
 const GOSSIP_WAITS: Duration = Duration::from_secs(3);

@@ -30,7 +30,8 @@ const UNUSED: Duration = Duration::from_secs(2);
 /// The frames of a flow arrive in order.
 pub(crate) type Flow = u32;
 
-/// The bulk that one end sends on a substream. Its methods append what may go to `out`.
+/// The large frames that one end sends on a substream, in pieces. Its methods append the bytes that may be sent now to
+/// `out`.
 #[derive(Debug)]
 pub(super) struct Bulk {
     pace: Pace,

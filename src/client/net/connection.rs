@@ -169,7 +169,8 @@ async fn admit(
 }
 
 impl NetState {
-    /// What a peer may do now. Only the list of a member changes; a client's is the one that it has `introduced` itself by.
+    /// The current rights of a peer. A member goes by its present access list; a client by the one with which it has
+    /// `introduced` itself.
     fn rights_of(&self, peer: &admission::Peer, introduced: &AccessList) -> Result<Rights, Verdict> {
         match self.us.role {
             Role::Member => peer.rights(&self.access.list.borrow()),

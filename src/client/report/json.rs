@@ -56,7 +56,7 @@ pub fn version_json(version: Option<Version>) -> Value {
     json!(VersionJson { version: version.map(|version| version.0) })
 }
 
-/// The longest that a value can be, in relation to its length in memory: `\u0000` is one byte.
+/// A value's JSON is at most this many times as long as the value: one byte can become `\u0000`.
 pub(crate) const MAX_READABLE_TIMES: usize = 6;
 
 /// A value as people can read it: a string as it is, a hash as a JSON object, any other collection as an array. If some of
@@ -74,7 +74,7 @@ pub fn readable(entry: &AnyEntry) -> Cow<'_, [u8]> {
     Cow::Owned(json.to_string().into_bytes())
 }
 
-/// A flat collection as JSON. `None`: a string has no such text.
+/// A flat collection as JSON. `None`: `text` has failed for one of its strings.
 fn elements(kind: Kind, flat: &[u8], text: impl Fn(&[u8]) -> Option<String> + Copy) -> Option<Value> {
     let element = |element: &[u8]| match kind {
         Kind::SortedSet => {
@@ -96,7 +96,7 @@ fn elements(kind: Kind, flat: &[u8], text: impl Fn(&[u8]) -> Option<String> + Co
     }
 }
 
-/// A hash as a JSON object. `None`: a string has no such text.
+/// A hash as a JSON object. `None`: `text` has failed for one of its strings.
 fn object(hash: &[u8], text: impl Fn(&[u8]) -> Option<String>) -> Option<Value> {
     let mut fields = Map::new();
     let mut strings = strings(hash);

@@ -4,7 +4,8 @@ use super::units;
 use super::view::name;
 use roundtable_core::wire::{MemoryStatus, NodeStatus};
 
-/// A warning if they don't. With no more members than replicas, nothing is rebuilt anyway.
+/// A warning if the other members lack the memory to rebuild a lost node's replicas. With no more members than
+/// replicas, nothing is rebuilt anyway.
 pub(super) fn warning(statuses: &[NodeStatus], replicas: usize) -> Option<String> {
     let largest = statuses.iter().max_by_key(|status| status.memory.limit)?;
     let smallest = statuses.iter().min_by_key(|status| status.memory.limit)?;

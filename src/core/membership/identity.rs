@@ -109,7 +109,7 @@ pub(super) enum Gossip {
     },
 }
 
-/// Sums up what a node knows of some members. Equal if both know the same, otherwise different but for chance.
+/// A checksum of what a node knows of some members. Two nodes compare theirs to find out whether they differ.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Fingerprint {
     /// Number of members.

@@ -27,9 +27,9 @@ use crate::time::Timestamp;
 
 /// Most grants, cache leases and recalls of a node: about 16 MiB.
 const MAX_ENTRIES: usize = 256 * 1024;
-/// A node has at most one of them for so many bytes of its memory limit.
+/// A node keeps at most one grant, cache lease or recall for this many bytes of its memory limit.
 const LIMIT_PER_ENTRY: usize = 2048;
-/// A cache itself counts as so many.
+/// Each cache counts as this many entries of the table.
 const ENTRIES_PER_HOLDER: usize = 8;
 /// A cache that renews nothing for this long is forgotten.
 const FORGET_AFTER: Duration = Duration::from_secs(60);
@@ -68,13 +68,13 @@ pub(super) struct RenewalTasks {
     pub(super) leased: BTreeSet<PartitionId>,
 }
 
-/// Caches go by their numbers as holders.
+/// The grants, cache leases and recalls of one node. A cache is identified by its random `holder` number.
 #[derive(Debug, Default)]
 pub(super) struct CacheTable {
     holders: BTreeMap<u64, CacheHolder>,
     // Invariant: each has a holder.
     leases: BTreeMap<(PartitionId, u64), CacheLease>,
-    /// Each with the number of the holder's latest read of the key.
+    /// The keys that each cache may hold, with the number of its latest read of the key.
     // Invariant: each has a cache lease.
     grants: BTreeMap<(PartitionId, KeyFingerprint, u64), u64>,
     // Invariant: the sum over holders of recalls.len().

@@ -61,7 +61,7 @@ impl<T> Background<T> {
 #[derive(Debug, Default)]
 pub(super) struct Pacer {
     pub(super) pacing: Pacing,
-    /// Microseconds of this slice that are given away.
+    /// Microseconds of this slice that groups have already been granted.
     used_us: usize,
     /// The groups that wait, each with the microseconds that it needs.
     queue: VecDeque<(PartitionId, usize)>,

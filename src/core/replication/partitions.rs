@@ -110,7 +110,7 @@ fn position(partition: PartitionId) -> (usize, u64) {
     ((partition.0 / u64::BITS) as usize, 1 << (partition.0 % u64::BITS))
 }
 
-/// An element of a list that grows to have it.
+/// The element at this index. Extends the list with defaults if it is too short.
 fn grown<T: Default>(list: &mut Vec<T>, at: usize) -> &mut T {
     if list.len() <= at {
         list.resize_with(at + 1, T::default);

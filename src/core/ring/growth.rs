@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::{MAX_PARTITIONS, PartitionCount, RingPosition};
 use crate::id::PartitionId;
 
-/// The depth at which a single partition has become the most.
+/// The number of splits after which a single partition has become `MAX_PARTITIONS`.
 const MAX_DEPTH: u32 = MAX_PARTITIONS.ilog2();
 
 /// How far a swarm has grown. It only rises, so members agree on the highest that they hear.
@@ -107,7 +107,7 @@ impl Division {
         (id.0 < self.count().get()).then(|| self.span(number()))
     }
 
-    /// A partition as it is when it comes to exist.
+    /// A partition at the depth of the split that creates it.
     pub fn newborn(self, id: PartitionId) -> Option<Span> {
         let depth = u32::BITS - (id.0 / self.base).leading_zeros();
         self.at(u8::try_from(depth).ok()?)?.with_id(id)

@@ -28,7 +28,7 @@ impl KeyFingerprint {
     }
 }
 
-/// A set of keys in 64 bits, which may seem to have others, too.
+/// A Bloom filter of keys in 64 bits: it may report keys that were never added.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KeyFilter(u64);
 

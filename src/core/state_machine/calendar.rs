@@ -12,14 +12,14 @@ use crate::id::Version;
 /// What a partition knows about dates.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Calendar {
-    /// The date at partition time 0, had it always run, in milliseconds of Unix time.
+    /// The Unix time in milliseconds that corresponds to partition time 0: the date minus the partition's time.
     pub(super) epoch_ms: Option<u64>,
     /// How far the time of keys is ahead of the partition's. Never decreases.
     pub(super) off_ms: u64,
 }
 
 impl Calendar {
-    /// The time of keys at this partition time.
+    /// Converts partition time to the time by which keys expire, which includes the downtime.
     pub(super) fn for_keys(self, time: PartitionTime) -> PartitionTime {
         PartitionTime(time.0.saturating_add(self.off_ms))
     }

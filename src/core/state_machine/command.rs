@@ -425,7 +425,7 @@ pub enum Operation {
     /// Shorten the times to live that prepared transactions will set, by the time that they have waited. Proposed by the
     /// leader. Answered by [`Reply::Advanced`].
     AgePrepared {
-        /// Only of those with this lock or an older one.
+        /// Applies only to the transactions that were prepared with this lock or an older one.
         up_to: Version,
         /// Milliseconds to take off.
         by_ms: u64,
@@ -446,7 +446,7 @@ pub enum Operation {
         value: Vec<u8>,
         /// The cache's random number.
         holder: u64,
-        /// The cache has dropped what its reads with lower numbers were granted.
+        /// The number of the cache's next read. It has dropped the copies that earlier reads were granted.
         read: u64,
     },
 }

@@ -50,7 +50,8 @@ pub enum Target<'a> {
     AllKeys(&'a [u8]),
     /// The keys of a transaction in this partition.
     Part(&'a Part, Step<'a>),
-    /// The keys that transactions hold: it releases them, and changes those of commits, such as these decisions.
+    /// The keys that prepared transactions have locked. The operation releases them, and applies the changes of those
+    /// that commit. It has these decisions, if any.
     Held(&'a [Decision]),
     /// The keys of a backup.
     Imported(&'a [Imported]),
@@ -231,7 +232,7 @@ impl Operation {
 }
 
 impl<'a> Target<'a> {
-    /// Where its keys or names are.
+    /// The names that the target contains: a single one, those of a transaction's part, or those of imported items.
     fn names(self) -> (Option<&'a [u8]>, Option<&'a Part>, &'a [Imported]) {
         match self {
             Self::Key { key: name, .. }

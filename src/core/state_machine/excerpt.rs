@@ -42,7 +42,7 @@ impl Excerpt {
     /// The first pass: call it after each piece.
     pub fn collect(&mut self, restoring: &mut Restoring) {
         for (database, keys) in restoring.take_keys().each() {
-            // The last expiry of the others. The inner `None` is never.
+            // The latest expiry among the keys that are left out. The inner `None` is never.
             let mut last = self.keys[database].get(STAND_IN).map(|slot| slot.expiry);
             for (name, slot) in keys.iter() {
                 if self.has(name, &slot) {

@@ -53,7 +53,7 @@ impl Translator {
 }
 
 impl OldFences {
-    /// What has the old effect of an operation in this state; `None`: the operation itself.
+    /// An operation that has the effect that this one had in protocol 6. `None`: it needs no replacement.
     fn replace(&mut self, state: &StateMachine, operation: &Operation) -> Option<Operation> {
         // The session still remembers an answer for it.
         const NOTHING: Option<Operation> = Some(Operation::Advance);

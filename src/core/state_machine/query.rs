@@ -401,7 +401,7 @@ pub struct DatabaseSize {
     pub expiring: u64,
 }
 
-/// What changes when a key does.
+/// A key's version, or a counter for an absent key. If two reads find the same stamp, the key didn't change in between.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stamp {
     /// The key is at this version.
@@ -586,8 +586,8 @@ struct Encoded {
     rest: Rest,
 }
 
-/// What most entries lack. So that a string costs no byte for its kind, this is encoded as an `Option` with the time to
-/// live, as long as there is nothing else to say.
+/// An entry's time to live and kind, as they are encoded. The first two variants match an `Option<u64>`, so a string
+/// needs no byte for its kind.
 #[derive(Serialize, Deserialize)]
 enum Rest {
     Nothing,

@@ -101,8 +101,8 @@ impl StateMachine {
         self.import.is_some()
     }
 
-    /// Sorts about so many more keys into the two halves, beside the state: then the split takes no time. Returns whether
-    /// all are sorted. The halves need as much memory as the keys.
+    /// Copies about `keys` more keys into the two halves, so that the split itself takes no time. Returns whether all
+    /// are copied. The halves need as much memory as the keys.
     pub(crate) fn prepare_split(&mut self, cut: Cut, keys: &mut usize) -> bool {
         self.keys.each_mut().all(|database| database.divide(cut, keys))
     }
@@ -142,7 +142,7 @@ impl StateMachine {
         (self.import, self.staged) = (None, Collection::default());
         let (locks, registrations) = (take(&mut self.locks), take(&mut self.registrations));
         let SplitClaims([lower, (locks, registrations)]) = match self.precomputed.claims.take() {
-            // Only an expiry can have changed them since.
+            // Since the claims were divided, some can only have expired: an equal count means that nothing has changed.
             Some(ahead) if ahead.len() == locks.len() + registrations.len() => *ahead,
             _ => SplitClaims::new(locks, registrations, cut),
         };
@@ -180,7 +180,7 @@ impl StateMachine {
         self.half.is_some() && span.depth() >= self.depth && span.before(self.depth).number().0 % 2 == 1
     }
 
-    /// For a recovery: what this state has of a partition, which is itself or descends from it.
+    /// For a recovery: reduces this state to the data of `span`, which is this partition or one of its descendants.
     pub(crate) fn narrowed(mut self, span: Span, rule: KeyRule) -> Self {
         let is_in_half = self.half_holds(span);
         if let Some(half) = self.half.take().filter(|_| is_in_half) {
@@ -190,7 +190,7 @@ impl StateMachine {
             && let Some([_, child]) = span.before(self.depth).halves()
         {
             self.level = self.level.max(Level::TWO);
-            // What is undecided here was decided before the split, and that is lost with the other entries.
+            // Abort the undecided transactions: their decisions came before the split, in entries that are lost.
             for (_, id) in self.undecided().collect::<Vec<_>>() {
                 self.conclude(&id, None);
             }

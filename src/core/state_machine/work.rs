@@ -65,8 +65,8 @@ impl StateMachine {
         }
     }
 
-    /// Removes some of what the next command, which has this time, would begin by removing. That command must be committed.
-    /// Returns the number of keys; `None`: nothing can go ahead of the command.
+    /// Removes some of the keys and locks that expire at the `time` of the next command, before it is applied. That
+    /// command must be committed. Returns the number of keys; `None`: there is nothing to remove in advance.
     pub(crate) fn expire_ahead(&mut self, time: PartitionTime, slice_us: usize) -> Option<usize> {
         let (time, most) = (self.time.max(time), slice_us.div_ceil(2));
         let keys = self.expire_keys(time, most);
@@ -94,7 +94,8 @@ impl StateMachine {
         move || copy.query_at(&query, now)
     }
 
-    /// The estimated microseconds of computations. `None`: they are worth the way to another thread.
+    /// The estimated microseconds of computations. `None`: they take more than two slices, and should run on another
+    /// thread.
     fn micros<'a>(
         &self,
         mut all: impl Iterator<Item = (&'a Key, Computation<'a>)>,

@@ -224,7 +224,8 @@ impl Converter {
         Ok(Restorer::new(self.purpose, &self.parts, form, (from, format)))
     }
 
-    /// The rows of an input, its encoding, and how many bytes stand before them; `None`: they differ from its bytes.
+    /// The rows of an input, its encoding, and the length of its byte order mark. That is `None` if the rows are not
+    /// the input's own bytes.
     fn open<'a>(
         &mut self,
         source: impl Read + Send + 'a,

@@ -160,7 +160,8 @@ impl Part {
             && self.column().and_then(|at| row.cells().nth(at)).is_some_and(|cell| layout::is_text(&cell))
     }
 
-    /// The cells that were no numbers since it was `before`; `None`: it has learnt something else.
+    /// How many cells that are no numbers it has seen since the state `before`. `None`: something else has changed too,
+    /// such as the notation.
     pub(super) fn strays_since(&self, before: &Self) -> Option<u64> {
         let strays = match (&self.strays, &before.strays) {
             (Some((now, _)), Some((before, _))) => now.checked_sub(*before),

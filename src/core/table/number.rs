@@ -12,7 +12,8 @@ pub(super) const TEXT: u8 = 3;
 const NAN: u8 = 4;
 const LOWEST: u8 = 5;
 const ZERO: u8 = 127;
-/// A number whose decimal point is just before its first digit; the bytes around it are for other places.
+/// The first byte of the key of a number from 0.1 up to 1. Higher and lower bytes stand for other positions of the
+/// decimal point.
 const POSITIVE: u8 = 188;
 const HIGHEST: u8 = 250;
 

@@ -152,7 +152,7 @@ fn need_of_query(query: &Query) -> Need<'_> {
 
 fn need_of_watch(watch: &Watch) -> Need<'_> {
     match watch {
-        // Others don't get what is promised to it.
+        // Waiting to take an element counts as a write: the leader withholds that element from other clients.
         Watch::Elements { key, want: Some(Want::Element(_)), .. } => Need::Write(&key.name),
         Watch::Key { key, .. }
         | Watch::Elements { key: Key { name: key, .. }, .. }

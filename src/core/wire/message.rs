@@ -406,14 +406,14 @@ impl Response {
         if let Self::Node(NodeResponse::View(view) | NodeResponse::Routes((view, _))) = &mut self
             && level < Level::THREE
         {
-            // It would take the weight 0 for 1, and wait for members that nothing depends on.
+            // An older caller would read the weight 0 as 1, and wait for members without data.
             view.members.retain(MemberView::holds_data);
         }
         match &self {
             Self::Answer { answer, .. } if level < Level::TWO => {
                 answer.unreadable().map_or(self, |why| Self::Refused(Refusal::BadRequest(why)))
             }
-            // It looks for the swarm again, and so for its partitions.
+            // `OtherSwarm` makes an older caller request a new view, which has the new partitions.
             Self::Refused(Refusal::Split) if level < Level::TWO => Self::Refused(Refusal::OtherSwarm),
             Self::Refused(Refusal::Unfinished) if level < Level::THREE => {
                 Self::Refused(Refusal::BadRequest(UNFINISHED.to_owned()))
@@ -644,7 +644,7 @@ pub enum Message {
     },
 }
 
-/// Sums up what a member knows. Equal if two know the same, otherwise different but for chance.
+/// Checksums of the leaders and hosts that a member knows. Two members compare them to find out whether they differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checksums {
     #[doc(hidden)]
@@ -737,7 +737,8 @@ impl Message {
         self.of_groups().iter().map(|message| HEADER_BYTES + message.weight()).sum()
     }
 
-    /// Takes it apart: first all but the appends, then each append with its partition.
+    /// Splits a message for groups: first one message with everything but the appends, then one for each append, with
+    /// its partition.
     #[doc(hidden)]
     pub fn into_flows(self) -> impl Iterator<Item = (Option<PartitionId>, Self)> {
         let Self::Groups { swarm, messages } = self else { return vec![(None, self)].into_iter() };

@@ -46,7 +46,7 @@ use swarm::{JoinedSwarm, LastCopies, LeaveProgress};
 /// They also carry the highest number that any partition has issued.
 /// The node looks for old seals and for an abandoned swarm as often.
 const HELLO_INTERVAL: Duration = Duration::from_secs(5);
-/// In a large swarm, a member passes on at once a number that is so much higher than those it knew.
+/// In a large swarm, a member passes on the highest issued version at once if it has risen by more than this.
 const LEAP: u64 = 1 << 20;
 /// Least time to look for a new swarm after the first one is gone: other nodes know one or are looking as well.
 const SECOND_WINDOW: Duration = Duration::from_secs(5);
@@ -710,7 +710,7 @@ impl Core {
     }
 
     fn join(&mut self, id: SwarmId, partitions: PartitionCount, now: Timestamp) {
-        // The members tell their level next.
+        // Begin at level 1; the members will report the swarm's real level.
         let mut swarm = self.new_swarm(id, partitions, Level::ONE, now);
         swarm.choose_weight(self.config.takes_data, self.config.weight, now);
         self.begin(id, partitions, Level::ONE);

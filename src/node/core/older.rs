@@ -73,7 +73,8 @@ impl Core {
         self.outputs.push_back(Output::Respond { request_id, response });
     }
 
-    /// Refuses older members from now on, if one has said hello and has no swarm to give way to.
+    /// Refuses links with older programs from now on, if one has said hello. The exception is one in another swarm,
+    /// into which this empty swarm may dissolve.
     pub(super) fn shut_out_older(&mut self) {
         let may_give_way =
             |hello: &Hello| self.empty && hello.swarm().is_some_and(|id| Some(id) != self.swarm_id());

@@ -19,7 +19,7 @@ use roundtable_core::membership::MemberState;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Hello, MAX_RIVALS, Member as _, Message, Rival, RivalKind};
 
-/// How long evidence counts that comes as often as hellos.
+/// How long a rival is remembered after a report. Reports repeat with each hello.
 const SEEN_TTL: Duration = HELLO_INTERVAL.saturating_mul(3);
 /// How long a refused connection counts: longer than the longest pause between two dials.
 const REFUSED_TTL: Duration = Duration::from_secs(90);
@@ -117,7 +117,7 @@ impl Core {
         let Some(ours) = self.joined_swarm().filter(|ours| *ours != swarm) else { return };
         let prevails = rank(swarm, size) < rank(ours, self.size(now));
         self.note_rival(Rival { kind: RivalKind::Swarm(swarm), host, prevails }, None, now);
-        // Only what comes first-hand, and from one of its members.
+        // Pass on only first-hand reports, and only those of one member of that swarm, to avoid duplicates.
         if self.linked_members(swarm).first() == Some(&from) {
             for to in self.linked_members(ours) {
                 self.outputs

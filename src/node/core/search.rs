@@ -63,7 +63,7 @@ pub(super) struct SwarmSearch {
     busy: VecMap<NodeId, Timestamp>,
     /// Nodes with which a handshake is in progress, and until when that counts. At most [`MAX_BUSY`].
     answered: VecMap<NodeId, Timestamp>,
-    /// Until when nodes without a proof count in either.
+    /// Until this time, nodes that haven't proved the secret can delay the creation of a swarm.
     unproven_until: Timestamp,
     /// Whether such a node was reported.
     reported_busy: bool,

@@ -127,7 +127,7 @@ struct SwarmFile {
     /// How often this node has started in the swarm.
     starts: u64,
     members: Vec<RememberedMember>,
-    /// Follows the rest in the file, unless it is blank.
+    /// Stored after the other fields of the file; left out if the list is blank.
     #[serde(skip)]
     access: Option<AccessList>,
 }

@@ -24,7 +24,7 @@ impl Data {
     }
 }
 
-/// Syncs a new time of the directory: a write that needs neither a file nor free space.
+/// Updates the directory's modification time and syncs it: a write that needs neither a file nor free space.
 fn touch(directory: &Path) -> io::Result<()> {
     let directory = File::open(directory)?;
     let now = Timespec { tv_sec: 0, tv_nsec: UTIME_NOW };

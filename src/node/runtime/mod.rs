@@ -229,7 +229,7 @@ impl Runtime {
             let was_stalled = self.disk.is_stalled();
             let takes_in = self.disk.look(can_accept, now);
             self.core.set_stalled(self.disk.is_stalled());
-            // The core has something to say about a change.
+            // If the disk has just stalled or recovered, the core has outputs: don't wait.
             let wants = wants || was_stalled != self.disk.is_stalled();
             let wait = if wants { Duration::ZERO } else { wait.min(self.disk.timeout().unwrap_or(wait)) };
             timer.set(now, wait);
@@ -280,7 +280,8 @@ impl Runtime {
         self.disk.note_probing(data.is_probing());
     }
 
-    /// What is rare. Each source is polled only after it has woken the task, which saves their locks in all other iterations.
+    /// The rare reasons to wake the task. Each is polled only after it has fired, which saves their locks in all other
+    /// iterations.
     fn wakes(&self) -> SelectAll<BoxStream<'static, WakeReason>> {
         let stop = stream::once(self.signals.stop.clone().cancelled_owned()).map(|()| WakeReason::Stop);
         let links = stream::unfold(Arc::clone(&self.inbox.wake), |wake| async {

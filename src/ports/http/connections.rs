@@ -31,7 +31,7 @@ pub(super) struct Connection {
     lasting: Arc<Semaphore>,
 }
 
-/// A lasting request; it ends when this is dropped.
+/// A long-lived request, such as a watch. It counts against the limit until this is dropped.
 #[derive(Debug)]
 pub(super) struct Lasting {
     connection: Arc<Connection>,

@@ -117,7 +117,7 @@ fn named_claim(parameters: &mut Parameters) -> Result<String, Problem> {
 /// The claim that a request names.
 fn claim_text(parameters: &mut Parameters) -> Result<Option<String>, Problem> {
     match parameters.bytes("claim") {
-        // An empty variable in a script: all its runs would share the lock.
+        // This is probably an unset variable in a script, and all its runs would share the lock.
         Some(text) if text.is_empty() => Err(Problem::bad_request("the claim is empty")),
         text => Ok(text.map(|text| String::from_utf8_lossy(&text).into_owned())),
     }

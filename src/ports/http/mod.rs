@@ -223,7 +223,7 @@ async fn accept(socket: TcpListener, site: Arc<HttpState>) {
                         continue;
                     }
                 }
-                // Those that wait for a full port are not seen here, so they count as one.
+                // Connections that wait in the queue of a full port are not seen here, so they count as one refusal.
                 ClientPort::Http.note_refusal();
             }
             Err(error) => {

@@ -91,7 +91,7 @@ pub(super) async fn answer(
     guarded(site, connection, request).await.unwrap_or_else(Problem::answer)
 }
 
-/// Finds out who asks. What a ticket has begun ends when it is revoked.
+/// Authenticates a request and answers it. A request made with a ticket is cut off when the ticket is revoked.
 async fn guarded(
     site: &HttpState,
     connection: &Arc<Connection>,

@@ -20,15 +20,15 @@ const MAX_BYTES: usize = 320 * 1024 * 1024;
 const MAX_REQUEST_BYTES: usize = 200 * 1024 * 1024;
 /// Connections read no further ahead when this much is taken.
 const MAX_AHEAD_BYTES: usize = 160 * 1024 * 1024;
-/// A request counts this many times, as it is copied on its way to the log.
+/// A request is charged this many times its size, as it is copied on its way to the log.
 const REQUEST_COPIES: usize = 3;
-/// What each share has without counting.
+/// The first bytes of each share, which are not charged to the budget.
 pub(super) const FREE_BYTES: usize = 16 * 1024;
 
 /// Reads that all pipelines together have under way, beyond one each.
 const MAX_READS: usize = 192;
 
-/// The answer to a command for which too little is left.
+/// The error for a command that needs more memory than the budget has left.
 pub(super) fn no_memory() -> Reply {
     Reply::Error(
         "TRYAGAIN the requests and answers of clients take all memory of this server: nothing was changed"
@@ -98,7 +98,7 @@ impl Share {
         self.bytes.load(Ordering::Relaxed)
     }
 
-    /// Whether it takes anything from others.
+    /// Whether the share is larger than its free bytes, and so is charged to the budget.
     pub(super) fn is_counted(&self) -> bool {
         counted(self.bytes()) > 0
     }

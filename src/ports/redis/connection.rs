@@ -29,7 +29,7 @@ use roundtable_core::wire::Rpc as _;
 
 /// Most commands of a pipeline that run and are answered together. What follows them waits.
 const MAX_PIPELINE: usize = 256;
-/// No more commands join a batch whose known answers have this many bytes.
+/// A batch takes no more commands once the replies that planning has produced take this many bytes.
 const MAX_KNOWN_BYTES: usize = 64 * 1024;
 /// Space for what arrives next; grows with what is already there.
 const READ_BYTES: usize = 4 * 1024;
@@ -142,11 +142,11 @@ struct Batch {
     plans: Vec<Plan>,
     /// The protocol of each answer: a client may change it within a pipeline.
     protocols: Vec<Protocol>,
-    /// Memory of the answers that are known.
+    /// Memory of the replies that planning has already produced.
     known_bytes: usize,
     /// The first command of the next batch.
     next: Option<Vec<Vec<u8>>>,
-    /// The swarm was asked about databases for that command.
+    /// The server has already asked the swarm, for the command in `next`, whether it supports all databases.
     has_looked: bool,
 }
 
@@ -308,7 +308,7 @@ struct Input<S> {
 }
 
 impl<S: AsyncRead + Unpin> Input<S> {
-    /// Reads once. So many bytes are `expected`.
+    /// Reads from the socket once. `expected` is the number of bytes that the parser knows will come.
     async fn read(&mut self, expected: usize) -> io::Result<()> {
         let space = self.bytes.len().max(READ_BYTES).max(expected.min(PIECE_BYTES));
         let needed = self.bytes.len() + space;
@@ -324,7 +324,8 @@ impl<S: AsyncRead + Unpin> Input<S> {
         Ok(())
     }
 
-    /// Reads what a client sends while it waits, until it has left.
+    /// Returns when the client disconnects. Meanwhile, buffers what the client sends, up to the limit for reading
+    /// ahead.
     async fn left(&mut self) -> io::Error {
         while self.ended || self.bytes.len() < READ_BYTES || self.may_read_ahead() {
             match self.read(0).await {

@@ -15,7 +15,7 @@ use roundtable_core::state_machine::{LimitError, MAX_PART_BYTES, MAX_STAGED_BYTE
 #[derive(Debug, Clone)]
 pub(super) enum ExecFailure {
     Swarm(TransactionError),
-    /// For a reason of its own.
+    /// The command has failed with this error reply.
     Refused(Reply),
     Interrupted(Interrupted),
     /// The key of this name has changed while it was read.
@@ -38,13 +38,14 @@ impl ExecFailure {
         matches!(self, Self::Swarm(TransactionError::Contended))
     }
 
-    /// Whether fewer commands at a time would not help, or must not be tried because these may have happened.
+    /// Whether the swarm is unavailable or the outcome is unknown. A retry with fewer commands would then be useless or
+    /// unsafe.
     pub(super) fn is_of_the_swarm(&self) -> bool {
         use Error::{Dissolved, NoQuorum, NotServing, TimedOut, Unknown, Unreachable};
         matches!(self.error(), Some(Unknown | NoQuorum | Unreachable | NotServing | TimedOut | Dissolved))
     }
 
-    /// Whether the keys are too much for one transaction, or for the memory or disk that is left.
+    /// Whether the keys may be too large or too many for one transaction, or for the memory or disk that is left.
     pub(super) fn is_of_size(&self) -> bool {
         use Error::{Limit, MemoryFull, Refused, StorageFull, Unfinished};
         use LimitError::{TooLarge, TransactionKeys};

@@ -35,7 +35,7 @@ pub(super) enum Reply {
     Set(Vec<Reply>),
     /// A floating-point number as text.
     Double(String),
-    /// Not an answer: a message, or one of those about subscriptions.
+    /// A push: a published message, or the confirmation of a subscribe or unsubscribe.
     Push(Vec<Reply>),
     /// The answers of a command that has several.
     Several(Vec<Reply>),

@@ -43,7 +43,7 @@ pub(super) struct Parser {
     arguments: Vec<Vec<u8>>,
     /// Number of arguments still to come.
     missing: usize,
-    /// Length of the next argument, while it has no memory.
+    /// The announced length of the next argument, while the parser waits for memory for it.
     announced: Option<usize>,
     /// Bytes of the present argument and its line end that are still to come.
     rest: usize,
@@ -144,7 +144,7 @@ impl Parser {
         self.memory.try_hold_requests(if self.refusal.is_some() { 0 } else { self.bytes - announced });
     }
 
-    /// Bytes that are certain to come.
+    /// The bytes of the current argument that have yet to arrive.
     pub(super) fn expected(&self) -> usize {
         self.rest
     }

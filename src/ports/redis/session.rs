@@ -104,9 +104,9 @@ pub(super) struct Session {
     /// Memory of transactions that were planned, and are not answered yet.
     pub(super) running: Vec<Share>,
     pub(super) selected: Selected,
-    /// What the last `EXEC` selects, if it turns out to have run.
+    /// The database that a `SELECT` in the last `EXEC` has chosen. It takes effect if that transaction has run.
     pub(super) selecting: Option<(Selected, HasRun)>,
-    /// Why it can select only the first database, as the swarm has last answered.
+    /// The error for a `SELECT` of a database other than 0, from the last time that the swarm was asked.
     pub(super) no_databases: Option<Reply>,
     /// While the client listens to channels.
     pub(super) subscriber: Option<Subscriber>,
@@ -144,7 +144,7 @@ impl Session {
         }
     }
 
-    /// What the commands of a script take for their connection.
+    /// A session without a connection, for the commands that a script calls.
     pub(super) fn of_script(shared: Arc<ServerState>) -> Self {
         let (address, now) = (shared.address, shared.started);
         Self::new(shared, address, address, now)
@@ -223,7 +223,7 @@ impl Session {
         self.shared.has_databases.load(Ordering::Relaxed)
     }
 
-    /// The last `EXEC` is answered.
+    /// Applies a `SELECT` in the last `EXEC`, now that its outcome is known.
     pub(super) fn end_selecting(&mut self) {
         let Some((selected, has_run)) = self.selecting.take() else { return };
         match has_run.get() {
@@ -264,7 +264,8 @@ impl Session {
         std::mem::take(&mut self.watched)
     }
 
-    /// Whether the client can send only few commands: it listens, and could not tell other answers from messages.
+    /// Whether the client is a RESP2 subscriber. It may then send only a few commands, because it couldn't tell other
+    /// replies from messages.
     pub(super) fn only_listens(&self) -> bool {
         self.subscriber.is_some() && self.protocol == Protocol::Resp2
     }

@@ -43,7 +43,7 @@ pub struct Cutter {
     /// The index of each step; of its last copy, because an earlier one may have had no effect. A step that is missing
     /// was before the first round.
     steps: BTreeMap<Step, u64>,
-    /// Entries, each with a step that it needs.
+    /// Dependencies: if the cut includes the entry at this partition and index, it must include the step too.
     needs: Vec<(PartitionId, u64, Step)>,
     /// By partition: the cut so far, and where the last round ended.
     cut: LogEnds,

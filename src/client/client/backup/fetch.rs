@@ -147,7 +147,7 @@ pub enum BackupError {
     },
 }
 
-/// Begins a backup with all partitions. The summary lacks what follows them.
+/// Writes the header and all partitions of a backup. The summary doesn't count the sections that follow them.
 pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
     client: &Client,
     file: &'a mut W,
@@ -202,7 +202,7 @@ pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
     Ok((writer, summary))
 }
 
-/// What these partitions are split into by now, and the lowest of their levels.
+/// Replaces each partition that has been split by its parts. Also returns the lowest level among them.
 async fn survey(
     client: &Client,
     places: Vec<PartitionRef>,
@@ -410,7 +410,7 @@ impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<
                 return Ok(None);
             }
             match moment {
-                // The logs were read before and after it, in the same generation.
+                // The logs were read before and after that moment without a gap, so these indexes are in the file.
                 Ok(Some(marks)) => {
                     return Ok(Some((BackupMethod::Moment, marks.iter().map(|mark| mark.applied).collect())));
                 }

@@ -41,9 +41,9 @@ pub(super) const FORMAT_WITHOUT_CONTENTS: u16 = 3;
 pub(super) const FORMAT_WITHOUT_SECTIONS: u16 = 2;
 /// This build also reads this one, in which each snapshot is one piece without [`END`].
 pub(super) const FORMAT_WITHOUT_PIECES: u16 = 1;
-/// In the place of a length: the partition is complete.
+/// Written instead of a piece's length: the partition is complete.
 pub(super) const END: u64 = 0;
-/// In the place of a length: the partition begins again.
+/// Written instead of a piece's length: discard the partition's earlier pieces.
 pub(super) const AGAIN: u64 = u64::MAX;
 
 /// A part of the file.

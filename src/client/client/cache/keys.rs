@@ -13,9 +13,9 @@ use roundtable_core::time::Timestamp;
 /// A key gains a point with each read that finds it unchanged, and loses this many with each change. It is cached while
 /// it has points: each change of a cached key costs its writer a round trip.
 const CHANGE_COST: i8 = 3;
-/// Most points of a key, and most debts.
+/// A key's points stay between the negative of this and this.
 const MAX_POINTS: i8 = 12;
-/// So many of a key's first gains and losses also count for the keys that the cache doesn't know yet.
+/// This many of a key's first gains and losses of points are also added to `new_key_points`.
 const TRIAL_LENGTH: u8 = 3;
 /// The memory of a [`KnownKey`] in its map, and of a [`KeyCopy`] without name and value.
 const KNOWN_BYTES: usize = 80;
@@ -53,7 +53,7 @@ enum Holding {
 }
 
 impl Holding {
-    /// Takes this one's place, and keeps the cache's `bytes` right.
+    /// Replaces this with `next`, and returns the old value. Updates the cache's total of `bytes`.
     fn replace(&mut self, next: Self, bytes: &mut usize) -> Self {
         let size = |holding: &Self| match holding {
             Self::Copy(copy) => copy_bytes(&copy.key, copy.grant.entry.as_ref()),
@@ -108,8 +108,8 @@ pub(super) struct CachedKeys {
     limit: usize,
     hand: KeyFingerprint,
     last_read: u64,
-    /// What young keys have earned. A new key takes one of these points, and is then cached from its first read. So keys
-    /// that are read only once soon use them up.
+    /// Points that keys have earned in their first reads. A new key takes one, and is then cached from its first read.
+    /// So keys that are read only once soon use the points up.
     new_key_points: i8,
 }
 
@@ -213,7 +213,7 @@ impl CachedKeys {
             .known
             .get_mut(&KeyFingerprint::new(Database::FIRST, name))
             .filter(|known| has_copy(known))?;
-        // This change needs no recall, so the key may owe the points for one.
+        // The cache's own put needs no recall, so the key stays cached even with the debt of one change.
         add_points(&mut known.points, -CHANGE_COST);
         if known.points < -CHANGE_COST {
             return None;

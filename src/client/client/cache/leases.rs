@@ -13,7 +13,8 @@ use roundtable_core::state_machine::{
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 
-/// Renewals begin when reads have paid for this long, and are never paid further ahead than that.
+/// Each read earns credit for one renewal interval. Renewals begin at the first amount of credit; the second is its
+/// limit.
 const PAID_AHEAD: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(250));
 /// A lease that no read has needed for this long is not renewed with the others.
 const UNUSED_AFTER: Duration = Duration::from_secs(1);

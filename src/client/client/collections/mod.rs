@@ -163,7 +163,7 @@ impl KeyHandle {
         returned.map_or_else(|| self.returned(Collection::default().run_all(&edits, usize::MAX)), Ok)
     }
 
-    /// `None`: the key is no longer as it was `seen`, or its time is over.
+    /// Runs an action that only reads. `None`: the key has expired, or changed since the entry that was `seen`.
     async fn read(&self, seen: Option<&AnyEntry>, action: Action<'_>) -> Result<Option<Returned>, KeyError> {
         let (version, each) = (seen.map(|entry| entry.version), vec![Edits::of(self.kind, action)]);
         let tried = self.client.try_edits(self.key.clone(), version, Edits::default(), each).await;
@@ -194,7 +194,7 @@ impl KeyHandle {
         Ok(self.count(Action::Delete(&joined([name]))).await? > 0)
     }
 
-    /// What the element of this name has beside it.
+    /// The value of a hash's field, or the score of a sorted set's member; empty for a set. `None`: the name is absent.
     async fn find(&self, name: &[u8]) -> Result<Option<Vec<u8>>, KeyError> {
         let found = self.run(Action::Find(&joined([name]))).await?.strings;
         Ok(strings(&found).next().and_then(|found| found.get(1..)).map(<[u8]>::to_vec))

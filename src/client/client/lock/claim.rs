@@ -125,7 +125,7 @@ impl Client {
         self.renewed(name, claim).await.map(Option::flatten)
     }
 
-    /// The outer `None`: the claim is gone; the inner one: it waits.
+    /// Renews a claim, and returns its token. `None`: the claim is gone. `Some(None)`: it still waits.
     async fn renewed(&self, name: &[u8], claim: Claim) -> Result<Option<Option<FencingToken>>, Error> {
         let (name, session, numbers) = (name.to_vec(), claim.session, vec![claim.number]);
         match self.write(Operation::Renew { name, session, numbers }).await? {

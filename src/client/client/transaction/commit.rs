@@ -44,7 +44,7 @@ const MAX_UNSTAGED_BYTES: usize = 4 * 1024 * 1024;
 /// The results of deletes, increments and edits, by key.
 pub(super) type Results = BTreeMap<Key, i64>;
 
-/// Which conditions of a transaction went into each part, to say which one failed.
+/// For each partition, the positions that its conditions have in the whole transaction: to report which one failed.
 type Numbers = VecMap<Span, Vec<usize>>;
 
 async fn divide(

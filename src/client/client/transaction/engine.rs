@@ -32,7 +32,8 @@ const RESERVE_SHARE: u32 = 20;
 const MIN_KEY_LEASE: Duration = Duration::from_millis(500);
 /// Without key leases, a second look may take this much longer than the reads: some key of many may always be locked.
 const LOOK_SLACK: Duration = Duration::from_millis(250);
-/// A read that has lost this often goes through the log. Other keys can spoil a second look at an absent one.
+/// After this many conflicts, a read-only transaction goes through the log instead of reading its keys a second time.
+/// For an absent key, that second look can fail because other keys were created.
 const MAX_LOOKS: u32 = 3;
 /// Number of marks in [`ContendedKeys`].
 const MARKS: usize = 256;
@@ -44,7 +45,8 @@ const MARKED: Duration = Duration::from_millis(500);
 #[doc(hidden)]
 pub struct Draft {
     pub conditions: Vec<(Key, Condition)>,
-    /// The first so many conditions are the user's: if one fails, so does the transaction. The others say what was read.
+    /// The number of conditions, from the first on, that are the user's: if one fails, so does the transaction. The
+    /// others check what was read, and only cause a retry.
     pub required: usize,
     pub changes: Vec<(Key, logged::Change)>,
     pub basis: Basis,
@@ -265,7 +267,7 @@ impl Engine {
     }
 }
 
-/// The keys at which a client has lately lost to others. Keys share marks, which costs them a needless key lease.
+/// When a client last had a conflict at each key, by the key's hash. A collision only costs a needless key lease.
 pub(in crate::client) struct ContendedKeys([AtomicU64; MARKS]);
 
 impl Default for ContendedKeys {

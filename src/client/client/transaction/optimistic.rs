@@ -150,7 +150,8 @@ impl<R: Rpc> Attempt<R> {
         lock(&self.keys).changes.insert(key, change);
     }
 
-    /// After an error nothing is written. But what was read must have been true at one moment, or the error may not be.
+    /// The draft of this attempt. After an error of the function, `writes` is false, and the draft only checks the
+    /// reads: the error may come from values that never existed together.
     fn draft(&self, writes: bool) -> Result<Draft, TransactionError> {
         let Keys { read, changes } = std::mem::take(&mut *lock(&self.keys));
         let changes: Vec<_> =

@@ -35,7 +35,7 @@ impl Client {
         if conditions.iter().all(|(_, condition)| *condition != Condition::Absent) {
             return Ok(());
         }
-        // The moment is now between the two looks, so the other keys must last until then, too.
+        // Absence is proved only by two equal stamps, and the other keys must stay unchanged between those, too.
         if self.stamps(conditions).await? == all { Ok(()) } else { Err(TransactionError::Contended) }
     }
 

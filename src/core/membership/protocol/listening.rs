@@ -18,7 +18,7 @@ use crate::time::Timestamp;
 /// The state of a node that listens.
 #[derive(Debug, Default)]
 pub(super) struct Listening {
-    /// How many others the member knew that introduced itself last; `None`: none has yet.
+    /// The number of other members that the last member to introduce itself knew; `None`: none has yet.
     others: Option<usize>,
 }
 

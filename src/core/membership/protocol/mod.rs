@@ -194,7 +194,8 @@ impl Membership {
         self.lost.values().copied().chain(suspected).min().unwrap_or(Timestamp::NEVER)
     }
 
-    /// When a timer of foca runs that is set for `at`. Those that choose members at random need links with all.
+    /// The time at which a timer of foca really fires, if it was set for `at`. Timers that pick random members never
+    /// fire in a large swarm, as they need links with all.
     fn due(&self, at: Timestamp, timer: &Timer<Identity>) -> Timestamp {
         match timer {
             _ if self.is_listening() => Timestamp::NEVER,
@@ -492,7 +493,7 @@ impl Membership {
         }
         for (after, timer) in std::mem::take(&mut self.effects.timers) {
             if self.due(now, &timer) == Timestamp::NEVER {
-                // It replaces that of an earlier identity, which would wait for ever.
+                // This timer won't fire now, so drop the earlier ones of its kind, or they would pile up.
                 self.timers.retain(|_, earlier| discriminant(earlier) != discriminant(&timer));
             }
             self.timers.insert((now + after, self.timers_set), timer);

@@ -21,7 +21,7 @@ pub struct ReplicaCopy {
 }
 
 impl ReplicaCopy {
-    /// Whether it has the keys of a partition: as its own, or from before a split.
+    /// Whether this copy has all keys of `span`: it is that partition, or an ancestor that still has them.
     pub fn covers(self, span: Span) -> bool {
         let whole_at = self.depth.saturating_sub(self.has_half.into());
         self.depth <= span.depth() && span.before(whole_at).id() == self.partition
@@ -54,7 +54,8 @@ impl Driver {
         Some(ReplicaCopy { partition, depth, has_half, generation: state.generation(), last: (term, index) })
     }
 
-    /// A partition by the whole log of a replica. A write may be acknowledged before a follower has applied it.
+    /// The state of `span` from the replica `from`, with its whole log applied: a follower may not have applied an
+    /// acknowledged write yet.
     #[doc(hidden)]
     pub fn freshest_state(&self, from: PartitionId, span: Span) -> Option<StateMachine> {
         self.copy(from).filter(|copy| copy.covers(span))?;

@@ -123,7 +123,8 @@ impl Driver {
         };
     }
 
-    /// Lets a group forget its half, if this node's replica of the child has gone beyond it.
+    /// Lets a group drop the half that it has kept since its split, once this node's replica of the child no longer
+    /// needs it.
     fn forget_half(&mut self, partition: PartitionId, depth: u8, index: u64) {
         let Some(child) = self.cx.child_of(partition, depth).map(Span::id) else { return };
         let founder = self.replica_of(partition);
@@ -131,7 +132,8 @@ impl Driver {
             Some(child) if child.has_applied_beyond(index) => child.voters(),
             // Only a group that has committed entries removes a replica.
             _ if self.destroyed.get(&child).copied() >= founder => Vec::new(),
-            // This replica can't be founded again. A leader needs to know more.
+            // A damaged replica of the child can't be created from the half again. The leader still keeps it for the
+            // others.
             None if self.damaged.contains_key(&child) && self.leader(partition) != Some(self.cx.me) => {
                 Vec::new()
             }
@@ -187,8 +189,8 @@ impl Driver {
         })
     }
 
-    /// The partition whose replica has the keys of another one, of which this node has no copy. That replica has missed a
-    /// split, and has no leader to learn it from.
+    /// For a partition of which this node has no copy: the ancestor whose replica here still has its keys. That replica
+    /// has missed a split, and has no leader to learn it from.
     pub(super) fn keeper_of(&self, partition: PartitionId) -> Option<PartitionId> {
         let born = self.cx.division?.newborn(partition)?;
         if self.state(partition).is_some()
@@ -208,15 +210,15 @@ impl Driver {
         })
     }
 
-    /// The partitions that can only be recovered from the replica of another one: each with that one, and the status of
-    /// its copy.
+    /// The partitions that this node can recover only from the replica of an ancestor: each with that ancestor, and a
+    /// status that describes the copy.
     #[doc(hidden)]
     pub fn kept_by_others(&self) -> impl Iterator<Item = (PartitionId, PartitionId, GroupStatus)> {
         let division = self.cx.division.filter(|division| division.depth() > 0);
         division.into_iter().flat_map(Division::spans).filter_map(|span| {
             let keeper = self.keeper_of(span.id())?;
             let status = self.group(keeper)?;
-            // By its term, any replica of the partition itself is fresher.
+            // Report the lowest term, so that any replica of the partition itself counts as fresher.
             let last = (status.last.0, log::FIRST.1);
             let status = GroupStatus { damaged: true, applied: 0, last, keys: 0, bytes: 0, ..status };
             Some((span.id(), keeper, status))

@@ -21,7 +21,7 @@ use crate::replication::message::RaftMessage;
 /// 10 ms.
 const WINDOW_ENTRIES: u64 = 4 * 1024;
 const WINDOW_BYTES: u64 = 4 * 1024 * 1024;
-/// A replica whose backlog has grown by this many windows loses ground.
+/// If a replica's backlog grows by more than this many windows, it is falling behind, and gets the usual window again.
 const LOST_WINDOWS: u64 = 8;
 
 impl Group {
@@ -31,7 +31,8 @@ impl Group {
             && append.data_bytes() > SMALL_BYTES
     }
 
-    /// A replica has accepted an append up to this index. The core ends its probing only if that is news.
+    /// Ends the probing of a replica that has accepted an append up to `index`. The Raft core does that by itself only
+    /// if the index is higher than the one it knew.
     pub(super) fn end_probing(&mut self, from: ReplicaId, index: u64) {
         let (lacks, is_full) = (index < self.last_index(), self.has_full_disk(from));
         let Some(progress) = self.raw.raft.mut_prs().get_mut(from.0) else { return };
@@ -42,7 +43,7 @@ impl Group {
         if !is_news {
             progress.become_replicate();
         }
-        // Probes that have not left yet would go with their entries.
+        // Drop the probes that are still queued: they would now be sent with their entries.
         self.raw.raft.msgs.retain(|sent| sent.to != from.0 || sent.get_msg_type() != MessageType::MsgAppend);
         if !is_news {
             self.raw.raft.send_append(from.0);

@@ -14,7 +14,7 @@ use crate::state_machine::collection::Outline;
 use crate::state_machine::{Key, Want};
 use crate::time::Timestamp;
 
-/// Longest promise: its client may be gone.
+/// How long an element is reserved for a client that was woken. The client may be gone.
 const PROMISE: Duration = Duration::from_secs(1);
 /// Maximum number of clients of one group that wait.
 const MAX_WAITING: usize = 16 * 1024;
@@ -75,7 +75,7 @@ impl BlockedClients {
         Ok(())
     }
 
-    /// A client begins to wait, or stops if it wants nothing. Returns the ids of the requests to answer now.
+    /// Queues a client at a key, or removes it if `want` is `None`. Returns the ids of the requests to answer now.
     pub fn ask(
         &mut self,
         request: u64,

@@ -16,10 +16,11 @@ use crate::time::Timestamp;
 
 /// Most writes of one group that wait for caches.
 const MAX_WAITING: usize = 4096;
-/// How long a leader that is about to hand something over grants nothing. Its caller tries again sooner.
+/// How long a leader grants no keys before a transfer, a change of voters or a split. The caller retries that step
+/// sooner.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// What keeps a leader from granting keys.
+/// The writes that wait for caches, and the time until which the leader grants no keys.
 #[derive(Debug, Default)]
 pub(super) struct CacheWaits {
     /// The writes that wait for recalls, each with its size.

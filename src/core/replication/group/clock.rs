@@ -18,8 +18,9 @@ use crate::replication::message::{RaftKind, RaftMessage};
 use crate::state_machine::PartitionTime;
 use crate::time::Timestamp;
 
-/// A client that reads the clock of a home gets a time that the log lacks by at most about this much. A home decides only
-/// transactions that expire within minutes of its time, also after all its replicas have restarted.
+/// When a client reads a home's clock, the leader logs the time if the log is further behind than this. A home decides
+/// only transactions that expire within minutes of its time, and after a restart of all replicas that time comes from
+/// the log.
 const MAX_UNLOGGED: Duration = Duration::from_secs(10);
 /// A leader counts time as partition time until this many half heartbeats after a quorum responded. More than
 /// two, or partition time would lag in every pause between two heartbeats.

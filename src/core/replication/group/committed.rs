@@ -29,14 +29,14 @@ pub(super) struct CommittedEntries {
     pub(super) is_replay: bool,
 }
 
-/// What is done for the first entry.
+/// The progress of the work that precedes applying the first waiting entry.
 #[derive(Debug, Default)]
 struct Preparation {
     /// The group waits for a slice.
     is_queued: bool,
     /// The group was granted a slice.
     is_admitted: bool,
-    /// The number of keys that have expired ahead; `None`: no lock has either.
+    /// The number of keys that were expired in advance for this entry; `None`: neither keys nor locks were.
     expired: Option<usize>,
     results: Option<Background<Precomputed>>,
 }
@@ -63,7 +63,7 @@ impl CommittedEntries {
         self.entries.is_empty()
     }
 
-    /// The number of keys that have expired ahead of the first entry.
+    /// The number of keys that were expired in advance for the first waiting entry.
     pub(super) fn expired(&self) -> usize {
         self.first.expired.unwrap_or(0)
     }
@@ -123,7 +123,8 @@ impl Group {
         true
     }
 
-    /// The first entry is applied. Tells the watchers of what has expired ahead of it.
+    /// Call it when the first waiting entry is applied. Notifies the watchers of keys and locks that were expired in
+    /// advance.
     pub(super) fn end_preparation(&mut self, index: u64, cx: &mut GroupContext) {
         if let (Some(keys), Some(lead)) = (mem::take(&mut self.committed.first).expired, &mut self.lead) {
             lead.watchers.notify(None, &self.machine, cx);

@@ -26,10 +26,10 @@ use crate::time::Timestamp;
 
 /// The leader notes the epoch again when it has moved by this many milliseconds.
 const MAX_DRIFT_MS: u64 = 250;
-/// Of the time off, this many milliseconds don't count: the drift, and the time to notice it. Keys may be younger than
-/// that.
+/// Milliseconds that are subtracted from the downtime, so that no key expires early: for the drift, and the time to
+/// notice it.
 const MARGIN_MS: u64 = 1000;
-/// An earlier epoch is noted only when it has lasted this long: a response that was delayed shows one, too.
+/// The leader logs an earlier epoch only after it has seen it for this long, because a delayed response looks the same.
 const EARLIER_FOR: Duration = Duration::from_secs(10);
 /// Reads wait at most this long until the time off is counted: full disks may not store it.
 const MAX_READ_DELAY: Duration = Duration::from_secs(1);
@@ -84,7 +84,8 @@ impl Group {
         }
     }
 
-    /// The date that a majority has reached, and the date that a majority has not passed.
+    /// The latest date that the clocks of a majority have reached, and the earliest date that those of a majority have
+    /// not passed.
     fn agreed_dates(&self, cx: &GroupContext) -> Option<(u64, u64)> {
         let shows = |id: u64| Some(cx.wall_clocks.get(&self.node_of(ReplicaId(id))?)?.shows(cx.now));
         let all = || self.voting.voters.iter().chain(&self.voting.outgoing).filter_map(|id| shows(*id));
@@ -140,7 +141,8 @@ impl Group {
         }
     }
 
-    /// This entry is about to be applied: logs the keys that expire with it, if that is by the time off.
+    /// Warns of the keys that expire with this entry, if it is the one that counts the downtime. Call it before the
+    /// entry is applied.
     pub(super) fn report_time_off(&self, index: u64, time: PartitionTime) {
         if let Some(lead) = self.lead.as_ref().filter(|lead| lead.dates.counted_at == index)
             && let keys @ 1.. = self.committed.expired() + self.machine.keys_due(time).count()

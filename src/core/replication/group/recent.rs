@@ -86,7 +86,7 @@ pub(super) enum EventInterest {
 }
 
 impl EventInterest {
-    /// The answer if changes before this position are not known.
+    /// The answer that tells a watcher to start over at this position, because earlier changes are not known.
     fn begin(&self, position: Position) -> Answer {
         match self {
             Self::Keys(_) => Answer::Changes { position, changes: None },

@@ -68,7 +68,7 @@ impl Group {
         self.lead.as_ref().is_some_and(|lead| self.applied() < lead.splitting.split_at)
     }
 
-    /// Whether the group must keep its replicas.
+    /// Whether a split is under way or its half is still kept. The group must not change its replicas meanwhile.
     pub(super) fn is_founding(&self) -> bool {
         self.is_splitting() || self.machine.half().is_some()
     }
@@ -179,8 +179,8 @@ impl Group {
         self.machine.postpone_split();
     }
 
-    /// This node needs the half no more: tells the leader, or lets the group forget it. `voters` are those of the
-    /// child, as far as this node knows.
+    /// Reports that this node no longer needs the kept half. The leader proposes to drop it once the child's `voters`,
+    /// as far as it knows them, have all reported that.
     pub(in crate::replication) fn forget_half(&mut self, voters: &[ReplicaId], cx: &mut GroupContext) {
         let depth = self.machine.depth();
         let needs_it = |group: &Self, id, _: &GroupContext| {

@@ -17,8 +17,8 @@ const CHOSEN_BYTES: usize = 32;
 type ActionResult = Result<(Returned, bool), Fault>;
 
 impl Collection {
-    /// Runs actions until one fails, and returns what the first does. If that only reads, it is at most `most` bytes, or
-    /// one element.
+    /// Runs actions until one fails, and returns the result of the first. The result of a read has at most `most`
+    /// bytes, or one element.
     pub fn run_all(&mut self, edits: &Edits, most: usize) -> Edited {
         let (mut first, mut has_changed) = (None, false);
         for (kind, action) in edits.iter() {
@@ -163,7 +163,7 @@ impl Collection {
         self.records.last().filter(|_| self.kind == Kind::Stream).map(|last| split_id(last).0)
     }
 
-    /// What a record has beside its name.
+    /// The value of a hash's field, or the score of a sorted set's member; empty for other kinds.
     fn payload<'a>(&self, record: &'a [u8]) -> &'a [u8] {
         match self.kind {
             Kind::Hash => strings(self.element(record)).nth(1).unwrap_or_default(),
@@ -294,7 +294,8 @@ impl Collection {
         self.remove(rank..rank + 1) > 0
     }
 
-    /// The record for an element; `None`: it is none of this kind. That of a hash gets this `number`.
+    /// Converts an element to its stored record; `None`: it is not valid for this kind. A hash's field gets `number`,
+    /// which orders the fields.
     pub(super) fn record_of(&self, element: &[u8], number: impl FnOnce() -> Score) -> Option<Vec<u8>> {
         match self.kind {
             Kind::Hash if strings(element).count() == 2 => Some(number().with(&joined(strings(element)))),

@@ -10,7 +10,7 @@ use crate::id::Version;
 use crate::state_machine::kind::Kind;
 use crate::state_machine::{Answer, Entry, released};
 
-/// A string of 4 GiB would begin so.
+/// The prefix that marks an envelope. No real hash has it: it would announce a field of 4 GiB.
 const ENVELOPE: [u8; 5] = [u8::MAX; 5];
 const KINDS: [Kind; 5] = [Kind::Hash, Kind::List, Kind::Set, Kind::SortedSet, Kind::Stream];
 

@@ -20,7 +20,8 @@ struct Located<'a> {
     old: Option<(usize, &'a [u8])>,
 }
 
-/// Splices of one sequence, in any order. Those that add at the same rank keep theirs.
+/// Splices of one sequence, collected in any order. Insertions at the same rank keep the order in which they were
+/// added.
 #[derive(Default)]
 struct Splices {
     each: Vec<(Range<usize>, Range<usize>)>,
@@ -98,7 +99,8 @@ impl Collection {
         Some(written)
     }
 
-    /// Removes the elements with these names, and returns their number. `None`: as above.
+    /// Removes the elements with these names, and returns their number. `None`: nothing was done; remove them one by
+    /// one.
     pub(super) fn delete_many(&mut self, names: &[u8]) -> Option<usize> {
         self.build_index();
         let (mut in_records, mut in_index) = (Splices::default(), Splices::default());

@@ -117,7 +117,7 @@ pub enum Action<'a> {
     Count(#[serde(borrow)] Span<'a>),
     /// Elements in order. If they are too long together, the first ones, and their number.
     Range { span: Span<'a>, reverse: bool, skip: u64, limit: u64 },
-    /// For each name: nothing if it is absent, or else a byte and what its element has beside it.
+    /// Look up names. For each: an empty string if it is absent, or else a marker byte and its value or score.
     Find(#[serde(with = "serde_bytes")] &'a [u8]),
     /// The element with a name, and its rank.
     Rank {
@@ -352,7 +352,7 @@ impl Score {
     const SIGN: u64 = 1 << 63;
 
     pub fn of(number: f64) -> Self {
-        // Makes one zero of the two.
+        // Adding 0.0 turns -0.0 into 0.0.
         let bits = (number + 0.0).to_bits();
         Self(if bits & Self::SIGN == 0 { bits | Self::SIGN } else { !bits })
     }

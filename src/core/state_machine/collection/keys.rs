@@ -108,7 +108,7 @@ impl StateMachine {
         if let Some(edited) = self.precomputed.edited(key, || self.keys.get(key).map(|slot| slot.version)) {
             return Some(edited.result.as_ref().ok()?.number.unwrap_or(0));
         }
-        // The first action alone decides both.
+        // The first action alone decides whether the edit fails, and what it returns.
         let (kind, action) = edits.iter().next()?;
         let (returned, _) = self.collection(key).run(kind, action, MAX_RESULT_BYTES).ok()?;
         Some(returned.number.unwrap_or(0))

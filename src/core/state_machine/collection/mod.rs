@@ -69,7 +69,7 @@ impl Default for Collection {
     }
 }
 
-/// Where a name is among others, in 32 bits, which are a scan's cursor. Small integers keep their order, as in Redis.
+/// The sort key of a name. Its 32-bit number is the cursor of a scan. Small integers sort by value, as in Redis.
 fn order(name: &[u8]) -> (u32, &[u8]) {
     const HALF: u32 = 1 << 31;
     let small = integer(name).and_then(|number| u32::try_from(number.checked_add(i64::from(HALF / 2))?).ok());
@@ -199,7 +199,7 @@ impl Collection {
         }
     }
 
-    /// Makes further searches fast.
+    /// Builds the index of a large collection, for a caller that will search it again.
     pub fn expect_more(&mut self) {
         if self.len() > FEW {
             self.build_index();
@@ -269,7 +269,7 @@ impl Collection {
         self.expect_more();
     }
 
-    /// What the index has for a record.
+    /// The index entry of a record: its score or number, then its name.
     fn entry(&self, record: &[u8]) -> Vec<u8> {
         Score::split(record).0.with(self.name(record))
     }

@@ -111,7 +111,7 @@ impl Sequence {
         self.range(0..self.len, false)
     }
 
-    /// The rank of the first string that is not `before`. All those that are must come first.
+    /// The rank of the first string for which `before` is false. All strings for which it is true must come first.
     pub(super) fn partition_point(&self, before: impl Fn(&[u8]) -> bool) -> usize {
         let (mut node, mut rank) = (self, 0);
         loop {

@@ -38,7 +38,7 @@ impl IndexMut<Database> for Databases {
 }
 
 impl Databases {
-    /// In order. Those after the last are empty.
+    /// The databases in order, up to the last that was used.
     pub(in crate::state_machine) fn each(&self) -> impl Iterator<Item = (Database, &KeyMap)> {
         Database::all().zip(&self.0)
     }

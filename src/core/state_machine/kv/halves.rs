@@ -12,7 +12,7 @@ use crate::state_machine::Cut;
 /// Copying this many bytes takes as long as another key.
 const BYTES_PER_KEY: usize = 512;
 
-/// The keys up to some key, in two maps.
+/// Copies of the keys, divided into the two halves of a coming split. They are made step by step, in key order.
 #[derive(Debug, Clone)]
 pub(super) struct SplitCopies {
     cut: Cut,

@@ -53,7 +53,7 @@ impl Prepared {
     }
 }
 
-/// How many pieces need a key.
+/// The lock on a key: how many pieces of prepared transactions change it, and how many have a condition on it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct KeyLock {
     /// Pieces that change the key, all of one transaction.

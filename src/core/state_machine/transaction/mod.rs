@@ -188,7 +188,7 @@ impl Change {
         matches!(self, Self::PutKind { .. } | Self::Splice { .. } | Self::Expire { .. })
     }
 
-    /// What happens to the key, unless it gets a new value or is gone.
+    /// The key event of this change. `None`: it sets or deletes the key.
     pub(super) fn event(&self) -> Option<KeyEvent> {
         match self {
             Self::Increment { .. } => Some(KeyEvent::Incremented),

@@ -189,7 +189,7 @@ impl StateMachine {
         }
     }
 
-    /// The pieces that an operation may end.
+    /// The pieces of prepared transactions whose keys an operation may release.
     pub(in crate::state_machine) fn pieces_ended_by<'a>(
         &'a self,
         operation: &'a Operation,
@@ -203,7 +203,8 @@ impl StateMachine {
         ids.filter_map(|id| Some(&*self.key_locks.get(id)?.pieces[0]))
     }
 
-    /// How many of these decisions, from the first on, end about as much as one piece has. At least one.
+    /// How many of these decisions, from the first on, one log entry should take: together they release no more than
+    /// one full piece. At least one.
     #[doc(hidden)]
     pub fn decisions_per_entry(&self, decisions: &[Decision]) -> usize {
         let mut sum = (0, 0);

@@ -294,8 +294,8 @@ impl StateMachine {
         }
     }
 
-    /// The keys that an operation is about to change, as far as others may wait for that. Each with what happens to it,
-    /// unless it gets a new value or is gone.
+    /// The keys and locks that an operation is about to change, for the clients that watch them. Each has its event;
+    /// `None`: the key is set or deleted.
     pub fn changed_by(&self, operation: &Operation) -> Vec<(Key, Option<KeyEvent>)> {
         let changes = |part: &Part| {
             part.changes.iter().map(|(key, change)| (key.clone(), change.event())).collect::<Vec<_>>()
@@ -316,7 +316,7 @@ impl StateMachine {
                 items.iter().filter_map(Imported::whole_key).map(|key| (key, None)).collect()
             }
             Target::Lock(name) => vec![(name.into(), None)],
-            // The caller tells everybody of a change of all keys.
+            // For a change of all keys, the caller notifies all watchers itself.
             Target::AllKeys(_)
             | Target::Part(_, Step::Prepare)
             | Target::Dataset { .. }

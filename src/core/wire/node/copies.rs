@@ -44,7 +44,7 @@ pub struct ExportCopy {
     pub partition: PartitionId,
     #[doc(hidden)]
     pub depth: u8,
-    /// The partition of the replica: the same, or one that it was split from.
+    /// The replica to export from: that of the partition itself, or of an ancestor from before a split.
     #[doc(hidden)]
     pub from: PartitionId,
 }

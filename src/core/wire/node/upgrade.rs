@@ -53,7 +53,7 @@ pub struct Description {
     pub hosts: Vec<(NodeId, Host)>,
     /// Whether its disk finishes no writes. Its status then calls the disk full.
     pub disk_hangs: bool,
-    /// Whether a client of level 1 has lately asked it for something that cannot follow a split.
+    /// Whether a client of level 1 has lately sent it a request that would fail if the partitions were split.
     pub has_older_clients: bool,
 }
 

@@ -65,7 +65,7 @@ impl JoinedSwarm {
     /// Forgets the members that gossip has forgotten, unless they have a replica.
     pub(super) fn forget_replaced(&mut self) {
         let mut replaced: BTreeSet<NodeId> = self.forgotten().map(|member| member.node).collect();
-        // A node without data can't tell which of them its swarm needs, as long as none is there.
+        // While no member with data is present, a node without data can't tell which of them hold replicas.
         if replaced.is_empty() || self.placement.ring.is_empty() && !self.takes_data() {
             return;
         }

@@ -62,7 +62,7 @@ impl JoinedSwarm {
         }
     }
 
-    /// The partition that has the arc of a group, at the depth that all have reached: itself, or its parent.
+    /// The partition on the ring that a group belongs to: its own, or during a growth its parent's.
     fn on_ring(&self, id: PartitionId) -> Option<Span> {
         self.division.with_id(PartitionId(id.0 % self.partitions()))
     }

@@ -93,7 +93,7 @@ impl JoinedSwarm {
         self.outputs.push_back(Output::Send { to, message });
     }
 
-    /// Tells a member all hosts; in a large swarm, only if it knows others.
+    /// Sends a member all known hosts. In a large swarm, it sends checksums first, and the hosts only if those differ.
     pub(super) fn compare_hosts(&mut self, to: NodeId) {
         if self.is_sparse() { self.tell_checksums(to, true) } else { self.tell_hosts(to) }
     }
@@ -156,7 +156,8 @@ impl JoinedSwarm {
         waiting.unwrap_or_else(|| wanted.to_vec())
     }
 
-    /// If the group waits for a voter in a third domain: a minority of its replicas in each of the two others.
+    /// The targets of a group that waits for an absent voter in a third machine or zone: at most a minority of its
+    /// replicas in each of the two others. `None`: that is not the case.
     fn beside_absent_domain(
         &self,
         kind: Domain,

@@ -24,7 +24,7 @@ use roundtable_core::wire::Message;
 const MAX_UNSENT: usize = 256;
 /// Least time between two requests for a call back.
 const CALL_BACK_INTERVAL: Duration = Duration::from_millis(250);
-/// Longer than a dial is repeated.
+/// How long a dial for a call back counts as under way: longer than all its retries.
 const DIALLING: Duration = Duration::from_secs(15);
 
 /// The links of a node in a large swarm.
@@ -32,7 +32,7 @@ const DIALLING: Duration = Duration::from_secs(15);
 pub(super) struct NeededLinks {
     /// The members that it keeps a link with; `None`: all.
     needed: Option<BTreeSet<NodeId>>,
-    /// Its neighbours if no member were away. Dialling them heals a cut.
+    /// The neighbours that this node would have if no member were away. Dialling them heals a network partition.
     beside: BTreeSet<NodeId>,
     /// Messages that wait for a link, until the next hello.
     unsent: VecMap<NodeId, Vec<Message>>,
@@ -43,7 +43,7 @@ pub(super) struct NeededLinks {
 }
 
 impl JoinedSwarm {
-    /// Whether the swarm is so large that members link on need.
+    /// Whether the swarm is so large that a member keeps links only with the members that it needs.
     pub(crate) fn is_sparse(&self) -> bool {
         self.links.needed.is_some()
     }

@@ -39,7 +39,7 @@ impl JoinedSwarm {
         }
         let next = PendingNews { next: now + NEWS_INTERVAL, ..PendingNews::default() };
         let PendingNews { leaders, mut hosts, .. } = std::mem::replace(&mut self.news, next);
-        // Members forget the others' hosts, and would remind each other for ever.
+        // Leave out nodes that are gone: members forget their hosts, and would keep teaching them to each other.
         hosts.retain(|node| self.stays(*node));
         let leaders = (!leaders.is_empty()).then(|| self.about_leaders(leaders.into_iter()));
         let hosts = (!hosts.is_empty()).then(|| self.about_hosts(hosts.into_iter()));
@@ -81,7 +81,7 @@ impl JoinedSwarm {
         Checksums { leaders, hosts }
     }
 
-    /// Lets a member compare what both know.
+    /// Sends a member the checksums of the known leaders and hosts, so that it can send what differs.
     pub(super) fn tell_checksums(&mut self, to: NodeId, reply: bool) {
         let message = Message::Compare { swarm: self.id, checksums: self.checksums(), reply };
         self.outputs.push_back(Output::Send { to, message });

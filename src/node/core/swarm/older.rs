@@ -42,7 +42,7 @@ impl JoinedSwarm {
         self.id.at_depth(self.division.depth())
     }
 
-    /// Turns a request into the one that a newer client would send.
+    /// Rewrites the request of a client of level 1, which knows nothing of splits, as a newer client would send it.
     pub(crate) fn translate(&mut self, request: &mut Request, now: Timestamp) -> Translation {
         let names = follows(request).then(|| self.positions(request));
         let (Request::Write { swarm, partition, .. }
@@ -75,12 +75,13 @@ impl JoinedSwarm {
             |number: &mut PartitionId| *number = named.division().numbered(*number).map_or(*number, Span::id);
         match operation {
             Operation::Renew { .. } => return Translation::Renew(named),
-            // It was divided for the partitions before. The client divides it again.
+            // The client has grouped these keys by the partitions before a split. After this reply, it groups them
+            // again.
             Operation::Transact { part } if part.keys().any(|key| !named.holds(self.position_of(key))) => {
                 let reply = Reply::Transaction(Transacted::Aborted(Abort::Locked));
                 return Translation::Answer(Response::Reply(reply));
             }
-            // It would be repeated in one half only.
+            // After a split, a retry would clear only one half of the partition.
             Operation::Clear { .. } if self.growth().is_under_way() => {
                 let why = "the swarm is growing: delete all keys afterwards".to_owned();
                 return Translation::Answer(Response::Refused(Refusal::BadRequest(why)));
@@ -107,7 +108,7 @@ impl JoinedSwarm {
     }
 }
 
-/// Whether a request is about one name, so that it can follow that.
+/// Whether a request concerns a single key, lock or dataset, so that the node can route it by that name after a split.
 fn follows(request: &Request) -> bool {
     match request {
         Request::Write { operation: Operation::Clear { .. }, .. } => false,
@@ -120,8 +121,8 @@ fn follows(request: &Request) -> bool {
     }
 }
 
-/// The client counts its writes by the numbers of partitions, and those name others at each depth. So each count gets a
-/// session of its own.
+/// Derives a separate session for each partition and depth. The client numbers its writes by partition number, and the
+/// same number means another partition at each depth.
 fn apart(origin: Origin, named: Span) -> Origin {
     let mark = u128::from(named.depth()) << u32::BITS | u128::from(named.number().0);
     Origin { session: SessionId(origin.session.0 ^ if named.depth() > 0 { mark } else { 0 }), ..origin }

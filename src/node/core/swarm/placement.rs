@@ -210,7 +210,7 @@ impl JoinedSwarm {
         }
         members.sort_unstable();
         if members.len() == 2 {
-            // Otherwise blocks of datasets would need both.
+            // Leave a stopped partner off the ring, or storing a dataset's block would need both nodes.
             members.retain(|(node, _)| self.stops.partner != Some(*node));
         }
         let hosts = self.placing_hosts();

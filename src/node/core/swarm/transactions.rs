@@ -44,14 +44,15 @@ pub(super) struct Transactions {
     confirmed: VecMap<PartitionId, Vec<(TransactionId, PartitionId)>>,
     /// When to propose them; only if there are any.
     settle_at: Option<Timestamp>,
-    /// Transactions of which a home has to tell a participant.
+    /// Participants that have asked their home for a decision, each with the transaction.
     asked: Vec<(TransactionId, PartitionId)>,
     /// Own proposals, and what to do with their outcome.
     proposed: BTreeMap<u64, Proposed>,
     next_request_id: u64,
 }
 
-/// How far the leader of a partition has come. A partition's commits and locks have versions of one sequence.
+/// How far the leader of a partition has come in sending decisions and repeating them. Commits and locks are ordered by
+/// one sequence of versions.
 #[derive(Debug)]
 struct TransactionProgress {
     /// The last commit that the participants were told of.

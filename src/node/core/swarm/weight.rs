@@ -27,8 +27,8 @@ pub(crate) enum TakesData {
     Always,
     /// Unless at least half of the members with data have disks: for a program's node in memory.
     UnlessOnDisks,
-    /// Unless those are also at least three, and the swarm has level 3: beside two disks, `up --in-memory` is a useful
-    /// third voter.
+    /// Like `UnlessOnDisks`, but the node abstains only beside at least three disks, in a swarm of level 3. Beside two
+    /// disks, `up --in-memory` is a useful third voter.
     UnlessOnThreeDisks,
 }
 

@@ -150,7 +150,7 @@ impl History {
             return;
         }
         let mut sum = Counts::default();
-        // A member that did not answer before would add all that it ever did.
+        // Skip members without an earlier count, whose whole totals would count as new.
         for (counts, before) in counts.iter().filter_map(|(node, counts)| Some((counts, before.get(node)?))) {
             let new = counts.since(before);
             sum.reads += new.reads;

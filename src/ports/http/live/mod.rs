@@ -98,11 +98,11 @@ impl Feed {
             Err(error) => return json!({"at": Clock::unix_ms(), "error": error.to_string()}),
         };
         let (metrics, layout) = tokio::join!(metrics(&client, &view), Layout::look(&client, &view));
-        // Only leaders count them.
+        // Only leaders count locks, so the count is complete only if all leaders have answered.
         let all_count = view.leaders.iter().flatten().count() == view.partitions as usize
             && metrics.len() == view.members.iter().filter(|member| member.state.is_present()).count();
         let has_locks = !all_count || metrics.iter().any(|metrics| metrics.locks > 0);
-        // Also without a quorum: the page is for the bad days.
+        // Read stale copies, so that the page also works without a quorum.
         let stale = client.stale();
         let contents = contents(&stale, has_locks);
         let contents = tokio::time::timeout(ANSWER_LIMIT, contents).await.unwrap_or_default();

@@ -165,7 +165,7 @@ fn groups(view: &SwarmView, statuses: &[NodeStatus]) -> VecMap<PartitionId, Part
         .collect()
 }
 
-/// The one question, answered: `good`, `care` or `bad`, and what to do.
+/// The page's headline: a level (`good`, `care` or `bad`), and a sentence that says whether a node may stop.
 fn sentence(
     health: &Health,
     layout: &Layout,

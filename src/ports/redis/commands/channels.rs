@@ -40,7 +40,7 @@ fn publish(_: &mut Session, mut arguments: Arguments) -> Planned {
     if channel == SWITCH_MASTER {
         return Err(Reply::error("only sentinels publish on this channel"));
     }
-    // Here, because a script's messages are sent when it has ended.
+    // Check the size now: a script's messages are sent after it has ended, too late for an error.
     if channel.len() + message.len() > MAX_MESSAGE_BYTES {
         return Err(Reply::error(format!("a message has at most {MAX_MESSAGE_BYTES} bytes")));
     }
@@ -48,7 +48,8 @@ fn publish(_: &mut Session, mut arguments: Arguments) -> Planned {
     Ok(Plan::Server(ServerCommand::Publish(message)))
 }
 
-/// One of several answers to a command that changes subscriptions. Channels of shards are counted by themselves.
+/// The confirmation of one subscribe or unsubscribe, with the client's number of subscriptions. Sharded channels are
+/// counted separately.
 fn changed(what: &str, kind: TopicKind, name: Reply, [channels, shards, patterns]: [usize; 3]) -> Reply {
     let count = if kind == TopicKind::Shard { shards } else { channels + patterns };
     Reply::Push(vec![Reply::bulk(what), name, Reply::count(count)])

@@ -54,7 +54,7 @@ const GROUPS: &[&[Command]] = &[
     scripts::COMMANDS,
 ];
 
-/// Text of an error that is shown of what the client sent.
+/// Most bytes of a client's argument that an error message quotes.
 const SHOWN_BYTES: usize = 128;
 
 /// A command.
@@ -62,7 +62,7 @@ const SHOWN_BYTES: usize = 128;
 pub(super) struct Command {
     /// In lower case; clients may write it in any case.
     name: &'static str,
-    /// Number of words with the name; negative: at least as many.
+    /// The arity, as in Redis: the number of words, including the name. `-n` means at least `n`.
     words: i8,
     kind: CommandKind,
     /// Position of the first key, of the last one (negative: from the end), and the distance between two; for clients
@@ -101,7 +101,7 @@ enum CommandKind {
     },
 }
 
-/// The plan for a command. `Err` is an answer, too.
+/// The plan for a command, or the error to reply with.
 type Planned = Result<Plan, Reply>;
 
 /// What a command means.
@@ -175,7 +175,7 @@ pub(super) fn refused(session: &mut Session, refusal: Reply) -> Reply {
     refusal
 }
 
-/// Whether a command does or sees something as soon as it is planned. Then those before it must have run.
+/// Whether planning a command already changes or reads state. All earlier commands must then have run first.
 pub(super) fn acts_at_once(words: &[Vec<u8>]) -> bool {
     let channels = ["subscribe", "ssubscribe", "psubscribe", "unsubscribe", "sunsubscribe", "punsubscribe"];
     is_named(words, &channels) || is_named(words, &["config", "script", "time"])
@@ -196,7 +196,8 @@ fn database(word: &[u8]) -> Result<Database, Reply> {
     number.and_then(|number| number.try_into().ok()).ok_or_else(|| Reply::error("DB index is out of range"))
 }
 
-/// Refuses a command before the rest of it takes memory. So many words are `missing`, and the next has this `length`.
+/// Refuses an oversized command before the rest of it is buffered. `missing` is the number of words still to come,
+/// `length` that of the next word in bytes.
 pub(super) fn check_size(words: &[Vec<u8>], missing: usize, length: usize) -> Result<(), Reply> {
     let takes_long_words = || is_named(words, &["eval", "eval_ro", "evalsha", "evalsha_ro", "echo", "ping"]);
     if length > MAX_VALUE_BYTES && !takes_long_words() {
@@ -250,7 +251,8 @@ fn admit(session: &Session, words: &[Vec<u8>]) -> Result<&'static Command, Reply
     Ok(command)
 }
 
-/// The rights for what the server does by itself. The client checks those for requests to the swarm.
+/// The rights that a command needs for what the server does locally. `Client` checks the rights for requests to the
+/// swarm.
 fn need(command: &Command, words: &[Vec<u8>]) -> Need<'static> {
     let is = |part: &str| words.get(1).is_some_and(|word| word.eq_ignore_ascii_case(part.as_bytes()));
     match command.name {
@@ -286,7 +288,7 @@ fn shown(word: &[u8]) -> String {
     String::from_utf8_lossy(&word[..word.len().min(SHOWN_BYTES)]).into_owned()
 }
 
-/// Clients recognise these words.
+/// The error for an unknown command, worded as in Redis because clients match the text.
 fn unknown(words: &[Vec<u8>]) -> Reply {
     let Some((name, rest)) = words.split_first() else { return Reply::syntax_error() };
     let mut arguments = String::new();

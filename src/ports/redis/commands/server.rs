@@ -97,7 +97,7 @@ fn set_config(session: &mut Session, mut arguments: Arguments) -> Planned {
     };
     let channels = &session.shared.channels;
     channels.select(selection);
-    // From the answer on, clients that listen already are told.
+    // Existing subscribers must get events from the reply on, so wait until events arrive here.
     let events = *channels.wants_events.borrow();
     if events { Ok(Plan::Subscribed { events, reply: Reply::OK }) } else { answer(Reply::OK) }
 }

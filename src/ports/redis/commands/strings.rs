@@ -88,7 +88,7 @@ fn set(mut arguments: Arguments) -> Planned {
             condition = given;
         } else {
             let given = if option == b"keepttl" { Some(Life::Kept) } else { life(&option, &mut arguments)? };
-            // A second time is an error, the same option again is not.
+            // Two different expiry options are an error; repeating the same option is not.
             if given.is_none()
                 || lives.replace((option.clone(), given)).is_some_and(|(other, _)| other != option)
             {

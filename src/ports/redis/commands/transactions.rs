@@ -96,7 +96,7 @@ fn watch(session: &mut Session, arguments: Arguments) -> Planned {
     let bytes: usize = new.keys().map(|key| key.name.len() + WATCHED_BYTES).sum();
     let has_memory = session.watched_memory.try_resize(session.watched_memory.bytes() + bytes);
     if !has_memory {
-        // It is never seen, so the transaction does not happen.
+        // Watch a dummy key whose version is never read, so that `EXEC` aborts.
         session.watched.insert(Key::default(), Arc::default());
         return Err(no_memory());
     }

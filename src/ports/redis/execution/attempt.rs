@@ -18,9 +18,10 @@ use roundtable_core::state_machine::logged::Change;
 use roundtable_core::state_machine::{Edited, Key, MAX_KEY_BYTES, MAX_STAGED_KEYS};
 use roundtable_core::time::{Clock, Timestamp};
 
-/// Most runs of a script in one attempt because it has seen the time too early. It may name other keys each time.
+/// Most reruns in one attempt of a script that has read a key after it called `TIME`. Each run may name other keys.
 const MAX_LATE_RUNS: usize = 3;
-/// Bytes of results after which commands run again before a leader tries more steps: those may come from wrong guesses.
+/// After this many bytes of results, the commands run again before the leader tries more steps, because those steps may
+/// come from wrong guesses.
 const MAX_TRIED_BYTES: usize = 4 * 1024 * 1024;
 /// Commands that have got more bytes than this from remote collections run on another thread.
 const QUICK_TRIED_BYTES: usize = 256 * 1024;
@@ -136,7 +137,8 @@ impl ExecAttempt<'_> {
         keys.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// Reads keys and tries steps, after so many keys were `read`. The transaction gets more time for all of that.
+    /// Fetches the missing keys and results of steps. Extends the deadline for them, and for the number of keys already
+    /// `read`.
     async fn fetch(&self, Missing { keys, steps }: Missing, read: usize) -> Result<Read, ExecFailure> {
         let store = self.store;
         store.postpone(self.due + extra_time(read + keys.len(), store.memory.bytes()));
@@ -145,7 +147,7 @@ impl ExecAttempt<'_> {
         Ok(store.read_all(keys).await?)
     }
 
-    /// Asks the leader what would come of the steps that commands want to make.
+    /// Asks the leader for the results of the steps that commands want to run on a remote collection. Changes nothing.
     async fn try_steps(&self, (key, mut remote): (Key, Remote)) -> Result<(), ExecFailure> {
         let store = self.store;
         let (_under_way, mut all) = (store.reads.begin(&store.shared.reads).await, 0);
@@ -164,7 +166,8 @@ impl ExecAttempt<'_> {
             all += bytes;
             store.postpone(self.due + extra_time(0, store.memory.bytes()));
             let has_more = remote.learn(tried) && all <= MAX_TRIED_BYTES;
-            // Otherwise the command would join all earlier pages again for each one.
+            // Fetch all pages of a long range now, or the command would rerun and join the earlier pages for each new
+            // one.
             if !(has_more || (is_lone && all <= MAX_RANGE_BYTES && remote.next_page())) {
                 return Ok(());
             }

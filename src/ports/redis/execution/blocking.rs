@@ -33,14 +33,14 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Time to tell the leaders that a client waits no longer. They would find out by themselves.
 const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A client's places at its keys. Dropping it gives them up.
+/// A blocked client's places in the queues of its keys. Dropping this leaves the queues.
 struct Places<'a> {
     client: Client,
     /// The number of the server's clients that wait.
     blocked: &'a AtomicUsize,
     wants: Vec<(Key, Want)>,
     place: (u64, u32),
-    /// Whether a leader may know of it.
+    /// Whether a leader may have the client in a queue, and so must be told when it leaves.
     is_known: bool,
 }
 
@@ -80,10 +80,11 @@ impl PipelineStore<'_> {
             Ok(places) => places,
             Err(reply) => return Ok(reply),
         };
-        // A leader sees it take the element, and has nothing to be told.
+        // The leader sees such a command take the element, so it needs no notice that the client has left.
         let is_single = update.single.is_some();
         let (plan, mut gone) = (Arc::new(Plan::Update(update)), pin!(gone));
-        // Waiting first is fair. But of several keys, the first one that has elements counts, not the first to answer.
+        // With one key, queue before trying, which is fair to earlier clients. With several, try first: the element
+        // must come from the first key that has one, not from the first leader to answer.
         let (mut runs, mut is_late) = (places.wants.len() > 1, false);
         loop {
             if let Some(error) = (&mut gone).now_or_never() {
@@ -112,7 +113,7 @@ impl PipelineStore<'_> {
                 biased;
                 error = &mut gone => return Err(error),
                 () = &mut timeout => {
-                    // It may have been too short for a leader to answer.
+                    // The timeout may have been too short for a leader to answer, so look at the keys once more.
                     is_late = true;
                     self.extend();
                     let keys = places.wants.iter().map(|(key, _)| key.clone()).collect();

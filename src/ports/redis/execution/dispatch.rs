@@ -121,7 +121,8 @@ impl PipelineStore<'_> {
         Ok(reply.inspect(|_| self.extend()))
     }
 
-    /// Lets the leader run a command. `None`: nothing has happened, and it must run as a function.
+    /// Sends a command's actions to the leader of its key. `None`: nothing has changed, and the command must run on
+    /// this server instead.
     async fn at_leader(&self, key: &Key, single: &Single, changes: bool) -> Result<Option<Reply>, Error> {
         // Level 1 has hashes, but no actions.
         let is_hash = single.kind == Kind::Hash;
@@ -153,7 +154,7 @@ impl PipelineStore<'_> {
         };
         let is_range = || matches!(single.edits.iter().next(), Some((_, Action::Range { .. })));
         let reply = match result {
-            // It needs more than one message.
+            // The result doesn't fit one message.
             Ok(returned) if returned.number.is_some() && !changes && is_range() => return Ok(None),
             Err(Fault::TooLong) if !changes => return Ok(None),
             Ok(returned) => (single.answer)(returned),
@@ -203,7 +204,7 @@ impl PipelineStore<'_> {
             }
             replies.push(reply);
             for message in messages {
-                // The script has ended, so it cannot be told.
+                // Ignore a failure: the script has ended, so no error can reach it.
                 drop(async { self.client()?.publish_message(message).await }.await);
             }
         }
@@ -216,14 +217,15 @@ impl PipelineStore<'_> {
     }
 }
 
-/// What a command answers whose shortcut was answered so. `None`: only its function can tell.
+/// Converts the partition's reply to a command's `shortcut` into the Redis reply. `None`: the command must read the key
+/// and run its function to find the reply.
 fn answer_of(reply: &state_machine::Reply) -> Option<Reply> {
     use state_machine::Reply as Applied;
     match reply {
         Applied::Incremented { value, .. } => Some(Reply::Integer(*value)),
         Applied::Deleted { existed } => Some(Reply::Integer(i64::from(*existed))),
         Applied::Written { .. } => Some(Reply::Integer(1)),
-        // Only a new time to live has no result.
+        // A change of the time to live has no result; its reply is 1.
         Applied::Transaction(Transacted::Committed { results }) => {
             Some(Reply::Integer(results.first().copied().unwrap_or(1)))
         }
@@ -243,7 +245,8 @@ pub(super) async fn take_lock(client: &Client, terms: ClaimTerms) -> Reply {
     }
 }
 
-/// Some clients repeat the command after this code, and may: its owner has the lock at most once.
+/// A `TRYAGAIN` error for a lock command. Some clients then retry by themselves, which is safe: the same owner gets the
+/// lock at most once.
 pub(super) fn try_again(why: impl Display) -> Reply {
     Reply::Error(format!(
         "TRYAGAIN {why}: ask again with the same owner, or the lock may be taken for a while"

@@ -30,14 +30,15 @@ const TURN: &[u8] = b"\0pipelines";
 const MAX_TURN_WAIT: Duration = Duration::from_millis(500);
 /// Attempts of pipelines together, before each runs by itself.
 const PIPELINE_ATTEMPTS: u32 = 3;
-/// After a partition has failed them, pipelines run apart for this long: many of them don't need it.
+/// After a joint commit has failed, pipelines commit separately for this long: many don't need the failed partition.
 const APART: Duration = Duration::from_secs(10);
 /// A commit is a *crowd* if at least this many pipelines join its first, with [`CROWD_COMMANDS`] commands in all.
 const CROWD_PIPELINES: usize = 8;
 const CROWD_COMMANDS: usize = 256;
-/// After a crowd, pipelines queue for this long.
+/// After a joint commit of many pipelines, new ones queue for a joint commit for this long.
 const CROWD_DURATION: Duration = Duration::from_millis(50);
-/// The commit after a crowd waits this long for its clients. Otherwise they would take turns in two halves.
+/// Under such load, a commit waits this long for more pipelines. Otherwise the clients would form two groups that
+/// alternate.
 const GATHER: Duration = Duration::from_millis(1);
 
 impl PipelineStore<'_> {
@@ -136,7 +137,8 @@ impl PipelineStore<'_> {
         turn.begin().await.ok().map(|()| turn)
     }
 
-    /// Makes one attempt if no others are known to be at this name. `None`: it must queue.
+    /// Tries the transaction once without queueing, unless the queue `name` exists or lately had conflicts. `None`: the
+    /// transaction must queue.
     async fn try_unqueued(&self, name: &[u8], own: &Arc<RedisTransaction>) -> Option<Executed> {
         if self.client.is_contended(name) || self.shared.queues.has(name) {
             return None;
@@ -156,7 +158,7 @@ impl PipelineStore<'_> {
         dequeued
     }
 
-    /// Lets each of a group run by itself, after a failure that has changed nothing and may concern only some.
+    /// Runs each transaction of a group separately, after a failure that has changed nothing and may affect only some.
     async fn disband(
         &self,
         own: &Arc<RedisTransaction>,
@@ -180,7 +182,7 @@ impl PipelineStore<'_> {
     }
 }
 
-/// Sends the others of a group their parts of its result, and returns that of the head.
+/// Splits the result of a joint commit: sends each queued transaction its outputs, and returns those of the head.
 fn share(result: Executed, others: Vec<QueuedCommit>) -> Executed {
     let mut result = result.map(Option::unwrap_or_default);
     for other in others.into_iter().rev() {
@@ -197,8 +199,8 @@ impl RedisTransaction {
         keys.next().is_some_and(|first| keys.all(|key| key == first))
     }
 
-    /// The name at which it waits for others like it: that of its first key, or the hash of a script that declares none. `None`: it
-    /// watches keys, or only reads, and so runs by itself.
+    /// The name of the queue in which the transaction waits for a joint commit: its first key, or the hash of a script
+    /// that declares no key. `None`: it watches keys or only reads, and so runs alone.
     fn queue_name(&self) -> Option<Vec<u8>> {
         let first = |step: &Arc<Plan>| match &**step {
             Plan::Script(script, _) => {

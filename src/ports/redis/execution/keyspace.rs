@@ -115,7 +115,8 @@ impl PipelineStore<'_> {
                 _ => return Err(unexpected()),
             }
         }
-        // After a split, the page ends where that of the first part with more does: maybe between equal checksums.
+        // After a split, end the page at the lowest cursor that any part has returned. That may be between keys with
+        // equal checksums.
         all.retain(|key| end.is_none_or(|end| crc32c::crc32c(key) <= end));
         self.count(all.iter().map(Vec::len).sum())?;
         Ok((all, end))

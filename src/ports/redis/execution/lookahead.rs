@@ -14,7 +14,8 @@ use crate::redis::reply::Reply;
 
 /// Round trips of a script before it first guesses.
 const PATIENCE: usize = 16;
-/// Guesses in a run for each key or step that it has really used. A wrong guess may keep a loop from ending.
+/// Guesses that a run may make for each key or step that it has really read. The limit ends loops that a wrong guess
+/// would make endless.
 const GUESSES_PER_FACT: usize = 32;
 /// Most answers that are kept as guesses, and most bytes of each.
 const MAX_SAMPLES: (usize, usize) = (64, 16 * 1024);
@@ -22,15 +23,15 @@ const MAX_SAMPLES: (usize, usize) = (64, 16 * 1024);
 /// What makes commands alike: the checksum of the name, and the number of words.
 pub(super) type Shape = (u32, usize);
 
-/// What the runs of one attempt at a transaction know of each other.
+/// The state of guessing, kept across the runs of one attempt at a transaction.
 #[derive(Debug, Default)]
 pub(super) struct Lookahead {
     /// Round trips of the present script.
     pub(super) trips: usize,
-    /// Guesses that the script has left; `None`: it waits for what it lacks.
+    /// Guesses that the script has left; `None`: it doesn't guess, and waits for missing data.
     left: Option<usize>,
     samples: BTreeMap<Shape, Reply>,
-    /// The keys and steps that the last run had used when it began to guess.
+    /// The number of keys and steps that the last run had read when it began to guess.
     facts: usize,
     /// Runs whose guesses didn't help.
     misses: u32,
@@ -66,7 +67,7 @@ impl Lookahead {
         }
     }
 
-    /// The answer for a command that lacks something. `None`: the run ends here.
+    /// Guesses the reply to a command whose data is not fetched yet. `None`: no guess is allowed, and the run ends.
     pub(super) fn guess(&mut self, shape: Shape, if_absent: Reply) -> Option<Reply> {
         self.left = Some(self.left?.checked_sub(1)?);
         Some(self.samples.get(&shape).cloned().unwrap_or(if_absent))

@@ -70,7 +70,7 @@ impl PipelineStore<'_> {
                     if matches!(failure, ExecFailure::Interrupted(Interrupted::TooLong))
                         || (are_scripts && failure.is_of_size())
                     {
-                        // Together they have used up the time of the first one.
+                        // The failed group has used up the deadline of its first command.
                         self.extend();
                     }
                     for part in group.chunks(if are_scripts { 1 } else { group.len() / MIN_GROUP }).rev() {

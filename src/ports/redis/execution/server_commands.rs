@@ -53,7 +53,7 @@ impl PipelineStore<'_> {
             ServerCommand::Replicas => Reply::count(self.replicas().await?),
             ServerCommand::Where { key } => self.location(&key).await?,
             ServerCommand::Publish(message) => {
-                // First, as a listener may leave when it has the message.
+                // Count before publishing, as a subscriber may leave as soon as it has the message.
                 let receivers = self.receivers(&message).await?;
                 self.client()?.publish_message(message).await?;
                 Reply::count(receivers)

@@ -94,7 +94,7 @@ impl<'a> PipelineStore<'a> {
     async fn read_batches(&self, keys: Vec<Key>) -> Result<Read, Error> {
         let (mut read, mut rest, mut yielder) = (Read::new(), Vec::new(), Yielder::default());
         for keys in keys.chunks(MAX_TRANSACTION_KEYS) {
-            // Values are counted when they have come, so a large batch needs room before.
+            // Values are charged to the budget only when they arrive, so reserve memory for a large batch first.
             let room = self.shared.budget.share();
             let answers = if keys.len() <= MAX_GLANCED || room.try_resize(keys.len() * BYTES_PER_KEY) {
                 let _under_way = self.reads.begin(&self.shared.reads).await;
@@ -177,11 +177,11 @@ impl<'a> PipelineStore<'a> {
                 MAX_READ_BYTES >> 20
             )));
         }
-        // Others have the rest, until their clients have read the answers.
+        // This fails while other connections hold the rest of the budget, until their clients have read the replies.
         if self.memory.try_resize(bytes) { Ok(()) } else { Err(Error::Overloaded) }
     }
 
-    /// What was read is no longer needed.
+    /// Returns the memory of values that are no longer needed to the budget.
     pub(super) fn give_back(&self, bytes: usize) {
         self.memory.resize(self.memory.bytes() - bytes);
     }

@@ -11,7 +11,8 @@ use roundtable_core::state_machine::logged::Change;
 use roundtable_core::state_machine::{Key, MAX_TRANSACTION_KEYS};
 
 impl RedisTransaction {
-    /// The change of each key. `None`: the commands must run over what was read, or lose nothing by that.
+    /// The transaction as one change for each key, to commit without reading. `None`: the commands must read their keys
+    /// first, or would gain nothing by not reading.
     pub(super) fn operations(&self) -> Option<BTreeMap<Key, Change>> {
         let updates: Vec<_> = self.steps.iter().map(|step| step.updates()).collect::<Option<_>>()?;
         let updates = || updates.iter().copied().flatten();
@@ -52,7 +53,7 @@ impl RedisTransaction {
     }
 }
 
-/// The change that does what a command does, and whose result is its answer.
+/// A command's key and `shortcut`, if the result of that change is the command's reply.
 fn operation(update: &Update) -> Option<(&Key, Change)> {
     let change = update.shortcut.as_ref().filter(|change| change.has_result())?;
     Some((update.keys.first()?, change.clone()))

@@ -28,7 +28,8 @@ use roundtable_core::state_machine::logged::Kind;
 use roundtable_core::state_machine::{Condition, Database, Key, MAX_STAGED_BYTES, MAX_STAGED_KEYS};
 use roundtable_core::wire::ChannelMessage;
 
-/// Work that other tasks can wait for: bytes that commands go through, as each looks at all that its keys hold.
+/// Most work that commands do on the connection's task before they need a thread, in bytes of the values that they
+/// scan.
 const QUICK_WORK: usize = 16 * 1024 * 1024;
 /// What each key counts towards [`QUICK_WORK`]. A read of 10,000 short values needs no thread.
 const KEY_WORK: usize = 1024;
@@ -39,7 +40,7 @@ const MAX_MESSAGES: usize = 10_000;
 /// What a message takes besides its own bytes, approximately.
 const ENTRY_BYTES: usize = 256;
 
-/// What the runs of one attempt pass on to each other.
+/// The state that is kept across the runs of one attempt at a transaction.
 #[derive(Default)]
 pub(super) struct AttemptState {
     pub(super) read: Read,
@@ -231,7 +232,7 @@ impl KeysView<'_> {
             let bytes = keys().take(left / KEY_WORK).filter_map(|key| self.slot(key)).map(Slot::bytes);
             let work =
                 bytes.sum::<usize>().saturating_mul(update.passes).saturating_add(keys().len() * KEY_WORK);
-            // Commands may also make long values of nothing.
+            // Also check `held`: commands can create long values without reading any.
             self.work_left = Some(if self.held > QUICK_WORK { 0 } else { left.saturating_sub(work) });
         }
         // A command may name the same key again and again.
@@ -252,7 +253,8 @@ impl KeysView<'_> {
         {}
         let mut slots: Vec<_> = keys().map(|key| self.take(key)).collect();
         if self.has_seen_time {
-            // A time must not replace a later one, so what is written then depends on what the key held.
+            // A write may contain the time, and must not overwrite a later one: so make it conditional on what the key
+            // held.
             slots.iter().for_each(Slot::depend);
         }
         let reply = update.run(&mut slots);
@@ -268,7 +270,7 @@ impl KeysView<'_> {
         self.slots.get(key).or_else(|| self.read.get(key))
     }
 
-    /// Takes a key out for a command. It no longer counts.
+    /// Removes a key's slot from the view, and its bytes from `held`, while a command runs on it.
     fn take(&mut self, key: &Key) -> Slot {
         if let Some(slot) = self.slots.remove(key) {
             self.held = self.held.saturating_sub(slot.bytes());
@@ -283,7 +285,7 @@ impl KeysView<'_> {
         self.connection.is_some() && !self.lookahead.is_guessing()
     }
 
-    /// What a command is missing. Tries it on copies.
+    /// The keys and steps that a command needs fetched. Finds them by running it on copies of the slots.
     fn lacks(&self, update: &Update) -> Missing {
         let copy = |key| self.slot(key).cloned().unwrap_or_default();
         let mut slots: Vec<_> = update.keys.iter().map(copy).collect();
@@ -337,7 +339,7 @@ impl KeysView<'_> {
             return refusal;
         }
         if self.is_missing {
-            // An earlier command of the transaction did not see the truth.
+            // An earlier command has run on missing data, so this run is discarded anyway.
             return Reply::Nil;
         }
         let is_read_only = invocation.is_read_only || script.is_read_only;
@@ -404,8 +406,9 @@ impl KeysView<'_> {
         }
     }
 
-    /// Names that the swarm has, without those that the transaction has deleted, or changed so that they don't fit.
-    /// The first page gets all written keys that fit. Later pages keep theirs: the first may be from before the write.
+    /// Applies the transaction's own writes to a page of key names from the swarm: drops the keys that it has deleted
+    /// or that no longer match, and adds all matching written keys to the first page. Later pages keep their written
+    /// keys, because the first page may have been read before the write.
     fn with_own_writes(
         &self,
         of: Database,

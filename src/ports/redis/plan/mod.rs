@@ -28,13 +28,13 @@ pub(super) enum Plan {
     Update(Update),
     /// An update that waits while its answer would be nil. Transactions and scripts don't wait.
     Blocking(Update, BlockedOn),
-    /// Make one answer of those of its parts: all at once, or each by itself if they are too much for a transaction.
+    /// Run the parts and `join` their replies. They are one transaction, unless they exceed its limits.
     Split { parts: Vec<Update>, join: fn(Vec<Reply>) -> Reply },
     /// Ask or change all partitions.
     Server(ServerCommand),
     /// Note the versions that these keys have now.
     Watch(Watched),
-    /// Do all of it at one moment, or nothing. Note if it `has_run`.
+    /// Run all commands atomically. Record in `has_run` whether they ran.
     Transaction { transaction: Arc<RedisTransaction>, has_run: HasRun },
     /// Run a script, as a transaction.
     Script(Invocation, Arc<dyn Planner>),
@@ -61,7 +61,7 @@ pub(super) enum ServerCommand {
     Size(Database),
     /// Delete the keys of a database; `None`: of all.
     Flush(Option<Database>),
-    /// This text, and the sections that only nodes know.
+    /// `INFO`: reply with this text, plus the selected sections, for which nodes must be asked.
     Info { text: String, memory: bool, keyspace: bool },
     /// These settings, and `maxmemory`.
     Settings(Vec<(Reply, Reply)>),
@@ -178,7 +178,7 @@ impl Plan {
     }
 }
 
-/// The keys that a client watches, each with what it was at first, once that is known.
+/// The keys that a client watches, each with its state at the time of `WATCH`, once that is read.
 pub(super) type Watched = BTreeMap<Key, Arc<OnceLock<Condition>>>;
 
 /// Whether a transaction has run, or a watched key had changed. Stays empty after an error.

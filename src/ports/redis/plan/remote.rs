@@ -17,7 +17,8 @@ const MIN_STEPS: usize = 8;
 /// To fetch so many elements takes about as long as a round trip.
 const ELEMENTS_PER_STEP: u64 = 512;
 
-/// How far one run of a transaction's commands has come on a remote collection.
+/// A large collection that stays at its leader, as one run of a transaction's commands sees it. A *step* is a group of
+/// actions; the leader computes its result without applying it.
 #[derive(Debug, Clone)]
 pub(in crate::redis) struct Remote {
     pub(in crate::redis) version: Version,
@@ -54,7 +55,8 @@ impl Remote {
         Some(Collection::from_flat(kind, &fetched.ok()?.strings))
     }
 
-    /// What comes of the next step. `None`: the leader must be asked.
+    /// The result of the next step, if it is known. `None`: the step is added to `wanted`, and the leader must be
+    /// asked.
     pub(super) fn step(&mut self, edits: &Edits) -> Option<Edited> {
         match lock(&self.tried).get(self.used) {
             Some((tried, edited)) if self.wanted.is_empty() && tried == edits => {
@@ -86,7 +88,7 @@ impl Remote {
         (before, self.wanted[..fitting.count().max(1)].to_vec())
     }
 
-    /// Notes what comes of the first wanted steps. Returns whether the leader should try more of them.
+    /// Records the results of the first wanted steps. Returns whether the leader should try more of them.
     pub(in crate::redis) fn learn(&mut self, answers: Vec<Edited>) -> bool {
         let mut tried = lock(&self.tried);
         tried.truncate(self.used);
@@ -103,7 +105,8 @@ impl Remote {
         !self.wanted.is_empty()
     }
 
-    /// What comes of the first wanted steps, while all only push to a list. That needs no leader, so it has no limit.
+    /// Computes the results of the first wanted steps locally, as long as all steps only push to a list. That needs no
+    /// leader, so it has no limit.
     pub(in crate::redis) fn foresee(&self, before: &Edits) -> Option<Vec<Edited>> {
         let pushed = |edits: &Edits| -> Option<u64> {
             let count = |edit| match edit {

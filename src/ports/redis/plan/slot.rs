@@ -28,14 +28,14 @@ pub(in crate::redis) struct Slot {
     pub(in crate::redis) remote: Option<Box<Remote>>,
     /// The actions that have changed what was read, after those that `remote` has.
     edits: Edits,
-    /// It holds nothing of what was read any more.
+    /// A command has overwritten or deleted the value that was read.
     is_replaced: bool,
     /// Milliseconds until it expires; `None`: never.
     ttl_ms: Option<u64>,
     /// What was read of the key; `None`: nothing.
     pub(in crate::redis) as_read: Option<Condition>,
     change: Option<Changed>,
-    /// Change it only if no later holder of the lock has.
+    /// The fencing token of the write: it is refused if the key was written with a higher one.
     pub(in crate::redis) token: Option<FencingToken>,
     /// The command depends on what the key held.
     was_read: Cell<bool>,
@@ -75,14 +75,14 @@ impl Slot {
         self.change = Some(if same { change } else { Changed::Both });
     }
 
-    /// Length of what it holds. Nothing depends on it.
+    /// The size of the contents, in bytes. Calling this doesn't make the command depend on the key.
     pub(in crate::redis) fn bytes(&self) -> usize {
         self.value.as_ref().map_or(0, Vec::len)
             + self.local.as_deref().map_or(0, Collection::bytes).max(self.edits.bytes())
             + self.remote.as_ref().map_or(0, |remote| remote.bytes)
     }
 
-    /// How many answers of its leader the commands have used.
+    /// The number of fetched results that the commands have used: the key's entry, and steps.
     pub(in crate::redis) fn facts(&self) -> usize {
         usize::from(self.was_read.get()) + self.remote.as_ref().map_or(0, |remote| remote.used)
     }
@@ -161,7 +161,7 @@ impl Slot {
 
     fn step(&mut self, kind: Kind, edits: &Edits) -> Result<Returned, Reply> {
         self.holds(kind)?;
-        // Where something is missing, the command runs again, and this answer means nothing.
+        // The key is not read yet. The command will run again, so this reply is discarded.
         if self.as_read.is_none() && !self.is_replaced {
             return Err(Reply::Nil);
         }
@@ -230,7 +230,7 @@ impl Slot {
             || self.remote.as_ref().is_some_and(|remote| !remote.wanted.is_empty())
     }
 
-    /// What must still be so when a transaction changes keys, as its commands depend on it.
+    /// The condition for the commit: the key is still as it was read. `None`: no command depends on it.
     pub(in crate::redis) fn condition(&self) -> Option<Condition> {
         self.as_read.clone().filter(|_| self.was_read.get())
     }
@@ -239,7 +239,7 @@ impl Slot {
     pub(in crate::redis) fn into_change(self) -> Option<Change> {
         let (change, kind, ttl_ms, token) = (self.change?, self.kind, self.ttl_ms, self.token);
         let Some(value) = self.value else {
-            // It is a condition that the key is absent.
+            // If the commit requires the key to be absent, there is nothing to delete.
             let was_absent = self.as_read == Some(Condition::Absent) && self.was_read.get();
             return (!was_absent).then_some(Change::Delete { token });
         };
@@ -271,7 +271,7 @@ pub(in crate::redis) fn memory_of(elements: &[u8]) -> usize {
     elements.len() + strings(elements).count() * ELEMENT_BYTES
 }
 
-/// What makes the one value out of the other: beginning and end that they share stay.
+/// The change that turns `before` into `after`. It replaces only the bytes between their common prefix and suffix.
 fn splice(before: &[u8], after: &[u8]) -> Change {
     let same = |pair: &(&u8, &u8)| pair.0 == pair.1;
     let at = before.iter().zip(after).take_while(same).count();

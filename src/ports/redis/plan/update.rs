@@ -21,7 +21,7 @@ pub(in crate::redis) trait OnKeys<T: ?Sized>:
 }
 impl<T: ?Sized, F: Fn(&mut T) -> Result<Reply, Reply> + Send + Sync + 'static> OnKeys<T> for F {}
 
-/// A command that is actions on one collection, and an answer to what the first returns.
+/// A command on one collection: its actions, and a function that turns the first action's result into the reply.
 pub(in crate::redis) struct Single {
     pub(in crate::redis) kind: Kind,
     pub(in crate::redis) edits: Edits,
@@ -74,7 +74,8 @@ impl Update {
         Self { single: Some(single), only_reads: !changes, passes, ..update }
     }
 
-    /// Says that its answer needs only the number that its action returns. So a transaction need not read its key.
+    /// Marks a command whose reply needs only the number that its action returns, so a transaction need not read the
+    /// key.
     pub(in crate::redis) fn by_number(self) -> Self {
         let change = |it: &Single| Change::Edit { edits: it.edits.clone(), sets_ttl: false, ttl_ms: None };
         Self { shortcut: self.single.as_deref().filter(|_| !self.only_reads).map(change), ..self }
@@ -85,7 +86,7 @@ impl Update {
         Self { only_reads: true, ..self }
     }
 
-    /// Adds a change of its key that does the same. The number that the partition returns must be the answer.
+    /// Adds a `shortcut`: a change with the same effect that needs no read. Its result must be the command's reply.
     pub(in crate::redis) fn or(self, shortcut: Change) -> Self {
         Self { shortcut: Some(shortcut), ..self }
     }

@@ -15,7 +15,7 @@ use roundtable_core::sync::lock;
 
 /// Scripts that run at the same time, per server.
 const MAX_THREADS: usize = 4;
-/// For tables within tables, and functions within functions.
+/// The stack of a script's thread: large, for deeply nested tables and calls.
 const STACK_BYTES: usize = 8 * 1024 * 1024;
 
 /// Why work was not done.
@@ -42,7 +42,7 @@ pub(in crate::redis) struct Threads {
 
 type Work = Box<dyn FnOnce(&mut Interpreter, &dyn Fn()) + Send>;
 
-/// Work for a thread, and the way to give it more.
+/// Work for a thread, and the sender through which that thread gets its next job.
 struct Job {
     work: Work,
     thread: SyncSender<Job>,

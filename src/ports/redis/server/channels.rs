@@ -62,7 +62,7 @@ pub(in crate::redis) struct Channels {
     ready: watch::Sender<bool>,
     /// Whether any client listens to what happens to keys.
     pub(in crate::redis) wants_events: watch::Sender<bool>,
-    /// Whether all partitions tell it.
+    /// Whether key events arrive here from all partitions.
     has_events: watch::Sender<bool>,
 }
 
@@ -136,7 +136,7 @@ impl Channels {
         }
     }
 
-    /// Other clients listen, or to something else.
+    /// Updates whether messages and key events are wanted. Call it after the subscriptions have changed.
     fn changed(&self, listeners: &Listeners) {
         self.wants_messages.send_replace(!listeners.clients.is_empty());
         self.wants_events.send_replace(listeners.want_events());
@@ -190,7 +190,7 @@ impl Channels {
     fn deliver(&self, message: &ChannelMessage, may: impl Fn(&[u8], &ChannelListener) -> bool) {
         let mut listeners = lock(&self.listeners);
         let mut slow = Vec::new();
-        // No part of it is free: a client can have thousands.
+        // Add `FREE_BYTES`, so that the whole message is charged: thousands may wait for one client.
         let (memory, bytes) =
             (Arc::new(self.budget.share()), FREE_BYTES + message.channel.len() + message.message.len());
         let has_memory = memory.try_resize(bytes);

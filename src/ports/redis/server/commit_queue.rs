@@ -11,7 +11,7 @@ use crate::redis::plan::{CommandOutput, RedisTransaction};
 use roundtable_client::client::{Error, Rights};
 use roundtable_core::sync::lock;
 
-/// Commands of others that join a transaction: no more once it has this many.
+/// A joint commit takes in no more queued transactions once it has this many commands.
 const MAX_STEPS: usize = 1024;
 
 /// The queues of a server, by name. A queue exists while one of its transactions runs.
@@ -45,7 +45,8 @@ pub(in crate::redis) enum Deadline {
     Renewed,
 }
 
-/// The first place of the queue with this name. Dropping it passes it on, with this rule for the next one.
+/// The right to commit next from the named queue. Dropping it makes the next transaction the head, and the `Deadline`
+/// says whether that one's wait counts.
 #[derive(Debug)]
 pub(in crate::redis) struct QueueHead(CommitQueues, Vec<u8>, Deadline);
 
@@ -109,7 +110,7 @@ impl Drop for QueueHead {
         let mut waiting = std::iter::from_fn(|| queues.get_mut(&self.1)?.pop_front());
         let Some(next) = waiting.find(|it| !it.tell.is_closed()) else { return drop(queues.remove(&self.1)) };
         drop(queues);
-        // If it was cancelled just now, its place is dropped in turn.
+        // If that transaction was cancelled just now, the `QueueHead` is dropped again, and passes to the one after it.
         drop(next.tell.send(Dequeued::Head(Self(self.0.clone(), take(&mut self.1), Deadline::Kept), self.2)));
     }
 }

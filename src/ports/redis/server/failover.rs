@@ -37,7 +37,7 @@ const PROBED_PARTITIONS: usize = 5;
 /// Ports of other members that are remembered when they are gone.
 const MAX_LOST_PORTS: usize = 8;
 
-/// What a server knows about its own part as a master, and that of others.
+/// The state for Sentinel failover: whether this server acts as a master, and the Redis ports of other members.
 #[derive(Debug, Default)]
 pub(in crate::redis) struct Failover {
     /// Tells the server to close its connections.
@@ -92,7 +92,7 @@ impl Failover {
         clients: &AtomicUsize,
     ) {
         while client.rpc().home().is_some() {
-            // Each time, since the member forgets the port when it joins another swarm.
+            // Repeat this in each round, since the member forgets the port when it joins another swarm.
             if self.other_ports(client, own).await.is_err() {
                 tokio::time::sleep(FIRST_INTERVAL).await;
                 continue;
@@ -191,7 +191,8 @@ pub(in crate::redis) fn reachable(
         ip if ip.is_loopback() => is_beside.then_some(ip)?,
         ip if !ip.is_unspecified() => ip,
         _ if is_beside => local,
-        // The one in the client's network. An address that both machines have is that of a bridge for containers.
+        // Choose the member's address that is nearest to the client's network. Avoid one that this machine has too: it
+        // belongs to a bridge for containers.
         any => {
             let usable = theirs.into_iter().filter(|ip| ip.is_ipv4() || any.is_ipv6());
             usable.min_by_key(|ip| (ours.contains(ip), distance(*ip, local)))?
@@ -200,7 +201,7 @@ pub(in crate::redis) fn reachable(
     Some(SocketAddr::new(ip, port.port()))
 }
 
-/// The number of bits after those with which two addresses begin alike.
+/// The number of bits that follow the common prefix of two addresses.
 fn distance(one: IpAddr, other: IpAddr) -> u32 {
     let bits = |ip| match ip {
         IpAddr::V4(ip) => ip.to_ipv6_mapped().to_bits(),

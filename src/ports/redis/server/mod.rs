@@ -24,7 +24,7 @@ pub(super) use notifications::Selection;
 use roundtable_client::client::Client;
 use roundtable_core::time::{Clock, Timestamp};
 
-/// So many pipelines of a server write without waiting for each other, unless they meet.
+/// Up to this many pipelines of a server commit separately at the same time, unless they conflict.
 const MAX_LONE_PIPELINES: usize = 4;
 /// Longest file with a password.
 const MAX_PASSWORD_FILE_BYTES: usize = 64 * 1024;
@@ -107,7 +107,7 @@ pub(super) struct ServerState {
     pub(super) scripts: Scripts,
     /// The swarm is known to have the level for all databases.
     pub(super) has_databases: AtomicBool,
-    /// Until when it is taken to have level 1.
+    /// Until this time, the server assumes that the swarm has level 1.
     pub(super) older_until: Mutex<Option<Timestamp>>,
     /// The latest time that a client was told.
     unix_us: AtomicU64,

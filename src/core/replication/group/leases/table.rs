@@ -72,7 +72,7 @@ impl KeySet {
 enum KeyLeaseKind {
     /// On keys. The holder's write ends it.
     Keys,
-    /// On one key, for a released client. It has one for each key, and ends each by a request.
+    /// On one key, for a client of an older release. That client takes one for each key, and ends each by a request.
     Turn,
     Partition,
 }
@@ -98,7 +98,8 @@ struct KeyLease {
 pub struct ClientWrite {
     pub request: u64,
     pub origin: Option<Origin>,
-    /// The client's number as a holder; 0: the client doesn't compute the write anew if it is refused.
+    /// The client's number as a holder of key leases; 0: a plain write, which the client doesn't recompute if it is
+    /// refused.
     pub holder: u32,
     pub operation: Operation,
 }

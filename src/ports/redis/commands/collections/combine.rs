@@ -34,7 +34,7 @@ const MAX_LOOKED_UP_BYTES: usize = 64 * 1024;
 /// Members, each with its score. That of a set's member is 1.
 type Members = Vec<(Vec<u8>, f64)>;
 
-/// What a command is told beside its keys.
+/// The options of a union, intersection or difference.
 struct Options {
     weights: Vec<f64>,
     aggregate: fn(f64, f64) -> f64,
@@ -150,7 +150,7 @@ fn combined(
         sources.sort_by_key(|source| source.length);
     }
     let taken = &mut Taken::default();
-    // Infinite scores can make one that is no number.
+    // Infinite scores can give NaN, which counts as 0.
     let or_zero = |score: f64| if score.is_nan() { 0.0 } else { score };
     let aggregate = |sum, score| or_zero((options.aggregate)(sum, score));
     if is_union {
@@ -178,7 +178,7 @@ fn combined(
     Ok(kept.collect())
 }
 
-/// Asks all before it fails, so that what is missing is fetched together.
+/// Evaluates all results before it returns the first error, so that all missing data is fetched in one round.
 fn of_all<T>(results: impl Iterator<Item = Result<T, Reply>>) -> Result<Vec<T>, Reply> {
     let results: Vec<_> = results.collect();
     results.into_iter().collect()

@@ -102,7 +102,7 @@ fn move_one(mut arguments: Arguments) -> Planned {
             return Ok(Reply::Nil);
         }
         slots[at[1]].holds(List)?;
-        // A list that only turns keeps its time to live, though it is empty for a moment.
+        // If source and destination are the same list, it keeps its time to live, though it may be empty for a moment.
         let ttl_ms = slots[at[1]].ttl_ms();
         let taken = slots[at[0]].run(List, Action::Take { reverse, count: 1 })?;
         slots[at[1]].run(List, Action::Push { elements: &taken.strings, front, creates: true })?;

@@ -27,7 +27,7 @@ use roundtable_core::state_machine::{Edits, Key, integer, joined, strings};
 /// Most steps to compare the names of a page with a pattern: more would keep a processor busy for too long.
 const MAX_SCAN_STEPS: usize = 64 * 1024 * 1024;
 
-/// To go through elements takes about so many times as long as to copy their bytes.
+/// Visiting a collection's elements takes about this many times as long as copying their bytes.
 const ELEMENT_PASSES: usize = 64;
 
 /// Makes an answer of the name of a key, and the elements that were taken from it.
@@ -43,12 +43,13 @@ fn one(
     Ok(Plan::Update(Update::edit(key, kind, Edits::of(kind, action), answer)))
 }
 
-/// The plan of one action whose number is the answer.
+/// The plan for a command that runs one action, and replies with the number that the action returns.
 fn counting(key: Key, kind: Kind, action: Action<'_>) -> Planned {
     Ok(Plan::Update(Update::edit(key, kind, Edits::of(kind, action), number).by_number()))
 }
 
-/// A function of keys, of which some may be the same. It gets the slot of each key by its position.
+/// An update of several keys, which may repeat. `run` gets one slot for each distinct key, and the index of each key's
+/// slot.
 fn several(
     keys: Vec<Key>,
     run: impl Fn(&mut [Slot], &[usize]) -> Result<Reply, Reply> + Send + Sync + 'static,
@@ -61,7 +62,7 @@ fn several(
         })
     };
     let positions: Vec<_> = keys.into_iter().map(position).collect();
-    // It may go through a key as often as it names it.
+    // The command may scan a key once for each time that it names it.
     let passes = ELEMENT_PASSES * (positions.len() - distinct.len() + 1);
     Update::several(distinct, move |slots| run(slots, &positions)).with_passes(passes)
 }
@@ -158,7 +159,7 @@ fn count_of_pop(arguments: &mut Arguments) -> Result<Option<u64>, Reply> {
     count.map(|count| at_least(&count, 0, "value is out of range, must be positive")).transpose()
 }
 
-/// A number whose sign says something else.
+/// Parses a count whose sign is a flag. Refuses `i64::MIN`, which has no absolute value.
 fn signed(word: &[u8]) -> Result<i64, Reply> {
     let (number, most) = (integer(word).ok_or_else(not_an_integer)?, i64::MAX);
     if number == i64::MIN {
@@ -267,12 +268,12 @@ fn pop_many(mut arguments: Arguments, kind: Kind, ends: [&[u8]; 2], answer: OfTa
     }
 }
 
-/// Which of two words it is, in any case.
+/// Whether `word` is the second of two keywords, ignoring case. A syntax error if it is neither.
 fn is_second(word: &[u8], both: [&[u8]; 2]) -> Result<bool, Reply> {
     both.iter().position(|it| it.eq_ignore_ascii_case(word)).map(|at| at == 1).ok_or_else(Reply::syntax_error)
 }
 
-/// Lets a command wait for an element at its first `keys`.
+/// Makes a command block until there is an element. It waits at the update's first keys; `keys` is their number.
 fn blocking(update: Update, kind: Kind, keys: usize, timeout: Option<Duration>) -> Plan {
     let awaited = update.keys.iter().take(keys).map(|key| (key.clone(), Awaited::Element(kind))).collect();
     Plan::Blocking(update, BlockedOn { awaited, timeout })

@@ -49,7 +49,8 @@ fn with_span<T>(
     }))
 }
 
-/// The first bytes that are within a range, or for its `end`, beyond it. `None`: no bytes are that high.
+/// Parses one end of a range into a bound in bytes: inclusive for the start, exclusive for the end. `None`: above all
+/// elements.
 fn bound(by: By, word: &[u8], is_end: bool) -> Result<Option<Vec<u8>>, Reply> {
     let (is_open, rest) = word.strip_prefix(b"(").map_or((false, word), |rest| (true, rest));
     let is_after = is_open != is_end;

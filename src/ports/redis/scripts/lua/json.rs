@@ -7,7 +7,7 @@ use mlua::{Lua, LuaString, Table, Value};
 use super::json_decoder::decode;
 use super::{Control, check_stop, define, fits, text_of};
 
-/// More than this many entries may be missing in a sequence only if it has half as many at least.
+/// An array whose highest index is above this must have at least half of its entries, or it is refused as too sparse.
 const MAX_GAPS: i64 = 10;
 
 /// Tables within tables.
@@ -18,7 +18,7 @@ const MAX_DEPTH: usize = 1000;
 pub(super) struct Settings {
     encode_depth: usize,
     decode_depth: usize,
-    /// Whether infinite numbers, and what is none, can be encoded.
+    /// Whether infinities and NaN can be encoded.
     any_number: bool,
 }
 
@@ -107,7 +107,7 @@ impl Encoder<'_> {
     fn string(&mut self, text: &[u8]) -> Result<(), String> {
         self.text.push(b'"');
         for (number, byte) in text.iter().enumerate() {
-            // Each byte may take six.
+            // Escaping can turn one byte into six, so check the size regularly.
             if number % 4096 == 4095 {
                 fits(self.lua, self.text.len())?;
             }

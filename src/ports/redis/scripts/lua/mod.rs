@@ -121,7 +121,7 @@ impl Interpreter {
     }
 }
 
-/// Whether a script was not compiled for another reason than its text.
+/// Whether compiling has failed for another reason than a syntax error, such as a lack of memory.
 fn is_fault_of_state(compiled: &mlua::Result<Function>) -> bool {
     compiled.as_ref().is_err_and(|error| !matches!(error, mlua::Error::SyntaxError { .. }))
 }
@@ -136,7 +136,8 @@ struct LuaState {
     globals: Table,
     /// The library `redis`. Its functions that run commands are other ones for each script.
     redis: Table,
-    /// Lua 5.1 forgets to keep the name of a text while it compiles it. All equal strings are one, so this one keeps it.
+    /// Lua 5.1 doesn't protect a chunk's name from the garbage collector while it compiles. Strings are interned, so
+    /// this reference keeps the name alive.
     _chunk_name: LuaString,
     fields: values::Fields,
     run: Function,
@@ -402,7 +403,7 @@ fn load(
     let name = name.as_ref().unwrap_or(&text).as_bytes();
     let name = String::from_utf8_lossy(&name[..name.len().min(MAX_ERROR_BYTES)]);
     let name = name.split('\0').next().unwrap_or_default();
-    // Kept until it is compiled; see `State`.
+    // Keeps the name alive during compilation; see `LuaState::_chunk_name`.
     let _name = lua.create_string(name)?;
     let text = text.as_bytes();
     let chunk = lua.load(&*text).set_name(name).set_mode(ChunkMode::Text);

@@ -8,7 +8,7 @@ use super::{check_stop, define, fits, text_of};
 const MAX_WRITTEN_DEPTH: usize = 16;
 /// Tables within tables that are read.
 const MAX_READ_DEPTH: usize = 1000;
-/// Values that a function can return, with some places to spare.
+/// Most values that a function returns: a little below Lua's limit.
 const MAX_RESULTS: usize = 7900;
 
 pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 /// Most captures of a pattern, as in Lua.
 const MAX_CAPTURES: usize = 32;
-/// Items that are tried within each other.
+/// Deepest recursion of the matcher.
 const MAX_DEPTH: usize = 200;
 /// Steps between two looks whether to stop.
 const CHECK_STEPS: usize = 100_000;
@@ -111,7 +111,7 @@ impl Matcher<'_> {
         Ok(())
     }
 
-    /// Where the text ends that the pattern fits, both from these positions on.
+    /// Matches the pattern from position `item` against the text from position `at`. Returns the end of the match.
     fn fit(&mut self, mut at: usize, mut item: usize) -> Result<Option<usize>, Fault> {
         if self.depth == MAX_DEPTH {
             return Err(Fault::Pattern("pattern too complex"));
@@ -232,7 +232,7 @@ impl Matcher<'_> {
         Ok(Next::Ended(end))
     }
 
-    /// Where the text ends that begins with `open`, and has as many of `close`.
+    /// `%b`: the end of the text that begins with `open` at `at`, and ends with the matching `close`.
     fn balanced(&mut self, at: usize, open: u8, close: u8) -> Result<Option<usize>, Fault> {
         if self.text.get(at) != Some(&open) {
             return Ok(None);

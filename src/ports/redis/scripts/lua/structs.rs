@@ -6,7 +6,7 @@ use super::{define, fits, text_of};
 
 /// Longest integer, in bytes.
 const MAX_INTEGER_BYTES: usize = 32;
-/// Values that a function can return, with some places to spare.
+/// Most values that a function returns: a little below Lua's limit.
 const MAX_RESULTS: usize = 7900;
 
 pub(super) fn library(lua: &Lua) -> mlua::Result<Table> {

@@ -17,13 +17,13 @@ const MAX_DEPTH: usize = 1000;
 const MAX_ANSWER_BYTES: usize = 64 * 1024 * 1024;
 /// An error or a status is cut after this many bytes.
 const MAX_LINE_BYTES: usize = 1024 * 1024;
-/// What a table counts, as it takes time, too.
+/// Bytes charged for each table in a reply, because even an empty one takes time to convert.
 const TABLE_BYTES: usize = 256;
 
 /// Larger whole numbers may have an exponent: 2^52.
 const MAX_PLAIN: f64 = 4_503_599_627_370_496.0;
 
-/// Replies have smaller numbers: 2^63.
+/// 2^63: numbers of this magnitude or more don't fit an integer reply.
 const MAX_INTEGER: f64 = 9_223_372_036_854_775_808.0;
 
 /// A sequence of strings.
