@@ -34,9 +34,6 @@ mod redis_queues;
 mod redis_scripts;
 mod released;
 #[cfg(feature = "mutations")]
-#[path = "../../src/core/seeds.rs"]
-mod seeds;
-#[cfg(feature = "mutations")]
 mod simulated;
 mod skew;
 mod skip;

@@ -3,7 +3,7 @@
 use roundtable::mutation::{Mutation, plant};
 use roundtable::sim::{Coverage, Feature, Options, Report, Scenario};
 
-use crate::seeds::seeds;
+use roundtable_core::seeds::seeds;
 
 /// The most runs that may force features until every pair has occurred. Four do if every forced feature occurs.
 const MAX_FORCED_RUNS: u64 = 12;
