@@ -60,17 +60,15 @@ fn a_queue_loses_no_job() {
 /// The seed to try first, as `sim --mutations` prints it. An outdated one only costs time.
 fn likely_finder(mutation: Mutation) -> Option<u64> {
     Some(match mutation {
-        Mutation::AbortNotRecorded => 2,
-        Mutation::EntryBeforeFinish
-        | Mutation::IdleTimeForgotten
-        | Mutation::ReadsPassLocks
-        | Mutation::RefusalNotRecorded
-        | Mutation::WipedNodeVotes => 3,
-        Mutation::CutIgnoresCauses | Mutation::ReleasedAfterCommit => 4,
-        Mutation::VersionsRepeat => 5,
-        Mutation::EachAtItsOwnMoment => 9,
-        Mutation::WriteBehindSplit => 17,
-        Mutation::ConditionsNotLocked => 72,
+        Mutation::CutIgnoresCauses
+        | Mutation::ReleasedAfterCommit
+        | Mutation::StaleLease
+        | Mutation::StalledDiskStopsNode
+        | Mutation::WipedNodeVotes => 1,
+        Mutation::RefusalNotRecorded => 2,
+        Mutation::AbortNotRecorded => 3,
+        Mutation::EachAtItsOwnMoment => 5,
+        Mutation::ConditionsNotLocked => 8,
         _ => return None,
     })
 }

@@ -172,17 +172,26 @@ impl Scenario {
     /// The scenario of this seed, with the features that a planted fault needs.
     #[cfg(feature = "mutations")]
     pub fn for_finding(mutation: Mutation, seed: u64) -> Self {
-        let needed: &[Feature] = match mutation {
-            Mutation::IdleCloseIsBreak => &[Feature::LargeSwarm],
-            Mutation::EntryBeforeFinish => &[Feature::UpgradeFromOne],
-            Mutation::RegisteredKeyStays | Mutation::ListingMissesDeletes => &[Feature::Registry],
+        // Large swarms and rests take the most time.
+        let quick = Self::of(seed).without(&[Feature::LargeSwarm, Feature::Rest]);
+        let plain = Self::of(seed).without(&Feature::ALL);
+        match mutation {
+            Mutation::IdleCloseIsBreak => quick.with(&[Feature::LargeSwarm]),
+            Mutation::EntryBeforeFinish => quick.with(&[Feature::UpgradeFromOne]),
+            Mutation::RegisteredKeyStays | Mutation::ListingMissesDeletes => quick.with(&[Feature::Registry]),
             Mutation::WriteBehindSplit | Mutation::ChildCountsAnew | Mutation::LocksStayBehind => {
-                &[Feature::Growth]
+                quick.with(&[Feature::Growth])
             }
-            _ => &[],
-        };
-        // These take the most time.
-        Self::of(seed).without(&[Feature::LargeSwarm, Feature::Rest]).with(needed)
+            // Such a swarm has disks, and begins at a level whose logs have no dates.
+            Mutation::IdleTimeForgotten | Mutation::WipedNodeVotes => plain.with(&[Feature::UpgradeFromOne]),
+            // These need many transactions and backups, which other features hold up.
+            Mutation::ConditionsNotLocked
+            | Mutation::RefusalNotRecorded
+            | Mutation::AbortNotRecorded
+            | Mutation::CutIgnoresCauses
+            | Mutation::EachAtItsOwnMoment => plain,
+            _ => quick,
+        }
     }
 
     /// Forces features on. Each replaces those that it conflicts with.
@@ -237,10 +246,13 @@ pub fn growing_seed(number: u64) -> u64 {
     (first..=first + 63).find(|seed| Feature::Growth.is_drawn_by(*seed)).unwrap_or(first)
 }
 
-/// The first seeds that draw what [`Scenario::for_finding`] would force.
+/// The first seeds that draw the features that a planted fault needs. [`Scenario::for_finding`] forces them instead.
 #[cfg(feature = "mutations")]
 pub fn seeds_for(mutation: Mutation, count: u64) -> impl Iterator<Item = u64> {
-    let fits = move |seed: &u64| Scenario::of(*seed) == Scenario::for_finding(mutation, *seed);
+    let fits = move |seed: &u64| {
+        let drawn = Scenario::of(*seed);
+        Scenario::for_finding(mutation, *seed).features().all(|feature| drawn.has(feature))
+    };
     (0..).filter(fits).zip(0..count).map(|(seed, _)| seed)
 }
 
