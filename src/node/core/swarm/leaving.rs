@@ -5,6 +5,7 @@ use std::fmt;
 use super::JoinedSwarm;
 use super::room::is_stranded;
 use crate::core::{NodeEvent, Output};
+use roundtable_core::id::NodeId;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::StateMachine;
 use roundtable_core::time::Timestamp;
@@ -103,6 +104,11 @@ impl JoinedSwarm {
 
     pub(crate) fn is_leaving(&self) -> bool {
         self.leaving.is_some()
+    }
+
+    /// Whether a member is leaving, or an operator has removed it.
+    pub(super) fn is_member_leaving(&self, node: NodeId) -> bool {
+        self.policy.has_removed(node) || self.membership.member(node).is_some_and(|member| member.draining)
     }
 
     /// What this node holds and no other node can currently take over.

@@ -289,11 +289,7 @@ impl JoinedSwarm {
         if Self::is_displaced(&wanted, group) {
             kept.extend(without_room(group).filter(|node| self.placement.ring.members().contains(node)));
         }
-        let mut targets = self.with_room(wanted, group);
-        // A node that lost its replica gets another one, once the lost one is removed.
-        let is_lost = |node: &NodeId| progress(*node).is_some_and(|replica| replica.lost);
-        targets.retain(|node| !is_lost(node));
-        kept.retain(|node| !is_lost(node));
+        let targets = self.with_room(wanted, group);
         let stays = |node| {
             self.linked.contains(&node)
                 && !self.stops.others.contains(&node)
@@ -333,6 +329,7 @@ impl JoinedSwarm {
                 .collect(),
             away: group.voters.iter().copied().filter(|node| self.is_away(*node)).collect(),
             lost: group.progress.iter().filter(|replica| replica.lost).map(|replica| replica.node).collect(),
+            leaving: group.voters.iter().copied().filter(|node| self.is_member_leaving(*node)).collect(),
             kept,
         }
     }

@@ -8,9 +8,15 @@
 //! replicas in one joint change. Then transfer leadership to the owner. A leader that is to be removed transfers
 //! leadership first, and its successor removes it.
 //!
+//! **No removal lowers the number of failures that a group survives**, except to the number that the ring asks for.
+//! For example, five voters with one away survive another failure. They stay five if the ring wants three that include
+//! the absent one. Only a voter that leaves the swarm goes regardless: waiting would not keep it.
+//!
 //! **A death never leaves two voters.** Three voters with a dead one need the same two nodes as two voters do, but the
 //! dead one may return and stand in for either. So it keeps its vote until a successor has one. The same holds
 //! for the fifth voter beside four.
+
+use std::cmp::Reverse;
 
 use roundtable_core::id::NodeId;
 
@@ -25,6 +31,8 @@ pub(super) struct GroupView {
     pub(super) away: Vec<NodeId>,
     /// The replicas that have lost their data. They are no targets until they are removed.
     pub(super) lost: Vec<NodeId>,
+    /// The voters that are leaving the swarm, or that an operator has removed.
+    pub(super) leaving: Vec<NodeId>,
     /// The learners on the leader's machine, or in its zone.
     pub(super) beside: Vec<NodeId>,
     /// The learners that stay, even if they are no targets.
@@ -53,6 +61,9 @@ pub(super) fn next_step(
     let linked = |node: NodeId| node == me || linked(node);
     let is_voter = |node: &NodeId| group.voters.contains(node);
     let is_learner = |node: &NodeId| group.learners.iter().any(|(learner, _)| learner == node);
+    // A node that lost its replica gets another one, once the lost one is removed.
+    let targets: &[NodeId] =
+        &targets.iter().copied().filter(|node| !group.lost.contains(node)).collect::<Vec<_>>();
 
     if !is_voter(&me) {
         // A change from before its election has taken this leader's vote. Only another leader can give it back.
@@ -99,26 +110,19 @@ fn replacement(
         .filter(|(node, caught_up)| *caught_up && targets.contains(node) && linked(*node))
         .map(|(node, _)| *node)
         .collect();
-    let unwanted_learners = group
-        .learners
-        .iter()
-        .map(|(node, _)| *node)
-        .filter(|node| !targets.contains(node) && !group.kept.contains(node));
+    let unwanted_learners =
+        group.learners.iter().map(|(node, _)| *node).filter(|node| {
+            group.lost.contains(node) || !targets.contains(node) && !group.kept.contains(node)
+        });
     let mut unwanted_voters: Vec<NodeId> =
         group.voters.iter().copied().filter(|node| *node != me && !targets.contains(node)).collect();
-    // On the way from five voters to three, a lost replica is rebuilt before sound ones go.
-    let sound = group.voters.iter().filter(|node| !group.lost.contains(node)).count();
-    if !group.lost.is_empty() && targets.len() < 3 && sound > 3 {
-        unwanted_voters.retain(|node| group.lost.contains(node));
-    }
     // Remove unreachable voters first: they weigh on the quorum.
-    unwanted_voters.sort_by_key(|node| linked(*node));
-    let voters = group.voters.len() + promote.len();
-    // With one voter away, five survive another failure, and three don't.
-    let keeps_five =
-        group.voters.len() >= 5 && targets.len() == 3 && targets.iter().any(|node| group.away.contains(node));
-    unwanted_voters.truncate(voters.saturating_sub(if keeps_five { 5 } else { targets.len() }));
-    let remaining = voters - unwanted_voters.len();
+    unwanted_voters
+        .sort_by_key(|node| (linked(*node), !group.lost.contains(node), !group.leaving.contains(node)));
+    let voters: Vec<NodeId> = group.voters.iter().chain(&promote).copied().collect();
+    unwanted_voters.truncate(voters.len().saturating_sub(targets.len()));
+    unwanted_voters.truncate(safe_removals(group, &voters, &unwanted_voters, targets, linked));
+    let remaining = voters.len() - unwanted_voters.len();
     if (remaining == 2 || remaining == 4 && targets.len() == 4)
         && let Some(kept) = unwanted_voters.iter().position(|node| group.away.contains(node))
     {
@@ -126,13 +130,40 @@ fn replacement(
     }
 
     let voters_after: Vec<NodeId> =
-        group.voters.iter().chain(&promote).copied().filter(|node| !unwanted_voters.contains(node)).collect();
+        voters.into_iter().filter(|node| !unwanted_voters.contains(node)).collect();
     let linked_after = voters_after.iter().filter(|node| linked(**node)).count();
     if linked_after * 2 <= voters_after.len() {
         return None;
     }
     let remove: Vec<NodeId> = unwanted_voters.into_iter().chain(unwanted_learners).collect();
     (!promote.is_empty() || !remove.is_empty()).then_some(PlacementStep::Replace { promote, remove })
+}
+
+/// How many of the `unwanted` voters go, counted from the first. All go, unless the group survives more failures with
+/// some of them: now, or else when those that are away return.
+fn safe_removals(
+    group: &GroupView,
+    voters: &[NodeId],
+    unwanted: &[NodeId],
+    targets: &[NodeId],
+    linked: &impl Fn(NodeId) -> bool,
+) -> usize {
+    // The ring asks for no more than this. Lost replicas count, because they are rebuilt.
+    let enough = (targets.len() + group.lost.len()).div_ceil(2);
+    let failures_to_stop = |removals: usize, after_return: bool| {
+        let returns = |node: &NodeId| after_return && unwanted.contains(node) && group.away.contains(node);
+        let works = |node: &NodeId| (linked(*node) || returns(node)) && !group.lost.contains(node);
+        let working =
+            voters.iter().filter(|node| !unwanted[..removals].contains(node) && works(node)).count();
+        working.saturating_sub((voters.len() - removals) / 2).min(enough)
+    };
+    let must_go = |node| group.lost.contains(node) || group.leaving.contains(node);
+    let least = unwanted.iter().rposition(must_go).map_or(0, |last| last + 1);
+    let rank = |&removals: &usize| {
+        let is_all = removals == unwanted.len();
+        (failures_to_stop(removals, false), failures_to_stop(removals, true), is_all, Reverse(removals))
+    };
+    (least..=unwanted.len()).max_by_key(rank).unwrap_or(least)
 }
 
 #[cfg(test)]
@@ -264,6 +295,94 @@ mod tests {
                 step(&GroupView { lost: nodes(&[3]), ..group }, &[1, 2], &[]),
                 Some(PlacementStep::Replace { promote: vec![], remove: nodes(&[3]) })
             );
+        }
+    }
+
+    #[test]
+    fn an_unwanted_voter_that_may_return_stays_while_a_target_is_away() {
+        let group = GroupView { away: nodes(&[3, 5]), ..group(&[1, 2, 3, 4, 5], &[]) };
+        assert_eq!(step(&group, &[1, 2, 3], &[3, 5]), None);
+    }
+
+    #[test]
+    fn a_voter_that_leaves_does_not_wait_for_one_that_is_away() {
+        for (targets, leaving) in [(&[1, 2, 3, 4][..], &[5][..]), (&[1, 2, 3], &[4, 5])] {
+            let group =
+                GroupView { away: nodes(&[3]), leaving: nodes(leaving), ..group(&[1, 2, 3, 4, 5], &[]) };
+            assert_eq!(
+                step(&group, targets, &[3]),
+                Some(PlacementStep::Replace { promote: vec![], remove: nodes(leaving) })
+            );
+        }
+    }
+
+    #[derive(Debug, Clone, Copy, PartialEq)]
+    enum State {
+        Sound,
+        Away,
+        Lost,
+        Leaving,
+        /// Unreachable for good.
+        Gone,
+        /// A learner that has caught up.
+        Ready,
+    }
+
+    /// All groups of up to seven replicas: the state of each, and whether it is a target. The first one leads.
+    fn small_groups() -> Vec<Vec<(State, bool)>> {
+        let either = [State::Sound, State::Away, State::Lost].map(|state| [(state, true), (state, false)]);
+        let others = [(State::Leaving, false), (State::Gone, false), (State::Ready, true)];
+        let mut groups = vec![vec![(State::Sound, true)], vec![(State::Sound, false)]];
+        for replica in either.into_iter().flatten().chain(others) {
+            let extend =
+                |group: Vec<_>| (0..=7 - group.len()).map(move |n| [&group[..], &vec![replica; n]].concat());
+            groups = groups.into_iter().flat_map(extend).collect();
+        }
+        groups
+    }
+
+    #[test]
+    fn no_removal_lowers_the_failures_survived_below_what_the_ring_asks_for() {
+        for replicas in small_groups() {
+            let select = |test: &dyn Fn(State, bool) -> bool| -> Vec<u8> {
+                (1..).zip(&replicas).filter(|(_, it)| test(it.0, it.1)).map(|(n, _)| n).collect()
+            };
+            let all = |states: &[State]| select(&|state, _| states.contains(&state));
+            let targets = select(&|_, is_target| is_target);
+            let learners: Vec<_> = all(&[State::Ready]).into_iter().map(|n| (n, true)).collect();
+            let view = GroupView {
+                away: nodes(&all(&[State::Away])),
+                lost: nodes(&all(&[State::Lost])),
+                leaving: nodes(&all(&[State::Leaving])),
+                ..group(&select(&|state, _| state != State::Ready), &learners)
+            };
+            let (promote, remove) = match step(&view, &targets, &all(&[State::Away, State::Gone])) {
+                Some(PlacementStep::Replace { promote, remove }) => (promote, remove),
+                _ => (vec![], vec![]),
+            };
+            let before = [&view.voters[..], &promote].concat();
+            let after: Vec<_> = before.iter().copied().filter(|node| !remove.contains(node)).collect();
+
+            let working = nodes(&all(&[State::Sound, State::Leaving, State::Ready]));
+            // `None`: there is no quorum.
+            let survives = |voters: &[NodeId]| {
+                voters.iter().filter(|node| working.contains(node)).count().checked_sub(voters.len() / 2 + 1)
+            };
+            let asked = Some(targets.len().saturating_sub(1) / 2);
+            if !view.leaving.iter().any(|node| remove.contains(node)) {
+                assert!(survives(&after) >= survives(&before).min(asked), "{replicas:?}");
+            }
+
+            // The rule holds up no group whose targets all work.
+            let targets = nodes(&targets);
+            if view.lost.is_empty() && targets.iter().all(|node| working.contains(node)) {
+                let extra: Vec<_> = after[1..].iter().filter(|node| !targets.contains(node)).collect();
+                assert!(
+                    extra.len() <= 1 && extra.iter().all(|node| view.away.contains(node)),
+                    "{replicas:?}"
+                );
+                assert!(targets.iter().all(|node| after.contains(node)), "{replicas:?}");
+            }
         }
     }
 

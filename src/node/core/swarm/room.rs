@@ -31,11 +31,7 @@ impl JoinedSwarm {
     /// Replaces each target that has no room by another member, if there is one. Those come last: none is the owner.
     pub(super) fn with_room(&self, mut targets: Vec<NodeId>, group: &GroupStatus) -> Vec<NodeId> {
         let refused: Vec<NodeId> = without_room(group).collect();
-        let is_leaving = |node: &NodeId| {
-            self.policy.has_removed(*node)
-                || self.membership.member(*node).is_some_and(|member| member.draining)
-        };
-        let has_leaver = group.voters.iter().any(is_leaving);
+        let has_leaver = group.voters.iter().any(|node| self.is_member_leaving(*node));
         for node in refused.iter().filter(|node| targets.contains(node)).collect::<Vec<_>>() {
             targets.retain(|target| target != node);
             let may_stand_in = |other: NodeId| {
