@@ -167,25 +167,25 @@ impl Group {
         let (key, _, want) = asked;
         match &mut self.lead {
             None => cx.refuse(request, Refusal::NotLeader { leader: None }),
-            Some(lead) if want.is_some() && lead.blocked_clients.by_request.len() >= MAX_WAITING => {
+            Some(lead) if want.is_some() && lead.waits.blocked.by_request.len() >= MAX_WAITING => {
                 cx.refuse(request, Refusal::Overloaded);
             }
             Some(lead) => {
-                cx.wake(lead.blocked_clients.ask(request, asked, self.machine.outline(key), cx.now));
+                cx.wake(lead.waits.blocked.ask(request, asked, self.machine.outline(key), cx.now));
             }
         }
     }
 
     /// Wakes the blocked clients of a key, as far as it has elements for them.
     pub(super) fn wake_blocked(&mut self, key: &Key, cx: &mut GroupContext) {
-        if let Some(lead) = self.lead.as_mut().filter(|lead| lead.blocked_clients.queues.contains_key(key)) {
-            cx.wake(lead.blocked_clients.wake(key, self.machine.outline(key), cx.now));
+        if let Some(lead) = self.lead.as_mut().filter(|lead| lead.waits.blocked.queues.contains_key(key)) {
+            cx.wake(lead.waits.blocked.wake(key, self.machine.outline(key), cx.now));
         }
     }
 
     /// Offers other clients the elements whose promises have expired.
     pub(super) fn end_promises(&mut self, cx: &mut GroupContext) {
-        for key in self.lead.as_ref().map(|lead| lead.blocked_clients.overdue(cx.now)).unwrap_or_default() {
+        for key in self.lead.as_ref().map(|lead| lead.waits.blocked.overdue(cx.now)).unwrap_or_default() {
             self.wake_blocked(&key, cx);
         }
     }

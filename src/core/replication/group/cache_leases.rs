@@ -20,26 +20,12 @@ const MAX_WAITING: usize = 4096;
 /// sooner.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// The writes that wait for caches, and the time until which the leader grants no keys.
-#[derive(Debug, Default)]
-pub(super) struct CacheWaits {
-    /// The writes that wait for recalls, each with its size.
-    writes: Vec<(ClientWrite, usize)>,
-    paused_until: Timestamp,
-}
-
-impl CacheWaits {
-    pub(super) fn has_writes(&self) -> bool {
-        !self.writes.is_empty()
-    }
-}
-
 impl Group {
     /// Adds a grant to an answer, if the query asks for one and no change of its key is under way.
     pub(super) fn with_grant(&self, query: &Query, answer: Answer, cx: &mut GroupContext) -> Answer {
         let (Query::GetCached { key, holder, read }, Some(lead)) = (query, &self.lead) else { return answer };
         let mut key = KeyFingerprint::of(key);
-        let may_change = lead.caches.has_writes() || self.proposals.may_change(key);
+        let may_change = !lead.waits.writes.is_empty() || self.proposals.may_change(key);
         let grants = self.may_promise(cx.now)
             && (!may_change || planted(Mutation::GrantBesideWrite))
             && cx.caches.has_room(cx.memory.usage().limit);
@@ -60,7 +46,7 @@ impl Group {
             && self.quorum_linked
             && !self.is_changing()
             && self.machine.sealed().is_none()
-            && self.lead.as_ref().is_some_and(|lead| lead.caches.paused_until <= now)
+            && self.lead.as_ref().is_some_and(|lead| lead.grants_paused_until <= now)
     }
 
     /// The time until which a cache lease may run. This replica supports no other leader until then.
@@ -79,23 +65,16 @@ impl Group {
         }
         let is_drained = cx.caches.recall_all(self.partition, cx.now) <= cx.now;
         if let Some(lead) = self.lead.as_mut().filter(|_| !is_drained) {
-            lead.caches.paused_until = cx.now + PAUSE;
+            lead.grants_paused_until = cx.now + PAUSE;
         }
         is_drained
-    }
-
-    /// This replica can no longer answer for its keys.
-    pub(super) fn close_caches(&mut self, refusal: Refusal, cx: &mut GroupContext) {
-        let Some(lead) = &mut self.lead else { return };
-        cx.caches.recall_all(self.partition, cx.now);
-        lead.caches.writes.drain(..).for_each(|(write, _)| cx.refuse(write.request, refusal));
     }
 
     /// Returns a write if no cache answers for its keys. Otherwise keeps it for [`Group::propose_recalled`].
     pub(super) fn pass_caches(&mut self, write: ClientWrite, cx: &mut GroupContext) -> Option<ClientWrite> {
         let waits = !cx.caches.is_empty() && !self.recall(&write.operation, cx);
         let Some(lead) = self.lead.as_mut().filter(|_| waits) else { return Some(write) };
-        let (writes, bytes) = (&mut lead.caches.writes, write.bytes());
+        let (writes, bytes) = (&mut lead.waits.writes, write.bytes());
         let held: usize = writes.iter().map(|(_, bytes)| bytes).sum();
         if writes.len() < MAX_WAITING && held + bytes <= MAX_UNCOMMITTED_BYTES {
             writes.push((write, bytes));
@@ -126,10 +105,10 @@ impl Group {
 
     /// Proposes the writes whose recalls are done.
     pub(super) fn propose_recalled(&mut self, cx: &mut GroupContext) {
-        let Some(lead) = self.lead.as_mut().filter(|lead| lead.caches.has_writes()) else { return };
-        for (write, bytes) in std::mem::take(&mut lead.caches.writes) {
+        let Some(lead) = self.lead.as_mut().filter(|lead| !lead.waits.writes.is_empty()) else { return };
+        for (write, bytes) in std::mem::take(&mut lead.waits.writes) {
             match (self.recall(&write.operation, cx), &mut self.lead) {
-                (false, Some(lead)) => lead.caches.writes.push((write, bytes)),
+                (false, Some(lead)) => lead.waits.writes.push((write, bytes)),
                 _ => self.propose_now(write, cx),
             }
         }

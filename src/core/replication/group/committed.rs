@@ -127,7 +127,7 @@ impl Group {
     /// advance.
     pub(super) fn end_preparation(&mut self, index: u64, cx: &mut GroupContext) {
         if let (Some(keys), Some(lead)) = (mem::take(&mut self.committed.first).expired, &mut self.lead) {
-            lead.watchers.notify(None, &self.machine, cx);
+            lead.waits.watchers.notify(None, &self.machine, cx);
             if keys > 0 {
                 self.forget_changes(index, cx);
             }

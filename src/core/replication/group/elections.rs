@@ -89,7 +89,7 @@ impl Group {
                 self.cancel_transfer();
             }
             if !self.quorum_linked {
-                self.refuse_reads(Refusal::NoQuorum, cx);
+                self.refuse_waiting(Refusal::NoQuorum, cx);
             }
         } else if self.raw.raft.leader_id == id.0 {
             self.plan_campaign(cx);

@@ -6,11 +6,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::blocked_clients::BlockedClients;
-use super::cache_leases::CacheWaits;
 use super::clock::LeaderClock;
 use super::dates::EpochTracker;
 use super::disk_full::FollowerDisk;
-use super::leases::LeaseTable;
+use super::leases::{ClientWrite, LeaseTable};
 use super::log_readers::LogReaders;
 use super::reads::{PendingRead, ReadRound};
 use super::recent::{ChangeWait, RecentChanges};
@@ -41,21 +40,13 @@ pub(super) struct LeaderState {
     /// override vote guards. So this leader serves no more lease reads.
     pub(super) transferred: bool,
     pub(super) transfer_until: Option<Timestamp>,
-    pub(super) round: Option<ReadRound>,
-    /// Reads that wait for the next round.
-    pub(super) waiting: VecDeque<PendingRead>,
-    pub(super) watchers: KeyWatchers,
-    /// Waits for a change of any key with a prefix, or of any key.
-    pub(super) change_waits: Vec<ChangeWait>,
-    /// Reads that wait for a transaction, each with the time until which it does.
-    pub(super) locked_reads: VecDeque<(Timestamp, PendingRead)>,
+    pub(super) waits: WaitingRequests,
     /// Keys that refused a plain write because of a transaction, each with the time until which it has priority.
     pub(super) priority_keys: BTreeMap<Vec<u8>, Timestamp>,
-    pub(super) leases: LeaseTable,
-    pub(super) caches: CacheWaits,
+    /// Until then, the leader grants no key to a cache.
+    pub(super) grants_paused_until: Timestamp,
     /// The index of the last applied entry that changed the partition's contents; 0: none did under this leader.
     pub(super) changed: u64,
-    pub(super) blocked_clients: BlockedClients,
     /// `None`: no client watches a prefix or listens to events.
     pub(super) recent: Option<RecentChanges>,
     pub(super) log_readers: LogReaders,
@@ -96,22 +87,64 @@ impl LeaderState {
         Self { term, since: now, clock: LeaderClock::new(time, now), next_offers_at: now, ..Self::default() }
     }
 
+    /// Number of entries that [`LeaderState::check_invariants`] reads.
+    pub(super) fn table_entries(&self) -> usize {
+        let recent = self.recent.as_ref().map_or(0, RecentChanges::len);
+        self.waits.watchers.len() + self.waits.leases.len() + self.waits.blocked.len() + recent
+    }
+
+    pub(super) fn check_invariants(&self) -> Checked {
+        self.waits.watchers.check_invariants()?;
+        self.waits.leases.check_invariants()?;
+        self.waits.blocked.check_invariants()?;
+        self.recent.iter().try_for_each(RecentChanges::check_invariants)
+    }
+}
+
+/// The requests that wait in a leader's memory. `cancel` and `close` name every field, so a new one can't be left out.
+#[derive(Debug, Default)]
+pub(super) struct WaitingRequests {
+    /// Writes that wait for recalls from caches, each with its size.
+    pub(super) writes: Vec<(ClientWrite, usize)>,
+    pub(super) round: Option<ReadRound>,
+    /// Reads that wait for the next round.
+    pub(super) reads: VecDeque<PendingRead>,
+    /// Reads that wait for a transaction, each with the time until which it does.
+    pub(super) locked_reads: VecDeque<(Timestamp, PendingRead)>,
+    pub(super) watchers: KeyWatchers,
+    /// Waits for a change of any key with a prefix, or of any key.
+    pub(super) change_waits: Vec<ChangeWait>,
+    pub(super) leases: LeaseTable,
+    pub(super) blocked: BlockedClients,
+}
+
+impl WaitingRequests {
     /// Number of waits for a change.
     pub(super) fn watcher_count(&self) -> usize {
         self.watchers.len() + self.change_waits.len()
     }
 
-    /// Number of entries that [`LeaderState::check_invariants`] reads.
-    pub(super) fn table_entries(&self) -> usize {
-        let recent = self.recent.as_ref().map_or(0, RecentChanges::len);
-        self.watchers.len() + self.leases.len() + self.blocked_clients.len() + recent
+    /// Forgets a wait. A write can't be cancelled.
+    pub(super) fn cancel(&mut self, request: u64) {
+        let Self { writes: _, round, reads, locked_reads, watchers, change_waits, leases, blocked } = self;
+        for reads in round.iter_mut().map(|round| &mut round.reads).chain([reads]) {
+            reads.retain(|read| read.request != request);
+        }
+        locked_reads.retain(|(_, read)| read.request != request);
+        watchers.cancel(request);
+        change_waits.retain(|wait| wait.request != request);
+        leases.cancel(request);
+        blocked.cancel(request);
     }
 
-    pub(super) fn check_invariants(&self) -> Checked {
-        self.watchers.check_invariants()?;
-        self.leases.check_invariants()?;
-        self.blocked_clients.check_invariants()?;
-        self.recent.iter().try_for_each(RecentChanges::check_invariants)
+    /// Forgets all requests. Returns their ids.
+    pub(super) fn close(&mut self) -> impl Iterator<Item = u64> {
+        let Self { writes, round, reads, locked_reads, watchers, change_waits, leases, blocked } = self;
+        let reads = round.take().into_iter().flat_map(|round| round.reads).chain(reads.drain(..));
+        let reads = reads.chain(locked_reads.drain(..).map(|(_, read)| read)).map(|read| read.request);
+        let watchers = watchers.close().chain(change_waits.drain(..).map(|wait| wait.request));
+        let writes = writes.drain(..).map(|(write, _)| write.request);
+        writes.chain(reads).chain(watchers).chain(leases.close()).chain(blocked.close())
     }
 }
 

@@ -259,7 +259,7 @@ impl Group {
 
     /// Closes the replica: answers everything that is still open.
     pub(super) fn close(&mut self, cx: &mut GroupContext) {
-        self.refuse_reads(Refusal::NoReplica, cx);
+        self.refuse_waiting(Refusal::NoReplica, cx);
         self.proposals.close(cx);
         self.snapshots.close(cx);
         self.discard_saving(cx);

@@ -316,7 +316,7 @@ impl Group {
         // A leader steps down within its term only if it lost its quorum.
         let refusal =
             if stepped_down { Refusal::NoQuorum } else { Refusal::NotLeader { leader: self.leader(cx) } };
-        self.refuse_reads(refusal, cx);
+        self.refuse_waiting(refusal, cx);
         self.reported_time = self.latest_time();
         self.lead = None;
         self.stop_pacing();
@@ -380,11 +380,11 @@ impl Group {
         let beat = u64::try_from(cx.config.heartbeat.as_millis()).unwrap_or(u64::MAX);
         let soon = lead.clock.stamp.0.saturating_add(beat);
         waits
-            || !lead.locked_reads.is_empty()
-            || !lead.leases.is_empty()
-            || lead.blocked_clients.has_promises()
+            || !lead.waits.locked_reads.is_empty()
+            || !lead.waits.leases.is_empty()
+            || lead.waits.blocked.has_promises()
             || lead.commit_sent_to_all < self.raw.raft.raft_log.committed
-            || lead.round.is_some()
+            || lead.waits.round.is_some()
             || lead.transfer_until.is_some()
             || self.may_offer_leadership(cx)
             || !lead.retired.is_empty()

@@ -432,8 +432,8 @@ impl Group {
             command.time = command.time.max(PartitionTime(cx.now.as_millis()));
         }
         self.report_time_off(index, command.time);
-        let watched = self.lead.as_ref().is_some_and(|lead| lead.watcher_count() > 0);
-        let has_blocked = self.lead.as_ref().is_some_and(|lead| !lead.blocked_clients.is_empty());
+        let watched = self.lead.as_ref().is_some_and(|lead| lead.waits.watcher_count() > 0);
+        let has_blocked = self.lead.as_ref().is_some_and(|lead| !lead.waits.blocked.is_empty());
         let keys =
             if watched || has_blocked { self.machine.changed_by(&command.operation) } else { Vec::new() };
         let expires = watched && self.machine.next_due().is_some_and(|due| due <= command.time);
@@ -466,14 +466,14 @@ impl Group {
         {
             lead.priority_keys.insert(key.to_vec(), cx.now + WRITE_PRIORITY);
         }
-        match &mut self.lead {
-            Some(lead) if watched && (expires || clears) => lead.watchers.notify(None, &self.machine, cx),
-            Some(lead) => {
+        if let Some(lead) = &mut self.lead {
+            if watched && (expires || clears) {
+                lead.waits.watchers.notify(None, &self.machine, cx);
+            } else {
                 for (key, _) in &keys {
-                    lead.watchers.notify(Some(&key.name), &self.machine, cx);
+                    lead.waits.watchers.notify(Some(&key.name), &self.machine, cx);
                 }
             }
-            None => {}
         }
         for (key, _) in &keys {
             self.wake_blocked(key, cx);

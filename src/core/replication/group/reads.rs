@@ -125,15 +125,7 @@ impl Group {
     /// Cancels a wait.
     pub(in crate::replication) fn cancel(&mut self, request: u64) {
         let Some(lead) = &mut self.lead else { return };
-        lead.waiting.retain(|read| read.request != request);
-        lead.locked_reads.retain(|(_, read)| read.request != request);
-        lead.leases.cancel(request);
-        lead.blocked_clients.cancel(request);
-        lead.watchers.cancel(request);
-        lead.change_waits.retain(|wait| wait.request != request);
-        if let Some(round) = &mut lead.round {
-            round.reads.retain(|read| read.request != request);
-        }
+        lead.waits.cancel(request);
     }
 
     fn ask(&mut self, read: PendingRead, cx: &mut GroupContext) {
@@ -150,18 +142,18 @@ impl Group {
         let Some(lead) = &mut self.lead else {
             return cx.refuse(read.request, Refusal::NotLeader { leader: None });
         };
-        let queued = lead.waiting.len() + lead.round.as_ref().map_or(0, |round| round.reads.len());
+        let queued = lead.waits.reads.len() + lead.waits.round.as_ref().map_or(0, |round| round.reads.len());
         if queued >= MAX_READS {
             return cx.refuse(read.request, Refusal::Overloaded);
         }
-        lead.waiting.push_back(read);
+        lead.waits.reads.push_back(read);
         self.begin_round(cx);
     }
 
     /// Whether it is time to renew the leader lease.
     fn leader_lease_is_due(&self, cx: &GroupContext) -> bool {
         self.lead.as_ref().is_some_and(|lead| {
-            lead.round.is_none()
+            lead.waits.round.is_none()
                 && cx.now + cx.config.lease.mul_f64(LEADER_LEASE_SHARE / 3.0) >= lead.lease_until
         })
     }
@@ -169,7 +161,8 @@ impl Group {
     /// Renews the leader lease while most of it is left, as cache leases end with it. Returns whether a pass is due.
     pub(in crate::replication) fn renew_leader_lease_early(&mut self, cx: &mut GroupContext) -> bool {
         let needed = cx.now + cx.config.lease.mul_f64(LEADER_LEASE_SHARE * 5.0 / 6.0);
-        let is_due = self.lead.as_ref().is_some_and(|lead| lead.round.is_none() && lead.lease_until < needed);
+        let is_due =
+            self.lead.as_ref().is_some_and(|lead| lead.waits.round.is_none() && lead.lease_until < needed);
         if is_due {
             self.follow_role(cx);
             self.begin_round(cx);
@@ -196,14 +189,11 @@ impl Group {
         if !self.is_leader() || !self.raw.raft.commit_to_current_term() {
             return;
         }
-        let Some(lead) = &mut self.lead else { return };
-        if lead.round.is_some() {
-            return;
-        }
+        let Some(lead) = self.lead.as_mut().filter(|lead| lead.waits.round.is_none()) else { return };
         let context = cx.next_id();
-        lead.round = Some(ReadRound {
+        lead.waits.round = Some(ReadRound {
             attempts: VecDeque::from([(context, cx.now)]),
-            reads: std::mem::take(&mut lead.waiting),
+            reads: std::mem::take(&mut lead.waits.reads),
             confirmed: None,
         });
         self.raw.read_index(context.to_be_bytes().to_vec());
@@ -211,7 +201,7 @@ impl Group {
 
     /// Repeats the round if its messages may be lost.
     pub(super) fn retry_round(&mut self, cx: &mut GroupContext) {
-        let Some(round) = self.lead.as_mut().and_then(|lead| lead.round.as_mut()) else { return };
+        let Some(round) = self.lead.as_mut().and_then(|lead| lead.waits.round.as_mut()) else { return };
         let last = round.attempts.back().map_or(Timestamp::ZERO, |(_, asked)| *asked);
         if round.confirmed.is_some() || cx.now.since(last) < ROUND_RETRY {
             return;
@@ -228,7 +218,7 @@ impl Group {
         let lease = cx.config.lease.mul_f64(LEADER_LEASE_SHARE);
         let Ok(context) = context.try_into().map(u64::from_be_bytes) else { return };
         let Some(lead) = &mut self.lead else { return };
-        let Some(round) = &mut lead.round else { return };
+        let Some(round) = &mut lead.waits.round else { return };
         let Some((_, asked)) = round.attempts.iter().find(|(attempt, _)| *attempt == context) else { return };
         lead.lease_until = lead.lease_until.max(*asked + lease);
         round.confirmed = Some(round.confirmed.map_or(index, |earlier| earlier.max(index)));
@@ -241,20 +231,19 @@ impl Group {
         let (applied, waits) = (self.applied(), self.awaits_time_off(cx.now));
         let has_lease = self.holds_leader_lease(cx.now);
         let Some(lead) = self.lead.as_mut().filter(|_| !waits) else { return false };
-        let confirmed = lead.round.as_ref().and_then(|round| round.confirmed);
+        let confirmed = lead.waits.round.as_ref().and_then(|round| round.confirmed);
         if confirmed.is_some_and(|index| index <= applied || has_lease) {
-            let reads = lead.round.take().map(|round| round.reads).unwrap_or_default();
-            for read in reads {
+            for read in lead.waits.round.take().map(|round| round.reads).unwrap_or_default() {
                 self.serve(read, cx);
             }
         }
-        if has_lease {
-            let waiting = self.lead.as_mut().map(|lead| std::mem::take(&mut lead.waiting));
-            for read in waiting.unwrap_or_default() {
+        if has_lease && let Some(lead) = &mut self.lead {
+            for read in std::mem::take(&mut lead.waits.reads) {
                 self.serve(read, cx);
             }
         }
-        let idle = self.lead.as_ref().is_some_and(|lead| lead.round.is_none() && !lead.waiting.is_empty());
+        let idle =
+            self.lead.as_ref().is_some_and(|lead| lead.waits.round.is_none() && !lead.waits.reads.is_empty());
         if idle && self.raw.raft.commit_to_current_term() {
             self.begin_round(cx);
             return true;
@@ -345,7 +334,9 @@ impl Group {
                     return cx.answer(request, answer);
                 }
                 match &mut self.lead {
-                    Some(lead) if lead.watcher_count() < MAX_WATCHERS => lead.watchers.add(request, watch),
+                    Some(lead) if lead.waits.watcher_count() < MAX_WATCHERS => {
+                        lead.waits.watchers.add(request, watch);
+                    }
                     Some(_) => cx.refuse(request, Refusal::Overloaded),
                     None => cx.refuse(request, Refusal::NotLeader { leader: None }),
                 }
@@ -382,8 +373,8 @@ impl Group {
     /// Lets a read wait for a transaction.
     fn wait_for_transaction(&mut self, read: PendingRead, cx: &mut GroupContext) {
         match &mut self.lead {
-            Some(lead) if lead.locked_reads.len() < MAX_LOCKED_READS => {
-                lead.locked_reads.push_back((cx.now + LOCKED_READ_TIMEOUT, read));
+            Some(lead) if lead.waits.locked_reads.len() < MAX_LOCKED_READS => {
+                lead.waits.locked_reads.push_back((cx.now + LOCKED_READ_TIMEOUT, read));
             }
             Some(_) => cx.refuse(read.request, Refusal::Overloaded),
             None => cx.refuse(read.request, Refusal::NotLeader { leader: None }),
@@ -392,14 +383,14 @@ impl Group {
 
     /// A transaction has released its keys: answers the reads that waited for them.
     pub(super) fn serve_locked_reads(&mut self, cx: &mut GroupContext) {
-        let locked_reads = self.lead.as_mut().map(|lead| std::mem::take(&mut lead.locked_reads));
+        let locked_reads = self.lead.as_mut().map(|lead| std::mem::take(&mut lead.waits.locked_reads));
         for (until, read) in locked_reads.unwrap_or_default() {
-            let before = self.lead.as_ref().map_or(0, |lead| lead.locked_reads.len());
+            let before = self.lead.as_ref().map_or(0, |lead| lead.waits.locked_reads.len());
             self.serve(read, cx);
             // The read now waits for another transaction, and keeps its deadline.
             if let Some(lead) = &mut self.lead
-                && lead.locked_reads.len() > before
-                && let Some((newest, _)) = lead.locked_reads.back_mut()
+                && lead.waits.locked_reads.len() > before
+                && let Some((newest, _)) = lead.waits.locked_reads.back_mut()
             {
                 *newest = until;
             }
@@ -409,23 +400,17 @@ impl Group {
     /// Refuses the reads that have waited for too long.
     pub(super) fn refuse_locked_reads(&mut self, cx: &mut GroupContext) {
         let Some(lead) = &mut self.lead else { return };
-        while lead.locked_reads.front().is_some_and(|(until, _)| *until <= cx.now)
-            && let Some((_, read)) = lead.locked_reads.pop_front()
+        while lead.waits.locked_reads.front().is_some_and(|(until, _)| *until <= cx.now)
+            && let Some((_, read)) = lead.waits.locked_reads.pop_front()
         {
             cx.refuse(read.request, Refusal::Locked);
         }
     }
 
-    pub(super) fn refuse_reads(&mut self, refusal: Refusal, cx: &mut GroupContext) {
-        self.close_caches(refusal, cx);
+    /// Refuses all waiting requests and ends the leases of caches: this replica can no longer answer for its keys.
+    pub(super) fn refuse_waiting(&mut self, refusal: Refusal, cx: &mut GroupContext) {
         let Some(lead) = &mut self.lead else { return };
-        let round = lead.round.take().map(|round| round.reads).unwrap_or_default();
-        let waiting = std::mem::take(&mut lead.waiting);
-        let locked_reads = std::mem::take(&mut lead.locked_reads).into_iter().map(|(_, read)| read);
-        let reads = round.into_iter().chain(waiting).chain(locked_reads).map(|read| read.request);
-        let watchers = lead.watchers.close().chain(lead.change_waits.drain(..).map(|wait| wait.request));
-        for request in reads.chain(watchers).chain(lead.leases.close()).chain(lead.blocked_clients.close()) {
-            cx.refuse(request, refusal);
-        }
+        cx.caches.recall_all(self.partition, cx.now);
+        lead.waits.close().for_each(|request| cx.refuse(request, refusal));
     }
 }

@@ -230,10 +230,10 @@ impl Group {
         if let Some(answer) = answer {
             return cx.answer(request, answer);
         }
-        if lead.watcher_count() >= super::reads::MAX_WATCHERS {
+        if lead.waits.watcher_count() >= super::reads::MAX_WATCHERS {
             return cx.refuse(request, Refusal::Overloaded);
         }
-        lead.change_waits.push(ChangeWait { request, wanted, after: known.unwrap_or(applied) });
+        lead.waits.change_waits.push(ChangeWait { request, wanted, after: known.unwrap_or(applied) });
     }
 
     /// Applies a command, and records the keys that it changes.
@@ -267,12 +267,12 @@ impl Group {
     fn note_changes(&mut self, index: u64, keys: Vec<(Key, KeyEvent)>, cx: &mut GroupContext) {
         let Some(lead) = &mut self.lead else { return };
         let Some(recent) = &mut lead.recent else { return };
-        if lead.change_waits.is_empty() && cx.now.since(recent.asked) > IDLE {
+        if lead.waits.change_waits.is_empty() && cx.now.since(recent.asked) > IDLE {
             lead.recent = None;
             return;
         }
         let is_due = |wait: &mut ChangeWait| keys.iter().any(|(key, _)| wait.wanted.concerns(key));
-        let due: Vec<ChangeWait> = lead.change_waits.extract_if(.., is_due).collect();
+        let due: Vec<ChangeWait> = lead.waits.change_waits.extract_if(.., is_due).collect();
         // So many keys would only push each other out.
         if keys.iter().filter(|(key, _)| key.is_plain()).count() > MAX_KEYS {
             recent.from = index;
@@ -296,7 +296,7 @@ impl Group {
     pub(super) fn forget_changes(&mut self, index: u64, cx: &mut GroupContext) {
         let Some(lead) = &mut self.lead else { return };
         lead.recent = None;
-        for ChangeWait { request, wanted, .. } in lead.change_waits.drain(..) {
+        for ChangeWait { request, wanted, .. } in lead.waits.change_waits.drain(..) {
             // No record begins at this position, so the next request is told to begin again, too.
             let answer = wanted.begin(Position { term: 0, index });
             cx.answer(request, answer);

@@ -91,7 +91,7 @@ impl Group {
 
     /// The split is applied. Requests that wait were meant for the whole partition: their clients ask again.
     pub(super) fn has_split(&mut self, cx: &mut GroupContext) {
-        self.refuse_reads(Refusal::NotLeader { leader: None }, cx);
+        self.refuse_waiting(Refusal::NotLeader { leader: None }, cx);
         if let Some(lead) = &mut self.lead {
             (lead.recent, lead.splitting.drains_since) = (None, None);
             lead.log_readers.clear();

@@ -29,16 +29,17 @@ impl Group {
             return cx.refuse(request, Refusal::NotLeader { leader: None });
         };
         let unix_us = cx.wall_clocks.get(&cx.me).map_or(0, |own| own.shows(cx.now)).saturating_mul(1000);
+        let leases = &mut lead.waits.leases;
         let replaced = match watch {
-            Watch::Lease(asked) => lead.leases.ask(request, asked, unix_us),
-            Watch::Turn { key, turn, is_over: false } => lead.leases.ask_turn(request, key, *turn, unix_us),
+            Watch::Lease(asked) => leases.ask(request, asked, unix_us),
+            Watch::Turn { key, turn, is_over: false } => leases.ask_turn(request, key, *turn, unix_us),
             Watch::Turn { key, turn, is_over: true } => {
-                lead.leases.end_turn(key, *turn);
+                leases.end_turn(key, *turn);
                 return cx.wake([request]);
             }
             Watch::EndLease { holder } => {
                 cx.answer(request, Answer::Lease { rank: 0, mark });
-                Ok(lead.leases.end(*holder))
+                Ok(leases.end(*holder))
             }
             _ => unreachable!("the caller passes only watches about leases"),
         };
@@ -64,26 +65,26 @@ impl Group {
         cx: &mut GroupContext,
     ) {
         let write = ClientWrite { request, origin, holder, operation };
-        let Some(lead) = self.lead.as_mut().filter(|lead| !lead.leases.is_empty()) else {
+        let Some(lead) = self.lead.as_mut().filter(|lead| !lead.waits.leases.is_empty()) else {
             return self.propose_now(write, cx);
         };
         // A write that has met the lock of a transaction goes first.
         let is_urgent = write.operation.written_key().is_some_and(|key| lead.priority_keys.contains_key(key));
-        if let Some(write) = lead.leases.hold(write, is_urgent, cx.now) {
+        if let Some(write) = lead.waits.leases.hold(write, is_urgent, cx.now) {
             self.propose_now(write, cx);
         }
     }
 
     /// Proposes the writes that need wait no longer, and grants the key leases that are next.
     pub(super) fn serve_leases(&mut self, cx: &mut GroupContext) {
-        let Some(lead) = self.lead.as_mut().filter(|lead| !lead.leases.is_empty()) else { return };
-        for write in lead.leases.freed_writes(cx.now) {
+        let Some(lead) = self.lead.as_mut().filter(|lead| !lead.waits.leases.is_empty()) else { return };
+        for write in lead.waits.leases.freed_writes(cx.now) {
             self.propose_now(write, cx);
         }
         let (mark, proposed) = (self.mark(), self.last_index() + self.proposals.queued() as u64);
         // A write that waits for a cache would land under the new key lease.
-        let Some(lead) = self.lead.as_mut().filter(|lead| !lead.caches.has_writes()) else { return };
-        for (request, answer) in lead.leases.grants(&self.machine, mark, proposed, cx.now) {
+        let Some(lead) = self.lead.as_mut().filter(|lead| lead.waits.writes.is_empty()) else { return };
+        for (request, answer) in lead.waits.leases.grants(&self.machine, mark, proposed, cx.now) {
             cx.answer(request, answer);
         }
     }
@@ -92,7 +93,7 @@ impl Group {
     /// which a plain write has priority. Without that priority, successive transactions could starve the write.
     pub(super) fn must_give_way(&mut self, operation: &Operation, holder: u32, cx: &GroupContext) -> bool {
         let Some(lead) = &mut self.lead else { return false };
-        if !lead.leases.admit(operation, holder) {
+        if !lead.waits.leases.admit(operation, holder) {
             return true;
         }
         if lead.priority_keys.is_empty() {
