@@ -229,13 +229,13 @@ fn assert_is_kept_out(mut lab: Lab, old: PathBuf, level: u64, refusal: &str) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "long"]
 fn from_level_1_an_upgrade_survives_killed_leaders_snapshots_in_both_directions_and_a_crash_in_the_finish() {
     upgrade_with_faults("e20d971", 1);
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "long"]
 fn from_level_2_an_upgrade_survives_killed_leaders_snapshots_in_both_directions_and_a_crash_in_the_finish() {
     upgrade_with_faults("abab7b5", 2);
 }
