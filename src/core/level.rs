@@ -28,8 +28,10 @@ impl Level {
     pub const TWO: Self = Self(2);
     /// What came with version 0.1.2.
     pub const THREE: Self = Self(3);
+    /// What came with version 0.1.3.
+    pub const FOUR: Self = Self(4);
     /// The level of this program.
-    pub const LATEST: Self = Self::THREE;
+    pub const LATEST: Self = Self::FOUR;
 
     /// The level as a number.
     pub const fn get(self) -> u8 {
