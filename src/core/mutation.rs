@@ -48,6 +48,8 @@ pub enum Mutation {
     HalfPartCommitted,
     /// A late abort releases the remaining pieces of a committed part.
     DecidedTwice,
+    /// A read sees a committed part between two of its pieces.
+    ReadsBetweenPieces,
     /// A backup or a recovery leaves out the remaining pieces of a committed part.
     PiecesLeftOver,
     /// A snapshot has the remaining pieces of a part, but not that it is committed.

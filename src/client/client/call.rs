@@ -168,6 +168,8 @@ pub(super) struct Call<'a> {
     no_quorum_since: Option<Timestamp>,
     /// Since when no node could name a leader within reach.
     no_leader_since: Option<Timestamp>,
+    /// When the call began, or last found its key held.
+    held_at: Timestamp,
     /// The last definite failure, reported at the deadline.
     last: Error,
     in_flight: Option<InFlight>,
@@ -184,11 +186,12 @@ pub(super) struct Call<'a> {
 impl<'a> Call<'a> {
     pub(super) fn new<R>(client: &'a Client<R>, action: Action) -> Self {
         let Client { shared: client, options, .. } = client;
+        let now = client.now();
         Self {
             client,
             options,
             action,
-            deadline: client.now() + options.deadline,
+            deadline: now + options.deadline,
             whole: None,
             swarm: None,
             asked: Asked::default(),
@@ -197,6 +200,7 @@ impl<'a> Call<'a> {
             refresh_view: false,
             no_quorum_since: None,
             no_leader_since: None,
+            held_at: now,
             last: Error::Unreachable,
             in_flight: None,
             maybe_applied: false,
@@ -579,11 +583,7 @@ impl<'a> Call<'a> {
                 self.reset_no_quorum();
                 NextStep::Pause
             }
-            Reply::Locked => {
-                self.last = Error::Locked;
-                self.reset_no_quorum();
-                NextStep::Pause
-            }
+            Reply::Locked => self.held(),
             // An earlier attempt may have committed it.
             Reply::Transaction(Transacted::Forgotten) if self.maybe_applied => NextStep::Fail(Error::Unknown),
             // We settle a number only after its last attempt, so this should not happen; the write may have been
@@ -644,10 +644,8 @@ impl<'a> Call<'a> {
             // This attempt was not applied, and there was no other.
             Refusal::OthersTurn if !self.maybe_applied => NextStep::Fail(Error::Locked),
             Refusal::Locked | Refusal::OthersTurn => {
-                self.last = Error::Locked;
-                self.reset_no_quorum();
                 self.asked = Asked::default();
-                NextStep::Pause
+                self.held()
             }
             Refusal::UnknownToken => {
                 self.last = Error::UnknownToken;
@@ -685,6 +683,17 @@ impl<'a> Call<'a> {
                 NextStep::Fail(Error::Refused(reason))
             }
         }
+    }
+
+    /// Another client holds the key. A write gives up if one more round would end after the deadline: that would turn
+    /// this definite refusal into an unknown outcome.
+    fn held(&mut self) -> NextStep {
+        let now = self.client.now();
+        let round = now.since(std::mem::replace(&mut self.held_at, now)).min(ATTEMPT_TIMEOUT) + self.pause;
+        self.last = Error::Locked;
+        self.reset_no_quorum();
+        let is_too_late = self.action.is_write() && !self.maybe_applied && self.remaining() < round;
+        if is_too_late { NextStep::Fail(Error::Locked) } else { NextStep::Pause }
     }
 
     /// An attempt was sent, and its outcome is not known.

@@ -31,6 +31,8 @@ pub(super) struct KeyLeases {
     places: BTreeSet<PartitionRef>,
     /// The holder's rank; `None` before its first key lease.
     rank: Option<u64>,
+    /// The keys that other clients have changed after the holder had read them.
+    spoilt: BTreeSet<Vec<u8>>,
     /// The fallback for a leader that knows no key leases: the key at which this holder has a turn, and whether that is
     /// its only key.
     turn: Option<(Vec<u8>, bool)>,
@@ -44,6 +46,7 @@ impl KeyLeases {
             holder,
             places: BTreeSet::new(),
             rank: None,
+            spoilt: BTreeSet::new(),
             turn: None,
         }
     }
@@ -56,6 +59,11 @@ impl KeyLeases {
     /// at different keys would block each other's writes.
     pub(super) fn turn(&self) -> u32 {
         if matches!(self.turn, Some((_, false))) { 0 } else { self.holder }
+    }
+
+    /// Notes that another client has changed this key: it goes first if not all keys fit a request.
+    pub(super) fn note_spoilt(&mut self, name: &[u8]) {
+        self.spoilt.insert(name.to_vec());
     }
 
     /// Waits until it has key leases on these keys, or on as many as fit a request.
@@ -90,8 +98,10 @@ impl KeyLeases {
             parts.entry(view.place_of(name)).or_default().push((KeyBytes::from(name.clone()), *mode));
         }
         let (holder, duration_ms) = (self.holder, u32::try_from(duration.as_millis()).unwrap_or(u32::MAX));
-        let lease =
-            |rank, keys| Watch::Lease(LeaseRequest { holder, rank, duration_ms, scope: scope_of(keys) });
+        let spoilt = &self.spoilt;
+        let lease = |rank, keys| {
+            Watch::Lease(LeaseRequest { holder, rank, duration_ms, scope: scope_of(keys, spoilt) })
+        };
         // Transactions on the same keys queue in their first partition, and so don't meet in the others.
         if let Some((place, keys)) = parts.pop_first() {
             self.places.insert(place);
@@ -130,9 +140,10 @@ impl KeyLeases {
     }
 }
 
-/// As many keys as fit a request. The shortest names come first: those of a queue rather than those of its jobs.
-fn scope_of(mut keys: Vec<(KeyBytes, LeaseMode)>) -> LeaseScope {
-    keys.sort_by_key(|(name, _)| name.len());
+/// As many keys as fit a request. The `spoilt` come first, then the shortest names: those of a queue rather than those of
+/// its jobs.
+fn scope_of(mut keys: Vec<(KeyBytes, LeaseMode)>, spoilt: &BTreeSet<Vec<u8>>) -> LeaseScope {
+    keys.sort_by_key(|(name, _)| (!spoilt.contains(&name[..]), name.len()));
     keys.truncate(MAX_LEASED_KEYS);
     let mut bytes = 0;
     keys.retain(|(name, _)| {

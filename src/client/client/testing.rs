@@ -448,6 +448,7 @@ impl World {
                         Operation::Prepare { .. } | Operation::Stage { .. } => {
                             return Response::Reply(Reply::Transaction(Transacted::Aborted(Abort::Locked)));
                         }
+                        _ if *turn == 0 => return Response::Refused(Refusal::Locked),
                         _ => return Response::Refused(Refusal::OthersTurn),
                     };
                 }

@@ -213,6 +213,14 @@ impl GroupContext {
         self.outcome(request, Outcome::Answer { answer, stale: false });
     }
 
+    /// Answers a stale read. Without an answer, its client asks again.
+    pub(super) fn answer_stale(&mut self, request: u64, answer: Option<Answer>) {
+        match answer {
+            Some(answer) => self.outcome(request, Outcome::Answer { answer, stale: true }),
+            None => self.refuse(request, Refusal::Locked),
+        }
+    }
+
     /// Tells clients that wait for a turn or an element to go on.
     pub(super) fn wake(&mut self, requests: impl IntoIterator<Item = u64>) {
         requests.into_iter().for_each(|request| self.answer(request, Answer::Turn));

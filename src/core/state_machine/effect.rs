@@ -159,6 +159,7 @@ impl Operation {
     #[doc(hidden)]
     pub fn level(&self) -> Level {
         let Effect { level, target, .. } = self.effect();
+        let level = if let Target::Collection(_, edits) = target { level.max(edits.level()) } else { level };
         let (_, part, items) = target.names();
         part.map(Part::level).into_iter().chain(items.iter().map(Imported::level)).fold(level, Level::max)
     }

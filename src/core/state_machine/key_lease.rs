@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::command::check_key;
-use super::{KeyBytes, LimitError, Operation, Sender, StateMachine, Target};
+use super::{Key, KeyBytes, LimitError, Operation, Sender, StateMachine, Target};
 use crate::mutation::{Mutation, planted};
 
 /// Maximum number of keys of one key lease.
@@ -103,6 +103,11 @@ impl StateMachine {
     #[doc(hidden)]
     pub fn mark(&self, term: u64, applied: u64, changed: u64) -> PartitionMark {
         PartitionMark { generation: self.generation, depth: self.depth, term, applied, changed }
+    }
+
+    /// Whether a prepared transaction holds this key.
+    pub(crate) fn is_locked(&self, key: &Key) -> bool {
+        self.key_locks.refuses_write(key)
     }
 
     /// The names of the keys that prepared transactions hold.

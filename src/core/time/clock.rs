@@ -9,13 +9,18 @@ pub struct Clock;
 
 impl Clock {
     /// The wall clock, in milliseconds since 1970. It may jump: use it only where no other clock will do.
+    pub fn unix_ms() -> u64 {
+        Self::unix_us() / 1000
+    }
+
+    /// [`Clock::unix_ms`] in microseconds.
     #[expect(
         clippy::disallowed_methods,
         reason = "versions after a recovery must exceed those of an unknown earlier one"
     )]
-    pub fn unix_ms() -> u64 {
+    pub fn unix_us() -> u64 {
         let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-        u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+        u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
     }
 
     #[cfg(unix)]

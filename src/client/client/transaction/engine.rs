@@ -221,7 +221,9 @@ impl Engine {
             } else if !queues {
                 match self.commit(&draft).await {
                     Err(TransactionError::Contended) => {}
-                    Err(TransactionError::Condition { number, .. }) if number >= draft.required => {}
+                    Err(TransactionError::Condition { number, .. }) if number >= draft.required => {
+                        self.key_leases.note_spoilt(&draft.conditions[number].0.name);
+                    }
                     outcome => return Some(outcome),
                 }
                 self.lost += 1;

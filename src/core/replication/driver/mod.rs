@@ -15,7 +15,7 @@ use super::group::{DamagedReplica, FullDisk, Group, Survivor, WallClock, clock_f
 use super::message::{Body, FRAME_BYTES, GroupMessage, RaftKind};
 use super::partitions::{PartitionMap, PartitionSet};
 use super::{
-    Change, ChangeError, DriverConfig, GroupStatus, MemoryUse, Outcome, Output, Pacing, RecoverError, Refusal,
+    Change, ChangeError, DriverConfig, GroupStatus, MemoryUse, Output, Pacing, RecoverError, Refusal,
 };
 use crate::id::{NodeId, PartitionId, ReplicaId, Version};
 use crate::invariant::{CheckBudget, Checked, ENTRY_BYTES, ensure};
@@ -455,8 +455,7 @@ impl Driver {
     /// Reads this node's copy, which may be outdated; of a damaged replica, what is left of it.
     pub fn read_stale(&mut self, partition: PartitionId, request: u64, query: &Query) {
         if let Some(machine) = self.damaged.get(&partition).and_then(DamagedReplica::machine) {
-            let answer = machine.query(query);
-            return self.cx.outcome(request, Outcome::Answer { answer, stale: true });
+            return self.cx.answer_stale(request, machine.read_stale(query));
         }
         let served = self.groups.get(partition).map(|group| group.read_stale(request, query, &mut self.cx));
         self.refuse_unless(served, request);

@@ -172,6 +172,7 @@ impl Group {
                 }
                 // Without a record, a late copy of the request could still commit.
                 Operation::Commit { id, .. } => operation = Operation::Refuse { id },
+                _ if holder == 0 => return cx.refuse(request, Refusal::Locked),
                 _ => return cx.refuse(request, Refusal::OthersTurn),
             }
         }

@@ -118,8 +118,7 @@ impl Group {
         if self.machine().is_none() {
             return cx.refuse(request, Refusal::NoReplica);
         }
-        let answer = self.machine.query(query);
-        cx.outcome(request, Outcome::Answer { answer, stale: true });
+        cx.answer_stale(request, self.machine.read_stale(query));
     }
 
     /// Cancels a wait.
@@ -272,7 +271,9 @@ impl Group {
             ReadRequest::Query(Query::Log { reader, after, keep }) => {
                 self.read_log(request, reader, after, keep, cx);
             }
-            ReadRequest::QueryAfter(newest, query) if self.holds_since(newest) => {
+            ReadRequest::QueryAfter(newest, query)
+                if self.holds_since(newest) || self.machine.hides(&query) =>
+            {
                 self.wait_for_transaction(
                     PendingRead { request, ask: ReadRequest::QueryAfter(newest, query) },
                     cx,

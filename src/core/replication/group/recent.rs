@@ -94,6 +94,10 @@ impl EventInterest {
         }
     }
 
+    fn is_prefix(&self) -> bool {
+        matches!(self, Self::Keys(_))
+    }
+
     fn concerns(&self, key: &Key) -> bool {
         match self {
             Self::Keys(prefix) => key.is_plain() && key.name.starts_with(prefix),
@@ -146,7 +150,7 @@ impl RecentChanges {
         }
     }
 
-    /// What has changed after an index. `None`: nothing.
+    /// What has changed after an index. `None`: nothing, or nothing that may be seen yet.
     fn answer(
         &self,
         wanted: &EventInterest,
@@ -155,6 +159,7 @@ impl RecentChanges {
         machine: &StateMachine,
     ) -> Option<Answer> {
         match wanted {
+            EventInterest::Keys(_) if machine.is_between_pieces() => None,
             EventInterest::Keys(_) if after < self.from => Some(wanted.begin(now)),
             EventInterest::Keys(prefix) => {
                 let (index, changes) = self.changes(prefix, after, now.index, machine);
@@ -249,6 +254,7 @@ impl Group {
         let keys = self.machine.changed_by(&command.operation).into_iter();
         let before: Vec<_> = keys.map(|(key, event)| (find(&key), key, event)).collect();
         let mut changed: Vec<_> = due.into_iter().map(|key| (key, KeyEvent::Expired)).collect();
+        let was_between_pieces = self.machine.is_between_pieces();
         let reply = self.machine.apply(index, command);
         for (was, key, event) in before {
             let is = self.machine.find(&key);
@@ -257,21 +263,32 @@ impl Group {
                 changed.push((key, event));
             }
         }
-        if !changed.is_empty() {
-            self.note_changes(index, changed, cx);
+        let is_last_piece = was_between_pieces && !self.machine.is_between_pieces();
+        if !changed.is_empty() || is_last_piece {
+            self.note_changes(index, changed, is_last_piece, cx);
         }
         reply
     }
 
-    /// Records the keys that the entry at `index` has changed, and answers their watchers.
-    fn note_changes(&mut self, index: u64, keys: Vec<(Key, KeyEvent)>, cx: &mut GroupContext) {
+    /// Records the keys that the entry at `index` has changed, and answers their watchers. After the last piece of a
+    /// transaction, those of prefixes learn what all its pieces have changed.
+    fn note_changes(
+        &mut self,
+        index: u64,
+        keys: Vec<(Key, KeyEvent)>,
+        is_last_piece: bool,
+        cx: &mut GroupContext,
+    ) {
         let Some(lead) = &mut self.lead else { return };
         let Some(recent) = &mut lead.recent else { return };
         if lead.waits.change_waits.is_empty() && cx.now.since(recent.asked) > IDLE {
             lead.recent = None;
             return;
         }
-        let is_due = |wait: &mut ChangeWait| keys.iter().any(|(key, _)| wait.wanted.concerns(key));
+        let is_due = |wait: &mut ChangeWait| {
+            (is_last_piece && wait.wanted.is_prefix())
+                || keys.iter().any(|(key, _)| wait.wanted.concerns(key))
+        };
         let due: Vec<ChangeWait> = lead.waits.change_waits.extract_if(.., is_due).collect();
         // So many keys would only push each other out.
         if keys.iter().filter(|(key, _)| key.is_plain()).count() > MAX_KEYS {
@@ -284,11 +301,12 @@ impl Group {
             recent.events.note(index, key, event);
         }
         let now = Position { term: lead.term, index };
-        for ChangeWait { request, wanted, after } in due {
+        for wait in due {
             // If so much has changed at once that the record does not reach back to `after`, the answer says so.
-            let answer = recent.answer(&wanted, after, now, &self.machine);
-            let answer = answer.unwrap_or_else(|| wanted.begin(now));
-            cx.answer(request, answer);
+            match recent.answer(&wait.wanted, wait.after, now, &self.machine) {
+                None if wait.wanted.is_prefix() => lead.waits.change_waits.push(wait),
+                answer => cx.answer(wait.request, answer.unwrap_or_else(|| wait.wanted.begin(now))),
+            }
         }
     }
 

@@ -13,6 +13,7 @@ mod log_readers;
 mod memory;
 mod numbers;
 mod pacer;
+mod pieces;
 mod recent;
 mod recovery;
 mod saving;

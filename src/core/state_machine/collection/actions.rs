@@ -34,6 +34,9 @@ impl Collection {
     }
 
     pub(super) fn run(&mut self, kind: Kind, action: Action<'_>, most: usize) -> ActionResult {
+        if let Action::Clear = action {
+            return removed(usize::from(!std::mem::replace(self, Self::new(kind)).is_absent()));
+        }
         if self.is_absent() && self.kind != kind {
             *self = Self::new(kind);
         }

@@ -13,6 +13,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::codec::encode_into;
+use crate::level::Level;
 use crate::state_machine::kind::{KeyEvent, Kind, Verb, strings};
 use crate::state_machine::{LimitError, MAX_PART_BYTES};
 
@@ -76,15 +77,22 @@ impl Edits {
         chunks
     }
 
+    /// The level that the actions belong to.
+    pub(in crate::state_machine) fn level(&self) -> Level {
+        if self.iter().any(|(_, action)| matches!(action, Action::Clear)) { Level::FOUR } else { Level::TWO }
+    }
+
     /// Whether the actions may need more memory.
     #[doc(hidden)]
     pub fn may_grow(&self) -> bool {
         self.iter().any(|(_, action)| action.added().is_some())
     }
 
-    /// What the first action is called among the events of a key. Changes of hashes have no names of their own.
+    /// What the first action is called among the events of a key. Changes of hashes have no names of their own, nor
+    /// has a replacement.
     pub(in crate::state_machine) fn event(&self) -> Option<KeyEvent> {
-        let (kind, action) = self.iter().next().filter(|(kind, _)| *kind != Kind::Hash)?;
+        let (kind, action) =
+            self.iter().next().filter(|it| !matches!(it, (Kind::Hash, _) | (_, Action::Clear)))?;
         Some(KeyEvent::Edited(kind, action.verb()?))
     }
 
@@ -209,6 +217,8 @@ pub enum Action<'a> {
     },
     /// Change the [`Head`] of a stream.
     SetHead { last: u128, added: Option<u64>, deleted: Option<u128>, creates: bool },
+    /// Remove whatever the key holds, of any kind.
+    Clear,
 }
 
 impl<'a> Action<'a> {
@@ -240,7 +250,7 @@ impl<'a> Action<'a> {
             | Self::Head => return None,
             Self::Take { reverse: false, .. } | Self::TakeRandom { .. } => Verb::TakeFirst,
             Self::Take { reverse: true, .. } => Verb::TakeLast,
-            Self::Remove { .. } | Self::Keep(_) => Verb::Trim,
+            Self::Remove { .. } | Self::Keep(_) | Self::Clear => Verb::Trim,
             Self::Delete(_) | Self::RemoveEqual { .. } => Verb::Remove,
             Self::Push { front: true, .. } => Verb::AddFirst,
             Self::Push { front: false, .. } | Self::Put { .. } | Self::Append { .. } => Verb::Add,

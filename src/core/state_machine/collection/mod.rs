@@ -8,6 +8,7 @@
 //!
 //! - `edit`: the actions, as the log has them;
 //! - `actions`: what each does, and `bulk`: to many elements at once;
+//! - `replace`: a whole collection as actions;
 //! - `keys`: how a partition keeps and changes collections;
 //! - `precomputed`: changes that take long, made beside the partition;
 //! - `any_entry`: a key of any kind, and its form in messages;
@@ -19,6 +20,7 @@ mod bulk;
 mod edit;
 mod keys;
 mod precomputed;
+mod replace;
 mod sequence;
 #[cfg(test)]
 mod tests;

@@ -76,6 +76,7 @@ impl Collection {
             Action::Remove { .. } | Action::Keep(_) if self.len() <= SHORT_PASS => removal(self.len()),
             Action::Remove { span, limit } => removal(self.ranks(span, false).len().min(size(limit))),
             Action::Keep(span) => removal(self.len() - self.ranks(span, false).len()),
+            Action::Clear => self.bytes() / FREED_PER_US,
             Action::Take { count, .. } => removal(size(count).min(self.len())),
             Action::TakeRandom { count, .. } | Action::Random { count, .. } | Action::Scan { count, .. } => {
                 size(count).min(self.len())

@@ -41,7 +41,8 @@ pub(in crate::state_machine) struct Prepared {
 impl Prepared {
     /// The level that a program needs to read it.
     pub(in crate::state_machine) fn level(&self) -> Level {
-        if self.pieces.len() == 1 && self.commits.is_none() { self.pieces[0].level() } else { Level::THREE }
+        let own = if self.pieces.len() == 1 && self.commits.is_none() { Level::ONE } else { Level::THREE };
+        self.pieces.iter().map(|piece| piece.level()).fold(own, Level::max)
     }
 
     pub(in crate::state_machine) fn changes(&self) -> impl Iterator<Item = &(Key, Change)> {
@@ -129,6 +130,11 @@ impl KeyLocks {
     /// The oldest transaction that is decided, and has pieces left.
     pub(super) fn first_decided(&self) -> Option<TransactionId> {
         self.decided.first().map(|(_, id)| *id)
+    }
+
+    /// The transactions that are committed, and have pieces left.
+    pub(super) fn committed(&self) -> impl Iterator<Item = &Prepared> {
+        self.decided.iter().map(|(_, id)| &self.prepared[id]).filter(|held| held.commits == Some(true))
     }
 
     pub(in crate::state_machine) fn keys(&self) -> impl Iterator<Item = &Key> {

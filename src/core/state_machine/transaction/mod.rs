@@ -14,7 +14,8 @@
 //! - [`KeyLocks`](locks::KeyLocks): the keys that prepared transactions hold;
 //! - [`Decisions`](decisions::Decisions): what a home has decided;
 //! - `steps`: what each operation does to both, and to the keys;
-//! - `pieces`: parts that need several entries.
+//! - `pieces`: parts that need several entries;
+//! - `visibility`: what reads may see meanwhile.
 
 mod decisions;
 mod locks;
@@ -22,6 +23,7 @@ mod pieces;
 mod steps;
 #[cfg(test)]
 mod tests;
+mod visibility;
 
 use serde::{Deserialize, Serialize};
 
@@ -262,7 +264,8 @@ impl Part {
         };
         let of_change = |(_, change): &(_, Change)| match change {
             Change::PutKind { kind, value, .. } if value.len() <= MAX_VALUE_BYTES => kind.level(),
-            Change::PutKind { .. } | Change::Edit { .. } => Level::TWO,
+            Change::PutKind { .. } => Level::TWO,
+            Change::Edit { edits, .. } => edits.level(),
             Change::Put { .. }
             | Change::Delete { .. }
             | Change::Increment { .. }
@@ -289,7 +292,7 @@ impl Part {
         self.whole_keys().map(|key| key.name.as_slice())
     }
 
-    fn whole_keys(&self) -> impl Iterator<Item = &Key> {
+    pub(crate) fn whole_keys(&self) -> impl Iterator<Item = &Key> {
         self.changes.iter().map(|(key, _)| key).chain(self.conditions.iter().map(|(key, _)| key))
     }
 

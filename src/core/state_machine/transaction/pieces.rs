@@ -77,7 +77,7 @@ impl Prepared {
         self.pieces.back()?.changes.last()
     }
 
-    fn will_change(&self, key: &Key) -> bool {
+    pub(super) fn will_change(&self, key: &Key) -> bool {
         let at =
             self.pieces.partition_point(|piece| piece.changes.last().is_some_and(|(last, _)| last < key));
         self.pieces.get(at).is_some_and(|piece| piece.changes(key))

@@ -1,7 +1,5 @@
 //! What the operations of transactions do to a partition.
 
-use std::ops::Bound;
-
 use super::decisions::CommitTiming;
 use super::{
     Abort, Change, Decision, DecisionRecord, Decisions, Part, Prepared, Transacted, TransactionId, Verdict,
@@ -9,13 +7,12 @@ use super::{
 use crate::id::{PartitionId, Version};
 use crate::level::Level;
 use crate::mutation::{Mutation, planted};
-use crate::state_machine::command::{MAX_VALUE_BYTES, Operation, PartitionTime, Reply};
+use crate::state_machine::command::{MAX_VALUE_BYTES, Operation, Reply};
 use crate::state_machine::effect::{KeyWrite, Step, Target};
 use crate::state_machine::import::Imported;
 use crate::state_machine::kind::KeyEvent;
 use crate::state_machine::kv::KeySlot;
-use crate::state_machine::query::{Answer, Query};
-use crate::state_machine::{Database, Key, StateMachine};
+use crate::state_machine::{Key, StateMachine};
 
 impl StateMachine {
     /// Whether the operation writes a key that a transaction holds. It then changes nothing, and can be repeated.
@@ -321,39 +318,6 @@ impl StateMachine {
             | Target::Part(_, Step::Prepare)
             | Target::Dataset { .. }
             | Target::Records => Vec::new(),
-        }
-    }
-
-    /// The answer to a linearizable query at this time; see [`StateMachine::query_at`]. `None`: it has to wait for a
-    /// transaction that is being decided.
-    pub fn read(&self, query: &Query, now: PartitionTime) -> Option<Answer> {
-        if self.key_locks.is_empty() || planted(Mutation::ReadsPassLocks) {
-            return Some(self.query_at(query, now));
-        }
-        match query {
-            Query::Get { key } if self.key_locks.refuses_read(&key[..].into()) => None,
-            Query::GetIn { key } | Query::GetCached { key, .. } | Query::Try { key, .. }
-                if self.key_locks.refuses_read(key) =>
-            {
-                None
-            }
-            Query::Stamps { keys } if keys.iter().any(|key| self.key_locks.refuses_read(key)) => None,
-            Query::Scan { prefix, after, limit } => {
-                // The page ends before the first key that may just be changing.
-                let from =
-                    if after < prefix { Bound::Included(&prefix[..]) } else { Bound::Excluded(&after[..]) };
-                let until = self.key_locks.first_unreadable(from).filter(|key| key.starts_with(prefix));
-                let page = self.keys[Database::FIRST].page(
-                    prefix,
-                    after,
-                    until,
-                    *limit,
-                    self.calendar.for_keys(now),
-                );
-                let waits = matches!(&page, Answer::Page { entries, more: true } if entries.is_empty());
-                (!waits).then(|| self.with_leases(prefix, page, now))
-            }
-            query => Some(self.query_at(query, now)),
         }
     }
 

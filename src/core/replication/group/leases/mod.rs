@@ -7,6 +7,9 @@
 //! so their clients ask for leases, too. It holds plain writes back, and proposes them before the next lease begins.
 //! The client gets its answer when earlier writes are applied and prepared transactions have released the keys.
 //!
+//! A plain write is held back for half a second. Then it passes, unless the key lease is *long*: such a one refuses it,
+//! and its client sends it again until its deadline. Each piece of the holder's transaction renews a long key lease.
+//!
 //! A transaction has the same *rank* in all partitions and attempts. It waits for older leases, and takes younger ones
 //! away (wound-wait: Rosenkrantz, Stearns and Lewis, 1978). So no clients wait in a circle, and the oldest succeeds.
 //!
@@ -96,12 +99,18 @@ impl Group {
         if !lead.waits.leases.admit(operation, holder) {
             return true;
         }
-        if lead.priority_keys.is_empty() {
+        // A long key lease refuses the writes that have priority, so giving way would not help them.
+        if lead.waits.leases.renew_long(holder, cx.now) || lead.priority_keys.is_empty() {
             return false;
         }
         lead.priority_keys.retain(|_, until| cx.now < *until);
         if let Target::Part(part, Step::Prepare) = operation.effect().target {
-            return part.keys().chain([ALL_KEYS]).any(|key| lead.priority_keys.contains_key(key));
+            let has_priority = |key: &[u8]| lead.priority_keys.contains_key(key);
+            if let Operation::Stage { after: Some(_), .. } = operation {
+                // A write of a key that is locked already may be waiting for this very transaction.
+                return part.whole_keys().any(|key| has_priority(&key.name) && !self.machine.is_locked(key));
+            }
+            return part.keys().chain([ALL_KEYS]).any(has_priority);
         }
         if let Some(key) = awaited_key(operation).filter(|_| !self.machine.is_locked_for(operation)) {
             // The write now precedes every later lock in the log.

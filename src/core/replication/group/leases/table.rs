@@ -15,7 +15,10 @@ const MAX_DURATION: Duration = Duration::from_secs(5);
 const TURN: Duration = Duration::from_secs(1);
 /// Longest time that a write is held back: half of that after which its client sends it again.
 const HOLD: Duration = Duration::from_millis(500);
-/// Most writes of one group that are held back, and most bytes of them. Others pass.
+/// A lease on keys that lasts longer than this is *long*: its transaction takes so much time that it would never fit
+/// between writes that pass after [`HOLD`].
+const LONG: Duration = HOLD.saturating_mul(2);
+/// Most writes of one group that are held back, and most bytes of them. Others don't wait here.
 const MAX_HELD: (usize, usize) = (1024, 4 * 1024 * 1024);
 /// Most key leases of one group, running or waiting, and most keys of them all.
 const MAX_KEY_LEASES: (usize, usize) = (4096, 65_536);
@@ -300,17 +303,28 @@ impl LeaseTable {
     }
 
     /// Whether a write may be proposed: no other holder has one of its keys. It then ends its own holder's key lease.
+    /// Only a long key lease keeps a plain write out.
     pub fn admit(&mut self, operation: &Operation, holder: u32) -> bool {
-        if holder == 0 || self.leases.is_empty() {
+        if self.leases.is_empty() || (holder == 0 && !self.running().any(KeyLease::is_long)) {
             return true;
         }
         let keys = KeySet::of_write(operation);
+        if holder == 0 {
+            return !self.running().any(|lease| lease.is_long() && lease.holds_back(operation, &keys));
+        }
         let is_free = !self.running().any(|lease| lease.holder != holder && lease.keys.conflicts_with(&keys));
         // More pieces may follow.
         if is_free && !keys.0.is_empty() && !matches!(operation, Operation::Stage { .. }) {
             self.end_granted(self.find(holder, None));
         }
         is_free
+    }
+
+    /// Lets a holder's long key lease last its whole duration from now. Returns whether it has one.
+    pub(crate) fn renew_long(&mut self, holder: u32, now: Timestamp) -> bool {
+        let is_own =
+            |lease: &&mut KeyLease| lease.holder == holder && lease.is_long() && lease.until.is_some();
+        self.leases.iter_mut().find(is_own).map(|lease| lease.until = Some(now + lease.duration)).is_some()
     }
 
     /// Ends the key leases whose time is over, and takes the writes that need wait no longer.
@@ -381,6 +395,10 @@ impl LeaseTable {
 }
 
 impl KeyLease {
+    fn is_long(&self) -> bool {
+        self.kind == KeyLeaseKind::Keys && self.duration > LONG
+    }
+
     fn holds_back(&self, operation: &Operation, keys: &KeySet) -> bool {
         let may_wait = match (self.kind, operation.effect().target) {
             (KeyLeaseKind::Partition, _) => return operation.changes_contents(),
