@@ -80,3 +80,10 @@ groups:
         annotations:
           summary: "A Redis script at {{ $labels.instance }} exceeds a limit, so a job queue may stand still"
           description: "The node's log names the script and the limit. The chapter on job queues says what to do."
+
+      - alert: RoundtableCertificateExpires
+        expr: roundtable_certificate_expiry_timestamp_seconds - time() < 14 * 24 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Renew its files: the node needs no restart. If they are renewed, its log says why it refuses them."

@@ -4,18 +4,16 @@ use std::io::Read;
 use std::time::Duration;
 
 use clap::Args;
-use serde::Serialize;
-use serde_json::{Value, json};
 
 use super::command::Command;
 use super::connect::{Target, connect};
-use super::entry::{entry_json, entry_line};
+use super::entry::entry_line;
 use super::exit::{Code, Failure, unlisted};
 use super::render::{Output, printable};
 use super::units::parse_positive_duration;
 use super::words::split;
 use roundtable_client::client::{Change, Committed, Condition, TransactionError};
-use roundtable_client::report::json::NamedBytes;
+use roundtable_client::report::steps::{Step, commit, committed_json, key_of_condition};
 use roundtable_core::id::{FencingToken, Version};
 use roundtable_core::state_machine::{MAX_PART_BYTES, MAX_TRANSACTION_KEYS};
 use roundtable_core::text::Reader;
@@ -48,28 +46,12 @@ Example:
 Exit code 4: a condition does not hold, nothing was changed.")]
 pub(super) struct Txn {}
 
-/// A line of the input.
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum Step {
-    If(Vec<u8>, Condition),
-    Get(Vec<u8>),
-    Change(Vec<u8>, Change),
-}
-
 impl Command for Txn {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let steps = parse(std::io::stdin()).map_err(|mistake| Failure::new(Code::Usage, mistake))?;
         let session = connect(target).await?;
-        let mut transaction = session.client.of_all_kinds().transaction();
-        for step in steps.clone() {
-            transaction = match step {
-                Step::If(key, condition) => transaction.require(key, condition),
-                Step::Get(key) => transaction.get(key),
-                Step::Change(key, change) => transaction.change(key, change),
-            };
-        }
-        let committed = transaction.commit().await.map_err(|error| failure(&error, &steps))?;
-        output.answer(|| as_text(&steps, &committed), || as_json(&steps, &committed))?;
+        let committed = commit(&session.client, &steps).await.map_err(|error| failure(&error, &steps))?;
+        output.answer(|| as_text(&steps, &committed), || committed_json(&steps, &committed))?;
         Ok(())
     }
 }
@@ -79,11 +61,7 @@ impl Command for Txn {
 fn failure(error: &TransactionError, steps: &[Step]) -> Failure {
     match error {
         TransactionError::Condition { number, found } => {
-            let conditions = steps.iter().filter_map(|step| match step {
-                Step::If(key, _) => Some(printable(key)),
-                Step::Get(_) | Step::Change(..) => None,
-            });
-            let key = conditions.into_iter().nth(*number).unwrap_or_default();
+            let key = printable(key_of_condition(steps, *number));
             let found = found.map_or_else(|| "absent".to_owned(), |version| format!("at version {version}"));
             let number = number + 1;
             let what = format!(
@@ -117,53 +95,6 @@ fn as_text(steps: &[Step], committed: &Committed) -> String {
         Step::If(..) | Step::Change(..) => None,
     }));
     lines.join("\n")
-}
-
-#[derive(Serialize)]
-struct CommittedJson {
-    committed: bool,
-    /// One for each read and each change, in the order of the input.
-    results: Vec<Value>,
-}
-
-#[derive(Serialize)]
-#[serde(untagged)]
-enum ChangeJson<'a> {
-    Written {
-        #[serde(flatten)]
-        name: NamedBytes<'a>,
-    },
-    Deleted {
-        #[serde(flatten)]
-        name: NamedBytes<'a>,
-        existed: bool,
-    },
-    Incremented {
-        #[serde(flatten)]
-        name: NamedBytes<'a>,
-        value: Option<i64>,
-    },
-}
-
-fn as_json(steps: &[Step], committed: &Committed) -> Value {
-    let results = steps.iter().filter_map(|step| match step {
-        Step::If(..) => None,
-        Step::Get(key) => Some(committed.any_entry(key).map_or(Value::Null, |entry| entry_json(key, &entry))),
-        Step::Change(key, change) => {
-            let name = NamedBytes("key", key);
-            let result = match change {
-                Change::Put { .. }
-                | Change::PutKind { .. }
-                | Change::Replace { .. }
-                | Change::Splice { .. }
-                | Change::Expire { .. } => ChangeJson::Written { name },
-                Change::Delete { .. } => ChangeJson::Deleted { name, existed: committed.existed(key) },
-                Change::Increment { .. } => ChangeJson::Incremented { name, value: committed.sum(key) },
-            };
-            Some(json!(result))
-        }
-    });
-    json!(CommittedJson { committed: true, results: results.collect() })
 }
 
 /// Parses the input.

@@ -9,6 +9,9 @@
 
 pub mod http;
 pub mod redis;
+#[cfg(test)]
+#[path = "../../tests/it/skip.rs"]
+mod skip;
 pub mod tls;
 
 #[cfg(test)]

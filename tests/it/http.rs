@@ -54,6 +54,22 @@ fn token(server: &Server) -> String {
     format!("Authorization: Bearer {}", server.link().split_once('#').unwrap().1)
 }
 
+/// Checks that `openapi.json` has this status for a request, if it has the request.
+fn assert_described(request: &str, status: u16) {
+    let description: Value = serde_json::from_str(include_str!("../../src/ports/http/openapi.json")).unwrap();
+    let (method, target) = request.split_once(' ').unwrap();
+    let path = target.split('?').next().unwrap();
+    for (pattern, methods) in description["paths"].as_object().unwrap() {
+        let fits = pattern.split_once('{').map_or(pattern == path, |(start, _)| path.starts_with(start));
+        if let Some(operation) = methods.get(method.to_lowercase()).filter(|_| fits) {
+            assert!(
+                operation["responses"].get(status.to_string()).is_some(),
+                "{request}: {status} is not described"
+            );
+        }
+    }
+}
+
 /// A request without the token.
 async fn bare(server: &Server, request: &str, headers: &[&str], body: &str) -> Answer {
     let mut text = String::new();
@@ -61,6 +77,7 @@ async fn bare(server: &Server, request: &str, headers: &[&str], body: &str) -> A
     within(request, stream.read_to_string(&mut text)).await.unwrap();
     let (head, body) = text.split_once("\r\n\r\n").unwrap();
     let status = head.split(' ').nth(1).unwrap().parse().unwrap();
+    assert_described(request, status);
     Answer { status, head: head.to_owned(), body: body.to_owned() }
 }
 
@@ -276,6 +293,63 @@ async fn a_lock_is_held_by_its_claim_through_any_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_does_all_its_steps_or_none() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(4)).await;
+    let server = serve(&node).await;
+    let book = r#"[{"step":"if_absent","key":"seat"}, {"step":"get","key":"sold"}, {"step":"incr","key":"sold","by":2},
+        {"step":"put","key":"seat","value":"YWRh","value_encoding":"base64","ttl":"1h"}, {"step":"del","key":"none"}]"#;
+    let results = &ask(&server, "POST /v1/txn", &[], book).await.json()["results"];
+    assert_eq!(
+        (&results[0], &results[1]["value"], &results[3]["existed"]),
+        (&Value::Null, &2.into(), &false.into())
+    );
+    let again = ask(&server, "POST /v1/txn", &[], book).await;
+    assert!(again.status == 412 && again.body.contains("`seat`"), "{again:?}");
+    let seat = ask(&server, "GET /v1/kv/seat", &[], "").await;
+    assert!(seat.body == "ada" && seat.header("roundtable-ttl-ms").is_some(), "{seat:?}");
+    let version = seat.header("etag").unwrap().trim_matches('"');
+    for (condition, status) in [
+        (format!(r#""step":"if_version","key":"seat","version":{version}"#), 200),
+        (r#""step":"if_value","key":"seat","value":"bob""#.to_owned(), 412),
+        (r#""step":"if_exists","key":"none""#.to_owned(), 412),
+        (r#""step":"incr","key":"seat""#.to_owned(), 409),
+        (r#""step":"del","key":"sold""#.to_owned(), 400),
+    ] {
+        let steps = format!(r#"[{{{condition}}}, {{"step":"incr","key":"sold"}}]"#);
+        assert_eq!(ask(&server, "POST /v1/txn", &[], &steps).await.status, status, "{steps}");
+    }
+    assert_eq!(ask(&server, "GET /v1/kv/sold", &[], "").await.body, "3");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_registered_key_lives_by_renewals_that_change_nothing() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(2)).await;
+    let (server, other) = (serve(&node).await, serve(&node).await);
+    let status = async |request: &str| ask(&other, request, &[], "").await.status;
+    let registered =
+        ask(&server, "POST /v1/registrations/web/1?lease=1h&claim=me", &[], "10.0.0.7").await.json();
+    assert_eq!(status("PUT /v1/registrations/web/1?claim=me").await, 200);
+    assert_eq!(status("PUT /v1/registrations/web/1?claim=you").await, 409);
+    // The same name and claim mean another thing for a lock.
+    assert_eq!(status("PUT /v1/locks/web/1?claim=me").await, 409);
+    assert_eq!(ask(&other, "PUT /v1/registrations/web/1?claim=me", &[], "new").await.status, 400);
+    let mut watch = connect(&server, "GET /v1/watch?prefix=web/", &[&token(&server)], "").await;
+    assert_eq!(event(&mut watch, "put", "10.0.0.7").await["version"], registered["version"]);
+    for (claim, existed) in [("you", false), ("me", true)] {
+        let deleted = ask(&other, &format!("DELETE /v1/registrations/web/1?claim={claim}"), &[], "").await;
+        assert_eq!(deleted.json()["existed"], existed);
+    }
+    event(&mut watch, "deleted", "web/1").await;
+
+    let claim = &ask(&server, "POST /v1/registrations/web/2?lease=100ms", &[], "").await.json()["claim"];
+    let expired = async { while status("GET /v1/kv/web/2").await != 404 {} };
+    within("the lease ends", expired).await;
+    assert_eq!(status(&format!("PUT /v1/registrations/web/2?claim={}", claim.as_str().unwrap())).await, 409);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_page_that_somebody_visits_gets_nothing() {
     let machine = machine();
     let node = start(on(&machine)).await;
@@ -358,6 +432,8 @@ async fn a_ticket_is_a_token_with_its_rights_until_it_is_revoked() {
     for request in [
         "PUT /v1/kv/mine/1",
         "POST /v1/locks/mine/1",
+        "POST /v1/registrations/mine/1",
+        "PUT /v1/registrations/mine/1?claim=word",
         "GET /v1/kv/other",
         "GET /v1/kv",
         "GET /v1/watch",
@@ -367,6 +443,10 @@ async fn a_ticket_is_a_token_with_its_rights_until_it_is_revoked() {
         "GET /v1/swarm/events",
     ] {
         assert_eq!(bare(&server, request, &[&token], "").await.status, 403, "{request}");
+    }
+    for (step, key, status) in [("get", "mine/1", 200), ("get", "other", 403), ("del", "mine/1", 403)] {
+        let steps = format!(r#"[{{"step":"{step}","key":"{key}"}}]"#);
+        assert_eq!(bare(&server, "POST /v1/txn", &[&token], &steps).await.status, status, "{steps}");
     }
     let mut watch = connect(&server, "GET /v1/watch?prefix=mine/", &[&token], "").await;
     let mut text = String::new();

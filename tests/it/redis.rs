@@ -259,8 +259,37 @@ async fn texts(server: &Server, command: &str) -> Vec<String> {
     texts
 }
 
+/// Waits until these sentinels name the same one of them as the master. Returns its position.
+async fn agreed_master(servers: &[Server], name: &str) -> usize {
+    let agreed = async {
+        loop {
+            let question = format!("sentinel get-master-addr-by-name {name}");
+            let told = futures::future::join_all(servers.iter().map(|server| texts(server, &question))).await;
+            let is_named = |server: &Server| {
+                told.iter().all(|it| *it == ["127.0.0.1", &server.address().port().to_string()])
+            };
+            if let Some(master) = servers.iter().position(is_named) {
+                return master;
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    within("the sentinels agree", agreed).await
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_is_a_sentinel_that_names_itself_while_it_has_a_quorum() {
+async fn sentinels_name_no_port_that_has_closed_while_its_node_goes_on() {
+    let machine = machine();
+    let nodes = [start(on(&machine).partitions(2)).await, start(on(&machine).partitions(2)).await];
+    let mut servers = vec![serve(&nodes[0]).await, serve(&nodes[1]).await];
+    let name = nodes[0].client().view().await.unwrap().name;
+    let master = agreed_master(&servers, &name).await;
+    servers.remove(master).stop().await;
+    agreed_master(&servers, &name).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_is_a_sentinel_that_names_the_same_master_as_the_others_while_it_has_a_quorum() {
     let machine = machine();
     let mut nodes = vec![start(on(&machine)).await, start(on(&machine)).await, start(on(&machine)).await];
     settled(&nodes.iter().collect::<Vec<_>>(), 3).await;
@@ -275,7 +304,7 @@ async fn a_node_is_a_sentinel_that_names_itself_while_it_has_a_quorum() {
         };
         within(command, holds).await;
     };
-    until("get-master-addr-by-name", &|texts| texts == ["127.0.0.1", &ports[0]]).await;
+    agreed_master(&servers, &name).await;
     until("sentinels", &|texts| texts.contains(&ports[1]) && texts.contains(&ports[2])).await;
     assert!(texts(&servers[0], "sentinel master other").await[0].starts_with("-ERR No such master"));
     let memory = texts(&servers[0], "info memory").await;
@@ -295,7 +324,8 @@ async fn a_node_is_a_sentinel_that_names_itself_while_it_has_a_quorum() {
     listener.send("subscribe +switch-master\r\n").await;
     while listener.line().await.unwrap() != ":1" {}
     nodes.truncate(2);
-    let switch = format!("{name} 127.0.0.1 {} 127.0.0.1 {}", ports[2], ports[0]);
+    let master = agreed_master(&servers[..2], &name).await;
+    let switch = format!("{name} 127.0.0.1 {} 127.0.0.1 {}", ports[2], ports[master]);
     while listener.line().await.unwrap() != switch {}
 
     nodes.truncate(1);

@@ -2,6 +2,7 @@
 //!
 //! Each check is a file: a function reads the machine, within a time limit, and a pure one judges what was read.
 
+mod certificate;
 mod clock;
 mod disk;
 mod files;
@@ -31,6 +32,9 @@ pub(super) struct Doctor {
     /// Check the disk of this directory; by default those of the nodes that run here, or of the user's own data
     #[arg(long, value_name = "DIR", env = "ROUNDTABLE_DATA_DIR", hide_env_values = true)]
     data_dir: Option<PathBuf>,
+    /// Check when the certificate in this PEM file expires
+    #[arg(long, value_name = "FILE", env = "ROUNDTABLE_TLS_CERT", hide_env_values = true)]
+    tls_cert: Option<PathBuf>,
 }
 
 impl Command for Doctor {
@@ -43,6 +47,7 @@ impl Command for Doctor {
             swarm::check(target),
         );
         let mut findings = vec![clock::judge(start, clock::now(), synchronised), files::check()];
+        findings.extend(self.tls_cert.as_deref().map(certificate::check));
         findings.extend(disk.into_iter().chain([multicast]).chain(swarm));
         output.answer(|| text(&findings, output), || as_json(&findings))?;
         if findings.iter().any(|finding| finding.level == Severity::Problem) {

@@ -10,6 +10,7 @@ pub mod names;
 pub mod plural;
 pub mod rivals;
 mod room;
+pub mod steps;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod units;

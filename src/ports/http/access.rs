@@ -14,6 +14,8 @@ use std::path::Path;
 use hyper::header::{AUTHORIZATION, HOST, HeaderMap, HeaderName, ORIGIN};
 use rand::RngExt;
 
+use crate::tls::Certificate;
+
 /// Shortest token in a file, in bytes.
 const MIN_TOKEN_BYTES: usize = 16;
 /// Longest file with a token, in bytes.
@@ -97,11 +99,12 @@ pub(super) enum Denied {
 }
 
 impl Access {
-    /// Checks the headers of a request.
-    pub(super) fn check(&self, headers: &HeaderMap) -> Result<(), Denied> {
+    /// Checks the headers of a request. The names of the port's certificate are known, too.
+    pub(super) fn check(&self, headers: &HeaderMap, certificate: Option<&Certificate>) -> Result<(), Denied> {
         let text = |name: HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or_default());
         let authority = text(HOST).unwrap_or_default();
-        if !self.is_known(host(authority)) {
+        let host = host(authority);
+        if !self.is_known(host) && !certificate.is_some_and(|certificate| certificate.is_for(host)) {
             return Err(Denied::Host);
         }
         let is_ours = |origin: &str| {
@@ -147,7 +150,7 @@ mod tests {
     fn check(headers: &[(HeaderName, &str)]) -> Result<(), Denied> {
         let access = Access { token: Token("t".repeat(20)), hosts: vec!["node-1.example".to_owned()] };
         let headers = headers.iter().map(|(name, value)| (name.clone(), value.parse().unwrap()));
-        access.check(&headers.collect())
+        access.check(&headers.collect(), None)
     }
 
     const TOKEN: (HeaderName, &str) = (AUTHORIZATION, "Bearer tttttttttttttttttttt");

@@ -19,6 +19,7 @@ use super::request::Parameters;
 use super::response::{Answer, BodyJson, Problem, json_answer};
 use roundtable_client::client::{ClaimTerms, Client, DEFAULT_LEASE, Error, claim_of};
 use roundtable_client::report::json::lock_json;
+use roundtable_client::report::units::duration;
 use roundtable_core::id::FencingToken;
 
 /// Most locks in a list.
@@ -55,18 +56,30 @@ pub(super) async fn acquire(
     mut parameters: Parameters,
 ) -> Result<Answer, Problem> {
     let lease = parameters.duration("lease")?.unwrap_or(DEFAULT_LEASE);
-    let wait = parameters.duration("wait")?.unwrap_or_default().min(MAX_WAIT);
+    let wanted = parameters.duration("wait")?.unwrap_or_default();
+    let (wait, began) = (wanted.min(MAX_WAIT), client.now());
     let note = parameters.bytes("note").unwrap_or_default();
     let named = claim_text(&mut parameters)?;
     parameters.finish()?;
     let _lasting = if wait.is_zero() { None } else { Some(connection.lasting()?) };
     let is_own = named.is_none();
-    let text = named.unwrap_or_else(|| format!("{:032x}", rand::random::<u128>()));
+    let text = named.unwrap_or_else(new_claim);
     let terms = ClaimTerms { claim: claim_of(&name, text.as_bytes()), name, lease, wait, note, is_own };
     match client.claim(terms).await? {
         Some(token) => Ok(held(&text, token)),
-        None => Err(Problem::new(StatusCode::CONFLICT, "the lock is taken")),
+        None => Err(taken(client.now().since(began), wanted)),
     }
+}
+
+/// The answer to a request that has waited for a lock in vain. A wait ends early at [`MAX_WAIT`], or if an outage has cost
+/// it its place in the queue.
+fn taken(waited: Duration, wanted: Duration) -> Problem {
+    if waited >= wanted {
+        return Problem::new(StatusCode::CONFLICT, "the lock is taken");
+    }
+    let why =
+        format!("the lock is still taken, and the wait was cut short after {}: ask again", duration(waited));
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, why)
 }
 
 /// Renews the lease of a lock.
@@ -110,15 +123,31 @@ fn held(claim: &str, token: FencingToken) -> Answer {
     BodyJson::Held { claim, token: token.0 }.answer()
 }
 
-fn named_claim(parameters: &mut Parameters) -> Result<String, Problem> {
+pub(super) fn new_claim() -> String {
+    format!("{:032x}", rand::random::<u128>())
+}
+
+pub(super) fn named_claim(parameters: &mut Parameters) -> Result<String, Problem> {
     claim_text(parameters)?.ok_or_else(|| Problem::bad_request("give the claim, as POST has answered it"))
 }
 
 /// The claim that a request names.
-fn claim_text(parameters: &mut Parameters) -> Result<Option<String>, Problem> {
+pub(super) fn claim_text(parameters: &mut Parameters) -> Result<Option<String>, Problem> {
     match parameters.bytes("claim") {
         // This is probably an unset variable in a script, and all its runs would share the lock.
         Some(text) if text.is_empty() => Err(Problem::bad_request("the claim is empty")),
         text => Ok(text.map(|text| String::from_utf8_lossy(&text).into_owned())),
+    }
+}
+
+#[cfg(test)]
+#[tokio::test(start_paused = true)]
+async fn a_wait_that_was_cut_short_says_try_again() {
+    let client = roundtable_client::client::testing::Net::new().client();
+    let connection = super::connections::Connections::new(4).admit([127, 0, 0, 1].into()).unwrap();
+    for (query, status) in [("lease=1h", 200), ("", 409), ("wait=1m", 409), ("wait=5m", 503)] {
+        let answer =
+            acquire(&client, &connection, "lock".into(), Parameters::parse(Some(query)).unwrap()).await;
+        assert_eq!(answer.unwrap_or_else(Problem::answer).status(), status, "{query}");
     }
 }

@@ -163,6 +163,14 @@ pub(super) fn of_node(metrics: &NodeMetrics, cache: CacheStats) -> String {
     page.0
 }
 
+/// The metric of a certificate that expires at this time, in seconds since 1970.
+pub(super) fn of_certificate(expiry: u64) -> String {
+    let mut page = MetricsText::default();
+    let name = "roundtable_certificate_expiry_timestamp_seconds";
+    page.gauge(name, "When the TLS certificate of the ports expires.", expiry);
+    page.0
+}
+
 /// A node with a little of everything.
 #[cfg(test)]
 pub(super) fn example() -> NodeMetrics {
@@ -231,17 +239,16 @@ mod tests {
             assert!(output.status.success(), "{output:?}");
         };
         let Ok(check) = promtool(["check", "metrics", ""]) else {
-            let must_run = std::env::var_os("TESTS_MUST_RUN").is_some_and(|value| !value.is_empty());
-            return assert!(!must_run, "promtool is not installed");
+            return crate::skip::skip("promtool is not installed");
         };
-        judged(check, &text(&example(), CacheStats::default(), None));
+        judged(check, &(text(&example(), CacheStats::default(), None) + &of_certificate(1)));
         let config = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/monitoring/prometheus.yml");
         judged(promtool(["check", "config", config]).unwrap(), "");
     }
 
     #[test]
     fn the_examples_name_metrics_that_exist() {
-        let text = text(&example(), CacheStats::default(), None);
+        let text = text(&example(), CacheStats::default(), None) + &of_certificate(1);
         let known = |name: &str| {
             text.lines()
                 .any(|line| line.starts_with(&format!("{name}{{")) || line.starts_with(&format!("{name} ")))

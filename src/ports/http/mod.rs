@@ -1,4 +1,4 @@
-//! The swarm over HTTP: a live page, health, metrics, keys, watches and locks.
+//! The swarm over HTTP: a live page, health, metrics, keys, transactions, watches and locks.
 //!
 //! **Problem.** A browser, a load balancer, a shell script and Prometheus all speak HTTP, and none of them our protocol.
 //!
@@ -30,10 +30,12 @@ mod keys;
 mod live;
 mod locks;
 mod metrics;
+mod registrations;
 mod request;
 mod response;
 mod routes;
 mod socket;
+mod transactions;
 mod watch;
 
 use std::convert::Infallible;
@@ -83,6 +85,9 @@ const KEEPALIVE: Duration = Duration::from_secs(60);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The most time that a stopping server takes to answer what it has read.
 const STOP_LIMIT: Duration = Duration::from_secs(5);
+/// The answer of a port with a certificate to a client without TLS.
+const ONLY_TLS: &str = "HTTP/1.1 400 Bad Request\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n\
+                        {\"error\":\"this port speaks only TLS: use https://\",\"written\":false}\n";
 
 /// A port that is open, but does not answer yet.
 #[derive(Debug)]
@@ -239,7 +244,7 @@ async fn accept(socket: TcpListener, site: Arc<HttpState>) {
 async fn serve(stream: TcpStream, site: Arc<HttpState>, counted: Arc<Connection>) {
     tcp::prepare(&stream, KEEPALIVE);
     let stop = site.stop.clone();
-    let handshake = tls::accept(site.certificate.as_ref(), Socket::new(stream));
+    let handshake = tls::accept(site.certificate.as_ref(), stream, Socket::new, ONLY_TLS);
     let Some(Ok(stream)) = stop.run_until_cancelled(handshake).await else { return };
     let answer = service_fn(move |request| {
         let (site, counted) = (Arc::clone(&site), Arc::clone(&counted));

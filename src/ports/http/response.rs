@@ -83,6 +83,8 @@ pub(super) enum BodyJson<'a> {
     Locks { locks: Vec<Value> },
     Held { claim: &'a str, token: u64 },
     Released { released: bool },
+    Registered { claim: &'a str, version: u64 },
+    Renewed { renewed: bool },
     Problem { error: &'a str, written: Option<bool> },
     // A read that failed within an answer whose status is 200.
     ReadFailed { error: String },

@@ -11,7 +11,7 @@ use super::access::{Denied, given_token};
 use super::connections::Connection;
 use super::request::{Parameters, decoded};
 use super::response::{Answer, Body, Problem, whole};
-use super::{HttpState, health, keys, live, locks, metrics, watch};
+use super::{HttpState, health, keys, live, locks, metrics, registrations, transactions, watch};
 use roundtable_client::client::{Bearer, Error};
 use roundtable_client::report::health::Health;
 use roundtable_client::report::view::is_small;
@@ -33,6 +33,8 @@ pub(super) enum Resource {
     Feed,
     Keys,
     Key(Vec<u8>),
+    Registration(Vec<u8>),
+    Transaction,
     Location(Vec<u8>),
     Watch,
     Locks,
@@ -44,6 +46,7 @@ impl Resource {
     pub(super) fn at(path: &str) -> Result<Option<Self>, Problem> {
         let named = [
             ("/v1/kv/", Self::Key as fn(Vec<u8>) -> Self),
+            ("/v1/registrations/", Self::Registration),
             ("/v1/where/", Self::Location),
             ("/v1/locks/", Self::Lock),
         ];
@@ -61,6 +64,7 @@ impl Resource {
             "/v1/swarm" => Self::Swarm,
             "/v1/swarm/events" => Self::Feed,
             "/v1/kv" => Self::Keys,
+            "/v1/txn" => Self::Transaction,
             "/v1/watch" => Self::Watch,
             "/v1/locks" => Self::Locks,
             _ => return Ok(None),
@@ -71,6 +75,8 @@ impl Resource {
     pub(super) fn methods(&self) -> &'static [Method] {
         match self {
             Self::Key(_) => &[Method::GET, Method::PUT, Method::DELETE],
+            Self::Registration(_) => &[Method::POST, Method::PUT, Method::DELETE],
+            Self::Transaction => &[Method::POST],
             Self::Lock(_) => &[Method::GET, Method::POST, Method::PUT, Method::DELETE],
             _ => &[Method::GET],
         }
@@ -98,7 +104,7 @@ async fn guarded(
     request: Request<Incoming>,
 ) -> Result<Answer, Problem> {
     let resource = Resource::at(request.uri().path())?;
-    let bearer = match site.access.check(request.headers()) {
+    let bearer = match site.access.check(request.headers(), site.certificate.as_ref()) {
         _ if resource.as_ref().is_some_and(Resource::is_public) => None,
         Ok(()) => None,
         Err(Denied::Token) => {
@@ -146,6 +152,11 @@ async fn routed(
             "requests for locks have no body: write the parameters behind a `?`",
         ));
     }
+    if matches!(resource, Resource::Registration(_)) && method != Method::POST && !body.is_end_stream() {
+        return Err(Problem::bad_request(
+            "only POST sets the value of a registered key: this request has no body",
+        ));
+    }
     if let (Resource::Swarm | Resource::Feed, Some(bearer)) = (&resource, bearer) {
         // These answers show the names of all locks.
         bearer.check(Need::READ_ALL)?;
@@ -172,6 +183,14 @@ async fn routed(
             keys::put(client, key, &head.headers, parameters, body).await
         }
         Resource::Key(key) => keys::delete(client, key, &head.headers, parameters).await,
+        Resource::Registration(key) if method == Method::POST => {
+            registrations::register(client, key, parameters, body).await
+        }
+        Resource::Registration(key) if method == Method::PUT => {
+            registrations::renew(client, key, parameters).await
+        }
+        Resource::Registration(key) => registrations::release(client, key, parameters).await,
+        Resource::Transaction => transactions::run(client, parameters, body).await,
         Resource::Location(key) => keys::location(client, &key, parameters).await,
         Resource::Watch => watch::follow(site, connection, bearer, parameters),
         Resource::Locks => locks::list(client, parameters).await,
@@ -205,7 +224,8 @@ async fn counted(site: &HttpState) -> Result<Answer, Problem> {
         },
         SwarmState::Searching { .. } | SwarmState::Client => metrics::text(&metrics, cache, None),
     };
-    Ok(whole(StatusCode::OK, metrics::CONTENT_TYPE, text))
+    let certificate = site.certificate.as_ref().map(|it| metrics::of_certificate(it.expiry()));
+    Ok(whole(StatusCode::OK, metrics::CONTENT_TYPE, text + &certificate.unwrap_or_default()))
 }
 
 /// Whether the node of this view asks all members for its metrics. In a large swarm, only the three with the smallest ids
@@ -224,7 +244,7 @@ mod tests {
     use super::*;
 
     /// All paths, as the description writes them.
-    const PATHS: [&str; 13] = [
+    const PATHS: [&str; 15] = [
         "/",
         "/livez",
         "/metrics",
@@ -234,8 +254,10 @@ mod tests {
         "/v1/locks",
         "/v1/locks/{name}",
         "/v1/openapi.json",
+        "/v1/registrations/{key}",
         "/v1/swarm",
         "/v1/swarm/events",
+        "/v1/txn",
         "/v1/watch",
         "/v1/where/{key}",
     ];

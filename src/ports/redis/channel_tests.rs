@@ -17,21 +17,21 @@ use roundtable_client::client::testing::Net;
 use roundtable_core::time::Timestamp;
 
 /// A server and the tasks of its connections.
-struct Server {
+pub(super) struct Server {
     client: Client,
     shared: Arc<ServerState>,
     tasks: JoinSet<()>,
 }
 
 impl Server {
-    fn start(client: Client) -> Self {
+    pub(super) fn start(client: Client) -> Self {
         let shared = Arc::new(ServerState::new(None, ([127, 0, 0, 1], 6379).into(), 10));
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&shared).run(client.clone()));
         Self { client, shared, tasks }
     }
 
-    fn connect(&mut self) -> DuplexStream {
+    pub(super) fn connect(&mut self) -> DuplexStream {
         let (ours, theirs) = duplex(1 << 16);
         let address = "127.0.0.1:1".parse().unwrap();
         let session = Session::new(Arc::clone(&self.shared), address, address, Timestamp::ZERO);

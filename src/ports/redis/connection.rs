@@ -191,7 +191,10 @@ impl Batch {
                         self.next = Some(words);
                         return Some(if must_look { Wait::Databases } else { Wait::Input });
                     }
-                    let mut planned = commands::plan(session, words, Clock::unix_ms());
+                    // A time that a client may be told is unique, at the cost of a write to shared memory.
+                    let is_told = commands::is_named(&words, &["time", "exec"]);
+                    let now_us = if is_told { session.shared.unix_us() } else { Clock::unix_us() };
+                    let mut planned = commands::plan(session, words, now_us);
                     while let Some(rest) = session.planning.take() {
                         tokio::task::yield_now().await;
                         planned = commands::plan_more(session, *rest);

@@ -37,6 +37,8 @@ mod budget;
 #[cfg(test)]
 mod channel_tests;
 mod commands;
+#[cfg(test)]
+mod commit_tests;
 mod connection;
 #[cfg(test)]
 mod database_tests;
@@ -93,6 +95,8 @@ pub const DEFAULT_TIMEOUT: Duration = Duration::from_millis(2500);
 const KEEPALIVE: Duration = Duration::from_secs(300);
 /// Pause after a connection could not be accepted: the process may have too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// The answer of a port with a certificate to a client without TLS.
+const ONLY_TLS: &str = "-ERR this port speaks only TLS: use rediss://, or redis-cli --tls\r\n";
 
 /// A port that is open, but does not answer yet.
 #[derive(Debug)]
@@ -216,7 +220,7 @@ async fn accept(listener: Listener, client: Client, stop: CancellationToken) {
                 let (certificate, client, close) = (certificate.clone(), client.clone(), close.clone());
                 connections.spawn(boxed(async move {
                     tcp::prepare(&stream, KEEPALIVE);
-                    let handshake = tls::accept(certificate.as_ref(), stream);
+                    let handshake = tls::accept(certificate.as_ref(), stream, |stream| stream, ONLY_TLS);
                     let Some(Ok(stream)) = close.run_until_cancelled(handshake).await else { return };
                     // A connection that breaks is the client's business.
                     drop(connection::serve(stream, session, client, close).await);

@@ -60,7 +60,7 @@ pub(super) struct Planning {
     /// What was selected before the first command.
     pub(super) before: Selected,
     /// Times to live count from then.
-    pub(super) now_ms: u64,
+    pub(super) now_us: u64,
     pub(super) memory: Share,
     pub(super) most_bytes: usize,
 }

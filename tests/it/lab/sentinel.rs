@@ -26,7 +26,8 @@ fn a_node_that_is_cut_off_drops_its_redis_clients_and_the_others_call_them() {
         listener
     });
     lab.cut(&[0, 3], &[1, 2]);
-    assert!(survivor.says("default ", LIMIT).ends_with(&format!(" {} 6379", address(1))));
+    let switch = survivor.says("default ", LIMIT);
+    assert!([1, 2].into_iter().any(|node| switch.ends_with(&format!(" {} 6379", address(node)))), "{switch}");
     for mut listener in cut_off {
         listener.ended(LIMIT);
         assert!(!listener.output().contains("default "), "{}", listener.output());

@@ -69,7 +69,7 @@ pub(super) fn life(option: &[u8], arguments: &mut Arguments) -> Result<Option<Li
         return Ok(None);
     }
     let number = integer(&arguments.value()?).ok_or_else(not_an_integer)?;
-    let left = left_ms(option, number, arguments.now_ms).filter(|_| number > 0);
+    let left = left_ms(option, number, arguments.now_ms()).filter(|_| number > 0);
     let left = left.ok_or_else(|| invalid_time(arguments))?;
     Ok(Some(Life::Ms(u64::try_from(left).unwrap_or(0))))
 }
@@ -100,7 +100,7 @@ fn expire(mut arguments: Arguments) -> Planned {
         "expireat" => b"exat",
         _ => b"pxat",
     };
-    let left = left_ms(unit, number, arguments.now_ms).ok_or_else(|| invalid_time(&arguments))?;
+    let left = left_ms(unit, number, arguments.now_ms()).ok_or_else(|| invalid_time(&arguments))?;
     let ttl_ms = u64::try_from(left).unwrap_or(0);
     let shortcut = match ttl_ms {
         0 => Change::Delete { token: None },
@@ -132,7 +132,7 @@ fn persist(mut arguments: Arguments) -> Planned {
 /// `TTL`, `PTTL`, `EXPIRETIME` and `PEXPIRETIME`.
 fn ttl(mut arguments: Arguments) -> Planned {
     let key = arguments.key();
-    let since = if arguments.command.ends_with("time") { arguments.now_ms } else { 0 };
+    let since = if arguments.command.ends_with("time") { arguments.now_ms() } else { 0 };
     let in_ms = arguments.command.starts_with('p');
     Ok(Plan::read(key, move |slot| {
         if !slot.exists() {

@@ -146,8 +146,8 @@ const fn alone(command: Command) -> Command {
     Command { queued: Queued::Never, ..command }
 }
 
-/// The plan for a command that a client sent at `now_ms` by the wall clock.
-pub(super) fn plan(session: &mut Session, words: Vec<Vec<u8>>, now_ms: u64) -> Planned {
+/// The plan for a command that a client sent at `now_us` by the wall clock.
+pub(super) fn plan(session: &mut Session, words: Vec<Vec<u8>>, now_us: u64) -> Planned {
     let admitted = admit(session, &words);
     if let Ok(command) = admitted {
         session.note_command(command.name);
@@ -160,7 +160,7 @@ pub(super) fn plan(session: &mut Session, words: Vec<Vec<u8>>, now_ms: u64) -> P
         queue.push(words).map_err(|refusal| refused(session, refusal))?;
         return Ok(Plan::Answer(Reply::Status("QUEUED")));
     }
-    let plan = run(command, session, words, now_ms);
+    let plan = run(command, session, words, now_us);
     if ["client", "hello", "reset", "select"].contains(&command.name) || command.name.ends_with("subscribe") {
         session.describe();
     }
@@ -265,10 +265,10 @@ fn need(command: &Command, words: &[Vec<u8>]) -> Need<'static> {
     }
 }
 
-fn run(command: &Command, session: &mut Session, words: Vec<Vec<u8>>, now_ms: u64) -> Planned {
+fn run(command: &Command, session: &mut Session, words: Vec<Vec<u8>>, now_us: u64) -> Planned {
     let mut words = words.into_iter();
     words.next();
-    let arguments = Arguments { command: command.name, words, database: session.selected.database, now_ms };
+    let arguments = Arguments { command: command.name, words, database: session.selected.database, now_us };
     match command.plan {
         Function::Data(plan) => plan(arguments),
         Function::Session(plan) => plan(session, arguments),
@@ -309,11 +309,15 @@ struct Arguments {
     words: std::vec::IntoIter<Vec<u8>>,
     /// The one that the client has selected.
     database: Database,
-    /// When the command arrived, in milliseconds since 1970.
-    now_ms: u64,
+    /// When the command arrived, in microseconds since 1970.
+    now_us: u64,
 }
 
 impl Arguments {
+    fn now_ms(&self) -> u64 {
+        self.now_us / 1000
+    }
+
     /// The next word.
     fn word(&mut self) -> Vec<u8> {
         self.words.next().unwrap_or_default()

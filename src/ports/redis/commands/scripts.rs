@@ -79,12 +79,12 @@ impl Planner for ServerState {
     fn begin(self: Arc<Self>, database: Database, is_read_only: bool) -> PlanCall {
         let mut session = Session::of_script(self);
         session.selected.database = database;
-        Box::new(move |words, now_ms| called(&mut session, words, now_ms, is_read_only))
+        Box::new(move |words, now_us| called(&mut session, words, now_us, is_read_only))
     }
 }
 
 /// The plan for a command that a script calls.
-fn called(session: &mut Session, words: Vec<Vec<u8>>, now_ms: u64, is_read_only: bool) -> Planned {
+fn called(session: &mut Session, words: Vec<Vec<u8>>, now_us: u64, is_read_only: bool) -> Planned {
     let Some(command) = words.first().and_then(|name| find(name)) else {
         let name = words.first().map(|name| shown(name)).unwrap_or_default();
         return Err(Reply::error(format!("Unknown Redis command called from script: '{name}'")));
@@ -103,5 +103,5 @@ fn called(session: &mut Session, words: Vec<Vec<u8>>, now_ms: u64, is_read_only:
     if is_read_only && (command.kind == CommandKind::Write || command.name.ends_with("publish")) {
         return Err(Reply::error("Write commands are not allowed from read-only scripts."));
     }
-    run(command, session, words, now_ms)
+    run(command, session, words, now_us)
 }

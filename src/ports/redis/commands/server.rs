@@ -137,8 +137,8 @@ fn command(_: &mut Session, mut arguments: Arguments) -> Planned {
 }
 
 fn time(_: &mut Session, arguments: Arguments) -> Planned {
-    let (seconds, ms) = (arguments.now_ms / 1000, arguments.now_ms % 1000);
-    answer(Reply::Array(vec![Reply::bulk(seconds.to_string()), Reply::bulk((ms * 1000).to_string())]))
+    let (seconds, micros) = (arguments.now_us / 1_000_000, arguments.now_us % 1_000_000);
+    answer(Reply::Array(vec![Reply::bulk(seconds.to_string()), Reply::bulk(micros.to_string())]))
 }
 
 fn wait(_: &mut Session, mut arguments: Arguments) -> Planned {

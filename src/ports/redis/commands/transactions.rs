@@ -38,12 +38,12 @@ fn exec(session: &mut Session, arguments: Arguments) -> Planned {
         return Err(Reply::Error("EXECABORT Transaction discarded because of previous errors.".to_owned()));
     }
     let Queue { commands, memory, .. } = queue;
-    let (before, now_ms, most_bytes) =
-        (session.selected, arguments.now_ms, memory.bytes() + MAX_STAGED_BYTES);
+    let (before, now_us, most_bytes) =
+        (session.selected, arguments.now_us, memory.bytes() + MAX_STAGED_BYTES);
     let steps = Vec::with_capacity(commands.len());
     plan_more(
         session,
-        Planning { commands: commands.into_iter(), steps, watched, before, now_ms, memory, most_bytes },
+        Planning { commands: commands.into_iter(), steps, watched, before, now_us, memory, most_bytes },
     )
 }
 
@@ -51,7 +51,7 @@ fn exec(session: &mut Session, arguments: Arguments) -> Planned {
 pub(in crate::redis) fn plan_more(session: &mut Session, mut planning: Planning) -> Result<Plan, Reply> {
     let fits = planning.commands.by_ref().take(PLANNED_AT_ONCE).all(|words| {
         // A command that cannot run answers its error, and the others run.
-        let step = plan(session, words, planning.now_ms).unwrap_or_else(Plan::Answer);
+        let step = plan(session, words, planning.now_us).unwrap_or_else(Plan::Answer);
         let bytes = planning.memory.bytes() + step.answer_bytes();
         planning.steps.push(Arc::new(step));
         bytes <= planning.most_bytes && planning.memory.try_resize(bytes)

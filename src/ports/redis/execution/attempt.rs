@@ -13,6 +13,7 @@ use super::store::{PARALLEL_KEYS, PipelineStore, Read};
 use super::view::{AttemptState, CommandEffects, KeysView, Missing, Question, Thread, Unfinished};
 use crate::redis::failure::{ExecFailure, too_much};
 use crate::redis::plan::{CommandOutput, MAX_RANGE_BYTES, RedisTransaction, Remote, Slot};
+use crate::redis::server::PublishTurn;
 use roundtable_client::client::{Basis, Draft, Engine, Error, TransactionError};
 use roundtable_core::state_machine::logged::Change;
 use roundtable_core::state_machine::{Edited, Key, MAX_KEY_BYTES, MAX_STAGED_KEYS};
@@ -35,7 +36,7 @@ fn extra_time(keys: usize, bytes: usize) -> Duration {
 }
 
 impl PipelineStore<'_> {
-    /// Runs the commands and changes the keys. None of the memory that this takes stays counted.
+    /// Runs the commands, changes the keys and publishes. None of the memory that this takes stays counted.
     pub(super) async fn execute(&self, transaction: &Arc<RedisTransaction>, engine: &mut Engine) -> Executed {
         let (before, due) = (self.memory.bytes(), self.due());
         if let Some(outputs) = self.execute_unread(transaction, engine).await? {
@@ -44,11 +45,17 @@ impl PipelineStore<'_> {
         let result = engine
             .run(|_| ExecAttempt { store: self, transaction, before, began: Clock.now(), due }.draft())
             .await;
+        let result = match result {
+            Ok(((None, _), _) | (_, Err(TransactionError::Condition { .. }))) => Ok(None),
+            Ok(((Some(mut outputs), _turns), Ok(_))) => {
+                self.publish(transaction, &mut outputs).await;
+                Ok(Some(outputs))
+            }
+            Ok((_, Err(error))) => Err(error.into()),
+            Err(failure) => Err(failure),
+        };
         self.memory.resize(before);
-        match result? {
-            (None, _) | (_, Err(TransactionError::Condition { .. })) => Ok(None),
-            (outputs, outcome) => Ok(outcome.map(|_| outputs)?),
-        }
+        result
     }
 
     /// Sends the operations themselves, if the partitions can give all answers. `None`: they cannot.
@@ -74,6 +81,9 @@ impl PipelineStore<'_> {
     }
 }
 
+/// The outputs of an attempt, as in [`Executed`], and its turns to publish. These end with an attempt that fails.
+type Attempted = (Option<Vec<CommandOutput>>, Vec<PublishTurn>);
+
 /// One attempt at a transaction.
 struct ExecAttempt<'a> {
     store: &'a PipelineStore<'a>,
@@ -87,10 +97,10 @@ struct ExecAttempt<'a> {
 }
 
 impl ExecAttempt<'_> {
-    async fn draft(self) -> Result<(Option<Vec<CommandOutput>>, Draft), ExecFailure> {
+    async fn draft(self) -> Result<(Attempted, Draft), ExecFailure> {
         let Self { store, before, due, .. } = self;
         store.memory.resize(before);
-        let CommandEffects { outputs, draft, bytes, .. } = match self.effects().await {
+        let CommandEffects { outputs, mut draft, bytes, .. } = match self.effects().await {
             Err(ExecFailure::Changed(name)) => {
                 let draft = Draft { basis: Basis::Outdated(name), ..Draft::default() };
                 CommandEffects { draft, ..CommandEffects::default() }
@@ -101,7 +111,9 @@ impl ExecAttempt<'_> {
         store.postpone(due + extra_time(keys, store.memory.bytes() + bytes));
         store.memory.resize(before);
         store.count(bytes)?;
-        Ok((outputs, Draft { extra_time: store.due().since(due), ..draft }))
+        let turns =
+            store.publish_turns(self.transaction, outputs.as_deref().unwrap_or_default(), &mut draft).await?;
+        Ok(((outputs, turns), Draft { extra_time: store.due().since(due), ..draft }))
     }
 
     /// Runs the commands to their end, and fetches what they need.

@@ -195,18 +195,16 @@ impl PipelineStore<'_> {
         note_limits(own, &result);
         let Some(outputs) = result? else { return Ok(None) };
         self.extend();
-        let bytes: usize = outputs.iter().map(CommandOutput::memory).sum();
+        let bytes: usize = outputs.iter().map(|output| output.0.memory()).sum();
         self.memory.resize(self.memory.bytes() + bytes);
         let mut replies = Vec::with_capacity(outputs.len());
-        for (CommandOutput(mut reply, messages), step) in outputs.into_iter().zip(&own.steps) {
-            if let Plan::Server(command) = &**step {
+        for (CommandOutput(mut reply, _), step) in outputs.into_iter().zip(&own.steps) {
+            if let Plan::Server(command) = &**step
+                && !step.publishes()
+            {
                 reply = self.server_command(command.clone()).await.unwrap_or_else(ExecFailure::into_reply);
             }
             replies.push(reply);
-            for message in messages {
-                // Ignore a failure: the script has ended, so no error can reach it.
-                drop(async { self.client()?.publish_message(message).await }.await);
-            }
         }
         for invocation in own.scripts().collect::<Vec<_>>() {
             if let Some(script) = invocation.script.get() {

@@ -36,7 +36,7 @@ pub(super) struct Lookahead {
     /// Runs whose guesses didn't help.
     misses: u32,
     /// When each script first ran. Its commands must be the same in each run, and some have the time in them.
-    began_ms: BTreeMap<usize, u64>,
+    began_us: BTreeMap<usize, u64>,
 }
 
 impl Lookahead {
@@ -50,8 +50,8 @@ impl Lookahead {
     }
 
     /// Begins the script at this step of the transaction. Returns its time.
-    pub(super) fn begin(&mut self, step: usize, now_ms: u64) -> u64 {
-        *self.began_ms.entry(step).or_insert(now_ms)
+    pub(super) fn begin(&mut self, step: usize, now_us: u64) -> u64 {
+        *self.began_us.entry(step).or_insert(now_us)
     }
 
     /// A command has waited for this answer. `facts` counts the keys and steps that the run has used.

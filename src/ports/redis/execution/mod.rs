@@ -12,6 +12,7 @@ mod keyspace;
 mod limits;
 mod lookahead;
 mod pipeline;
+mod publish;
 mod sentinel;
 mod server_commands;
 mod store;

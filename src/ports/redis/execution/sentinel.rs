@@ -1,8 +1,8 @@
 //! The protocol of Redis Sentinel, by which clients find another node when theirs is gone.
 //!
-//! **Method.** Every server is a sentinel, and names itself as the master, since each answers for all keys. A client that
-//! loses its connection asks one sentinel after the other, so it ends at the first node that works. A node names no
-//! master if most of its replicas lack a quorum. Members tell each other their ports, so clients can learn all from one.
+//! **Method.** Every server is a sentinel. It names the oldest healthy member that the client can reach as the master,
+//! and otherwise itself. A client that loses its connection asks one sentinel after the other. A node names no master if
+//! most of its replicas lack a quorum. Members tell each other their ports, so clients can learn all from one.
 //! `failover` makes clients ask again.
 
 use std::net::SocketAddr;
@@ -32,10 +32,16 @@ impl PipelineStore<'_> {
         let others: Vec<_> = ports
             .filter_map(|(node, port)| Some((node, reachable(&view, node, port, local.ip())?)))
             .collect();
+        let master = async {
+            if !failover.has_quorum(&client).await? {
+                return Ok::<_, Error>(None);
+            }
+            Ok(Some(failover.master(&view, &failover.healthy(&client).await, local)))
+        };
         Ok(match about {
             About::Address => {
-                let master = if failover.has_quorum(&client).await? {
-                    Some(local)
+                let master = if let Some(master) = master.await? {
+                    Some(master)
                 } else if asks_no_other {
                     // The quorum may be with the members that this one has lost. If not, the client asks again.
                     let lost = lock(&failover.lost);
@@ -50,10 +56,9 @@ impl PipelineStore<'_> {
                 })
             }
             About::Master => {
-                let flags =
-                    if failover.has_quorum(&client).await? { "master" } else { "s_down,o_down,master" };
+                let (at, flags) = master.await?.map_or((local, "s_down,o_down,master"), |at| (at, "master"));
                 let counts = [("num-slaves", 0), ("num-other-sentinels", others.len()), ("quorum", 1)];
-                let master = described(&view.name, local, flags, &counts);
+                let master = described(&view.name, at, flags, &counts);
                 if name.is_some() { master } else { Reply::Array(vec![master]) }
             }
             About::Sentinels => {

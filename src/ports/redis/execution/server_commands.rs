@@ -80,7 +80,7 @@ impl PipelineStore<'_> {
     /// Adds sections to the answer of `INFO`. Clients begin with it, so it leaves out what no node can tell now.
     async fn info(&self, text: String, memory: bool, keyspace: bool) -> String {
         let data = async { if memory { self.data_memory().await } else { None } };
-        let sizes = async { if keyspace { self.sizes().await.unwrap_or_default() } else { Vec::new() } };
+        let sizes = async { if keyspace { self.sizes().await.ok() } else { None } };
         let ((data, sizes), mut lines) = (tokio::join!(data, sizes), vec![text]);
         if memory {
             lines.push("# Memory\r\n".to_owned());
@@ -92,7 +92,9 @@ impl PipelineStore<'_> {
             lines.extend(resident_bytes().map(|bytes| format!("used_memory_rss:{bytes}\r\n")));
             lines.push("maxmemory_policy:noeviction\r\n\r\n".to_owned());
         }
-        lines.extend(keyspace.then(|| "# Keyspace\r\n".to_owned()));
+        // Without its lines, this section would say that there are no keys.
+        let Some(sizes) = sizes else { return lines.concat() };
+        lines.push("# Keyspace\r\n".to_owned());
         for database in Database::all() {
             if let (keys @ 1.., expiring) = total(&sizes, database) {
                 lines.push(format!("db{database}:keys={keys},expires={expiring},avg_ttl=0\r\n"));

@@ -344,15 +344,15 @@ impl KeysView<'_> {
         }
         let is_read_only = invocation.is_read_only || script.is_read_only;
         let mut plan = Arc::clone(planner).begin(invocation.database, is_read_only);
-        let mut now_ms = self.lookahead.begin(step, server.unix_us() / 1000);
+        let mut now_us = self.lookahead.begin(step, server.unix_us());
         let answer = interpreter.run(script, invocation, stop, &mut |words| {
             let name = words.first()?;
             // The first `TIME` rereads the clock, to be later than the reads so far. Then time stops, as in Redis.
             if !self.has_seen_time && name.eq_ignore_ascii_case(b"time") {
-                (self.has_seen_time, now_ms) = (true, server.unix_us() / 1000);
+                (self.has_seen_time, now_us) = (true, server.unix_us());
             }
             let shape = (crc32c::crc32c(name), words.len());
-            match plan(words, now_ms) {
+            match plan(words, now_us) {
                 Ok(Plan::Server(command)) => self.call_server(command),
                 Ok(plan) => self.call(&plan, shape),
                 Err(refusal) => Some(refusal),

@@ -118,7 +118,7 @@ pub(super) enum Awaited {
     After(Arc<OnceLock<u128>>),
 }
 
-/// Plans the words of a command that a script calls at a time, in milliseconds since 1970.
+/// Plans the words of a command that a script calls at a time, in microseconds since 1970.
 pub(super) type PlanCall = Box<dyn FnMut(Vec<Vec<u8>>, u64) -> Result<Plan, Reply>>;
 
 /// The commands that scripts can call.
@@ -172,6 +172,10 @@ impl Plan {
         self.updates().is_some_and(|updates| updates.iter().all(|update| update.only_reads))
     }
 
+    pub(super) fn publishes(&self) -> bool {
+        matches!(self, Self::Server(ServerCommand::Publish(_)))
+    }
+
     /// The keys of its functions.
     pub(super) fn keys(&self) -> impl Iterator<Item = &Key> {
         self.updates().into_iter().flatten().flat_map(|update| &update.keys)
@@ -213,9 +217,3 @@ impl RedisTransaction {
 /// The answer of a command in a transaction, and the messages to send after the commit.
 #[derive(Debug)]
 pub(super) struct CommandOutput(pub(super) Reply, pub(super) Vec<ChannelMessage>);
-
-impl CommandOutput {
-    pub(super) fn memory(&self) -> usize {
-        self.0.memory() + self.1.iter().map(|it| it.channel.len() + it.message.len()).sum::<usize>()
-    }
-}

@@ -8,7 +8,9 @@ use crate::redis::reply::Reply;
 use roundtable_core::id::FencingToken;
 use roundtable_core::state_machine::collection::{Action, AnyEntry, Collection, Fault, Returned};
 use roundtable_core::state_machine::logged::{Change, Kind};
-use roundtable_core::state_machine::{Condition, Edits, MAX_VALUE_BYTES, strings};
+use roundtable_core::state_machine::{
+    Condition, Edits, MAX_KEY_BYTES, MAX_PART_BYTES, MAX_VALUE_BYTES, strings,
+};
 
 /// Most bytes of what one action returns from a collection that is here.
 const MAX_RESULT_BYTES: usize = 16 * MAX_VALUE_BYTES;
@@ -247,6 +249,13 @@ impl Slot {
         let as_value = |local: &Collection| {
             self.is_replaced || (kind == Kind::Hash && self.remote.is_none() && local.fits(MAX_VALUE_BYTES))
         };
+        let replacement = |value: Vec<u8>| {
+            if value.len() + MAX_KEY_BYTES <= MAX_PART_BYTES {
+                return Change::PutKind { kind, value, ttl_ms, token };
+            }
+            // A value must fit one log entry, but actions can go in pieces.
+            Change::Edit { edits: Collection::from_flat(kind, &value).replacing(), sets_ttl: true, ttl_ms }
+        };
         Some(match self.local.as_deref() {
             _ if change == Changed::Ttl => Change::Expire { ttl_ms },
             _ if kind == Kind::String && change == Changed::Value => Change::Replace { value },
@@ -255,8 +264,8 @@ impl Slot {
             Some(local) if as_value(local) && change == Changed::Value && !value.is_empty() => {
                 splice(&value, &local.flat())
             }
-            Some(local) if as_value(local) => Change::PutKind { kind, value: local.flat(), ttl_ms, token },
-            None if self.is_replaced => Change::PutKind { kind, value, ttl_ms, token },
+            Some(local) if as_value(local) => replacement(local.flat()),
+            None if self.is_replaced => replacement(value),
             _ => {
                 let mut edits = self.remote.map(|remote| remote.changes()).unwrap_or_default();
                 edits.append(&self.edits);

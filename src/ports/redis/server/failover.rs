@@ -4,10 +4,10 @@
 //! publishes `+switch-master`.
 //!
 //! **Method.** A member that stays without a quorum closes its connections and calls itself a replica, as a demoted
-//! master does. A member with a quorum publishes a switch to itself when another's port is gone, and when its own quorum
-//! is back. Any member will do, so they need not agree.
+//! master does. A member with a quorum publishes a switch to the [master](super::masters) when another's port is gone,
+//! and when its own quorum is back.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -15,8 +15,9 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::channels::{Channels, SWITCH_MASTER};
+use super::masters::{self, Masters, Starts};
 use roundtable_client::client::{Client, Error, PartitionRef};
-use roundtable_core::future::join_all;
+use roundtable_core::future::{boxed, finish_anyway, join_all};
 use roundtable_core::id::NodeId;
 use roundtable_core::state_machine::Query;
 use roundtable_core::sync::lock;
@@ -34,6 +35,8 @@ const DEMOTE_AFTER: Duration = Duration::from_secs(3);
 const DEMOTE_AGAIN: Duration = Duration::from_secs(10);
 /// Partitions that are read to find out whether the swarm serves this process.
 const PROBED_PARTITIONS: usize = 5;
+/// What a member tells the others when its Redis port has closed.
+const CLOSED: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 /// Ports of other members that are remembered when they are gone.
 const MAX_LOST_PORTS: usize = 8;
 
@@ -51,9 +54,42 @@ pub(in crate::redis) struct Failover {
     linked: Mutex<Vec<(NodeId, SocketAddr)>>,
     /// The ports that it has lost since it last had a quorum.
     pub(in crate::redis) lost: Mutex<VecMap<NodeId, SocketAddr>>,
+    masters: Masters,
+    /// Whether this server's clients give a password.
+    has_password: bool,
 }
 
 impl Failover {
+    pub(super) fn new(has_password: bool) -> Self {
+        Self { has_password, ..Self::default() }
+    }
+
+    /// The healthy members with a Redis port, among this one and those that it is linked with.
+    pub(in crate::redis) async fn healthy(&self, client: &Client) -> Starts {
+        let members = lock(&self.linked).iter().map(|(node, _)| *node).chain(client.rpc().home()).collect();
+        self.masters.healthy(client, members).await
+    }
+
+    /// The master for a client that has reached this server at `local`, while this server has a quorum.
+    pub(in crate::redis) fn master(
+        &self,
+        view: &SwarmView,
+        healthy: &Starts,
+        local: SocketAddr,
+    ) -> SocketAddr {
+        let is_loopback = |at: SocketAddr| at.ip().to_canonical().is_loopback();
+        let usable = |&(node, port): &(NodeId, SocketAddr)| {
+            let at = reachable(view, node, port, local.ip())?;
+            // A port that other machines reach wants a password. A client at a loopback address may come through a tunnel.
+            let is_usable =
+                (self.has_password || is_loopback(port)) && (is_loopback(at) || !is_loopback(local));
+            is_usable.then_some((node, at))
+        };
+        let linked = lock(&self.linked);
+        masters::oldest(healthy, linked.iter().filter_map(usable).chain([(view.node, local)]))
+            .unwrap_or(local)
+    }
+
     /// Tells the member its `own` port, and returns those of the linked members.
     pub(in crate::redis) async fn other_ports(
         &self,
@@ -61,7 +97,8 @@ impl Failover {
         own: SocketAddr,
     ) -> Result<Vec<(NodeId, SocketAddr)>, Error> {
         let Some(local) = client.rpc().home() else { return Ok(Vec::new()) };
-        let ports = client.ask(local, RedisPort(own)).await?.0;
+        let mut ports = client.ask(local, RedisPort(own)).await?.0;
+        ports.retain(|(_, port)| *port != CLOSED);
         let before = std::mem::replace(&mut *lock(&self.linked), ports.clone());
         let mut lost = lock(&self.lost);
         let room = MAX_LOST_PORTS - lost.len();
@@ -71,13 +108,13 @@ impl Failover {
 
     /// Whether most of this member's replicas have a quorum. A process without any tries the swarm.
     pub(in crate::redis) async fn has_quorum(&self, client: &Client) -> Result<bool, Error> {
-        let replicas = match client.rpc().home() {
-            Some(local) => client.status(local).await?.replicas,
-            None => Vec::new(),
+        let own = match client.rpc().home() {
+            Some(local) => masters::has_quorum(&client.status(local).await?),
+            None => None,
         };
-        let has_quorum = match replicas.len() {
-            0 => reads_most_partitions(client).await?,
-            all => 2 * replicas.iter().filter(|replica| replica.has_quorum).count() >= all,
+        let has_quorum = match own {
+            Some(has_quorum) => has_quorum,
+            None => reads_most_partitions(client).await?,
         };
         self.was_down.fetch_or(!has_quorum, Ordering::Relaxed);
         Ok(has_quorum)
@@ -91,7 +128,11 @@ impl Failover {
         channels: &Channels,
         clients: &AtomicUsize,
     ) {
-        while client.rpc().home().is_some() {
+        let Some(local) = client.rpc().home() else { return };
+        // The member may outlive its server. This runs when the server ends.
+        let closing = client.clone();
+        let _closing = finish_anyway(boxed(async move { drop(closing.ask(local, RedisPort(CLOSED)).await) }));
+        loop {
             // Repeat this in each round, since the member forgets the port when it joins another swarm.
             if self.other_ports(client, own).await.is_err() {
                 tokio::time::sleep(FIRST_INTERVAL).await;
@@ -137,10 +178,12 @@ impl Failover {
         self.was_down.store(false, Ordering::Relaxed);
         let lost = std::mem::take(&mut *lock(&self.lost));
         if has_listeners {
-            channels.tell_by_address(SWITCH_MASTER, |new| {
+            let healthy = self.healthy(client).await;
+            channels.tell_by_address(SWITCH_MASTER, |local| {
+                let new = self.master(&view, &healthy, local);
                 let old = lost
                     .iter()
-                    .find_map(|(node, port)| reachable(&view, *node, *port, new.ip()))
+                    .find_map(|(node, port)| reachable(&view, *node, *port, local.ip()))
                     .unwrap_or(new);
                 format!("{} {} {} {} {}", view.name, ip_of(old), old.port(), ip_of(new), new.port())
             });

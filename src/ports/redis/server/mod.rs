@@ -3,7 +3,9 @@
 mod channels;
 mod commit_queue;
 mod failover;
+mod masters;
 mod notifications;
+mod publish_order;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -21,6 +23,7 @@ pub(super) use channels::{Channels, SWITCH_MASTER, Subscriber};
 pub(super) use commit_queue::{CommitQueues, Deadline, Dequeued, QueuedCommit};
 pub(super) use failover::{Failover, ip_of, reachable};
 pub(super) use notifications::Selection;
+pub(super) use publish_order::{PublishOrder, PublishTurn};
 use roundtable_client::client::Client;
 use roundtable_core::time::{Clock, Timestamp};
 
@@ -104,6 +107,7 @@ pub(super) struct ServerState {
     /// Until when pipelines wait for each other, because there are many.
     pub(super) crowded_until: Mutex<Timestamp>,
     pub(super) channels: Arc<Channels>,
+    pub(super) publish_order: PublishOrder,
     pub(super) scripts: Scripts,
     /// The swarm is known to have the level for all databases.
     pub(super) has_databases: AtomicBool,
@@ -115,6 +119,7 @@ pub(super) struct ServerState {
 
 impl ServerState {
     pub(super) fn new(password: Option<Password>, address: SocketAddr, max_clients: usize) -> Self {
+        let failover = Failover::new(password.is_some());
         let digits = [0; 5].map(|_| format!("{:08x}", rand::rng().random::<u32>()));
         let budget = Budget::default();
         Self {
@@ -124,7 +129,7 @@ impl ServerState {
             max_clients,
             reads: Reads::of_server(),
             started: Clock.now(),
-            failover: Failover::default(),
+            failover,
             counters: ServerCounters::default(),
             descriptions: Mutex::default(),
             channels: Arc::new(Channels::new(budget.clone())),
@@ -133,6 +138,7 @@ impl ServerState {
             lone_pipelines: Semaphore::new(MAX_LONE_PIPELINES),
             apart_until: Mutex::default(),
             crowded_until: Mutex::default(),
+            publish_order: PublishOrder::default(),
             scripts: Scripts::default(),
             has_databases: AtomicBool::new(false),
             older_until: Mutex::default(),
@@ -142,7 +148,7 @@ impl ServerState {
 
     /// Microseconds since 1970, and never the same twice. If the machine's clock is set back, this waits for it.
     pub(super) fn unix_us(&self) -> u64 {
-        self.unix_us.fetch_max(Clock::unix_ms() * 1000, Ordering::Relaxed);
+        self.unix_us.fetch_max(Clock::unix_us(), Ordering::Relaxed);
         self.unix_us.fetch_add(1, Ordering::Relaxed)
     }
 

@@ -112,7 +112,7 @@ fn add(mut arguments: Arguments) -> Planned {
     let word = arguments.word();
     let new = match word.strip_suffix(b"-*").and_then(|ms| str::from_utf8(ms).ok()?.parse().ok()) {
         Some(ms) => NewId::Within(ms),
-        None if word == b"*" => NewId::From(arguments.now_ms),
+        None if word == b"*" => NewId::From(arguments.now_ms()),
         None => NewId::Exactly(id(&word, 0)?),
     };
     if arguments.words.len() == 0 || !arguments.words.len().is_multiple_of(2) {

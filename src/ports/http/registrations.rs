@@ -1,0 +1,67 @@
+//! Keys that live as long as their client renews them. As with [locks](super::locks), the client names its claim with each
+//! request, through any member. A renewal doesn't touch the key, so watchers see nothing of it.
+
+use hyper::StatusCode;
+use hyper::body::Incoming;
+
+use super::locks::{claim_text, named_claim, new_claim};
+use super::request::{Parameters, body};
+use super::response::{Answer, BodyJson, Problem};
+use roundtable_client::client::{Client, DEFAULT_LEASE, Error, claim_of, failure};
+use roundtable_core::state_machine::{Claim, MAX_CLAIMS, MAX_VALUE_BYTES, Operation, RegisterIf, Reply};
+
+/// Sets a key to the body, for one lease.
+pub(super) async fn register(
+    client: &Client,
+    key: Vec<u8>,
+    mut parameters: Parameters,
+    value: Incoming,
+) -> Result<Answer, Problem> {
+    let lease = parameters.duration("lease")?.unwrap_or(DEFAULT_LEASE);
+    let text = claim_text(&mut parameters)?.unwrap_or_else(new_claim);
+    parameters.finish()?;
+    let (claim, lease_ms) = (claim(&key, &text), u64::try_from(lease.as_millis()).unwrap_or(u64::MAX));
+    let value = body(value, MAX_VALUE_BYTES).await?;
+    match client.write(Operation::Register { key, value, claim, lease_ms, when: RegisterIf::Always }).await? {
+        Reply::Written { version } => Ok(BodyJson::Registered { claim: &text, version: version.0 }.answer()),
+        Reply::TooManyLocks => {
+            Err(Error::Refused(format!("the key's partition has {MAX_CLAIMS} registered keys")).into())
+        }
+        other => Err(failure(&other).into()),
+    }
+}
+
+/// Renews the lease of a key.
+pub(super) async fn renew(
+    client: &Client,
+    key: Vec<u8>,
+    mut parameters: Parameters,
+) -> Result<Answer, Problem> {
+    let text = named_claim(&mut parameters)?;
+    parameters.finish()?;
+    if client.renew_claim(&key, claim(&key, &text)).await?.is_none() {
+        let why =
+            "the key is not registered by this claim: its lease was over, or it was deleted or replaced";
+        return Err(Problem::new(StatusCode::CONFLICT, why));
+    }
+    Ok(BodyJson::Renewed { renewed: true }.answer())
+}
+
+/// Deletes a key, unless another write has replaced it.
+pub(super) async fn release(
+    client: &Client,
+    key: Vec<u8>,
+    mut parameters: Parameters,
+) -> Result<Answer, Problem> {
+    let claim = claim(&key, &named_claim(&mut parameters)?);
+    parameters.finish()?;
+    match client.write(Operation::Unregister { key, claim }).await? {
+        Reply::Deleted { existed } => Ok(BodyJson::Deleted { existed }.answer()),
+        other => Err(failure(&other).into()),
+    }
+}
+
+/// It differs from the claim of a lock with the same name and text: a renewal would reach only one of the two.
+fn claim(key: &[u8], text: &str) -> Claim {
+    Claim { number: 1, ..claim_of(key, text.as_bytes()) }
+}
