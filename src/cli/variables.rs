@@ -23,8 +23,10 @@ pub(super) fn warn_of_ignored(definition: &Command) {
     let of_options =
         options(definition).into_iter().filter_map(|it| it.get_env()?.to_str()?.strip_prefix(PREFIX));
     let known: Vec<&str> = of_options.chain(OTHERS).collect();
-    for (name, _) in std::env::vars_os() {
-        if let Some(name) = name.to_string_lossy().strip_prefix(PREFIX).filter(|name| !known.contains(name)) {
+    for (name, value) in std::env::vars_os() {
+        if let Some(name) = name.to_string_lossy().strip_prefix(PREFIX).filter(|name| !known.contains(name))
+            && !is_service_link(name, &value.to_string_lossy())
+        {
             note(&format!("warning: {PREFIX}{name} is ignored: {}", advice(name, &known)));
         }
     }
@@ -32,6 +34,16 @@ pub(super) fn warn_of_ignored(definition: &Command) {
     for (weak, strong) in OVERRIDDEN.into_iter().filter(|(weak, strong)| is_on(*weak) && is_on(*strong)) {
         note(&format!("warning: {PREFIX}{weak} is ignored unless {PREFIX}{strong} is empty"));
     }
+}
+
+/// Whether Kubernetes has set a variable. It does so for each Service, such as `roundtable` or `roundtable-redis`.
+fn is_service_link(name: &str, value: &str) -> bool {
+    let is_address = ["tcp://", "udp://", "sctp://"].iter().any(|scheme| value.starts_with(scheme));
+    let is_of_port = name.split("PORT_").skip(1).any(|rest| rest.starts_with(|it: char| it.is_ascii_digit()));
+    (name.ends_with("PORT") && is_address)
+        || is_of_port
+        || name.ends_with("SERVICE_HOST")
+        || name.contains("SERVICE_PORT")
 }
 
 fn advice(unknown: &str, known: &[&str]) -> String {
@@ -48,13 +60,18 @@ fn set(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !bare(value).is_empty())
 }
 
-/// Makes an empty variable one that is not set, and lets every switch take only what is true or false.
+/// Ignores empty variables and those of Kubernetes, and lets every switch take only what is true or false.
 pub(super) fn applied(command: Command) -> Command {
     let option = |option: Arg| match value(&option) {
         _ if option.get_env().is_some_and(|name| name == "ROUNDTABLE_NAME") && set(NODE_NAME).is_some() => {
             option.env(NODE_NAME)
         }
         Some(value) if bare(&value).is_empty() => option.env(None),
+        Some(value)
+            if option.get_env().is_some_and(|name| is_service_link(&name.to_string_lossy(), &value)) =>
+        {
+            option.env(None)
+        }
         Some(_) if matches!(option.get_action(), ArgAction::SetTrue) => option.value_parser(switch),
         _ => option,
     };

@@ -29,6 +29,22 @@ fn a_switch_that_says_false_is_off_and_an_empty_variable_is_not_set() {
 }
 
 #[test]
+fn a_node_starts_beside_the_variables_of_kubernetes_and_does_not_warn_of_them() {
+    let Some(mut lab) = Lab::machine_without_network() else { return };
+    let variables = [
+        ("ROUNDTABLE_PORT", "tcp://10.96.0.5:7400"),
+        ("ROUNDTABLE_PORT_7400_TCP_PROTO", "tcp"),
+        ("ROUNDTABLE_REDIS_PORT", "tcp://10.96.0.6:6379"),
+        ("ROUNDTABLE_SERVICE_HOST", "10.96.0.5"),
+        ("ROUNDTABLE_SERVICE_PORT_SWARM", "7400"),
+    ];
+    lab.environment.insert(0, variables.map(|(name, value)| (name, value.into())).into());
+    lab.up_with(0, &["--in-memory", "--partitions", "1"]);
+    lab.ready(0);
+    assert!(!lab.node(0).output().contains("is ignored"));
+}
+
+#[test]
 fn a_variable_that_makes_no_sense_is_refused_by_its_name() {
     let lab = Lab::this_machine();
     for (name, value) in [
