@@ -15,6 +15,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from pathlib import Path
 
@@ -185,6 +186,34 @@ def refusals(source, server):
         assert "redis-server" in run("refused", "import dump.rdb", code=1)[1]
 
 
+def busy_lists(source, server, port):
+    """A list that changes all the time is copied at one moment. If it is too large for that, it is named."""
+    jobs, done = [b"%d" % it for it in range(5000)], threading.Event()
+    source.pipeline([["FLUSHALL"], ["RPUSH", "queue", *jobs], ["RPUSH", "heavy", *(it * 600 for it in jobs)]])
+    source("RPUSH", "still", *(it * 600 for it in jobs))
+
+    def rotate():
+        user = Redis(port)
+        user("AUTH", "admin")
+        while not done.is_set():
+            user.pipeline([["RPOPLPUSH", key, key] for key in ("queue", "heavy")] * 50)
+
+    user = threading.Thread(target=rotate, daemon=True)
+    user.start()
+    for rights, advice, copied in (
+        ([], "allow WATCH", [b"queue"]),
+        (["+@transaction"], "stop its writers", [b"queue", b"still"]),
+    ):
+        source("ACL", "SETUSER", "reader", *rights)
+        with node(f"busy{len(rights)}") as copy:
+            _, said = run(f"busy{len(rights)}", f"import redis://reader@{server} --password-file password", code=1)
+            assert "left out `heavy`" in said and advice in said, said
+            assert sorted(copy("KEYS", "*")) == copied
+            assert sorted(copy("LRANGE", "queue", 0, -1)) == sorted(jobs)
+    done.set()
+    user.join()
+
+
 def main():
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
@@ -196,8 +225,11 @@ def main():
         # The import gets no right to change anything.
         source("ACL", "SETUSER", "reader", "on", ">two words", "~*", "+@read", "+info", "+select")
         Path("password").write_bytes(b"two words\r\n")
+        source("ACL", "SETUSER", "reader", "+@transaction")
         ratio = copies(source, f"127.0.0.1:{port}")
+        source("ACL", "SETUSER", "reader", "-@transaction")
         refusals(source, f"127.0.0.1:{port}")
+        busy_lists(source, f"127.0.0.1:{port}", port)
     print(f"{KEYS} keys are equal")
     assert KEYS < 1_000_000 or ratio <= 2, "import is too slow"
 

@@ -33,7 +33,9 @@ use roundtable_core::future::spawn_blocking;
 
 Replaces keys of the same name, and leaves all others. Times to live count from now. If a line of a file is invalid, nothing is written; from a pipe, the lines before it are. After an interruption, import again.
 
-Of a Redis or Valkey, it copies all databases or the one in the address, and only reads there. Keys that change meanwhile may be old. It names each key that it leaves out, and then exits with 1."#)]
+Of a Redis or Valkey, it copies all databases or the one in the address, and only reads there. Each key is copied as it was at one moment, but different keys at different moments. Use rediss:// for TLS.
+
+It names each key that it leaves out. Then it exits with 1, as it does if the source says that it lacks keys."#)]
 pub(crate) struct Import {
     #[arg(
         help = "JSON objects or an array of them, `-` for standard input, or redis://[USER@]HOST[:PORT][/DATABASE]"
@@ -45,6 +47,9 @@ pub(crate) struct Import {
     /// File with the password of the Redis
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
+    /// PEM file with the certificates to trust for rediss://; by default those of the system
+    #[arg(long, value_name = "FILE")]
+    cacert: Option<PathBuf>,
 }
 
 impl Command for Import {
@@ -52,6 +57,9 @@ impl Command for Import {
         match self.address()? {
             None if self.password_file.is_some() => {
                 Err("--password-file needs an address: redis://HOST:PORT".to_owned())
+            }
+            None | Some(RedisAddress { has_tls: false, .. }) if self.cacert.is_some() => {
+                Err("--cacert needs an address with TLS: rediss://HOST:PORT".to_owned())
             }
             _ => Ok(()),
         }
@@ -63,7 +71,7 @@ impl Command for Import {
         let opened = spawn_blocking(move || self.open(timeout)).await.map_err(io::Error::from)?;
         let (queue, total) = opened.map_err(|why| Failure::other(format!("not imported: {why}")))?;
         let writer = ImportWriter::new(&session.client, if_absent, counting("imported", total));
-        let ImportTally { written, kept, left_out, incomplete, failure } =
+        let ImportTally { written, kept, left_out, lacking, incomplete, failure } =
             writer.write_all(queue, Signals::new()?).await;
         let keys = counted(written, "key");
         if let Some(mut failure) = failure {
@@ -80,12 +88,14 @@ impl Command for Import {
             || format!("imported {keys}{beside}"),
             || json!({"imported": written, "kept": kept, "left_out": left_out}),
         )?;
-        if left_out > 0 {
-            let message =
-                format!("left out {}, named above; all others are imported", counted(left_out, "key"));
-            return Err(if written > 0 { Failure::other(message).partly() } else { Failure::other(message) });
-        }
-        Ok(())
+        let named = format!("left out {}, named above", counted(left_out, "key"));
+        let message = match (left_out, lacking) {
+            (0, None) => return Ok(()),
+            (0, Some(why)) => format!("incomplete: {why}"),
+            (_, None) => format!("{named}; all others are imported"),
+            (_, Some(why)) => format!("{named}; also incomplete: {why}"),
+        };
+        Err(if written > 0 { Failure::other(message).partly() } else { Failure::other(message) })
     }
 }
 
@@ -97,7 +107,8 @@ impl Import {
     /// Checks the source, and starts to read it. Returns the number of its keys, if that is known.
     fn open(self, timeout: Duration) -> Result<(ImportQueue, Option<u64>), String> {
         let (total, queue) = if let Some(address) = self.address()? {
-            let redis = RedisSource::open(&address, self.password_file.as_deref(), timeout)?;
+            let redis =
+                RedisSource::open(&address, self.password_file.as_deref(), self.cacert.as_deref(), timeout)?;
             (Some(redis.keys()), ImportQueue::of(move |sink| redis.read(sink)))
         } else {
             (check(&self.file)?, ImportQueue::of(move |sink| read(&self.file, sink)))

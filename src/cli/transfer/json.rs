@@ -8,16 +8,17 @@ use std::cell::Cell;
 use std::fmt;
 use std::io::{self, BufRead as _, BufReader, Read};
 
-use serde::Deserialize;
-use serde::de::{DeserializeSeed, Deserializer, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::de::{DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 
-use super::line::{self, BytesEncoding, MAX_LINE_BYTES};
+use super::line::{self, MAX_LINE_BYTES};
+use super::other_stores::{OtherStores, string};
 use super::queue::{Sink, SourceItem};
 use super::record::{ImportWrite, Record};
 use super::writer::named;
 use roundtable_client::client::backup::MAGIC;
 use roundtable_core::state_machine::Key;
+use roundtable_core::state_machine::logged::Kind;
 use roundtable_core::text::Reader;
 
 const REDIS_DUMP: &str = "this is a dump of Redis. Let a Redis load it: `redis-server --port 6390 --dir DIRECTORY \
@@ -37,11 +38,17 @@ pub(super) fn read(name: &str, input: impl Read + Send, sink: Sink<'_>) -> Resul
     }
     let position = &TextPosition { line: Cell::new(1), bytes: Cell::new(0) };
     let mut json = serde_json::Deserializer::from_reader(CountedText { text, position });
-    let mut keys =
-        JsonKeys { sink, position, object_line: None, expiring: None, is_etcd: false, has_values: false };
+    let mut keys = JsonKeys {
+        sink,
+        position,
+        object_line: None,
+        expiring: None,
+        is_etcd: false,
+        others: OtherStores::default(),
+    };
     loop {
         let result = match json.end() {
-            Ok(()) => return Ok(()),
+            Ok(()) => return keys.others.end_etcd(keys.sink),
             Err(error) if error.is_io() => Err(error),
             Err(_) => (&mut keys).deserialize(&mut json),
         };
@@ -100,9 +107,9 @@ struct JsonKeys<'a> {
     object_line: Option<u64>,
     /// The last collection, if it has a time to live: only its first line says so.
     expiring: Option<Key>,
-    /// Whether this is within `kvs`, and whether any key there had a value.
+    /// Whether this is within `kvs`.
     is_etcd: bool,
-    has_values: bool,
+    others: OtherStores,
 }
 
 impl<'de> DeserializeSeed<'de> for &mut JsonKeys<'_> {
@@ -149,71 +156,24 @@ impl<'de> Visitor<'de> for &mut JsonKeys<'_> {
     }
 }
 
-/// A key of `consul kv export`.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct ConsulKey {
-    key: String,
-    flags: u64,
-    value: Option<String>,
-}
-
-/// A key of `etcdctl get -w json`, which leaves out what is empty or 0.
-#[derive(Deserialize)]
-struct EtcdKey {
-    key: String,
-    #[serde(default)]
-    value: String,
-    lease: Option<IgnoredAny>,
-}
-
 impl JsonKeys<'_> {
     fn object(&mut self, object: Map<String, Value>) -> Result<(), String> {
         let has = |name| object.contains_key(name);
-        let invalid = |error: serde_json::Error| error.to_string();
         if self.is_etcd || has("create_revision") || has("mod_revision") {
-            let EtcdKey { key, value, lease } = serde_json::from_value(object.into()).map_err(invalid)?;
-            let key = BytesEncoding::Base64.decode("the key from etcd", key)?.into();
-            self.has_values |= !value.is_empty();
-            if lease.is_some() {
-                let why = "it ends with a lease, whose time etcd doesn't print; without `lease`, it would stay for ever";
-                return (self.sink)(SourceItem::LeftOut(key, why.to_owned()));
-            }
-            self.record(Record::string(
-                key,
-                BytesEncoding::Base64.decode("the value from etcd", value)?,
-                None,
-            ))
+            self.others.etcd_key(line::from_object(object)?, self.sink)
         } else if has("flags") {
-            let ConsulKey { key, flags, value } = serde_json::from_value(object.into()).map_err(invalid)?;
-            let value = BytesEncoding::Base64.decode("the value from Consul", value.unwrap_or_default())?;
-            let key = key.into();
-            if flags != 0 {
-                (self.sink)(SourceItem::Note(format!(
-                    "{} is imported without its flags, {flags}",
-                    named(&key)
-                )))?;
-            }
-            self.record(Record::string(key, value, None))
+            self.others.consul_key(line::from_object(object)?, self.sink)
         } else if !has("key")
             && (has("kvs") || object.get("header").is_some_and(|it| it.get("revision").is_some()))
         {
-            let notes = [
-                (
-                    object.get("more") == Some(&Value::Bool(true)),
-                    "etcd has more keys than these: print them without --limit",
-                ),
-                (
-                    has("kvs") && !self.has_values,
-                    "all values from etcd are empty: was it asked with --keys-only?",
-                ),
-            ];
-            notes
-                .iter()
-                .filter(|(applies, _)| *applies)
-                .try_for_each(|(_, text)| (self.sink)(SourceItem::Note((*text).to_owned())))
+            self.others.etcd_answer(&line::from_object(object)?, self.sink)
         } else {
-            self.record(line::parse(object.into())?)
+            match line::parse(object)? {
+                record if record.kind == Kind::String && record.key.check().is_ok() => {
+                    string(record, self.sink)
+                }
+                record => self.record(record),
+            }
         }
     }
 
@@ -239,11 +199,15 @@ mod tests {
         let mut all = Vec::new();
         read("file", input, &mut |found| {
             all.push(match found {
-                SourceItem::Write(ImportWrite { key, change: Change::Put { value, .. }, .. }) => {
-                    format!("{}={}", key.name.escape_ascii(), value.escape_ascii())
+                SourceItem::Write(ImportWrite {
+                    key, change: Change::Put { value, .. }, if_absent, ..
+                }) => {
+                    let sign = if if_absent { "?=" } else { "=" };
+                    format!("{}{sign}{}", key.name.escape_ascii(), value.escape_ascii())
                 }
                 SourceItem::Write(write) => panic!("{write:?}"),
                 SourceItem::LeftOut(key, _) => format!("without {}", named(&key)),
+                SourceItem::Lacking(why) => format!("lacking: {why}"),
                 SourceItem::Note(text) => text,
             });
             Ok(())
@@ -268,15 +232,43 @@ mod tests {
             consul,
             [&keys[..], &["`app/marked` is imported without its flags, 42", "app/marked=x"]].concat()
         );
-        let (printed, expected) =
-            (include_bytes!("../testdata/etcd.json"), [&keys[..], &["without `app/leased`"]].concat());
+        let printed = include_bytes!("../testdata/etcd.json");
+        let empty = "`app/empty` has no value: it is imported as empty, unless it exists";
+        let expected = [keys[0], empty, "app/empty?=", keys[2], "without `app/leased`"];
         let parsed: Value = serde_json::from_slice(printed).unwrap();
         for text in [&printed[..], format!("{parsed:#}").as_bytes(), parsed["kvs"].to_string().as_bytes()] {
             assert_eq!(found(text).unwrap(), expected);
         }
         assert_eq!(found(&br#"{"header":{"revision":2}}"#[..]).unwrap(), [""; 0]);
-        let partial = found(&br#"{"kvs":[{"key":"YQ=="}],"more":true}"#[..]).unwrap();
-        assert!(partial[1].contains("--limit") && partial[2].contains("--keys-only"), "{partial:?}");
+    }
+
+    #[test]
+    fn what_an_export_lacks_is_named_and_overwrites_nothing() {
+        let long = data_encoding::BASE64.encode(&vec![0; (1 << 20) + 1]);
+        let oversized =
+            format!(r#"{{"kvs":[{{"key":"YQ==","value":"{long}"}},{{"key":"Yg==","value":"aGk="}}]}}"#);
+        let namespaced =
+            |name| format!(r#"{{"key":"a","flags":0,"value":"aGk=","namespace":"{name}","partition":"p"}}"#);
+        for (text, expected) in [
+            (
+                r#"{"kvs":[{"key":"YQ==","value":"aGk="}]} {"kvs":[{"key":"Yg=="}]}"#,
+                &["a=hi", "without `b`"][..],
+            ),
+            (r#"[{"key":"YQ==","mod_revision":2}]"#, &["without `a`"]),
+            (
+                r#"{"kvs":[{"key":"YQ=="},{"key":"Yg==","value":"aGk="}]}"#,
+                &["`a` has no value", "a?=", "b=hi"],
+            ),
+            (r#"{"kvs":[{"key":"YQ==","value":"aGk="}],"more":true,"count":2}"#, &["a=hi", "lacking"]),
+            (r#"{"header":{"revision":2},"count":2}"#, &["lacking"]),
+            (r#"{"key":"a","flags":0,"value":null}"#, &["`a` has no value", "a?="]),
+            (&oversized, &["without `a`", "b=hi"]),
+            (&["one", "one", "two"].map(namespaced).concat(), &["a=hi", "a=hi", "without `a`"]),
+        ] {
+            let all = found(text.as_bytes()).unwrap();
+            let fits = all.iter().zip(expected).all(|(item, start)| item.starts_with(start));
+            assert!(fits && all.len() == expected.len(), "{all:?}, not {expected:?}");
+        }
     }
 
     #[test]
@@ -291,6 +283,8 @@ mod tests {
             (b"{\"key\":\"k\",\"value\":\"a\",\"value\":\"b\"}", "duplicate field `value`"),
             (b"{\"key\":\"k\",\"flags\":0,\"value\":\"hello\"}", "from Consul is not Base64"),
             (b"[{\"Key\":\"k\",\"Flags\":0,\"Value\":\"aGk=\"}]", "unknown field"),
+            (b"{\"key\":\"k\",\"ttl_ms\":\"5\",\"value\":\"v\"}", "`ttl_ms`: invalid type"),
+            (b"{\"key\":\"k\",\"flags\":\"0\",\"value\":\"\"}", "`flags`: invalid type"),
             (b"{\"header\":\"Welcome\"}", "unknown field `header`"),
             (b"[\"k\",\"v\"]", "expected an object such as"),
             (b"{\"key\":\"\xe9\"}", "save it as UTF-8"),

@@ -13,7 +13,10 @@
 //! number of entries that it ever had, and the highest deleted id.
 
 use data_encoding::BASE64;
+use serde::de::DeserializeOwned;
+use serde::de::value::MapDeserializer;
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
 use super::record::Record;
 use roundtable_core::state_machine::collection::{Head, Score, id_text, parse_id, split_id};
@@ -163,12 +166,22 @@ fn encoded(key: &Key, shown: Shown<'_>, value_encoding: BytesEncoding) -> serde_
     serde_json::to_string(&line)
 }
 
+/// Reads an object. An error names the field.
+pub(super) fn from_object<T: DeserializeOwned>(object: Map<String, Value>) -> Result<T, String> {
+    let mut last = String::new();
+    let fields = object.into_iter().inspect(|(name, _)| last.clone_from(name));
+    T::deserialize(MapDeserializer::new(fields)).map_err(|error: serde_json::Error| match error.to_string() {
+        why if why.starts_with("missing field") || why.starts_with("unknown field") => why,
+        why => format!("`{last}`: {why}"),
+    })
+}
+
 /// Reads the object of a line.
 ///
 /// # Errors
 /// What is wrong with it.
-pub(super) fn parse(object: serde_json::Value) -> Result<Record, String> {
-    let line: RecordJson = serde_json::from_value(object).map_err(|error| error.to_string())?;
+pub(super) fn parse(object: Map<String, Value>) -> Result<Record, String> {
+    let line: RecordJson = from_object(object)?;
     let kind = line.kind.as_deref().unwrap_or("string");
     let kind = Kind::named(kind.as_bytes()).ok_or_else(|| format!("`{kind}` is no kind of value"))?;
     let RecordJson { value_encoding: encoding, ttl_ms, continues, .. } = line;

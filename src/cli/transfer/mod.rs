@@ -7,6 +7,7 @@ mod export;
 mod import;
 mod json;
 mod line;
+mod other_stores;
 mod queue;
 mod record;
 mod redis;

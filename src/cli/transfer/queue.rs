@@ -18,6 +18,8 @@ pub(super) enum SourceItem {
     Write(ImportWrite),
     /// A key that is not imported, and why.
     LeftOut(Key, String),
+    /// The source lacks keys that it cannot name, and why.
+    Lacking(String),
     /// Something that the user should know.
     Note(String),
 }
@@ -30,7 +32,7 @@ impl SourceItem {
         let bytes = match self {
             Self::Write(write) => write.bytes(),
             Self::LeftOut(key, why) => key.name.len() + why.len(),
-            Self::Note(note) => note.len(),
+            Self::Lacking(text) | Self::Note(text) => text.len(),
         };
         u32::try_from(bytes).map_or(MAX_BYTES, |bytes| bytes.min(MAX_BYTES))
     }

@@ -2,12 +2,9 @@
 //!
 //! A node does nothing else while it applies a write. So a large collection takes many short ones.
 
-use roundtable_core::state_machine::collection::{Action, Head, NewId, PIECE_BYTES, arrange, split_id};
+use roundtable_core::state_machine::collection::{Head, arrange, split_id};
 use roundtable_core::state_machine::logged::{Change, Kind};
 use roundtable_core::state_machine::{Edits, Key, MAX_KEY_BYTES, MAX_PART_BYTES, MAX_VALUE_BYTES, joined};
-
-/// Most elements that one write adds to a collection.
-const PIECE_ELEMENTS: usize = 512;
 
 /// A key, or some elements of it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -33,6 +30,8 @@ pub(super) struct ImportWrite {
     pub(super) is_open: bool,
     /// Whether the key has a time to live, and so may be gone before its last write.
     pub(super) expires: bool,
+    /// Whether a key that exists is kept, also without `--if-absent`.
+    pub(super) if_absent: bool,
 }
 
 impl ImportWrite {
@@ -67,10 +66,17 @@ impl Record {
                 return Err(too_large(Kind::String));
             }
             let change = Change::Put { value, ttl_ms, token: None };
-            return Ok(vec![ImportWrite { key: self.key, change, is_open: false, expires }]);
+            return Ok(vec![ImportWrite {
+                key: self.key,
+                change,
+                is_open: false,
+                expires,
+                if_absent: false,
+            }]);
         }
         self.check_elements()?;
-        let write = |change| ImportWrite { key: self.key.clone(), change, is_open: true, expires };
+        let write =
+            |change| ImportWrite { key: self.key.clone(), change, is_open: true, expires, if_absent: false };
         let mut writes: Vec<_> = self.changes().into_iter().map(write).collect();
         if writes.iter().any(|write| write.bytes() > MAX_PART_BYTES) {
             return Err(too_large(self.kind));
@@ -113,24 +119,12 @@ impl Record {
         {
             return vec![put(whole)];
         }
-        let (mut changes, mut rest) = (Vec::new(), &self.elements[..]);
-        while !rest.is_empty() {
-            let mut bytes = 0;
-            let fitting = rest.iter().take(PIECE_ELEMENTS).take_while(|element| {
-                bytes += element.len();
-                bytes <= PIECE_BYTES
-            });
-            let (piece, later) = rest.split_at(fitting.count().max(1));
+        let mut changes = Vec::new();
+        for (piece, adding) in Edits::adding(kind, &self.elements) {
             let creates = changes.is_empty() && !self.continues;
-            changes.push(if creates { put(flat(kind, piece, None)) } else { edit(adding(kind, piece)) });
-            rest = later;
+            changes.push(if creates { put(flat(kind, piece, None)) } else { edit(adding) });
         }
-        changes.extend(self.head.map(|Head { last, added, deleted }| {
-            edit(Edits::of(
-                kind,
-                Action::SetHead { last, added: Some(added), deleted: Some(deleted), creates: true },
-            ))
-        }));
+        changes.extend(self.head.map(Edits::setting_head).map(edit));
         changes
     }
 }
@@ -157,29 +151,10 @@ fn flat(kind: Kind, elements: &[Vec<u8>], head: Option<Head>) -> Vec<u8> {
     }
 }
 
-fn adding(kind: Kind, elements: &[Vec<u8>]) -> Edits {
-    match kind {
-        Kind::List => {
-            Edits::of(kind, Action::Push { elements: &joined(elements), front: false, creates: true })
-        }
-        Kind::Stream => {
-            let mut edits = Edits::default();
-            for (id, fields) in elements.iter().map(|entry| split_id(entry)) {
-                edits.append(&Edits::of(
-                    kind,
-                    Action::Append { id: NewId::Exactly(id), fields, creates: true },
-                ));
-            }
-            edits
-        }
-        _ => Edits::of(kind, Action::put(&joined(elements))),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_core::state_machine::collection::Collection;
+    use roundtable_core::state_machine::collection::{Collection, PIECE_BYTES};
 
     #[test]
     fn a_large_collection_is_made_by_short_writes() {
@@ -190,7 +165,9 @@ mod tests {
             };
             let elements: Vec<_> = (1..1240).map(element).collect();
             let mut expected = Collection::new(kind);
-            expected.run_all(&adding(kind, &elements), 0);
+            for (_, edits) in elements.chunks(1).flat_map(|one| Edits::adding(kind, one)) {
+                expected.run_all(&edits, 0);
+            }
             let mut made = Collection::new(kind);
             for write in
                 (Record { key: "k".into(), kind, elements, ..Record::default() }).into_writes().unwrap()
@@ -201,7 +178,7 @@ mod tests {
                     Change::Edit { edits, .. } => drop(made.run_all(edits, 0).result.unwrap()),
                     other => panic!("{other:?}"),
                 }
-                assert!(made.len() - before <= PIECE_ELEMENTS && write.bytes() < 2 * PIECE_BYTES);
+                assert!(made.len() - before <= 512 && write.bytes() < 2 * PIECE_BYTES);
                 assert_eq!(write.is_open, made.len() < expected.len());
             }
             assert_eq!(made, expected);

@@ -32,6 +32,8 @@ pub(super) struct ImportTally {
     pub(super) written: u64,
     pub(super) kept: u64,
     pub(super) left_out: u64,
+    /// Why the source lacks further keys, if it does.
+    pub(super) lacking: Option<String>,
     /// Collections that were begun, and may lack elements because of the failure.
     pub(super) incomplete: Vec<Key>,
     pub(super) failure: Option<Failure>,
@@ -91,6 +93,7 @@ impl<'a> ImportWriter<'a> {
     fn report(&self, found: SourceItem) -> Option<ImportWrite> {
         match found {
             SourceItem::Write(write) => return Some(write),
+            SourceItem::Lacking(why) => self.tally.borrow_mut().lacking = Some(why),
             SourceItem::Note(text) => self.bar.suspend(|| note(&text)),
             SourceItem::LeftOut(key, why) => {
                 self.tally.borrow_mut().left_out += 1;
@@ -159,7 +162,7 @@ impl<'a> ImportWriter<'a> {
         let mut part = Part::default();
         for write in writes {
             let condition = if write.is_first() {
-                self.if_absent.then_some(Condition::Absent)
+                (self.if_absent || write.if_absent).then_some(Condition::Absent)
             } else {
                 Some(Condition::Exists)
             };

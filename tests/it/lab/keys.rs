@@ -151,6 +151,23 @@ fn an_import_that_ends_within_a_collection_names_it() {
 }
 
 #[test]
+fn an_export_that_lacks_keys_or_values_fails_and_empties_no_key() {
+    let lab = one_node();
+    lab.put(0, "a", "kept");
+    for (export, code) in [
+        (r#"{"kvs":[{"key":"YQ=="}]}"#, 1),
+        (r#"{"kvs":[{"key":"YQ=="},{"key":"Yg==","value":"aGk="}]}"#, 0),
+        (r#"{"kvs":[{"key":"Yg==","value":"aGk="}],"more":true}"#, 1),
+    ] {
+        assert_eq!(
+            (lab.import(export.as_bytes(), &[]).code, &*lab.get(0, "a")),
+            (Some(code), "kept"),
+            "{export}"
+        );
+    }
+}
+
+#[test]
 #[ignore = "slow"]
 fn keys_from_a_real_redis_compare_equal() {
     if Command::new("redis-server").arg("--version").output().is_err() {

@@ -2,15 +2,18 @@
 //!
 //! A value there may have 512 MiB, and client libraries hold each reply whole. This one drops what is too large to import.
 
-use std::io::{self, BufRead, BufReader, BufWriter, Read as _, Write as _};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs as _};
+use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 
+use super::RedisAddress;
 use crate::render::visible;
+use roundtable_ports::tls;
 
 /// Most memory for one reply.
-const MAX_REPLY_BYTES: usize = 16 << 20;
+pub(super) const MAX_REPLY_BYTES: usize = 16 << 20;
 /// Longest status, error or number.
 const MAX_LINE_BYTES: u64 = 4096;
 /// Most arrays within each other.
@@ -65,26 +68,56 @@ impl ServerReply {
     }
 }
 
+/// A socket, with or without TLS.
+trait Socket: Read + Write + Send {}
+
+impl<S: Read + Write + Send> Socket for S {}
+
 /// Sends commands in a pipeline, and reads their replies in order.
 pub(super) struct RedisLink {
-    input: BufReader<TcpStream>,
-    output: BufWriter<TcpStream>,
+    input: BufReader<Box<dyn Socket>>,
+    /// The commands that the next read sends first.
+    output: Vec<u8>,
     /// The memory of the replies since the caller has last reset this.
     pub(super) received: usize,
 }
 
 impl RedisLink {
-    pub(super) fn connect(host: &str, port: u16, timeout: Duration) -> io::Result<Self> {
+    /// With TLS, it trusts the certificates of this file, or else those of the system.
+    pub(super) fn connect(
+        address: &RedisAddress,
+        trusted: Option<&Path>,
+        timeout: Duration,
+    ) -> io::Result<Self> {
         let mut stream = Err(io::Error::other("the name has no address"));
-        for address in (host, port).to_socket_addrs()? {
+        for address in (&*address.host, address.port).to_socket_addrs()? {
             stream = stream.or_else(|_| TcpStream::connect_timeout(&address, timeout));
         }
         let stream = stream?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(timeout))?;
         stream.set_write_timeout(Some(timeout))?;
-        let output = BufWriter::new(stream.try_clone()?);
-        Ok(Self { input: BufReader::with_capacity(BUFFER_BYTES, stream), output, received: 0 })
+        let socket: Box<dyn Socket> = if address.has_tls {
+            let advice = |error: io::Error| match error.kind() {
+                io::ErrorKind::InvalidData | io::ErrorKind::Other => io::Error::other(format!(
+                    "no TLS: {error}; check the host's name, and give the certificate to trust with --cacert"
+                )),
+                _ => error,
+            };
+            Box::new(tls::connect(stream, &address.host, trusted).map_err(advice)?)
+        } else {
+            Box::new(stream)
+        };
+        Ok(Self { input: BufReader::with_capacity(BUFFER_BYTES, socket), output: Vec::new(), received: 0 })
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        if self.output.is_empty() {
+            return Ok(());
+        }
+        let socket = self.input.get_mut();
+        socket.write_all(self.output.drain(..).as_slice())?;
+        socket.flush()
     }
 
     pub(super) fn send(&mut self, command: &str, arguments: &[&[u8]]) -> io::Result<()> {
@@ -109,7 +142,7 @@ impl RedisLink {
     }
 
     pub(super) fn receive(&mut self) -> io::Result<ServerReply> {
-        self.output.flush()?;
+        self.flush()?;
         let mut bytes = 0;
         let reply = reply(&mut self.input, &mut bytes, MAX_NESTING)?;
         self.received = self.received.saturating_add(bytes);
@@ -118,7 +151,7 @@ impl RedisLink {
 
     /// Reads the beginning of an array of this length. Its elements follow as if they were replies.
     pub(super) fn enter_array(&mut self, length: usize) -> io::Result<()> {
-        self.output.flush()?;
+        self.flush()?;
         match line(&mut self.input)? {
             (b'*', count) if number::<usize>(&count)? == length => Ok(()),
             (b'-', why) => Err(ServerReply::Error(visible(&why)).into_error()),

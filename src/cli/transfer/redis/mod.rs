@@ -1,9 +1,10 @@
 //! Reads all keys of a running Redis or Valkey, with commands that change nothing and take little time each.
 //!
 //! A page of `SCAN` takes three pipelines: times to live and strings, the types of the other keys, and their first
-//! elements. A collection that has more is then read by itself.
+//! elements. A collection that has more is then read by itself: see `large`.
 
 mod address;
+mod large;
 mod link;
 mod pages;
 
@@ -16,10 +17,10 @@ use link::{RedisLink, ServerReply};
 use pages::{CollectionPages, PageOutcome};
 
 use super::queue::{Sink, SourceItem};
-use super::record::{ImportWrite, Record, too_large};
+use super::record::{Record, too_large};
 use super::writer::named;
 use crate::render::printable;
-use roundtable_core::state_machine::logged::{Change, Kind};
+use roundtable_core::state_machine::logged::Kind;
 use roundtable_core::state_machine::{Database, Key};
 
 const MAX_PASSWORD_BYTES: usize = 4096;
@@ -41,6 +42,7 @@ impl RedisSource {
     pub(super) fn open(
         address: &RedisAddress,
         password_file: Option<&Path>,
+        trusted: Option<&Path>,
         timeout: Duration,
     ) -> Result<Self, String> {
         let read = |file: &Path| {
@@ -49,8 +51,7 @@ impl RedisSource {
         };
         let password = password_file.map(read).transpose()?;
         let name = format!("the Redis at {}, port {}", address.host, address.port);
-        let link = RedisLink::connect(&address.host, address.port, timeout)
-            .map_err(|error| failed(&name, &error))?;
+        let link = RedisLink::connect(address, trusted, timeout).map_err(|error| failed(&name, &error))?;
         let mut source = Self { name, link, info: String::new(), databases: Vec::new() };
         source.greet(address, password.as_deref()).map_err(|error| failed(&source.name, &error))?;
         Ok(source)
@@ -76,7 +77,13 @@ impl RedisSource {
         if let Some(database) = address.database {
             self.select(database)?;
             self.databases.push((database, self.link.ask("DBSIZE", &[])?.number()?));
-        } else if self.info.contains("# Keyspace") {
+            return Ok(());
+        }
+        if !self.info.contains("\ndb") {
+            // A swarm without a quorum lists no database either, but it refuses this.
+            self.link.ask("DBSIZE", &[])?.number::<u64>()?;
+        }
+        if self.info.contains("# Keyspace") {
             let database = |line: &str| {
                 let (number, rest) = line.strip_prefix("db")?.split_once(":keys=")?;
                 Some((number.parse().ok()?, rest.split(',').next()?.parse().ok()?))
@@ -110,13 +117,9 @@ impl RedisSource {
         for (applies, text) in [
             (
                 true,
-                "keys that change during the copy may be old or missing, and so may elements: for an exact copy, stop the writers",
+                "keys that change during the copy may be old or missing: for an exact copy, stop the writers",
             ),
             (is_cluster, "this server has a part of a cluster's keys: import from each master"),
-            (
-                self.info.contains("master_link_status:down"),
-                "this replica has no link to its master, so it may lack keys",
-            ),
             (
                 counts("subexpiry=") || counts("keys_with_volatile_items="),
                 "fields of hashes lose their own times to live",
@@ -125,6 +128,11 @@ impl RedisSource {
             if applies {
                 sink(SourceItem::Note(text.to_owned()))?;
             }
+        }
+        if self.info.contains("master_link_status:down") {
+            sink(SourceItem::Lacking(
+                "this replica has no link to its master, so it may lack keys".to_owned(),
+            ))?;
         }
         for (number, _) in std::mem::take(&mut self.databases) {
             let selected = self.select(number);
@@ -213,7 +221,7 @@ impl DatabaseCopy<'_> {
                     _ if ttl.is_gone() => {}
                     ServerReply::Nil => others.push((key, *ttl)),
                     ServerReply::TooLarge => self.give(SourceItem::LeftOut(key, too_large(Kind::String)))?,
-                    value => _ = self.record(Record::string(key, value.text()?, ttl.ms()))?,
+                    value => self.record(Record::string(key, value.text()?, ttl.ms()))?,
                 }
             }
         }
@@ -262,47 +270,6 @@ impl DatabaseCopy<'_> {
         Ok(large)
     }
 
-    /// Copies a collection of several pages. If it can't be completed, its beginning is deleted.
-    fn large(&mut self, mut pages: CollectionPages) -> io::Result<()> {
-        let is_begun = loop {
-            let is_begun = pages.read > 0;
-            pages.ask(self.link)?;
-            self.link.send("PTTL", &[&pages.key.name])?;
-            let (page, ttl) = (pages.receive(self.link)?, RedisTtl(self.link.receive()?.number()?));
-            match page {
-                PageOutcome::Again => {}
-                PageOutcome::Elements(record) if !ttl.is_gone() => {
-                    let is_open = record.is_open;
-                    if !self.record(Record { ttl_ms: ttl.ms(), ..record })? {
-                        break is_begun;
-                    }
-                    if !is_open {
-                        return self.note_groups(&pages);
-                    }
-                }
-                PageOutcome::Elements(_) | PageOutcome::Gone => break is_begun,
-                PageOutcome::TooLarge => {
-                    self.give(SourceItem::LeftOut(pages.key.clone(), too_large(pages.kind)))?;
-                    break is_begun;
-                }
-            }
-        };
-        if is_begun {
-            self.give(SourceItem::Note(format!(
-                "what was copied of {} is deleted again",
-                named(&pages.key)
-            )))?;
-            let change = Change::Delete { token: None };
-            self.give(SourceItem::Write(ImportWrite {
-                key: pages.key,
-                change,
-                is_open: false,
-                expires: false,
-            }))?;
-        }
-        Ok(())
-    }
-
     fn note_groups(&mut self, pages: &CollectionPages) -> io::Result<()> {
         if pages.has_groups {
             self.give(SourceItem::Note(format!(
@@ -313,14 +280,12 @@ impl DatabaseCopy<'_> {
         Ok(())
     }
 
-    /// Passes a record on. `false`: its key is left out.
-    fn record(&mut self, record: Record) -> io::Result<bool> {
+    /// Passes a record on, or leaves its key out.
+    fn record(&mut self, record: Record) -> io::Result<()> {
         let key = record.key.clone();
         match record.into_writes() {
-            Ok(writes) => {
-                writes.into_iter().try_for_each(|write| self.give(SourceItem::Write(write))).map(|()| true)
-            }
-            Err(why) => self.give(SourceItem::LeftOut(key, why)).map(|()| false),
+            Ok(writes) => writes.into_iter().try_for_each(|write| self.give(SourceItem::Write(write))),
+            Err(why) => self.give(SourceItem::LeftOut(key, why)),
         }
     }
 

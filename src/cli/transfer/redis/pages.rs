@@ -11,6 +11,8 @@ use roundtable_core::state_machine::{Key, joined};
 /// Elements of the first page, which is asked for together with those of many other keys, and of later pages.
 const FIRST_ELEMENTS: usize = 128;
 const MAX_ELEMENTS: usize = 4096;
+/// More elements than fit a reply.
+const ALL_ELEMENTS: usize = 1 << 20;
 
 /// How far a collection is read.
 pub(super) struct CollectionPages {
@@ -49,6 +51,11 @@ impl CollectionPages {
             read: 0,
             has_groups: false,
         }
+    }
+
+    /// Asks for all elements in one page, which the server makes at one moment.
+    pub(super) fn at_once(key: Key, kind: Kind) -> Self {
+        Self { count: ALL_ELEMENTS, ..Self::new(key, kind) }
     }
 
     /// Asks for the next page.

@@ -1,0 +1,133 @@
+//! The keys that Consul and etcd print, and what their output may lack.
+
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+
+use super::line::BytesEncoding::Base64;
+use super::queue::{Sink, SourceItem};
+use super::record::{ImportWrite, Record};
+use super::writer::named;
+use roundtable_core::state_machine::Key;
+
+/// After so many keys of etcd without any value, the output counts as one of `--keys-only`.
+const MAX_WITHOUT_VALUE: usize = 1000;
+
+/// A key of `consul kv export`. Only Consul Enterprise prints a partition and a namespace.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ConsulKey {
+    key: String,
+    flags: u64,
+    value: Option<String>,
+    #[serde(default)]
+    partition: String,
+    #[serde(default)]
+    namespace: String,
+}
+
+/// A key of `etcdctl get -w json`, which leaves out what is empty or 0.
+#[derive(Deserialize)]
+pub(super) struct EtcdKey {
+    key: String,
+    value: Option<String>,
+    lease: Option<IgnoredAny>,
+}
+
+/// What etcd prints beside its keys.
+#[derive(Deserialize)]
+pub(super) struct EtcdAnswer {
+    kvs: Option<IgnoredAny>,
+    #[serde(default)]
+    more: bool,
+    #[serde(default)]
+    count: u64,
+}
+
+/// What the earlier keys of an input have shown.
+#[derive(Default)]
+pub(super) struct OtherStores {
+    /// The partition and the namespace of Consul's first key.
+    scope: Option<(String, String)>,
+    /// Whether a key of etcd's present answer had a value. If so, those without one are really empty.
+    has_values: bool,
+    /// The keys of that answer that wait for this proof.
+    without_value: Vec<Key>,
+}
+
+impl OtherStores {
+    pub(super) fn consul_key(&mut self, found: ConsulKey, sink: Sink<'_>) -> Result<(), String> {
+        let (key, flags, scope) = (found.key.into(), found.flags, (found.partition, found.namespace));
+        if *self.scope.get_or_insert_with(|| scope.clone()) != scope {
+            let why = "it has another namespace or partition than the first key, and their names may collide";
+            return sink(SourceItem::LeftOut(key, why.to_owned()));
+        }
+        if flags != 0 {
+            sink(SourceItem::Note(format!("{} is imported without its flags, {flags}", named(&key))))?;
+        }
+        match found.value {
+            Some(value) => {
+                string(Record::string(key, Base64.decode("the value from Consul", value)?, None), sink)
+            }
+            None => empty(key, sink),
+        }
+    }
+
+    pub(super) fn etcd_key(&mut self, found: EtcdKey, sink: Sink<'_>) -> Result<(), String> {
+        let key = Base64.decode("the key from etcd", found.key)?.into();
+        if found.value.is_some() {
+            self.has_values = true;
+            self.without_value.drain(..).try_for_each(|key| empty(key, sink))?;
+        }
+        match found.value {
+            _ if found.lease.is_some() => {
+                let why = "it ends with a lease, whose time etcd doesn't print; without `lease`, it would stay for ever";
+                sink(SourceItem::LeftOut(key, why.to_owned()))
+            }
+            Some(value) => {
+                string(Record::string(key, Base64.decode("the value from etcd", value)?, None), sink)
+            }
+            None if self.has_values => empty(key, sink),
+            None => {
+                self.without_value.push(key);
+                if self.without_value.len() < MAX_WITHOUT_VALUE { Ok(()) } else { self.end_etcd(sink) }
+            }
+        }
+    }
+
+    pub(super) fn etcd_answer(&mut self, answer: &EtcdAnswer, sink: Sink<'_>) -> Result<(), String> {
+        self.end_etcd(sink)?;
+        if answer.more || (answer.kvs.is_none() && answer.count > 0) {
+            let why = "etcd has more keys than it has printed: ask it without --limit and --count-only";
+            sink(SourceItem::Lacking(why.to_owned()))?;
+        }
+        Ok(())
+    }
+
+    /// Leaves out the keys of an answer that had no value at all.
+    pub(super) fn end_etcd(&mut self, sink: Sink<'_>) -> Result<(), String> {
+        let why = "etcd has printed no values: ask it without --keys-only";
+        self.has_values = false;
+        self.without_value.drain(..).try_for_each(|key| sink(SourceItem::LeftOut(key, why.to_owned())))
+    }
+}
+
+/// Passes a string on, or leaves it out if the store would refuse it.
+pub(super) fn string(record: Record, sink: Sink<'_>) -> Result<(), String> {
+    let key = record.key.clone();
+    match record.into_writes() {
+        Ok(writes) => writes.into_iter().try_for_each(|write| sink(SourceItem::Write(write))),
+        Err(why) => sink(SourceItem::LeftOut(key, why)),
+    }
+}
+
+/// Creates a key whose entry has no value. It overwrites nothing.
+fn empty(key: Key, sink: Sink<'_>) -> Result<(), String> {
+    sink(SourceItem::Note(format!(
+        "{} has no value: it is imported as empty, unless it exists",
+        named(&key)
+    )))?;
+    string(Record::string(key, Vec::new(), None), &mut |item| match item {
+        SourceItem::Write(write) => sink(SourceItem::Write(ImportWrite { if_absent: true, ..write })),
+        other => sink(other),
+    })
+}
