@@ -131,6 +131,9 @@ mod scripts {
         };
         let commits: BTreeMap<_, _> = join_all((0..WRITERS).map(write)).await.into_iter().flatten().collect();
         let heard = answer(&mut listener, 7 * WRITERS * ROUNDS).await;
-        assert_eq!(heard.split('|').skip(6).step_by(7).collect::<Vec<_>>(), Vec::from_iter(commits.values()));
+        assert_eq!(
+            heard.split('|').skip(6).step_by(7).collect::<Vec<_>>(),
+            commits.values().collect::<Vec<_>>()
+        );
     }
 }
