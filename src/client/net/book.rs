@@ -90,6 +90,8 @@ struct DialRequest {
     addresses: Vec<Multiaddr>,
     /// Addresses from discovery.
     hints: BTreeSet<Multiaddr>,
+    /// The swarm has forgotten the node: its hints go with the next dial that fails.
+    is_forgotten: bool,
     failures: u32,
     /// Time of the first of these failures.
     failing_since: Option<Instant>,
@@ -147,7 +149,7 @@ impl Book {
         let first = self.first_dial(node, now);
         if let Some(request) = self.request(DialTarget::Node(node)) {
             let is_news = !request.kept || request.addresses != addresses;
-            request.kept = true;
+            (request.kept, request.is_forgotten) = (true, false);
             request.set_addresses(addresses);
             if is_news {
                 request.dial_by(first);
@@ -158,7 +160,7 @@ impl Book {
     /// Dials `node` only for [`request_link`](Self::request_link), until it is kept or forgotten.
     pub(super) fn spare(&mut self, node: NodeId, addresses: Vec<Multiaddr>) {
         if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
-            request.kept = false;
+            (request.kept, request.is_forgotten) = (false, false);
             request.set_addresses(addresses.clone());
         }
         self.spare.insert(node, addresses);
@@ -198,12 +200,12 @@ impl Book {
         }
     }
 
-    /// Ends [`keep`](Self::keep) and [`want`](Self::want). Keeps the addresses from discovery, which reports each only
-    /// once.
+    /// Ends [`keep`](Self::keep) and [`want`](Self::want). Discovery reports each address only once, so those stay until
+    /// a dial fails. A node that returns later finds this one by itself.
     pub(super) fn forget(&mut self, node: NodeId) {
         self.spare.remove(&node);
         if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
-            request.kept = false;
+            (request.kept, request.is_forgotten) = (false, true);
             request.wanted_until = None;
             request.addresses.clear();
         }
@@ -270,6 +272,7 @@ impl Book {
             && request.hints.len() < MAX_ADDRESSES
             && request.hints.insert(address)
         {
+            request.is_forgotten = false;
             request.reset_failures();
             request.dial_by(first);
         }
@@ -373,6 +376,9 @@ impl Book {
         let is_isolated = self.is_isolated();
         if let Some(request) = self.requests.get_mut(target) {
             request.dialling = None;
+            if request.is_forgotten {
+                request.hints.clear();
+            }
             request.is_stranger = failure == DialFailure::Stranger;
             request.failing_since.get_or_insert(now);
             let most = match target {
@@ -608,6 +614,30 @@ mod tests {
         // The backoff starts again.
         book.failed(&DialTarget::Node(node(3)), DialFailure::Unreachable, now);
         assert!(!is_far(&book, now));
+    }
+
+    #[test]
+    fn a_forgotten_node_is_dialled_once_more_where_it_was_discovered() {
+        let mut now = start();
+        let mut book = Book::new(node(1), 0);
+        for peer in [2, 3] {
+            book.hint(node(peer), address(peer.into()), now);
+            book.keep(node(peer), vec![address(peer.into())], now);
+            book.link_up(node(peer), true, now);
+            book.forget(node(peer));
+            book.link_down(node(peer), now);
+        }
+        // Node 3 is a member again.
+        book.keep(node(3), Vec::new(), now);
+        for dialled in [&[2, 3][..], &[3], &[3]] {
+            let due: Vec<_> = book.due(now, 8).into_iter().map(|(target, _)| target).collect();
+            assert_eq!(due, Vec::from_iter(dialled.iter().map(|peer| DialTarget::Node(node(*peer)))));
+            for target in due {
+                book.failed(&target, DialFailure::Unreachable, now);
+            }
+            now += MAX_BACKOFF;
+        }
+        assert_eq!(book.requests.len(), 1);
     }
 
     #[test]
