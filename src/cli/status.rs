@@ -27,8 +27,8 @@ use roundtable_core::wire::{MemberView, MemoryStatus, NodeStatus, StorageStatus,
 /// Show the state of a node
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Exit code 0: the node serves. Exit code 5: a replica of it has no quorum. Exit code 6: it has no swarm \
-or does not answer. Exit code 1: it is in a second swarm, or a copy of another node.")]
+Exit code 0: the node serves. Exit code 5: a replica of it has no quorum, or no vote yet. Exit code 6: it has \
+no swarm or does not answer. Exit code 1: it is in a second swarm, or a copy of another node.")]
 pub(super) struct Status {
     /// The node's name, or the end of its id; by default the nearest node
     #[arg(env = "ROUNDTABLE_NODE", hide_env_values = true)]
@@ -69,8 +69,8 @@ impl Command for Status {
             layout: &layout,
             diagnosis: &diagnosis,
         };
-        let is_out =
-            verdict(&status).is_err() || matches!(health.node, MayStop::Needed(Obstacle::NoQuorum(_)));
+        let is_out = totals(&status).without_quorum > 0
+            || matches!(health.node, MayStop::Needed(Obstacle::NoQuorum(_)));
         let advice = if is_out { loss.advice() + "\n" } else { String::new() };
         output.answer(
             || format!("{}\n{advice}{}", text(&view.members, layout.disk_hangs), health.text()),
@@ -326,7 +326,7 @@ fn status_json(status: &NodeStatus, serves: bool, members: &[MemberView], disk_h
             leader: replica.leader.map(|leader| leader.to_string()),
             has_quorum: replica.has_quorum,
             voters: ids(&replica.voters),
-            learners: ids(&replica.learners),
+            learners: ids(replica.quorum().learners()),
             keys: replica.keys,
             bytes: replica.bytes,
             applied: replica.applied,
@@ -365,13 +365,13 @@ fn verdict(status: &NodeStatus) -> Result<(), Failure> {
             return Err(Failure::new(Code::Unreachable, "the node has no swarm yet"));
         }
     }
-    match totals(status).without_quorum {
-        0 => Ok(()),
-        count => Err(Failure::new(
-            Code::NoQuorum,
-            format!("{} no quorum", some_of(count, status.replicas.len(), "replica", ["has", "have"])),
-        )),
-    }
+    let (count, lack) = match (totals(status).without_quorum, status.without_vote()) {
+        (0, 0) => return Ok(()),
+        (0, count) => (count, "no vote yet"),
+        (count, _) => (count, "no quorum"),
+    };
+    let replicas = some_of(count, status.replicas.len(), "replica", ["has", "have"]);
+    Err(Failure::new(Code::NoQuorum, format!("{replicas} {lack}")))
 }
 
 #[cfg(test)]
@@ -395,6 +395,8 @@ mod tests {
         assert_eq!(verdict(&status).expect_err("no quorum").code, Code::NoQuorum);
         assert!(status_text(&status, &verdict(&status), &[], false).contains("1 of 1 replica has no quorum"));
         assert_eq!(status_json(&status, false, &[], false)["keys"], 3);
+        status.replicas = vec![PartitionStatus { has_quorum: true, ..replica(0, &[2], (9, 1)) }];
+        assert_eq!(verdict(&status), Err(Failure::new(Code::NoQuorum, "1 of 1 replica has no vote yet")));
     }
 
     #[test]

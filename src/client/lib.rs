@@ -37,6 +37,8 @@ pub mod channels;
 #[doc(hidden)]
 pub mod connection;
 #[doc(hidden)]
+pub mod recovery;
+#[doc(hidden)]
 pub mod report;
 
 mod legacy;

@@ -92,6 +92,12 @@ pub enum Mutation {
     RecoveryMissesSplit,
     /// A recovered partition that missed a split lets the children of the earlier generation go on.
     OldChildrenStay,
+    /// A status lists only the new voters of a joint configuration.
+    JointTakenForSimple,
+    /// A learner refuses its recovery while its last leader is linked.
+    LearnerAwaitsLeader,
+    /// A recovered partition is taken for split because a node of the earlier generation says so.
+    OldGrowthBelieved,
     /// One of two nodes stops while a joint configuration still needs its vote.
     OutgoingVoterStops,
     /// A group keeps the vote of a removed node, as if that might return.

@@ -82,7 +82,7 @@ pub struct NodeBuilder {
     replicas: ReplicaCount,
     weight: Option<u32>,
     zone: Option<String>,
-    replace_after: Duration,
+    replace_after: Option<Duration>,
     ignores_time_off: bool,
     discovery_window: Duration,
     runtime_directory: RuntimeDirectory,
@@ -130,7 +130,7 @@ impl Default for NodeBuilder {
             replicas: ReplicaCount::default(),
             weight: None,
             zone: None,
-            replace_after: Duration::from_secs(30),
+            replace_after: None,
             ignores_time_off: false,
             discovery_window: Duration::from_secs(2),
             runtime_directory: RuntimeDirectory::Default,
@@ -254,9 +254,10 @@ impl NodeBuilder {
     }
 
     /// How long a dead member keeps its position on the ring: long enough for a restart or a short network failure to
-    /// move no data, short enough to replace the member before a second crash. Default 30 s.
+    /// move no data, short enough to replace the member before a second crash. By default that is 30 s, but a member
+    /// in memory loses its position as soon as a new member joins. A time that you set holds for every member.
     pub fn replace_after(mut self, grace: Duration) -> Self {
-        self.replace_after = grace;
+        self.replace_after = Some(grace);
         self
     }
 

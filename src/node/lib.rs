@@ -28,6 +28,7 @@ mod relay;
 mod rpc;
 mod runtime;
 mod share;
+mod signals;
 #[cfg(any(test, feature = "sim"))]
 #[cfg_attr(doc, doc(hidden))]
 pub mod sim;
@@ -79,7 +80,8 @@ const SHARE_LIMIT: Duration = Duration::from_secs(2);
 /// A member of a swarm, running in this process.
 ///
 /// Created by [`Node::builder`]. It ends with [`Node::leave`], which hands everything over first, or with
-/// [`Node::stop`]; dropping it is like a crash. Without a data directory, a node's data is gone when it ends, and
+/// [`Node::stop`]; [`Node::leave_on_signal`] does that for you. Dropping it is like a crash. Without a data directory,
+/// a node's data is gone when it ends, and
 /// lives on in the other replicas. The next node of this process can have its directory and port at once, even after
 /// a drop.
 ///
@@ -106,6 +108,7 @@ pub struct Node {
     signals: Arc<NodeSignals>,
     swarm: String,
     reach: Reach,
+    is_durable: bool,
     tasks: Mutex<JoinSet<()>>,
     /// The tasks that hold its data directory or its registration.
     holding: TaskTracker,
@@ -138,6 +141,7 @@ impl Node {
         let first_events = parts.signals.events.subscribe();
         let unregister = parts.signals.stop.child_token();
         let mut tasks = JoinSet::new();
+        let is_durable = parts.runtime.data().is_some();
         let holding = parts.runtime.data().map(Data::holding).unwrap_or_default();
         let holder = Holder {
             directory: parts.runtime.data().and_then(|data| data.path().canonicalize().ok()),
@@ -180,6 +184,7 @@ impl Node {
             signals: parts.signals,
             swarm: parts.swarm,
             reach: parts.reach,
+            is_durable,
             tasks: Mutex::new(tasks),
             holding,
             unregister,

@@ -69,7 +69,7 @@ fn has_share(view: &SwarmView, ring: &Ring, status: &NodeStatus) -> bool {
     let me = status.node;
     let member = view.members.iter().find(|member| member.node == me);
     let Some(member) = member.filter(|member| member.weight > 0 && !member.draining) else { return true };
-    let voting = status.replicas.iter().filter(|replica| replica.voters.contains(&me));
+    let voting = status.replicas.iter().filter(|replica| replica.quorum().has_firm_vote(me));
     let voting: BTreeSet<_> = voting.map(|replica| replica.partition).collect();
     let mut given = ring.partitions().iter().filter(|partition| ring.replicas(*partition).contains(&me));
     member.on_ring && given.all(|partition| voting.contains(&partition))

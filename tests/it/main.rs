@@ -33,6 +33,7 @@ mod redis_queues;
 #[cfg(feature = "lua")]
 mod redis_scripts;
 mod released;
+mod signal;
 #[cfg(feature = "mutations")]
 mod simulated;
 mod skew;

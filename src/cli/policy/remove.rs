@@ -14,8 +14,10 @@ use crate::select::choose;
 use crate::units;
 use crate::view::name;
 use roundtable_client::blocks::incomplete_on;
-use roundtable_client::report::missing::without_majority;
+use roundtable_client::report::layout::Layout;
+use roundtable_client::report::missing::{QuorumLoss, without_majority};
 use roundtable_client::report::names::named_view;
+use roundtable_client::report::rivals::diagnose;
 use roundtable_core::id::NodeId;
 use roundtable_core::ring::PolicyChange;
 use roundtable_core::wire::{NodeStatus, SwarmView};
@@ -75,11 +77,13 @@ async fn check_copies(
 ) -> Result<(), Failure> {
     let stuck = without_majority(view, statuses);
     if stuck > 0 {
+        let (layout, diagnosis) = tokio::join!(Layout::look(client, view), diagnose(client, view.node));
+        let loss = QuorumLoss { members: &view.members, statuses, layout: &layout, diagnosis: &diagnosis };
         let message = format!(
-            "not removed: no quorum in {} without {}; start the missing nodes again; if that is impossible, \
-             `roundtable recover` shows what is left",
+            "not removed: no quorum in {} without {}; {}",
             units::partitions(stuck),
-            name(node)
+            name(node),
+            loss.advice()
         );
         return Err(Failure::new(Code::NoQuorum, message));
     }

@@ -8,10 +8,11 @@ use crate::view::is_small;
 use roundtable_client::report::layout::Layout;
 use roundtable_client::report::missing::QuorumLoss;
 use roundtable_client::report::names::named_view;
+use roundtable_client::report::replicas::Replicas;
 use roundtable_client::report::rivals::diagnose;
-use roundtable_core::id::{NodeId, PartitionId};
-use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{NodeStatus, PartitionStatus};
+use roundtable_core::id::NodeId;
+use roundtable_core::replication::Quorum;
+use roundtable_core::wire::NodeStatus;
 use roundtable_node::Node;
 
 /// What brings the quorum back.
@@ -71,56 +72,34 @@ async fn ask(node: &Node) -> Vec<NodeStatus> {
     statuses
 }
 
-/// Each partition, according to the replica with the latest term.
-fn latest(statuses: &[NodeStatus]) -> VecMap<PartitionId, &PartitionStatus> {
-    let mut latest: VecMap<PartitionId, &PartitionStatus> = VecMap::new();
-    for replica in statuses.iter().flat_map(|status| &status.replicas) {
-        let known = latest.entry(replica.partition).or_insert(replica);
-        if (replica.has_quorum, replica.term) > (known.has_quorum, known.term) {
-            *known = replica;
-        }
-    }
-    latest
-}
-
-fn majority(voters: &[NodeId]) -> usize {
-    voters.len() / 2 + 1
-}
-
 fn missing(statuses: &[NodeStatus]) -> usize {
-    let present: BTreeSet<NodeId> = statuses.iter().map(|status| status.node).collect();
-    let absent = |voters: &[NodeId]| -> BTreeSet<NodeId> {
-        voters.iter().copied().filter(|node| !present.contains(node)).collect()
-    };
-    let latest = latest(statuses);
-    let all_absent: BTreeSet<NodeId> = latest.values().flat_map(|replica| absent(&replica.voters)).collect();
-    let needed = latest.values().filter_map(|replica| {
-        // The partition has a quorum while at most this many voters are missing.
-        let tolerated = replica.voters.len() - majority(&replica.voters).min(replica.voters.len());
-        (absent(&replica.voters).len() > tolerated).then(|| all_absent.len() - tolerated)
-    });
-    needed.max().unwrap_or(0)
+    let is_present = |node: NodeId| statuses.iter().any(|status| status.node == node);
+    let quorums: Vec<Quorum> = Replicas::by_partition(statuses).values().map(Replicas::quorum).collect();
+    let absent: BTreeSet<NodeId> =
+        quorums.iter().flat_map(Quorum::voters).filter(|node| !is_present(*node)).collect();
+    let stuck = quorums.iter().filter(|quorum| !quorum.is_met_by(is_present));
+    stuck.map(|quorum| absent.len() - quorum.tolerated()).max().unwrap_or(0)
 }
 
 fn lost_without(node: NodeId, statuses: &[NodeStatus]) -> usize {
     // A node that has a link is there, even if it is too busy to answer.
     let linked = statuses.iter().filter(|status| status.node == node).flat_map(|status| &status.links);
     let answered = statuses.iter().map(|status| &status.node);
-    let voters: BTreeSet<&NodeId> = latest(statuses).values().flat_map(|replica| &replica.voters).collect();
-    let others: BTreeSet<&NodeId> =
-        linked.chain(answered).filter(|other| **other != node && voters.contains(other)).collect();
-    let is_lost = |replica: &&&PartitionStatus| {
-        let left = replica.voters.iter().filter(|voter| others.contains(voter)).count();
-        replica.has_quorum && left < majority(&replica.voters)
-    };
-    // Without other nodes, there is nothing to warn about.
-    if others.is_empty() { 0 } else { latest(statuses).values().filter(is_lost).count() }
+    let others: BTreeSet<NodeId> = linked.chain(answered).copied().filter(|other| *other != node).collect();
+    let partitions = Replicas::by_partition(statuses);
+    // Without other voters, there is nothing to warn about.
+    if !partitions.values().any(|replicas| replicas.quorum().voters().any(|voter| others.contains(&voter))) {
+        return 0;
+    }
+    let served = partitions.values().filter(|replicas| replicas.is_served());
+    served.filter(|replicas| !replicas.quorum().is_met_by(|voter| others.contains(&voter))).count()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::testing::{node, replica, status};
+    use roundtable_core::wire::PartitionStatus;
 
     /// The statuses of running nodes. Each partition is given by its voters.
     fn running(nodes: &[u8], partitions: &[&[u8]], has_quorum: bool) -> Vec<NodeStatus> {

@@ -12,10 +12,11 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::layout::replica_count;
+use super::replicas::Replicas;
 use super::units;
 use super::view::{is_small, missing_text, name};
 use crate::client::Client;
-use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::id::NodeId;
 use roundtable_core::ring::ReplicaCount;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{NodeStatus, PartitionStatus, SwarmState, SwarmView};
@@ -105,38 +106,33 @@ impl MayStop {
             return Self::Unknown(named(&silent));
         }
 
-        let mut held: VecMap<PartitionId, VecMap<NodeId, &PartitionStatus>> = VecMap::new();
-        for status in statuses.values() {
-            for replica in &status.replicas {
-                held.entry(replica.partition).or_default().insert(status.node, replica);
-            }
-        }
-        let none = VecMap::new();
+        let (held, none) = (Replicas::by_partition(statuses.values().copied()), Replicas::default());
         let (mut without_quorum, mut short, mut copying, mut too_large, mut few) = (0, 0, 0, 0, 0);
         let (mut missing, mut too_small, mut unlinked) = (BTreeSet::new(), BTreeSet::new(), None);
         let mut one_may_stop = wanted.minority() > 1;
         for partition in NodeStatus::partitions(view.partitions, statuses.values().copied()) {
             let replicas = held.get(&partition).unwrap_or(&none);
-            let leads = |(node, replica): &(&NodeId, &&PartitionStatus)| {
-                replica.has_quorum && replica.leader == Some(**node)
-            };
-            let Some((_, latest)) = replicas.iter().filter(leads).max_by_key(|(_, replica)| replica.term)
-            else {
+            let Some(latest) = replicas.leader() else {
                 without_quorum += 1;
                 continue;
             };
-            let serves = |node: &NodeId| {
-                let is_full = statuses[node].storage.as_ref().is_some_and(|storage| storage.full);
-                replicas.get(node).is_some_and(|replica| !replica.damaged && replica.has_quorum && !is_full)
+            let serves = |node: NodeId| {
+                let is_full = || statuses[&node].storage.as_ref().is_some_and(|storage| storage.full);
+                replicas.on(node).is_some_and(|replica| !replica.damaged && replica.has_quorum && !is_full())
             };
+            let quorum = latest.quorum();
             let (present, absent): (Vec<NodeId>, Vec<NodeId>) =
-                latest.voters.iter().partition(|node| statuses.contains_key(node) && serves(node));
+                quorum.voters().partition(|node| serves(*node));
             let mut pairs = present.iter().flat_map(|one| present.iter().map(move |other| [*one, *other]));
             let is_apart = |[one, other]: &[NodeId; 2]| one != other && !statuses[one].links.contains(other);
             unlinked = unlinked.or_else(|| pairs.find(is_apart));
-            let behind = present.iter().filter(|node| needs_snapshot(replicas[*node], latest)).count();
+            // If the leader stopped now, a follower would go by the voters that it knows.
+            let is_behind = |replica: &&PartitionStatus| {
+                needs_snapshot(replica, latest) || replica.quorum().margin(serves) < quorum.margin(serves)
+            };
+            let behind = present.iter().filter_map(|node| replicas.on(*node)).filter(is_behind).count();
             // Voters beyond the wanted ones are about to go.
-            let may_fail = (latest.voters.len().saturating_sub(1) / 2).min(wanted.minority());
+            let may_fail = quorum.tolerated().min(wanted.minority());
             one_may_stop &= absent.len() + behind < may_fail;
             if (!absent.is_empty() || present.len() < wanted.get()) && !latest.too_large_for.is_empty() {
                 too_large += 1;
@@ -148,7 +144,7 @@ impl MayStop {
                 copying += 1;
             } else if may_fail == wanted.minority() {
                 // The partition has all its replicas.
-            } else if latest.voters.len() < there.len() {
+            } else if latest.voters.len() < there.len() || quorum.is_joint() {
                 copying += 1;
             } else {
                 few += 1;
@@ -347,7 +343,7 @@ impl MayStopWatch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::testing::{member, node, replica, status, view};
+    use crate::report::testing::{joint_replica, member, node, replica, status, view};
     use roundtable_core::membership::MemberState;
     use roundtable_core::wire::StorageStatus;
 
@@ -408,6 +404,18 @@ mod tests {
         assert_eq!(verdict, MayStop::Needed(Obstacle::Copying(1)));
         assert!(verdict.text().contains("1 partition not copied"), "{}", verdict.text());
         assert_eq!((&verdict.json()["may_stop"], verdict.is_settled()), (&json!(false), false));
+    }
+
+    #[test]
+    fn no_node_may_stop_until_every_voter_knows_that_a_weak_quorum_has_ended() {
+        // Node 3 is added to two voters, or takes the place of the dead node 4.
+        for (old, knows_it) in [(&[1, 2][..], 0), (&[1, 2], 1), (&[1, 2, 4], 2)] {
+            let mut swarm = swarm(&[1, 2, 3], [&[1, 2, 3], &[1, 2, 3]]);
+            let PartitionStatus { voters, learners, .. } = joint_replica(0, old, &[1, 2, 3], (9, 1));
+            let replica = &mut swarm.1[knows_it].replicas[0];
+            (replica.voters, replica.learners) = (voters, learners);
+            assert_eq!(judge(&swarm), MayStop::Needed(Obstacle::Copying(1)), "{old:?}");
+        }
     }
 
     #[test]

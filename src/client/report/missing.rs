@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use super::layout::Layout;
+use super::replicas::Replicas;
 use super::rivals::objection;
 use super::units::first_few;
 use super::view::name;
 use roundtable_core::id::NodeId;
 use roundtable_core::membership::MemberState;
-use roundtable_core::wire::{Diagnosis, MemberView, NodeStatus, PartitionStatus, SwarmView};
+use roundtable_core::wire::{Diagnosis, MemberView, NodeStatus, SwarmView};
 
 /// The voters that a node has no link with, in its partitions without a quorum.
 pub fn voters(status: &NodeStatus) -> BTreeSet<NodeId> {
@@ -110,27 +111,16 @@ impl QuorumLoss<'_> {
     }
 }
 
-/// The number of partitions of which these nodes have no majority of sound voters.
+/// The number of partitions in which these nodes can't elect a leader.
 pub fn without_majority(view: &SwarmView, statuses: &[NodeStatus]) -> usize {
-    let replicas =
-        || statuses.iter().flat_map(|status| status.replicas.iter().map(|replica| (status.node, replica)));
-    let sound: BTreeSet<_> = replicas()
-        .filter(|(_, replica)| !replica.damaged)
-        .map(|(node, replica)| (replica.partition, node))
-        .collect();
-    let mut latest: Vec<&PartitionStatus> = replicas().map(|(_, replica)| replica).collect();
-    latest.sort_by_key(|replica| (replica.partition, std::cmp::Reverse((replica.term, replica.applied))));
-    latest.dedup_by_key(|replica| replica.partition);
-    latest.retain(|PartitionStatus { partition, voters, .. }| {
-        voters.iter().filter(|voter| sound.contains(&(*partition, **voter))).count() > voters.len() / 2
-    });
-    NodeStatus::partitions(view.partitions, statuses).len() - latest.len()
+    let electing = Replicas::by_partition(statuses).values().filter(|replicas| replicas.can_elect()).count();
+    NodeStatus::partitions(view.partitions, statuses).len() - electing
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::testing::{member, node, replica, status};
+    use crate::report::testing::{joint_replica, member, node, replica, status, view};
     use roundtable_core::ring::Host;
     use roundtable_core::wire::{PartitionStatus, Rival, RivalKind};
 
@@ -157,6 +147,16 @@ mod tests {
                     .advice();
             assert!(text.contains(part) && text.contains("start") == advises_start, "{part}: {text}");
         }
+    }
+
+    #[test]
+    fn a_change_of_voters_needs_a_majority_of_the_old_ones_too() {
+        let view = SwarmView { partitions: 1, ..view(3) };
+        let without = |numbers: [u8; 2]| {
+            let held = || vec![joint_replica(0, &[1, 2], &[1, 2, 3], (9, 1))];
+            without_majority(&view, &numbers.map(|number| status(number, held())))
+        };
+        assert_eq!([without([1, 2]), without([1, 3])], [0, 1]);
     }
 
     #[test]

@@ -8,6 +8,7 @@ pub mod may_stop;
 pub mod missing;
 pub mod names;
 pub mod plural;
+pub mod replicas;
 pub mod rivals;
 mod room;
 pub mod steps;

@@ -3,6 +3,7 @@
 use super::layout::Layout;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::membership::MemberState;
+use roundtable_core::replication::Quorum;
 use roundtable_core::wire::{MemberView, MemoryStatus, NodeStatus, PartitionStatus, SwarmState, SwarmView};
 
 pub fn node(number: u8) -> NodeId {
@@ -39,6 +40,13 @@ pub fn replica(partition: u32, voters: &[u8], last: (u64, u64)) -> PartitionStat
         damaged: false,
         too_large_for: Vec::new(),
     }
+}
+
+/// A replica without a quorum in a partition whose voters change from `old` to `new`.
+pub fn joint_replica(partition: u32, old: &[u8], new: &[u8], last: (u64, u64)) -> PartitionStatus {
+    let nodes = |numbers: &[u8]| numbers.iter().copied().map(node).collect();
+    let (voters, learners) = Quorum::new(nodes(new), nodes(old), Vec::new()).to_lists();
+    PartitionStatus { voters, learners, ..replica(partition, &[], last) }
 }
 
 /// A node in memory that serves these replicas.

@@ -40,6 +40,7 @@ mod memory;
 mod message;
 mod pacer;
 mod partitions;
+mod quorum;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -56,6 +57,7 @@ pub use message::{
     SnapshotAck, SnapshotChunk, SnapshotState,
 };
 pub use pacer::Pacing;
+pub use quorum::Quorum;
 
 use crate::id::{NodeId, PartitionId, ReplicaId, SwarmId};
 use crate::state_machine::{Answer, Frozen, Reply};

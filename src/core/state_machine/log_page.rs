@@ -35,7 +35,8 @@ impl StateMachine {
     }
 
     /// See [`LogPage::generation`].
-    pub(crate) fn generation(&self) -> u64 {
+    #[doc(hidden)]
+    pub fn generation(&self) -> u64 {
         self.generation
     }
 

@@ -74,8 +74,8 @@ pub(super) struct CoreConfig {
     pub(super) creation: Creation,
     /// How long to look for a swarm before creating one.
     pub(super) discovery_window: Duration,
-    /// How long a dead member keeps its position on the ring.
-    pub(super) replace_after: Duration,
+    /// How long a dead member keeps its position on the ring. `None`: 30 s, or in memory until a successor joins.
+    pub(super) replace_after: Option<Duration>,
     /// Whether keys don't age while their partition is off.
     pub(super) ignores_time_off: bool,
     pub(super) pacing: replication::Pacing,

@@ -40,7 +40,7 @@ fn config_of_a_node() -> CoreConfig {
         memory_limit: u64::MAX,
         creation: Creation::Never,
         discovery_window: Duration::ZERO,
-        replace_after: Duration::ZERO,
+        replace_after: Some(Duration::ZERO),
         ignores_time_off: false,
         pacing: background::pacing(),
         addresses: Vec::new(),

@@ -15,20 +15,17 @@ use super::checker::transactions::happened;
 use super::disk::Remains;
 use super::invariants::Violation;
 use super::run::{CONVERGED, Failure, Simulation};
-use super::world::{CallId, World};
-use crate::core::{Core, NodeEvent};
+use super::world::World;
+use crate::core::NodeEvent;
 use roundtable_core::id::{NodeId, PartitionId, SessionId};
 use roundtable_core::replication::Role;
 use roundtable_core::state_machine::{Answer, Claim, Entry, LockMode, Operation, Query, Reply, StateMachine};
-use roundtable_core::wire::{PartitionStatus, Recover};
 
 /// Longer than a dead member keeps its position on the ring, and than a replica refuses recovery after it heard a
 /// leader.
-pub(super) const UNATTENDED: Duration = Duration::from_secs(20);
+const UNATTENDED: Duration = Duration::from_secs(20);
 /// Longer than any call.
 const ANSWERED: Duration = Duration::from_secs(8);
-/// By then, all know that a child is recovered, and its parent can follow.
-pub(super) const ANNOUNCED: Duration = Duration::from_secs(1);
 /// The most keys of each partition that are read.
 const KEYS: usize = 4;
 
@@ -81,15 +78,7 @@ impl Simulation {
             damage(&mut self.world, &mut partitions);
             self.run_for(UNATTENDED)?;
             self.check_silence(&partitions)?;
-            for (partition, known) in partitions.iter().rev() {
-                if !known.has_majority() {
-                    recover(&mut self.world, *partition);
-                    // Children go first, also if the restarted nodes believe that the swarm still grows.
-                    if self.world.growth().target() > 0 {
-                        self.run_for(ANNOUNCED)?;
-                    }
-                }
-            }
+            self.recover()?;
             self.settle(CONVERGED)?;
             self.check_what_is_left(&partitions)?;
             self.check_versions(&partitions)?;
@@ -275,28 +264,4 @@ fn damage(world: &mut World, partitions: &mut Partitions) {
         let after = world.ms(20, 3_000);
         world.restart_in(node, after);
     }
-}
-
-/// Recovers a partition from its best remaining copy, or empty, as `roundtable recover --force --abandon-lost` does.
-pub(super) fn recover(world: &mut World, partition: PartitionId) {
-    let span = world.span_with(partition);
-    let mut copies: Vec<(NodeId, PartitionStatus)> = Vec::new();
-    for (node, machine) in &mut world.machines {
-        let Some(swarm) = machine.core.as_mut().and_then(Core::serving) else { continue };
-        // After a restart, a node may believe that the swarm still grows.
-        let number = swarm.number_of(partition);
-        let held =
-            swarm.status().into_iter().find(|replica| replica.partition == number && replica.last.1 > 0);
-        copies.extend(held.map(|replica| (*node, replica)));
-    }
-    let best = copies.iter().max_by_key(|(_, group)| (group.last.1, group.last.0, !group.damaged));
-    let Some(node) = best.map(|(node, _)| *node).or_else(|| world.up().choose(&mut world.rng).copied())
-    else {
-        return;
-    };
-    world.count(if copies.is_empty() { "partitions recovered empty" } else { "partitions recovered" });
-    let (swarm, partition) = (world.swarm_of(node).at_depth(span.depth()), span.number());
-    let request = Recover { swarm, partition, empty: copies.is_empty() };
-    // The answer is not needed: the result is checked later.
-    world.ask(node, CallId(u64::MAX), request.into());
 }

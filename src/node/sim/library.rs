@@ -15,6 +15,7 @@ use super::invariants::{Violation, memory_refusals};
 use super::rpc::{Outgoing, SimulatedRpc};
 use super::run::{CONVERGED, Failure, Simulation};
 use super::world::{Alarm, CallId, World};
+use roundtable_client::client::Client;
 use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Refusal, Response};
@@ -26,7 +27,7 @@ pub(super) const TICK: Duration = Duration::from_millis(10);
 pub(super) type Seen = Result<u64, Violation>;
 
 /// The programs that use the library.
-pub(super) struct Library {
+pub(crate) struct Library {
     runtime: Runtime,
     /// Each with the name of its count.
     programs: Vec<(&'static str, JoinHandle<Seen>)>,
@@ -42,7 +43,7 @@ pub(super) struct Library {
 }
 
 impl Library {
-    pub(super) fn new(now: Timestamp) -> Self {
+    pub(crate) fn new(now: Timestamp) -> Self {
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
         let runtime = runtime.expect("a runtime needs only memory");
         Self {
@@ -62,8 +63,13 @@ impl Library {
         self.rpc.clone()
     }
 
+    /// A new client that reaches all nodes.
+    pub(crate) fn client(&self, world: &mut World) -> Client {
+        self.rpc.client(&mut world.rng).0
+    }
+
     /// Adds a task, which begins when tasks next run.
-    pub(super) fn spawn<T: Send + 'static>(
+    pub(crate) fn spawn<T: Send + 'static>(
         &mut self,
         world: &mut World,
         task: Boxed<'static, T>,
@@ -77,7 +83,7 @@ impl Library {
     }
 
     /// Rings the timers that are due.
-    pub(super) fn tick(&mut self, world: &mut World) {
+    pub(crate) fn tick(&mut self, world: &mut World) {
         self.catch_up(world);
         self.is_ticking = self.runtime.metrics().num_alive_tasks() > 0;
         if self.is_ticking {
@@ -98,7 +104,7 @@ impl Library {
     }
 
     /// Runs the tasks that are ready, and sends their requests.
-    pub(super) fn run_ready(&mut self, world: &mut World) {
+    pub(crate) fn run_ready(&mut self, world: &mut World) {
         self.run_during(world, yield_now());
     }
 
@@ -119,7 +125,7 @@ impl Library {
     }
 
     /// Passes a response to its caller; `None`: the connection broke. Behind a cut, the caller notices neither.
-    pub(super) fn answered(&mut self, world: &mut World, id: CallId, response: Option<Response>) {
+    pub(crate) fn answered(&mut self, world: &mut World, id: CallId, response: Option<Response>) {
         if self.open.get(&id).is_some_and(|sent| !world.reaches(sent.anchor, sent.to)) {
             return;
         }
@@ -157,12 +163,15 @@ impl Simulation {
     }
 
     /// Runs until this work is done.
-    pub(super) fn run_task(&mut self, work: Boxed<'static, Seen>) -> Result<u64, Failure> {
+    pub(super) fn run_task<T: Send + 'static>(
+        &mut self,
+        work: Boxed<'static, Result<T, Violation>>,
+    ) -> Result<T, Failure> {
         let task = self.library.spawn(&mut self.world, work);
         self.join("a task", task)
     }
 
-    fn join(&mut self, name: &str, mut task: JoinHandle<Seen>) -> Result<u64, Failure> {
+    fn join<T>(&mut self, name: &str, mut task: JoinHandle<Result<T, Violation>>) -> Result<T, Failure> {
         let until = self.world.now + CONVERGED;
         while self.world.now < until {
             if let Some(result) = (&mut task).now_or_never() {

@@ -21,12 +21,14 @@
 //! - `policy`: five replicas, and an operator who removes nodes;
 //! - `outages`: whole machines and zones stop, whenever the health report allows it; `unequal`: small machines beside large
 //!   ones; `visitors`: members without data come and go; `recoveries`: nodes return after a forced recovery;
+//! - `accidents`: nodes are destroyed in the middle of a change; `operator` runs the real `recover`;
 //! - `library` runs the real client, over the links of `rpc`. Its programs are `clients` (keys), `contenders` (locks),
 //!   `registry` (registrations and mirrors), `caches` and `engine` (transactions);
 //! - `calls` runs single operations of that client, for `transactors`, `workers`, `backups` and the checks;
 //! - `invariants`: one property per file; `checker`: whether operations were linearizable, transactions strictly
 //!   serializable, locks exclusive and fair, and a set and a queue lost nothing.
 
+mod accidents;
 mod backups;
 mod caches;
 mod calls;
@@ -42,10 +44,11 @@ mod features;
 mod growth;
 mod idle;
 pub(super) mod invariants;
-mod library;
+pub(super) mod library;
 mod links;
 pub(super) mod machine;
 pub(super) mod network;
+pub(super) mod operator;
 mod outages;
 mod policy;
 mod recoveries;

@@ -9,7 +9,6 @@ use rand::RngExt;
 use rand::seq::SliceRandom;
 
 use super::calls::{Ask, Done};
-use super::disaster::{ANNOUNCED, UNATTENDED};
 use super::invariants::{Violation, replicas_agree};
 use super::run::{CONVERGED, Failure, Simulation};
 use roundtable_core::id::{NodeId, SessionId};
@@ -154,15 +153,12 @@ impl Simulation {
     /// Starts a node, and recovers every partition that it knows of. Clients know no more than it does.
     fn recover_alone(&mut self, node: NodeId) -> Result<(), Failure> {
         self.world.restart_in(node, Duration::ZERO);
-        self.run_for(UNATTENDED)?;
+        self.run_for(LINKED)?;
+        self.recover()?;
         self.calls.replace_clients();
-        let depths = 0..self.world.growth().target();
-        self.world.split = depths.flat_map(|depth| self.world.division_at(depth).spans()).collect();
-        for partition in self.world.ids().into_iter().rev() {
-            super::disaster::recover(&mut self.world, partition);
-            self.run_for(ANNOUNCED)?;
-        }
-        self.run_for(LINKED)
+        self.world.split.clear();
+        // The node may have a split in its log, which it applies only now. Requests from before that would be refused.
+        self.end_growth()
     }
 
     fn put_all(&mut self, written: &mut Written) -> Result<(), Failure> {

@@ -173,6 +173,8 @@ pub(crate) struct World {
     pub(crate) program: Level,
     /// The replicas of a new swarm.
     pub(crate) replicas: ReplicaCount,
+    /// Whether new nodes run without `--replace-after`, and so replace a member in memory when its successor joins.
+    pub(crate) expects_successors: bool,
     /// The level of the program that an upgrade starts from.
     pub(super) released: Level,
     /// New nodes are told the address of this one; `None`: they discover all others.
@@ -212,6 +214,7 @@ impl World {
             older_calls: BTreeSet::new(),
             program: Level::LATEST,
             replicas: ReplicaCount::Three,
+            expects_successors: false,
             released: Level::ONE,
             joins: None,
             gossip_bytes: 0,
@@ -307,7 +310,7 @@ impl World {
             container_limit: u64::MAX,
             creation: if joining { Creation::Never } else { Creation::Free },
             discovery_window: Duration::from_secs(2),
-            replace_after: self.setting.replace_after,
+            replace_after: (!self.expects_successors).then_some(self.setting.replace_after),
             ignores_time_off: false,
             pacing: if self.setting.has_short_slices && seed.is_multiple_of(2) {
                 Pacing { slice_us: 16, ..Pacing::default() }

@@ -12,6 +12,8 @@ mod networks;
 mod one_of_three;
 mod peers;
 mod policy;
+mod recovery;
+mod redeployment;
 mod secrets;
 mod starts;
 mod upgrades;
@@ -19,11 +21,15 @@ mod upgrades;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use rand::RngExt;
 
 use super::core::{Core, NodeEvent};
 use super::sim::invariants::no_removed_voter;
-use super::sim::world::{CallId, Setting, StepOutcome, World};
+use super::sim::library::Library;
+use super::sim::world::{Alarm, CallId, Setting, StepOutcome, World};
+use roundtable_client::client::Client;
+use roundtable_core::future::boxed;
 use roundtable_core::id::{NodeId, PartitionId, SessionId, SwarmId};
 use roundtable_core::ring::PartitionCount;
 use roundtable_core::seeds::seeds;
@@ -36,10 +42,13 @@ use roundtable_core::wire::{
 const PARTITIONS: u32 = 16;
 /// Time between a client's attempts.
 const RETRY: Duration = Duration::from_millis(20);
+/// The test's own requests have this number and higher ones; those of real clients, lower ones.
+const FIRST_CALL: u64 = 1 << 32;
 
 struct Scenario {
     seed: u64,
     world: World,
+    library: Library,
     /// Responses to the test's own requests.
     responses: BTreeMap<CallId, Option<Response>>,
     next_call: u64,
@@ -56,7 +65,8 @@ impl Scenario {
             linking_ms: (1, 10),
         };
         let world = World::new(seed, setting);
-        Self { seed, world, responses: BTreeMap::new(), next_call: 0, writes: 0 }
+        let library = Library::new(world.now);
+        Self { seed, world, library, responses: BTreeMap::new(), next_call: FIRST_CALL, writes: 0 }
     }
 
     // -- verbs --
@@ -168,6 +178,18 @@ impl Scenario {
         self.responses.remove(&id).flatten()
     }
 
+    /// Runs until a real client has done this work.
+    fn run_client<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+        &mut self,
+        limit: Duration,
+        work: impl FnOnce(Client) -> F,
+    ) -> T {
+        let client = self.library.client(&mut self.world);
+        let task = self.library.spawn(&mut self.world, boxed(work(client)));
+        self.run_until(limit, "the client is done", |_| task.is_finished());
+        task.now_or_never().unwrap().unwrap()
+    }
+
     fn run(&mut self, duration: Duration) {
         let until = self.now() + duration;
         while self.step(until) {}
@@ -185,6 +207,11 @@ impl Scenario {
         let outcome = self.world.step(until);
         assert_eq!(self.world.violation, None, "seed {}", self.seed);
         match outcome {
+            Some(StepOutcome::Answer(id, response)) if id.0 < FIRST_CALL => {
+                self.library.answered(&mut self.world, id, response);
+                self.library.run_ready(&mut self.world);
+            }
+            Some(StepOutcome::Alarm(Alarm::Library)) => self.library.tick(&mut self.world),
             Some(StepOutcome::Answer(id, response)) => drop(self.responses.insert(id, response)),
             Some(StepOutcome::Inside | StepOutcome::Alarm(_)) => {}
             None => return false,

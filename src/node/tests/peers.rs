@@ -10,7 +10,7 @@ const SOON: Duration = Duration::from_secs(10);
 const SECOND: Duration = Duration::from_secs(1);
 
 impl Scenario {
-    fn on_disks(&mut self, count: usize) -> Vec<NodeId> {
+    pub(super) fn on_disks(&mut self, count: usize) -> Vec<NodeId> {
         let nodes = (0..count).map(|_| self.start_durable()).collect();
         self.settle();
         nodes
@@ -40,7 +40,7 @@ impl Scenario {
     }
 
     /// Stops a node as Ctrl-C does.
-    fn stop(&mut self, node: NodeId) {
+    pub(super) fn stop(&mut self, node: NodeId) {
         self.world.with(node, Core::hand_over);
         self.run_until(2 * SECOND, "it has handed over", |it| it.core(node).has_handed_over());
         self.close(node);
@@ -52,18 +52,18 @@ impl Scenario {
         self.world.crash(node, false);
     }
 
-    fn resume(&mut self, node: NodeId) {
+    pub(super) fn resume(&mut self, node: NodeId) {
         self.world.restart_in(node, Duration::ZERO);
         self.run(Duration::from_millis(1));
     }
 
-    fn write_keys(&mut self, via: &[NodeId], value: &str) {
+    pub(super) fn write_keys(&mut self, via: &[NodeId], value: &str) {
         for key in keys(24) {
             self.put(via, &key, value);
         }
     }
 
-    fn read_keys(&mut self, via: &[NodeId], value: &str) {
+    pub(super) fn read_keys(&mut self, via: &[NodeId], value: &str) {
         for key in keys(24) {
             assert_eq!(self.get(via, &key).as_deref(), Some(value), "seed {}", self.seed);
         }

@@ -56,8 +56,10 @@ fn readiness(status: &NodeStatus) -> Result<String, String> {
     }
     // A damaged replica is rebuilt from the others, which serve meanwhile.
     let silent = status.replicas.iter().filter(|replica| !replica.has_quorum && !replica.damaged).count();
-    match silent {
-        0 => Ok(format!("the node serves {}", partitions(status.replicas.len()))),
+    match (silent, status.without_vote()) {
+        (0, 0) => Ok(format!("the node serves {}", partitions(status.replicas.len()))),
+        // Until it votes, a rolling restart must not stop the next node.
+        (0, count) => Err(format!("the node has no vote yet in {}", partitions(count))),
         _ => Err(format!("no quorum for {} of this node: other nodes are missing", partitions(silent))),
     }
 }
@@ -65,7 +67,7 @@ fn readiness(status: &NodeStatus) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_client::report::testing::{replica, status};
+    use roundtable_client::report::testing::{joint_replica, replica, status};
     use roundtable_core::wire::PartitionStatus;
 
     #[test]
@@ -80,5 +82,15 @@ mod tests {
         assert!(readiness(&node).unwrap_err().contains("leaving"));
         let joining = NodeStatus { state: SwarmState::Searching { joining: true }, ..status(1, Vec::new()) };
         assert!(readiness(&joining).unwrap_err().contains("joining"));
+    }
+
+    #[test]
+    fn a_node_is_ready_only_once_it_votes_wherever_it_has_data() {
+        let with = |replica| readiness(&status(1, vec![PartitionStatus { has_quorum: true, ..replica }]));
+        for waiting in [replica(0, &[2], (9, 1)), joint_replica(0, &[2], &[1, 2, 3], (9, 1))] {
+            assert_eq!(with(waiting), Err("the node has no vote yet in 1 partition".to_owned()));
+        }
+        assert!(with(joint_replica(0, &[1, 2], &[1, 2, 3], (9, 1))).is_ok());
+        assert!(with(replica(0, &[], (0, 0))).is_ok(), "it serves while it receives another partition");
     }
 }

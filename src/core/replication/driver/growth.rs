@@ -39,12 +39,18 @@ impl Driver {
     /// Splits all groups until they have the depth that the swarm grows to.
     #[doc(hidden)]
     pub fn grow(&mut self, growth: Growth) {
-        self.reached = self.reached.max(growth.depth());
+        self.note_reached(growth.depth());
         if growth.target() > self.depth() {
             let deeper = |division: Division| division.at(growth.target()).unwrap_or(division);
             self.cx.division = self.cx.division.map(deeper);
             self.split_at = self.cx.now;
         }
+    }
+
+    /// A member says that all partitions have this depth.
+    #[doc(hidden)]
+    pub fn note_reached(&mut self, depth: u8) {
+        self.reached = self.reached.max(depth);
     }
 
     /// A partition has had a leader, so it exists.
@@ -103,6 +109,7 @@ impl Driver {
             let Some(child) = child.filter(|_| depth < self.depth() && state.may_split()) else { continue };
             is_open = true;
             let cut = Cut::before(child, self.cx.rule);
+            let is_overdue = depth < self.reached && state.generation() > 0;
             self.with(partition, |group, cx| {
                 if group.is_stranded(cx) {
                     return group.postpone_split();
@@ -112,7 +119,7 @@ impl Driver {
                 if !fits {
                     return group.postpone_split();
                 }
-                group.pursue_split(cut, &mut keys, cx);
+                group.pursue_split(cut, is_overdue && !planted(Mutation::OldGrowthBelieved), &mut keys, cx);
                 is_urgent |= group.is_draining(cx);
             });
         }

@@ -15,7 +15,7 @@ use super::group::{DamagedReplica, FullDisk, Group, Survivor, WallClock, clock_f
 use super::message::{Body, FRAME_BYTES, GroupMessage, RaftKind};
 use super::partitions::{PartitionMap, PartitionSet};
 use super::{
-    Change, ChangeError, DriverConfig, GroupStatus, MemoryUse, Output, Pacing, RecoverError, Refusal,
+    Change, ChangeError, DriverConfig, GroupStatus, MemoryUse, Output, Pacing, Quorum, RecoverError, Refusal,
 };
 use crate::id::{NodeId, PartitionId, ReplicaId, Version};
 use crate::invariant::{CheckBudget, Checked, ENTRY_BYTES, ensure};
@@ -821,6 +821,12 @@ impl Driver {
             Some(group) => Some(group.status(&self.cx)),
             None => Some(self.damaged.get(&partition)?.status.clone()),
         }
+    }
+
+    /// The voters and learners of a partition, as this node's sound replica knows them.
+    #[doc(hidden)]
+    pub fn quorum(&self, partition: PartitionId) -> Option<Quorum> {
+        self.groups.get(partition).map(Group::quorum)
     }
 
     /// The leader of a partition, if this node has a replica of it, knows the leader, and is linked to it.

@@ -249,7 +249,9 @@ impl Group {
         if self.is_leader() {
             return !self.quorum_linked;
         }
-        self.leader(cx).is_none() && cx.now.since(self.heard_at) >= LEADERLESS_FOR
+        // Only silence counts. A learner has no election timeout, so it names its last leader even if that has stepped down.
+        cx.now.since(self.heard_at) >= LEADERLESS_FOR
+            && !(planted(Mutation::LearnerAwaitsLeader) && self.leader(cx).is_some())
     }
 
     /// The lowest depth at which this replica has all keys of its partition; `None` without a state.
@@ -283,7 +285,7 @@ impl Group {
 
     /// Whether this replica has no state and no leader, so that an empty generation may replace it.
     pub(in crate::replication) fn is_empty_and_alone(&self, cx: &GroupContext) -> bool {
-        !self.initialised && self.leader(cx).is_none() && cx.now.since(self.heard_at) >= LEADERLESS_FOR
+        !self.initialised && self.is_stranded(cx)
     }
 
     /// The status of a damaged replica, as far as it is known, and its [`Group::whole_at`].

@@ -142,12 +142,21 @@ impl Group {
 
     /// Prepares a split, see [`StateMachine::prepare_split`](crate::state_machine::StateMachine::prepare_split). When that
     /// is done, tells the leader, or proposes the split.
-    pub(in crate::replication) fn pursue_split(&mut self, cut: Cut, keys: &mut usize, cx: &mut GroupContext) {
+    ///
+    /// `is_overdue`: an earlier generation has split, so some clients ask for the child already.
+    pub(in crate::replication) fn pursue_split(
+        &mut self,
+        cut: Cut,
+        is_overdue: bool,
+        keys: &mut usize,
+        cx: &mut GroupContext,
+    ) {
         if !self.machine.prepare_split(cut, keys) || cx.is_disk_full() {
             return;
         }
-        // A learner that is away or has no room is not being filled, and may stay so for days.
-        let is_waiting = |id: ReplicaId| !self.is_linked(id, cx) || self.is_too_large_for(id);
+        // A learner that is away or has no room is not being filled, and may stay so for days. An overdue split waits for
+        // no learner.
+        let is_waiting = |id: ReplicaId| is_overdue || !self.is_linked(id, cx) || self.is_too_large_for(id);
         let is_filled = |id: &u64| self.machine.level() < Level::THREE || !is_waiting(ReplicaId(*id));
         let is_idle =
             !self.is_changing() && !self.voting.learners.iter().any(is_filled) && !self.is_splitting();

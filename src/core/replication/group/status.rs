@@ -6,8 +6,8 @@
 use raft::{ProgressState, StateRole};
 
 use super::{Group, GroupContext};
-use crate::id::ReplicaId;
-use crate::replication::{GroupStatus, Refusal, ReplicaProgress, Role};
+use crate::id::{NodeId, ReplicaId};
+use crate::replication::{GroupStatus, Quorum, Refusal, ReplicaProgress, Role};
 
 /// A learner that lacks at most this many entries has caught up.
 const CAUGHT_UP_ENTRIES: u64 = 64;
@@ -15,8 +15,6 @@ const CAUGHT_UP_ENTRIES: u64 = 64;
 impl Group {
     pub(in crate::replication) fn status(&self, cx: &GroupContext) -> GroupStatus {
         let raft = &self.raw.raft;
-        let nodes =
-            |ids: &[u64]| ids.iter().filter_map(|id| self.node_of(ReplicaId(*id))).collect::<Vec<_>>();
         let role = match raft.state {
             StateRole::Leader => Role::Leader,
             _ if !self.voting.votes(self.id.0) => Role::Learner,
@@ -31,9 +29,9 @@ impl Group {
             leader: self.leader(cx),
             config: self.roster.config,
             changing: self.is_changing(),
-            voters: nodes(&self.voting.voters),
-            outgoing: nodes(&self.voting.learners_next),
-            learners: nodes(&self.voting.learners),
+            voters: self.nodes_of(&self.voting.voters),
+            outgoing: self.nodes_of(&self.voting.learners_next),
+            learners: self.nodes_of(&self.voting.learners),
             progress: if role == Role::Leader { self.progress(cx) } else { Vec::new() },
             has_quorum: if role == Role::Leader { self.quorum_linked } else { hears_leader },
             keys: self.machine.len(),
@@ -45,6 +43,19 @@ impl Group {
             sealed: self.machine.sealed(),
             damaged: false,
         }
+    }
+
+    pub(in crate::replication) fn quorum(&self) -> Quorum {
+        let voting = &self.voting;
+        Quorum::new(
+            self.nodes_of(&voting.voters),
+            self.nodes_of(&voting.outgoing),
+            self.nodes_of(&voting.learners),
+        )
+    }
+
+    fn nodes_of(&self, ids: &[u64]) -> Vec<NodeId> {
+        ids.iter().filter_map(|id| self.node_of(ReplicaId(*id))).collect()
     }
 
     /// The progress of the other replicas; only on a leader.

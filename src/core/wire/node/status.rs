@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{Ask, Member};
 use crate::codec::at_most;
 use crate::id::{NodeId, PartitionId};
+use crate::replication::Quorum;
 use crate::ring::MAX_PARTITIONS;
 use crate::time::Timestamp;
 use crate::wire::{Refusal, SwarmState};
@@ -62,6 +63,12 @@ impl NodeStatus {
         self.replicas.iter().filter(|replica| replica.has_quorum && replica.leader == Some(self.node))
     }
 
+    /// The number of sound replicas that don't vote yet, or are losing their vote.
+    #[doc(hidden)]
+    pub fn without_vote(&self) -> usize {
+        self.replicas.iter().filter(|it| it.is_sound() && !it.quorum().has_firm_vote(self.node)).count()
+    }
+
     /// All partitions of a swarm whose view has so many. While it grows, also the children that these nodes hold: the
     /// number of a child is that of its parent, plus `partitions`.
     #[doc(hidden)]
@@ -110,7 +117,8 @@ pub struct PartitionStatus {
     pub has_quorum: bool,
     /// The nodes whose replicas vote.
     pub voters: Vec<NodeId>,
-    /// The nodes whose replicas are still catching up.
+    /// The nodes whose replicas are still catching up. While the voters change, also the voters that gain or lose their
+    /// vote.
     pub learners: Vec<NodeId>,
     /// Number of keys.
     pub keys: u64,
@@ -130,4 +138,24 @@ pub struct PartitionStatus {
     pub damaged: bool,
     /// If this replica leads: nodes that cannot receive the data, because they may use less memory than it needs.
     pub too_large_for: Vec<NodeId>,
+}
+
+impl PartitionStatus {
+    /// The nodes that the partition needs, as this replica knows them.
+    #[doc(hidden)]
+    pub fn quorum(&self) -> Quorum {
+        Quorum::of_lists(&self.voters, &self.learners)
+    }
+
+    /// Whether the replica has data. A new one has none until its first snapshot is complete.
+    #[doc(hidden)]
+    pub fn has_state(&self) -> bool {
+        self.last.1 > 0
+    }
+
+    /// Whether the replica has data, and has lost none.
+    #[doc(hidden)]
+    pub fn is_sound(&self) -> bool {
+        self.has_state() && !self.damaged
+    }
 }

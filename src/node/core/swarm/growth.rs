@@ -7,12 +7,17 @@
 //!
 //! Meanwhile, clients learn of each split from a refusal. Safety depends on none of this: a partition compares the depth
 //! of each request with its own.
+//!
+//! **After a recovery**, a partition may serve at a depth that its earlier generation had left behind. Nodes of that
+//! generation still say that all partitions are split. A node with a replica of the recovered one follows them only as
+//! fast as it splits, so its clients keep asking the partition that has their keys.
 
 use super::JoinedSwarm;
 use super::placement::STEP_INTERVAL;
 use crate::core::Output;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::level::Level;
+use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::ring::{Division, Growth, MAX_PARTITIONS, Span};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::Refusal;
@@ -39,6 +44,18 @@ impl JoinedSwarm {
 
     /// The swarm has grown at least so far.
     pub(crate) fn hear_growth(&mut self, growth: Growth, now: Timestamp) {
+        if self.division.at(growth.target()).is_some() {
+            self.heard_growth = self.heard_growth.max(growth);
+            self.driver.note_reached(growth.depth());
+            self.follow_growth(now);
+        }
+    }
+
+    /// Goes as far as the swarm is said to have grown, but not beyond a recovered partition that has yet to split.
+    fn follow_growth(&mut self, now: Timestamp) {
+        let is_unsplit = |depth: &u8| self.partition_ids().any(|id| self.serves_recovered(id, *depth));
+        let unsplit = (self.division.depth()..self.heard_growth.depth()).find(is_unsplit);
+        let growth = unsplit.map_or(self.heard_growth, |depth| Growth::towards(depth + 1));
         let divisions = self.division.at(growth.depth()).zip(self.division.at(growth.target()));
         let Some((division, target)) = divisions.filter(|_| growth > self.growth()) else { return };
         self.facts.growth = growth;
@@ -54,11 +71,26 @@ impl JoinedSwarm {
         self.outputs.push_back(Output::Grown(growth));
     }
 
+    /// Whether this node's replica of a partition has been recovered, has this depth, and serves.
+    fn serves_recovered(&self, id: PartitionId, depth: u8) -> bool {
+        self.driver.state(id).is_some_and(|state| state.generation() > 0 && state.depth() == depth)
+            && self.driver.group(id).is_some_and(|group| group.has_quorum)
+            && !planted(Mutation::OldGrowthBelieved)
+    }
+
+    /// Whether the keys of `span` are still in a recovered ancestor on this node.
+    pub(super) fn awaits_split_for(&self, span: Span) -> bool {
+        (self.division.depth()..span.depth())
+            .any(|depth| self.serves_recovered(span.before(depth).id(), depth))
+    }
+
     /// Ends the growth if all children have had a leader.
     pub(super) fn finish_growth(&mut self, now: Timestamp) {
         let children = || &self.leaders.all()[self.partitions() as usize..];
         if self.growth().is_under_way() && children().iter().all(Option::is_some) {
             self.hear_growth(Growth::at(self.growth().target()), now);
+        } else if self.growth() < self.heard_growth {
+            self.follow_growth(now);
         }
     }
 

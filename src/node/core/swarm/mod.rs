@@ -5,7 +5,7 @@
 //! forwards them to a node that can; `transactions` ends those over several partitions; `leaving` and `stopping` hand
 //! over what the node holds. `weight` decides whether it holds any data, and `room` what happens if a member has no room.
 //! In a large swarm, `links` chooses the few links to keep, and `news` travel over those. `growth` doubles the partitions.
-//! `policy` follows what operators decide: the number of replicas, and removals.
+//! `policy` follows what operators decide: the number of replicas, and removals. `successors` replaces members in memory.
 
 mod absent;
 mod disk;
@@ -23,6 +23,7 @@ mod reconcile;
 mod requests;
 mod room;
 mod stopping;
+mod successors;
 mod transactions;
 mod upgrade;
 mod weight;
@@ -61,11 +62,14 @@ use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{Facts, MemoryStatus, Message, Response};
 use stopping::Stops;
+use successors::Successors;
 use transactions::Transactions;
 use weight::Undecided;
 
 /// Exports may use this fraction (1/16) of the node's memory limit.
 const EXPORTS_SHARE: usize = 16;
+/// How long a dead member keeps its position on the ring by default.
+const REPLACE_AFTER: Duration = Duration::from_secs(30);
 
 /// A swarm as one of its members sees it.
 #[derive(Debug)]
@@ -76,6 +80,9 @@ pub(crate) struct JoinedSwarm {
     addresses: Vec<String>,
     /// The partitions at the depth that all have reached.
     division: Division,
+    /// The furthest that the swarm is said to have grown.
+    // Invariant: facts.growth <= heard_growth.
+    heard_growth: Growth,
     policy: PlacementPolicy,
     replace_after: Duration,
     /// The level of this program.
@@ -87,6 +94,7 @@ pub(crate) struct JoinedSwarm {
     placement: ReplicaPlacement,
     hosts: KnownHosts,
     absent: AbsentMembers,
+    successors: Successors,
     /// Whether the node keeps its data across a restart.
     durable: bool,
     disk: DiskState,
@@ -161,8 +169,9 @@ impl JoinedSwarm {
             name: config.name.clone(),
             addresses: config.addresses.clone(),
             division: partitions.into(),
+            heard_growth: Growth::default(),
             policy: PlacementPolicy::default(),
-            replace_after: config.replace_after,
+            replace_after: config.replace_after.unwrap_or(REPLACE_AFTER),
             program: config.program,
             facts: Facts {
                 level,
@@ -176,6 +185,7 @@ impl JoinedSwarm {
             placement: ReplicaPlacement::alone(me, partitions, config, now),
             hosts: KnownHosts::default(),
             absent: AbsentMembers::default(),
+            successors: Successors::new(config),
             durable: config.durable,
             disk: DiskState::default(),
             driver,

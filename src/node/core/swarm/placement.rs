@@ -144,6 +144,7 @@ impl JoinedSwarm {
 
     fn member_changed(&mut self, change: &Change) {
         let member = &change.member;
+        self.note_successor(change);
         self.note_presence(member);
         if change.before.is_none() {
             // This node may have heard of the member's host before the member.
@@ -193,6 +194,7 @@ impl JoinedSwarm {
             .members()
             .filter(|member| {
                 let counts = match member.state {
+                    _ if self.is_superseded(member) => false,
                     MemberState::Alive | MemberState::Suspect => true,
                     MemberState::Dead if now < member.since + self.replace_after => {
                         grace_ends = grace_ends.min(member.since + self.replace_after);

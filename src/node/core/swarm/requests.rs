@@ -142,6 +142,10 @@ impl JoinedSwarm {
         if let Err(why) = self.check(span, &request) {
             return refused(Refusal::BadRequest(why));
         }
+        if self.awaits_split_for(span) {
+            // Any other leader of this partition is of an earlier generation.
+            return refused(Refusal::NotLeader { leader: None });
+        }
         let stale = matches!(recipient, Recipient::Replica(..));
         match self.route(partition, stale, may_forward) {
             Route::Here => self.serve_at(span, request_id, request, now),
@@ -515,19 +519,21 @@ impl JoinedSwarm {
     pub(crate) fn status(&self) -> Vec<PartitionStatus> {
         let mut groups: BTreeMap<_, _> = self
             .partition_ids()
-            .filter_map(|id| Some((self.number_of(id), self.driver.group(id)?)))
+            .filter_map(|id| Some((self.number_of(id), (self.driver.group(id)?, self.driver.quorum(id)))))
             .collect();
-        groups.extend(self.kept_by_others().map(|(id, _, group)| (self.number_of(id), group)));
+        groups.extend(self.kept_by_others().map(|(id, _, group)| (self.number_of(id), (group, None))));
         groups
             .into_iter()
-            .map(|(partition, group)| {
+            .map(|(partition, (group, quorum))| {
+                let (voters, learners) =
+                    quorum.map_or((group.voters, group.learners), |quorum| quorum.to_lists());
                 let refused = group.progress.iter().filter(|replica| replica.too_large);
                 PartitionStatus {
                     partition,
                     leader: group.leader,
                     has_quorum: group.has_quorum,
-                    voters: [&group.voters[..], &group.outgoing].concat(),
-                    learners: group.learners.clone(),
+                    voters,
+                    learners,
                     keys: group.keys as u64,
                     bytes: group.bytes as u64,
                     applied: group.applied,

@@ -6,28 +6,26 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 
-use crate::connect::Client;
-use crate::exit::Failure;
-use roundtable_client::report::layout::Layout;
+use super::RecoveryError;
+use crate::client::Client;
+use crate::report::layout::Layout;
+use crate::report::replicas::Replicas;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::membership::MemberState;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{MemberView, NodeStatus, PartitionStatus, SwarmState, SwarmView};
+use roundtable_core::wire::{MemberView, NodeStatus, SwarmState, SwarmView};
 
 /// How long a member has to answer one survey.
-pub(super) const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 /// Members asked concurrently.
 const ASKED_AT_ONCE: usize = 64;
 
-/// Why the answers of a survey don't fit together.
-pub(super) const HAS_GROWN: &str = "the swarm has grown meanwhile; run `roundtable recover` again";
-
 /// Partitions that do not serve, and why.
-pub(super) type Findings = VecMap<PartitionId, Outage>;
+pub type Findings = VecMap<PartitionId, Outage>;
 
 /// Why a partition does not serve.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Outage {
+pub enum Outage {
     /// Its majority is missing, and copies of it are left.
     NoMajority(Remains),
     /// No copy is left.
@@ -35,7 +33,7 @@ pub(super) enum Outage {
         /// The node that would start it empty.
         heir: Option<NodeId>,
     },
-    /// A majority answers: a leader will be elected, or they cannot reach each other.
+    /// A quorum answers: a leader will be elected, or they cannot reach each other.
     Electing,
     /// These nodes may hold more copies: other members are linked with them, this process is not.
     Doubtful(Vec<NodeId>),
@@ -43,13 +41,13 @@ pub(super) enum Outage {
 
 /// What is left of a partition.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Remains {
+pub struct Remains {
     /// The freshest first.
     pub(super) survivors: Vec<Survivor>,
     pub(super) voters: Vec<NodeId>,
     pub(super) missing: Vec<NodeId>,
     /// Every acknowledged write has reached a survivor.
-    pub(super) lossless: bool,
+    pub lossless: bool,
 }
 
 /// A copy of a partition that it can continue with.
@@ -61,7 +59,7 @@ pub(super) struct Survivor {
 
 /// The answers of all members that could be reached, at one time.
 #[derive(Debug)]
-pub(super) struct Survey {
+pub struct Survey {
     pub(super) view: SwarmView,
     /// Every member with data that at least one of them knows.
     pub(super) members: Vec<MemberView>,
@@ -70,12 +68,11 @@ pub(super) struct Survey {
 
 impl Survey {
     /// Asks all members.
-    pub(super) async fn take(client: &Client, first: &SwarmView) -> Result<Self, Failure> {
+    pub(super) async fn take(client: &Client, first: &SwarmView) -> Result<Self, RecoveryError> {
+        let client = &client.with_deadline(ANSWER_LIMIT);
         let view = client.view().await?;
         if view.swarm != first.swarm {
-            return Err(Failure::other(
-                "the swarm dissolved into another one meanwhile; run `roundtable recover` again",
-            ));
+            return Err(RecoveryError::Dissolved);
         }
         let mut members: VecMap<NodeId, MemberView> = VecMap::new();
         let mut statuses = VecMap::new();
@@ -90,7 +87,7 @@ impl Survey {
             let next: Vec<NodeId> = members.values().filter(is_new).map(|member| member.node).collect();
             asked.extend(&next);
             let mut answers = futures::stream::iter(next)
-                .map(|node| async move { (client.status(node).await, client.view_of(node).await) })
+                .map(|node| futures::future::join(client.status(node), client.view_of(node)))
                 .buffer_unordered(ASKED_AT_ONCE);
             while let Some((status, their_view)) = answers.next().await {
                 let Ok(status) = status else { continue };
@@ -98,7 +95,7 @@ impl Survey {
                     SwarmState::Created { swarm, partitions }
                         if swarm == view.swarm && partitions == view.partitions => {}
                     SwarmState::Created { swarm, .. } if swarm == view.swarm => {
-                        return Err(Failure::other(HAS_GROWN));
+                        return Err(RecoveryError::HasGrown);
                     }
                     _ => continue,
                 }
@@ -120,13 +117,7 @@ impl Survey {
 
     /// Which of these partitions do not serve, and why.
     pub(super) fn findings(&self, selected: &BTreeSet<PartitionId>) -> Findings {
-        let mut replicas: VecMap<PartitionId, Vec<(NodeId, &PartitionStatus)>> = VecMap::new();
-        for (node, status) in &self.statuses {
-            for replica in &status.replicas {
-                replicas.entry(replica.partition).or_default().push((*node, replica));
-            }
-        }
-        let none = Vec::new();
+        let (replicas, none) = (Replicas::by_partition(self.statuses.values()), Replicas::default());
         let condition = |partition: &PartitionId| {
             let replicas = replicas.get(partition).unwrap_or(&none);
             Some((*partition, self.condition(*partition, replicas)?))
@@ -134,19 +125,20 @@ impl Survey {
         selected.iter().filter_map(condition).collect()
     }
 
+    /// Whether a partition claims to serve, although no quorum of it answers. Its nodes may not have noticed a loss yet.
+    pub(super) fn has_unconfirmed(&self, selected: &BTreeSet<PartitionId>) -> bool {
+        let replicas = Replicas::by_partition(self.statuses.values());
+        let mut replicas = selected.iter().filter_map(|partition| replicas.get(partition));
+        replicas.any(|replicas| replicas.is_served() && !replicas.can_elect())
+    }
+
     /// Why a partition with these replicas does not serve; `None`: it serves.
-    fn condition(&self, partition: PartitionId, replicas: &[(NodeId, &PartitionStatus)]) -> Option<Outage> {
-        if replicas.iter().any(|(_, replica)| replica.has_quorum) {
+    fn condition(&self, partition: PartitionId, replicas: &Replicas<'_>) -> Option<Outage> {
+        if replicas.is_served() {
             return None;
         }
-        // A replica at term 0 has no data.
-        let mut copies: Vec<_> = replicas.iter().filter(|(_, replica)| replica.last.1 > 0).collect();
-        copies.sort_by_key(|(node, replica)| {
-            let (index, term) = replica.last;
-            (Reverse((term, index)), replica.damaged, *node)
-        });
         let unseen = self.linked_but_unseen();
-        let Some((_, freshest)) = copies.first() else {
+        if replicas.copies().next().is_none() {
             // Only members hold data.
             let is_member = |node: &NodeId| self.members.iter().any(|member| member.node == *node);
             let holders: Vec<NodeId> = unseen.into_iter().filter(is_member).collect();
@@ -155,33 +147,21 @@ impl Survey {
             } else {
                 Outage::Doubtful(holders)
             });
-        };
-        // The voters in a damaged copy may be outdated.
-        let sound = copies.iter().find(|(_, replica)| !replica.damaged);
-        let mut voters = sound.map_or(&freshest.voters, |(_, replica)| &replica.voters).clone();
-        voters.sort_unstable();
-        let has_sound_copy =
-            |voter: &NodeId| copies.iter().any(|(node, replica)| node == voter && !replica.damaged);
-        let present = voters.iter().filter(|voter| has_sound_copy(voter)).count();
-        let majority = voters.len() / 2 + 1;
-        if present >= majority {
+        }
+        if replicas.can_elect() {
             return Some(Outage::Electing);
         }
+        let mut voters: Vec<NodeId> = replicas.quorum().voters().collect();
+        voters.sort_unstable();
         let doubtful: Vec<NodeId> = voters.iter().copied().filter(|node| unseen.contains(node)).collect();
         if !doubtful.is_empty() {
             return Some(Outage::Doubtful(doubtful));
         }
-        // Every majority contains a present voter; but entries that are not applied may change the voters.
-        let lossless =
-            present + majority > voters.len() && !freshest.damaged && freshest.applied == freshest.last.0;
         Some(Outage::NoMajority(Remains {
-            survivors: copies
-                .iter()
-                .map(|(node, replica)| Survivor { node: *node, damaged: replica.damaged })
-                .collect(),
+            survivors: replicas.copies().map(|(node, it)| Survivor { node, damaged: it.damaged }).collect(),
             missing: voters.iter().copied().filter(|node| !self.statuses.contains_key(node)).collect(),
             voters,
-            lossless,
+            lossless: replicas.have_every_write(),
         }))
     }
 

@@ -4,17 +4,17 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::survey::{Findings, Outage, Survey, Survivor};
-use crate::units;
-use crate::view::{missing_json, missing_text, name};
-use roundtable_client::report::json::ids;
-use roundtable_client::report::plural::counted;
+use crate::report::json::ids;
+use crate::report::plural::counted;
+use crate::report::units;
+use crate::report::view::{missing_json, missing_text, name};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::PartitionStatus;
 
 impl Survey {
     /// The survey and its findings as text.
-    pub(super) fn text(&self, findings: &Findings) -> String {
+    pub fn text(&self, findings: &Findings) -> String {
         let all = self.view.partitions;
         let swarm = format!("swarm `{}` {}", self.view.name, self.view.swarm);
         if findings.is_empty() {
@@ -77,7 +77,7 @@ impl Survey {
                     lines.push(line);
                 }
                 lines.push(if rest.lossless {
-                    "  lost      nothing that was acknowledged: each remaining voter has it".to_owned()
+                    "  lost      nothing that was acknowledged, unless a missing node was recovered without this copy".to_owned()
                 } else {
                     "  lost      acknowledged writes that never reached the copy that is kept".to_owned()
                 });
@@ -120,7 +120,7 @@ impl Survey {
     }
 
     /// The survey and its findings as JSON.
-    pub(super) fn json(&self, findings: &Findings) -> Value {
+    pub fn json(&self, findings: &Findings) -> Value {
         let answered: Vec<String> = self.statuses.keys().map(ToString::to_string).collect();
         let group = |(outage, partitions): (&Outage, Vec<PartitionId>)| GroupJson {
             outage: self.outage_json(outage, &partitions),

@@ -2,10 +2,10 @@
 
 use serde_json::json;
 
+use super::Action;
 use super::survey::{Findings, Outage, Remains, Survey, learn};
-use super::{Action, Recover};
-use crate::testing::{self, node, replica};
-use crate::view::name;
+use crate::report::testing::{self, joint_replica, node, replica};
+use crate::report::view::name;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::membership::MemberState;
 use roundtable_core::vec_map::VecMap;
@@ -105,6 +105,30 @@ fn a_majority_that_answers_is_left_alone() {
 }
 
 #[test]
+fn a_majority_that_cannot_elect_is_recovered() {
+    let held = |last| {
+        vec![
+            joint_replica(0, &[1, 3], &[1, 2, 3], (50, 3)),
+            joint_replica(1, &[1, 2], &[1, 2, 3], (50, 3)),
+            joint_replica(2, &[1, 3, 4], &[1, 2, 3], (50, 3)),
+            // Node 1 doesn't know yet that it has handed its vote to node 4.
+            if last == 50 { replica(3, &[1, 2, 3], (50, 3)) } else { replica(3, &[2, 3, 4], (last, 3)) },
+        ]
+    };
+    let findings = find(&survey(vec![(1, held(50)), (2, held(52))]));
+    assert_eq!(findings[&PartitionId(1)], Outage::Electing);
+    let lossless = |partition| remains(&findings, partition).lossless;
+    assert_eq!([lossless(0), lossless(2), lossless(3)], [true, true, false]);
+}
+
+#[test]
+fn a_leader_whose_quorum_does_not_answer_is_not_believed_yet() {
+    let led = || vec![PartitionStatus { has_quorum: true, ..replica(0, &[1, 2, 3], (50, 3)) }];
+    let is_unconfirmed = |answers| survey(answers).has_unconfirmed(&[PartitionId(0)].into());
+    assert!(is_unconfirmed(vec![(1, led())]) && !is_unconfirmed(vec![(1, led()), (2, led())]));
+}
+
+#[test]
 fn members_that_may_have_the_last_copy_are_named() {
     let survey = survey(vec![(1, Vec::new()), (2, Vec::new())]);
     let findings = find(&survey);
@@ -170,14 +194,10 @@ fn the_report_names_copies_missing_members_and_losses() {
 fn only_requested_recoveries_are_carried_out() {
     let survey = survey(vec![(1, vec![replica(0, &[1, 2, 3], (50, 3))])]);
     let findings = find(&survey);
-    let recover = |force, abandon_lost| Recover { partitions: Vec::new(), force, abandon_lost };
     let first = Action { partition: PartitionId(0), node: node(1), empty: false };
-    assert_eq!(recover(true, false).actions(&findings), [first]);
-    let all = recover(true, true).actions(&findings);
+    assert_eq!(Action::all_for(&findings, false), [first]);
+    let all = Action::all_for(&findings, true);
     assert_eq!(all.iter().filter(|action| action.empty && action.node == node(1)).count(), 3);
-    assert!(recover(false, false).what_next(&findings).contains("--force"));
-    let lost: Findings = findings.into_iter().filter(|(partition, _)| partition.0 > 0).collect();
-    assert!(recover(true, false).what_next(&lost).contains("--abandon-lost"));
 }
 
 #[test]

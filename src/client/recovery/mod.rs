@@ -1,0 +1,201 @@
+//! Lets partitions that lost their majority for good continue with the copies that are left.
+//!
+//! A [`Recovery`] asks every member that it can reach, and judges each partition by all answers together: see
+//! [`Survey`]. A finding must hold for [`WATCHED`], so that a failover does not count as a loss. It never touches a
+//! partition while there is a sign that a majority of it may be alive where this process cannot see it.
+
+mod report;
+mod survey;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use tokio::time::{Instant, sleep};
+
+pub use survey::{Findings, Outage, Remains, Survey};
+
+use crate::client::{Client, Error, Map};
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::ring::Span;
+use roundtable_core::vec_map::VecMap;
+
+/// How long a partition must have been without quorum: longer than any failover, and longer than a node refuses to
+/// recover a replica after it heard from a leader.
+pub const WATCHED: Duration = Duration::from_secs(6);
+/// No survey begins after this time, even if partitions keep losing and finding their quorum.
+const MAX_WATCHED: Duration = Duration::from_secs(20);
+/// Interval between surveys.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Partitions recovered concurrently.
+const RECOVERED_AT_ONCE: usize = 16;
+
+/// Why a recovery has ended early.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RecoveryError {
+    #[error("no partition {wrong}: they are numbered 0 to {last}")]
+    NoPartition { wrong: PartitionId, last: u32 },
+    #[error("the swarm has grown meanwhile; run `roundtable recover` again")]
+    HasGrown,
+    #[error("the swarm dissolved into another one meanwhile; run `roundtable recover` again")]
+    Dissolved,
+    #[error(transparent)]
+    Client(#[from] Error),
+}
+
+/// A partition to recover, and the node that recovers it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Action {
+    pub partition: PartitionId,
+    pub node: NodeId,
+    /// No copy is left.
+    pub empty: bool,
+}
+
+impl Action {
+    /// The actions for these findings. With `abandon_lost`, partitions without a copy start empty.
+    pub fn all_for(findings: &Findings, abandon_lost: bool) -> Vec<Self> {
+        let action = |(partition, condition): (&PartitionId, &Outage)| match condition {
+            Outage::NoMajority(rest) => {
+                Some(Self { partition: *partition, node: rest.survivors.first()?.node, empty: false })
+            }
+            Outage::Lost { heir: Some(heir) } if abandon_lost => {
+                Some(Self { partition: *partition, node: *heir, empty: true })
+            }
+            _ => None,
+        };
+        findings.iter().filter_map(action).collect()
+    }
+}
+
+/// What a recovery is doing.
+#[derive(Debug)]
+pub enum Progress {
+    /// It begins to watch so many partitions without a quorum.
+    Watching(usize),
+    /// A node has answered the request to recover a partition.
+    Answered(Action, Result<(), Error>),
+}
+
+/// One run of `recover`: first [`examine`](Self::examine), then perhaps [`carry_out`](Self::carry_out).
+#[derive(Debug)]
+pub struct Recovery {
+    client: Client,
+    /// The view by which partitions are numbered.
+    map: Arc<Map>,
+    /// Empty: all partitions.
+    selected: BTreeSet<PartitionId>,
+}
+
+impl Recovery {
+    /// A recovery of the `selected` partitions, or of all if none is.
+    pub async fn new(client: Client, selected: BTreeSet<PartitionId>) -> Result<Self, RecoveryError> {
+        let map = client.map().await?;
+        // While the swarm grows, children have the numbers after those of their parents.
+        let last = if map.is_growing() { 2 * map.partitions } else { map.partitions } - 1;
+        match selected.iter().find(|partition| partition.0 > last) {
+            Some(&wrong) => Err(RecoveryError::NoPartition { wrong, last }),
+            None => Ok(Self { client, map, selected }),
+        }
+    }
+
+    /// Finds the partitions that don't serve. Changes nothing.
+    pub async fn examine(
+        &mut self,
+        progress: &mut (dyn FnMut(Progress) + Send),
+    ) -> Result<(Survey, Findings), RecoveryError> {
+        let (survey, findings) = self.watch(&self.selected, progress).await?;
+        if self.selected.is_empty() && survey.view.partitions != self.map.partitions {
+            self.map = self.client.map().await?;
+        }
+        if (survey.view.swarm, survey.view.partitions) != (self.map.swarm, self.map.partitions) {
+            return Err(RecoveryError::HasGrown);
+        }
+        Ok((survey, findings))
+    }
+
+    /// Asks the nodes to recover their partitions. Returns the findings of a new survey, because an answer may have been
+    /// lost.
+    pub async fn carry_out(
+        &self,
+        actions: Vec<Action>,
+        progress: &mut (dyn FnMut(Progress) + Send),
+    ) -> Result<Findings, RecoveryError> {
+        let mut earlier = BTreeSet::new();
+        for round in self.children_first(actions) {
+            if !earlier.is_empty() {
+                // The survivors must first learn that the partitions of the earlier round serve again.
+                self.watch(&earlier, progress).await?;
+            }
+            earlier = round.iter().map(|action| action.partition).collect();
+            let ask = |action: Action| async move {
+                let Action { partition, node, empty } = action;
+                Progress::Answered(action, self.client.recover_by(&self.map, node, partition, empty).await)
+            };
+            let mut answers = futures::stream::iter(round).map(ask).buffer_unordered(RECOVERED_AT_ONCE);
+            while let Some(answer) = answers.next().await {
+                progress(answer);
+            }
+        }
+        // A growth may have waited for this. Then the partitions have other numbers now.
+        let selected = if self.map.is_growing() { &BTreeSet::new() } else { &self.selected };
+        Ok(self.watch(selected, progress).await?.1)
+    }
+
+    /// Groups the actions into rounds, children before their parents. A parent that has missed a split drops the child's
+    /// keys when it is recovered.
+    fn children_first(&self, actions: Vec<Action>) -> Vec<Vec<Action>> {
+        let division = self.map.division();
+        let mut by_birth: VecMap<u8, Vec<Action>> = VecMap::new();
+        for action in actions {
+            let born = division.numbered(action.partition).and_then(|span| division.newborn(span.id()));
+            by_birth.entry(born.map_or(u8::MAX, Span::depth)).or_default().push(action);
+        }
+        by_birth.into_values().rev().collect()
+    }
+
+    /// Repeats the survey until each partition serves, or has been without a quorum for [`WATCHED`]. One that does neither
+    /// within [`MAX_WATCHED`] is electing. If none is `selected`, all are.
+    async fn watch(
+        &self,
+        selected: &BTreeSet<PartitionId>,
+        progress: &mut (dyn FnMut(Progress) + Send),
+    ) -> Result<(Survey, Findings), RecoveryError> {
+        let begun = Instant::now();
+        // Since when each partition has not served, by the number of all partitions and its own.
+        let mut since: VecMap<(u32, PartitionId), Instant> = VecMap::new();
+        let mut is_reported = false;
+        loop {
+            let now = Instant::now();
+            let is_last = now >= begun + MAX_WATCHED;
+            let survey = match Survey::take(&self.client, &self.map).await {
+                // Members learn of the end of a growth one after the other.
+                Err(RecoveryError::HasGrown) if !is_last => {
+                    sleep(POLL_INTERVAL).await;
+                    continue;
+                }
+                survey => survey?,
+            };
+            let selected = if selected.is_empty() { survey.partitions() } else { selected.clone() };
+            let (mut findings, count) = (survey.findings(&selected), survey.view.partitions);
+            let keys = findings.keys().map(|partition| (count, *partition));
+            since = keys.map(|key| (key, since.get(&key).copied().unwrap_or(now))).collect();
+            let mut is_open = now < begun + WATCHED && survey.has_unconfirmed(&selected);
+            for (partition, condition) in &mut findings {
+                if now < since[&(count, *partition)] + WATCHED {
+                    (*condition, is_open) = (Outage::Electing, true);
+                }
+            }
+            if !is_open || is_last {
+                return Ok((survey, findings));
+            }
+            if !findings.is_empty() && !std::mem::replace(&mut is_reported, true) {
+                progress(Progress::Watching(findings.len()));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}

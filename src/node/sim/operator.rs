@@ -1,0 +1,43 @@
+//! An operator who runs `roundtable recover --force --abandon-lost`, with the code of the real command.
+//!
+//! **Property.** One run is enough: afterwards every partition serves.
+
+use std::collections::BTreeSet;
+
+use super::invariants::Violation;
+use super::run::{Failure, Simulation};
+use roundtable_client::client::Client;
+use roundtable_client::recovery::{Action, Findings, Progress, Recovery, RecoveryError};
+use roundtable_core::future::boxed;
+
+const PROPERTY: &str = "one recovery brings every partition back";
+
+/// Returns what the command found before it recovered anything.
+pub(crate) async fn recover(client: Client) -> Result<Findings, Violation> {
+    let failed = |error: RecoveryError| Violation::new(PROPERTY, error.to_string());
+    let mut refusals = Vec::new();
+    let mut note = |progress| {
+        if let Progress::Answered(action, Err(error)) = progress {
+            refusals.push((action, error));
+        }
+    };
+    let mut recovery = Recovery::new(client, BTreeSet::new()).await.map_err(failed)?;
+    let (_, found) = recovery.examine(&mut note).await.map_err(failed)?;
+    let left = recovery.carry_out(Action::all_for(&found, true), &mut note).await.map_err(failed)?;
+    if left.is_empty() {
+        return Ok(found);
+    }
+    Err(Violation::new(PROPERTY, format!("found: {found:?}\nrefused: {refusals:?}\nleft: {left:?}")))
+}
+
+impl Simulation {
+    pub(super) fn recover(&mut self) -> Result<Findings, Failure> {
+        let client = self.library.client(&mut self.world);
+        let found = self.run_task(boxed(recover(client))).map_err(|failure| Failure {
+            what: format!("{}\n{}", failure.what, self.world.groups()),
+            ..failure
+        })?;
+        *self.world.counts.entry("partitions recovered").or_default() += found.len() as u64;
+        Ok(found)
+    }
+}

@@ -1,0 +1,161 @@
+//! The real `recover`, after accidents at the worst moments.
+
+use super::*;
+use crate::sim::network::SlowLink;
+use crate::sim::operator;
+use roundtable_client::recovery::{Findings, Outage};
+use roundtable_core::mutation::{Mutation, finds};
+use roundtable_core::ring::{Division, Growth, RingPosition};
+use roundtable_core::wire::{Grow, Member as _, PartitionStatus};
+
+const SECOND: Duration = Duration::from_secs(1);
+const MINUTE: Duration = Duration::from_secs(60);
+
+impl Scenario {
+    fn recover(&mut self) -> Findings {
+        let found = self.run_client(MINUTE, operator::recover);
+        found.unwrap_or_else(|violation| panic!("seed {}: {violation}\n{}", self.seed, self.world.groups()))
+    }
+
+    fn has_replica(&self, node: NodeId, test: impl Fn(&PartitionStatus) -> bool) -> bool {
+        self.core(node).replicas().iter().any(test)
+    }
+
+    /// One of three nodes misses a growth, the others crash, and it is recovered. Returns it, and then the others.
+    fn recovered_before_a_growth(&mut self) -> (NodeId, [NodeId; 2]) {
+        let [survivor, one, other] = self.on_disks(3)[..] else { unreachable!() };
+        self.write_keys(&[one], "old");
+        self.world.crash(survivor, false);
+        self.call(one, Grow { swarm: self.swarm_of(one), depth: 1 });
+        self.run_until(MINUTE, "it has grown", |it| it.world.growth() == Growth::at(1));
+        self.run(SECOND);
+        self.world.crash(one, false);
+        self.world.crash(other, false);
+        self.resume(survivor);
+        self.recover();
+        self.write_keys(&[survivor], "new");
+        (survivor, [one, other])
+    }
+
+    /// Reads a key once, as a client that takes its view from this node and asks it.
+    fn read_through(&mut self, node: NodeId, key: &str) -> Option<String> {
+        let depth = self.core(node).growth().depth();
+        let span = Division::of(PARTITIONS << depth, depth)?.holding(RingPosition::of_key(key.as_bytes()));
+        let (swarm, query) = (self.swarm_of(node).at_depth(depth), Query::Get { key: key.into() });
+        let consistency = Consistency::Linearizable;
+        match self
+            .call(node, Request::Read { swarm, partition: span.id(), consistency, query, forwarded: false })
+        {
+            Some(Response::Answer { answer: Answer::Entry(entry), .. }) => {
+                String::from_utf8(entry?.value).ok()
+            }
+            _ => None,
+        }
+    }
+}
+
+#[test]
+fn one_of_two_nodes_is_lost_while_a_third_gains_its_vote() {
+    finds(Mutation::JointTakenForSimple, || {
+        let mut scenario = Scenario::new(1);
+        let [kept, lost] = scenario.on_disks(2)[..] else { unreachable!() };
+        scenario.write_keys(&[kept], "value");
+        scenario.world.network.conditions.latency_us = (20_000, 20_000);
+        let new = scenario.start_durable();
+        let is_changing = |it: &mut Scenario| {
+            let driver =
+                it.world.machines.get_mut(&kept).unwrap().core.as_mut().unwrap().serving().unwrap().driver();
+            let mut groups = (0..PARTITIONS).filter_map(|partition| driver.group(PartitionId(partition)));
+            groups.any(|group| group.changing && group.voters.len() > 2)
+        };
+        scenario.run_until(MINUTE, "the voters change", is_changing);
+        scenario.kill(lost);
+        scenario.recover();
+        scenario.read_keys(&[new], "value");
+    });
+}
+
+#[test]
+fn a_learner_is_recovered_although_its_last_leader_is_linked() {
+    finds(Mutation::LearnerAwaitsLeader, || {
+        let mut scenario = Scenario::new(1);
+        let [one, other] = scenario.on_disks(2)[..] else { unreachable!() };
+        scenario.write_keys(&[one], "value");
+        // Of equal copies, `recover` keeps that of the smallest node.
+        let machines = std::iter::repeat_with(|| scenario.world.new_machine(None, true));
+        let (learner, machine) = { machines }.find(|(node, _)| *node < one.min(other)).unwrap();
+        scenario.world.add(learner, machine, true);
+        let follows = |replica: &PartitionStatus| replica.has_state() && replica.leader == Some(one);
+        scenario.run_until(MINUTE, "it has a copy", |it| it.has_replica(learner, follows));
+        assert!(
+            !scenario.has_replica(learner, |replica| follows(replica) && replica.quorum().votes(learner))
+        );
+        scenario.kill(other);
+        scenario.recover();
+        scenario.read_keys(&[learner], "value");
+    });
+}
+
+#[test]
+fn a_recovery_right_after_a_power_cut_waits_until_the_loss_shows() {
+    let mut scenario = Scenario::new(2);
+    let [kept, lost] = scenario.on_disks(2)[..] else { unreachable!() };
+    scenario.write_keys(&[kept], "value");
+    scenario.run(SECOND);
+    scenario.world.crash(lost, true);
+    let found = scenario.recover();
+    assert_eq!(found.len(), PARTITIONS as usize);
+    assert!(found.values().all(|it| matches!(it, Outage::NoMajority(_))), "{found:?}");
+    scenario.read_keys(&[kept], "value");
+}
+
+#[test]
+fn old_nodes_that_have_grown_neither_stop_a_recovered_one_nor_answer_for_it() {
+    finds(Mutation::OldGrowthBelieved, || {
+        let mut scenario = Scenario::new(1);
+        let (survivor, old) = scenario.recovered_before_a_growth();
+        // A restore holds up each split for 10 s.
+        for partition in (0..PARTITIONS).map(PartitionId) {
+            let origin = Origin { session: SessionId(8), sequence: 0, settled_below: 0 };
+            let operation = Operation::Import { backup: 1, number: 0, items: Vec::new() };
+            let swarm = scenario.swarm_of(survivor);
+            scenario.call(
+                survivor,
+                Request::Write { swarm, partition, origin, turn: 0, operation, forwarded: false },
+            );
+        }
+        for node in old {
+            scenario.resume(node);
+        }
+        for key in keys(24).chain(keys(24)) {
+            // A leadership may be on its way to another node.
+            let value = (0..10).find_map(|_| {
+                scenario.run(RETRY);
+                scenario.read_through(survivor, &key)
+            });
+            assert_eq!(value.as_deref(), Some("new"), "{key}");
+        }
+        scenario.run_until(MINUTE, "it has grown", |it| it.core(survivor).growth() == Growth::at(1));
+    });
+}
+
+#[test]
+fn a_recovered_partition_catches_up_with_a_growth_while_it_fills_a_learner() {
+    finds(Mutation::OldGrowthBelieved, || {
+        let mut scenario = Scenario::new(1);
+        let (survivor, [old, _]) = scenario.recovered_before_a_growth();
+        for partition in (0..PARTITIONS).map(PartitionId) {
+            let key = String::from_utf8(scenario.world.key_in(partition, "large")).unwrap();
+            scenario.put(&[survivor], &key, &"x".repeat(200_000));
+        }
+        // The new node needs more than 6 s for each copy.
+        let new = scenario.start_durable();
+        scenario.world.network.slow.insert(new, SlowLink::new(30_000));
+        scenario.run(2 * SECOND);
+        scenario.resume(old);
+        scenario.run(3 * SECOND);
+        for key in keys(24) {
+            assert_eq!(scenario.read_through(old, &key).as_deref(), Some("new"), "{key}");
+        }
+    });
+}

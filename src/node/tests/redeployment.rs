@@ -1,0 +1,110 @@
+//! Nodes that a deployment replaces or restarts, one after the other.
+
+use super::*;
+use crate::core::TakesData;
+use roundtable_core::wire::Member as _;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+impl Scenario {
+    /// Three programs with nodes in memory, and 2 MB of data.
+    fn of_programs(seed: u64, expects_successors: bool) -> (Self, Vec<NodeId>) {
+        let mut scenario = Self::new(seed);
+        scenario.world.expects_successors = expects_successors;
+        let nodes = scenario.swarm(3);
+        scenario.write_keys(&nodes, "value");
+        for number in 0..20 {
+            scenario.put(&nodes, &format!("large{number}"), &"x".repeat(100_000));
+        }
+        scenario.run(10 * SECOND);
+        (scenario, nodes)
+    }
+
+    fn start_program(&mut self) -> NodeId {
+        let (node, mut machine) = self.world.new_machine(None, false);
+        machine.size.takes_data = TakesData::UnlessOnDisks;
+        self.world.add(node, machine, true)
+    }
+
+    /// Whether `Node::healthy` returns there.
+    fn is_healthy(&self, node: NodeId) -> bool {
+        self.world.health(node).is_some_and(|health| health.node.at_once() > 0)
+    }
+
+    fn is_on_ring(&self, seen_by: NodeId, node: NodeId) -> bool {
+        let (view, _) = self.world.reports(seen_by).unwrap();
+        view.members.iter().any(|member| member.node == node && member.on_ring)
+    }
+}
+
+#[test]
+fn programs_are_killed_as_soon_as_the_last_successor_is_healthy() {
+    let (mut scenario, nodes) = Scenario::of_programs(0, true);
+    scenario.world.network.conditions.latency_us = (1_000, 10_000);
+    for node in nodes {
+        scenario.kill(node);
+        let successor = scenario.start_program();
+        scenario.run_until(5 * SECOND, "it is healthy", |it| it.is_healthy(successor));
+    }
+    scenario.read_keys(&scenario.world.up(), "value");
+}
+
+#[test]
+fn programs_are_killed_five_seconds_after_the_last_successor_has_started() {
+    // The successor starts this long before the kill, or after it.
+    for (seed, (before, after)) in (0..).zip([(0, 0), (0, 1), (0, 10), (1, 0), (3, 0)]) {
+        let (mut scenario, nodes) = Scenario::of_programs(seed, true);
+        for node in nodes {
+            if before > 0 {
+                scenario.start_program();
+                scenario.run(before * SECOND);
+            }
+            scenario.kill(node);
+            scenario.run(after * SECOND);
+            if before == 0 {
+                scenario.start_program();
+            }
+            scenario.run((5 - before) * SECOND);
+        }
+        scenario.read_keys(&scenario.world.up(), "value");
+    }
+}
+
+#[test]
+fn a_dead_member_keeps_its_place_without_a_successor_with_a_disk_or_for_a_time_that_is_set() {
+    for (is_durable, has_successor, expects_successors) in
+        [(false, false, true), (true, true, true), (false, true, false)]
+    {
+        let mut scenario = Scenario::new(0);
+        scenario.world.expects_successors = expects_successors;
+        let nodes: Vec<NodeId> = (0..4).map(|_| scenario.world.start(is_durable, false)).collect();
+        scenario.settle();
+        scenario.run(5 * SECOND);
+        scenario.kill(nodes[0]);
+        if has_successor {
+            scenario.world.start(is_durable, true);
+        }
+        scenario.run(20 * SECOND);
+        assert!(scenario.is_on_ring(nodes[1], nodes[0]), "{is_durable} {has_successor} {expects_successors}");
+    }
+}
+
+#[test]
+fn nodes_on_disks_restart_as_soon_as_the_last_one_is_ready() {
+    for count in [2, 3] {
+        let mut scenario = Scenario::new(count as u64);
+        let nodes = scenario.on_disks(count);
+        scenario.world.network.conditions.latency_us = (1_000, 10_000);
+        for (round, node) in nodes.iter().copied().enumerate() {
+            let others: Vec<NodeId> = nodes.iter().copied().filter(|other| *other != node).collect();
+            scenario.stop(node);
+            scenario.write_keys(&others, &round.to_string());
+            scenario.resume(node);
+            scenario.run_until(10 * SECOND, "it is ready", |it| {
+                let status = it.core(node).status(it.now());
+                status.replicas.iter().all(|replica| replica.has_quorum) && status.without_vote() == 0
+            });
+        }
+        scenario.read_keys(&nodes, &(count - 1).to_string());
+    }
+}
