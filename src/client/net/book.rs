@@ -631,7 +631,7 @@ mod tests {
         book.keep(node(3), Vec::new(), now);
         for dialled in [&[2, 3][..], &[3], &[3]] {
             let due: Vec<_> = book.due(now, 8).into_iter().map(|(target, _)| target).collect();
-            assert_eq!(due, Vec::from_iter(dialled.iter().map(|peer| DialTarget::Node(node(*peer)))));
+            assert_eq!(due, dialled.iter().map(|peer| DialTarget::Node(node(*peer))).collect::<Vec<_>>());
             for target in due {
                 book.failed(&target, DialFailure::Unreachable, now);
             }
