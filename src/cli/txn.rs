@@ -74,6 +74,7 @@ fn failure(error: &TransactionError, steps: &[Step]) -> Failure {
             format!("{error}: nothing was changed; try again or with a longer --timeout"),
         ),
         TransactionError::Store(error) => error.clone().into(),
+        TransactionError::Key(error) => (**error).clone().into(),
         _ => unlisted(),
     }
 }

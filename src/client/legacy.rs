@@ -1,4 +1,4 @@
-//! Rust names of the preview (898ac0d), hidden from the documentation. `client` exports them.
+//! Rust names of earlier releases, hidden from the documentation. `client` exports them.
 
 use std::time::Duration;
 
@@ -16,10 +16,16 @@ pub use crate::jobs::{
 
 #[doc(hidden)]
 impl<R: Rpc> Client<R> {
-    #[deprecated = "use `with_attempt_timeout`"]
+    /// The earlier name of [`Client::with_quorum_wait`].
+    #[must_use]
+    pub fn with_attempt_timeout(&self, timeout: Duration) -> Self {
+        self.with_quorum_wait(timeout)
+    }
+
+    #[deprecated = "use `with_quorum_wait`"]
     #[must_use]
     pub fn with_patience(&self, patience: Duration) -> Self {
-        self.with_attempt_timeout(patience)
+        self.with_quorum_wait(patience)
     }
 
     #[deprecated = "use `upload`"]

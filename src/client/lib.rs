@@ -56,9 +56,10 @@ pub mod api {
         Changes, Claim, ClaimView, Client, Committed, Condition, Contents, DEFAULT_DEADLINE, DEFAULT_LEASE,
         DEFAULT_TIMEOUT, Database, Election, Entries, Entry, Error, FileError, GrowError, Hash, KeyChange,
         KeyError, KeyErrorKind, Kind, Leader, Leadership, LimitError, List, Lock, LockError, LockGuard,
-        LockMode, LockView, MAX_DEADLINE, Mirror, MirrorBuilder, NodeProgram, Outcome, RESTORE_LEAP,
-        Registration, RegistrationBuilder, RestoreError, RestoreProgress, RestoreSummary, RwLock, Semaphore,
-        Set, SortedSet, Take, Transaction, TransactionError, Update, UpgradeError, UpgradeStatus, Values,
+        LockMode, LockView, MAX_DEADLINE, Mirror, MirrorBuilder, MirrorChange, NodeProgram, Outcome,
+        RESTORE_LEAP, Registration, RegistrationBuilder, RestoreError, RestoreProgress, RestoreSummary,
+        RwLock, Semaphore, Set, SortedSet, Take, Transaction, TransactionError, Update, UpgradeError,
+        UpgradeStatus, Values,
     };
     pub use crate::connection::{ConnectError, Connection, ConnectionBuilder, StartError};
     pub use crate::invite::Invitation;

@@ -130,6 +130,10 @@ impl Rpc for NodeRpc {
         self.net.watch_access()
     }
 
+    fn runtime(&self) -> Option<tokio::runtime::Handle> {
+        self.net.runtime()
+    }
+
     fn request_link(&self, node: NodeId, addresses: &[String]) {
         Rpc::request_link(&self.net, node, addresses);
     }

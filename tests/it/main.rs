@@ -20,6 +20,7 @@ mod http;
 mod lab;
 mod large;
 mod library;
+mod limits;
 mod locks;
 mod machine;
 mod memory;

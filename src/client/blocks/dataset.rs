@@ -140,7 +140,10 @@ pub enum DatasetError {
     #[error("the data has more than {} blocks", roundtable_core::dataset::MAX_BLOCKS)]
     TooLong,
     /// The partition of the name has reached its limit of datasets. No dataset was created.
-    #[error("too many datasets")]
+    #[error(
+        "too many datasets: a partition has at most {}, and fewer if they are very large; delete some",
+        roundtable_core::state_machine::MAX_DATASETS
+    )]
     TooMany,
     /// Fewer than a majority of its replicas stored a block before the deadline. No dataset was created.
     #[error("too few nodes stored a block, {stored} instead of {needed}{}", because(reason.as_ref()))]

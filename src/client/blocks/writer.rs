@@ -12,7 +12,6 @@ use crate::client::{AnyRpc, Client, Error, Via, failure};
 use roundtable_core::dataset::{
     Block, BlockId, BlockInfo, Cutter, DatasetSummary, Format, MAX_BLOCKS, MAX_RECORD_BYTES, Manifest,
 };
-use roundtable_core::future::boxed;
 use roundtable_core::id::DatasetId;
 use roundtable_core::state_machine::{Operation, Reply};
 use roundtable_core::wire::Rpc;
@@ -146,7 +145,8 @@ impl<R: Rpc> DatasetWriter<R> {
         self.next += 1;
         let (transfer, name) = (Arc::clone(&self.transfer), Arc::clone(&self.name));
         let id = BlockId { dataset: self.id, number };
-        self.under_way.spawn(boxed(async move { transfer.write(id, &name, block).await }));
+        let write = async move { transfer.write(id, &name, block).await };
+        self.transfer.client.spawn_in(&mut self.under_way, write);
         Ok(())
     }
 

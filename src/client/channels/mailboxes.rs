@@ -1,183 +1,403 @@
 //! What a member keeps for those who listen to channels, until they fetch it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::sync::Notify;
+use bytes::Bytes;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 use tokio_util::task::TaskTracker;
 
 use super::MAX_MESSAGE_BYTES;
-use super::census::Census;
+use super::backlog::{Backlog, SharedMessage, length};
+use super::index::{TopicIndex, candidates, channel_of, check};
 use roundtable_core::future::boxed;
 use roundtable_core::sync::lock;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{
-    ChannelMessage, ChannelRequest, ChannelResponse, MAX_RECEIVED, MAX_WAIT_MS, Refusal, Response,
+    ChannelMessage, ChannelRequest, ChannelResponse, MAX_TOPICS, MAX_WAIT_MS, MailboxFetch, Refusal,
+    Response, Topic, TopicKind,
 };
 
 /// Maximum number of mailboxes, per node.
-const MAX_MAILBOXES: usize = 256;
-/// Most messages in a mailbox.
-const MAX_MESSAGES: usize = 16 * 1024;
-/// Most bytes in a mailbox. All mailboxes share their messages, so they need little more memory than one.
+pub(super) const MAX_MAILBOXES: usize = 16 * 1024;
+/// How many of them may take all channels, as those of older programs do. Each costs every publisher.
+pub(super) const MAX_UNFILTERED: usize = 256;
+/// Most weight of the messages that wait in one mailbox.
 const MAX_MAILBOX_BYTES: usize = 16 * 1024 * 1024;
-/// Memory of a message beside its text.
-const OVERHEAD_BYTES: usize = size_of::<ChannelMessage>() + 64;
-/// One answer ends with the message that brings it to this many bytes.
-const MAX_ANSWER_BYTES: usize = 1024 * 1024;
-/// A mailbox is removed when no client has asked for this long.
-const MAILBOX_TTL: Duration = Duration::from_secs(10);
+/// Memory for the messages of all mailboxes, per node.
+const MAX_WAITING_BYTES: usize = 64 * 1024 * 1024;
+/// A mailbox is removed when its client has not asked for this long after its last request was due to end.
+pub(super) const MAILBOX_TTL: Duration = Duration::from_secs(10);
+/// The subscribers of a mailbox are counted for this long after the begin of a request.
+const COUNTED_FOR: Duration = Duration::from_secs(5);
+/// Least time between two searches for expired mailboxes.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The mailboxes of a member.
 #[derive(Debug, Default)]
 pub struct Mailboxes {
-    by_number: Mutex<BTreeMap<u128, Mailbox>>,
-    census: Mutex<Census>,
+    table: Mutex<MailboxTable>,
     tasks: TaskTracker,
+}
+
+#[derive(Debug, Default)]
+struct MailboxTable {
+    by_id: BTreeMap<u128, Mailbox>,
+    // Invariant: it has a mailbox under a topic exactly if the mailbox has that topic.
+    index: TopicIndex,
+    // Invariant: exactly the mailboxes that take everything.
+    unfiltered: BTreeSet<u128>,
+    /// The memory of all messages.
+    waiting_bytes: Arc<AtomicUsize>,
+    swept: Option<Instant>,
+}
+
+/// Which messages a mailbox takes. A program before level 4 has two mailboxes: one for messages, and one to be counted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Takes {
+    ItsTopics,
+    Everything,
+    Nothing,
 }
 
 #[derive(Debug)]
 struct Mailbox {
-    messages: VecDeque<ChannelMessage>,
-    // Invariant: the sum of cost() over messages, at most MAX_MAILBOX_BYTES.
-    bytes: usize,
-    /// Messages that were dropped since the last answer.
-    lost: u64,
-    /// Number of the last request. An earlier one may wait for a caller that is gone, and must not take messages.
-    request: u64,
-    news: Arc<Notify>,
-    /// When it is removed.
-    until: Instant,
+    takes: Takes,
+    topics: BTreeMap<Topic, u32>,
+    revision: u64,
+    waiting: Backlog,
+    /// The last answer, until it is known to have arrived. It went to the request `number`.
+    sent: Backlog,
+    /// The number of the last request. An earlier one may wait for a caller that is gone, and must not take messages.
+    number: u64,
+    /// Dropping it wakes the request that waits.
+    waiter: Option<oneshot::Sender<()>>,
+    /// When the last request came, and how long it may wait.
+    asked: (Instant, Duration),
 }
 
-fn cost(message: &ChannelMessage) -> usize {
-    message.channel.len() + message.message.len() + OVERHEAD_BYTES
+/// A request that waits for a message.
+struct Waiting {
+    id: u128,
+    number: u64,
+    woken: oneshot::Receiver<()>,
+    limit: Duration,
 }
 
 impl Mailboxes {
     /// Answers a peer's request, at once or in the background.
     pub fn serve(self: &Arc<Self>, request: ChannelRequest, respond: impl FnOnce(Response) + Send + 'static) {
-        match self.answer_at_once(request) {
+        match self.begin(request) {
             Ok(response) => respond(response),
-            Err((mailbox, limit)) => {
+            Err(waiting) => {
                 let mailboxes = Arc::clone(self);
                 // At most one task for each mailbox: a new request ends the one before it.
-                self.tasks.spawn(boxed(async move { respond(mailboxes.receive(mailbox, limit).await) }));
+                self.tasks.spawn(boxed(async move { respond(mailboxes.finish(waiting).await) }));
             }
         }
     }
 
     /// Answers a request.
     pub async fn ask(&self, request: ChannelRequest) -> Response {
-        match self.answer_at_once(request) {
+        match self.begin(request) {
             Ok(response) => response,
-            Err((mailbox, limit)) => self.receive(mailbox, limit).await,
+            Err(waiting) => self.finish(waiting).await,
         }
     }
 
-    /// `Err`: the request waits at this mailbox, at most so long.
-    fn answer_at_once(&self, request: ChannelRequest) -> Result<Response, (u128, Duration)> {
-        let (census, now) = (|| lock(&self.census), Instant::now());
+    fn begin(&self, request: ChannelRequest) -> Result<Response, Waiting> {
+        let (mut table, now) = (lock(&self.table), Instant::now());
+        table.sweep(now);
         Ok(Response::Channels(match request {
-            ChannelRequest::Publish(message) => return Ok(self.publish(&message)),
+            ChannelRequest::Publish(message) => table.publish(message),
+            ChannelRequest::Fetch(fetch) => {
+                if let Some(error) = fetch.topics.iter().find_map(|(topic, _)| check(topic).err()) {
+                    return Ok(Response::Refused(Refusal::BadRequest(error.to_string())));
+                }
+                table.fetch(*fetch, now)?
+            }
             ChannelRequest::Receive { mailbox, timeout_ms } => {
-                return Err((mailbox, Duration::from_millis(u64::from(timeout_ms.min(MAX_WAIT_MS)))));
+                return table.receive(mailbox, timeout_ms, now);
             }
             ChannelRequest::Listen { server, number, is_first, topics } => {
-                ChannelResponse::Noted(census().note(server, number, is_first, topics, now))
+                ChannelResponse::Noted(table.listen(server, number, is_first, topics, now))
             }
-            ChannelRequest::Count { server, topics } => ChannelResponse::Counted(
-                topics.iter().map(|topic| census().count(server, topic, now)).collect(),
-            ),
+            ChannelRequest::Count { server, topics } => {
+                let count =
+                    |topic| table.index.topics().get(topic).map_or(0, |it| table.count(it, server, now));
+                ChannelResponse::Counted(topics.iter().map(count).collect())
+            }
             ChannelRequest::Receivers { server, topic } => {
-                ChannelResponse::Counted(vec![census().receivers(server, &topic, now)])
+                ChannelResponse::Counted(vec![table.receivers(&topic, server, now)])
             }
             ChannelRequest::Topics { server, from } => {
-                ChannelResponse::Topics(census().names(server, &from, now))
+                ChannelResponse::Topics(table.names(&from, server, now))
             }
         }))
     }
 
-    fn publish(&self, message: &ChannelMessage) -> Response {
-        if message.channel.len() + message.message.len() > MAX_MESSAGE_BYTES {
-            return Response::Channels(ChannelResponse::TooLong);
-        }
-        let now = Instant::now();
-        let mut mailboxes = lock(&self.by_number);
-        mailboxes.retain(|_, mailbox| mailbox.until > now);
-        mailboxes.values_mut().for_each(|mailbox| mailbox.put(message.clone()));
-        Response::Channels(ChannelResponse::Published)
-    }
-
-    async fn receive(&self, number: u128, limit: Duration) -> Response {
-        let Some((request, news)) = self.open(number, limit) else {
-            return Response::Refused(Refusal::Overloaded);
-        };
-        if let Some(answer) = self.take(number, request, false) {
-            return answer;
-        }
+    async fn finish(&self, Waiting { id, number, woken, limit }: Waiting) -> Response {
         // An answer without messages if the time is over.
-        drop(timeout(limit, news.notified()).await);
-        let nothing = ChannelResponse::Received { messages: Vec::new(), lost: 0 };
-        self.take(number, request, true).unwrap_or(Response::Channels(nothing))
+        drop(timeout(limit, woken).await);
+        let mut table = lock(&self.table);
+        Response::Channels(match table.by_id.get_mut(&id) {
+            Some(mailbox) if mailbox.number == number => mailbox.answer(),
+            Some(mailbox) => mailbox.takes.answer(&Backlog::default()),
+            None => ChannelResponse::NoMailbox,
+        })
     }
 
-    /// Begins a request. `None`: there are too many mailboxes.
-    fn open(&self, number: u128, limit: Duration) -> Option<(u64, Arc<Notify>)> {
-        let now = Instant::now();
-        let mut mailboxes = lock(&self.by_number);
-        if !mailboxes.contains_key(&number) {
-            mailboxes.retain(|_, mailbox| mailbox.until > now);
-            if mailboxes.len() >= MAX_MAILBOXES {
-                return None;
-            }
-        }
-        let mailbox = mailboxes.entry(number).or_insert_with(|| Mailbox::new(now));
-        mailbox.request += 1;
-        mailbox.until = now + limit + MAILBOX_TTL;
-        mailbox.news.notify_waiters();
-        Some((mailbox.request, Arc::clone(&mailbox.news)))
-    }
-
-    /// Answers a request with the mailbox's messages. `None`: a later request has begun, or the mailbox is empty and
-    /// `anyway` is false.
-    fn take(&self, number: u128, request: u64, anyway: bool) -> Option<Response> {
-        let mut mailboxes = lock(&self.by_number);
-        let mailbox = mailboxes.get_mut(&number).filter(|mailbox| mailbox.request == request)?;
-        (anyway || !mailbox.messages.is_empty()).then(|| Response::Channels(mailbox.answer()))
+    /// The number of mailboxes, and the memory of their messages.
+    #[cfg(test)]
+    pub(super) fn size(&self) -> (usize, usize) {
+        let table = lock(&self.table);
+        (table.by_id.len(), table.waiting_bytes.load(Ordering::Relaxed))
     }
 }
 
-impl Mailbox {
-    fn new(now: Instant) -> Self {
-        let news = Arc::new(Notify::new());
-        Self { messages: VecDeque::new(), bytes: 0, lost: 0, request: 0, news, until: now }
+impl MailboxTable {
+    fn publish(&mut self, message: ChannelMessage) -> ChannelResponse {
+        if length(&message) > MAX_MESSAGE_BYTES {
+            return ChannelResponse::TooLong;
+        }
+        let channel = channel_of(&message);
+        let wanting = candidates(self.index.topics(), &channel).flat_map(|(_, mailboxes)| mailboxes.keys());
+        let mut ids: Vec<u128> = wanting.chain(&self.unfiltered).copied().collect();
+        ids.sort_unstable();
+        ids.dedup();
+        let shared = SharedMessage::new(message, ids.len(), &self.waiting_bytes);
+        for id in ids {
+            if let Some(mailbox) = self.by_id.get_mut(&id).filter(|it| it.takes != Takes::Nothing) {
+                mailbox.put(Arc::clone(&shared));
+            }
+        }
+        drop(shared);
+        if self.waiting_bytes.load(Ordering::Relaxed) > MAX_WAITING_BYTES {
+            self.make_room();
+        }
+        ChannelResponse::Published
     }
 
-    /// Adds a message; if there is no space, the oldest ones are lost.
-    fn put(&mut self, message: ChannelMessage) {
-        self.bytes += cost(&message);
-        self.messages.push_back(message);
-        while (self.bytes > MAX_MAILBOX_BYTES || self.messages.len() > MAX_MESSAGES)
-            && let Some(oldest) = self.messages.pop_front()
-        {
-            self.bytes -= cost(&oldest);
-            self.lost += 1;
+    /// Frees a quarter of the node's memory for messages, at the cost of the fullest mailboxes.
+    fn make_room(&mut self) {
+        let mut most = MAX_MAILBOX_BYTES;
+        while most > 0 && self.waiting_bytes.load(Ordering::Relaxed) > eased(MAX_WAITING_BYTES) {
+            most = eased(most);
+            self.by_id.values_mut().for_each(|mailbox| mailbox.shed(most, most));
         }
-        self.news.notify_one();
+    }
+
+    fn fetch(&mut self, fetch: MailboxFetch, now: Instant) -> Result<ChannelResponse, Waiting> {
+        let MailboxFetch { mailbox: id, number, received, topics, revision, timeout_ms } = fetch;
+        if self.by_id.get(&id).is_some_and(|mailbox| mailbox.number >= number) {
+            return Ok(Takes::ItsTopics.answer(&Backlog::default()));
+        }
+        if received == 0 && !self.open(id, Takes::ItsTopics, now) {
+            return Ok(ChannelResponse::TooManyMailboxes);
+        }
+        let Some(mailbox) = self.by_id.get_mut(&id).filter(|it| it.takes == Takes::ItsTopics) else {
+            return Ok(ChannelResponse::NoMailbox);
+        };
+        let sent = take(&mut mailbox.sent);
+        if received != mailbox.number {
+            mailbox.waiting.put_back(sent);
+        }
+        mailbox.note_request(number, timeout_ms, now);
+        let fits = self.set_topics(id, topics);
+        match self.by_id.get_mut(&id).filter(|mailbox| !mailbox.topics.is_empty()) {
+            Some(mailbox) if fits => {
+                mailbox.revision = revision;
+                mailbox.answer_or_wait(id)
+            }
+            Some(_) => Ok(ChannelResponse::TooManyTopics),
+            None => {
+                self.remove(id);
+                Ok(if fits { ChannelResponse::NoMailbox } else { ChannelResponse::TooManyTopics })
+            }
+        }
+    }
+
+    /// Answers [`ChannelRequest::Receive`].
+    fn receive(&mut self, id: u128, timeout_ms: u32, now: Instant) -> Result<Response, Waiting> {
+        if !self.by_id.contains_key(&id) && self.unfiltered.len() < MAX_UNFILTERED {
+            self.open(id, Takes::Everything, now);
+        }
+        let Some(mailbox) = self.by_id.get_mut(&id).filter(|it| it.takes == Takes::Everything) else {
+            return Ok(Response::Refused(Refusal::Overloaded));
+        };
+        mailbox.note_request(mailbox.number + 1, timeout_ms, now);
+        mailbox.answer_or_wait(id).map(Response::Channels)
+    }
+
+    /// Answers [`ChannelRequest::Listen`].
+    fn listen(
+        &mut self,
+        id: u128,
+        number: u64,
+        is_first: bool,
+        topics: Vec<(Topic, u32)>,
+        now: Instant,
+    ) -> bool {
+        let is_late = self.by_id.get(&id).is_some_and(|mailbox| mailbox.number >= number);
+        let is_valid = topics.iter().all(|(topic, _)| check(topic).is_ok());
+        if is_late || !is_valid || (is_first && !self.open(id, Takes::Nothing, now)) {
+            return false;
+        }
+        let Some(mailbox) = self.by_id.get_mut(&id).filter(|it| it.takes == Takes::Nothing) else {
+            return false;
+        };
+        mailbox.note_request(number, 0, now);
+        self.set_topics(id, topics)
+    }
+
+    /// Opens an empty mailbox, in place of any with this id. `false`: there are too many.
+    fn open(&mut self, id: u128, takes: Takes, now: Instant) -> bool {
+        self.remove(id);
+        if self.by_id.len() >= MAX_MAILBOXES {
+            return false;
+        }
+        self.unfiltered.extend((takes == Takes::Everything).then_some(id));
+        self.by_id.insert(id, Mailbox::new(takes, now));
+        true
+    }
+
+    fn remove(&mut self, id: u128) {
+        self.unfiltered.remove(&id);
+        for topic in self.by_id.remove(&id).into_iter().flat_map(|mailbox| mailbox.topics.into_keys()) {
+            self.index.remove(id, &topic);
+        }
+    }
+
+    /// `false`: the new topics don't fit, and nothing has changed.
+    fn set_topics(&mut self, id: u128, topics: Vec<(Topic, u32)>) -> bool {
+        let Some(mailbox) = self.by_id.get_mut(&id) else { return false };
+        let new = topics.iter().filter(|(topic, count)| *count > 0 && !mailbox.topics.contains_key(topic));
+        if !self.index.has_room_for(new.map(|(topic, _)| topic)) {
+            return false;
+        }
+        for (topic, count) in topics {
+            if count > 0 {
+                mailbox.topics.insert(topic.clone(), count);
+                self.index.insert(id, topic, count);
+            } else {
+                mailbox.topics.remove(&topic);
+                mailbox.waiting.lost.remove(&topic);
+                self.index.remove(id, &topic);
+            }
+        }
+        true
+    }
+
+    fn sweep(&mut self, now: Instant) {
+        if self.swept.is_none_or(|swept| swept + SWEEP_INTERVAL <= now) {
+            self.swept = Some(now);
+            let expired = self.by_id.iter().filter(|(_, it)| it.asked.0 + it.asked.1 + MAILBOX_TTL <= now);
+            for id in expired.map(|(id, _)| *id).collect::<Vec<_>>() {
+                self.remove(id);
+            }
+        }
+    }
+
+    /// The subscribers of these mailboxes, except for the asker's own, and for those that have fallen silent.
+    fn count(&self, mailboxes: &VecMap<u128, u32>, asker: u128, now: Instant) -> u32 {
+        let is_heard = |id| self.by_id.get(id).is_some_and(|mailbox| now < mailbox.asked.0 + COUNTED_FOR);
+        let others = mailboxes.iter().filter(|(id, _)| **id != asker && is_heard(*id));
+        others.map(|(_, count)| *count).fold(0, u32::saturating_add)
+    }
+
+    /// The subscribers that get a message; those with several patterns count for each.
+    fn receivers(&self, channel: &Topic, asker: u128, now: Instant) -> u32 {
+        let fitting = candidates(self.index.topics(), channel).filter(|_| check(channel).is_ok());
+        fitting.map(|(_, mailboxes)| self.count(mailboxes, asker, now)).fold(0, u32::saturating_add)
+    }
+
+    /// The first names of one kind that others listen to.
+    fn names(&self, from: &Topic, asker: u128, now: Instant) -> Vec<Bytes> {
+        let topics = self.index.topics().range(from..).take_while(|(topic, _)| topic.kind == from.kind);
+        let wanted = topics.filter(|(_, mailboxes)| self.count(mailboxes, asker, now) > 0);
+        wanted.take(MAX_TOPICS).map(|(topic, _)| topic.name.clone()).collect()
+    }
+}
+
+/// What is left of a limit after making room. That looks at all messages, so it must be rare.
+const fn eased(limit: usize) -> usize {
+    limit / 4 * 3
+}
+
+impl Mailbox {
+    fn new(takes: Takes, now: Instant) -> Self {
+        Self {
+            takes,
+            topics: BTreeMap::new(),
+            revision: 0,
+            waiting: Backlog::default(),
+            sent: Backlog::default(),
+            number: 0,
+            waiter: None,
+            asked: (now, Duration::ZERO),
+        }
+    }
+
+    fn note_request(&mut self, number: u64, timeout_ms: u32, now: Instant) {
+        let wait = Duration::from_millis(timeout_ms.min(MAX_WAIT_MS).into());
+        (self.number, self.asked, self.waiter) = (number, (now, wait), None);
+    }
+
+    fn put(&mut self, message: Arc<SharedMessage>) {
+        self.waiting.push(self.revision, message);
+        if self.waiting.weight() > MAX_MAILBOX_BYTES {
+            self.shed(eased(MAX_MAILBOX_BYTES), usize::MAX);
+        }
+        self.waiter = None;
+    }
+
+    /// Drops messages down to these weights, and counts them for their topics. Those of the last answer are reported only
+    /// if it has not arrived.
+    fn shed(&mut self, waiting: usize, sent: usize) {
+        for (backlog, weight) in [(&mut self.waiting, waiting), (&mut self.sent, sent)] {
+            for (channel, count) in backlog.shed(weight) {
+                let all = (self.takes == Takes::Everything).then_some(&ALL_CHANNELS);
+                for topic in candidates(&self.topics, &channel).map(|(topic, _)| topic).chain(all) {
+                    *backlog.lost.entry(topic.clone()).or_default() += count;
+                }
+            }
+        }
+    }
+
+    fn answer_or_wait(&mut self, id: u128) -> Result<ChannelResponse, Waiting> {
+        let (_, limit) = self.asked;
+        if limit.is_zero() || !self.waiting.is_empty() {
+            return Ok(self.answer());
+        }
+        let (waiter, woken) = oneshot::channel();
+        self.waiter = Some(waiter);
+        Err(Waiting { id, number: self.number, woken, limit })
     }
 
     fn answer(&mut self) -> ChannelResponse {
-        let (mut messages, mut bytes) = (Vec::new(), 0);
-        while messages.len() < MAX_RECEIVED
-            && bytes < MAX_ANSWER_BYTES
-            && let Some(message) = self.messages.pop_front()
-        {
-            bytes += cost(&message);
-            messages.push(message);
+        let sent = self.waiting.take_answer();
+        let answer = self.takes.answer(&sent);
+        if self.takes == Takes::ItsTopics {
+            self.sent = sent;
         }
-        self.bytes -= bytes;
-        ChannelResponse::Received { messages, lost: std::mem::take(&mut self.lost) }
+        answer
+    }
+}
+
+/// The topic for which a mailbox that takes everything counts its losses.
+static ALL_CHANNELS: Topic = Topic { kind: TopicKind::Pattern, name: Bytes::from_static(b"*") };
+
+impl Takes {
+    fn answer(self, backlog: &Backlog) -> ChannelResponse {
+        if self == Self::ItsTopics {
+            let lost = backlog.lost.iter().map(|(topic, count)| (topic.clone(), *count)).collect();
+            return ChannelResponse::Fetched { messages: backlog.messages().collect(), lost };
+        }
+        let messages = backlog.messages().map(|(_, message)| message).collect();
+        ChannelResponse::Received { messages, lost: backlog.lost.values().sum() }
     }
 }

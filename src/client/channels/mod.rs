@@ -1,27 +1,33 @@
 //! Publish and subscribe: a message reaches those who listen to its channel now, wherever they are in the swarm.
 //!
 //! **Guarantee.** At most once, as in Redis. Those who listen get the messages of one publisher in order. A message is lost
-//! for them if its node crashes, if their link with it breaks, or if they take too long.
+//! for them if its node crashes, if they can't reach it for long, or if they take too long.
 //!
-//! **Method.** A message stays at the member with data to which its publisher is connected. Each listener has a *mailbox* at
-//! every member ([`Mailboxes`]), and asks for its messages; the answer comes as soon as there is one ([`receive_all`]). So
-//! publishing costs one request, and nothing moves without a listener. All mailboxes get all messages, and those who
-//! listen choose by channel: as in a Redis Cluster, which also sends every message to every node.
+//! **Method.** A message stays at the member with data to which its publisher is connected. Each client that listens has
+//! one *mailbox* at every member ([`Mailboxes`]), which knows the client's [`Topics`]. A message goes only into the mailboxes
+//! that want it. The client asks each member for its messages, and the answer comes as soon as there is one (`fetcher`). So
+//! publishing costs one request, and nothing moves without a listener. The member of a publisher also knows how many get
+//! a message.
 //!
-//! **Counting.** Each listener also tells every member its [`Topics`], so the member of a publisher knows how many get a
-//! message (`census`).
+//! **Loss.** A member keeps an answer until the client has confirmed it, so a broken link loses nothing while the mailbox
+//! lasts. A full mailbox drops messages of its busiest channels, and counts them (`backlog`). If a mailbox is gone or new,
+//! the client knows of a *gap*: it may have missed any number.
 
-mod census;
+mod backlog;
+mod counts;
+mod fetcher;
 pub mod glob;
+mod index;
 mod mailboxes;
-mod receiver;
+mod older;
+mod subscribers;
 mod subscription;
 #[cfg(test)]
 mod tests;
 mod topics;
 
+pub use fetcher::Delivery;
 pub use mailboxes::Mailboxes;
-pub use receiver::receive_all;
 pub use subscription::{Message, Subscription, SubscriptionBuilder};
 pub use topics::Topics;
 

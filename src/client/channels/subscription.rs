@@ -1,35 +1,22 @@
-//! The subscription of a Rust program: a task that receives all messages, and queues those of its channels.
+//! The subscription of a Rust program.
 
+use std::collections::BTreeSet;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use futures::Stream;
 use futures::future::BoxFuture;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
-use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-use super::glob::{self, MAX_PATTERN_BYTES};
-use super::{Topics, receive_all};
-use crate::client::{Client, Error, KeyError, KeyErrorKind};
-use roundtable_core::future::boxed;
-use roundtable_core::state_machine::{LimitError, MAX_KEY_BYTES};
-use roundtable_core::wire::{ChannelMessage, Rpc, Topic, TopicKind};
-
-/// Messages that wait for one subscriber.
-const MAX_UNREAD: usize = 16 * 1024;
-/// Bytes of the messages that wait for one subscriber.
-const MAX_UNREAD_BYTES: usize = 32 * 1024 * 1024;
-/// Time between two checks whether the ticket is revoked.
-const TICKET_CHECK: Duration = Duration::from_secs(1);
+use super::index::check;
+use super::subscribers::Subscriber;
+use crate::client::{Client, Error, KeyError};
+use roundtable_core::wire::{ChannelMessage, ChannelRequest, Request, Rpc, Topic, TopicKind};
 
 impl<R: Rpc> Client<R> {
     /// Receives what is [published](Client::publish) on a channel from now on. It needs the right to read all keys.
     ///
-    /// Each subscription fetches all messages of the swarm, and a member serves 256 of them. So use one for all your
+    /// Subscriptions are cheap: those of a client and its clones share one mailbox at each member, which gets only their
     /// channels.
     ///
     /// ```no_run
@@ -44,8 +31,13 @@ impl<R: Rpc> Client<R> {
     /// # }
     /// ```
     pub fn subscribe(&self, channel: impl AsRef<[u8]>) -> SubscriptionBuilder {
-        SubscriptionBuilder { client: self.erased(), names: Vec::new(), kind: TopicKind::Channel }
-            .and(channel)
+        SubscriptionBuilder {
+            client: self.erased(),
+            names: Vec::new(),
+            kind: TopicKind::Channel,
+            reports_gaps: false,
+        }
+        .and(channel)
     }
 }
 
@@ -58,6 +50,7 @@ pub struct SubscriptionBuilder {
     /// At least one.
     names: Vec<Vec<u8>>,
     kind: TopicKind,
+    reports_gaps: bool,
 }
 
 impl SubscriptionBuilder {
@@ -73,70 +66,35 @@ impl SubscriptionBuilder {
         self
     }
 
-    fn wants(&self, ChannelMessage { channel, sharded, .. }: &ChannelMessage) -> bool {
-        let is_pattern = self.kind == TopicKind::Pattern;
-        !sharded
-            && self.names.iter().any(|it| if is_pattern { glob::matches(it, channel) } else { it == channel })
+    /// Also reports when messages may have been lost without a count: after an outage of more than about 10 s, and when a
+    /// member has come, gone or restarted. The report is [`Missed(0)`](crate::KeyErrorKind::Missed). It comes when the
+    /// subscription works again, so that is the time to reload what the messages were about.
+    pub fn report_gaps(mut self) -> Self {
+        self.reports_gaps = true;
+        self
     }
 
     async fn begin(self) -> Result<Subscription, KeyError> {
-        let topics = Arc::new(Topics::new());
-        let limit = if self.kind == TopicKind::Pattern { MAX_PATTERN_BYTES } else { MAX_KEY_BYTES };
-        for name in &self.names {
-            if name.len() > limit {
-                let error = LimitError::TooLarge { what: "name", size: name.len(), limit };
-                return Err(KeyError::new(name, Error::Limit(error)));
-            }
-            topics.set(self.kind, name, 1);
-        }
-        let (client, name) = (self.client.clone(), self.names[0].clone());
+        let Self { client, names, kind, reports_gaps } = self;
+        let name = names[0].clone();
         let failed = |error: Error| KeyError::new(&name, error);
+        let topics: BTreeSet<_> = names.into_iter().map(|name| Topic { kind, name: name.into() }).collect();
+        for topic in &topics {
+            check(topic).map_err(|error| KeyError::new(&topic.name, Error::Limit(error)))?;
+        }
+        // The task that fetches has all rights of the client, and this clone may have fewer.
+        let fetching = Request::Channels(ChannelRequest::Receive { mailbox: 0, timeout_ms: 0 });
+        client.check_rights(&fetching).map_err(failed)?;
         client.link_with_member().await.map_err(failed)?;
-        // Check the rights now, with a request that needs the same ones: the receiver would treat a denial as an
-        // outage.
-        let first = [Topic { kind: self.kind, name: name.clone().into() }];
-        if let Err(denied @ Error::Denied(_)) = topics.listeners_elsewhere(&client, &first).await {
-            return Err(failed(denied));
+        let subscriber = Subscriber::join(&client, topics);
+        timeout(client.deadline(), subscriber.confirmed())
+            .await
+            .unwrap_or(Err(Error::TimedOut))
+            .map_err(failed)?;
+        if reports_gaps {
+            subscriber.report_gaps();
         }
-        let ((sender, unread), (ready, mut is_ready)) = (mpsc::channel(MAX_UNREAD), watch::channel(false));
-        let (missed, mut task) = (Arc::default(), JoinSet::new());
-        task.spawn(boxed(self.receive(Arc::clone(&topics), ready, sender, Arc::clone(&missed))));
-        let known = async {
-            drop(is_ready.wait_for(|is_ready| *is_ready).await);
-            topics.told().await;
-        };
-        timeout(client.deadline(), known).await.map_err(|_| failed(Error::TimedOut))?;
-        Ok(Subscription { name, unread, missed, _task: task })
-    }
-
-    async fn receive(
-        self,
-        topics: Arc<Topics>,
-        ready: watch::Sender<bool>,
-        unread: mpsc::Sender<Unread>,
-        missed: Arc<AtomicU64>,
-    ) {
-        let memory = Arc::new(Semaphore::new(MAX_UNREAD_BYTES));
-        let queue = |ChannelMessage { channel, message, .. }| {
-            let bytes = u32::try_from(channel.len() + message.len()).ok()?;
-            let share = Arc::clone(&memory).try_acquire_many_owned(bytes).ok()?;
-            unread.try_send(Ok((Message { channel: channel.into(), payload: message.into() }, share))).ok()
-        };
-        let deliver = |message| {
-            if self.wants(&message) && queue(message).is_none() {
-                missed.fetch_add(1, Ordering::Relaxed);
-            }
-        };
-        let revoked = async {
-            while !self.client.rpc().is_revoked() {
-                sleep(TICKET_CHECK).await;
-            }
-        };
-        tokio::select! {
-            () = receive_all(&self.client, &ready, deliver) => {}
-            () = topics.tell_all(&self.client) => {}
-            () = revoked => drop(unread.send(Err(Error::Revoked)).await),
-        }
+        Ok(Subscription { name, subscriber })
     }
 }
 
@@ -148,9 +106,6 @@ impl IntoFuture for SubscriptionBuilder {
         Box::pin(self.begin())
     }
 }
-
-/// A message with its share of the subscriber's memory, or why no more will come.
-type Unread = Result<(Message, OwnedSemaphorePermit), Error>;
 
 /// A message that was published.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -164,24 +119,25 @@ pub struct Message {
 
 /// The stream of messages from [`Client::subscribe`]. Dropping it unsubscribes; cancelling a wait for the next loses none.
 ///
-/// It goes on after any outage, but messages of that time may be lost without notice. If more than 16,384 messages or
-/// 32 MiB are unread, it reports [`KeyErrorKind::Missed`] and goes on. It ends with an error if the ticket is revoked.
+/// If messages come faster than they are fetched or read, it reports [`Missed`](crate::KeyErrorKind::Missed) and goes on.
+/// Up to 16,384 messages or 32 MiB may be unread. A message that fits several of its patterns may count for each.
+///
+/// It goes on after any outage. Messages of that time may be lost, which it reports only
+/// [by option](SubscriptionBuilder::report_gaps). It ends with an error if the ticket is revoked.
 #[derive(Debug)]
 pub struct Subscription {
     name: Vec<u8>,
-    unread: mpsc::Receiver<Unread>,
-    missed: Arc<AtomicU64>,
-    _task: JoinSet<()>,
+    subscriber: Subscriber,
 }
 
 impl Stream for Subscription {
     type Item = Result<Message, KeyError>;
 
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        if let missed @ 1.. = self.missed.swap(0, Ordering::Relaxed) {
-            return Poll::Ready(Some(Err(KeyError::new(&self.name, KeyErrorKind::Missed(missed)))));
-        }
-        let next = self.unread.poll_recv(context);
-        next.map_ok(|(message, _)| message).map_err(|error| KeyError::new(&self.name, error))
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let next = self.subscriber.poll_next(context).map_err(|kind| KeyError::new(&self.name, kind));
+        next.map_ok(|ChannelMessage { channel, message, .. }| Message {
+            channel: channel.into(),
+            payload: message.into(),
+        })
     }
 }

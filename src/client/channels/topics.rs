@@ -1,188 +1,219 @@
-//! What the clients of one server listen to. The server tells every member, so that each can count for the whole swarm.
+//! What the subscribers of one client or Redis port listen to, and how much of that each member knows.
+//!
+//! Each change makes a new *revision*. A subscription is in force when all members have confirmed its revision.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
-use tokio::sync::{Notify, watch};
-use tokio::time::timeout;
+use tokio::sync::Notify;
 
-use crate::client::{AnyRpc, Client, Error, unexpected};
-use roundtable_core::future::{ALL_AT_ONCE, join_all};
+use crate::client::Error;
 use roundtable_core::id::NodeId;
 use roundtable_core::membership::MemberState;
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{
-    ChannelRequest, ChannelResponse, MAX_TOPICS, Request, Response, Rpc, Topic, TopicKind,
-};
+use roundtable_core::wire::{MAX_TOPICS, SwarmView, Topic, TopicKind};
 
-/// A server tells members at least this often that it is still there. They have as long to answer.
-const INTERVAL: Duration = Duration::from_secs(1);
-/// Pause before the topics are sent again to a member that didn't accept them.
-const PAUSE: Duration = Duration::from_millis(100);
-
-/// The topics of a server.
+/// The topics of a client or a Redis port. [`Topics::receive`] tells the members, and fetches the messages.
 #[derive(Debug)]
 pub struct Topics {
-    server: u128,
-    state: Mutex<TopicCounts>,
-    changed: Notify,
-    /// The revision that the members were told last.
-    told: watch::Sender<u64>,
+    /// The same at all members.
+    pub(super) mailbox: u128,
+    state: Mutex<TopicState>,
     requests: AtomicU64,
+    /// Wakes the fetchers: there is a new revision.
+    pub(super) changed: Notify,
+    /// A subscriber waits for a new look at the members.
+    pub(super) wants_look: Notify,
+    /// Wakes those who wait for the members.
+    progressed: Notify,
 }
 
 #[derive(Debug, Default)]
-struct TopicCounts {
+pub(super) struct TopicState {
     // Invariant: no count is 0.
     counts: BTreeMap<Topic, u32>,
-    /// What members were not told yet.
-    changes: BTreeMap<Topic, u32>,
-    revision: u64,
+    pub(super) revision: u64,
+    /// The revision before the last look at the members.
+    looked: u64,
+    pub(super) members: BTreeMap<NodeId, MemberProgress>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct MemberProgress {
+    pub(super) addresses: Vec<String>,
+    is_suspect: bool,
+    /// The topics whose counts it has not been sent.
+    pub(super) untold: BTreeSet<Topic>,
+    /// It knows all changes up to this revision.
+    pub(super) confirmed: u64,
+    /// Why its last request failed.
+    pub(super) failure: Option<Error>,
+}
+
+/// The changes for one request to a member.
+#[derive(Debug)]
+pub(super) struct Changes {
+    pub(super) topics: Vec<(Topic, u32)>,
+    /// The revision that the member has with them.
+    pub(super) revision: u64,
+    /// Whether that is the latest.
+    pub(super) is_complete: bool,
+    /// Whether a subscriber may wait for the answer.
+    pub(super) is_urgent: bool,
 }
 
 impl Default for Topics {
     fn default() -> Self {
-        Self::new()
+        Self {
+            mailbox: rand::random(),
+            state: Mutex::default(),
+            requests: AtomicU64::new(1),
+            changed: Notify::new(),
+            wants_look: Notify::new(),
+            progressed: Notify::new(),
+        }
     }
 }
 
 impl Topics {
-    pub(crate) fn new() -> Self {
-        let (state, changed, told) = (Mutex::default(), Notify::new(), watch::Sender::new(0));
-        Self { server: rand::random(), state, changed, told, requests: AtomicU64::new(0) }
-    }
-
-    /// Records how many clients listen to a topic.
-    pub fn set(&self, kind: TopicKind, name: &[u8], clients: usize) {
-        let (topic, count) =
-            (Topic { kind, name: Bytes::copy_from_slice(name) }, u32::try_from(clients).unwrap_or(u32::MAX));
-        let mut state = lock(&self.state);
-        if count > 0 {
-            state.counts.insert(topic.clone(), count);
+    /// Records how many subscribers listen to a topic. Returns the new revision.
+    pub fn set(&self, kind: TopicKind, name: &[u8], subscribers: usize) -> u64 {
+        let topic = Topic { kind, name: Bytes::copy_from_slice(name) };
+        let mut state = self.state();
+        for member in state.members.values_mut() {
+            member.untold.insert(topic.clone());
+        }
+        if subscribers > 0 {
+            state.counts.insert(topic, u32::try_from(subscribers).unwrap_or(u32::MAX));
         } else {
             state.counts.remove(&topic);
         }
-        state.changes.insert(topic, count);
         state.revision += 1;
-        self.changed.notify_one();
+        self.changed.notify_waiters();
+        state.revision
     }
 
-    /// Waits until the members that answer know all changes so far.
-    pub async fn told(&self) {
-        let revision = lock(&self.state).revision;
-        drop(self.told.subscribe().wait_for(|told| *told >= revision).await);
+    /// Waits until the living members know all changes so far, except for those that have stopped answering.
+    ///
+    /// # Errors
+    /// If a member refuses them.
+    pub async fn told(&self) -> Result<(), Error> {
+        let revision = self.state().revision;
+        self.confirmed(revision, |member| member.confirmed > 0 && member.failure.is_some()).await
     }
 
-    /// Tells all members, until it is dropped.
-    pub async fn tell_all(&self, client: &Client) {
-        // The members that know all but the last changes.
-        let mut in_step = BTreeSet::new();
+    /// Waits until all members that live now know a revision, except for those to `skip`.
+    pub(super) async fn confirmed(
+        &self,
+        revision: u64,
+        skip: fn(&MemberProgress) -> bool,
+    ) -> Result<(), Error> {
+        self.wants_look.notify_one();
         loop {
-            let view = client.known_view().await;
-            let (revision, changes) = {
-                let mut state = lock(&self.state);
-                (state.revision, Vec::from_iter(std::mem::take(&mut state.changes)))
-            };
-            let members =
-                view.iter().flat_map(|view| view.holders()).filter(|it| it.state == MemberState::Alive);
-            let nodes: Vec<_> = members.map(|member| member.node).collect();
-            let told =
-                nodes.iter().map(|node| self.tell(client.rpc(), *node, in_step.contains(node), &changes));
-            let told = join_all(ALL_AT_ONCE, told).await;
-            let pause = if told.contains(&false) { PAUSE } else { INTERVAL };
-            in_step =
-                nodes.into_iter().zip(told).filter_map(|(node, is_told)| is_told.then_some(node)).collect();
-            self.told.send_replace(revision);
-            drop(timeout(pause, self.changed.notified()).await);
-        }
-    }
-
-    /// Tells a member the changes, or else everything. Returns whether it is in step.
-    async fn tell(&self, rpc: &AnyRpc, node: NodeId, is_in_step: bool, changes: &[(Topic, u32)]) -> bool {
-        if is_in_step {
-            return self.send(rpc, node, false, changes).await;
-        }
-        // Send an empty list first, so that the topics are copied only for a member that understands the request.
-        if !self.send(rpc, node, true, &[]).await {
-            return false;
-        }
-        let all = Vec::from_iter(lock(&self.state).counts.clone());
-        self.send(rpc, node, false, &all).await
-    }
-
-    async fn send(&self, rpc: &AnyRpc, node: NodeId, is_first: bool, mut rest: &[(Topic, u32)]) -> bool {
-        loop {
-            let (topics, later) = rest.split_at(rest.len().min(MAX_TOPICS));
-            let number = self.requests.fetch_add(1, Ordering::Relaxed);
-            let request =
-                ChannelRequest::Listen { server: self.server, number, is_first, topics: topics.to_vec() };
-            let answer = rpc.call(node, Request::Channels(request), INTERVAL).await;
-            let is_noted = matches!(answer, Ok(Response::Channels(ChannelResponse::Noted(true))));
-            if !is_noted || later.is_empty() {
-                return is_noted;
+            let progressed = self.progressed.notified();
+            {
+                let state = self.state();
+                let mut behind =
+                    state.members.values().filter(|it| it.confirmed < revision && !it.is_suspect);
+                let mut failures = behind.clone().filter_map(|member| member.failure.as_ref());
+                if let Some(refusal) = failures.find(|error| !error.is_outage()) {
+                    return Err(refusal.clone());
+                }
+                if state.looked >= revision && !state.members.is_empty() && behind.all(skip) {
+                    return Ok(());
+                }
             }
-            rest = later;
+            progressed.await;
         }
     }
 
-    /// How many clients of other servers get a message to this channel.
-    pub async fn receivers_elsewhere(&self, client: &Client, topic: Topic) -> Result<usize, Error> {
-        let counts = counts(client, ChannelRequest::Receivers { server: self.server, topic }).await?;
-        Ok(counts.into_iter().sum())
+    pub(super) fn state(&self) -> MutexGuard<'_, TopicState> {
+        lock(&self.state)
     }
 
-    /// How many clients of other servers listen to each of these topics. May leave out those at the end that have none.
-    pub async fn listeners_elsewhere(&self, client: &Client, topics: &[Topic]) -> Result<Vec<usize>, Error> {
-        let mut all = Vec::new();
-        for topics in topics.chunks(MAX_TOPICS) {
-            all.extend(
-                counts(client, ChannelRequest::Count { server: self.server, topics: topics.to_vec() })
-                    .await?,
-            );
+    pub(super) fn next_request(&self) -> u64 {
+        self.requests.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Takes the members from a view that was requested at this revision.
+    pub(super) fn note_members(&self, view: &SwarmView, revision: u64) {
+        let mut state = self.state();
+        let mut before = std::mem::take(&mut state.members);
+        for member in view.holders() {
+            let (addresses, is_suspect) = (member.addresses.clone(), member.state != MemberState::Alive);
+            let progress = before.remove(&member.node).unwrap_or_default();
+            state.members.insert(member.node, MemberProgress { addresses, is_suspect, ..progress });
         }
-        Ok(all)
+        state.looked = revision;
+        self.progressed.notify_waiters();
     }
 
-    /// The names of one kind that clients of other servers listen to.
-    pub async fn names_elsewhere(&self, client: &Client, kind: TopicKind) -> Result<Vec<Bytes>, Error> {
-        let mut all: Vec<Bytes> = Vec::new();
+    /// Begins again with a member that has no mailbox. Returns whether there is any topic.
+    pub(super) fn tell_anew(&self, node: NodeId) -> bool {
+        let TopicState { counts, members, .. } = &mut *self.state();
+        if let Some(member) = members.get_mut(&node) {
+            member.untold = counts.keys().cloned().collect();
+        }
+        !counts.is_empty()
+    }
+
+    /// Takes the next changes for a member. `only_removals`: it has no room for more.
+    pub(super) fn take_changes(&self, node: NodeId, only_removals: bool) -> Option<Changes> {
+        let TopicState { counts, members, revision, .. } = &mut *self.state();
+        let member = members.get_mut(&node)?;
+        let taken = member.untold.extract_if(.., |topic| !only_removals || !counts.contains_key(topic));
+        let with_count = |topic| {
+            let count = counts.get(&topic).copied().unwrap_or(0);
+            (topic, count)
+        };
+        let topics = taken.take(MAX_TOPICS).map(with_count).collect();
+        let is_complete = member.untold.is_empty();
+        Some(Changes {
+            topics,
+            revision: if is_complete { *revision } else { member.confirmed },
+            is_complete,
+            is_urgent: member.confirmed < *revision,
+        })
+    }
+
+    pub(super) fn note_told(&self, node: NodeId, changes: &Changes) {
+        let mut state = self.state();
+        let Some(member) = state.members.get_mut(&node).filter(|_| changes.is_complete) else { return };
+        if (changes.revision, None) != (member.confirmed, member.failure.take()) {
+            member.confirmed = changes.revision;
+            self.progressed.notify_waiters();
+        }
+    }
+
+    /// Notes that a member may not have got these changes.
+    pub(super) fn note_failed(&self, node: NodeId, changes: Vec<(Topic, u32)>, why: Error) {
+        if let Some(member) = self.state().members.get_mut(&node) {
+            member.untold.extend(changes.into_iter().map(|(topic, _)| topic));
+            member.failure = Some(why);
+            self.progressed.notify_waiters();
+        }
+    }
+
+    /// Waits until a member has something new to confirm.
+    pub(super) async fn news_for(&self, node: NodeId) {
         loop {
-            let name = all.last().map_or_else(Bytes::new, |last| [last, &[0][..]].concat().into());
-            let page =
-                match ask(client, ChannelRequest::Topics { server: self.server, from: Topic { kind, name } })
-                    .await?
-                {
-                    Some(ChannelResponse::Topics(page)) => page,
-                    Some(_) => return Err(unexpected()),
-                    None => Vec::new(),
-                };
-            let is_last = page.len() < MAX_TOPICS;
-            all.extend(page);
-            if is_last {
-                return Ok(all);
+            let changed = self.changed.notified();
+            if self.state().has_news_for(node) {
+                return;
             }
+            changed.await;
         }
     }
 }
 
-async fn counts(client: &Client, request: ChannelRequest) -> Result<Vec<usize>, Error> {
-    match ask(client, request).await? {
-        Some(ChannelResponse::Counted(counts)) => {
-            Ok(counts.into_iter().map(|count| count as usize).collect())
-        }
-        Some(_) => Err(unexpected()),
-        None => Ok(Vec::new()),
+impl TopicState {
+    pub(super) fn is_empty(&self) -> bool {
+        self.counts.is_empty()
     }
-}
 
-/// `None`: the member runs a program that does not count subscribers.
-async fn ask(client: &Client, request: ChannelRequest) -> Result<Option<ChannelResponse>, Error> {
-    match client.ask_about_channels(request).await {
-        Err(Error::Unfinished | Error::Refused(_)) => Ok(None),
-        Err(Error::Unknown) => Err(Error::TimedOut),
-        answer => answer.map(Some),
+    fn has_news_for(&self, node: NodeId) -> bool {
+        self.members.get(&node).is_some_and(|member| member.confirmed < self.revision)
     }
 }

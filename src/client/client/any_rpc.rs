@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use super::Client;
@@ -44,6 +45,7 @@ trait DynRpc: Send + Sync {
     fn home(&self) -> Option<NodeId>;
     fn access(&self) -> Option<watch::Receiver<Arc<AccessList>>>;
     fn is_revoked(&self) -> bool;
+    fn runtime(&self) -> Option<Handle>;
     fn request_link(&self, node: NodeId, addresses: &[String]);
 }
 
@@ -68,6 +70,10 @@ macro_rules! delegate {
 
         fn is_revoked(&self) -> bool {
             self.0.is_revoked()
+        }
+
+        fn runtime(&self) -> Option<Handle> {
+            self.0.runtime()
         }
 
         fn request_link(&self, node: NodeId, addresses: &[String]) {

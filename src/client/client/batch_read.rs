@@ -62,7 +62,7 @@ impl Client {
             pages.extend(numbers.chunks(MAX_GLANCED).map(|page| (place, page.to_vec())));
         }
         // The caller's own reads wait for a failover.
-        let client = &self.with_deadline(self.deadline() / 2).with_attempt_timeout(Duration::ZERO);
+        let client = &self.with_deadline(self.deadline() / 2).with_quorum_wait(Duration::ZERO);
         let ask = |(place, page): (PartitionRef, Vec<usize>)| async move {
             let keys = page.iter().map(|number| keys[*number].clone()).collect();
             (page, client.read_at(place, Query::GetMany { keys }).await)

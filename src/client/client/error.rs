@@ -2,7 +2,7 @@
 
 use roundtable_core::access::Rights;
 use roundtable_core::id::{FencingToken, Version};
-use roundtable_core::state_machine::LimitError;
+use roundtable_core::state_machine::{LimitError, MAX_SESSIONS};
 
 /// Why an operation failed. [`Error::outcome`] says whether it may have been applied.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -42,8 +42,11 @@ pub enum Error {
     /// The client cannot reach a majority of the key's replicas. Not applied.
     #[error("no quorum: no majority of the key's replicas can be reached")]
     NoQuorum,
-    /// The nodes, or this client's window of unfinished writes, were full until the deadline. Not applied.
-    #[error("overloaded")]
+    /// The nodes, this client's window of unfinished writes, or the partition's table of recent writers were full until
+    /// the deadline. Not applied.
+    #[error(
+        "overloaded: too many requests at once, or {MAX_SESSIONS} clients wrote to the partition within 3 minutes"
+    )]
     Overloaded,
     /// The disk of the node that leads the key's partition is full. Not applied; reads still work.
     #[error("storage full: the disk of the node that leads this key's partition is full")]

@@ -37,9 +37,17 @@ pub enum KeyErrorKind {
     /// The keys need more than this many bytes. The mirror has stopped.
     #[error("the mirror has stopped at its limit of {0} bytes: raise `max_bytes`, or mirror a longer prefix")]
     MirrorFull(usize),
-    /// The subscriber has missed this many messages. The subscription goes on.
-    #[error("messages came faster than they were read: {0} missed")]
+    /// The subscriber has missed this many messages. 0, only [by option](crate::SubscriptionBuilder::report_gaps): it may
+    /// have missed any number. The subscription goes on.
+    #[error("{}", missed(*.0))]
     Missed(u64),
+}
+
+fn missed(count: u64) -> String {
+    match count {
+        0 => "messages may have been missed: a node was out of reach, or has come or gone".to_owned(),
+        _ => format!("messages came faster than they were read: {count} missed"),
+    }
 }
 
 impl KeyError {

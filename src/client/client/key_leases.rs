@@ -122,11 +122,15 @@ impl KeyLeases {
 
     /// Ends all key leases, also if the future is dropped.
     pub(super) fn end(&mut self) -> Boxed<'static, ()> {
+        finish_anyway(self.ending())
+    }
+
+    fn ending(&mut self) -> Boxed<'static, ()> {
         let (client, holder) = (self.client.with_deadline(END_TIMEOUT), self.holder);
         let (places, turn) = (take(&mut self.places), self.turn.take());
         // Take a new number: a leader would refuse the next request with the old one as a late copy.
         self.holder = holder.checked_add(1).unwrap_or(1);
-        finish_anyway(boxed(async move {
+        boxed(async move {
             let ends = places.into_iter().map(|place| client.ask_leader(place, Watch::EndLease { holder }));
             join_all(PARALLEL, ends).await;
             if let Some((key, _)) = turn {
@@ -136,7 +140,7 @@ impl KeyLeases {
                         .await,
                 );
             }
-        }))
+        })
     }
 }
 
@@ -156,7 +160,8 @@ fn scope_of(mut keys: Vec<(KeyBytes, LeaseMode)>, spoilt: &BTreeSet<Vec<u8>>) ->
 impl Drop for KeyLeases {
     fn drop(&mut self) {
         if !self.is_empty() && !planted(Mutation::CancelKeepsLeases) {
-            drop(self.end());
+            let ending = self.ending();
+            self.client.spawn(ending);
         }
     }
 }

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, Weak};
 
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::{AnyChange, Client, Contents, Error, KeyChange, KeyError, KeyErrorKind, Values, Watcher};
-use roundtable_core::future::boxed;
 use roundtable_core::state_machine::collection::AnyEntry;
 use roundtable_core::state_machine::logged::Kind;
 use roundtable_core::state_machine::strings;
+use roundtable_core::sync::lock;
 use roundtable_core::wire::Rpc;
 
 /// The default of [`MirrorBuilder::max_bytes`].
@@ -97,10 +97,14 @@ impl<T: 'static> MirrorBuilder<T> {
                     return false;
                 }
                 let value = self.values.decode(&key, entry).map(Arc::new);
+                copy.note_change(&key, &value.clone().map(Some));
                 copy.keys.insert(key, Mirrored { value, bytes });
                 copy.bytes = total;
             }
-            AnyChange::Deleted { key, .. } => copy.bytes -= copy.keys.remove(&key).map_or(0, |old| old.bytes),
+            AnyChange::Deleted { key, .. } => {
+                copy.note_change(&key, &Ok(None));
+                copy.bytes -= copy.keys.remove(&key).map_or(0, |old| old.bytes);
+            }
             AnyChange::Listed => copy.is_listed = true,
         }
         true
@@ -130,11 +134,12 @@ impl<T: Send + Sync + 'static> IntoFuture for MirrorBuilder<T> {
                 is_listed: false,
                 is_current: false,
                 stopped: None,
+                readers: Mutex::default(),
             };
             let (sender, copy) = watch::channel(empty);
             let mut task = JoinSet::new();
-            task.spawn(boxed(self.follow(sender)));
-            let mut mirror = Mirror { copy, task: Arc::new(task) };
+            self.values.client.clone().spawn_in(&mut task, self.follow(sender));
+            let mut mirror = Mirror { copy, unread: None, task: Arc::new(task) };
             while !mirror.copy.borrow_and_update().is_listed {
                 mirror.changed().await?;
             }
@@ -149,8 +154,25 @@ impl<T: Send + Sync + 'static> IntoFuture for MirrorBuilder<T> {
 /// During an outage it keeps what it has, and afterwards it catches up. Clones share the copy, which ends with the last.
 pub struct Mirror<T = Contents> {
     copy: watch::Receiver<LocalCopy<T>>,
+    /// `None`: this clone has not asked for changes yet.
+    unread: Option<Arc<UnreadChanges<T>>>,
     task: Arc<JoinSet<()>>,
 }
+
+/// How a key of a [`Mirror`] has changed, from [`Mirror::changes`]. The values are as [`Mirror::get`] returns them.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct MirrorChange<T = Contents> {
+    /// The key.
+    pub key: Vec<u8>,
+    /// The value that was last told; `None`: the key is new.
+    pub before: Result<Option<Arc<T>>, KeyError>,
+    /// The value now; `None`: the key is gone.
+    pub after: Result<Option<Arc<T>>, KeyError>,
+}
+
+// Invariant: each key is in the mirror, or was when the clone last asked. So it has at most twice the mirror's size.
+type UnreadChanges<T> = Mutex<BTreeMap<Vec<u8>, MirrorChange<T>>>;
 
 struct LocalCopy<T> {
     prefix: Vec<u8>,
@@ -161,6 +183,8 @@ struct LocalCopy<T> {
     is_listed: bool,
     is_current: bool,
     stopped: Option<KeyErrorKind>,
+    /// One for each clone that asks for changes.
+    readers: Mutex<Vec<Weak<UnreadChanges<T>>>>,
 }
 
 struct Mirrored<T> {
@@ -179,7 +203,7 @@ impl<T> Mirror<T> {
             return Err(KeyError::new(key, Error::Refused("the key lacks the mirror's prefix".to_owned())));
         }
         copy.check()?;
-        copy.keys.get(key).map(|it| it.value.clone()).transpose()
+        copy.get(key)
     }
 
     /// All keys, each with its value or the reason why that is not of this type.
@@ -219,9 +243,61 @@ impl<T> Mirror<T> {
         // The task has ended with its runtime.
         changed.map_err(|_| KeyError::new(&copy.prefix, Error::Unreachable))
     }
+
+    /// Waits until keys have changed since this clone last asked, and returns them in order. The first call returns all
+    /// keys as new. Several changes of a key appear as one. Cancelling the future loses no change.
+    ///
+    /// ```no_run
+    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
+    /// let mut web = client.json::<String>().mirror("web/").await?;
+    /// loop {
+    ///     for change in web.changes().await? {
+    ///         println!("close {:?}, connect to {:?}", change.before, change.after);
+    ///     }
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Mirror::changed`].
+    pub async fn changes(&mut self) -> Result<Vec<MirrorChange<T>>, KeyError> {
+        let unread = Arc::clone(self.unread.get_or_insert_with(|| self.copy.borrow().add_reader()));
+        loop {
+            self.copy.borrow().check()?;
+            let changes = std::mem::take(&mut *lock(&unread));
+            if !changes.is_empty() {
+                return Ok(changes.into_values().collect());
+            }
+            self.changed().await?;
+        }
+    }
 }
 
 impl<T> LocalCopy<T> {
+    fn get(&self, key: &[u8]) -> Result<Option<Arc<T>>, KeyError> {
+        self.keys.get(key).map(|it| it.value.clone()).transpose()
+    }
+
+    fn add_reader(&self) -> Arc<UnreadChanges<T>> {
+        let new = |key: &Vec<u8>| MirrorChange { key: key.clone(), before: Ok(None), after: self.get(key) };
+        let unread = Arc::new(Mutex::new(self.keys.keys().map(|key| (key.clone(), new(key))).collect()));
+        let mut readers = lock(&self.readers);
+        readers.retain(|reader| reader.strong_count() > 0);
+        readers.push(Arc::downgrade(&unread));
+        unread
+    }
+
+    /// Tells the readers of a change that is about to be applied.
+    fn note_change(&self, key: &[u8], after: &Result<Option<Arc<T>>, KeyError>) {
+        for reader in lock(&self.readers).iter().filter_map(Weak::upgrade) {
+            let mut unread = lock(&reader);
+            let before = unread.remove(key).map_or_else(|| self.get(key), |earlier| earlier.before);
+            if !matches!((&before, after), (Ok(None), Ok(None))) {
+                unread.insert(key.to_vec(), MirrorChange { key: key.to_vec(), before, after: after.clone() });
+            }
+        }
+    }
+
     fn check(&self) -> Result<(), KeyError> {
         self.stopped.clone().map_or(Ok(()), |why| Err(KeyError::new(&self.prefix, why)))
     }
@@ -229,7 +305,7 @@ impl<T> LocalCopy<T> {
 
 impl<T> Clone for Mirror<T> {
     fn clone(&self) -> Self {
-        Self { copy: self.copy.clone(), task: Arc::clone(&self.task) }
+        Self { copy: self.copy.clone(), unread: None, task: Arc::clone(&self.task) }
     }
 }
 

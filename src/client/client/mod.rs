@@ -10,6 +10,7 @@
 mod access;
 mod any_kind;
 mod any_rpc;
+mod background;
 #[doc(hidden)]
 pub mod backup;
 mod batch_read;
@@ -39,6 +40,7 @@ mod upgrade;
 mod values;
 mod watch;
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
@@ -71,7 +73,7 @@ pub use lock::{
     RegistrationBuilder, RwLock, Semaphore,
 };
 pub use map::{Map, PartitionRef};
-pub use mirror::{Mirror, MirrorBuilder};
+pub use mirror::{Mirror, MirrorBuilder, MirrorChange};
 pub use roundtable_core::access::Rights;
 pub use roundtable_core::state_machine::{
     Change, Claim, ClaimView, Condition, Entry, Kind, LimitError, LockMode, LockView, MAX_DEADLINE,
@@ -89,6 +91,7 @@ use roundtable_core::level::UNFINISHED;
 use roundtable_core::ring::Growth;
 use roundtable_core::state_machine::{Answer, Operation, Query, Reply, Watch};
 
+use background::Background;
 use call::{Action, Call, ask};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{
@@ -100,7 +103,7 @@ use session::Session;
 
 /// Default deadline of an operation.
 pub const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);
-/// Default of [`Client::with_attempt_timeout`]: well above the duration of a failover, so that the crash of one node is
+/// Default of [`Client::with_quorum_wait`]: well above the duration of a failover, so that the crash of one node is
 /// only a pause, and well below [`DEFAULT_DEADLINE`].
 pub const DEFAULT_TIMEOUT: Duration = Duration::from_millis(1500);
 
@@ -131,12 +134,17 @@ pub struct Client<R = AnyRpc> {
 /// Marks a public type with the network of its client. The client itself has that network as an [`AnyRpc`].
 pub(crate) type Via<R> = PhantomData<fn() -> R>;
 
+/// The subscriptions of all clones. Only `channels`, a layer above, knows their type.
+type SubscribersSlot = Mutex<Option<Arc<dyn Any + Send + Sync>>>;
+
 /// What the clones of a client share.
 struct ClientState {
     router: Router,
     session: Arc<Session>,
     clock: Clock,
+    background: Background,
     keeper: lock::Keeper,
+    subscribers: SubscribersSlot,
     home_clocks: Mutex<transaction::HomeClocks>,
     contended: transaction::ContendedKeys,
 }
@@ -145,9 +153,11 @@ impl ClientState {
     fn new(rpc: AnyRpc, clock: Clock, mut rng: StdRng) -> Arc<Self> {
         Arc::new(Self {
             session: Arc::new(Session::new(SessionId(rng.random()))),
+            background: Background::new(&rpc),
             router: Router::new(rpc, Arc::clone(&clock), rng),
             clock,
             keeper: lock::Keeper::default(),
+            subscribers: Mutex::default(),
             home_clocks: Mutex::default(),
             contended: transaction::ContendedKeys::default(),
         })
@@ -223,17 +233,17 @@ impl<R: Rpc> Client<R> {
         self.with(|options| options.deadline = deadline.min(MAX_DEADLINE))
     }
 
-    /// A clone that waits for `timeout` while a partition has no quorum, before it returns [`Error::NoQuorum`]. With
+    /// A clone that waits for `wait` while a partition has no quorum, before it returns [`Error::NoQuorum`]. With
     /// less than a failover takes (about half a second), every crash of a node causes errors; more than the deadline
     /// has no effect.
     #[must_use]
-    pub fn with_attempt_timeout(&self, timeout: Duration) -> Self {
-        self.with(|options| options.timeout = timeout)
+    pub fn with_quorum_wait(&self, wait: Duration) -> Self {
+        self.with(|options| options.timeout = wait)
     }
 
     /// A clone that waits for a quorum until its deadline.
     fn patient(&self) -> Self {
-        self.with_attempt_timeout(self.deadline())
+        self.with_quorum_wait(self.deadline())
     }
 
     /// A clone whose reads any replica may answer from its own copy, even without a quorum. They may return old data.
@@ -608,6 +618,10 @@ impl<R: Rpc> Client<R> {
             Some(view) => Ok(view),
             None => self.map().await,
         }
+    }
+
+    pub(crate) fn subscribers(&self) -> &SubscribersSlot {
+        &self.shared.subscribers
     }
 
     /// The client's clock.

@@ -19,7 +19,6 @@ use tokio::task::JoinSet;
 use super::call::{Action, Call, CallOutcome, unexpected};
 use super::map::Page;
 use super::{Client, Entry, Error, PartitionRef};
-use roundtable_core::future::boxed;
 use roundtable_core::id::Version;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::{Answer, Key, KeyEvent, MAX_SCAN_ENTRIES, Position, Query, Watch};
@@ -263,7 +262,7 @@ impl Watcher {
                 outcome => outcome.map(PartitionNews::Waited),
             }
         };
-        self.requests.spawn(boxed(async move { (place, request.await) }));
+        self.client.spawn_in(&mut self.requests, async move { (place, request.await) });
     }
 
     /// Returns what the caller doesn't know yet.

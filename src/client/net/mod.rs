@@ -418,6 +418,8 @@ struct NetState {
     /// Drop everything at once.
     kill: CancellationToken,
     tasks: TaskTracker,
+    /// Where those tasks run.
+    runtime: tokio::runtime::Handle,
 }
 
 impl Net {
@@ -464,6 +466,7 @@ impl Net {
             stop: CancellationToken::new(),
             kill,
             tasks: TaskTracker::new(),
+            runtime: tokio::runtime::Handle::current(),
             us,
         });
         swarm::start(&config, Arc::clone(&shared)).await?;
@@ -753,6 +756,10 @@ impl Rpc for Net {
 
     fn is_revoked(&self) -> bool {
         self.shared.revoked.get().is_some() && self.shared.registry.links().is_empty()
+    }
+
+    fn runtime(&self) -> Option<tokio::runtime::Handle> {
+        Some(self.shared.runtime.clone())
     }
 
     fn request_link(&self, node: NodeId, addresses: &[String]) {

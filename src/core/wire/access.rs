@@ -92,6 +92,7 @@ impl Rights {
             Request::Blocks { request: BlockRequest::Get { .. } | BlockRequest::Held { .. }, .. }
             | Request::Channels(
                 ChannelRequest::Receive { .. }
+                | ChannelRequest::Fetch(_)
                 | ChannelRequest::Listen { .. }
                 | ChannelRequest::Count { .. }
                 | ChannelRequest::Topics { .. },

@@ -14,9 +14,10 @@ pub const MAX_TOPICS: usize = 256;
 /// A request about channels.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ChannelRequest {
-    /// Put a message into all mailboxes of the node. Answered by [`ChannelResponse::Published`].
+    /// Put a message into the node's mailboxes that want it. Answered by [`ChannelResponse::Published`].
     Publish(ChannelMessage),
-    /// Take the messages out of a mailbox; if it is empty, wait for one. Answered by [`ChannelResponse::Received`].
+    /// Take the messages out of a mailbox for all channels; if it is empty, wait for one. Answered by
+    /// [`ChannelResponse::Received`].
     Receive {
         /// The random number of the mailbox. The node creates it, and removes it when nobody has asked for a while.
         mailbox: u128,
@@ -58,6 +59,28 @@ pub enum ChannelRequest {
         /// The kind of the topics, and the first name to list.
         from: Topic,
     },
+    /// Change the topics of a mailbox, and fetch its messages. Answered by [`ChannelResponse::Fetched`].
+    Fetch(Box<MailboxFetch>),
+}
+
+/// A [`ChannelRequest::Fetch`]. It may safely be cancelled or repeated under a new number: the node keeps the messages of
+/// an answer until the next request says that they have arrived.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct MailboxFetch {
+    /// The random number of the mailbox. It also stands for the `server` of other requests.
+    pub mailbox: u128,
+    /// From 1, and higher with each request, so that a late one has no effect.
+    pub number: u64,
+    /// The number of the last request that was answered with `Fetched`. 0 opens an empty mailbox.
+    pub received: u64,
+    /// How many subscribers each of these topics has now; 0 removes it. At most [`MAX_TOPICS`].
+    #[serde(deserialize_with = "at_most::<_, _, MAX_TOPICS>")]
+    pub topics: Vec<(Topic, u32)>,
+    /// The mailbox stamps further messages with this, so that the client can keep earlier ones from a new subscriber.
+    pub revision: u64,
+    /// How long to wait for a message, at most [`MAX_WAIT_MS`](super::MAX_WAIT_MS).
+    pub timeout_ms: u32,
 }
 
 impl ChannelRequest {
@@ -67,6 +90,7 @@ impl ChannelRequest {
             Self::Listen { .. } | Self::Count { .. } | Self::Receivers { .. } | Self::Topics { .. } => {
                 Level::TWO
             }
+            Self::Fetch(_) => Level::FOUR,
         }
     }
 }
@@ -105,7 +129,7 @@ pub struct ChannelMessage {
 /// The answer to a [`ChannelRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ChannelResponse {
-    /// All mailboxes of the node have the message.
+    /// The node's mailboxes that want the message have it.
     Published,
     /// In the order in which they were published here.
     Received {
@@ -123,4 +147,19 @@ pub enum ChannelResponse {
     Counted(#[serde(deserialize_with = "at_most::<_, _, MAX_TOPICS>")] Vec<u32>),
     /// The names of the first topics, in order. More may follow if there are [`MAX_TOPICS`].
     Topics(#[serde(deserialize_with = "at_most::<_, _, MAX_TOPICS>")] Vec<Bytes>),
+    /// The mailbox has the topics of the request.
+    Fetched {
+        /// In the order in which they were published here, each with its revision. At most [`MAX_RECEIVED`].
+        #[serde(deserialize_with = "at_most::<_, _, MAX_RECEIVED>")]
+        messages: Vec<(u64, ChannelMessage)>,
+        /// How many messages of each topic the mailbox had no space for. At most [`MAX_TOPICS`].
+        #[serde(deserialize_with = "at_most::<_, _, MAX_TOPICS>")]
+        lost: Vec<(Topic, u64)>,
+    },
+    /// The mailbox is gone: it has no topic left, it has expired, or the node has restarted.
+    NoMailbox,
+    /// The node has reached its limit of mailboxes, and has opened none.
+    TooManyMailboxes,
+    /// The node has no memory for these topics, and has changed none.
+    TooManyTopics,
 }

@@ -28,7 +28,7 @@ pub use crate::table::{Keying, Tally};
 pub use access::{AccessChange, AccessRequest, AccessResponse};
 pub use blocks::{BlockRefusal, BlockRequest, BlockResponse, MAX_ASKED_BLOCKS};
 pub use channels::{
-    ChannelMessage, ChannelRequest, ChannelResponse, MAX_RECEIVED, MAX_TOPICS, Topic, TopicKind,
+    ChannelMessage, ChannelRequest, ChannelResponse, MAX_RECEIVED, MAX_TOPICS, MailboxFetch, Topic, TopicKind,
 };
 pub use invite::{InvitationState, InvitationView, InviteRequest};
 pub use message::{
@@ -98,6 +98,12 @@ pub trait Rpc: Clone + Send + Sync + 'static {
     /// Whether the swarm has refused the caller because its ticket was revoked.
     fn is_revoked(&self) -> bool {
         false
+    }
+
+    /// The runtime on which the network's own tasks run. A client runs its background tasks there.
+    #[doc(hidden)]
+    fn runtime(&self) -> Option<tokio::runtime::Handle> {
+        None
     }
 
     /// Starts connecting to `node` at `addresses` and returns at once. Retries for a while.

@@ -56,7 +56,7 @@ async fn serve(rpc: &SimulatedRpc, mut rng: StdRng, closing: &CancellationToken)
     let mut lapsed = 0;
     while !closing.is_cancelled() {
         let ((client, drops_renewals), key) = (rpc.client(&mut rng), format!("web/{}", rng.random::<u64>()));
-        let registration = client.register(&key, "up").lease(LEASE).await;
+        let registration = client.register(&key, "up").lease(LEASE).healing(false).await;
         sleep(Duration::from_millis(rng.random_range(100..3000))).await;
         let Ok(mut registration) = registration else { continue };
         match rng.random_range(0..4) {

@@ -14,7 +14,7 @@ use super::{Client, ClientState, Entry, Error, unexpected};
 use keys::{CachedKeys, KeyCopy};
 use leases::CacheLeases;
 use roundtable_core::access::Need;
-use roundtable_core::future::{Boxed, boxed, finish_anyway};
+use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::{NodeId, Version};
 use roundtable_core::state_machine::{
     Answer, CacheRenewal, CacheRenewed, Key, KeyFingerprint, Kind, Operation, Query,
@@ -201,7 +201,7 @@ impl<R: Rpc> Client<R> {
         let now = self.now();
         let (lookup, renew_at) = lock(cache).look_up(key, now);
         if let Some(node) = renew_at {
-            drop(finish_anyway(renew_while_read(Arc::clone(&self.shared), Arc::clone(cache), node)));
+            self.spawn(renew_while_read(Arc::clone(&self.shared), Arc::clone(cache), node));
         }
         let asking = match lookup {
             CacheLookup::Hit(entry) => return Ok(entry),

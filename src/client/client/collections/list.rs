@@ -52,7 +52,7 @@ impl List {
     /// Moves the first element to the back of another list of this swarm at one moment, and returns it. That is fastest if
     /// both keys have the same `{tag}`.
     pub fn move_to(&self, other: &Self) -> Take {
-        Take::new(&self.0, Taking::MoveTo(other.0.key.clone()))
+        Take::new(&self.0, Taking::MoveTo(Box::new(other.0.clone())))
     }
 
     /// Removes the first element that equals this one. Returns whether there was one.

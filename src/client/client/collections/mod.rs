@@ -1,6 +1,7 @@
 //! Handles for the lists, sets, hashes and sorted sets that Redis clients use too.
 //!
-//! A change is one numbered write, so its retry is applied once. Only the move between two lists is a transaction.
+//! A change is one numbered write, so its retry is applied once. Only the move between two lists is a transaction. A handle
+//! from an [`Attempt`] leaves its changes to that transaction.
 
 #![expect(clippy::missing_errors_doc, reason = "`Database` describes the errors of all methods")]
 
@@ -18,7 +19,8 @@ pub use set::Set;
 pub use sorted_set::SortedSet;
 pub use take::Take;
 
-use super::{Client, Error, KeyError, KeyErrorKind, unexpected};
+use super::{Attempt, Client, Error, KeyError, KeyErrorKind, unexpected};
+use roundtable_core::future::boxed;
 use roundtable_core::state_machine::collection::{Action, AnyEntry, Collection, Fault, Returned, Span};
 use roundtable_core::state_machine::logged::{Change, Kind};
 use roundtable_core::state_machine::{
@@ -58,6 +60,36 @@ impl<R: Rpc> Client<R> {
 
     fn first_database(&self) -> Database {
         Database { client: self.erased(), number: state_machine::Database::FIRST }
+    }
+}
+
+impl<R: Rpc> Attempt<R> {
+    /// The list at this key, within the transaction. Its methods see the attempt's own changes, and those happen when the
+    /// function has returned. They can't [wait](Take::wait), or fill a key that the attempt has deleted.
+    ///
+    /// Each method reads the collection: the function runs again if another client changes any element meanwhile.
+    pub fn list(&self, key: impl AsRef<[u8]>) -> List {
+        List(self.handle(key.as_ref(), Kind::List))
+    }
+
+    /// The set at this key, within the transaction: see [`Attempt::list`].
+    pub fn set(&self, key: impl AsRef<[u8]>) -> Set {
+        Set(self.handle(key.as_ref(), Kind::Set))
+    }
+
+    /// The hash at this key, within the transaction: see [`Attempt::list`].
+    pub fn hash(&self, key: impl AsRef<[u8]>) -> Hash {
+        Hash(self.handle(key.as_ref(), Kind::Hash))
+    }
+
+    /// The sorted set at this key, within the transaction: see [`Attempt::list`].
+    pub fn sorted_set(&self, key: impl AsRef<[u8]>) -> SortedSet {
+        SortedSet(self.handle(key.as_ref(), Kind::SortedSet))
+    }
+
+    fn handle(&self, key: &[u8], kind: Kind) -> KeyHandle {
+        let (attempt, client) = self.erased();
+        KeyHandle { attempt: Some(attempt), ..client.first_database().handle(key, kind) }
     }
 }
 
@@ -125,7 +157,12 @@ impl Database {
     }
 
     fn handle(&self, key: impl AsRef<[u8]>, kind: Kind) -> KeyHandle {
-        KeyHandle { client: self.client.of_all_kinds(), key: self.number.key(key.as_ref()), kind }
+        KeyHandle {
+            client: self.client.of_all_kinds(),
+            key: self.number.key(key.as_ref()),
+            kind,
+            attempt: None,
+        }
     }
 }
 
@@ -135,6 +172,8 @@ struct KeyHandle {
     client: Client,
     key: Key,
     kind: Kind,
+    /// The transaction that it belongs to.
+    attempt: Option<Attempt>,
 }
 
 impl KeyHandle {
@@ -155,6 +194,10 @@ impl KeyHandle {
 
     async fn run(&self, action: Action<'_>) -> Result<Returned, KeyError> {
         let edits = Edits::of(self.kind, action);
+        if let Some(attempt) = &self.attempt {
+            let edited = boxed(attempt.edit(&self.key, self.kind, edits)).await;
+            return self.returned(edited.map_err(|it| self.failed(it))?);
+        }
         if action.verb().is_some() {
             return self
                 .returned(self.client.edit(self.key.clone(), edits).await.map_err(|it| self.failed(it))?);
@@ -209,12 +252,22 @@ impl KeyHandle {
     /// The elements of a span at one moment, as [`strings`].
     async fn range(&self, span: Span<'_>) -> Result<Vec<u8>, KeyError> {
         let until = self.client.now() + self.client.deadline();
+        let rest = |skip| Action::Range { span, reverse: false, skip, limit: u64::MAX };
+        if self.attempt.is_some() {
+            // The attempt reads each page at the same version.
+            let (mut all, mut skip) = (Vec::new(), 0);
+            loop {
+                let page = self.run(rest(skip)).await?;
+                all.extend(page.strings);
+                let Some(count) = page.number else { return Ok(all) };
+                skip += count.unsigned_abs();
+            }
+        }
         if let Returned { number: None, strings } = self.run(Action::range(span)).await? {
             return Ok(strings);
         }
         while let Some(seen) = self.entry().await? {
             let (mut all, mut skip) = (Vec::new(), 0);
-            let rest = |skip| Action::Range { span, reverse: false, skip, limit: u64::MAX };
             while let Some(page) = self.read(Some(&seen), rest(skip)).await? {
                 all.extend(page.strings);
                 let Some(count) = page.number else { return Ok(all) };

@@ -12,7 +12,7 @@ use super::KeyHandle;
 use crate::client::{Basis, Condition, Draft, Engine, Error, KeyError, TransactionError};
 use roundtable_core::state_machine::collection::{Action, Span};
 use roundtable_core::state_machine::logged::{Change, Kind};
-use roundtable_core::state_machine::{Edits, Key, Want, Watch, strings};
+use roundtable_core::state_machine::{Edits, Key, Want, Watch, joined, strings};
 use roundtable_core::time::Clock;
 
 /// A pop or a move of a [`List`](super::List). Await it for the element; `None`: the list is empty.
@@ -31,7 +31,7 @@ pub struct Take {
 pub(super) enum Taking {
     First,
     Last,
-    MoveTo(Key),
+    MoveTo(Box<KeyHandle>),
 }
 
 impl Take {
@@ -53,6 +53,9 @@ impl Take {
     async fn run(self) -> Result<Option<Vec<u8>>, KeyError> {
         let KeyHandle { client, key, .. } = &self.list;
         if !self.wait.is_zero() {
+            if self.list.attempt.is_some() {
+                return Err(self.list.refused("a transaction cannot wait for an element"));
+            }
             let began = client.now();
             let place = client.place_since(Clock::unix_ms().saturating_mul(1000));
             let _waiting = ListWait { list: &self.list, place };
@@ -74,7 +77,7 @@ impl Take {
         match &self.taking {
             Taking::First => self.list.pop(false).await,
             Taking::Last => self.list.pop(true).await,
-            Taking::MoveTo(target) => self.list.move_first(target).await,
+            Taking::MoveTo(target) => self.list.move_to(target).await,
         }
     }
 }
@@ -98,11 +101,32 @@ impl Drop for ListWait<'_> {
     fn drop(&mut self) {
         let (KeyHandle { client, key, .. }, place) = (self.list.clone(), self.place);
         let leave = async move { drop(client.wait_for_elements(key, None, place).await) };
-        self.list.client.shared.keeper.run_later(leave);
+        self.list.client.spawn(leave);
     }
 }
 
 impl KeyHandle {
+    fn refused(&self, why: &str) -> KeyError {
+        self.failed(Error::Refused(format!("{why}: nothing was changed")))
+    }
+
+    async fn move_to(&self, target: &Self) -> Result<Option<Vec<u8>>, KeyError> {
+        match (&self.attempt, &target.attempt) {
+            (None, None) => self.move_first(&target.key).await,
+            (Some(attempt), Some(other)) if attempt.is(other) => {
+                // Fails if the target is no list, before anything is taken.
+                target.count(Action::COUNT).await?;
+                let Some(first) = self.pop(false).await? else { return Ok(None) };
+                let elements = &joined([&first]);
+                attempt
+                    .finish_move(target.count(Action::Push { elements, front: false, creates: true }))
+                    .await?;
+                Ok(Some(first))
+            }
+            _ => Err(self.refused("both lists of a move must come from the same transaction, or from none")),
+        }
+    }
+
     /// Reads the first element, and moves it on condition that the list hasn't changed.
     async fn move_first(&self, target: &Key) -> Result<Option<Vec<u8>>, KeyError> {
         let failed = |error| match error {

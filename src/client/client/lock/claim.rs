@@ -48,7 +48,7 @@ struct Unanswered<'a> {
 impl Drop for Unanswered<'_> {
     fn drop(&mut self) {
         if let Some(release) = self.release.take() {
-            self.client.shared.keeper.write_later(self.client.clone(), release);
+            self.client.write_later(release);
         }
     }
 }

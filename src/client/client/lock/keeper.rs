@@ -9,7 +9,7 @@
 //! lose its position only because no node was reachable. A grant counts only while the last answered request is less
 //! than a lease old.
 //!
-//! The tasks are in a [`JoinSet`] that is dropped with the last clone of the client, and end with it.
+//! The task ends with the last clone of the client. If its runtime ends first, all claims are lost at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
@@ -19,15 +19,12 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
-use tokio::task::JoinSet;
 
 use super::{CLOCK_SLICE, LockSession, Subject};
 use crate::client::call::{Action, Call, CallOutcome};
 use crate::client::renewal_outbox::RenewalOutbox;
 use crate::client::{CallOptions, Client, ClientState, Error, PartitionRef};
-use roundtable_core::future::boxed;
 use roundtable_core::id::{FencingToken, NodeId};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::{MAX_RENEWED, Operation, Reply};
@@ -65,9 +62,25 @@ pub(in crate::client) struct LeaseView {
     pub(super) until: Timestamp,
     /// The claim is lost, whatever the clock says.
     pub(super) lost: bool,
+    /// From this time on, the lease may be over at the partition.
+    lapses: Timestamp,
 }
 
 impl LeaseView {
+    const NEW: Self = Self { token: None, until: Timestamp::NEVER, lost: false, lapses: Timestamp::NEVER };
+
+    /// Whether no renewal was answered for a lease. A claim that was lost before that has not lapsed: a write ended it.
+    pub(super) fn has_lapsed(&self, now: Timestamp) -> bool {
+        now >= self.lapses
+    }
+
+    fn lose(&mut self, now: Timestamp) {
+        self.lost = true;
+        if !self.has_lapsed(now) {
+            self.lapses = Timestamp::NEVER;
+        }
+    }
+
     /// Whether the claim holds the lock or waits for it, as far as is known.
     pub(super) fn is_alive(&self, now: Timestamp) -> bool {
         !self.lost && (self.token.is_none() || now < self.until)
@@ -82,6 +95,8 @@ struct RenewedClaim {
     lease: Duration,
     /// The time of the next renewal.
     next: Timestamp,
+    /// When the partition last confirmed a write of the claim. An earlier renewal may not have found it.
+    written: Timestamp,
 }
 
 #[derive(Debug, Default)]
@@ -92,8 +107,6 @@ struct Claims {
     /// When the task next checks the claims; never, while there are none.
     wake: Timestamp,
     renewing: bool,
-    tasks: JoinSet<()>,
-    runtime: Option<Handle>,
 }
 
 /// Renews a client's claims.
@@ -110,8 +123,7 @@ impl Keeper {
         let mut claims = lock(&self.claims);
         let number = claims.next_number;
         claims.next_number += 1;
-        let (sender, receiver) =
-            watch::channel(LeaseView { token: None, until: Timestamp::NEVER, lost: false });
+        let (sender, receiver) = watch::channel(LeaseView::NEW);
         claims.trust.insert(number, sender);
         (number, receiver)
     }
@@ -131,21 +143,26 @@ impl Keeper {
         let mut claims = lock(&self.claims);
         let Claims { kept, trust, .. } = &mut *claims;
         let Some(trust) = trust.get(&number) else { return false };
-        trust.send_replace(LeaseView { token, until, lost: false });
+        trust.send_replace(LeaseView { token, until, lost: false, lapses: lapses_at(sent, session.lease) });
         let next = sent + session.lease / RENEW_SHARE;
         kept.insert(
             number,
-            RenewedClaim { subject: session.subject, name: session.name.clone(), lease: session.lease, next },
+            RenewedClaim {
+                subject: session.subject,
+                name: session.name.clone(),
+                lease: session.lease,
+                next,
+                written: now,
+            },
         );
         // Most locks are released long before: don't wake the task for each.
         let is_news = next < claims.wake;
-        if !claims.renewing {
-            claims.renewing = true;
-            let renewer = renew(Arc::downgrade(&session.client.shared), Arc::clone(&self.news));
-            claims.tasks.spawn(boxed(renewer));
-        }
-        claims.runtime = Handle::try_current().ok();
+        let is_first = !std::mem::replace(&mut claims.renewing, true);
         drop(claims);
+        if is_first {
+            let renewer = Renewer(Arc::downgrade(&session.client.shared));
+            session.client.spawn(renew(renewer, Arc::clone(&self.news)));
+        }
         if is_news {
             self.news.notify_one();
         }
@@ -169,9 +186,9 @@ impl Keeper {
     }
 
     /// The partition has said that a claim is gone.
-    pub(super) fn lose(&self, number: u64) {
+    pub(super) fn lose(&self, number: u64, now: Timestamp) {
         if let Some(trust) = lock(&self.claims).trust.get(&number) {
-            trust.send_modify(|trust| trust.lost = true);
+            trust.send_modify(|trust| trust.lose(now));
         }
     }
 
@@ -180,25 +197,6 @@ impl Keeper {
         let mut claims = lock(&self.claims);
         claims.kept.remove(&number);
         claims.trust.remove(&number);
-    }
-
-    /// Writes in the background, if there is a runtime. Failures are only logged.
-    pub(super) fn write_later(&self, client: Client, operation: Operation) {
-        self.run_later(async move {
-            // If this fails, the lease ends by itself.
-            if let Err(error) = client.write(operation).await {
-                roundtable_core::log::debug!(%error, "a lock or a registered key was not released");
-            }
-        });
-    }
-
-    /// Cleans up in the background, if there is a runtime.
-    pub(in crate::client) fn run_later(&self, work: impl Future<Output = ()> + Send + 'static) {
-        let mut claims = lock(&self.claims);
-        while claims.tasks.try_join_next().is_some() {}
-        if let Some(runtime) = Handle::try_current().ok().or_else(|| claims.runtime.clone()) {
-            claims.tasks.spawn_on(boxed(work), &runtime);
-        }
     }
 
     /// The renewals to send now, and how long to sleep after them; `None`: until there is news.
@@ -215,7 +213,7 @@ impl Keeper {
             trust.get(number).is_some_and(|trust| {
                 let over = !trust.borrow().is_alive(now);
                 if over {
-                    trust.send_modify(|trust| trust.lost = true);
+                    trust.send_modify(|trust| trust.lose(now));
                 }
                 !over
             })
@@ -292,11 +290,13 @@ impl Keeper {
                     let until = trusted_until(sent, one.lease, one.subject).max(known.until);
                     trust.send_modify(|trust| {
                         trust.until = until;
+                        trust.lapses = trust.lapses.max(lapses_at(sent, one.lease));
                         trust.token = trust.token.or(token.filter(|_| now < until));
                     });
                 }
+                None if sent < one.written => {}
                 _ => {
-                    trust.send_modify(|trust| trust.lost = true);
+                    trust.send_modify(|trust| trust.lose(now));
                     kept.remove(number);
                 }
             }
@@ -320,12 +320,47 @@ struct ClaimBatch {
 
 fn trusted_until(sent: Timestamp, lease: Duration, subject: Subject) -> Timestamp {
     match subject {
-        Subject::Lock => sent + lease.saturating_sub((lease / MARGIN_SHARE).max(MIN_MARGIN)),
+        Subject::Lock => lapses_at(sent, lease),
         Subject::Key => sent + lease + FAILOVER,
     }
 }
 
-async fn renew(shared: Weak<ClientState>, news: Arc<Notify>) {
+/// The earliest end of a lease that a request has renewed.
+fn lapses_at(sent: Timestamp, lease: Duration) -> Timestamp {
+    sent + lease.saturating_sub((lease / MARGIN_SHARE).max(MIN_MARGIN))
+}
+
+impl Client {
+    /// Ends a claim in the background. Failures are only logged.
+    pub(super) fn write_later(&self, operation: Operation) {
+        let client = self.clone();
+        self.spawn(async move {
+            // If this fails, the lease ends by itself.
+            if let Err(error) = client.write(operation).await {
+                roundtable_core::log::debug!(%error, "a lock or a registered key was not released");
+            }
+        });
+    }
+}
+
+/// The task that renews holds this. Once it is dropped, no guard claims anything, and the next claim starts another task.
+struct Renewer(Weak<ClientState>);
+
+impl Drop for Renewer {
+    fn drop(&mut self) {
+        let Some(shared) = self.0.upgrade() else { return };
+        let mut claims = lock(&shared.keeper.claims);
+        claims.renewing = false;
+        for number in std::mem::take(&mut claims.kept).keys() {
+            if let Some(trust) = claims.trust.get(number) {
+                trust.send_modify(|trust| trust.lose(shared.now()));
+            }
+        }
+    }
+}
+
+async fn renew(renewer: Renewer, news: Arc<Notify>) {
+    let shared = &renewer.0;
     let outbox = Arc::new(RenewalOutbox::default());
     let mut under_way: VecMap<ClaimPartition, usize> = VecMap::new();
     let mut renewals: FuturesUnordered<BoxFuture<'static, ClaimPartition>> = FuturesUnordered::new();

@@ -38,7 +38,8 @@ pub(super) use keeper::Keeper;
 use keeper::LeaseView;
 use roundtable_core::id::{FencingToken, Version};
 use roundtable_core::state_machine::{
-    Answer, Claim, ClaimState, LockMode, LockView, MAX_DEADLINE, MAX_LISTED, Operation, Query, Reply, Watch,
+    Answer, Claim, ClaimState, LockMode, LockView, MAX_CLAIMS, MAX_DEADLINE, MAX_LISTED, MAX_WAITERS,
+    Operation, Query, Reply, Watch,
 };
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
@@ -374,7 +375,7 @@ impl Drop for LockSession {
         let keeper = &self.client.shared.keeper;
         keeper.forget(self.claim.number);
         if !*lock(&self.over) {
-            keeper.write_later(self.client.clone(), self.ending());
+            self.client.write_later(self.ending());
         }
     }
 }
@@ -462,7 +463,9 @@ pub enum LockError {
     #[error("lost: the lease was over")]
     Lost,
     /// The lock, or its partition, has reached its limit of holders and waiters. Nothing changed.
-    #[error("not acquired: the lock or its partition has too many holders and waiters")]
+    #[error(
+        "not acquired: a lock has at most {MAX_WAITERS} waiters, and a partition {MAX_CLAIMS} holders and waiters"
+    )]
     Full,
     /// The request to the store failed. A lock that may have been acquired is released.
     #[error(transparent)]

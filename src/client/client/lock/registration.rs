@@ -1,9 +1,14 @@
 //! Keys that live as long as their process. Each has a claim, which the keeper renews like that of a lock.
+//!
+//! A task *heals* a registration that has lapsed: it registers the key again, unless another client has written it.
 
 use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use tokio::task::JoinSet;
 
 use super::{DEFAULT_LEASE, LockSession, Subject};
 use crate::client::{Client, Error, KeyError, KeyErrorKind, ttl_ms, version};
@@ -20,6 +25,10 @@ impl<R: Rpc> Client<R> {
     ///
     /// It replaces whatever the key holds, so a restarted process needn't wait for its earlier lease. Watchers see the key
     /// come and go, but no renewal. Readers see the rest of the lease as its time to live. No backup restores it.
+    ///
+    /// If the key lapses while the process lives, as in a long pause or outage, it comes back by itself. If another write
+    /// replaces or deletes it, it stays lost. A program that calls [`Registration::lost`] or [`Registration::restore`]
+    /// decides this itself:
     ///
     /// ```no_run
     /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
@@ -45,17 +54,25 @@ pub struct RegistrationBuilder {
     key: Vec<u8>,
     value: Result<Vec<u8>, KeyError>,
     lease: Duration,
+    heals: bool,
 }
 
 impl RegistrationBuilder {
     pub(in crate::client) fn new(client: Client, key: &[u8], value: Result<Vec<u8>, KeyError>) -> Self {
-        Self { client, key: key.to_vec(), value, lease: DEFAULT_LEASE }
+        Self { client, key: key.to_vec(), value, lease: DEFAULT_LEASE, heals: true }
     }
 
     /// Sets how long the key stays after its process falls silent. The client renews the lease after a third of it. From
     /// 100 ms to an hour; default [`DEFAULT_LEASE`].
     pub fn lease(mut self, lease: Duration) -> Self {
         self.lease = lease;
+        self
+    }
+
+    /// Sets whether the key comes back by itself after it has lapsed: no renewal was answered for a lease, and the key is
+    /// absent. By default it does, until the program calls [`Registration::lost`] or [`Registration::restore`].
+    pub fn healing(mut self, heals: bool) -> Self {
+        self.heals = heals;
         self
     }
 }
@@ -66,13 +83,18 @@ impl IntoFuture for RegistrationBuilder {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let session = LockSession::of(self.client.patient(), Subject::Key, self.key, self.lease);
-            let mut registration = Registration { session, value: Vec::new(), version: Version(0) };
-            registration
-                .write(self.value?, RegisterIf::Always)
-                .await
-                .map_err(|it| registration.failed(it))?;
-            Ok(registration)
+            let key = Arc::new(RegisteredKey {
+                session: LockSession::of(self.client.patient(), Subject::Key, self.key, self.lease),
+                value: tokio::sync::Mutex::default(),
+                version: AtomicU64::new(0),
+                heals: AtomicBool::new(self.heals),
+            });
+            key.write(Some(self.value?), RegisterIf::Always).await.map_err(|it| key.failed(it))?;
+            let mut healer = JoinSet::new();
+            if self.heals {
+                self.client.spawn_in(&mut healer, Arc::clone(&key).heal());
+            }
+            Ok(Registration { key, healer })
         })
     }
 }
@@ -82,65 +104,79 @@ impl IntoFuture for RegistrationBuilder {
 /// It is no lock: other clients may see the key gone before [`Registration::lost`] resolves.
 #[must_use = "dropping it deletes the key"]
 pub struct Registration {
+    key: Arc<RegisteredKey>,
+    healer: JoinSet<()>,
+}
+
+/// What a registration shares with the task that heals it.
+struct RegisteredKey {
     session: LockSession,
-    value: Vec<u8>,
-    version: Version,
+    /// Locked during each write, so that healing never puts an earlier value over a later one.
+    value: tokio::sync::Mutex<Vec<u8>>,
+    version: AtomicU64,
+    heals: AtomicBool,
 }
 
 impl Registration {
     /// The key.
     pub fn key(&self) -> &[u8] {
-        &self.session.name
+        &self.key.session.name
     }
 
     /// The version of the last write by this registration.
     pub fn version(&self) -> Version {
-        self.version
+        Version(self.key.version.load(Ordering::Relaxed))
     }
 
     /// Whether the key is registered, as far as the client knows.
     pub fn is_held(&self) -> bool {
-        self.session.is_alive()
+        self.key.session.is_alive()
     }
 
     /// Waits until a renewal finds the key expired, deleted or replaced, or until none was answered for 5 s more than the
     /// lease. Also resolves after a release. Cancelling it has no effect.
+    ///
+    /// From this call on, the key no longer comes back by itself: call [`Registration::restore`].
     pub fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
-        self.session.lost()
+        self.key.stop_healing();
+        self.key.session.lost()
     }
 
     /// Changes the value. If you cancel the future, the key stays registered with either value.
     ///
     /// # Errors
-    /// [`KeyErrorKind::Lost`] if the key has expired, or was deleted or replaced. Otherwise as [`Client::put`].
+    /// [`KeyErrorKind::Lost`] if the key was deleted or replaced, or has lapsed and doesn't
+    /// [come back](RegistrationBuilder::healing). Otherwise as [`Client::put`].
     pub async fn set(&mut self, value: impl AsRef<[u8]>) -> Result<(), KeyError> {
-        match self.write(value.as_ref().to_vec(), RegisterIf::Own).await {
-            Err(Error::Conflict { .. }) => Err(self.failed(KeyErrorKind::Lost)),
-            written => written.map_err(|error| self.failed(error)),
+        let when = if self.key.needs_healing() { RegisterIf::OwnOrAbsent } else { RegisterIf::Own };
+        match self.key.write(Some(value.as_ref().to_vec()), when).await {
+            Err(Error::Conflict { .. }) => Err(self.key.failed(KeyErrorKind::Lost)),
+            written => written.map_err(|error| self.key.failed(error)),
         }
     }
 
     /// Registers a lost key again, with its last value. Waits through any outage, and while the key holds what another
     /// client wrote. If you cancel the future, the key may be back for one lease.
     ///
+    /// From this call on, the key no longer comes back by itself.
+    ///
     /// # Errors
     /// If waiting cannot help, as with a revoked ticket.
     pub async fn restore(&mut self) -> Result<(), KeyError> {
+        self.key.stop_healing();
         loop {
-            let waited = match self.write(self.value.clone(), RegisterIf::OwnOrAbsent).await {
+            let waited = match self.key.write(None, RegisterIf::OwnOrAbsent).await {
                 Ok(()) => return Ok(()),
                 Err(Error::Conflict { version }) => {
                     let change = Watch::Key { key: self.key().to_vec(), seen: version };
-                    self.session.client.of_all_kinds().wait_until(&change).await
+                    self.key.session.client.of_all_kinds().wait_until(&change).await
                 }
                 Err(error) => Err(error),
             };
             match waited {
-                Ok(_) | Err(Error::MemoryFull | Error::StorageFull) => {}
-                Err(error) if error.is_outage() => {}
-                Err(error) => return Err(self.failed(error)),
+                Err(error) if !may_pass(&error) => return Err(self.key.failed(error)),
+                _ => tokio::time::sleep(RESTORE_PAUSE).await,
             }
-            tokio::time::sleep(RESTORE_PAUSE).await;
         }
     }
 
@@ -149,13 +185,23 @@ impl Registration {
     ///
     /// # Errors
     /// If the swarm did not answer. The key then goes when its lease ends.
-    pub async fn release(self) -> Result<(), KeyError> {
-        self.session.client.write(self.session.ending()).await.map_err(|error| self.failed(error))?;
-        *lock(&self.session.over) = true;
+    pub async fn release(mut self) -> Result<(), KeyError> {
+        self.key.stop_healing();
+        self.healer.abort_all();
+        // An attempt at healing must not come after the delete.
+        let _no_write = self.key.value.lock().await;
+        let session = &self.key.session;
+        session.client.write(session.ending()).await.map_err(|error| self.key.failed(error))?;
+        *lock(&session.over) = true;
         Ok(())
     }
+}
 
-    async fn write(&mut self, value: Vec<u8>, when: RegisterIf) -> Result<(), Error> {
+impl RegisteredKey {
+    /// Registers the key with a new value, or else with its last.
+    async fn write(&self, value: Option<Vec<u8>>, when: RegisterIf) -> Result<(), Error> {
+        let mut last = self.value.lock().await;
+        let value = value.unwrap_or_else(|| last.clone());
         let session @ LockSession { client, claim, .. } = &self.session;
         let (key, lease_ms) = (session.name.clone(), ttl_ms(session.lease));
         let operation = Operation::Register { key, value: value.clone(), claim: *claim, lease_ms, when };
@@ -163,18 +209,61 @@ impl Registration {
         *lock(&session.over) = false;
         let sent = client.now();
         let reply = client.write(operation).await?;
-        if reply == Reply::TooManyLocks {
-            return Err(Error::Refused(format!("the key's partition has {MAX_CLAIMS} registered keys")));
+        match reply {
+            Reply::TooManyLocks => {
+                return Err(Error::Refused(format!("the key's partition has {MAX_CLAIMS} registered keys")));
+            }
+            Reply::Conflict { version: Some(_) } => self.stop_healing(),
+            _ => {}
         }
-        self.version = version(reply).inspect_err(|_| client.shared.keeper.lose(claim.number))?;
-        self.value = value;
+        let version =
+            version(reply).inspect_err(|_| client.shared.keeper.lose(claim.number, client.now()))?;
+        self.version.store(version.0, Ordering::Relaxed);
+        *last = value;
         client.shared.keeper.keep(session, sent, Some(FencingToken::default()), client.now());
         Ok(())
     }
 
-    fn failed(&self, kind: impl Into<KeyErrorKind>) -> KeyError {
-        KeyError::new(self.key(), kind)
+    fn stop_healing(&self) {
+        self.heals.store(false, Ordering::Relaxed);
     }
+
+    fn needs_healing(&self) -> bool {
+        self.heals.load(Ordering::Relaxed)
+            && self.session.trust.borrow().has_lapsed(self.session.client.now())
+    }
+
+    /// Registers the key again whenever it has lapsed, until it is lost otherwise or the program takes over.
+    async fn heal(self: Arc<Self>) {
+        let mut trust = self.session.trust.clone();
+        let why = loop {
+            if trust.wait_for(|trust| trust.lost).await.is_err() || !self.heals.load(Ordering::Relaxed) {
+                return;
+            }
+            if !self.needs_healing() {
+                // `set` may just have brought it back.
+                if self.session.is_alive() {
+                    continue;
+                }
+                break "another write has deleted or replaced it".to_owned();
+            }
+            match self.write(None, RegisterIf::OwnOrAbsent).await {
+                Err(error) if !may_pass(&error) => break error.to_string(),
+                _ => tokio::time::sleep(RESTORE_PAUSE).await,
+            }
+        };
+        let key = String::from_utf8_lossy(&self.session.name);
+        roundtable_core::log::warn!(?key, why, "a registered key is lost, and doesn't come back by itself");
+    }
+
+    fn failed(&self, kind: impl Into<KeyErrorKind>) -> KeyError {
+        KeyError::new(&self.session.name, kind)
+    }
+}
+
+/// Whether a later attempt may succeed.
+fn may_pass(error: &Error) -> bool {
+    error.is_outage() || matches!(error, Error::MemoryFull | Error::StorageFull)
 }
 
 impl fmt::Debug for Registration {

@@ -1,10 +1,14 @@
 //! The client over a network in memory.
 
 mod collections;
+mod collections_in_transactions;
 mod growth;
+mod limits;
 mod refusals;
 mod registrations;
+mod runtimes;
 mod transactions;
+mod values;
 mod watches;
 
 use std::collections::BTreeSet;

@@ -94,3 +94,71 @@ async fn keys_stay_through_a_growth_and_no_backup_brings_them_back() {
     assert_eq!(new.restore(&mut Cursor::new(file), |_| {}).await.unwrap().keys, 1);
     assert_eq!(new.scan("").map_ok(|(key, _)| key).try_collect::<Vec<_>>().await.unwrap(), [b"k0"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lapsed_key_comes_back_unless_the_program_manages_that() {
+    // The first outage ends before the client gives up its renewals.
+    for outage in [LEASE + Duration::from_secs(1), 10 * LEASE] {
+        let net = Net::new().upgraded();
+        let client = net.client();
+        let register = |key| client.register(key, "a").lease(LEASE);
+        let (mut healed, off) = (register("k").await.unwrap(), register("off").healing(false).await.unwrap());
+        let (watched, mut restored) =
+            (register("watched").await.unwrap(), register("restored").await.unwrap());
+        drop(watched.lost());
+        restored.restore().await.unwrap();
+        for text in ["b", "c"] {
+            healed.set(text).await.unwrap();
+            let before = healed.version();
+            net.cut(true);
+            sleep(outage).await;
+            net.cut(false);
+            sleep(4 * LEASE).await;
+            let keys = client.scan("").try_collect::<Vec<_>>().await.unwrap();
+            let [(_, entry)] = &keys[..] else { panic!("{keys:?}") };
+            assert_eq!((&entry.value[..], entry.version), (text.as_bytes(), healed.version()));
+            assert!(healed.version() > before);
+            assert_eq!(
+                [&healed, &off, &watched, &restored].map(Registration::is_held),
+                [true, false, false, false]
+            );
+        }
+        healed.release().await.unwrap();
+        sleep(2 * LEASE).await;
+        assert_eq!(value(&client).await, None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_pause_a_key_comes_back_with_the_value_that_was_set_last() {
+    let (net, ahead) = (Net::new().upgraded(), Arc::<std::sync::atomic::AtomicU64>::default());
+    let client = net.client_with(1, Arc::clone(&ahead));
+    let mut guard = client.register("k", "a").lease(LEASE).await.unwrap();
+    // The process stands still for 12 s.
+    net.world().start -= Duration::from_secs(12);
+    ahead.store(12_000, std::sync::atomic::Ordering::Relaxed);
+    guard.set("b").await.unwrap();
+    sleep(4 * LEASE).await;
+    assert_eq!((value(&client).await.unwrap().as_str(), guard.is_held()), ("b", true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_that_another_write_has_ended_stays_lost() {
+    let net = Net::new().upgraded();
+    let (client, other) = (net.client(), net.client_drawing(2));
+    let register = |key| client.register(key, "a").lease(LEASE);
+    let (mut deleted, replaced) = (register("deleted").await.unwrap(), register("replaced").await.unwrap());
+    let taken = register("taken").await.unwrap();
+    other.delete("deleted").await.unwrap();
+    other.put_with_ttl("replaced", "b", LEASE).await.unwrap();
+    sleep(LEASE).await;
+    // A successor takes the third key during an outage, and is gone later.
+    net.cut(true);
+    sleep(4 * LEASE).await;
+    net.cut(false);
+    other.put_with_ttl("taken", "b", 4 * LEASE).await.unwrap();
+    sleep(10 * LEASE).await;
+    assert_eq!(deleted.set("b").await.unwrap_err().kind, KeyErrorKind::Lost);
+    assert_eq!([&deleted, &replaced, &taken].map(Registration::is_held), [false; 3]);
+    assert_eq!(client.scan("").try_collect::<Vec<_>>().await.unwrap(), []);
+}

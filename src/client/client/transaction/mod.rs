@@ -5,6 +5,7 @@
 
 mod commit;
 mod coordinator;
+mod edits;
 mod engine;
 mod optimistic;
 mod stamps;
@@ -19,7 +20,7 @@ pub(super) use engine::ContendedKeys;
 pub use engine::{Basis, Draft, Engine};
 pub use optimistic::Attempt;
 
-use super::{AnyRpc, Client, Entry, Error, Kind, ttl_ms};
+use super::{AnyRpc, Client, Entry, Error, KeyError, KeyErrorKind, Kind, ttl_ms};
 use commit::check_size;
 use roundtable_core::future::{ALL_AT_ONCE, Boxed, boxed, try_join_all};
 use roundtable_core::id::{FencingToken, Version};
@@ -48,6 +49,18 @@ pub enum TransactionError {
     /// [`Error::outcome`] says whether the changes may have happened.
     #[error(transparent)]
     Store(#[from] Error),
+    /// A key doesn't hold what the function of [`Client::transact`] expects there. Nothing changed.
+    #[error(transparent)]
+    Key(Box<KeyError>),
+}
+
+impl From<KeyError> for TransactionError {
+    fn from(error: KeyError) -> Self {
+        match error.kind {
+            KeyErrorKind::Store(error) => Self::Store(error),
+            _ => Self::Key(Box::new(error)),
+        }
+    }
 }
 
 /// Several conditions, reads and changes that happen at one moment, or not at all. If what you write depends on what you

@@ -6,8 +6,10 @@ use std::marker::PhantomData;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use super::{Change, Draft, Engine, TransactionError, check_size, draft_of, ttl_ms};
+use super::edits::EditedCollection;
+use super::{Basis, Change, Draft, Engine, TransactionError, check_size, draft_of, ttl_ms};
 use crate::client::{AnyRpc, Client, Entry, Error, Kind, Via};
+use roundtable_core::state_machine::collection::AnyEntry;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::Rpc;
@@ -18,13 +20,22 @@ pub struct Attempt<R = AnyRpc> {
     /// The deadline of the whole transaction.
     until: Timestamp,
     rpc: Via<R>,
-    keys: Arc<Mutex<Keys>>,
+    pub(super) keys: Arc<Mutex<Keys>>,
+    /// Held during each action on a collection: it builds on those before it.
+    pub(super) acting: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Debug, Default)]
-struct Keys {
-    read: BTreeMap<Vec<u8>, Option<Entry>>,
-    changes: BTreeMap<Vec<u8>, Change>,
+pub(super) struct Keys {
+    pub(super) read: BTreeMap<Vec<u8>, Option<Entry>>,
+    /// A change of a key replaces the edits of its collection.
+    pub(super) changes: BTreeMap<Vec<u8>, Change>,
+    pub(super) collections: BTreeMap<Vec<u8>, EditedCollection>,
+    /// This key has changed since it was read, so the function must run again.
+    pub(super) outdated: Option<Vec<u8>>,
+    /// Moves between lists that have failed or were cancelled halfway.
+    pub(super) unfinished_moves: usize,
+    pub(super) is_over: bool,
 }
 
 impl<R: Rpc> Client<R> {
@@ -45,6 +56,22 @@ impl<R: Rpc> Client<R> {
     ///     })
     ///     .await?;
     /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// [`Attempt::list`] and its like use collections. This acknowledges a job and stores its result in one step:
+    ///
+    /// ```no_run
+    /// # use roundtable_client::{Client, TransactionError};
+    /// # async fn example(client: Client) -> Result<(), TransactionError> {
+    /// client
+    ///     .transact(async |t| {
+    ///         if t.list("worker-1").remove("job-7").await? {
+    ///             t.hash("results").insert("job-7", "done").await?;
+    ///         }
+    ///         Ok::<_, TransactionError>(())
+    ///     })
+    ///     .await
     /// # }
     /// ```
     ///
@@ -74,7 +101,8 @@ impl<R: Rpc> Client<R> {
     {
         let compute = move |client: Client| {
             let until = client.now() + client.deadline();
-            let attempt = Attempt { client, until, rpc: PhantomData, keys: Arc::default() };
+            let attempt =
+                Attempt { client, until, rpc: PhantomData, keys: Arc::default(), acting: Arc::default() };
             let running = work(attempt.clone());
             async move {
                 let result = running.await;
@@ -95,18 +123,21 @@ impl<R: Rpc> Client<R> {
 fn string(entry: Option<&Entry>) -> Result<Option<Vec<u8>>, TransactionError> {
     match entry {
         Some(entry) if entry.kind != Kind::String => {
-            let why = format!("the key holds a {}, not a string: nothing was changed", entry.kind.name());
-            Err(Error::Refused(why).into())
+            Err(no_string(AnyEntry::from(entry.clone()).kind.name()))
         }
         entry => Ok(entry.map(|entry| entry.value.clone())),
     }
+}
+
+fn no_string(kind: &str) -> TransactionError {
+    Error::Refused(format!("the key holds a {kind}, not a string: nothing was changed")).into()
 }
 
 impl<R: Rpc> Attempt<R> {
     /// Reads a string: what this attempt has written, otherwise what is stored. `None`: absent.
     ///
     /// # Errors
-    /// If no answer came before the deadline, or the key holds a hash.
+    /// If no answer came before the deadline, or the key holds a collection.
     pub async fn get(&self, key: impl Into<Vec<u8>>) -> Result<Option<Vec<u8>>, TransactionError> {
         let key = key.into();
         {
@@ -116,15 +147,14 @@ impl<R: Rpc> Attempt<R> {
                 Some(_) => return Ok(None),
                 None => {}
             }
+            if let Some(edited) = keys.collections.get(&key).filter(|it| it.is_changed()) {
+                return edited.kind().map_or(Ok(None), |kind| Err(no_string(kind.name())));
+            }
             if let Some(known) = keys.read.get(&key) {
                 return string(known.as_ref());
             }
         }
-        let left = self.until.since(self.client.now());
-        if left.is_zero() {
-            return Err(Error::TimedOut.into());
-        }
-        let entry = self.client.with_deadline(left).get(key.as_slice()).await?;
+        let entry = self.client()?.get(key.as_slice()).await?;
         // Of two reads at the same time, both return what the first one saw: only that is checked.
         let mut keys = lock(&self.keys);
         let seen = keys.read.entry(key).or_insert(entry);
@@ -146,6 +176,18 @@ impl<R: Rpc> Attempt<R> {
         self.change(key.into(), Change::Delete { token: None });
     }
 
+    /// A client for the time that is left.
+    pub(super) fn client(&self) -> Result<Client, Error> {
+        let left = self.until.since(self.client.now());
+        if left.is_zero() { Err(Error::TimedOut) } else { Ok(self.client.with_deadline(left)) }
+    }
+
+    /// A clone whose type doesn't name the network, and its client.
+    pub(in crate::client) fn erased(&self) -> (Attempt, &Client) {
+        let Self { client, until, keys, acting, .. } = self.clone();
+        (Attempt { client, until, rpc: PhantomData, keys, acting }, &self.client)
+    }
+
     fn change(&self, key: Vec<u8>, change: Change) {
         lock(&self.keys).changes.insert(key, change);
     }
@@ -153,9 +195,21 @@ impl<R: Rpc> Attempt<R> {
     /// The draft of this attempt. After an error of the function, `writes` is false, and the draft only checks the
     /// reads: the error may come from values that never existed together.
     fn draft(&self, writes: bool) -> Result<Draft, TransactionError> {
-        let Keys { read, changes } = std::mem::take(&mut *lock(&self.keys));
-        let changes: Vec<_> =
-            changes.into_iter().filter(|_| writes).map(|(key, change)| (key.into(), change.into())).collect();
+        let over = Keys { is_over: true, ..Keys::default() };
+        let Keys { read, changes, mut collections, outdated, unfinished_moves, .. } =
+            std::mem::replace(&mut *lock(&self.keys), over);
+        if let Some(name) = outdated {
+            return Ok(Draft { basis: Basis::Outdated(name), ..Draft::default() });
+        }
+        if writes && unfinished_moves > 0 {
+            let why =
+                "the function went on after a move between lists had stopped halfway: nothing was changed";
+            return Err(Error::Refused(why.to_owned()).into());
+        }
+        collections.retain(|key, _| !changes.contains_key(key));
+        let edits = collections.into_iter().filter_map(|(key, it)| Some((key.into(), it.into_change()?)));
+        let changes = changes.into_iter().map(|(key, change)| (key.into(), change.into()));
+        let changes: Vec<_> = changes.chain(edits).filter(|_| writes).collect();
         check_size(read.len() + changes.len()).map_err(Error::from)?;
         Ok(draft_of(Vec::new(), &read, changes))
     }
@@ -168,6 +222,7 @@ impl<R> Clone for Attempt<R> {
             until: self.until,
             rpc: PhantomData,
             keys: Arc::clone(&self.keys),
+            acting: Arc::clone(&self.acting),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The channels that clients of this server listen to.
 //!
-//! One task receives everything that is published in the swarm, while any client listens. Each client has a queue
+//! One task receives the messages of their channels, while any client listens. Each client has a queue
 //! of messages; one that does not read them is cut off, as in Redis.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,8 +16,8 @@ use tokio::time::timeout;
 use super::notifications::{self, Selection};
 use crate::redis::budget::{Budget, FREE_BYTES, Share, no_memory};
 use crate::redis::reply::Reply;
-use roundtable_client::channels::{Topics, glob, receive_all};
-use roundtable_client::client::Client;
+use roundtable_client::channels::{self, Topics, glob};
+use roundtable_client::client::{Client, Error};
 use roundtable_core::state_machine::{Key, KeyEvent};
 use roundtable_core::sync::lock;
 use roundtable_core::wire::{ChannelMessage, TopicKind};
@@ -32,7 +32,7 @@ const MAX_WAITING: usize = 16 * 1024;
 const MAX_WAITING_BYTES: usize = 32 * 1024 * 1024;
 /// How long messages are still received after the last client has stopped listening.
 const LINGER: Duration = Duration::from_secs(30);
-/// How long a new subscription may wait until all members know that this server has subscribers.
+/// How long a new subscription may wait until all members know of it.
 const READY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A message for a client, and the pattern by which it gets it.
@@ -58,8 +58,6 @@ pub(in crate::redis) struct Channels {
     budget: Budget,
     /// Whether any client listens.
     wants_messages: watch::Sender<bool>,
-    /// Whether all members know that this server has subscribers.
-    ready: watch::Sender<bool>,
     /// Whether any client listens to what happens to keys.
     pub(in crate::redis) wants_events: watch::Sender<bool>,
     /// Whether key events arrive here from all partitions.
@@ -102,17 +100,20 @@ impl Channels {
         Self { budget, ..Self::default() }
     }
 
-    /// Waits until messages from all members arrive here, also about keys if `events`, but not for long.
-    pub(in crate::redis) async fn ready(&self, events: bool) {
-        let (mut messages, mut of_keys) = (self.ready.subscribe(), self.has_events.subscribe());
+    /// Waits until messages from all members arrive here, also about keys if `events`, but not for long. Fails if a
+    /// member has reached a limit.
+    pub(in crate::redis) async fn ready(&self, events: bool) -> Result<(), Error> {
+        let mut of_keys = self.has_events.subscribe();
         let ready = async {
-            drop(messages.wait_for(|ready| *ready).await);
-            self.topics.told().await;
+            if let Err(limit @ Error::Refused(_)) = self.topics.told().await {
+                return Err(limit);
+            }
             if events && *self.wants_events.borrow() {
                 drop(of_keys.wait_for(|ready| *ready).await);
             }
+            Ok(())
         };
-        drop(timeout(READY_TIMEOUT, ready).await);
+        timeout(READY_TIMEOUT, ready).await.unwrap_or(Ok(()))
     }
 
     /// The events that `CONFIG SET` has selected.
@@ -236,22 +237,27 @@ impl Channels {
 
     /// Receives messages while any client listens.
     pub(super) async fn receive_messages(&self, client: &Client) {
-        // Sentinel clients would take their password to any address that a writer names.
-        let deliver = |it: ChannelMessage| self.deliver(&it, |_, _| it.channel != SWITCH_MASTER);
-        let receive = || async move {
-            tokio::select! {
-                () = receive_all(client, &self.ready, deliver) => {}
-                () = self.topics.tell_all(client) => {}
+        let deliver = |delivery| match delivery {
+            // Sentinel clients would take their password to any address that a writer names.
+            channels::Delivery::Message { message, .. } => {
+                self.deliver(&message, |_, _| message.channel != SWITCH_MASTER);
             }
+            channels::Delivery::Lost { count: lost, .. } => {
+                roundtable_core::log::warn!(
+                    lost,
+                    "messages were published faster than this process could receive them"
+                );
+            }
+            channels::Delivery::Gap => {}
         };
-        while_wanted(self.wants_messages.subscribe(), &self.ready, receive).await;
+        while_wanted(self.wants_messages.subscribe(), None, || self.topics.receive(client, &deliver)).await;
     }
 
     /// Tells clients what happens to keys, while any of them listens to it.
     pub(super) async fn receive_events(&self, client: &Client) {
         let tell = |key: &Key, event| self.tell(key, event);
         let listen = || notifications::listen(client, &self.has_events, &tell);
-        while_wanted(self.wants_events.subscribe(), &self.has_events, listen).await;
+        while_wanted(self.wants_events.subscribe(), Some(&self.has_events), listen).await;
     }
 }
 
@@ -383,7 +389,7 @@ impl Drop for Subscriber {
 /// Does some work while it is wanted, and a little longer: many programs listen for one answer, again and again.
 async fn while_wanted<F: Future>(
     mut wanted: watch::Receiver<bool>,
-    ready: &watch::Sender<bool>,
+    ready: Option<&watch::Sender<bool>>,
     work: impl Fn() -> F,
 ) {
     while wanted.wait_for(|wanted| *wanted).await.is_ok() {
@@ -393,6 +399,8 @@ async fn while_wanted<F: Future>(
             {}
         };
         futures::future::select(pin!(work()), pin!(unwanted)).await;
-        ready.send_replace(false);
+        if let Some(ready) = ready {
+            ready.send_replace(false);
+        }
     }
 }

@@ -1,14 +1,17 @@
 //! Keys whose values have a Rust type: any type as JSON, or [`Contents`] for keys of every kind.
 
+mod lossless;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{AnyChange, Client, KeyError, KeyErrorKind, Registration, RegistrationBuilder};
+use super::{AnyChange, Client, Error, KeyError, KeyErrorKind, Registration, RegistrationBuilder};
 use roundtable_core::id::Version;
 use roundtable_core::state_machine::collection::{AnyEntry, Score, id_text, split_id};
 use roundtable_core::state_machine::logged::Kind;
@@ -17,6 +20,9 @@ use roundtable_core::wire::Rpc;
 
 impl<R: Rpc> Client<R> {
     /// The keys as values of your type. They are stored as JSON, which the shell and other languages can read and write.
+    ///
+    /// A value that JSON would change is refused: an infinite float, NaN, or a `Some` that would be `null`. So is one that
+    /// your type can't read back.
     ///
     /// ```no_run
     /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::KeyError> {
@@ -72,9 +78,18 @@ impl<T: 'static> Values<T> {
     /// # Errors
     /// If the value is not of this type, or no answer came before the deadline.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<T>, KeyError> {
+        Ok(self.get_versioned(key).await?.map(|(value, _)| value))
+    }
+
+    /// [`Values::get`], with the version that [`Values::compare_and_swap`] takes.
+    ///
+    /// # Errors
+    /// As [`Values::get`].
+    pub async fn get_versioned(&self, key: impl AsRef<[u8]>) -> Result<Option<(T, Version)>, KeyError> {
         let key = key.as_ref();
         let entry = self.client.get_any(key).await.map_err(|error| KeyError::new(key, error))?;
-        entry.map(|entry| self.decode(key, entry)).transpose()
+        let Some(entry @ AnyEntry { version, .. }) = entry else { return Ok(None) };
+        Ok(Some((self.decode(key, entry)?, version)))
     }
 
     /// As [`Client::scan`]. A value that is not of this type is an error for its key, and the stream goes on. It ends after
@@ -121,15 +136,72 @@ impl<T: Serialize> Values<T> {
     /// Sets a key, and returns its new version. If you cancel the future, the key may still be written.
     ///
     /// # Errors
-    /// If the value has no JSON. Otherwise as [`Client::put`].
+    /// [`KeyErrorKind::Json`] if the value would not come back as it is. Otherwise as [`Client::put`].
     pub async fn put(&self, key: impl AsRef<[u8]>, value: &T) -> Result<Version, KeyError> {
         let key = key.as_ref();
-        self.client.put(key, to_json(key, value)?).await.map_err(|error| KeyError::new(key, error))
+        self.client.put(key, self.encode(key, value)?).await.map_err(failed(key))
+    }
+
+    /// [`Values::put`] of a value that expires after `ttl`.
+    ///
+    /// # Errors
+    /// As [`Values::put`].
+    pub async fn put_with_ttl(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: &T,
+        ttl: Duration,
+    ) -> Result<Version, KeyError> {
+        let key = key.as_ref();
+        self.client.put_with_ttl(key, self.encode(key, value)?, ttl).await.map_err(failed(key))
+    }
+
+    /// Sets a key if it is at the `expected` version (`None`: if it is absent). Returns the key's new version.
+    ///
+    /// # Errors
+    /// [`Error::Conflict`] if the key is at another version. Otherwise as [`Values::put`].
+    pub async fn compare_and_swap(
+        &self,
+        key: impl AsRef<[u8]>,
+        expected: Option<Version>,
+        value: &T,
+    ) -> Result<Version, KeyError> {
+        let key = key.as_ref();
+        self.client.compare_and_swap(key, expected, self.encode(key, value)?).await.map_err(failed(key))
+    }
+
+    /// [`Values::compare_and_swap`] to a value that expires after `ttl`.
+    ///
+    /// # Errors
+    /// As [`Values::compare_and_swap`].
+    pub async fn compare_and_swap_with_ttl(
+        &self,
+        key: impl AsRef<[u8]>,
+        expected: Option<Version>,
+        value: &T,
+        ttl: Duration,
+    ) -> Result<Version, KeyError> {
+        let key = key.as_ref();
+        let value = self.encode(key, value)?;
+        self.client.compare_and_swap_with_ttl(key, expected, value, ttl).await.map_err(failed(key))
     }
 
     /// As [`Client::register`]. [`Registration::set_json`] changes the value.
     pub fn register(&self, key: impl AsRef<[u8]>, value: &T) -> RegistrationBuilder {
-        RegistrationBuilder::new(self.client.clone(), key.as_ref(), to_json(key.as_ref(), value))
+        RegistrationBuilder::new(self.client.clone(), key.as_ref(), self.encode(key.as_ref(), value))
+    }
+
+    /// The JSON of a value, if this type can read it back.
+    fn encode(&self, key: &[u8], value: &T) -> Result<Vec<u8>, KeyError> {
+        let json = to_json(key, value)?;
+        let entry = AnyEntry {
+            kind: Kind::String,
+            value: json.clone(),
+            length: None,
+            version: Version(0),
+            ttl_ms: None,
+        };
+        (self.decode)(entry).map(|_| json).map_err(|kind| KeyError::new(key, kind))
     }
 }
 
@@ -137,7 +209,7 @@ impl Registration {
     /// [`Registration::set`] to the JSON of a value.
     ///
     /// # Errors
-    /// If the value has no JSON. Otherwise as [`Registration::set`].
+    /// [`KeyErrorKind::Json`] if JSON would change the value. Otherwise as [`Registration::set`].
     pub async fn set_json(&mut self, value: &impl Serialize) -> Result<(), KeyError> {
         self.set(to_json(self.key(), value)?).await
     }
@@ -155,8 +227,14 @@ impl<T> fmt::Debug for Values<T> {
     }
 }
 
+fn failed(key: &[u8]) -> impl FnOnce(Error) -> KeyError {
+    |error| KeyError::new(key, error)
+}
+
 fn to_json(key: &[u8], value: &impl Serialize) -> Result<Vec<u8>, KeyError> {
-    serde_json::to_vec(value).map_err(|error| KeyError::new(key, KeyErrorKind::Json(error.to_string())))
+    lossless::check(value)
+        .and_then(|()| serde_json::to_vec(value))
+        .map_err(|error| KeyError::new(key, KeyErrorKind::Json(error.to_string())))
 }
 
 fn from_json<T: DeserializeOwned>(entry: &AnyEntry) -> Result<T, KeyErrorKind> {

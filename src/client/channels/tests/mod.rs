@@ -1,5 +1,7 @@
 //! Mailboxes alone; `redis::channel_tests` has whole conversations.
 
+mod subscriptions;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,6 +9,7 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 
 use super::*;
+use roundtable_core::wire::{MailboxFetch, Topic, TopicKind};
 
 fn message(text: &[u8]) -> ChannelMessage {
     ChannelMessage {
@@ -97,4 +100,64 @@ async fn a_full_mailbox_loses_its_oldest_messages_and_a_forgotten_one_all() {
     assert_eq!(receive(&mailboxes, 1, 0).await, (vec![], 0));
     let answer = mailboxes.ask(ChannelRequest::Publish(message(&vec![0; MAX_MESSAGE_BYTES]))).await;
     assert_eq!(answer, Response::Channels(ChannelResponse::TooLong));
+}
+
+/// Sends a request with this number, which confirms the answer to `received`.
+async fn fetch(
+    mailboxes: &Mailboxes,
+    mailbox: u128,
+    (number, received): (u64, u64),
+    channels: impl IntoIterator<Item = String>,
+) -> ChannelResponse {
+    let topic = |name: String| (Topic { kind: TopicKind::Channel, name: name.into() }, 1);
+    let topics = channels.into_iter().map(topic).collect();
+    let fetch = MailboxFetch { mailbox, number, received, topics, revision: 1, timeout_ms: 0 };
+    match mailboxes.ask(ChannelRequest::Fetch(Box::new(fetch))).await {
+        Response::Channels(response) => response,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_answer_is_repeated_until_it_is_confirmed_and_a_late_request_takes_nothing() {
+    let mailboxes = Mailboxes::default();
+    let fetched = |texts: &[&[u8]]| ChannelResponse::Fetched {
+        messages: texts.iter().map(|text| (1, message(text))).collect(),
+        lost: Vec::new(),
+    };
+    assert_eq!(fetch(&mailboxes, 1, (1, 0), ["news".to_owned()]).await, fetched(&[]));
+    publish(&mailboxes, b"a").await;
+    assert_eq!(fetch(&mailboxes, 1, (2, 1), []).await, fetched(&[b"a"]));
+    publish(&mailboxes, b"b").await;
+    assert_eq!(fetch(&mailboxes, 1, (4, 1), []).await, fetched(&[b"a", b"b"]));
+    assert_eq!(fetch(&mailboxes, 1, (3, 1), []).await, fetched(&[]));
+    assert_eq!(fetch(&mailboxes, 1, (5, 4), []).await, fetched(&[]));
+    assert_eq!(mailboxes.size(), (1, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_mailboxes_together_have_a_bound_and_count_what_they_lose() {
+    let (mailboxes, long) = (Mailboxes::default(), Bytes::from(vec![0; 1_000_000]));
+    for mailbox in 0..10 {
+        fetch(&mailboxes, mailbox, (1, 0), [mailbox.to_string()]).await;
+    }
+    for number in 0..100 {
+        let channel = (number % 10).to_string().into();
+        mailboxes
+            .ask(ChannelRequest::Publish(ChannelMessage { channel, message: long.clone(), sharded: false }))
+            .await;
+        assert!(mailboxes.size().1 <= 64 << 20);
+    }
+    for mailbox in 0..10 {
+        let mut all = 0;
+        for number in 2..12 {
+            let ChannelResponse::Fetched { messages, lost } =
+                fetch(&mailboxes, mailbox, (number, number - 1), []).await
+            else {
+                panic!("the mailbox is gone")
+            };
+            all += messages.len() as u64 + lost.iter().map(|(_, count)| count).sum::<u64>();
+        }
+        assert_eq!(all, 10);
+    }
 }

@@ -1,0 +1,69 @@
+//! Asks a member who else listens, for `PUBLISH` and `PUBSUB`.
+
+use bytes::Bytes;
+
+use super::Topics;
+use crate::client::{Client, Error, unexpected};
+use roundtable_core::wire::{ChannelRequest, ChannelResponse, MAX_TOPICS, Topic, TopicKind};
+
+impl Topics {
+    /// How many clients of other servers get a message to this channel.
+    pub async fn receivers_elsewhere(&self, client: &Client, topic: Topic) -> Result<usize, Error> {
+        let counts = counts(client, ChannelRequest::Receivers { server: self.mailbox, topic }).await?;
+        Ok(counts.into_iter().sum())
+    }
+
+    /// How many clients of other servers listen to each of these topics. May leave out those at the end that have none.
+    pub async fn listeners_elsewhere(&self, client: &Client, topics: &[Topic]) -> Result<Vec<usize>, Error> {
+        let mut all = Vec::new();
+        for topics in topics.chunks(MAX_TOPICS) {
+            all.extend(
+                counts(client, ChannelRequest::Count { server: self.mailbox, topics: topics.to_vec() })
+                    .await?,
+            );
+        }
+        Ok(all)
+    }
+
+    /// The names of one kind that clients of other servers listen to.
+    pub async fn names_elsewhere(&self, client: &Client, kind: TopicKind) -> Result<Vec<Bytes>, Error> {
+        let mut all: Vec<Bytes> = Vec::new();
+        loop {
+            let name = all.last().map_or_else(Bytes::new, |last| [last, &[0][..]].concat().into());
+            let page = match ask(
+                client,
+                ChannelRequest::Topics { server: self.mailbox, from: Topic { kind, name } },
+            )
+            .await?
+            {
+                Some(ChannelResponse::Topics(page)) => page,
+                Some(_) => return Err(unexpected()),
+                None => Vec::new(),
+            };
+            let is_last = page.len() < MAX_TOPICS;
+            all.extend(page);
+            if is_last {
+                return Ok(all);
+            }
+        }
+    }
+}
+
+async fn counts(client: &Client, request: ChannelRequest) -> Result<Vec<usize>, Error> {
+    match ask(client, request).await? {
+        Some(ChannelResponse::Counted(counts)) => {
+            Ok(counts.into_iter().map(|count| count as usize).collect())
+        }
+        Some(_) => Err(unexpected()),
+        None => Ok(Vec::new()),
+    }
+}
+
+/// `None`: the member runs a program that does not count subscribers.
+async fn ask(client: &Client, request: ChannelRequest) -> Result<Option<ChannelResponse>, Error> {
+    match client.ask_about_channels(request).await {
+        Err(Error::Unfinished | Error::Refused(_)) => Ok(None),
+        Err(Error::Unknown) => Err(Error::TimedOut),
+        answer => answer.map(Some),
+    }
+}

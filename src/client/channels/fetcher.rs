@@ -1,0 +1,235 @@
+//! Keeps a mailbox at every member, and fetches its messages.
+//!
+//! One request at a time is open at each member. It waits there for a message, and is cancelled when the topics change.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::time::Duration;
+
+use futures::future::{AbortHandle, abortable};
+use futures::stream::{self, FuturesUnordered};
+use futures::{Stream, StreamExt as _};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Topics;
+use super::index::MAX_TOPIC_BYTES;
+use super::mailboxes::{MAILBOX_TTL, MAX_MAILBOXES};
+use super::topics::Changes;
+use crate::client::{Client, Error, MAX_DEADLINE, unexpected};
+use roundtable_core::future::boxed;
+use roundtable_core::id::NodeId;
+use roundtable_core::wire::{
+    ChannelMessage, ChannelRequest, ChannelResponse, MailboxFetch, Refusal, Request, Response, Rpc, RpcError,
+    SwarmView, Topic,
+};
+
+/// A request waits this long for a message. The next one must come while the member still counts the subscribers.
+pub(super) const WAIT: Duration = Duration::from_secs(3);
+/// How long an answer may take beyond that.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Pause before a node that did not answer is asked again.
+const PAUSE: Duration = Duration::from_millis(100);
+/// Longest time between two looks at the members: messages of a new one are lost until it is asked.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// After this time without an answer, a mailbox has expired, unless it has got a request whose answer was lost.
+const GIVE_UP_AFTER: Duration = Duration::from_secs(2 * MAILBOX_TTL.as_secs());
+
+/// What [`Topics::receive`] brings.
+#[derive(Debug)]
+pub enum Delivery {
+    /// A message that was published while the member had this revision of the topics. It may be of any channel.
+    Message { revision: u64, message: ChannelMessage },
+    /// A mailbox has dropped so many messages of this topic; `None`: of any channel.
+    Lost { topic: Option<Topic>, count: u64 },
+    /// Until now, any number of messages may have been lost.
+    Gap,
+}
+
+impl Topics {
+    /// Tells all members the topics, and delivers their messages, until it is dropped.
+    pub async fn receive(&self, client: &Client, deliver: &(dyn Fn(Delivery) + Sync)) {
+        let _receiving = Receiving(self);
+        let mut looks = pin!(self.looks(client));
+        let (mut fetchers, mut running) = (FuturesUnordered::new(), BTreeMap::<NodeId, AbortHandle>::new());
+        loop {
+            let (view, revision) = tokio::select! {
+                Some(look) = looks.next() => look,
+                Some(_) = fetchers.next() => continue,
+            };
+            self.note_members(&view, revision);
+            for (_, gone) in running.extract_if(.., |node, _| !self.state().members.contains_key(node)) {
+                gone.abort();
+                deliver(Delivery::Gap);
+            }
+            for node in view.holders().map(|member| member.node) {
+                running.entry(node).or_insert_with(|| {
+                    let (fetcher, handle) =
+                        abortable(boxed(Fetcher { topics: self, client, node, deliver }.run()));
+                    fetchers.push(fetcher);
+                    handle
+                });
+            }
+        }
+    }
+
+    /// An endless stream of views of the swarm, each with the revision before it was requested.
+    fn looks(&self, client: &Client) -> impl Stream<Item = (SwarmView, u64)> {
+        stream::unfold(Duration::ZERO, move |pause| async move {
+            drop(timeout(pause, self.wants_look.notified()).await);
+            loop {
+                let revision = self.state().revision;
+                match client.view().await {
+                    Ok(view) => return Some(((view, revision), LOOK_INTERVAL)),
+                    Err(_) => sleep(PAUSE).await,
+                }
+            }
+        })
+    }
+}
+
+/// Forgets the members when nothing keeps their mailboxes any more.
+struct Receiving<'a>(&'a Topics);
+
+impl Drop for Receiving<'_> {
+    fn drop(&mut self) {
+        self.0.state().members.clear();
+    }
+}
+
+/// Keeps the mailbox at one member.
+pub(super) struct Fetcher<'a> {
+    pub(super) topics: &'a Topics,
+    client: &'a Client,
+    pub(super) node: NodeId,
+    pub(super) deliver: &'a (dyn Fn(Delivery) + Sync),
+}
+
+impl Fetcher<'_> {
+    async fn run(self) {
+        loop {
+            if self.topics.tell_anew(self.node) {
+                if self.keep_mailbox().await == Err(Error::Unfinished) {
+                    self.keep_older_mailbox().await;
+                }
+            } else {
+                // Without topics, no mailbox is the right one.
+                match self.topics.take_changes(self.node, true) {
+                    Some(none) if none.is_complete => self.topics.note_told(self.node, &none),
+                    Some(_) => continue,
+                    None => return,
+                }
+                self.topics.news_for(self.node).await;
+            }
+        }
+    }
+
+    /// Opens a mailbox, and fetches from it until it is gone.
+    ///
+    /// # Errors
+    /// [`Error::Unfinished`] if the member runs a program before level 4.
+    async fn keep_mailbox(&self) -> Result<(), Error> {
+        let (mut received, mut answered) = (0, Instant::now());
+        let (mut is_new, mut is_full) = (true, false);
+        while let Some(changes) = self.topics.take_changes(self.node, is_full) {
+            let number = self.topics.next_request();
+            let Some(answer) = self.fetch(number, received, &changes).await else { continue };
+            is_full = answer == Ok(ChannelResponse::TooManyTopics);
+            let error = match answer {
+                Ok(ChannelResponse::Fetched { messages, lost }) => {
+                    (received, answered) = (number, Instant::now());
+                    for (topic, count) in lost {
+                        (self.deliver)(Delivery::Lost { topic: Some(topic), count });
+                    }
+                    for (revision, message) in messages {
+                        (self.deliver)(Delivery::Message { revision, message });
+                    }
+                    if changes.is_complete && std::mem::take(&mut is_new) {
+                        (self.deliver)(Delivery::Gap);
+                    }
+                    self.topics.note_told(self.node, &changes);
+                    continue;
+                }
+                Ok(ChannelResponse::NoMailbox) => break,
+                Ok(ChannelResponse::TooManyMailboxes) => too_many(MAX_MAILBOXES),
+                Ok(ChannelResponse::TooManyTopics) => Error::Refused(format!(
+                    "a member keeps at most {} MiB of channels and patterns: subscribe to fewer, or to a pattern",
+                    MAX_TOPIC_BYTES >> 20
+                )),
+                Ok(_) => unexpected(),
+                // A relay of an older level can't read the request.
+                Err(Error::Unfinished | Error::Refused(_)) => return Err(Error::Unfinished),
+                Err(error) => error,
+            };
+            let is_silent = error.is_outage();
+            self.fail(changes.topics, error).await;
+            if received == 0 || (is_silent && answered.elapsed() > GIVE_UP_AFTER) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// `None`: it was waiting for a message, and the topics have changed.
+    async fn fetch(
+        &self,
+        number: u64,
+        received: u64,
+        changes: &Changes,
+    ) -> Option<Result<ChannelResponse, Error>> {
+        let waits = received > 0 && !changes.is_urgent && changes.is_complete && changes.topics.is_empty();
+        let wait = if waits { WAIT } else { Duration::ZERO };
+        let fetch = MailboxFetch {
+            mailbox: self.topics.mailbox,
+            number,
+            received,
+            topics: changes.topics.clone(),
+            revision: changes.revision,
+            timeout_ms: millis(wait),
+        };
+        tokio::select! {
+            biased;
+            answer = self.ask(ChannelRequest::Fetch(Box::new(fetch)), wait) => Some(answer),
+            () = self.topics.news_for(self.node), if waits => None,
+        }
+    }
+
+    /// Sends a request that may `wait` at the member.
+    pub(super) async fn ask(
+        &self,
+        request: ChannelRequest,
+        wait: Duration,
+    ) -> Result<ChannelResponse, Error> {
+        // This process's own node may always have an answer at once.
+        tokio::task::coop::consume_budget().await;
+        let (rpc, request) = (self.client.rpc(), Request::Channels(request));
+        match rpc.call_patiently(self.node, request, wait + ANSWER_TIMEOUT, MAX_DEADLINE).await {
+            Ok(Response::Channels(response)) => Ok(response),
+            Ok(Response::Refused(Refusal::Unfinished)) => Err(Error::Unfinished),
+            Ok(Response::Refused(Refusal::BadRequest(why))) => Err(Error::Refused(why)),
+            Ok(Response::Refused(Refusal::Denied(rights))) => Err(Error::Denied(rights)),
+            Ok(Response::Refused(Refusal::Overloaded)) => Err(Error::Overloaded),
+            Ok(_) | Err(RpcError::Lost(_)) => Err(Error::TimedOut),
+            Err(RpcError::NotSent(_)) => {
+                let addresses = self.topics.state().members.get(&self.node).map(|it| it.addresses.clone());
+                rpc.request_link(self.node, &addresses.unwrap_or_default());
+                Err(self.client.unreachable())
+            }
+        }
+    }
+
+    /// Notes that a request with these changes has failed, and pauses.
+    pub(super) async fn fail(&self, changes: Vec<(Topic, u32)>, why: Error) {
+        self.topics.note_failed(self.node, changes, why);
+        sleep(PAUSE).await;
+    }
+}
+
+pub(super) fn millis(wait: Duration) -> u32 {
+    u32::try_from(wait.as_millis()).unwrap_or(u32::MAX)
+}
+
+pub(super) fn too_many(limit: usize) -> Error {
+    Error::Refused(format!(
+        "a member serves at most {limit} clients that listen to channels: share one client among subscriptions"
+    ))
+}

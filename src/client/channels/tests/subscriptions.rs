@@ -1,0 +1,237 @@
+//! Subscriptions of clients, over links that a test can break.
+
+use std::sync::Mutex;
+
+use futures::{FutureExt as _, StreamExt as _};
+
+use super::super::mailboxes::{MAX_MAILBOXES, MAX_UNFILTERED};
+use super::*;
+use crate::client::KeyErrorKind::{self, Missed};
+use crate::client::testing::{MS, Net, client_over, node};
+use roundtable_core::future::{ALL_AT_ONCE, try_join_all};
+use roundtable_core::id::NodeId;
+use roundtable_core::sync::lock;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// What happens to the requests of listeners. Publishers always get through, to the first member.
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Links {
+    #[default]
+    Sound,
+    LoseAnswers,
+    Cut,
+    /// The members run a program of level 3.
+    Older,
+}
+
+#[derive(Clone)]
+struct Swarm {
+    net: Net,
+    members: Arc<[Mailboxes; 3]>,
+    links: Arc<Mutex<Links>>,
+}
+
+impl Swarm {
+    fn new() -> Self {
+        Self { net: Net::new(), members: Arc::default(), links: Arc::default() }
+    }
+
+    fn client(&self) -> Client {
+        client_over(self.clone(), rand::random(), Arc::default())
+    }
+
+    fn set(&self, links: Links) {
+        *lock(&self.links) = links;
+    }
+
+    fn mailboxes(&self) -> [usize; 3] {
+        self.members.each_ref().map(|member| member.size().0)
+    }
+}
+
+impl Rpc for Swarm {
+    async fn call(&self, to: NodeId, request: Request, timeout: Duration) -> Result<Response, RpcError> {
+        let Request::Channels(request) = request else { return self.net.call(to, request, timeout).await };
+        let is_publisher = matches!(request, ChannelRequest::Publish(_));
+        let links = || if is_publisher { Links::Sound } else { *lock(&self.links) };
+        sleep(MS).await;
+        match (links(), &request) {
+            (Links::Cut, _) => return Err(RpcError::NotSent("no link")),
+            (Links::Older, ChannelRequest::Fetch(_)) => return Ok(Response::Refused(Refusal::Unfinished)),
+            _ => {}
+        }
+        let (_, member) = (1..).zip(self.members.iter()).find(|(number, _)| node(*number) == to).unwrap();
+        let response = member.ask(request).await;
+        match links() {
+            Links::Cut | Links::LoseAnswers => Err(RpcError::Lost("the link broke")),
+            Links::Sound | Links::Older => Ok(response),
+        }
+    }
+
+    fn linked(&self) -> Vec<NodeId> {
+        self.net.linked()
+    }
+
+    fn home(&self) -> Option<NodeId> {
+        Some(node(1))
+    }
+
+    fn request_link(&self, _: NodeId, _: &[String]) {}
+}
+
+/// All that has arrived: the first byte of each message, or the error.
+fn arrived(subscription: &mut Subscription) -> Vec<Result<u8, KeyErrorKind>> {
+    let all = std::iter::from_fn(|| subscription.next().now_or_never().flatten());
+    all.map(|next| next.map(|message| message.payload[0]).map_err(|error| error.kind)).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_channel_costs_a_quiet_one_nothing_and_reports_its_own_losses() -> Result<(), KeyError> {
+    let swarm = Swarm::new();
+    let client = swarm.client();
+    let (mut orders, mut pictures) = (client.subscribe("orders").await?, client.subscribe("pictures").await?);
+    swarm.set(Links::Cut);
+    for number in 0..20 {
+        client.publish("orders", [number]).await?;
+        for channel in ["pictures", "pictures", "unwanted"] {
+            client.publish(channel, vec![number; 900_000]).await?;
+        }
+    }
+    swarm.set(Links::Sound);
+    sleep(SECOND).await;
+    assert_eq!(arrived(&mut orders), (0..20).map(Ok).collect::<Vec<_>>());
+    let pictures = arrived(&mut pictures);
+    let [Err(Missed(missed)), rest @ .., Ok(19)] = &pictures[..] else { panic!("{pictures:?}") };
+    assert_eq!(missed + rest.len() as u64 + 1, 40);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_short_outage_loses_nothing_and_a_long_one_is_reported_by_option() -> Result<(), KeyError> {
+    let swarm = Swarm::new();
+    let client = swarm.client();
+    let (mut plain, mut told) = (client.subscribe("a").await?, client.subscribe("a").report_gaps().await?);
+    for (number, links, seconds) in [(1, Links::LoseAnswers, 5), (2, Links::Cut, 5), (3, Links::Cut, 15)] {
+        swarm.set(links);
+        client.publish("a", [number]).await?;
+        sleep(seconds * SECOND).await;
+        swarm.set(Links::Sound);
+        sleep(SECOND).await;
+        let expected = |lost: &[_]| if seconds < 10 { vec![Ok(number)] } else { lost.to_vec() };
+        assert_eq!((arrived(&mut plain), arrived(&mut told)), (expected(&[]), expected(&[Err(Missed(0))])));
+    }
+    client.publish("a", [4]).await?;
+    sleep(10 * MS).await;
+    assert_eq!((arrived(&mut plain), arrived(&mut told)), (vec![Ok(4)], vec![Ok(4)]));
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscriber_gets_nothing_that_was_published_before() -> Result<(), KeyError> {
+    let swarm = Swarm::new();
+    let client = swarm.client();
+    let mut early = client.subscribe("a").await?;
+    swarm.set(Links::Cut);
+    client.publish("a", [1]).await?;
+    swarm.set(Links::Sound);
+    let mut late = client.subscribe("?").and("*").patterns().await?;
+    client.publish("a", [2]).await?;
+    client.publish(vec![b'a'; 5000], [3]).await?;
+    sleep(SECOND).await;
+    assert_eq!((arrived(&mut early), arrived(&mut late)), (vec![Ok(1), Ok(2)], vec![Ok(2), Ok(3)]));
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_for_each_reply_leaves_nothing_behind() -> Result<(), KeyError> {
+    for links in [Links::Sound, Links::Older] {
+        let swarm = Swarm::new();
+        swarm.set(links);
+        let client = swarm.client();
+        for number in 0..400 {
+            let mut reply = client.subscribe(format!("reply/{number}")).await?;
+            client.publish(format!("reply/{number}"), "pong").await?;
+            assert_eq!(reply.next().await.unwrap()?.payload, b"pong");
+        }
+        sleep(10 * MS).await;
+        // An older member has one for the messages, and one that it counts.
+        assert_eq!(swarm.mailboxes(), [if links == Links::Older { 2 } else { 0 }; 3]);
+        sleep(3 * SECOND).await;
+        assert_eq!(tokio::runtime::Handle::current().metrics().num_alive_tasks(), 0);
+    }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn ten_thousand_subscriptions_share_one_mailbox() -> Result<(), KeyError> {
+    let swarm = Swarm::new();
+    let client = swarm.client();
+    let all = (0..10_000).map(|number| client.subscribe(number.to_string()).into_future());
+    let mut all = try_join_all(ALL_AT_ONCE, all).await?;
+    assert_eq!(swarm.mailboxes(), [1; 3]);
+    for number in [0, 4321, 9999] {
+        client.publish(number.to_string(), [1]).await?;
+        assert_eq!(all[number].next().await.unwrap()?.payload, [1]);
+    }
+    assert!(all.iter_mut().all(|subscription| arrived(subscription).is_empty()));
+    drop(all);
+    sleep(SECOND).await;
+    assert_eq!(swarm.mailboxes(), [0; 3]);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_thousand_clients_listen_and_a_message_waits_only_for_those_who_want_it() -> Result<(), KeyError>
+{
+    let swarm = Swarm::new();
+    let all = (0..2000).map(|number| swarm.client().subscribe("all").and(number.to_string()).into_future());
+    let (mut all, publisher) = (try_join_all(ALL_AT_ONCE, all).await?, swarm.client());
+    swarm.set(Links::Cut);
+    publisher.publish("nobody", [0]).await?;
+    assert_eq!(swarm.members[0].size(), (2000, 0));
+    swarm.set(Links::Sound);
+    publisher.publish("all", [1]).await?;
+    publisher.publish("7", [2]).await?;
+    sleep(200 * MS).await;
+    for (number, subscription) in all.iter_mut().enumerate() {
+        assert_eq!(arrived(subscription), if number == 7 { vec![Ok(1), Ok(2)] } else { vec![Ok(1)] });
+    }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_beyond_a_limit_of_a_member_fails_at_once_and_names_it() {
+    let refusal = async |swarm: &Swarm| {
+        let began = Instant::now();
+        let error = swarm.client().subscribe("a".repeat(4000)).await.unwrap_err().to_string();
+        assert!(began.elapsed() < SECOND);
+        error
+    };
+    let swarm = Swarm::new();
+    for mailbox in 0..MAX_MAILBOXES as u128 {
+        fetch(&swarm.members[1], mailbox, (1, 0), ["a".to_owned()]).await;
+    }
+    assert!(refusal(&swarm).await.contains("at most 16384 clients"));
+
+    let swarm = Swarm::new();
+    swarm.set(Links::Older);
+    for mailbox in 0..MAX_UNFILTERED as u128 {
+        receive(&swarm.members[1], mailbox, 0).await;
+    }
+    assert!(refusal(&swarm).await.contains("at most 256 clients"));
+
+    let swarm = Swarm::new();
+    let client = swarm.client();
+    let mut earlier = client.subscribe("a").await.unwrap();
+    for number in 1.. {
+        let name = format!("{number}{}", "-".repeat(3990));
+        if fetch(&swarm.members[0], 1, (number, number - 1), [name]).await == ChannelResponse::TooManyTopics {
+            break;
+        }
+    }
+    assert!(refusal(&swarm).await.contains("at most 64 MiB of channels"));
+    assert!(client.subscribe("b".repeat(4000)).await.is_err());
+    client.publish("a", [1]).await.unwrap();
+    assert_eq!(earlier.next().await.unwrap().unwrap().payload, [1]);
+}
