@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use roundtable::storage::OpenError;
-use roundtable::{DataError, Node, StartError, TestSwarm};
+use roundtable::{Client, DataError, MAX_DEADLINE, Node, StartError, TestSwarm};
 use tokio::time::Instant;
 
 use super::durable::{durable, port};
@@ -115,4 +115,52 @@ async fn a_test_swarm_meets_no_other_and_survives_cuts_crashes_and_restarts() {
     let directory = std::path::Path::new(&status.storage.unwrap().path).parent().unwrap().to_owned();
     drop(swarm);
     assert!(!directory.exists() && !directory.with_extension("removed").exists());
+}
+
+#[tokio::test]
+async fn a_paused_server_returns_to_the_registry_and_a_restarted_node_to_its_address() {
+    let starting = TestSwarm::start_with(1, Node::builder().partitions(1));
+    let mut swarm = within("a node", starting).await.unwrap();
+    let outside = Client::connect(swarm.node(0).ticket()).await.unwrap().with_deadline(MAX_DEADLINE);
+    let (outside, addresses) = (outside.with_quorum_wait(MAX_DEADLINE), swarm.node(0).addresses());
+    swarm.restart(0).await.unwrap();
+    assert_eq!(swarm.node(0).addresses(), addresses);
+    outside.put("key", "after the restart").await.unwrap();
+
+    for number in 1..3 {
+        assert_eq!(within("one more node", swarm.add_node()).await.unwrap(), number);
+    }
+    assert!(within("all have replicas", swarm.node(0).healthy()).await);
+    let _me = client_of(swarm.node(2)).register("web/2", "").lease(Duration::from_secs(1)).await.unwrap();
+    let mut web = outside.mirror("web/").await.unwrap();
+    let mut has = async |servers| {
+        while web.len() != servers {
+            web.changed().await.unwrap();
+        }
+    };
+    swarm.pause(2).await;
+    within("the paused server is gone", has(0)).await;
+    swarm.resume(2);
+    within("the server is back", has(1)).await;
+}
+
+#[tokio::test]
+async fn a_client_from_a_runtime_that_has_ended_renews_its_locks() {
+    let swarm = private_swarm(1).await;
+    let on_another_runtime = || {
+        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+            let client = client_of(swarm.node(0));
+            client.lock("leader").acquire().await.unwrap()
+        })
+    };
+    let guard = std::thread::scope(|scope| scope.spawn(on_another_runtime).join().unwrap());
+    // The rest of the lease grows only with a renewal.
+    loop {
+        let before = guard.remaining();
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        assert!(guard.is_held());
+        if guard.remaining() > before {
+            break;
+        }
+    }
 }

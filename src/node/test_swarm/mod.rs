@@ -1,18 +1,22 @@
 //! A private swarm for the tests of an application.
 
+mod thread;
+
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use super::{Node, NodeBuilder, REPLICAS, Reach, StartError};
-use roundtable_client::net::Secret;
+use roundtable_client::net::{NetError, Secret};
+use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
+use thread::NodeThread;
 
-/// A swarm in this process for a test, which can stop, crash, restart and cut off its nodes.
+/// A swarm in this process for a test, which can add, stop, crash, restart, pause and cut off its nodes.
 ///
 /// It meets no other swarm, so tests can run in parallel and beside `roundtable up`: it has a secret of its own, listens
 /// on free ports of the loopback interface, and uses neither multicast nor the runtime directory. Its nodes are
-/// numbered from 0. They keep their data in a temporary directory, which a drop of the swarm removes.
+/// numbered from 0, and each runs on a thread of its own. They keep their data in a temporary directory, which a drop of the swarm removes.
 ///
 /// ```
 /// # use roundtable_node as roundtable;
@@ -36,7 +40,7 @@ use roundtable_core::id::NodeId;
 /// ```
 ///
 /// # Panics
-/// Its methods panic if there is no node with the given number.
+/// Its methods panic if there is no node with the given number, or if the system starts no thread.
 #[derive(Debug)]
 pub struct TestSwarm {
     builder: NodeBuilder,
@@ -51,6 +55,8 @@ struct TestMember {
     node: Option<Node>,
     /// It reaches only the members on the same side of all cuts.
     side: usize,
+    port: u16,
+    thread: NodeThread,
 }
 
 impl TestSwarm {
@@ -68,16 +74,15 @@ impl TestSwarm {
     /// # Errors
     /// As [`NodeBuilder::start`]. No node runs then.
     pub async fn start_with(nodes: usize, builder: NodeBuilder) -> Result<Self, StartError> {
-        let builder = builder.reach(Reach::ThisMachine).port(0).mdns(false).without_runtime_directory();
+        let builder = builder.reach(Reach::ThisMachine).mdns(false).without_runtime_directory();
         let mut swarm = Self {
             builder: builder.open(false).secret(Secret::random()).discovery_window(Duration::ZERO),
             directory: std::env::temp_dir().join(format!("roundtable-test-{:032x}", rand::random::<u128>())),
             members: Vec::new(),
         };
-        for number in 0..nodes {
-            let node = swarm.start_node(number).await?;
-            node.in_swarm().await;
-            swarm.members.push(TestMember { id: node.id(), node: Some(node), side: 0 });
+        for _ in 0..nodes {
+            let number = swarm.start_member().await?;
+            swarm.node(number).in_swarm().await;
         }
         for node in swarm.nodes() {
             node.share().await;
@@ -86,6 +91,18 @@ impl TestSwarm {
             swarm.node(0).healthy().await;
         }
         Ok(swarm)
+    }
+
+    /// Starts one more node, and waits until it is [ready](Node::ready). Returns its number. It joins the nodes that are not
+    /// cut off, so one of those must run.
+    ///
+    /// # Errors
+    /// As [`NodeBuilder::start`].
+    pub async fn add_node(&mut self) -> Result<usize, StartError> {
+        let number = self.start_member().await?;
+        self.apply_cuts().await;
+        self.node(number).ready().await;
+        Ok(number)
     }
 
     /// A node. Its [`ticket`](Node::ticket) lets other processes of the test connect.
@@ -105,6 +122,7 @@ impl TestSwarm {
 
     /// Stops a node in an orderly way, as [`Node::stop`] does.
     pub async fn stop(&mut self, number: usize) {
+        self.resume(number);
         if let Some(node) = self.members[number].node.take() {
             node.stop().await;
         }
@@ -113,19 +131,38 @@ impl TestSwarm {
     /// Ends a node at once, as a crash of its process does.
     pub fn crash(&mut self, number: usize) {
         self.members[number].node = None;
+        self.resume(number);
     }
 
-    /// Starts a node again, with its id and its data, on a new port; stops it first if it runs. Its earlier clients no
-    /// longer work. [`Node::healthy`] waits until the next node may stop.
+    /// Pauses a node as `SIGSTOP` does: its connections stay open, and it answers nothing while its clock goes on. Its own
+    /// [clients](Node::client) renew no locks and registered keys meanwhile. Stopping, crashing or restarting it ends the
+    /// pause.
+    pub async fn pause(&mut self, number: usize) {
+        self.members[number].thread.pause().await;
+    }
+
+    /// Ends a [`pause`](Self::pause).
+    pub fn resume(&mut self, number: usize) {
+        self.members[number].thread.resume();
+    }
+
+    /// Starts a node again, with its id, its data and its address; stops it first if it runs. It gets a new port only if
+    /// another socket has taken its own meanwhile. Clients that connected by a ticket go on, but those from
+    /// [`Node::client`] no longer work. [`Node::healthy`] waits until the next node may stop.
     ///
     /// # Errors
     /// As [`NodeBuilder::start`].
     pub async fn restart(&mut self, number: usize) -> Result<(), StartError> {
         self.stop(number).await;
-        let node = self.start_node(number).await?;
+        let TestMember { thread, port, .. } = &self.members[number];
+        let node = match self.start_node(number, thread, *port).await {
+            Err(StartError::Net(NetError::PortInUse { .. })) => self.start_node(number, thread, 0).await?,
+            started => started?,
+        };
+        let member = &mut self.members[number];
         // A node that has left comes back as a new one.
-        self.members[number].id = node.id();
-        self.members[number].node = Some(node);
+        (member.id, member.port) = (node.id(), port_of(&node));
+        member.node = Some(node);
         self.apply_cuts().await;
         Ok(())
     }
@@ -147,10 +184,24 @@ impl TestSwarm {
         self.apply_cuts().await;
     }
 
-    async fn start_node(&self, number: usize) -> Result<Node, StartError> {
+    async fn start_member(&mut self) -> Result<usize, StartError> {
+        let number = self.members.len();
+        let thread = NodeThread::start(number).await.expect("the system starts a thread");
+        let node = self.start_node(number, &thread, 0).await?;
+        self.members.push(TestMember {
+            id: node.id(),
+            port: port_of(&node),
+            node: Some(node),
+            side: 0,
+            thread,
+        });
+        Ok(number)
+    }
+
+    async fn start_node(&self, number: usize, thread: &NodeThread, port: u16) -> Result<Node, StartError> {
         let tickets: Vec<String> = self.nodes().map(Node::ticket).collect();
         let builder = self.builder.clone().join(tickets).data_dir(self.directory.join(number.to_string()));
-        Box::pin(builder.start()).await
+        thread.run(boxed(builder.port(port).start())).await
     }
 
     async fn apply_cuts(&self) {
@@ -161,6 +212,10 @@ impl TestSwarm {
             node.rpc.net.block(beyond).await;
         }
     }
+}
+
+fn port_of(node: &Node) -> u16 {
+    node.addresses().iter().find_map(|address| address.rsplit_once("/tcp/")?.1.parse().ok()).unwrap_or(0)
 }
 
 impl Drop for TestSwarm {
