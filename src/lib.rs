@@ -1,5 +1,13 @@
 //! A peer-to-peer key-value store and lock service.
 //!
+//! Depend on a copy of the repository, and on tokio:
+//!
+//! ```toml
+//! [dependencies]
+//! roundtable = { path = "../roundtable" }
+//! tokio = { version = "1", features = ["macros", "rt-multi-thread"] }
+//! ```
+//!
 //! Start a node in your process. It finds the other nodes of its swarm, and each key is replicated on three of them. By
 //! default a swarm is the nodes of one user on one machine; [`NodeBuilder`] opens it to a network.
 //!
@@ -28,27 +36,33 @@
 //!
 //! # What you use
 //!
-//! - [`Node`] is a member of a swarm. [`NodeBuilder`] sets its port, secret, data
-//!   directory and limits.
-//! - [`TestSwarm`] gives a test a swarm of its own, in which it can crash and cut off nodes.
-//! - [`Client`] reads and writes keys. Every node has one, and `Client::connect` uses a swarm without
-//!   joining it.
-//! - [`Lock`], [`RwLock`], [`Semaphore`] and
-//!   [`Election`] exclude other processes of the swarm.
-//! - [`Registration`] is a key that lives as long as its process, and [`Mirror`] a local copy of keys. [`Values`] reads
-//!   and writes your own types.
-//! - [`List`], [`Set`], [`Hash`](struct@Hash) and [`SortedSet`] are collections, and [`Subscription`] receives messages.
-//! - [`redis::Listener`] answers Redis clients, in any language, for the whole swarm.
-//! - [`http::Listener`] serves a live page, metrics, health and keys over HTTP.
-//! - [`Dataset`] is data larger than a value: immutable, in blocks on several nodes.
-//! - [`Sort`] sorts a dataset and [`Job`] runs a [`Program`] over one, on
-//!   all nodes at once.
-//! - [`Error`] says why an operation failed, and [`Error::outcome`] whether it
-//!   may have been applied.
+//! [`Node`] is a member of a swarm, and [`NodeBuilder`] sets its port, secret, data directory and limits. [`Client`] does
+//! all the rest. Every node has one, and `Client::connect` uses a swarm without joining it. [`TestSwarm`] gives a test a
+//! swarm of its own, in which it can crash, pause and cut off nodes.
+//!
+//! The other names are listed by task. Each is also at the root, so `roundtable::Lock` is `roundtable::locks::Lock`.
+//!
+//! | to | see |
+//! |---|---|
+//! | read, write and watch keys, as bytes or as your own types | [`keys`] |
+//! | keep lists, sets, hashes and queues | [`collections`] |
+//! | change several keys at once | [`transactions`] |
+//! | exclude other processes, or elect a leader | [`locks`] |
+//! | register services, and follow them or a configuration | [`registry`] |
+//! | publish and subscribe | [`channels`] |
+//! | store data larger than a value | [`datasets`] |
+//! | sort a dataset or run a program over it, on all nodes | [`computing`] |
+//! | serve clients in any language | [`redis`], [`http`], [`tls`] |
+//! | start nodes, and connect to them | [`nodes`] |
+//! | limit what clients may do | [`tickets`] |
+//! | inspect, grow and upgrade a swarm | [`swarm`] |
+//! | back up and restore | [`backups`] |
+//! | write code that is generic over a client's network | [`transport`] |
 //!
 //! # A service registry
 //!
-//! Each server registers a key, which goes when the server does. A mirror follows these keys through any outage.
+//! Each server registers a key, which goes when the server does, and comes back after a long pause. A mirror follows these
+//! keys through any outage.
 //!
 //! ```
 //! async fn registry(client: roundtable::Client) -> Result<(), roundtable::KeyError> {
@@ -165,10 +179,63 @@ pub mod docs;
 
 #[doc(inline)]
 pub use {
-    roundtable_client::api::*,
-    roundtable_node::{MemberChange, Node, NodeBuilder, NodeEvent, NodeRpc, Reach, TestSwarm},
+    roundtable_client::{Client, Error, KeyError, KeyErrorKind, Outcome},
+    roundtable_node::{Node, NodeBuilder, TestSwarm},
     roundtable_ports::{http, redis, tls},
 };
+
+// The documentation shows the other names only in `by_task!`.
+#[doc(hidden)]
+pub use {
+    roundtable_client::api::*,
+    roundtable_node::{MemberChange, NodeEvent, NodeRpc, Reach, ReplicaCount},
+};
+
+/// Writes a module for each task, with its names.
+macro_rules! by_task {
+    ($($(#[$about:meta])+ $task:ident: $($name:ident)+;)+) => {$(
+        $(#[$about])+
+        pub mod $task {
+            #[doc(inline)]
+            pub use roundtable_node::{$($name),+};
+        }
+    )+};
+}
+
+by_task! {
+    /// Keys as bytes or as your own types: [`Client::get`], [`Client::put`], [`Client::watch`], [`Client::json`].
+    keys: CacheStats Changes Contents DEFAULT_DEADLINE DEFAULT_TIMEOUT Entries Entry KeyChange Kind LimitError MAX_DEADLINE
+        MAX_KEY_BYTES MAX_VALUE_BYTES Update Values Version;
+    /// Lists, sets, hashes and sorted sets, which Redis clients share: [`Client::list`] and its like.
+    collections: Database Hash List Set SortedSet Take;
+    /// Several keys at one moment: [`Client::transact`] and [`Client::transaction`].
+    transactions: Attempt Change Committed Condition Transaction TransactionError;
+    /// Locks, semaphores and elections: [`Client::lock`] and its like.
+    locks: Claim ClaimView DEFAULT_LEASE Election FencingToken Leader Leadership Lock LockError LockGuard LockMode LockView
+        RwLock Semaphore SessionId;
+    /// Keys that live as long as their process, and local copies of keys: [`Client::register`] and [`Client::mirror`].
+    registry: Mirror MirrorBuilder MirrorChange Registration RegistrationBuilder;
+    /// Publish and subscribe: [`Client::publish`] and [`Client::subscribe`].
+    channels: Message Subscription SubscriptionBuilder;
+    /// Data larger than a value, immutable and in blocks on several nodes: [`Client::dataset`].
+    datasets: Dataset DatasetError DatasetId DatasetReader DatasetSummary DatasetWriter Format SealedDataset;
+    /// Sorts and programs that run on all nodes at once: [`Client::sort`] and [`Client::job`].
+    computing: AllValues DEFAULT_JOB_MEMORY Job JobError JobProgress JobStage JobSummary Limits MIN_JOB_MEMORY Order PairSink
+        Program ProgramError ProgramName ProgramRef ProgramsError RecordSink Sort SortError SortKey SortProgress SortStage
+        SortSummary UploadError Value sum;
+    /// The options, events and errors of a [`Node`], and connections without one.
+    nodes: ConnectError Connection ConnectionBuilder DataError LoadProgress MemberChange NodeEvent Reach ReplicaCount
+        StartError;
+    /// Who may use a swarm, and for what: [`Client::issue_ticket`] and its like.
+    tickets: AccessChanged Invitation Rights Secret SecretError Ticket TicketError TicketId;
+    /// The state of a swarm, its growth and its upgrades: [`Client::view`], [`Client::status`], [`Client::grow`].
+    swarm: GrowError Level MemberState MemberView MemoryStatus NodeId NodeProgram NodeStatus PartitionId PartitionStatus
+        StorageStatus SwarmId SwarmState SwarmView UpgradeError UpgradeStatus;
+    /// [`Client::backup`] and [`Client::restore`].
+    backups: BackupError BackupProgress BackupSummary FileError RESTORE_LEAP RestoreError RestoreProgress RestoreSummary;
+    /// How a [`Client`] reaches the swarm: its type parameter. Most programs keep a plain `Client`, and need none of these.
+    transport: AnyRpc Net NodeRpc Rpc;
+}
 
 // The modules that releases had. `docs/architecture.md` has their layers.
 #[cfg(not(roundtable_without_cli))]
