@@ -79,6 +79,7 @@ const COMMANDS: &[(&str, &[Entry])] = &[
 /// Commands for which the overview has no line left. It names the first few.
 const UNLISTED: &[Entry] = &[
     command::<super::register::Register>("register"),
+    command::<super::shards::Shards>("shards"),
     command::<super::ttl::Ttl>("ttl"),
     command::<super::transfer::Export>("export"),
     command::<super::transfer::Import>("import"),

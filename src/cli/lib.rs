@@ -65,6 +65,7 @@ mod ring;
 mod scan;
 mod select;
 mod serve;
+mod shards;
 mod signals;
 mod sort;
 mod state;

@@ -61,6 +61,7 @@ pub mod api {
         RwLock, Semaphore, Set, SortedSet, Take, Transaction, TransactionError, Update, UpgradeError,
         UpgradeStatus, Values,
     };
+    pub use crate::client::{Owner, Serve, Shard, ShardError, ShardRequest, ShardResult, Shards};
     pub use crate::connection::{ConnectError, Connection, ConnectionBuilder, StartError};
     pub use crate::invite::Invitation;
     pub use crate::jobs::{

@@ -164,7 +164,8 @@ impl SwarmId {
 
 impl KeyRule {
     /// The part of a key that decides its partition.
-    pub(crate) fn placed_by(self, key: &[u8]) -> &[u8] {
+    #[doc(hidden)]
+    pub fn placed_by(self, key: &[u8]) -> &[u8] {
         let tag = || {
             let (_, rest) = key.split_at_checked(key.iter().position(|byte| *byte == b'{')? + 1)?;
             let tag = rest.split_at_checked(rest.iter().position(|byte| *byte == b'}')?)?.0;

@@ -130,6 +130,12 @@ pub enum Mutation {
     AllocationNotAdvanced,
     /// A program's node in memory becomes a voter in a swarm on disks.
     ProgramTakesData,
+    /// The owner of a shard goes on after its lease.
+    ShardKeptAfterLease,
+    /// A caller sends a request to a shard again, although it may have been handled.
+    ShardRequestRepeated,
+    /// A member doesn't queue again for a shard whose lock it has lost.
+    ShardNotTakenAgain,
     /// A node accepts any replica that is smaller than its whole memory limit.
     ReplicaIgnoresRoom,
     /// A cache keeps a key whose grant arrives after its recall.

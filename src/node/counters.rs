@@ -100,6 +100,7 @@ fn kind(request: &Request) -> Option<RequestKind> {
         | Request::Blocks { .. }
         | Request::Work { .. }
         | Request::Channels(_)
+        | Request::Shards { .. }
         | Request::Invite(_)
         | Request::Relay { .. }
         | Request::Access(_) => return None,

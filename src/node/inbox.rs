@@ -1,7 +1,7 @@
 //! The queue into a node's core: requests, messages, and links that came up or went down.
 //!
 //! Frames are decoded on the tasks of their links and queued here, bounded in number and bytes. Requests about blocks,
-//! jobs, channels and invitations don't enter the queue: their services answer them directly.
+//! jobs, channels, shards and invitations don't enter the queue: their services answer them directly.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -17,18 +17,20 @@ use super::relay::RelayedRequest;
 use super::rpc::NodeRpc;
 use roundtable_client::blocks::Blocks;
 use roundtable_client::channels::Mailboxes;
+use roundtable_client::client::ShardQueues;
 use roundtable_client::invite::InvitationService;
 use roundtable_client::jobs::WorkQueue;
 use roundtable_client::net::{Inbound, LinkInfo, Net, Responder, Role, Unhandled};
 use roundtable_core::access::Rights;
 use roundtable_core::codec::{MAX_MESSAGE_BYTES, decode, encode};
+use roundtable_core::future::boxed;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::level::Level;
 use roundtable_core::state_machine::MAX_DEADLINE;
 use roundtable_core::sync::lock;
 use roundtable_core::time::{Clock, Timestamp};
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{Message, Refusal, Renewed, Request, Response, Rival};
+use roundtable_core::wire::{Message, Refusal, Renewed, Request, Response, Rival, ShardMessage};
 
 /// The most inputs queued for the core, per node. Beyond it, requests are refused and messages dropped.
 const MAX_QUEUED_INPUTS: usize = 16 * 1024;
@@ -188,6 +190,7 @@ pub(super) struct Inlet {
     blocks: Arc<Blocks>,
     work: WorkQueue,
     mailboxes: Arc<Mailboxes>,
+    shards: Arc<ShardQueues>,
     pub(super) invitations: Arc<InvitationService>,
     warnings: Arc<Mutex<WarningLimiter>>,
 }
@@ -238,6 +241,7 @@ pub(super) fn inlet(blocks: Arc<Blocks>, work: WorkQueue, memory_limit: u64) -> 
         blocks,
         work,
         mailboxes: Arc::default(),
+        shards: Arc::default(),
         invitations: Arc::default(),
         warnings: Arc::default(),
     };
@@ -255,6 +259,7 @@ impl Inlet {
             blocks: Arc::clone(&self.blocks),
             work: self.work.clone(),
             mailboxes: Arc::clone(&self.mailboxes),
+            shards: Arc::clone(&self.shards),
             invitations: Arc::clone(&self.invitations),
         }
     }
@@ -311,6 +316,7 @@ impl Inlet {
             Request::Channels(request) => {
                 return self.mailboxes.serve(request, move |response| respond.send(response));
             }
+            Request::Shards { pool, message } => return self.serve_shards(&pool, message, respond),
             Request::Invite(request) => {
                 return self.invitations.serve(request, move |response| respond.send(response));
             }
@@ -331,6 +337,20 @@ impl Inlet {
         }
         let held = Some(InputBudget { bytes, _unhandled: unhandled });
         self.queue(Input::Request { request: Box::new(request), respond, arrived, held });
+    }
+
+    fn serve_shards(&self, pool: &Bytes, message: ShardMessage, respond: Respond) {
+        let respond = Arc::new(respond);
+        let sender = Arc::clone(&respond);
+        let is_gone = move || matches!(&*sender, Respond::There(peer) if peer.caller().is_none());
+        let response = self.shards.ask(pool, message, is_gone);
+        // The queues bound the number of these tasks, and how long each waits.
+        drop(tokio::spawn(boxed(async move {
+            let response = response.await;
+            if let Some(respond) = Arc::into_inner(respond) {
+                respond.send(response);
+            }
+        })));
     }
 
     fn queue(&self, input: Input) {

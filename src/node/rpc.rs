@@ -9,7 +9,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use super::inbox::{Input, InputBudget, MAX_QUEUED_LOCAL_BYTES, Respond};
 use roundtable_client::blocks::Blocks;
 use roundtable_client::channels::Mailboxes;
-use roundtable_client::client::Erasable;
+use roundtable_client::client::{Erasable, ShardQueues};
 use roundtable_client::invite::InvitationService;
 use roundtable_client::jobs::WorkQueue;
 use roundtable_client::net::Net;
@@ -31,6 +31,7 @@ pub struct NodeRpc {
     pub(super) blocks: Arc<Blocks>,
     pub(super) work: WorkQueue,
     pub(super) mailboxes: Arc<Mailboxes>,
+    pub(super) shards: Arc<ShardQueues>,
     pub(super) invitations: Arc<InvitationService>,
 }
 
@@ -40,6 +41,7 @@ impl NodeRpc {
         match request {
             Request::Blocks { swarm, request } => Ok(self.blocks.ask(swarm, request).await),
             Request::Channels(request) => Ok(self.mailboxes.ask(request).await),
+            Request::Shards { pool, message } => Ok(self.shards.ask(&pool, message, || false).await),
             Request::Invite(request) => Ok(self.invitations.ask(request).await),
             Request::Work { swarm, request } => {
                 let (respond, response) = oneshot::channel();
@@ -63,7 +65,11 @@ impl NodeRpc {
         let timeout = patience.saturating_add(allowance(bytes)).min(limit);
         if matches!(
             *request,
-            Request::Blocks { .. } | Request::Channels(_) | Request::Invite(_) | Request::Work { .. }
+            Request::Blocks { .. }
+                | Request::Channels(_)
+                | Request::Invite(_)
+                | Request::Work { .. }
+                | Request::Shards { .. }
         ) {
             // Boxed, like the wait below: every request would otherwise copy their space.
             let answer = Box::pin(tokio::time::timeout(timeout, self.beside_core(*request))).await;

@@ -16,7 +16,7 @@ use roundtable::node::{Connection, Node, NodeEvent, StartError};
 use roundtable::state_machine::{Database, Operation, Origin, Query, Watch};
 use roundtable::wire::{
     AccessChange, AccessRequest, ChannelRequest, Consistency, Discard, InviteRequest, JoinTicket, Leave,
-    Recover, Refusal, Renewal, Request, Response, Rpc, Stop, View,
+    Recover, Refusal, Renewal, Request, Response, Rpc, ShardMessage, Stop, View,
 };
 use tempfile::TempDir;
 
@@ -109,6 +109,7 @@ fn forbidden(node: &Node) -> Vec<Request> {
         Request::ExportAll { swarm, partition, forwarded },
         Request::Piece { node: node.id(), export: 0, offset: 0, forwarded },
         Request::Channels(ChannelRequest::Receive { mailbox: 1, timeout_ms: 0 }),
+        Request::Shards { pool: "other/.shards/".into(), message: ShardMessage::Close { secret: 1 } },
         Request::Invite(InviteRequest { id: 1, ticket: String::new().into(), known: 0, timeout_ms: 0 }),
         access(AccessRequest::Tickets),
         access(AccessRequest::Change { change: AccessChange::Rotate { expel: None }, timeout_ms: 0 }),

@@ -10,6 +10,7 @@ use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
+use super::shards;
 use super::swarm::{Process, client_of, machine, on, private_swarm, settled, start, within};
 
 /// An answer, with its head as text.
@@ -84,6 +85,28 @@ async fn bare(server: &Server, request: &str, headers: &[&str], body: &str) -> A
 async fn ask(server: &Server, request: &str, headers: &[&str], body: &str) -> Answer {
     let token = token(server);
     bare(server, request, &[headers, &[&token]].concat(), body).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_reaches_the_owner_of_its_shard() {
+    let machine = machine();
+    let node = start(on(&machine)).await;
+    let server = serve(&node).await;
+    let _member = shards::spawn(client_of(&node).shards("shop/carts").serve(shards::echo).count(2));
+    let route = "POST /v1/shards/shop%2Fcarts/cart/42";
+    let answer = ask(&server, route, &[], "<soup>").await;
+    assert_eq!((answer.status, answer.body.as_str()), (200, "<soup>"));
+    assert_eq!(answer.header("content-type"), Some("application/octet-stream"));
+    let failed = ask(&server, route, &[], "fail").await;
+    assert_eq!((failed.status, &failed.json()["written"]), (504, &Value::Null));
+    assert_eq!(ask(&server, "GET /v1/shards/shop%2Fcarts/cart/42", &[], "").await.status, 405);
+    for (rights, status) in [(Rights::Read("shop/".into()), 403), (Rights::Write("shop/".into()), 200)] {
+        let ticket = client_of(&node).issue_ticket(rights, "test").await.unwrap().ticket;
+        assert_eq!(
+            bare(&server, route, &[&format!("Authorization: Bearer {ticket}")], "").await.status,
+            status
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

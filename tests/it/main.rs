@@ -34,6 +34,7 @@ mod redis_queues;
 #[cfg(feature = "lua")]
 mod redis_scripts;
 mod released;
+mod shards;
 mod signal;
 #[cfg(feature = "mutations")]
 mod simulated;

@@ -3,7 +3,7 @@
 use std::ffi::{OsStr, OsString};
 use std::io::{self, IsTerminal as _};
 use std::os::unix::ffi::OsStrExt as _;
-use std::process::ExitStatus;
+use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use rustix::process::{
@@ -23,6 +23,8 @@ use roundtable_core::time::{Clock, Timestamp};
 const REPORTS_PER_LEASE: u32 = 10;
 /// Pause before a stopped command continues. Where no shell controls jobs, it may stop again at once.
 const RESUME_PAUSE: Duration = Duration::from_millis(20);
+/// Time between two checks whether a command that was asked to end has done so.
+const END_CHECK: Duration = Duration::from_millis(10);
 
 /// The command and its children.
 #[derive(Debug)]
@@ -41,8 +43,10 @@ pub(super) struct ProcessGroup {
 }
 
 impl ProcessGroup {
+    /// The command of a shard gets its number, and no input: several run at once.
     pub(super) fn start(
         command: &[OsString],
+        shard: Option<u32>,
         guard: &LockGuard,
         lease: Duration,
         grace: Duration,
@@ -51,13 +55,16 @@ impl ProcessGroup {
         let changes = unix::signal(SignalKind::child())?;
         let mut gate = watchdog::gate(command, output.json())?;
         let mark = family::mark(&mut gate);
+        if let Some(shard) = shard {
+            gate.env("ROUNDTABLE_SHARD", shard.to_string()).stdin(Stdio::null());
+        }
         let child = Command::from(gate)
             .env("ROUNDTABLE_LOCK_TOKEN", guard.token().to_string())
             .env("ROUNDTABLE_LOCK_NAME", OsStr::from_bytes(guard.name()))
             .kill_on_drop(true)
             .spawn()?;
         let id = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).ok_or(io::ErrorKind::NotFound)?;
-        let wants_terminal = io::stdin().is_terminal();
+        let wants_terminal = shard.is_none() && io::stdin().is_terminal();
         Ok(Self { child, id, mark, lease, grace, watchdog: None, changes, is_stopped: false, wants_terminal })
     }
 
@@ -122,6 +129,20 @@ impl ProcessGroup {
         terminal::give_back(self.id, getpgrp());
         // A process can always signal itself.
         let _ = kill_current_process_group(signal);
+    }
+
+    /// Sends SIGTERM, and waits until the command and its children have ended. Can be cancelled.
+    pub(super) async fn ask_to_end(&mut self, guard: &LockGuard) -> io::Result<()> {
+        // Without a watchdog, the command is still stopped at its gate.
+        if self.watchdog.is_some() {
+            let mut family = Family::of(self.id, &self.mark);
+            family.terminate();
+            while self.child.try_wait()?.is_none() || !family.is_gone() {
+                self.report(guard)?;
+                tokio::time::sleep(END_CHECK).await;
+            }
+        }
+        Ok(())
     }
 
     /// Ends the command and its children.

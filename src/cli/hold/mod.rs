@@ -1,4 +1,4 @@
-//! Runs a command while this process holds a lock: what `lock` and `elect` share.
+//! Runs a command while this process holds a lock: what `lock`, `elect` and `shards` share.
 //!
 //! The command runs in its own process group, so that all of it can be ended when the lock is lost (`group`). A second
 //! process ends it if this one is killed or stopped (`watchdog`). If this process is in the foreground of a terminal, it
@@ -9,6 +9,8 @@
 mod family;
 #[cfg(unix)]
 mod group;
+#[cfg(unix)]
+mod shard;
 #[cfg(unix)]
 mod terminal;
 #[cfg(unix)]
@@ -21,6 +23,8 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use clap::Args;
+#[cfg(unix)]
+pub(super) use shard::{ShardCommand, cannot_start};
 #[cfg(unix)]
 pub(super) use watchdog::run_helper;
 
@@ -133,7 +137,7 @@ impl Hold {
         output: Output,
     ) -> Result<(), Failure> {
         let grace = self.grace.unwrap_or(self.lease / GRACE_SHARE);
-        let mut group = group::ProcessGroup::start(&self.command, guard, self.lease, grace, output)
+        let mut group = group::ProcessGroup::start(&self.command, None, guard, self.lease, grace, output)
             .map_err(|error| Failure::other(format!("the command was not run: {error}")))?;
         loop {
             tokio::select! {

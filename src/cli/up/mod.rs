@@ -178,7 +178,7 @@ fn parse_name(text: &str) -> Result<String, String> {
 }
 
 /// The host's name without its domain, if a node may have it.
-fn host_name() -> Option<String> {
+pub(crate) fn host_name() -> Option<String> {
     let asked = || String::from_utf8(std::process::Command::new("hostname").output().ok()?.stdout).ok();
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").ok().or_else(asked)?;
     parse_name(host.trim().split('.').next()?).ok()

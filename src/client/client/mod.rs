@@ -30,6 +30,7 @@ mod renewal_outbox;
 mod router;
 mod scan;
 mod session;
+mod shards;
 #[cfg(any(test, feature = "testing"))]
 #[doc(hidden)]
 pub mod testing;
@@ -77,6 +78,9 @@ pub use mirror::{Mirror, MirrorBuilder, MirrorChange};
 pub use roundtable_core::access::Rights;
 pub use roundtable_core::state_machine::{
     Change, Claim, ClaimView, Condition, Entry, Kind, LimitError, LockMode, LockView, MAX_DEADLINE,
+};
+pub use shards::{
+    MAX_SHARD_BODY_BYTES, Owner, Serve, Shard, ShardError, ShardQueues, ShardRequest, ShardResult, Shards,
 };
 pub use transaction::{Attempt, Committed, Transaction, TransactionError};
 pub use transaction::{Basis, Draft, Engine};
@@ -147,6 +151,7 @@ struct ClientState {
     subscribers: SubscribersSlot,
     home_clocks: Mutex<transaction::HomeClocks>,
     contended: transaction::ContendedKeys,
+    pools: shards::KnownPools,
 }
 
 impl ClientState {
@@ -160,6 +165,7 @@ impl ClientState {
             subscribers: Mutex::default(),
             home_clocks: Mutex::default(),
             contended: transaction::ContendedKeys::default(),
+            pools: shards::KnownPools::default(),
         })
     }
 

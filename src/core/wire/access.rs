@@ -99,6 +99,7 @@ impl Rights {
             ) => Need::READ_ALL,
             Request::Channels(ChannelRequest::Receivers { topic, .. }) => Need::Write(&topic.name),
             Request::Channels(ChannelRequest::Publish(message)) => Need::Write(&message.channel),
+            Request::Shards { pool, .. } => Need::Write(pool),
             Request::Blocks { .. } | Request::Work { .. } => Need::WRITE_ALL,
             Request::Access(request) if matches!(**request, AccessRequest::Merge(_)) => Need::Member,
             Request::Access(_)

@@ -88,6 +88,13 @@ fn renewals_of_many_partitions_stay_small() {
 }
 
 #[test]
+fn batches_of_calls_to_shards_stay_small() {
+    let call = ShardCall { id: 0, token: 0, timeout_ms: 0, key: "".into(), body: "".into() };
+    check(MAX_SHARD_CALLS, call, ShardResponse::Calls);
+    check(MAX_SHARD_CALLS, (0, CallResult::Busy), |results| ShardMessage::Answer { secret: 0, results });
+}
+
+#[test]
 fn answers_stay_small() {
     let answer = |answer| Response::Answer { answer, stale: false };
     let entry =

@@ -1,6 +1,7 @@
 //! Requests, responses and messages. What is released never changes: a new variant goes to the end of its enum, and
 //! belongs to the next [`Level`].
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::access::{AccessRequest, AccessResponse};
@@ -8,6 +9,7 @@ use super::blocks::{BlockRequest, BlockResponse};
 use super::channels::{ChannelRequest, ChannelResponse};
 use super::invite::{InvitationView, InviteRequest};
 use super::node::{Facts, MAX_SHOWN_MEMBERS, MemberView, NodeName, NodeRequest, NodeResponse};
+use super::shards::{ShardMessage, ShardResponse};
 use super::work::{WorkRequest, WorkResponse};
 use crate::access::Rights;
 use crate::codec::at_most;
@@ -174,7 +176,7 @@ pub enum Request {
         to: NodeId,
         /// How long the client waits, in milliseconds.
         timeout_ms: u32,
-        /// An encoded [`Request::Node`], [`Request::Blocks`] or [`Request::Channels`].
+        /// An encoded [`Request::Node`], [`Request::Blocks`], [`Request::Channels`] or [`Request::Shards`].
         #[serde(with = "crate::codec::bytes")]
         request: Vec<u8>,
     },
@@ -186,6 +188,13 @@ pub enum Request {
         renewal: Box<CacheRenewal>,
         /// Forwarded by another node. Must not be forwarded again.
         forwarded: bool,
+    },
+    /// A request to a member of a pool, or from one. Answered by [`Response::Shards`], outside the node's core.
+    Shards {
+        /// How the pool's key and locks begin.
+        pool: Bytes,
+        /// The request.
+        message: ShardMessage,
     },
 }
 
@@ -222,6 +231,7 @@ impl Request {
             | Self::Blocks { .. }
             | Self::Work { .. }
             | Self::Channels(_)
+            | Self::Shards { .. }
             | Self::Invite(_)
             | Self::Relay { .. }
             | Self::Access(_) => Recipient::ThisNode,
@@ -246,6 +256,7 @@ impl Request {
             | Self::Invite(_)
             | Self::Access(_) => Level::ONE,
             Self::Relay { .. } | Self::RenewCache { .. } => Level::THREE,
+            Self::Shards { .. } => Level::FOUR,
         }
     }
 
@@ -273,6 +284,7 @@ impl Request {
             | Self::Blocks { .. }
             | Self::Work { .. }
             | Self::Channels(_)
+            | Self::Shards { .. }
             | Self::Invite(_)
             | Self::Relay { .. }
             | Self::Access(_) => 0,
@@ -282,7 +294,7 @@ impl Request {
     /// Whether it may travel in a [`Request::Relay`]. Any node serves or forwards the other requests.
     #[doc(hidden)]
     pub fn may_be_relayed(&self) -> bool {
-        matches!(self, Self::Node(_) | Self::Blocks { .. } | Self::Channels(_))
+        matches!(self, Self::Node(_) | Self::Blocks { .. } | Self::Channels(_) | Self::Shards { .. })
     }
 
     /// Marks the request as forwarded. `false`: it must not be forwarded, or already was.
@@ -301,6 +313,7 @@ impl Request {
             | Self::Blocks { .. }
             | Self::Work { .. }
             | Self::Channels(_)
+            | Self::Shards { .. }
             | Self::Invite(_)
             | Self::Relay { .. }
             | Self::Access(_) => false,
@@ -396,6 +409,8 @@ pub enum Response {
     Access(AccessResponse),
     /// For each key of a [`Request::Glance`]. `None`: the node cannot tell at once, or the response is long enough.
     Glances(#[serde(deserialize_with = "at_most::<_, _, MAX_GLANCED>")] Vec<Option<Answer>>),
+    /// The response to a [`Request::Shards`].
+    Shards(ShardResponse),
 }
 
 impl Response {

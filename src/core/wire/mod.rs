@@ -15,6 +15,7 @@ mod message;
 mod node;
 #[cfg(test)]
 mod recorded;
+mod shards;
 mod work;
 
 use std::future::Future;
@@ -38,6 +39,7 @@ pub use message::{
 };
 // A glob, so that only one list names each request.
 pub use node::*;
+pub use shards::{CallResult, MAX_SHARD_CALLS, ShardCall, ShardMessage, ShardResponse};
 pub use work::{
     Cut, Destination, InputRef, MAX_BLOCK_SAMPLES, MAX_PART_BYTES, MAX_RANGES, MAX_RUNS, MAX_TASK_BLOCKS,
     MAX_TOLD_KEY_BYTES, MAX_TOLD_RANGE_BYTES, MapInput, ProgramCall, ProgramRef, RANGE_BLOCKS, RunRef, Site,

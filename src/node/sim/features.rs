@@ -45,6 +45,8 @@ pub enum Feature {
     Queue,
     /// Servers register keys and die, while mirrors follow them.
     Registry,
+    /// Members of a pool come, go and lose their locks, while callers send requests to its shards.
+    Shards,
     /// All clients rest for minutes or hours, in the middle of the faults.
     Rest,
 }
@@ -65,7 +67,7 @@ struct Definition {
 
 impl Feature {
     /// All features.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::TwoNodes,
         Self::LargeSwarm,
         Self::Machines,
@@ -78,6 +80,7 @@ impl Feature {
         Self::Stages,
         Self::Queue,
         Self::Registry,
+        Self::Shards,
         Self::Rest,
     ];
 
@@ -95,6 +98,7 @@ impl Feature {
             Self::Stages => ("stages", 2, "staged transactions committed"),
             Self::Queue => ("queue", 2, "jobs popped"),
             Self::Registry => ("registry", 4, "registrations lapsed"),
+            Self::Shards => ("shards", 4, "requests to shards answered"),
             Self::Rest => ("rest", 15, "rests of minutes or hours"),
         };
         Definition { name, one_in, evidence }
@@ -172,8 +176,8 @@ impl Scenario {
     /// The scenario of this seed, with the features that a planted fault needs.
     #[cfg(feature = "mutations")]
     pub fn for_finding(mutation: Mutation, seed: u64) -> Self {
-        // Large swarms and rests take the most time.
-        let quick = Self::of(seed).without(&[Feature::LargeSwarm, Feature::Rest]);
+        // Large swarms, pools and rests take the most time.
+        let quick = Self::of(seed).without(&[Feature::LargeSwarm, Feature::Shards, Feature::Rest]);
         let plain = Self::of(seed).without(&Feature::ALL);
         match mutation {
             Mutation::IdleCloseIsBreak => quick.with(&[Feature::LargeSwarm]),

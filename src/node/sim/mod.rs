@@ -23,7 +23,7 @@
 //!   ones; `visitors`: members without data come and go; `recoveries`: nodes return after a forced recovery;
 //! - `accidents`: nodes are destroyed in the middle of a change; `operator` runs the real `recover`;
 //! - `library` runs the real client, over the links of `rpc`. Its programs are `clients` (keys), `contenders` (locks),
-//!   `registry` (registrations and mirrors), `caches` and `engine` (transactions);
+//!   `registry` (registrations and mirrors), `pool` (shards), `caches` and `engine` (transactions);
 //! - `calls` runs single operations of that client, for `transactors`, `workers`, `backups` and the checks;
 //! - `invariants`: one property per file; `checker`: whether operations were linearizable, transactions strictly
 //!   serializable, locks exclusive and fair, and a set and a queue lost nothing.
@@ -51,6 +51,7 @@ pub(super) mod network;
 pub(super) mod operator;
 mod outages;
 mod policy;
+mod pool;
 mod recoveries;
 mod registry;
 mod rpc;

@@ -1,10 +1,11 @@
 //! The network of a real client in a simulated world. `library` carries its requests to the nodes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use tokio::sync::oneshot;
@@ -12,13 +13,13 @@ use tokio::time::timeout;
 
 use super::clock::MachineClock;
 use super::world::World;
-use roundtable_client::client::{Client, Clock};
-use roundtable_core::future::{ALL_AT_ONCE, try_join_all};
+use roundtable_client::client::{Client, Clock, ShardQueues};
+use roundtable_core::future::{ALL_AT_ONCE, boxed, finish_anyway, try_join_all};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
-use roundtable_core::wire::{Refusal, Renewal, Request, Response, Rpc, RpcError};
+use roundtable_core::wire::{Names, Refusal, Renewal, Request, Response, Rpc, RpcError, ShardMessage};
 
 /// A client's links: one with each node that is up, and that the client reaches.
 #[derive(Clone, Default)]
@@ -38,6 +39,8 @@ struct ClientLinks {
     blocked: BTreeSet<(NodeId, NodeId)>,
     deposed: Option<(NodeId, &'static str)>,
     unsent: Vec<Outgoing>,
+    /// The nodes whose program knows pools: how often each has started, and its queues since then.
+    queues: BTreeMap<NodeId, (u64, Arc<ShardQueues>)>,
 }
 
 /// Where a client is in the network.
@@ -114,6 +117,15 @@ impl SimulatedRpc {
         shared.nodes = world.up();
         shared.nodes.extend(world.visitors());
         shared.deposed = world.deposed;
+        let life = |node: &NodeId| {
+            let machine = world.machines.get(node)?;
+            (machine.core.is_some() && machine.program >= Level::FOUR).then_some(machine.life)
+        };
+        let ClientLinks { nodes, queues, .. } = &mut *shared;
+        queues.retain(|node, (known, _)| life(node) == Some(*known));
+        for (node, life) in nodes.iter().filter_map(|node| Some((*node, life(node)?))) {
+            queues.entry(node).or_insert_with(|| (life, Arc::default()));
+        }
         if shared.blocked != *world.network.blocked() {
             shared.blocked.clone_from(world.network.blocked());
         }
@@ -139,10 +151,34 @@ impl SimulatedRpc {
         let response = timeout(limit, response).await.ok().and_then(Result::ok);
         response.map(|response| response.at(level)).ok_or(RpcError::Lost("no response"))
     }
+
+    /// Asks a node's queues for pools, which the world lacks. A request to the node's core before it, and another after it,
+    /// stand for the way there and back: they meet the same delays, cuts, pauses and crashes.
+    async fn ask_queues(
+        self,
+        to: NodeId,
+        pool: Bytes,
+        message: ShardMessage,
+        limit: Duration,
+    ) -> Result<Response, RpcError> {
+        let queues = || lock(&self.shared).queues.get(&to).map(|(_, queues)| Arc::clone(queues));
+        if !self.is_linked(to) {
+            return Err(RpcError::NotSent("no link"));
+        }
+        let Some(before) = queues() else { return Ok(Response::Refused(Refusal::Unfinished)) };
+        self.send(to, Names.into(), limit).await?;
+        let response = before.ask(&pool, message, || false).await;
+        self.send(to, Names.into(), limit).await?;
+        queues().filter(|now| Arc::ptr_eq(now, &before)).map(|_| response).ok_or(RpcError::Lost("a restart"))
+    }
 }
 
 impl Rpc for SimulatedRpc {
     async fn call(&self, to: NodeId, request: Request, limit: Duration) -> Result<Response, RpcError> {
+        if let Request::Shards { pool, message } = request {
+            let asked = finish_anyway(boxed(self.clone().ask_queues(to, pool, message, limit)));
+            return timeout(limit, asked).await.unwrap_or(Err(RpcError::Lost("no response")));
+        }
         let Request::Renew { swarm, renewals } = request else { return self.send(to, request, limit).await };
         // A node's runtime does this, and the world has only its core.
         let each = renewals.into_iter().map(|renewal| self.send(to, renewal.alone(swarm), limit));

@@ -25,7 +25,7 @@ use super::transactors::Transactors;
 use super::upgrade::FINISHED;
 use super::workers::Workers;
 use super::world::{Alarm, MAX_GAIN_PPM, Setting, StepOutcome, World};
-use super::{caches, engine, idle, registry};
+use super::{caches, engine, idle, pool, registry};
 use roundtable_client::net::UNUSED_AFTER;
 use roundtable_core::id::PartitionId;
 use roundtable_core::level::Level;
@@ -306,6 +306,9 @@ impl Simulation {
         self.workers = self.scenario.has(Feature::Queue).then(|| Workers::new(&mut self.world, &nodes));
         if self.scenario.has(Feature::Registry) {
             self.start_program(Feature::Registry.evidence(), registry::run);
+        }
+        if self.scenario.has(Feature::Shards) {
+            self.start_program(Feature::Shards.evidence(), pool::run);
         }
         // The faults that these programs find have their own tests, so a search for another fault skips them.
         if !is_searching() {

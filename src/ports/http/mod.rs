@@ -34,6 +34,7 @@ mod registrations;
 mod request;
 mod response;
 mod routes;
+mod shards;
 mod socket;
 mod transactions;
 mod watch;

@@ -143,6 +143,11 @@ impl Problem {
         Self::new(StatusCode::BAD_REQUEST, why)
     }
 
+    /// The request may have had its effect.
+    pub(super) fn unknown(why: String) -> Self {
+        Self { written: None, ..Self::new(StatusCode::GATEWAY_TIMEOUT, why) }
+    }
+
     pub(super) fn too_large(limit: usize) -> Self {
         Self::new(StatusCode::PAYLOAD_TOO_LARGE, format!("the body is longer than {limit} bytes"))
     }

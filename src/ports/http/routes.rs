@@ -11,7 +11,7 @@ use super::access::{Denied, given_token};
 use super::connections::Connection;
 use super::request::{Parameters, decoded};
 use super::response::{Answer, Body, Problem, whole};
-use super::{HttpState, health, keys, live, locks, metrics, registrations, transactions, watch};
+use super::{HttpState, health, keys, live, locks, metrics, registrations, shards, transactions, watch};
 use roundtable_client::client::{Bearer, Error};
 use roundtable_client::report::health::Health;
 use roundtable_client::report::view::is_small;
@@ -39,6 +39,7 @@ pub(super) enum Resource {
     Watch,
     Locks,
     Lock(Vec<u8>),
+    Shard { pool: Vec<u8>, key: Vec<u8> },
 }
 
 impl Resource {
@@ -54,6 +55,9 @@ impl Resource {
             if let Some(name) = path.strip_prefix(start).filter(|name| !name.is_empty()) {
                 return decoded(name).map(resource).map(Some);
             }
+        }
+        if let Some((pool, key)) = path.strip_prefix("/v1/shards/").and_then(|rest| rest.split_once('/')) {
+            return Ok(Some(Self::Shard { pool: decoded(pool)?, key: decoded(key)? }));
         }
         Ok(Some(match path {
             "/" => Self::Page,
@@ -78,6 +82,7 @@ impl Resource {
             Self::Registration(_) => &[Method::POST, Method::PUT, Method::DELETE],
             Self::Transaction => &[Method::POST],
             Self::Lock(_) => &[Method::GET, Method::POST, Method::PUT, Method::DELETE],
+            Self::Shard { .. } => &[Method::POST],
             _ => &[Method::GET],
         }
     }
@@ -193,6 +198,7 @@ async fn routed(
         Resource::Transaction => transactions::run(client, parameters, body).await,
         Resource::Location(key) => keys::location(client, &key, parameters).await,
         Resource::Watch => watch::follow(site, connection, bearer, parameters),
+        Resource::Shard { pool, key } => shards::request(client, &pool, &key, parameters, body).await,
         Resource::Locks => locks::list(client, parameters).await,
         Resource::Lock(name) if method == Method::GET => locks::show(client, name, parameters).await,
         Resource::Lock(name) if method == Method::POST => {
@@ -244,7 +250,7 @@ mod tests {
     use super::*;
 
     /// All paths, as the description writes them.
-    const PATHS: [&str; 15] = [
+    const PATHS: [&str; 16] = [
         "/",
         "/livez",
         "/metrics",
@@ -255,6 +261,7 @@ mod tests {
         "/v1/locks/{name}",
         "/v1/openapi.json",
         "/v1/registrations/{key}",
+        "/v1/shards/{pool}/{key}",
         "/v1/swarm",
         "/v1/swarm/events",
         "/v1/txn",

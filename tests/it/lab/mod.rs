@@ -47,6 +47,7 @@ mod rivals;
 mod script;
 mod sentinel;
 mod settings;
+mod shards;
 mod start;
 #[cfg(feature = "tls")]
 mod tls;

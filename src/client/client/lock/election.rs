@@ -92,6 +92,19 @@ impl<R: Rpc> fmt::Debug for Election<R> {
     }
 }
 
+impl<R: Rpc> LockGuard<R> {
+    /// Changes the note that others see.
+    pub(in crate::client) async fn set_note(&self, note: Vec<u8>) -> Result<(), LockError> {
+        let session = &self.session;
+        let operation = Operation::SetNote { name: session.name.clone(), claim: session.claim, note };
+        match session.client.write(operation).await? {
+            Reply::Granted { .. } => Ok(()),
+            Reply::NotHeld => Err(LockError::Lost),
+            _ => Err(unexpected().into()),
+        }
+    }
+}
+
 /// The leadership of an election. Dropping it resigns in the background.
 pub struct Leadership<R: Rpc = AnyRpc> {
     guard: LockGuard<R>,
@@ -108,14 +121,7 @@ impl<R: Rpc> Leadership<R> {
     /// # Errors
     /// [`LockError::Lost`] if this leadership is over.
     pub async fn proclaim(&self, proclaims: impl Into<Vec<u8>>) -> Result<(), LockError> {
-        let session = &self.guard.session;
-        let operation =
-            Operation::SetNote { name: session.name.clone(), claim: session.claim, note: proclaims.into() };
-        match session.client.write(operation).await? {
-            Reply::Granted { .. } => Ok(()),
-            Reply::NotHeld => Err(LockError::Lost),
-            _ => Err(unexpected().into()),
-        }
+        self.guard.set_note(proclaims.into()).await
     }
 
     /// As [`LockGuard::lost`].

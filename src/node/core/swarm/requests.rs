@@ -295,6 +295,7 @@ impl JoinedSwarm {
             | Request::Blocks { .. }
             | Request::Work { .. }
             | Request::Channels(_)
+            | Request::Shards { .. }
             | Request::Invite(_)
             | Request::Relay { .. }
             | Request::RenewCache { .. }
@@ -345,6 +346,7 @@ impl JoinedSwarm {
             | Request::Blocks { .. }
             | Request::Work { .. }
             | Request::Channels(_)
+            | Request::Shards { .. }
             | Request::Invite(_)
             | Request::Relay { .. }
             | Request::RenewCache { .. }

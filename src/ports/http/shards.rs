@@ -1,0 +1,34 @@
+//! Sends a request to the owner of a key's shard.
+
+use hyper::StatusCode;
+use hyper::body::Incoming;
+
+use super::request::{Parameters, body};
+use super::response::{Answer, Problem, whole};
+use roundtable_client::client::{Client, MAX_SHARD_BODY_BYTES, Outcome, ShardError};
+
+/// Answers with what the owner has answered.
+pub(super) async fn request(
+    client: &Client,
+    pool: &[u8],
+    key: &[u8],
+    parameters: Parameters,
+    request: Incoming,
+) -> Result<Answer, Problem> {
+    parameters.finish()?;
+    let request = body(request, MAX_SHARD_BODY_BYTES).await?;
+    let answer = client.shards(pool).request(key, request).await.map_err(problem)?;
+    Ok(whole(StatusCode::OK, "application/octet-stream", answer))
+}
+
+fn problem(error: ShardError) -> Problem {
+    let status = match error {
+        ShardError::Store(error) => return error.into(),
+        _ if error.outcome() == Outcome::MayBeApplied => return Problem::unknown(error.to_string()),
+        ShardError::NoPool => StatusCode::NOT_FOUND,
+        ShardError::Invalid(_) => StatusCode::BAD_REQUEST,
+        ShardError::NoOwner(_) | ShardError::Busy(_) => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::CONFLICT,
+    };
+    Problem::new(status, error.to_string())
+}
