@@ -4,8 +4,8 @@
 //! disk has stalled: the node again handles inputs that need no disk, and otherwise behaves as with a full disk.
 //!
 //! A disk that hangs under a light load accepts writes into its queue for a long time. So it has also stalled when it
-//! has finished nothing for [`HANG_TIMEOUT`]. An idle disk gets a *probe*, a small synced write, so that a node knows
-//! of a hang before a client's write depends on it.
+//! has finished nothing for [`HANG_TIMEOUT`]. An idle disk is left alone, so that it can sleep and doesn't wear:
+//! the first write finds a hang.
 
 use std::time::Duration;
 
@@ -17,8 +17,6 @@ pub(super) const STALL_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a disk may finish none of its writes. Far longer than a sync on a busy disk, and short enough for other
 /// nodes to take over within a client's deadline.
 const HANG_TIMEOUT: Duration = Duration::from_millis(1500);
-/// How long a disk may be idle before it gets a probe.
-const PROBE_AFTER: Duration = Duration::from_secs(1);
 /// The most batches that may wait for a stalled disk: votes and the like. Beyond it, the node takes no inputs.
 const MAX_UNWRITTEN: u64 = 16 * 1024;
 
@@ -31,15 +29,10 @@ pub(super) struct DiskPace {
     /// The last batch given to the disk, and the last batch written.
     given: u64,
     written: u64,
-    /// Whether a probe is under way.
-    probing: bool,
     /// For how long the disk has finished none of its writes; `None`: it had none at the last look.
     silent: Option<Duration>,
-    /// The time of the last look, and of the last one that found that the disk had work.
+    /// The time of the last look.
     looked_at: Timestamp,
-    worked_at: Timestamp,
-    /// The value of `given` at the last look.
-    seen: u64,
     /// Set by a test to stall the disk.
     #[cfg(test)]
     pub(super) held: std::sync::Arc<std::sync::atomic::AtomicBool>,
@@ -62,24 +55,9 @@ impl DiskPace {
     fn hangs(&mut self, now: Timestamp) -> bool {
         // A process that was paused has not been waiting for its disk.
         let passed = now.since(std::mem::replace(&mut self.looked_at, now)).min(STALL_TIMEOUT);
-        let has_work = self.written < self.given || self.probing;
-        if std::mem::replace(&mut self.seen, self.given) != self.given || has_work {
-            self.worked_at = now;
-        }
+        let has_work = self.written < self.given;
         self.silent = has_work.then(|| self.silent.map_or(Duration::ZERO, |silent| silent + passed));
         self.silent.is_some_and(|silent| silent >= HANG_TIMEOUT)
-    }
-
-    /// Whether the disk has been idle for so long that it should get a probe.
-    pub(super) fn needs_probe(&self, now: Timestamp) -> bool {
-        self.silent.is_none() && now.since(self.worked_at) >= PROBE_AFTER
-    }
-
-    /// Whether a probe is under way.
-    pub(super) fn note_probing(&mut self, probing: bool) {
-        if std::mem::replace(&mut self.probing, probing) && !probing {
-            self.silent = None;
-        }
     }
 
     /// Whether the disk has accepted or finished nothing for too long to wait for it.

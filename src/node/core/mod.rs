@@ -535,11 +535,6 @@ impl Core {
         }
     }
 
-    /// Whether another node is linked.
-    pub(super) fn has_peers(&self) -> bool {
-        !self.peers.is_empty()
-    }
-
     /// Whether this listening address is already known.
     pub(super) fn listens_at(&self, address: &str) -> bool {
         self.config.addresses.iter().any(|known| known == address)

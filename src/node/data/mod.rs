@@ -13,7 +13,6 @@
 //! so.
 
 mod kept;
-mod probe;
 mod protocol_6;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -102,8 +101,6 @@ pub(super) struct Data {
     access_saved: Option<CancellationToken>,
     /// When to retry writing the swarm file after the disk was full.
     save_at: Option<Instant>,
-    /// The probe that is under way, if any.
-    probe: JoinSet<()>,
     /// The tasks that keep the directory locked. A write of the swarm file may outlive this.
     holding: TaskTracker,
 }
@@ -207,7 +204,6 @@ impl Data {
             policy: PlacementPolicy::default(),
             access_saved: None,
             save_at: None,
-            probe: JoinSet::new(),
             holding: TaskTracker::new(),
         };
         let file = data.load_swarm()?;

@@ -225,7 +225,6 @@ impl Runtime {
             let wait = self.core.next_deadline(now).since(now).min(MAX_PAUSE);
             let (can_accept, wants) =
                 self.data.as_ref().map_or((true, false), |data| (data.can_accept(), data.wants()));
-            self.probe_disk(now);
             let was_stalled = self.disk.is_stalled();
             let takes_in = self.disk.look(can_accept, now);
             self.core.set_stalled(self.disk.is_stalled());
@@ -269,15 +268,6 @@ impl Runtime {
                 self.core.handle_deadline(now);
             }
         }
-    }
-
-    /// Probes an idle disk, if there are other nodes that could take over.
-    fn probe_disk(&mut self, now: Timestamp) {
-        let Some(data) = &mut self.data else { return };
-        if self.disk.needs_probe(now) && self.core.has_peers() {
-            data.probe();
-        }
-        self.disk.note_probing(data.is_probing());
     }
 
     /// The rare reasons to wake the task. Each is polled only after it has fired, which saves their locks in all other

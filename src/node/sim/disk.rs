@@ -63,8 +63,6 @@ pub(super) struct Disk {
     starts: u64,
     /// Nothing is written before this time: the disk is full, or hangs.
     pub(super) stuck_until: Timestamp,
-    /// Whether a probe waits for that time.
-    is_probed: bool,
     /// Microseconds that a batch takes, least and most.
     pub(super) latency_us: (u64, u64),
 }
@@ -303,8 +301,6 @@ impl World {
         let now = self.now;
         let Some(machine) = self.machines.get_mut(&node) else { return };
         let (Some(disk), Some(core)) = (&mut machine.disk, &mut machine.core) else { return };
-        disk.is_probed = (disk.is_probed || machine.pace.needs_probe(now)) && now < disk.stuck_until;
-        machine.pace.note_probing(disk.is_probed);
         let (was_stalled, was_waited_for) = (machine.pace.is_stalled(), machine.pace.timeout().is_some());
         machine.takes_in = machine.pace.look(disk.can_accept(), now);
         let (is_stalled, timeout) = (machine.pace.is_stalled(), machine.pace.timeout());

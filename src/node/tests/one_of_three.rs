@@ -86,13 +86,17 @@ fn a_dead_node_leads_nothing() {
 }
 
 #[test]
-fn others_lead_while_a_disk_hangs_even_if_nothing_is_written() {
+fn others_lead_within_3_s_of_the_first_write_that_meets_a_hanging_disk() {
     for_seeds(|scenario| {
         let [a, b, c] = scenario.three();
         scenario.run(5 * SECOND);
         assert_eq!(scenario.may_stop(a), MayStop::Any(1));
         scenario.world.stall(c, Timestamp::ZERO + 10_000 * SECOND);
-        scenario.run(3 * SECOND);
+        scenario.run(5 * SECOND);
+        assert!(scenario.leads(c) > 0, "an idle node leaves its disk alone");
+        let written = scenario.world.now;
+        scenario.put(&[a], "key0", "meets the disk");
+        scenario.run((3 * SECOND).checked_sub(scenario.world.now.since(written)).expect("in time"));
         assert_eq!(scenario.leads(c), 0, "seed {}", scenario.seed);
         assert_eq!(scenario.world.events[&c].last(), Some(&NodeEvent::StorageHangs));
         let all = PARTITIONS as usize;

@@ -159,6 +159,7 @@ fn others_lead_while_a_disk_hangs_and_every_report_says_so() {
 
     Faults::set(&lab, 0, "sync-hangs");
     let hung = now();
+    lab.put(1, "first", "meets the disk");
     within(LIMIT, "others lead", || (leads(&lab)? == 0).then_some(()));
     measured("others lead when a disk hangs", since(hung), Duration::from_secs(3));
     lab.says(0, "the disk hangs");
