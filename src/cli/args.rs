@@ -76,8 +76,9 @@ const COMMANDS: &[(&str, &[Entry])] = &[
     ),
 ];
 
-/// Commands for which the overview has no line left. It names the first few.
+/// Commands for which the overview has no line left. It only names them.
 const UNLISTED: &[Entry] = &[
+    command::<super::service::Service>("service"),
     command::<super::register::Register>("register"),
     command::<super::shards::Shards>("shards"),
     command::<super::ttl::Ttl>("ttl"),
@@ -105,6 +106,7 @@ const UNLISTED: &[Entry] = &[
 const MEANT: &[(&[&str], &str)] = &[
     (&["example", "tour", "try"], "`demo`"),
     (&["start", "server", "node", "join"], "`up`"),
+    (&["daemon", "systemd", "install", "enable"], "`service install` (at each boot) or `up --background`"),
     (&["redis"], "`up --redis` (in a node) or `serve --redis` (beside an application)"),
     (&["run"], "`up` (run a node) or `job run` (run a program)"),
     (&["down", "exit", "quit", "shutdown", "restart"], "`stop` or `leave`"),
@@ -269,26 +271,65 @@ fn overview(root: &clap::Command) -> String {
             purpose = "";
         }
     }
-    let more: Vec<&str> = UNLISTED.iter().take(6).map(|entry| entry.name).collect();
-    let _ = writeln!(text, "{bold}More{bold:#}     {}; `roundtable man` has all", more.join(", "));
-    text += "\nOptions of every command; `roundtable help COMMAND` explains them:\n";
-    let mut column = 0;
-    for option in root.get_arguments() {
-        let value = option.get_value_names().and_then(|names| names.first());
-        let (Some(long), Some(value)) = (option.get_long(), value) else { continue };
-        let option = format!("  --{long} {value}");
-        if column + option.len() > WIDTH {
-            text += "\n";
-            column = 0;
-        }
-        text += &option;
-        column += option.len();
-    }
+    let has_line = |name: &str| COMMANDS.iter().flat_map(|(_, commands)| *commands).any(|it| it.name == name);
+    let more: Vec<&str> =
+        root.get_subcommands().map(clap::Command::get_name).filter(|name| !has_line(name)).collect();
+    text += &wrapped("More", more.join(", ").split(' ').map(str::to_owned));
+    let options = root.get_arguments().filter_map(|option| Some(format!("--{}", option.get_long()?)));
+    let explains = "(`roundtable help COMMAND` explains all)".to_owned();
+    text += wrapped("Options", options.chain([explains])).trim_end();
     text + "{after-help}\n"
+}
+
+/// A heading and words, in as many lines as they need.
+fn wrapped(heading: &str, words: impl Iterator<Item = String>) -> String {
+    let bold = Style::new().bold();
+    let (mut text, mut column) = (format!("{bold}{heading:<8}{bold:#}"), 8);
+    for word in words {
+        if column + 1 + word.len() > WIDTH {
+            text += "\n        ";
+            column = 8;
+        }
+        column += 1 + word.len();
+        text = text + " " + &word;
+    }
+    text + "\n"
+}
+
+/// The command that got a word too many, and where that word belongs.
+fn hint(error: &clap::Error, args: &[OsString], root: &clap::Command) -> Option<(&'static str, String)> {
+    let Some(ContextValue::String(word)) = error.get(ContextKind::InvalidArg) else { return None };
+    if error.kind() != ErrorKind::UnknownArgument || word.starts_with('-') {
+        return None;
+    }
+    let matches = root.clone().ignore_errors(true).try_get_matches_from(args).ok()?;
+    match entry(matches.subcommand_name()?)?.name {
+        // The word may be a ticket, which is not repeated.
+        name @ ("up" | "service") if name == "up" || args.iter().any(|arg| arg == "install") => {
+            let command = if name == "up" { name } else { "service install" };
+            Some((
+                name,
+                format!("a code, ticket or address needs --join: `roundtable {command} --join CODE`"),
+            ))
+        }
+        name @ ("lock" | "elect") => {
+            let word = word.escape_debug();
+            Some((
+                name,
+                format!("the command to run comes after `--`: `roundtable {name} NAME -- {word} ...`"),
+            ))
+        }
+        _ => None,
+    }
 }
 
 /// Suggests the command that the user meant, where clap's search by similar letters does not find it.
 fn explained(error: clap::Error, args: &[OsString], definition: &mut clap::Command) -> clap::Error {
+    if let Some((command, hint)) = hint(&error, args, definition)
+        && let Some(command) = definition.find_subcommand_mut(command)
+    {
+        return command.error(ErrorKind::UnknownArgument, hint);
+    }
     let Some(ContextValue::String(typed)) = error.get(ContextKind::InvalidSubcommand) else { return error };
     let has_subcommands =
         |arg: &OsString| definition.find_subcommand(arg).is_some_and(clap::Command::has_subcommands);
@@ -371,6 +412,33 @@ mod tests {
         assert!(help.lines().count() <= 40, "{help}");
         assert!(help.lines().all(|line| line.chars().count() <= WIDTH), "{help}");
         assert_eq!(help, rejected("help"));
+    }
+
+    #[test]
+    fn the_overview_names_every_command() {
+        let help = rejected("--help");
+        let (commands, _) = help.split_once("Options").expect("options");
+        let (lines, more) = commands.split_once("\nMore").expect("more");
+        let first_words = lines.lines().filter_map(|line| line.get(9..)?.split(' ').next());
+        let named: Vec<&str> = first_words.chain(more.split([' ', ',', '\n'])).collect();
+        for command in definition().get_subcommands() {
+            assert!(named.contains(&command.get_name()), "{}", command.get_name());
+        }
+    }
+
+    #[test]
+    fn a_word_in_the_wrong_place_gets_a_hint() {
+        for (line, hint) in [
+            ("up 4-violin-harbor", "`roundtable up --join CODE`"),
+            ("--swarm lock up --lan rt1secret", "`roundtable up --join CODE`"),
+            ("service install 4-violin-harbor", "`roundtable service install --join CODE`"),
+            ("lock x echo hi", "`roundtable lock NAME -- echo ...`"),
+            ("elect x --wait 1s ls -l", "`roundtable elect NAME -- ls ...`"),
+            ("up --lna", "'--lan'"),
+        ] {
+            let said = rejected(line);
+            assert!(said.contains(hint) && !said.contains("rt1"), "{line}: {said}");
+        }
     }
 
     #[test]

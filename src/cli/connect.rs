@@ -8,14 +8,15 @@ use clap::Args;
 use super::code::has_code;
 use super::exit::{Code, Failure};
 use super::given::given;
+use super::login::{self, Logins};
 use super::render::note;
+use super::state;
 use super::units::parse_positive_duration;
 use super::variables::bare;
-use super::{login, state};
 pub(super) use roundtable_client::client::Client;
 use roundtable_client::client::{Error, LockError};
 use roundtable_client::connection::rendezvous::{running_here, swarms_here};
-use roundtable_client::net::{Secret, Ticket};
+use roundtable_client::net::{Secret, Ticket, canonical};
 use roundtable_core::access::Rights;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::NodeId;
@@ -90,8 +91,11 @@ impl Session {
 pub(super) async fn connect(target: &Target) -> Result<Session, Failure> {
     let (connection, login) = choose(target)?;
     // The user may mean the node here, and not know that it is down.
-    if let Some(Ticket { name, .. }) = login.as_ref().filter(|_| state::has_node()) {
-        note(&format!("no node runs on this machine: using the swarm `{name}` of `roundtable login`"));
+    if let Some(ticket) = login.as_ref().filter(|_| state::has_node()) {
+        note(&format!(
+            "no node runs on this machine: using the swarm {} of `roundtable login`",
+            login::described(ticket)
+        ));
     }
     let connection = connection.connect().await?;
     let client = connection.client().erased().with_deadline(target.timeout);
@@ -115,13 +119,18 @@ fn choose(target: &Target) -> Result<(ConnectionBuilder, Option<Ticket>), Failur
     }
     let (directory, secret) = (target.runtime_dir.as_deref(), secret(target)?);
     let login = if servers.is_empty() {
-        if running_here(directory, &target.swarm).is_empty() { login::saved(&target.swarm)? } else { None }
+        if running_here(directory, &target.swarm).is_empty() { login::fallback(&target.swarm)? } else { None }
     } else if secret.is_none() && !servers.iter().any(|Hidden(server)| Ticket::looks_like(server)) {
         // A node of that swarm on this machine gives more rights. The server may need no login, even a damaged one.
         let runs_here = |login: &Ticket| {
             login.swarm.is_some_and(|id| swarms_here(directory, &target.swarm).contains(&id))
         };
-        login::saved(&target.swarm).unwrap_or_default().filter(|login| !runs_here(login))
+        let addresses: Vec<String> =
+            servers.iter().filter_map(|Hidden(server)| canonical(server).ok()).collect();
+        Logins::read()
+            .unwrap_or_default()
+            .for_servers(&target.swarm, &addresses)
+            .filter(|login| !runs_here(login))
     } else {
         None
     };

@@ -62,6 +62,10 @@ pub(super) enum EventJson<'a> {
     Used { host: &'a str, words: &'a str },
     LoggedIn { name: &'a str, swarm: String },
     LoggedOut,
+    // Printed by `up --background` and `service`.
+    Background { pid: u32, log: &'a Path },
+    Installed { unit: &'a Path, text: &'a str, log: &'a str, ready: bool },
+    Uninstalled { unit: &'a Path },
 }
 
 impl EventJson<'_> {

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
+use clap::builder::RangedU64ValueParser;
 use clap::{ArgMatches, Args};
 
 use super::access::Terms;
@@ -15,9 +17,10 @@ use super::render::{Output, note};
 use super::units;
 use super::view::{missing_text, plain_address};
 use roundtable_client::client::Error;
-use roundtable_client::invite::Invitation;
+use roundtable_client::invite::{Invitation, MAX_INVITATIONS};
 use roundtable_client::net::Ticket;
 use roundtable_client::report::layout::Layout;
+use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::membership::MemberState;
 use roundtable_core::wire::{InvitationState, JoinTicket, NodeStatus, SwarmView};
 use roundtable_node::DEFAULT_SWARM;
@@ -39,6 +42,9 @@ code.
 
 With --rights, the code is good for `login` only. `revoke` and `expel` shut a machine out again.")]
 pub(super) struct Invite {
+    /// Show N codes, each for one machine
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = RangedU64ValueParser::<usize>::new().range(1..=MAX_INVITATIONS as u64))]
+    count: usize,
     #[command(flatten)]
     terms: Terms,
 }
@@ -68,16 +74,35 @@ impl Command for Invite {
         {
             note(&output.warning(&warning));
         }
-        let issued = self.terms.issue(&session.client).await?;
-        let ticket = issued.as_ref().map_or(ticket, Ticket::to_string);
-        let ended = follow(session.client.invite(node, ticket), &addresses, issued.is_none(), output).await;
-        if ended.is_err()
-            && let Some(id) = issued.and_then(|ticket| ticket.secret).map(|secret| secret.id())
-            && session.client.revoke(id).await.is_err()
-        {
-            note(&format!("the ticket of this invitation may still be valid: run `roundtable revoke {id}`"));
+        let shown = AtomicUsize::new(0);
+        let invite = async |_| {
+            let issued = self.terms.issue(&session.client).await?;
+            let ticket = issued.as_ref().map_or_else(|| ticket.clone(), Ticket::to_string);
+            let usage = Usage { for_nodes: issued.is_none(), count: self.count, shown: &shown };
+            let ended = follow(session.client.invite(node, ticket), &addresses, usage, output).await;
+            if ended.is_err()
+                && let Some(id) = issued.and_then(|ticket| ticket.secret).map(|secret| secret.id())
+                && session.client.revoke(id).await.is_err()
+            {
+                note(&format!(
+                    "the ticket of this invitation may still be valid: run `roundtable revoke {id}`"
+                ));
+            }
+            // The other codes stay good, so the command goes on.
+            ended.inspect_err(|failure| {
+                if self.count > 1 {
+                    note(&failure.message);
+                }
+            })
+        };
+        let ended = join_all(ALL_AT_ONCE, (0..self.count).map(invite)).await;
+        let used = ended.iter().flatten().count();
+        match ended.into_iter().find_map(Result::err) {
+            Some(failure) if self.count > 1 => {
+                Err(failure.after(used as u64, &format!("{used} of {} machines", self.count)))
+            }
+            failure => failure.map_or(Ok(()), Err),
         }
-        ended
     }
 }
 
@@ -111,17 +136,27 @@ fn cannot_serve(view: &SwarmView, statuses: &[NodeStatus], layout: &Layout) -> O
     })
 }
 
+/// What the user is told to do with the codes.
+#[derive(Clone, Copy)]
+struct Usage<'a> {
+    /// They let nodes in, and not only clients.
+    for_nodes: bool,
+    count: usize,
+    /// How many were shown so far.
+    shown: &'a AtomicUsize,
+}
+
 /// Shows what becomes of an invitation, until it ends.
 async fn follow(
     mut invitation: Invitation,
     addresses: &[String],
-    for_nodes: bool,
+    usage: Usage<'_>,
     output: Output,
 ) -> Result<(), Failure> {
     loop {
         match invitation.next().await? {
             InvitationState::Open { code, left_ms, wrong_from } => {
-                show(&code.0, left_ms, wrong_from.as_deref(), addresses, for_nodes, output)?;
+                show(&code.0, left_ms, wrong_from.as_deref(), addresses, usage, output)?;
             }
             InvitationState::Used { host, words } => {
                 output.answer(
@@ -158,7 +193,7 @@ fn show(
     left_ms: u64,
     wrong_from: Option<&str>,
     addresses: &[String],
-    for_nodes: bool,
+    usage: Usage<'_>,
     output: Output,
 ) -> io::Result<()> {
     // Somebody else may answer for this machine, unless the other one knows the address.
@@ -171,11 +206,20 @@ fn show(
             )
         }
     };
+    let Usage { for_nodes, count, shown } = usage;
+    let is_last = wrong_from.is_none() && shown.fetch_add(1, Ordering::Relaxed) + 1 == count;
+    let commands = if for_nodes {
+        "`roundtable up --join CODE` or `roundtable login CODE`"
+    } else {
+        "`roundtable login CODE`"
+    };
     output.answer(
         || match wrong_from {
             Some(host) => {
                 format!("a wrong code came from {host}, so that one is void; the new one is\n\n  {code}\n\n{otherwise}")
             }
+            None if !is_last => format!("  {code}"),
+            None if count > 1 => format!("  {code}\n\non each other machine, with a code of its own, within ten minutes:\n  {commands}\n{otherwise}"),
             None if !for_nodes => format!("\n  {code}\n\non the other machine, within ten minutes:\n  roundtable login {code}\n{otherwise}"),
             None => format!(
                 "\n  {code}\n\non the other machine, within ten minutes:\n  \

@@ -105,7 +105,7 @@ pub(super) fn reads_join_variable(command: &str, matches: &ArgMatches) -> bool {
     match command {
         // The health check of a node that has the variable must fail while that node is down.
         "status" => matches.contains_id("node"),
-        "up" | "demo" | "doctor" | "login" | "version" | "completions" | "man" => false,
+        "up" | "service" | "demo" | "doctor" | "login" | "version" | "completions" | "man" => false,
         _ => true,
     }
 }
@@ -123,7 +123,7 @@ pub(super) fn apply_join_variable(target: &mut Target) {
         "--server or ROUNDTABLE_SERVER"
     } else if !running_here(target.runtime_dir.as_deref(), &target.swarm).is_empty() {
         "the node on this machine; set ROUNDTABLE_SERVER for another"
-    } else if !matches!(login::saved(&target.swarm), Ok(None)) {
+    } else if !matches!(login::fallback(&target.swarm), Ok(None)) {
         "the swarm of `roundtable login`; set ROUNDTABLE_SERVER for another"
     } else {
         target.server = addresses;

@@ -65,6 +65,7 @@ mod ring;
 mod scan;
 mod select;
 mod serve;
+mod service;
 mod shards;
 mod signals;
 mod sort;
@@ -94,7 +95,6 @@ use args::Invocation;
 use exit::{Code, Failure};
 pub use log::log;
 use render::Output;
-use tracing_subscriber::filter::LevelFilter;
 
 // The commands find them here.
 #[cfg(test)]
@@ -124,7 +124,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
                 return if rejected.use_stderr() { Code::Usage.into() } else { ExitCode::SUCCESS };
             }
         };
-    log::start(LevelFilter::WARN, log_format);
+    log::start(log::usual(is_server), log_format);
     let runtime = match runtime(threads.unwrap_or_else(default_threads)) {
         Ok(runtime) => runtime,
         Err(error) => {

@@ -22,13 +22,20 @@ static FORMAT: OnceLock<Format> = OnceLock::new();
 /// Starts to log to standard error, with the filter from the environment (`debug`, `warn,roundtable::net=trace`),
 /// otherwise at this level and above.
 pub fn log(otherwise: LevelFilter) {
-    start(otherwise, Format::Text);
+    start(Targets::new().with_default(otherwise), Format::Text);
+}
+
+/// The filter if no variable sets one. Only a server's log has the lines of libraries: other commands, such as the chat,
+/// say in their own words what is wrong.
+pub(super) fn usual(is_server: bool) -> Targets {
+    let libraries = if is_server { LevelFilter::WARN } else { LevelFilter::OFF };
+    Targets::new().with_default(libraries).with_target("roundtable", LevelFilter::WARN)
 }
 
 /// [`log`] in a format: as JSON, each message is an object on one line.
-pub(super) fn start(otherwise: LevelFilter, format: Format) {
+pub(super) fn start(otherwise: Targets, format: Format) {
     FORMAT.get_or_init(|| format);
-    let mut filter = Targets::new().with_default(otherwise);
+    let mut filter = otherwise;
     let set = |name| std::env::var(name).ok().filter(|text| !text.is_empty()).map(|text| (name, text));
     if let Some((name, text)) = VARIABLES.into_iter().find_map(set) {
         match text.parse() {
@@ -61,4 +68,15 @@ pub(super) fn now() -> String {
 
 fn colours() -> bool {
     io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|set| set.is_empty())
+}
+
+#[cfg(test)]
+#[test]
+fn only_a_server_logs_the_lines_of_libraries() {
+    use roundtable_core::log::tracing::Level;
+
+    for is_server in [true, false] {
+        assert_eq!(usual(is_server).would_enable("libp2p_mdns::behaviour::iface", &Level::ERROR), is_server);
+        assert!(usual(is_server).would_enable("roundtable::net::link", &Level::WARN));
+    }
 }

@@ -4,7 +4,9 @@
 //! lines and columns, and lists the global options only on the program's page.
 
 use std::fmt::Write as _;
+use std::io::Write as _;
 use std::path::PathBuf;
+use std::process::{Command, Stdio};
 
 use clap::{Arg, ArgAction, Args};
 
@@ -13,14 +15,14 @@ use super::connect::Target;
 use super::exit::{Code, Failure};
 use super::render::{Output, write_line};
 
-/// Write the manual pages
+/// Show or write the manual pages
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  roundtable man put | man -l -                    read a page
+  roundtable man put                               read a page
   roundtable man --out /usr/local/share/man/man1   install all of them")]
 pub(super) struct Man {
-    /// Print the page of this command; by default that of the program
+    /// Show the page of this command, by default that of the program; a pipe gets its source
     #[arg(value_name = "NAME")]
     command: Vec<String>,
     /// Write all pages to this directory
@@ -29,7 +31,7 @@ pub(super) struct Man {
 }
 
 impl Guide for Man {
-    async fn run(self, mut definition: clap::Command, _: &Target, _: Output) -> Result<(), Failure> {
+    async fn run(self, mut definition: clap::Command, _: &Target, output: Output) -> Result<(), Failure> {
         definition.build();
         let mut pages = Vec::new();
         add_pages(&mut definition, true, &mut pages);
@@ -40,7 +42,15 @@ impl Guide for Man {
             let Some(page) = page else {
                 return Err(Failure::new(Code::Usage, format!("no command `{}`", self.command.join(" "))));
             };
-            return Ok(write_line(page.text.trim_end())?);
+            if !output.terminal {
+                return Ok(write_line(page.text.trim_end())?);
+            }
+            if !show(&page.text) {
+                let inner =
+                    |outer: clap::Command, name| outer.find_subcommand(name).cloned().unwrap_or(outer);
+                self.command.iter().fold(definition, inner).print_help()?;
+            }
+            return Ok(());
         };
         std::fs::create_dir_all(&directory)?;
         for page in pages {
@@ -48,6 +58,14 @@ impl Guide for Man {
         }
         Ok(())
     }
+}
+
+/// Shows a page with `man`. `false`: this machine has none that reads standard input.
+fn show(page: &str) -> bool {
+    let man = Command::new("man").args(["-l", "-"]).stdin(Stdio::piped()).stderr(Stdio::null()).spawn();
+    let Ok(mut man) = man else { return false };
+    let is_written = man.stdin.take().is_some_and(|mut input| input.write_all(page.as_bytes()).is_ok());
+    man.wait().is_ok_and(|status| status.success()) && is_written
 }
 
 /// A manual page in the language of `man(7)`.

@@ -11,7 +11,7 @@ use super::command::Command;
 use super::connect::{Target, connect};
 use super::entry::{entry_json, entry_line};
 use super::exit::Failure;
-use super::render::{Output, printable};
+use super::render::{Output, note, printable};
 use roundtable_client::report::json::NamedBytes;
 
 /// List keys
@@ -45,15 +45,32 @@ impl Command for Scan {
         let mut entries = client.scan_any(self.prefix.as_encoded_bytes(), &[]).take(limit);
         if self.count {
             let count = entries.try_fold(0_u64, async |count, _| Ok(count + 1)).await?;
+            self.hint(count == 0);
             return Ok(output.answer(|| count.to_string(), || json!({"count": count}))?);
         }
+        let mut is_empty = true;
         while let Some((key, entry)) = entries.try_next().await? {
+            is_empty = false;
             if self.keys_only {
                 output.answer(|| printable(&key), || json!(NamedBytes("key", &key)))?;
             } else {
                 output.answer(|| entry_line(&key, &entry), || entry_json(&key, &entry))?;
             }
         }
+        self.hint(is_empty);
         Ok(())
+    }
+}
+
+impl Scan {
+    /// Explains an empty list if the prefix looks like a pattern.
+    fn hint(&self, is_empty: bool) {
+        let typed = self.prefix.to_string_lossy();
+        if let Some((prefix, _)) = typed.split_once('*').filter(|_| is_empty) {
+            let meant = if prefix.is_empty() { String::new() } else { format!(" '{prefix}'") };
+            note(&format!(
+                "no key begins with `{typed}`: this is a prefix, not a pattern; try `roundtable scan{meant}`"
+            ));
+        }
     }
 }

@@ -12,7 +12,8 @@ use super::render::note;
 
 const PREFIX: &str = "ROUNDTABLE_";
 /// Variables that belong to no option, without the prefix.
-const OTHERS: [&str; 6] = ["SECRET", "LOG", "NODE_NAME", "LOCK_NAME", "LOCK_TOKEN", "LOCK_MARKS"];
+const OTHERS: &[&str] =
+    &["SECRET", "LOG", "NODE_NAME", "LOCK_NAME", "LOCK_TOKEN", "LOCK_MARKS", "STARTED_IN_BACKGROUND"];
 /// What 0.1.1 has instead of `ROUNDTABLE_NAME`. It wins if both are set.
 const NODE_NAME: &str = "ROUNDTABLE_NODE_NAME";
 /// Variables that have no effect beside another, which a unit may have set.
@@ -22,7 +23,7 @@ const OVERRIDDEN: [(&str, &str); 2] = [("SECRET", "SECRET_FILE"), ("IN_MEMORY", 
 pub(super) fn warn_of_ignored(definition: &Command) {
     let of_options =
         options(definition).into_iter().filter_map(|it| it.get_env()?.to_str()?.strip_prefix(PREFIX));
-    let known: Vec<&str> = of_options.chain(OTHERS).collect();
+    let known: Vec<&str> = of_options.chain(OTHERS.iter().copied()).collect();
     for (name, value) in std::env::vars_os() {
         if let Some(name) = name.to_string_lossy().strip_prefix(PREFIX).filter(|name| !known.contains(name))
             && !is_service_link(name, &value.to_string_lossy())
@@ -156,8 +157,8 @@ mod tests {
         let servers = ["up", "serve"].map(|name| root.find_subcommand(name).unwrap());
         for option in servers.into_iter().chain([&root]).flat_map(Command::get_arguments) {
             let long = option.get_long().unwrap();
-            let expected =
-                (long != "new").then(|| format!("{PREFIX}{}", long.to_uppercase().replace('-', "_")));
+            let expected = (!["new", "background"].contains(&long))
+                .then(|| format!("{PREFIX}{}", long.to_uppercase().replace('-', "_")));
             assert_eq!(option.get_env().and_then(|name| name.to_str()), expected.as_deref());
         }
         // An option on the command line would win over its variable.

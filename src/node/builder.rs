@@ -67,6 +67,7 @@ pub enum Reach {
 /// The configuration of a node; everything has a default. See [`Node::builder`].
 #[derive(Debug, Clone)]
 #[must_use]
+#[expect(clippy::struct_excessive_bools, reason = "each is an option of its own")]
 pub struct NodeBuilder {
     swarm: String,
     name: Option<String>,
@@ -76,6 +77,7 @@ pub struct NodeBuilder {
     secret: Option<Secret>,
     join: Vec<Hidden<String>>,
     expect: Option<NonZeroUsize>,
+    only_joins: bool,
     announce: Vec<String>,
     mdns: Option<bool>,
     partitions: u32,
@@ -124,6 +126,7 @@ impl Default for NodeBuilder {
             secret: None,
             join: Vec::new(),
             expect: None,
+            only_joins: false,
             announce: Vec::new(),
             mdns: None,
             partitions: DEFAULT_PARTITIONS,
@@ -200,6 +203,13 @@ impl NodeBuilder {
     /// create one each. No effect beside a ticket of a swarm, which exists already.
     pub fn expect(mut self, nodes: NonZeroUsize) -> Self {
         self.expect = Some(nodes);
+        self
+    }
+
+    /// The node creates no swarm, whatever else is configured: it waits until it finds one.
+    #[doc(hidden)]
+    pub fn only_joining(mut self) -> Self {
+        self.only_joins = true;
         self
     }
 
@@ -399,8 +409,7 @@ impl NodeBuilder {
 
         let (listening, addresses) = (net.listen_addresses(), net.announced_addresses());
         if let Some(data) = &data {
-            data.keep_start(&self.this_start(before, &reach, &listening))?;
-            data.keep_announced(&self.announce)?;
+            self.keep_options(data, &self.this_start(before, &reach, &listening))?;
         }
         let ticket = Ticket::of_node(&swarm, kept_swarm, secret.as_ref(), &addresses).to_string().into();
         let core_config = CoreConfig {
@@ -465,6 +474,9 @@ impl NodeBuilder {
 
     /// Whether the node may create the swarm.
     fn creation(&self, tickets: &[Ticket], is_registered: bool) -> Creation {
+        if self.only_joins {
+            return Creation::Never;
+        }
         if let Some(nodes) = self.expect.filter(|_| tickets.iter().all(|ticket| ticket.swarm.is_none())) {
             return Creation::Expecting(nodes.get());
         }
@@ -477,7 +489,7 @@ impl NodeBuilder {
 
     /// Whether the node creates the swarm if no other node of this machine does.
     fn creates(&self) -> bool {
-        self.join.is_empty() && self.expect.is_none() && self.weight != Some(0)
+        self.join.is_empty() && self.expect.is_none() && self.weight != Some(0) && !self.only_joins
     }
 
     /// The addresses to dial. Without any, the names of the last start count: all members may have moved meanwhile.
@@ -571,6 +583,12 @@ impl NodeBuilder {
         let reached =
             net.announce(&self.announce).and_then(|()| seeds.iter().try_for_each(|it| net.dial(it)));
         reached.map_err(|error| StartError::Address(error.to_string()))
+    }
+
+    fn keep_options(&self, data: &Data, start: &LastStart) -> Result<(), StartError> {
+        data.keep_start(start)?;
+        data.keep_announced(&self.announce)?;
+        Ok(data.keep_weightless(self.weight == Some(0))?)
     }
 
     /// What the next start needs to know of this one.

@@ -55,8 +55,8 @@ impl Terms {
     }
 
     /// Makes the ticket of a client; `None`: that of members is wanted.
-    pub(super) async fn issue(self, client: &Client) -> Result<Option<net::Ticket>, Failure> {
-        let prefix = self.prefix.unwrap_or_default().into();
+    pub(super) async fn issue(&self, client: &Client) -> Result<Option<net::Ticket>, Failure> {
+        let prefix = self.prefix.clone().unwrap_or_default().into();
         let rights = match self.rights {
             None => return Ok(None),
             Some(Level::Read) => Rights::Read(prefix),
@@ -64,7 +64,8 @@ impl Terms {
             Some(Level::Admin) => Rights::Admin,
         };
         let view = client.view().await?;
-        let issued = client.issue_ticket(rights, self.note.unwrap_or_default()).await.map_err(failure)?;
+        let issued =
+            client.issue_ticket(rights, self.note.clone().unwrap_or_default()).await.map_err(failure)?;
         warn(&issued);
         Ok(Some(with_members(issued.ticket, &view)))
     }

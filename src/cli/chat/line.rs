@@ -54,6 +54,21 @@ pub(super) enum ChatInput {
         /// The key.
         key: String,
     },
+    /// Show the changes of keys from now on.
+    Watch {
+        /// The prefix of the keys.
+        prefix: String,
+    },
+    /// End a watch.
+    Unwatch {
+        /// Its prefix; `None`: all.
+        prefix: Option<String>,
+    },
+    /// Enter another room.
+    Room {
+        /// Its name; `None`: only say which room this is.
+        name: Option<String>,
+    },
     /// Take a lock.
     Lock {
         /// The lock.
@@ -102,6 +117,8 @@ pub(super) const COMMANDS: &[(&str, &str)] = &[
     ("/del KEY [--if-version N]", "remove a key"),
     ("/incr KEY [BY]", "add to a counter"),
     ("/scan [PREFIX]", "list keys; those of the chat only with /scan chat/"),
+    ("/watch [PREFIX]", "show changes of keys as they come"),
+    ("/unwatch [PREFIX]", "end that watch, or all"),
     ("/where KEY", "show which nodes hold a key"),
     ("/lock NAME", "take a lock until /unlock or /quit"),
     ("/unlock NAME", "release a lock, or stop waiting for it"),
@@ -109,6 +126,8 @@ pub(super) const COMMANDS: &[(&str, &str)] = &[
     ("/members", "show the swarm's members"),
     ("/ring", "show how many partitions each node holds"),
     ("/who", "show who is in the room"),
+    ("/room [NAME]", "enter another room"),
+    ("/say TEXT", "send a message that looks like a command"),
     ("/server ADDRESS", "connect to another node, by its address or ticket"),
     ("/nick NAME", "change your name"),
     ("/help", "show this list"),
@@ -138,6 +157,9 @@ pub(super) fn parse(line: &str) -> Result<ChatInput, String> {
     let words = words(command);
     let Some((name, words)) = words.split_first() else { return unknown("") };
     let name = name.typed;
+    if let ("say", [first, ..], [.., last]) = (name, words, words) {
+        return say(first.through(*last));
+    }
     if let ("put", [key, value @ ..]) = (name, words)
         && !value.is_empty()
     {
@@ -157,6 +179,12 @@ pub(super) fn parse(line: &str) -> Result<ChatInput, String> {
         ("del", &[key, "--if-version", number]) => del(key, Some(version(number)?)),
         ("scan", &[]) => Ok(ChatInput::Scan { prefix: String::new() }),
         ("scan", &[prefix]) => Ok(ChatInput::Scan { prefix: prefix.to_owned() }),
+        ("watch", &[]) => Ok(ChatInput::Watch { prefix: String::new() }),
+        ("watch", &[prefix]) => Ok(ChatInput::Watch { prefix: prefix.to_owned() }),
+        ("unwatch", &[]) => Ok(ChatInput::Unwatch { prefix: None }),
+        ("unwatch", &[prefix]) => Ok(ChatInput::Unwatch { prefix: Some(prefix.to_owned()) }),
+        ("room", &[]) => Ok(ChatInput::Room { name: None }),
+        ("room", &[name]) => Ok(ChatInput::Room { name: Some(check_name(name.trim_start_matches('#'))?) }),
         ("where", &[key]) => Ok(ChatInput::Where { key: key.to_owned() }),
         ("lock", &[name]) if !name.is_empty() => Ok(ChatInput::Lock { name: name.to_owned() }),
         ("unlock", &[name]) => Ok(ChatInput::Unlock { name: name.to_owned() }),
@@ -172,6 +200,28 @@ pub(super) fn parse(line: &str) -> Result<ChatInput, String> {
             usage(name).map_or_else(|| unknown(name), |usage| Err(format!("usage: {usage}")))
         }),
     }
+}
+
+/// [`parse`] for a person. It holds back a command without its slash: the room would keep it, perhaps with a password.
+pub(super) fn parse_typed(line: &str) -> Result<ChatInput, String> {
+    let line = line.trim();
+    let command = line.strip_prefix("roundtable ").unwrap_or(line).trim_start();
+    let words: Vec<&str> = command.split_whitespace().take(3).collect();
+    let is_command = match words[..] {
+        // Also with a wrong option.
+        ["put", _, _] => true,
+        [name, ..] if name != "say" && usage(name).is_some() => {
+            command != line || parse(&format!("/{command}")).is_ok()
+        }
+        _ => false,
+    };
+    if is_command {
+        let name = words[0];
+        return Err(format!(
+            "not sent: it looks like a command; `/{name}` runs it, and `/say` before it sends it to the room"
+        ));
+    }
+    parse(line)
 }
 
 /// The commands of release 898ac0d, which `/help` doesn't list.
@@ -190,6 +240,10 @@ fn legacy(name: &str, words: &[&str]) -> Option<Result<ChatInput, String>> {
                 condition: Some(condition),
                 ttl: None,
             }))
+        }
+        // In other chats it names a room. A script may mean either, so nothing is guessed.
+        ("join", &[name]) if check_name(name.trim_start_matches('#')).is_ok() && !name.contains('.') => {
+            Some(Err(format!("`/room {name}` enters that room, and `/server {name}` connects to that host")))
         }
         ("join", &[address]) => Some(Ok(ChatInput::Server { address: address.to_owned() })),
         _ => None,
@@ -311,6 +365,30 @@ mod tests {
         assert_eq!(parse("//usr is full"), Ok(ChatInput::Say("/usr is full".to_owned())));
         assert_eq!(parse("   "), Ok(ChatInput::Empty));
         assert!(parse(&"x".repeat(MAX_MESSAGE_CHARS + 1)).is_err());
+    }
+
+    #[test]
+    fn a_command_without_its_slash_is_held_back_from_a_person() {
+        for line in
+            ["put password x", "put k v --tll 1m", "help", " exit ", "get k", "roundtable get k --stale"]
+        {
+            assert!(parse_typed(line).expect_err(line).contains("`/say`"), "{line}");
+            assert_eq!(parse_typed(&format!("/say {line}")), Ok(ChatInput::Say(line.trim().to_owned())));
+        }
+        for line in
+            ["help me, please", "get well soon", "who is there?", "say hello", "roundtable is nice", "/help"]
+        {
+            assert_eq!(parse_typed(line), parse(line));
+        }
+    }
+
+    #[test]
+    fn join_dials_no_host_with_the_name_of_a_room() {
+        for line in ["/join dev", "/join #dev"] {
+            assert!(parse(line).expect_err(line).contains("`/room "), "{line}");
+        }
+        assert_eq!(parse("/room #dev"), Ok(ChatInput::Room { name: Some("dev".to_owned()) }));
+        assert_eq!(parse("/join 10.0.0.1"), Ok(ChatInput::Server { address: "10.0.0.1".to_owned() }));
     }
 
     #[test]

@@ -4,12 +4,14 @@
 //! know nothing of the chat. The screen shows answers to commands, messages of others, people who come and go, and
 //! changes of the membership.
 
+mod clock;
 mod editor;
 mod held;
 mod line;
 mod people;
 mod room;
 mod screen;
+mod watches;
 mod words;
 
 use std::io::{self, IsTerminal as _};
@@ -46,6 +48,7 @@ use roundtable_core::id::{NodeId, Version};
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::SwarmView;
 use screen::Screen;
+use watches::Watches;
 
 /// Interval between checks of the membership.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -104,20 +107,26 @@ struct Setting {
 struct Talk {
     setting: Setting,
     session: Session,
+    visit: Visit,
+    held: Held,
+    watches: Watches,
+}
+
+/// A user's stay in one room.
+struct Visit {
     room: Room,
     /// Number of the last message shown.
     shown: watch::Receiver<u64>,
     /// Number of the last message sent.
     said: u64,
     nick: watch::Sender<String>,
-    held: Held,
     /// Aborted on drop.
     tasks: JoinSet<()>,
 }
 
-impl Talk {
+impl Visit {
     /// Enters the room: shows the last messages, then new ones and changes of the members.
-    async fn enter(setting: Setting, session: Session) -> Result<Self, Failure> {
+    async fn begin(setting: &Setting, session: &Session) -> Result<Self, Failure> {
         let room = Room::new(session.client.clone(), &setting.room);
         let view = named_view(&session.client).await?;
         let mut listener = room.listen().await?;
@@ -131,7 +140,7 @@ impl Talk {
             alive(&view)
         ))?;
         for (_, line) in listener.take_waiting() {
-            write_line(&message(&line))?;
+            write_line(&timed(&line, &setting.screen))?;
         }
 
         let (shown_sender, shown) = watch::channel(0);
@@ -141,13 +150,37 @@ impl Talk {
         tasks.spawn(boxed(greet(room.clone(), people, setting.screen.clone())));
         tasks.spawn(boxed(look(session.client.clone(), view, setting.screen.clone())));
         tasks.spawn(boxed(stay(room.clone(), nick_receiver, setting.from)));
-        let held = Held::new(setting.screen.clone());
-        Ok(Self { setting, session, room, shown, said: 0, nick, held, tasks })
+        Ok(Self { room, shown, said: 0, nick, tasks })
+    }
+
+    /// Without a terminal, waits until the last message is shown.
+    async fn catch_up(&mut self, setting: &Setting) {
+        let said = self.said;
+        if !setting.screen.is_typed_at() {
+            let all_shown = self.shown.wait_for(|shown| *shown >= said);
+            if tokio::time::timeout(setting.target.timeout, all_shown).await.is_err() {
+                note("roundtable: the last message was sent, but did not come back in time");
+            }
+        }
+    }
+
+    async fn end(mut self, setting: &Setting) {
+        self.tasks.shutdown().await;
+        // If no node answers, the presence expires by itself.
+        let _ = self.room.be_gone(setting.from).await;
+    }
+}
+
+impl Talk {
+    async fn enter(setting: Setting, session: Session) -> Result<Self, Failure> {
+        let (visit, held) = (Visit::begin(&setting, &session).await?, Held::new(setting.screen.clone()));
+        Ok(Self { setting, session, visit, held, watches: Watches::default() })
     }
 
     /// Executes lines until the user leaves. A script fails at its end if one of its lines has.
     async fn follow(&mut self, input: &mut Input) -> Result<(), Failure> {
         let (mut first_failure, mut failures, mut changes) = (None, 0_u64, false);
+        let parse = if self.setting.screen.is_typed_at() { line::parse_typed } else { line::parse };
         for number in 1_u64.. {
             let text = tokio::select! {
                 text = input.next() => text,
@@ -155,7 +188,7 @@ impl Talk {
             };
             let (line, is_last) = match text {
                 None => break,
-                Some(Ok(text)) => (line::parse(&text).map_err(|why| Failure::new(Code::Usage, why)), false),
+                Some(Ok(text)) => (parse(&text).map_err(|why| Failure::new(Code::Usage, why)), false),
                 Some(Err(error)) if self.setting.screen.is_typed_at() => return Err(error.into()),
                 Some(Err(error)) => (Err(Failure::other(format!("not read from here on: {error}"))), true),
             };
@@ -200,9 +233,9 @@ impl Talk {
         Ok(Some(match line {
             ChatInput::Empty | ChatInput::Quit => return Ok(None),
             ChatInput::Say(text) => {
-                let line =
-                    room::ChatMessage { nick: self.setting.nick.clone(), text, from: self.setting.from };
-                self.said = self.room.say(&line).await?;
+                let (nick, from) = (self.setting.nick.clone(), self.setting.from);
+                self.visit.said =
+                    self.visit.room.say(&room::ChatMessage { nick, text, from, age_ms: None }).await?;
                 return Ok(None);
             }
             ChatInput::Help => help(),
@@ -244,6 +277,11 @@ impl Talk {
                 existed.then(|| "deleted".to_owned()).ok_or_else(|| not_found(key.as_bytes()))?
             }
             ChatInput::Scan { prefix } => scan(client, prefix).await?,
+            ChatInput::Watch { prefix } => {
+                self.watches.begin(client, prefix, self.setting.screen.clone()).await?
+            }
+            ChatInput::Unwatch { prefix } => self.watches.end(prefix.as_deref())?,
+            ChatInput::Room { name } => return self.go_to(name).await,
             ChatInput::Where { key } => {
                 let view = client.view().await?;
                 r#where::text(&locate(key.as_bytes(), &view, &Layout::look(client, &view).await)?, &view)
@@ -261,11 +299,11 @@ impl Talk {
                 let view = client.view().await?;
                 ring_text(&view, &Layout::look(client, &view).await, output)
             }
-            ChatInput::Who => visible(self.room.who().await?.join(", ").as_bytes()),
+            ChatInput::Who => visible(self.visit.room.who().await?.join(", ").as_bytes()),
             ChatInput::Nick { nick } => {
                 self.setting.nick.clone_from(&nick);
-                self.nick.send_replace(nick.clone());
-                self.room.be_present(&nick, self.setting.from).await?;
+                self.visit.nick.send_replace(nick.clone());
+                self.visit.room.be_present(&nick, self.setting.from).await?;
                 format!("you are {nick}")
             }
             ChatInput::Server { address } => {
@@ -273,6 +311,19 @@ impl Talk {
                 return Ok(None);
             }
         }))
+    }
+
+    /// Enters another room. The user keeps all locks and watches.
+    async fn go_to(&mut self, room: Option<String>) -> Result<Option<String>, Failure> {
+        let Some(room) = room.filter(|room| *room != self.setting.room) else {
+            return Ok(Some(format!("you are in the room {}", self.setting.room)));
+        };
+        let setting = Setting { room, ..self.setting.clone() };
+        self.visit.catch_up(&self.setting).await;
+        let visit = Visit::begin(&setting, &self.session).await?;
+        std::mem::replace(&mut self.visit, visit).end(&self.setting).await;
+        self.setting = setting;
+        Ok(None)
     }
 
     /// Connects to another node; keeps the current connection if that node does not answer.
@@ -288,19 +339,10 @@ impl Talk {
         Ok(())
     }
 
-    /// Leaves the room; without a terminal, first waits until the last message is shown.
     async fn end(mut self) {
-        let said = self.said;
-        if !self.setting.screen.is_typed_at() {
-            let all_shown = self.shown.wait_for(|shown| *shown >= said);
-            if tokio::time::timeout(self.setting.target.timeout, all_shown).await.is_err() {
-                note("roundtable: the last message was sent, but did not come back in time");
-            }
-        }
+        self.visit.catch_up(&self.setting).await;
         self.held.unlock_all().await;
-        self.tasks.shutdown().await;
-        // If no node answers, the presence expires by itself.
-        let _ = self.room.be_gone(self.setting.from).await;
+        self.visit.end(&self.setting).await;
     }
 }
 
@@ -310,7 +352,7 @@ async fn hear(mut listener: Listener, screen: Screen, from: u64, shown: watch::S
         match listener.next().await {
             Ok((number, line)) => {
                 let typed_here = screen.is_typed_at() && line.from == from;
-                if !typed_here && screen.show(&message(&line)).await.is_err() {
+                if !typed_here && screen.show(&timed(&line, &screen)).await.is_err() {
                     return;
                 }
                 shown.send_replace(number);
@@ -417,6 +459,12 @@ async fn list_locks(client: &Client) -> Result<String, Error> {
     Ok(lines.join("\n"))
 }
 
+/// A message, after its time if a person reads it.
+fn timed(line: &room::ChatMessage, screen: &Screen) -> String {
+    let time = line.age_ms.filter(|_| screen.is_typed_at()).and_then(clock::ago);
+    time.map_or_else(|| message(line), |time| format!("{time} {}", message(line)))
+}
+
 /// A message as one printable line.
 fn message(line: &room::ChatMessage) -> String {
     format!("{}: {}", visible(line.nick.as_bytes()), visible(line.text.as_bytes()))
@@ -514,7 +562,12 @@ mod tests {
 
     #[test]
     fn a_message_cannot_move_the_cursor() {
-        let line = room::ChatMessage { nick: "eve\x1b[2J".to_owned(), text: "a\nb".to_owned(), from: 0 };
+        let line = room::ChatMessage {
+            nick: "eve\x1b[2J".to_owned(),
+            text: "a\nb".to_owned(),
+            from: 0,
+            age_ms: None,
+        };
         assert_eq!(message(&line), "eve\\u{1b}[2J: a\\nb");
     }
 

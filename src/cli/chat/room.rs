@@ -41,6 +41,9 @@ pub(super) struct ChatMessage {
     /// Random, one per running chat: identifies the user's own messages.
     #[serde(default)]
     pub(super) from: u64,
+    /// How long ago it was sent when it was read. It follows from the time to live, so the sender's clock doesn't matter.
+    #[serde(skip)]
+    pub(super) age_ms: Option<u64>,
 }
 
 /// A room.
@@ -161,7 +164,10 @@ impl Room {
             }
             entry => entry,
         };
-        Ok(entry.and_then(|entry| serde_json::from_slice(&entry.value).ok()))
+        Ok(entry.and_then(|entry| {
+            let age_ms = entry.ttl_ms.and_then(|left| (LINE_TTL.as_secs() * 1000).checked_sub(left));
+            Some(ChatMessage { age_ms, ..serde_json::from_slice(&entry.value).ok()? })
+        }))
     }
 }
 
@@ -250,7 +256,7 @@ mod tests {
     }
 
     async fn say(room: &Room, text: &str) -> u64 {
-        let line = ChatMessage { nick: "ada".to_owned(), text: text.to_owned(), from: 1 };
+        let line = ChatMessage { nick: "ada".to_owned(), text: text.to_owned(), from: 1, age_ms: None };
         room.say(&line).await.expect("said")
     }
 

@@ -16,11 +16,12 @@ use super::quorum::Cure;
 use crate::exit::Failure;
 use crate::state;
 use roundtable_client::report::plural::counted;
+use roundtable_client::report::units::first_few;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::storage::OpenError;
 use roundtable_core::time::Clock;
-use roundtable_node::{DEFAULT_SWARM, DataError, KeptNode, NodeBuilder, REPLICAS, StartError};
+use roundtable_node::{DEFAULT_SWARM, DataError, KeptNode, NodeBuilder, REPLICAS, StartError, machine_id};
 
 /// Suffix of a directory that `up` no longer takes.
 const SET_ASIDE: &str = ".kept";
@@ -108,6 +109,8 @@ pub(super) struct DirectoryRequest {
     pub(super) open: bool,
     /// The node is to listen on the network.
     pub(super) lan: bool,
+    /// The node is to have the weight 0.
+    pub(super) is_weightless: bool,
     /// This machine, if it has an id.
     pub(super) machine: Option<String>,
 }
@@ -133,6 +136,10 @@ pub(super) struct Candidates {
     tried: Option<KeptNode>,
     /// The swarm of each fitting directory with data.
     swarms: Vec<SwarmId>,
+    /// Directories that would fit, but are left to a node of the other kind: with the weight 0, or without.
+    of_other_kind: Vec<Directory>,
+    /// Directories that would fit, but are those of another machine.
+    foreign: Vec<Directory>,
 }
 
 impl DirectoryRequest {
@@ -143,9 +150,10 @@ impl DirectoryRequest {
             (true, false) => " --lan",
             (false, _) => "",
         };
+        let weight = if self.is_weightless { " --weight 0" } else { "" };
         match self.swarm.as_str() {
-            DEFAULT_SWARM => format!("roundtable up{lan}"),
-            name => format!("roundtable up --swarm {name}{lan}"),
+            DEFAULT_SWARM => format!("roundtable up{lan}{weight}"),
+            name => format!("roundtable up --swarm {name}{lan}{weight}"),
         }
     }
 
@@ -158,10 +166,6 @@ impl DirectoryRequest {
         if self.open && node.secret.is_some() {
             return false;
         }
-        // Several machines may share a home directory: each node stays on its own.
-        if node.machine.is_some() && self.machine.is_some() && node.machine != self.machine {
-            return false;
-        }
         if !self.join.is_empty() {
             return self.invited_to.contains(&swarm) || node.joined.iter().any(|to| self.join.contains(to));
         }
@@ -172,11 +176,21 @@ impl DirectoryRequest {
                 || self.running_in.contains(&swarm)
                 || node.members.iter().any(is_running))
     }
+
+    /// Several machines may share a home directory: each node stays on its own.
+    fn is_foreign(&self, directory: &Directory) -> bool {
+        let machine = directory.node.as_ref().and_then(|node| node.machine.as_ref());
+        machine.zip(self.machine.as_ref()).is_some_and(|(theirs, ours)| theirs != ours)
+    }
 }
 
 impl Directory {
     fn swarm(&self) -> Option<SwarmId> {
         self.node.as_ref()?.swarm
+    }
+
+    fn is_weightless(&self) -> Option<bool> {
+        self.node.as_ref()?.is_weightless
     }
 
     /// Whether it is a data directory without data.
@@ -222,15 +236,43 @@ impl Candidates {
     fn new(path: PathBuf, last: u32, mut directories: Vec<Directory>, request: &DirectoryRequest) -> Self {
         directories.retain(|directory| request.fits(directory));
         // The nodes that stopped last have the newest data.
-        directories.sort_by_key(|directory| (directory.is_blank(), Reverse(directory.last_used)));
+        let is_of_kind =
+            |directory: &Directory| directory.is_weightless().unwrap_or(false) == request.is_weightless;
+        directories.sort_by_key(|it| (it.is_blank(), !is_of_kind(it), Reverse(it.last_used)));
+        let foreign = directories.extract_if(.., |directory| request.is_foreign(directory)).collect();
+        // The only directory of a swarm leads back to it, so a node with data takes it even if it had the weight 0.
+        let with_data = directories.iter().filter(|directory| directory.is_weightless() != Some(true));
+        let with_data: Vec<SwarmId> = with_data.filter_map(Directory::swarm).collect();
+        let of_other_kind = directories.extract_if(.., |directory| {
+            directory.is_weightless() == Some(!request.is_weightless)
+                && directory.swarm().is_some_and(|swarm| with_data.contains(&swarm))
+        });
+        let of_other_kind: Vec<Directory> = of_other_kind.collect();
+        let beside = of_other_kind.first().and_then(|directory| directory.node.clone());
         let new = last.saturating_add(1)..last.saturating_add(MAX_TRIES);
         let swarms = directories.iter().filter_map(Directory::swarm).collect();
-        Self { path, fitting: directories.into(), new, beside: None, tried: None, swarms }
+        Self { path, fitting: directories.into(), new, beside, tried: None, swarms, of_other_kind, foreign }
+    }
+
+    /// Names the directories of other machines, if the node begins with nothing beside them. After a new installation of
+    /// the system, they are those of this machine.
+    pub(super) fn passed_over(&self) -> Option<String> {
+        let lines = self.foreign.iter().filter_map(|directory| {
+            let (path, node) = (directory.path.display(), directory.node.as_ref()?);
+            let weight = if node.is_weightless == Some(true) { " --weight 0" } else { "" };
+            Some(format!(
+                "{path} has data of the swarm `{}` ({}) from a machine with another id; if that was this one, \
+                 `roundtable up --data-dir {path}{weight}` continues with it",
+                node.swarm_name, node.swarm?
+            ))
+        });
+        let lines: Vec<String> = lines.collect();
+        (self.is_new() && !lines.is_empty()).then(|| first_few(lines.into_iter()).join("\n"))
     }
 
     /// Whether the node will begin with nothing.
     pub(super) fn is_new(&self) -> bool {
-        self.fitting.front().is_none_or(Directory::is_blank)
+        self.fitting.front().is_none_or(Directory::is_blank) && self.of_other_kind.is_empty()
     }
 
     /// The best directory. Call it again if another node uses that one.
@@ -283,14 +325,27 @@ impl Candidates {
 
     /// Renames all directories with data that the node would use, and returns their new paths.
     pub(super) fn set_aside(&mut self) -> Result<Vec<PathBuf>, Failure> {
-        let (blank, old): (Vec<_>, Vec<_>) = self.fitting.drain(..).partition(Directory::is_blank);
-        self.fitting = blank.into();
+        let all = self.fitting.drain(..).chain(self.of_other_kind.drain(..));
+        let (blank, old): (Vec<_>, Vec<_>) = all.partition(Directory::is_blank);
+        (self.fitting, self.beside) = (blank.into(), None);
         let renamed = old.iter().filter_map(|directory| {
             let failure = |error| format!("not started: cannot rename {}: {error}", directory.path.display());
             set_aside(&directory.path).map_err(|error| Failure::other(failure(error))).transpose()
         });
         renamed.collect()
     }
+}
+
+/// The swarm of the node with data that a plain `up` would continue.
+pub(crate) fn kept_swarm(name: &str) -> Option<SwarmId> {
+    let request =
+        DirectoryRequest { swarm: name.to_owned(), machine: machine_id(), ..DirectoryRequest::default() };
+    let candidates = Candidates::open(&request).ok()?;
+    candidates
+        .fitting
+        .iter()
+        .filter(|directory| directory.is_weightless() != Some(true))
+        .find_map(Directory::swarm)
 }
 
 /// Why a node did not start in one of these directories, and what to do.
@@ -466,6 +521,23 @@ mod tests {
         let on = |machine: &str| DirectoryRequest { machine: Some(machine.to_owned()), ..plain() };
         assert_eq!(tried(&on("b"), &[theirs.clone()], 1), ["/2"]);
         assert_eq!(tried(&on("a"), &[theirs], 1), ["/1"]);
+    }
+
+    #[test]
+    fn nodes_with_and_without_the_weight_0_keep_their_own_directories() {
+        let marked = |number, is_weightless| {
+            let mut directory = directory(number, 7);
+            directory.node.as_mut().expect("readable").is_weightless = is_weightless;
+            directory
+        };
+        let weightless = DirectoryRequest { is_weightless: true, ..plain() };
+        for (data, none) in [(1, 2), (2, 1)] {
+            let found = [marked(data, Some(false)), marked(none, Some(true))];
+            assert_eq!(tried(&plain(), &found, 2), [format!("/{data}"), "/3".to_owned()]);
+            assert_eq!(tried(&weightless, &found, 2), [format!("/{none}"), "/3".to_owned()]);
+        }
+        assert_eq!(tried(&plain(), &[marked(1, Some(true))], 1), ["/1"], "and creates no swarm beside it");
+        assert_eq!(tried(&weightless, &[marked(1, Some(true)), marked(2, None)], 2), ["/1", "/2"]);
     }
 
     #[test]

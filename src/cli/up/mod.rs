@@ -3,8 +3,10 @@
 //! Ctrl-C (or SIGTERM, SIGHUP) stops the node, which keeps its data: other nodes take over what it leads. A node in
 //! memory leaves instead: it moves its data to other nodes, and a second Ctrl-C ends the process at once.
 
+mod background;
 mod directories;
 mod events;
+mod line;
 mod nearby;
 mod quorum;
 mod screen;
@@ -39,11 +41,13 @@ use super::tls::Tls;
 use super::units::{parse_bytes, parse_duration};
 use super::view::{name, plain_address};
 use crate::event::EventJson;
-use directories::{Candidates, Storage};
+pub(super) use directories::kept_swarm;
+use directories::{Candidates, DirectoryRequest, Storage};
 use events::EventPrinter;
+pub(super) use line::word;
 use nearby::OtherSwarms;
 use roundtable_client::connection::rendezvous::{running_beside, running_here, swarms_here};
-use roundtable_client::net::{AddressError, Ticket, canonical};
+use roundtable_client::net::{AddressError, Interfaces, Ticket, canonical};
 use roundtable_client::report::json::merged;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::ring::{DomainName, ReplicaCount, ZoneError};
@@ -59,6 +63,8 @@ use screen::Screen;
 const CHANGING_LIMIT: Duration = Duration::from_secs(15);
 /// Pause between two attempts to open its directory.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Pause between two checks whether this machine has an address.
+const ADDRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Run a node
 #[derive(Debug, Args)]
@@ -71,12 +77,16 @@ Who can join depends on where the node listens:
 
 The node keeps its data in a directory of its own below $XDG_STATE_HOME/roundtable, or else \
 ~/.local/state/roundtable. Ctrl-C stops it, and the next `up` continues where it was: in the same swarm, \
-listening as before. To remove a node for good, use `roundtable leave`.
+listening as before. To remove a node for good, use `roundtable leave`. `roundtable service install` takes the same \
+options, and starts the node at each boot.
 
 With --in-memory, Ctrl-C moves the node's data to other nodes, then ends it; a second Ctrl-C ends it at \
 once (exit code 130).")]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag that people type")]
 pub(super) struct Up {
+    // First: clap takes the values of the other fields out of the matches.
+    #[command(flatten)]
+    given: line::Given,
     /// Join a swarm by the code that `roundtable invite` shows there, by a ticket (@FILE, or - for standard input) or
     /// by an address (192.168.1.7:7400); repeatable
     #[arg(
@@ -102,7 +112,7 @@ pub(super) struct Up {
     /// Do not look for nodes by multicast DNS
     #[arg(long, env = "ROUNDTABLE_NO_MDNS", hide_env_values = true)]
     no_mdns: bool,
-    /// Listen on this address only (repeatable), for example /ip4/10.0.0.5/tcp/7400
+    /// Listen on this address only (repeatable), for example /ip4/10.0.0.5/tcp/7400; waits until the machine has it
     #[arg(
         long,
         value_name = "ADDRESS",
@@ -126,6 +136,9 @@ pub(super) struct Up {
     /// Begin with nothing: sets the data of earlier nodes aside, and deletes none of it
     #[arg(long)]
     new: bool,
+    /// Return when the node is ready, and let it run on; `roundtable stop` ends it
+    #[arg(long)]
+    background: bool,
     /// Number of partitions if this node creates the swarm; 32 suit up to 16 nodes, and `grow` doubles them
     #[arg(long, value_name = "N", env = "ROUNDTABLE_PARTITIONS", hide_env_values = true)]
     partitions: Option<NonZeroU32>,
@@ -212,6 +225,7 @@ const EXPELLED: &str = "this node was expelled, and has ended; nothing on its di
      --join with a new code, and --new or an empty --data-dir";
 const EXPECTS_STRANGERS: &str =
     "--expect waits for nodes with the same secret: give all of them --secret-file";
+const NO_DIRECTORY: &str = "not started: no directory is free";
 const REMOVED: &str = "this node was removed, and has ended: start it again to join as a new one";
 const OPEN_TO_NOBODY: &str =
     "--open needs --lan, --listen or --join: without them only this machine can connect";
@@ -248,13 +262,18 @@ impl Command for Up {
     }
 
     async fn run(mut self, target: &Target, output: Output) -> Result<(), Failure> {
+        if self.background {
+            return background::start(self, target, output).await;
+        }
+        background::leave_terminal()?;
+        wait_for_addresses(&self.listen).await;
         // Open the ports first: that may fail, and an invitation's code can be used only once.
         let mut ports = self.open_ports().await?;
         let mut others = OtherSwarms::default();
         let reach = self.settle(target, &mut others, output).await?;
         output.detach()?;
         let mut signals = Signals::new()?;
-        let (mut node, storage) = self.start(target, reach.clone()).await?;
+        let (mut node, storage) = self.start(target, reach.clone(), &mut signals).await?;
         loop {
             let id = node.id();
             if self.serve((node, storage.clone()), ports, &mut others, &mut signals, target, output).await?
@@ -342,8 +361,10 @@ impl Up {
             EventPrinter { swarm: node.swarm_name().to_owned(), is_on_network: is_on_network(&node) };
         let mut screen = Screen::new(node.client().erased(), output);
         let mut other_count = std::pin::pin!(note_other_count(&node, self.replicas).fuse());
+        let mut ready = std::pin::pin!(background::report_ready(&node).fuse());
         loop {
             tokio::select! {
+                            () = &mut ready => {}
                             verdict = screen.next() => print_verdict(&verdict, &node, &storage, output).await?,
                             () = &mut other_count => {}
                             refusal = others.next() => others.print(refusal, &printer, output)?,
@@ -504,15 +525,50 @@ impl Up {
         Ok(reach)
     }
 
+    /// Does what needs the user, for a node that another process will run. Returns the tickets and addresses to join.
+    pub(super) async fn prepare(
+        &mut self,
+        target: &Target,
+        output: Output,
+    ) -> Result<Vec<Hidden<String>>, Failure> {
+        drop(self.open_ports().await?);
+        self.settle(target, &mut OtherSwarms::default(), output).await?;
+        Ok(self.join.clone())
+    }
+
+    /// Refuses to make a service of a node that runs: the service would be a second node beside it.
+    pub(super) fn check_for_service(&self, target: &Target) -> Result<(), Failure> {
+        if let Some(path) = &self.data_dir {
+            return check_directory(path);
+        }
+        if running_here(target.runtime_dir.as_deref(), &target.swarm).is_empty() {
+            return Ok(());
+        }
+        Err(Failure::other(format!(
+            "not installed: a node of the swarm `{}` runs on this machine; stop it first (`roundtable stop`), and the \
+             service continues with its data; for a second node, give --data-dir",
+            target.swarm
+        )))
+    }
+
+    /// Chooses the data directory of a service, and creates it; `None`: the node runs in memory.
+    pub(super) fn reserve_directory(&self, target: &Target) -> Result<Option<PathBuf>, Failure> {
+        if self.data_dir.is_some() || self.in_memory {
+            return Ok(self.data_dir.as_deref().map(std::path::absolute).transpose()?);
+        }
+        let request = self.request(target)?;
+        let (mut candidates, _) =
+            self.candidates(&request, !request.join.is_empty() && self.expect.is_none())?;
+        let path = candidates.next().ok_or_else(|| Failure::other(NO_DIRECTORY))?;
+        check_directory(&path).map(|()| Some(path))
+    }
+
     /// Finds, before a code is used up, what would keep the node from starting with it.
     fn check_for_code(&self, target: &Target) -> Result<(), Failure> {
         if secret(target)?.is_some() {
             return Err(Failure::new(Code::Usage, CODE_HAS_SECRET));
         }
-        if let Some(path) = &self.data_dir {
-            drop(DataDir::open(path).map_err(|error| StartError::from(DataError::from(error)))?);
-        }
-        Ok(())
+        self.data_dir.as_deref().map_or(Ok(()), check_directory)
     }
 
     /// Whether the node will be the first one of a new swarm with a secret that no other machine knows.
@@ -542,15 +598,66 @@ impl Up {
     }
 
     /// Starts the node where it keeps its data.
-    async fn start(&self, target: &Target, reach: Option<Reach>) -> Result<(Node, Storage), Failure> {
+    async fn start(
+        &self,
+        target: &Target,
+        reach: Option<Reach>,
+        signals: &mut Signals,
+    ) -> Result<(Node, Storage), Failure> {
         let node = self.builder(target, reach)?;
         if let Some(directory) = &self.data_dir {
+            self.wait_for_kept_addresses(directory, signals).await?;
             return Ok((start_in(node, directory).await?, Storage::Directory(directory.clone())));
         }
         if self.in_memory {
             return Ok((node.start().await?, Storage::Memory));
         }
-        self.start_in_default_directory(node, target).await
+        self.start_in_default_directory(node, target, signals).await
+    }
+
+    /// Waits for the addresses of the last start, if the node listens as it did then.
+    async fn wait_for_kept_addresses(&self, directory: &Path, signals: &mut Signals) -> Result<(), Failure> {
+        let kept =
+            KeptNode::read(directory).ok().filter(|_| self.reach(&[]).is_none() && self.join.is_empty());
+        let listen = kept.map(|node| node.listen).unwrap_or_default();
+        tokio::select! {
+            biased;
+            () = wait_for_addresses(&listen) => Ok(()),
+            _ = signals.next() => Err(Failure::new(Code::Interrupted, "not started")),
+        }
+    }
+
+    /// The default directories, after `--new` has had its effect, and whether the node may create a swarm beside them.
+    /// `can_join`: it could find a swarm elsewhere instead.
+    fn candidates(&self, request: &DirectoryRequest, can_join: bool) -> Result<(Candidates, bool), Failure> {
+        let runs_here = !(request.running.is_empty() && request.running_in.is_empty());
+        if self.new && runs_here {
+            return Err(Failure::other(format!(
+                "not started: a node of the swarm `{}` runs on this machine; to begin with nothing, stop it first \
+                 (`roundtable stop`); to add a node, leave --new out",
+                request.swarm
+            )));
+        }
+        let mut candidates = Candidates::open(request)?;
+        if self.new {
+            for path in candidates.set_aside()? {
+                note(&format!("set aside: {}; delete it when you no longer need its data", path.display()));
+            }
+        }
+        let Some(passed_over) = candidates.passed_over() else { return Ok((candidates, true)) };
+        if self.new || runs_here {
+            note(&passed_over);
+        } else if can_join {
+            note(&format!(
+                "{passed_over}\nthis is a new node: it joins a swarm, and creates none without --new"
+            ));
+        } else {
+            let new = request.command() + " --new";
+            return Err(Failure::other(format!(
+                "not started: {passed_over}\n--join adds a new node to that swarm, and `{new}` begins another swarm"
+            )));
+        }
+        Ok((candidates, self.new))
     }
 
     /// Starts the node in the first of its own directories that no other node uses.
@@ -558,35 +665,28 @@ impl Up {
         &self,
         node: NodeBuilder,
         target: &Target,
+        signals: &mut Signals,
     ) -> Result<(Node, Storage), Failure> {
         let request = self.request(target)?;
-        if self.new && !(request.running.is_empty() && request.running_in.is_empty()) {
-            return Err(Failure::other(format!(
-                "not started: a node of the swarm `{}` runs on this machine; to begin with nothing, stop it first \
-                 (`roundtable stop`); to add a node, leave --new out",
-                target.swarm
-            )));
-        }
-        let mut candidates = Candidates::open(&request)?;
-        if self.new {
-            for path in candidates.set_aside()? {
-                note(&format!("set aside: {}; delete it when you no longer need its data", path.display()));
-            }
-        }
         let has_secret = self.open || !request.join.is_empty() || secret(target)?.is_some();
+        let (mut candidates, may_create) =
+            self.candidates(&request, has_secret && (self.lan || !request.join.is_empty()))?;
+        let node = if may_create { node } else { node.only_joining() };
         let running = |swarm: &str| !running_here(target.runtime_dir.as_deref(), swarm).is_empty();
         let until = Instant::now() + CHANGING_LIMIT;
         let mut waits = false;
         let mut next = candidates.next();
         loop {
-            let directory =
-                next.clone().ok_or_else(|| Failure::other("not started: no directory is free"))?;
+            let directory = next.clone().ok_or_else(|| Failure::other(NO_DIRECTORY))?;
             let node = if has_secret || running(&target.swarm) {
                 node.clone()
             } else {
                 candidates.share_secret(node.clone(), &target.swarm)
             };
+            self.wait_for_kept_addresses(&directory, signals).await?;
             match start_in(node, &directory).await {
+                // A released program has left no sign whether its node had the weight 0.
+                Err(StartError::HoldsData) => next = candidates.next(),
                 Err(error) if directories::is_in_use(&error) => {
                     // The node has locked the directory but is not registered: it is starting or stopping. If this
                     // node did not wait, it would create another swarm.
@@ -614,7 +714,7 @@ impl Up {
         }
     }
 
-    fn request(&self, target: &Target) -> Result<directories::DirectoryRequest, Failure> {
+    fn request(&self, target: &Target) -> Result<DirectoryRequest, Failure> {
         let join = self.join.clone();
         let tickets = join.iter().filter(|Hidden(text)| Ticket::looks_like(text));
         let tickets: Vec<Ticket> =
@@ -625,7 +725,7 @@ impl Up {
         } else {
             (Vec::new(), Vec::new())
         };
-        Ok(directories::DirectoryRequest {
+        Ok(DirectoryRequest {
             swarm: target.swarm.clone(),
             invited_to: tickets.iter().filter_map(|ticket| ticket.swarm).collect(),
             join,
@@ -633,6 +733,7 @@ impl Up {
             running_in,
             open: self.open,
             lan: self.lan,
+            is_weightless: self.weight == Some(0),
             machine: machine_id(),
         })
     }
@@ -690,6 +791,24 @@ impl Up {
             node = node.runtime_directory(directory);
         }
         Ok(node)
+    }
+}
+
+/// Checks that a node can have this data directory, and creates it if it is missing.
+fn check_directory(path: &Path) -> Result<(), Failure> {
+    Ok(DataDir::open(path).map(drop).map_err(|error| StartError::from(DataError::from(error)))?)
+}
+
+/// Waits until this machine has all these listen addresses: a tunnel may come up later.
+async fn wait_for_addresses(listen: &[String]) {
+    let mut told = None;
+    while let Some(ip) = Interfaces::lacking(listen) {
+        if told.replace(ip) != Some(ip) {
+            note(&format!(
+                "waiting for the address {ip}, which no interface of this machine has yet; --listen names another"
+            ));
+        }
+        sleep(ADDRESS_INTERVAL).await;
     }
 }
 

@@ -1,6 +1,7 @@
 //! A client without a node: it is linked to the swarm, but stores nothing and is not a member.
 
 mod follow;
+mod places;
 pub mod rendezvous;
 mod start;
 

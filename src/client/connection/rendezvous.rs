@@ -3,11 +3,13 @@
 //! Each node keeps a file there with its swarm's name, its addresses and the secret. Only the user can access the
 //! directory (mode 0700) and the file. A node locks its file as long as it lives, so a reader can tell a live node
 //! from what a crash left behind, and removes the latter. A node writes its file again if somebody has removed it.
+//! `places` says where the directory is.
 //!
 //! **Of the nodes on one machine, at most one creates a swarm.** A node may do so only if no other one is in the swarm
 //! or creates it. It decides and registers that under a lock, which is held for a moment. So the number of nodes and the
 //! speed of the machine don't matter. If the node ends before it has created the swarm, another one may.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -15,6 +17,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::places::Places;
 use crate::net::{Secret, SecretSource};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
@@ -92,7 +95,7 @@ pub(super) fn meant(nodes: &[Registration]) -> Result<Vec<Registration>, Vec<Reg
 /// The runtime directory.
 #[derive(Debug, Clone)]
 pub struct Rendezvous {
-    directory: PathBuf,
+    places: Places,
 }
 
 /// What a node tells other processes of the same user.
@@ -215,7 +218,11 @@ impl Registered {
         if registration == self.registration && is_at(&self.file, &self.path) {
             return Ok(());
         }
-        self.file = self.directory.write(&registration)?;
+        let (file, path) = self.directory.write(&registration)?;
+        if path != self.path {
+            let _ = fs::remove_file(&self.path);
+        }
+        (self.file, self.path) = (file, path);
         self.registration = registration;
         Ok(())
     }
@@ -230,7 +237,7 @@ impl Drop for Registered {
 /// Held while a node of a swarm of one name decides whether to create it.
 #[derive(Debug)]
 pub struct CreationLock {
-    _file: File,
+    _files: Vec<File>,
 }
 
 impl Rendezvous {
@@ -240,26 +247,48 @@ impl Rendezvous {
     /// # Errors
     /// If it cannot be created, belongs to another user or is open to others.
     pub fn open(directory: Option<PathBuf>) -> io::Result<Self> {
-        let directory = directory.unwrap_or_else(default_directory);
-        make_private_directory(&directory)?;
-        Ok(Self { directory })
+        let rendezvous = Self { places: directory.map_or_else(Places::of_this_process, Places::only) };
+        rendezvous.directory()?;
+        Ok(rendezvous)
+    }
+
+    /// The directory in which a node registers now. That of a session goes when its user logs out.
+    fn directory(&self) -> io::Result<&Path> {
+        let mut first_error = None;
+        for directory in &self.places.own {
+            match make_private_directory(directory) {
+                Ok(()) => return Ok(directory),
+                Err(error) => drop(first_error.get_or_insert(error)),
+            }
+        }
+        Err(first_error.unwrap_or_else(|| io::ErrorKind::NotFound.into()))
     }
 
     /// Waits, at most `timeout`, until no other process has the lock of this swarm; `None`: it timed out.
     pub async fn lock(&self, swarm: &str, timeout: Duration) -> io::Result<Option<CreationLock>> {
-        let path = self.directory.join(format!("{}.creating", file_name(swarm)));
-        let file = private::file().read(true).create(true).truncate(false).open(path)?;
+        // A session and cron register in different places, but have the last one in common.
+        let first = self.directory()?;
+        let later =
+            self.places.own.iter().filter(|other| *other != first && make_private_directory(other).is_ok());
+        let open = |directory: &Path| {
+            let path = directory.join(format!("{}.creating", file_name(swarm)));
+            private::file().read(true).create(true).truncate(false).open(path)
+        };
+        let files = std::iter::once(first).chain(later.map(PathBuf::as_path)).map(open);
+        let files: Vec<File> = files.collect::<io::Result<_>>()?;
         let waiting = async {
-            loop {
-                match file.try_lock() {
-                    Ok(()) => return Ok(()),
-                    Err(TryLockError::WouldBlock) => tokio::time::sleep(LOCK_POLL).await,
-                    Err(TryLockError::Error(error)) => return Err(error),
+            for file in &files {
+                while let Err(error) = file.try_lock() {
+                    match error {
+                        TryLockError::WouldBlock => tokio::time::sleep(LOCK_POLL).await,
+                        TryLockError::Error(error) => return Err(error),
+                    }
                 }
             }
+            Ok(())
         };
         match tokio::time::timeout(timeout, waiting).await {
-            Ok(locked) => locked.map(|()| Some(CreationLock { _file: file })),
+            Ok(locked) => locked.map(|()| Some(CreationLock { _files: files })),
             Err(_) => Ok(None),
         }
     }
@@ -267,14 +296,20 @@ impl Rendezvous {
     /// The live nodes of a swarm on this machine; members first, then a node that creates the swarm. Among members,
     /// those that were told to join come first and transient ones last, so that a new node takes the right secret.
     pub fn nodes(&self, swarm: &str) -> Vec<Registration> {
-        let Ok(files) = fs::read_dir(&self.directory) else { return Vec::new() };
-        let mut nodes: Vec<_> = files
+        // Another user may have made a directory at one of the places.
+        let directories = self.places.all().filter(|directory| check_private(directory).is_ok());
+        let mut nodes: Vec<_> = directories
+            .filter_map(|directory| fs::read_dir(directory).ok())
+            .flatten()
             .filter_map(Result::ok)
             .map(|file| file.path())
             .filter(|path| path.extension().is_some_and(|extension| extension == "node"))
             .filter_map(|path| read_live(File::open(&path).ok()?, &path))
             .filter(|registration| registration.swarm == swarm)
             .collect();
+        // Two places may be one directory.
+        let mut seen = BTreeSet::new();
+        nodes.retain(|node| seen.insert((node.node.clone(), node.addresses.clone())));
         nodes.sort_by_key(|node| (node.stage.order(), !node.is_invited, node.is_transient));
         nodes.truncate(MAX_REGISTRATIONS);
         nodes
@@ -285,25 +320,19 @@ impl Rendezvous {
     /// # Errors
     /// If the file cannot be written.
     pub fn register(&self, registration: Registration) -> io::Result<Registered> {
-        let file = self.write(&registration)?;
-        let path = self.path(&registration);
+        let (file, path) = self.write(&registration)?;
         Ok(Registered { directory: self.clone(), registration, path, file })
     }
 
-    fn path(&self, registration: &Registration) -> PathBuf {
-        self.directory.join(format!("{}.node", file_name(&registration.node)))
-    }
-
     /// Writes and locks the file of a registration; readers see the old one or the new one.
-    fn write(&self, registration: &Registration) -> io::Result<File> {
-        make_private_directory(&self.directory)?;
-        let path = self.path(registration);
+    fn write(&self, registration: &Registration) -> io::Result<(File, PathBuf)> {
+        let path = self.directory()?.join(format!("{}.node", file_name(&registration.node)));
         let unfinished = path.with_extension("new");
         let mut file = private::file().read(true).create(true).truncate(true).open(&unfinished)?;
         file.lock()?;
         file.write_all(&serde_json::to_vec(registration).map_err(io::Error::other)?)?;
         fs::rename(&unfinished, &path)?;
-        Ok(file)
+        Ok((file, path))
     }
 }
 
@@ -348,22 +377,15 @@ fn file_name(name: &str) -> String {
     }
 }
 
-fn default_directory() -> PathBuf {
-    if let Some(directory) = std::env::var_os("XDG_RUNTIME_DIR").filter(|directory| !directory.is_empty()) {
-        return PathBuf::from(directory).join("roundtable");
-    }
-    #[cfg(unix)]
-    let name = format!("roundtable-{}", rustix::process::getuid().as_raw());
-    #[cfg(not(unix))]
-    let name = "roundtable";
-    std::env::temp_dir().join(name)
+fn make_private_directory(directory: &Path) -> io::Result<()> {
+    private::make_directory(directory)?;
+    check_private(directory)
 }
 
 #[cfg(unix)]
-fn make_private_directory(directory: &Path) -> io::Result<()> {
+fn check_private(directory: &Path) -> io::Result<()> {
     use std::os::unix::fs::MetadataExt;
 
-    private::make_directory(directory)?;
     let metadata = fs::symlink_metadata(directory)?;
     let mine = metadata.uid() == rustix::process::getuid().as_raw();
     if !metadata.is_dir() || !mine || metadata.mode() & 0o077 != 0 {
@@ -374,8 +396,8 @@ fn make_private_directory(directory: &Path) -> io::Result<()> {
 }
 
 #[cfg(not(unix))]
-fn make_private_directory(directory: &Path) -> io::Result<()> {
-    private::make_directory(directory)
+fn check_private(directory: &Path) -> io::Result<()> {
+    fs::metadata(directory).map(drop)
 }
 
 #[cfg(test)]
@@ -435,7 +457,7 @@ mod tests {
     #[test]
     fn the_registration_of_a_crashed_node_is_removed() {
         let (_directory, rendezvous) = rendezvous();
-        let path = rendezvous.directory.join("crashed.node");
+        let path = rendezvous.places.own[0].join("crashed.node");
         fs::write(&path, serde_json::to_vec(&registration("default", "crashed")).unwrap()).unwrap();
         assert!(rendezvous.nodes("default").is_empty());
         assert!(!path.exists());
@@ -476,7 +498,7 @@ mod tests {
         fs::remove_file(&registered.path).unwrap();
         registered.update(|_| {}).unwrap();
         assert_eq!(rendezvous.nodes("default"), ours);
-        fs::remove_dir_all(&rendezvous.directory).unwrap();
+        fs::remove_dir_all(&rendezvous.places.own[0]).unwrap();
         registered.update(|_| {}).unwrap();
         assert_eq!(rendezvous.nodes("default"), ours);
     }
@@ -525,5 +547,26 @@ mod tests {
         assert_eq!(old[0].stage, RegisteredStage::Protocol6);
         assert!(!may_create(&old));
         assert_eq!(meant(&old).unwrap(), old);
+    }
+
+    #[cfg(unix)]
+    #[tokio::test]
+    async fn a_session_and_cron_meet_also_after_the_user_has_logged_out() {
+        let root = tempfile::tempdir().unwrap();
+        let [run, tmp] = ["run", "tmp"].map(|name| root.path().join(name).join("roundtable"));
+        let session = Rendezvous { places: Places { own: vec![run.clone(), tmp.clone()], others: vec![] } };
+        let cron = Rendezvous { places: Places { own: vec![tmp], others: vec![run] } };
+        let mut first = session.register(registration("default", "n1")).unwrap();
+        let _second = cron.register(registration("default", "n2")).unwrap();
+        let found = || [&session, &cron].map(|place| place.nodes("default").len());
+        assert_eq!(found(), [2, 2]);
+        let _held = cron.lock("default", Duration::ZERO).await.unwrap().unwrap();
+        assert!(session.lock("default", Duration::ZERO).await.unwrap().is_none());
+
+        // Not even root can make a directory below a file.
+        fs::remove_dir_all(root.path().join("run")).unwrap();
+        fs::write(root.path().join("run"), "").unwrap();
+        first.update(|_| {}).unwrap();
+        assert_eq!(found(), [2, 2]);
     }
 }

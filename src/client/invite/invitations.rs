@@ -27,7 +27,7 @@ const LIFETIME: Duration = Duration::from_secs(10 * 60);
 /// An invitation closes when its inviter has not asked for this long, beyond the time that it asked to wait.
 const ABANDONED: Duration = Duration::from_secs(15);
 /// The most open invitations, per node.
-const MAX_INVITATIONS: usize = 4;
+pub const MAX_INVITATIONS: usize = 16;
 /// Wrong codes after which an invitation ends.
 const MAX_WRONG: u32 = 10;
 /// Wrong codes after which a host is refused.
@@ -386,12 +386,12 @@ mod tests {
     #[test]
     fn a_node_has_few_invitations_and_remembers_few_hosts() {
         let mut scene = Scene::new();
-        for id in 0..4 {
+        for id in 0..16 {
             scene.code(id);
         }
-        assert_eq!(scene.keep(4, 0), Err(NotKept::TooMany));
+        assert_eq!(scene.keep(16, 0), Err(NotKept::TooMany));
         scene.wait(WAIT + ABANDONED);
-        scene.code(4);
+        scene.code(16);
         for number in 0..2000_u32 {
             scene.invitations.note_wrong(Some(IpAddr::from(number.to_be_bytes())), scene.now);
         }

@@ -23,5 +23,7 @@ mod words;
 
 pub use code::{Code, CodeError};
 pub use guest::{Admission, RedeemError, SwarmNearby, look_for, redeem, swarm_at};
+#[doc(hidden)]
+pub use invitations::MAX_INVITATIONS;
 pub use inviter::Invitation;
 pub use member::InvitationService;

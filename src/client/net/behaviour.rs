@@ -36,7 +36,9 @@ const SILENT: &str = "it sent nothing after the handshake";
 #[derive(NetworkBehaviour)]
 pub(super) struct Behaviour {
     limits: connection_limits::Behaviour,
+    /// libp2p discovers by one version of IP, so each has its own.
     mdns: Toggle<mdns::tokio::Behaviour>,
+    pub(super) mdns6: Toggle<mdns::tokio::Behaviour>,
     channels: SubstreamBehaviour,
 }
 
@@ -53,6 +55,7 @@ impl Behaviour {
         Self {
             limits: connection_limits::Behaviour::new(limits),
             mdns: mdns.into(),
+            mdns6: None.into(),
             channels: SubstreamBehaviour { arrivals, deadline, has_levels, events: VecDeque::new() },
         }
     }

@@ -41,6 +41,8 @@ pub(super) enum FrameKind {
     Confirmation = 10,
     /// Level 2: the response to a request follows in pieces.
     Coming = 11,
+    /// Level 4: a message, as its difference from an earlier one, see `patch`.
+    Patch = 12,
 }
 
 impl FrameKind {
@@ -57,6 +59,7 @@ impl FrameKind {
             9 => Self::Mark,
             10 => Self::Confirmation,
             11 => Self::Coming,
+            12 => Self::Patch,
             _ => return None,
         })
     }

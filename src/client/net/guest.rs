@@ -155,9 +155,15 @@ pub fn nearby() -> io::Result<BoxStream<'static, String>> {
 /// As [`nearby`], with the id that each claims. It also hears the answers to the questions of others.
 #[doc(hidden)]
 pub fn discovered(query_interval: Duration) -> io::Result<BoxStream<'static, (Option<NodeId>, String)>> {
+    let by =
+        |enable_ipv6| discovered_by(mdns::Config { query_interval, enable_ipv6, ..mdns::Config::default() });
+    // An address of IPv4 may come later.
+    let by_ipv4 = by(false)?;
+    Ok(if Interfaces::read().is_ipv6_only() { stream::select(by_ipv4, by(true)?).boxed() } else { by_ipv4 })
+}
+
+fn discovered_by(config: mdns::Config) -> io::Result<BoxStream<'static, (Option<NodeId>, String)>> {
     let us = Keypair::generate_ed25519().public().to_peer_id();
-    let enable_ipv6 = Interfaces::read().is_ipv6_only();
-    let config = mdns::Config { query_interval, enable_ipv6, ..mdns::Config::default() };
     let discovery = mdns::tokio::Behaviour::new(config, us)?;
     // It only listens, so it announces nothing.
     let nowhere = DummyTransport::<(PeerId, StreamMuxerBox)>::new().boxed();

@@ -4,16 +4,17 @@
 //! Elsewhere they lead to another node, or nowhere.
 //!
 //! **Method.** A node [ranks](Interfaces::rank) its addresses by their use, and a dialler tries those that lead to its
-//! own machine [last](Interfaces::waves). Only [`Interfaces::read`] does I/O.
+//! own machine [last](Interfaces::waves). Only [`Interfaces::read`] and [`Interfaces::lacking`] do I/O.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::io::ErrorKind;
+use std::net::{IpAddr, UdpSocket};
 use std::path::Path;
 
 use if_addrs::IfAddr;
 use libp2p::Multiaddr;
 
-use super::address::{ip_of, parse, port_of};
+use super::address::{ip_of, parse, parse_listen, port_of};
 
 /// Names of bridges for containers and virtual machines begin with these.
 const BRIDGES: [&str; 9] = ["br-", "bridge", "cni", "docker", "lxc", "podman", "vboxnet", "virbr", "vmnet"];
@@ -81,6 +82,14 @@ impl Interfaces {
             Interface { ip: interface.ip(), prefix_bits, kind }
         });
         Self(interfaces.collect())
+    }
+
+    /// The first of these listen addresses that this machine doesn't have now.
+    pub fn lacking(listen: &[String]) -> Option<IpAddr> {
+        let mut ips = listen.iter().filter_map(|text| Some(parse_listen(text).ok()?.0));
+        ips.find(|ip| {
+            UdpSocket::bind((*ip, 0)).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
+        })
     }
 
     fn kind(&self, ip: IpAddr) -> Option<InterfaceKind> {

@@ -28,6 +28,7 @@ use super::behaviour::Channel;
 use super::bulk::Flow;
 use super::frame::{Frame, FrameKind, FrameReader, MAX_BODY_BYTES};
 use super::outbox::{Outbox, PushError, QueueBudget};
+use super::patch::KeptMessages;
 use super::{CallError, Inbound, LinkInfo, Role, SendError};
 use roundtable_core::access::{Rights, TicketId};
 use roundtable_core::future::boxed;
@@ -129,6 +130,8 @@ pub(super) struct Link {
     pub(super) since: Instant,
     requests: Outbox,
     messages: Outbox,
+    /// The latest messages that were sent; `None`: the other end takes no patches.
+    sent: Option<Mutex<KeptMessages>>,
     pending: Mutex<Pending>,
     refuses_requests: AtomicBool,
     unanswered: AtomicUsize,
@@ -187,6 +190,7 @@ impl Link {
         let outbox =
             || Outbox::new((role == Role::Client).then(|| Arc::clone(budget)), peer.level >= Level::TWO);
         Arc::new(Self {
+            sent: (role == Role::Member && peer.level >= Level::FOUR).then(Mutex::default),
             node,
             role,
             peer,
@@ -325,7 +329,10 @@ impl Link {
     }
 
     pub(super) fn send(&self, body: &[u8]) -> Result<(), SendError> {
-        sent(body, || self.messages.push(FrameKind::Message, 0, body))
+        sent(body, || match &self.sent {
+            Some(kept) => lock(kept).send(body, |kind, id, body| self.messages.push(kind, id, body)),
+            None => self.messages.push(FrameKind::Message, 0, body),
+        })
     }
 
     pub(super) fn send_bulk(&self, body: &[u8], flow: Option<Flow>) -> Result<(), SendError> {
@@ -729,6 +736,7 @@ async fn read<R: AsyncRead + Unpin>(
 ) -> End {
     let mut arrived = vec![0; FIRST_READ_BYTES];
     let mut frames = FrameReader::default();
+    let mut kept = (channel == Channel::Messages && link.sent.is_some()).then(Box::<KeptMessages>::default);
     loop {
         match reader.read(&mut arrived).await {
             Ok(0) => return End::Finished,
@@ -743,7 +751,11 @@ async fn read<R: AsyncRead + Unpin>(
         link.reads.fetch_add(1, Ordering::Relaxed);
         let mut timeout = MAX_PAUSE;
         loop {
-            match frames.next() {
+            let next = match (frames.next(), &mut kept) {
+                (Ok(Some(frame)), Some(kept)) => kept.receive(frame).map(Some),
+                (next, _) => next,
+            };
+            match next {
                 Ok(Some(frame)) => {
                     let unhandled = match frame.kind {
                         FrameKind::Request | FrameKind::Message => {
@@ -808,8 +820,8 @@ fn handle(
             link.outbox(channel).with_bulk(|bulk, out| bulk.confirm(out, Clock.now()));
         }
         FrameKind::Coming => link.note_coming(id),
-        // The reader has joined the pieces.
-        FrameKind::Heartbeat | FrameKind::Piece => {}
+        // The reader has joined the pieces, and applied the patches.
+        FrameKind::Heartbeat | FrameKind::Piece | FrameKind::Patch => {}
         FrameKind::Goodbye => return Some(clean(&String::from_utf8_lossy(&body))),
     }
     None

@@ -31,6 +31,7 @@ mod interfaces;
 mod link;
 mod names;
 mod outbox;
+mod patch;
 #[doc(hidden)]
 pub mod protocol_6;
 mod refusals;

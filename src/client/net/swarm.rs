@@ -16,7 +16,9 @@ use libp2p::core::upgrade::Version;
 use libp2p::core::{ConnectedPoint, Transport};
 use libp2p::multiaddr::Protocol;
 use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
-use libp2p::swarm::{ConnectionId, DialError, ListenError, SwarmEvent};
+use libp2p::swarm::{
+    ConnectionId, DialError, FromSwarm, ListenError, NetworkBehaviour as _, NewListenAddr, SwarmEvent,
+};
 use libp2p::{Multiaddr, PeerId, Swarm, mdns, noise, tcp, yamux};
 use socket2::{Domain, Socket, Type};
 use tokio::time::Instant;
@@ -49,6 +51,8 @@ const LISTEN_LIMIT: Duration = Duration::from_secs(5);
 const INTERFACES_LIMIT: Duration = Duration::from_millis(250);
 /// After this time without a new address, all interfaces are considered known.
 const INTERFACES_QUIET: Duration = Duration::from_millis(20);
+/// Interval at which a node that discovers only by IPv4 checks whether its network has only IPv6.
+const NETWORK_CHECK: Duration = Duration::from_secs(5);
 /// Time limit for all links to close gracefully.
 const GOODBYE_LIMIT: Duration = Duration::from_secs(2);
 /// If the other end of a connection to our own id doesn't appear in this process within this time, it is in another
@@ -71,11 +75,10 @@ const CONCURRENT_DIALS: NonZeroU8 = NonZeroU8::new(8).expect("8 is not 0");
 pub(super) async fn start(config: &NetConfig, shared: Arc<NetState>) -> Result<(), NetError> {
     let keypair = config.identity.keypair();
     let us = keypair.public().to_peer_id();
-    // libp2p discovers by one version of IP.
-    let discovery = || mdns::Config { enable_ipv6: Interfaces::read().is_ipv6_only(), ..Default::default() };
+    // Also without an address of IPv4: it may come later.
     let mdns = config
         .mdns
-        .then(|| mdns::tokio::Behaviour::new(discovery(), us))
+        .then(|| mdns::tokio::Behaviour::new(mdns::Config::default(), us))
         .transpose()
         .map_err(NetError::Mdns)?;
     let tasks = shared.tasks.clone();
@@ -97,10 +100,12 @@ pub(super) async fn start(config: &NetConfig, shared: Arc<NetState>) -> Result<(
         us,
         settings,
     );
-    let mut task = SwarmTask {
+    // Boxed: every future that starts a node or a client would hold it.
+    let mut task = Box::new(SwarmTask {
         swarm,
         port_guards: Vec::new(),
         has_tried_ipv6: config.listen.iter().any(|text| parse_listen(text).is_ok_and(|(ip, _)| ip.is_ipv6())),
+        network_check: config.mdns.then(|| (Instant::now() + NETWORK_CHECK, false)),
         old_prologue: config
             .secret
             .as_ref()
@@ -114,8 +119,11 @@ pub(super) async fn start(config: &NetConfig, shared: Arc<NetState>) -> Result<(
         hung_up: HashSet::new(),
         last_accepted: None,
         shared: Arc::clone(&shared),
-    };
+    });
     task.listen(&config.listen, config.port).await?;
+    if config.mdns && Interfaces::read().is_ipv6_only() {
+        task.discover_by_ipv6().map_err(NetError::Mdns)?;
+    }
     shared.tasks.spawn(boxed(task.run()));
     if config.role == Role::Client {
         shared.tasks.clone().spawn(boxed(close_unused_links(shared)));
@@ -178,6 +186,8 @@ struct SwarmTask {
     /// Dropped after the swarm.
     port_guards: Vec<Socket>,
     has_tried_ipv6: bool,
+    /// When to check the network next, and whether it had only IPv6 at the last check. `None`: no need to.
+    network_check: Option<(Instant, bool)>,
     /// The Noise prologue of protocol 6, if it differs from ours.
     old_prologue: Option<Vec<u8>>,
     dials: HashMap<ConnectionId, Dial>,
@@ -226,6 +236,7 @@ impl SwarmTask {
             self.dial_what_is_due();
             self.report_copies();
             self.report_strangers();
+            self.check_network();
             let deadline = self.next_deadline();
             tokio::select! {
                 event = self.swarm.select_next_some() => self.handle(event),
@@ -243,7 +254,7 @@ impl SwarmTask {
         let now = Instant::now();
         let dial = lock(&self.shared.book).next_deadline();
         let dial = dial.map(|at| if at > now { at } else { now + DIALS_CHECK });
-        copies.into_iter().chain(strangers).chain(dial).min()
+        copies.into_iter().chain(strangers).chain(dial).chain(self.network_check.map(|(at, _)| at)).min()
     }
 
     /// Listens on all `addresses`, and returns when the system has reported the actual ones.
@@ -429,10 +440,41 @@ impl SwarmTask {
         }
     }
 
+    /// Follows a network that has only IPv6 at two checks in a row. For a moment, that is normal: DHCP takes longer.
+    fn check_network(&mut self) {
+        let now = Instant::now();
+        let Some((_, was_ipv6_only)) = self.network_check.filter(|(at, _)| *at <= now) else { return };
+        let is_ipv6_only = Interfaces::read().is_ipv6_only();
+        self.network_check = Some((now + NETWORK_CHECK, is_ipv6_only));
+        if was_ipv6_only && is_ipv6_only {
+            self.listen_on_ipv6();
+            if let Err(error) = self.discover_by_ipv6() {
+                roundtable_core::log::warn!(%error, "cannot look for other nodes by IPv6");
+            }
+        }
+    }
+
+    fn discover_by_ipv6(&mut self) -> io::Result<()> {
+        self.network_check = None;
+        let config = mdns::Config { enable_ipv6: true, ..mdns::Config::default() };
+        let mut discovery = mdns::tokio::Behaviour::new(config, *self.swarm.local_peer_id())?;
+        // It announces only the addresses of which it has heard.
+        for addr in self.swarm.listeners() {
+            discovery.on_swarm_event(FromSwarm::NewListenAddr(NewListenAddr {
+                listener_id: ListenerId::next(),
+                addr,
+            }));
+        }
+        self.swarm.behaviour_mut().mdns6 = Some(discovery).into();
+        Ok(())
+    }
+
     fn handle(&mut self, event: SwarmEvent<BehaviourEvent>) {
         match event {
             SwarmEvent::Behaviour(BehaviourEvent::Channels(event)) => self.handle_channels(event),
-            SwarmEvent::Behaviour(BehaviourEvent::Mdns(event)) => self.handle_discovery(event),
+            SwarmEvent::Behaviour(BehaviourEvent::Mdns(event) | BehaviourEvent::Mdns6(event)) => {
+                self.handle_discovery(event);
+            }
             SwarmEvent::ConnectionEstablished {
                 peer_id,
                 connection_id,

@@ -16,6 +16,8 @@ use roundtable_core::storage::DataDir;
 const START_FILE: &str = "start";
 /// The file of the addresses that the node was told to announce, if any.
 const ANNOUNCE_FILE: &str = "announce";
+/// The file that says whether the node was started with the weight 0. Released programs write none.
+const WEIGHTLESS_FILE: &str = "weightless";
 
 /// How a node was last started. The next start does the same, unless configured otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +51,10 @@ pub struct KeptNode {
     pub joined: Vec<Hidden<String>>,
     /// The other members that it last knew.
     pub members: Vec<NodeId>,
+    /// The addresses on which it was told to listen, if any.
+    pub listen: Vec<String>,
+    /// Whether it last had the weight 0; `None`: unknown.
+    pub is_weightless: Option<bool>,
 }
 
 impl KeptNode {
@@ -78,6 +84,11 @@ impl KeptNode {
             None => None,
         };
         let machine = last.as_ref().and_then(|last| last.machine.clone());
+        let listen = match &last {
+            Some(LastStart { reach: Reach::Exact(addresses), .. }) => addresses.clone(),
+            _ => Vec::new(),
+        };
+        let weightless = DataDir::peek(path, WEIGHTLESS_FILE).ok().flatten();
         let (name, joined) =
             last.map_or_else(|| (file.name.clone(), Vec::new()), |last| (last.swarm, last.join));
         Ok(Self {
@@ -88,6 +99,8 @@ impl KeptNode {
             name,
             joined,
             members: file.members.iter().map(|member| member.node).collect(),
+            listen,
+            is_weightless: weightless.and_then(|bytes| decode(&bytes).ok()),
         })
     }
 }
@@ -122,6 +135,15 @@ impl Data {
                 roundtable_core::log::warn!(%error, "the next start will need --announce again");
                 Ok(())
             }
+            kept => Ok(kept?),
+        }
+    }
+
+    /// Saves whether the node has the weight 0, so that `up` gives the directory to a node of the same kind.
+    pub(crate) fn keep_weightless(&self, is_weightless: bool) -> Result<(), DataError> {
+        match self.dir.save(WEIGHTLESS_FILE, &encode(&is_weightless)) {
+            // The node also works without the file.
+            Err(error) if error.is_full() => Ok(()),
             kept => Ok(kept?),
         }
     }

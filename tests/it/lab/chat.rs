@@ -129,3 +129,30 @@ fn the_room_goes_on_while_a_person_waits_for_a_lock() {
     assert!(ann.ended(LIMIT).success() && bob.ended(LIMIT).success());
     assert_eq!(lab.cli(0, &["locks", "door"]).code, Some(3));
 }
+
+#[test]
+fn a_person_watches_keys_changes_rooms_and_sends_no_command_by_mistake() {
+    let lab = one_node();
+    let Some(mut ann) = lab.chat_in_terminal("ann") else { return };
+    ann.types("put password x\r");
+    ann.says("not sent: it looks like a command", LIMIT);
+    ann.types("/watch conf/\r");
+    ann.says("you watch the keys", LIMIT);
+    ann.types("/lock door\r/room dev\r/say help\r");
+    ann.says("in the room dev", LIMIT);
+    lab.put(0, "conf/db", "one");
+    ann.says("~ conf/db = one", LIMIT);
+    within(LIMIT, "the message is sent", || {
+        lab.cli(0, &["scan", "chat/dev/0"]).out.contains("help").then_some(())
+    });
+    assert_eq!(lab.cli(0, &["scan", "chat/lobby/"]).out, "", "no message, and nobody is there");
+    assert_eq!(lab.cli(0, &["locks", "door"]).code, Some(0));
+
+    assert!(lab.chat("bot", b"/room dev\nexit\n").out.contains("ann: help\nbot: exit\n"));
+    let line = ann.says("bot: exit", LIMIT);
+    let time = line.strip_suffix(" bot: exit").and_then(|before| before.get(before.len() - 5..)).unwrap();
+    assert!(time.split(':').map(|part| part.parse::<u8>().is_ok()).eq([true; 2]), "{line:?}");
+    ann.types("/exit\r");
+    assert!(ann.ended(LIMIT).success());
+    assert!(lab.cli(0, &["scan", "conf/*"]).err.contains("`roundtable scan 'conf/'`"));
+}

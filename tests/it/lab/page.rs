@@ -34,13 +34,15 @@ impl Browser {
 fn the_page_shows_a_crash_and_finds_a_key() {
     let mut lab = Lab::this_machine();
     let Some(mut browser) = Browser::start(&lab.file("browser")) else { return };
-    lab.up_with(0, &["--http", "127.0.0.1:0"]);
+    lab.up_with(0, &["--http", "127.0.0.1:0", "--name", "first"]);
     let said = lab.says(0, "see the swarm at");
     for node in 1..3 {
         lab.up_with(node, &[]);
     }
     lab.settled();
-    lab.put(0, "greeting", "hello");
+    for key in ["greeting", "gr<b>", "other"] {
+        lab.put(0, key, "hello");
+    }
 
     browser.look(1180, "light");
     browser.open(said.split(' ').next_back().expect("a link"));
@@ -48,9 +50,13 @@ fn the_page_shows_a_crash_and_finds_a_key() {
     let ring = browser.says(RING, "three nodes lead", |ring| {
         ring.len() == 32 && "ABC".chars().all(|letter| ring.contains(letter))
     });
-    browser.value("document.getElementById('key').value = 'greeting'");
-    browser.value("document.getElementById('form').requestSubmit()");
+    let about = "document.getElementById('about').textContent";
+    browser.says(about, "the page names its node", |text| text.contains(", as first.."));
+    browser.value("document.getElementById('key').value = 'gr'");
+    browser.value("document.getElementById('list').click()");
     let found = "document.getElementById('found').textContent";
+    browser.says(found, "the keys are listed", |text| text == "gr<b>greeting");
+    browser.value("document.querySelectorAll('#found button')[1].click()");
     browser.says(found, "the key is found", |text| text.contains("hello") && text.contains("leader"));
     browser.keep("light");
     browser.look(1180, "dark");

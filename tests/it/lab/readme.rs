@@ -9,6 +9,7 @@ use rustix::process::Signal;
 use super::documents::{README, examples, masked};
 use super::network::address;
 use super::process::Process;
+use super::service::Systemd;
 use super::{LIMIT, Lab, binary, setting, within};
 use crate::machine::has;
 
@@ -22,6 +23,7 @@ const ADDRESS: &str = "192.168.1.7";
 struct Reader {
     /// The terminals with a program that runs. They end before the lab does.
     terminals: Vec<Process>,
+    services: Vec<Systemd>,
     lab: Lab,
     rest: &'static str,
 }
@@ -155,6 +157,23 @@ impl Reader {
         self.waits_until_any_node_may_stop(2);
     }
 
+    /// The nodes of machines 0 to 2 become services, and their machines reboot.
+    fn services(&mut self) {
+        let typed = self.block("sh");
+        for host in 0..3 {
+            let Some(systemd) = Systemd::new(&self.lab, host) else { return };
+            let said = systemd.types(&self.lab, host, typed);
+            assert_eq!(said.code, Some(0), "{said:?}");
+            self.services.push(systemd);
+            self.waits_until_any_node_may_stop(host);
+        }
+        for (host, systemd) in self.services.iter().enumerate() {
+            systemd.reboot(&self.lab, host);
+        }
+        self.waits_until_any_node_may_stop(0);
+        assert_eq!(self.types(3, "roundtable get invited").trim(), "yes");
+    }
+
     fn other_languages(&mut self) {
         let redis = self.reads("roundtable up --redis");
         let redis = self.opens(2, redis, "joined the swarm");
@@ -200,10 +219,11 @@ impl Drop for Reader {
 fn readme_works_from_top_to_bottom() {
     let Some(lab) = Lab::bridge(3) else { return };
     symlink(std::path::absolute(binary()).unwrap(), lab.file("roundtable")).unwrap();
-    let mut reader = Reader { terminals: Vec::new(), lab, rest: README };
+    let mut reader = Reader { terminals: Vec::new(), services: Vec::new(), lab, rest: README };
     reader.first_screen();
     reader.quick_start();
     reader.network();
+    reader.services();
     reader.reads("## Chat");
     reader.follows(3);
     reader.other_languages();

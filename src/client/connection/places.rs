@@ -1,0 +1,102 @@
+//! Where the runtime directory of a user is, however a process was started.
+//!
+//! **Problem.** A login session and systemd's user manager set `XDG_RUNTIME_DIR`; cron, `sudo -u` and a system service
+//! don't. `sudo -E` and `su` pass on that of another user.
+//!
+//! **Method.** A node registers where released programs look, and everybody reads all the usual places. A
+//! `XDG_RUNTIME_DIR` other than the system's stands alone: users set it to keep swarms apart.
+
+use std::path::{Path, PathBuf};
+
+/// Where the system has the runtime directories of sessions.
+const SESSIONS: &str = "/run/user";
+/// The runtime directory of the package's service.
+const OF_SERVICE: &str = "/run/roundtable";
+
+/// The directories in which the processes of a user meet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Places {
+    /// A node registers in the first of these that it can use. Not empty.
+    pub(super) own: Vec<PathBuf>,
+    /// Nodes that were started otherwise may be in these too.
+    pub(super) others: Vec<PathBuf>,
+}
+
+impl Places {
+    pub(super) fn only(directory: PathBuf) -> Self {
+        Self { own: vec![directory], others: Vec::new() }
+    }
+
+    #[cfg(unix)]
+    pub(super) fn of_this_process() -> Self {
+        use std::os::unix::fs::MetadataExt as _;
+
+        let user = rustix::process::getuid().as_raw();
+        let given = std::env::var_os("XDG_RUNTIME_DIR").filter(|path| !path.is_empty()).map(PathBuf::from);
+        let is_foreign =
+            |path: &Path| path.metadata().is_ok_and(|it| it.uid() != user && it.mode() & 0o022 == 0);
+        Self::of(user, given.as_deref(), given.as_deref().is_some_and(is_foreign), &std::env::temp_dir())
+    }
+
+    #[cfg(not(unix))]
+    pub(super) fn of_this_process() -> Self {
+        Self::only(std::env::temp_dir().join("roundtable"))
+    }
+
+    /// `given` is `XDG_RUNTIME_DIR`; `is_foreign`: it belongs to another user.
+    fn of(user: u32, given: Option<&Path>, is_foreign: bool, temporary: &Path) -> Self {
+        let session = Path::new(SESSIONS).join(user.to_string());
+        let (in_session, name) = (session.join("roundtable"), format!("roundtable-{user}"));
+        let (own, mut others) = match given {
+            Some(given) if given == session => (vec![in_session, temporary.join(&name)], Vec::new()),
+            Some(given) if !is_foreign && given.parent() != session.parent() => {
+                return Self::only(given.join("roundtable"));
+            }
+            // A released node may have registered in the directory of another user.
+            _ => {
+                let inherited = given.map(|given| given.join("roundtable"));
+                (vec![temporary.join(&name)], inherited.into_iter().chain([in_session]).collect())
+            }
+        };
+        others.extend([Path::new("/tmp").join(name), OF_SERVICE.into()]);
+        others.retain(|other| !own.contains(other));
+        Self { own, others }
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = &PathBuf> {
+        self.own.iter().chain(&self.others)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn places(user: u32, given: Option<&str>, is_foreign: bool) -> Places {
+        Places::of(user, given.map(Path::new), is_foreign, Path::new("/tmp"))
+    }
+
+    #[test]
+    fn a_session_and_cron_register_as_released_programs_and_read_each_other() {
+        let (session, cron) = (places(7, Some("/run/user/7/"), false), places(7, None, false));
+        assert_eq!(session.own[0], Path::new("/run/user/7/roundtable"));
+        assert_eq!(cron.own, [Path::new("/tmp/roundtable-7")]);
+        for reader in [&session, &cron] {
+            for place in [&session.own[0], &cron.own[0], Path::new(OF_SERVICE)] {
+                assert_eq!(reader.all().filter(|known| *known == place).count(), 1, "{reader:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn root_writes_nothing_into_the_directory_of_the_user_of_sudo() {
+        for (given, is_foreign) in [("/run/user/7", true), ("/run/user/7", false), ("/home/ann/run", true)] {
+            assert_eq!(places(0, Some(given), is_foreign).own, [Path::new("/tmp/roundtable-0")]);
+        }
+    }
+
+    #[test]
+    fn a_directory_that_the_user_chose_stands_alone() {
+        assert_eq!(places(7, Some("/lab/a"), false), Places::only("/lab/a/roundtable".into()));
+    }
+}
