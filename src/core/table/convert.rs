@@ -32,6 +32,8 @@ pub struct Converter {
     pub(super) columns: Option<usize>,
     /// The line of that row.
     wide: Option<u64>,
+    /// The line of the first row that may be several.
+    joined: Option<u64>,
     charset: Charset,
     scratch: Vec<u8>,
     notes: Vec<String>,
@@ -51,6 +53,7 @@ impl Converter {
             rows: 0,
             columns: None,
             wide: None,
+            joined: None,
             charset: Charset::new(reading.encoding),
             scratch,
             notes,
@@ -113,6 +116,7 @@ impl Converter {
         (keying.is_sound()
             && self.charset.unreadable.is_none()
             && top_bytes <= READ_BYTES
+            && cut.syntax != Syntax::Tabs
             && end != LineEnd::Cr)
             .then_some(keying)
     }
@@ -149,6 +153,7 @@ impl Converter {
             let Some(row) = rows.next(cut)? else { break };
             if let Err(why) = self.convert(row, &mut records) {
                 self.note_unreadable();
+                self.note_joined();
                 return Err(format!("line {}: {why}", row.line));
             }
             if records.len() >= READ_BYTES / 2
@@ -164,7 +169,7 @@ impl Converter {
 
     /// Whether a row needs a note with its line.
     pub(super) fn has_odd_row(&self) -> bool {
-        self.wide.is_some() || self.charset.unreadable.is_some()
+        self.wide.is_some() || self.joined.is_some() || self.charset.unreadable.is_some()
     }
 
     fn note_unreadable(&mut self) {
@@ -175,8 +180,17 @@ impl Converter {
         }
     }
 
+    fn note_joined(&mut self) {
+        if let Some(line) = self.joined.take() {
+            self.notes.push(format!(
+                "a quote joins line {line} with lines that look like rows: if quotes are text, give `--as lines -t tab`"
+            ));
+        }
+    }
+
     fn note_oddities(&mut self) {
         self.note_unreadable();
+        self.note_joined();
         if let Some(line) = self.wide.take() {
             self.notes
                 .push(format!("line {line} has more cells than the header: is a separator not in quotes?"));
@@ -185,15 +199,15 @@ impl Converter {
             self.notes.push(format!("what is not a number counts as the lowest: {first}, {count} in all"));
         }
         for part in &mut self.parts {
-            if let Compare::Dates(notation) = &mut part.compare {
-                self.notes.extend(notation.note());
+            if let Compare::Dates(notation) | Compare::JoinedDates(notation) = &mut part.compare {
+                self.notes.extend(notation.notes());
             }
         }
     }
 
-    fn check(&self, syntax: Syntax) -> Result<(), String> {
-        let Syntax::Table(separator) = syntax else { return Ok(()) };
-        self.parts.iter().try_for_each(|part| part.check(separator))
+    fn check(&mut self, syntax: Syntax) -> Result<(), String> {
+        let Some(separator) = syntax.of_table() else { return Ok(()) };
+        self.parts.iter().try_for_each(|part| part.check(separator).map(|note| self.notes.extend(note)))
     }
 
     /// Takes what the user should know about the last input.
@@ -209,11 +223,11 @@ impl Converter {
     pub fn finish(self, are_rows: bool, format: Format) -> Result<Restorer, String> {
         let missing = self.parts.iter().find(|part| !part.is_seen && self.rows > 0);
         if let (Some(Part { key: Key::Fields { first, .. }, .. }), Some(form)) = (missing, &self.form) {
-            let between = match form.syntax {
-                Syntax::Table(byte) | Syntax::Separated(byte) => {
+            let between = match form.syntax.separator() {
+                Some(byte) => {
                     format!("{} (-t names another separator)", shown(&[byte]))
                 }
-                Syntax::Lines | Syntax::Records => "spaces and tabs (`--as csv` reads a table)".to_owned(),
+                None => "spaces and tabs (`--as csv` reads a table)".to_owned(),
             };
             return Err(format!("no record has a field {first}: fields are separated by {between}"));
         }
@@ -266,8 +280,13 @@ impl Converter {
     fn begin(&mut self, rows: &mut Source<'_>, encoding: Encoding) -> Result<Cut, String> {
         let declared = layout::declared(rows.ahead()).filter(|_| self.reading.kind.is_table());
         self.note_encoding(rows, encoding);
-        let syntax = self.syntax(rows, declared)?;
-        let is_table = matches!(syntax, Syntax::Table(_));
+        let mut syntax = self.syntax(rows, declared)?;
+        if syntax == Syntax::Table(b'\t') && layout::quotes_are_text(rows) {
+            self.notes
+                .push("quotes are read as text, because each line has the same number of tabs".to_owned());
+            syntax = Syntax::Tabs;
+        }
+        let is_table = syntax.is_table();
         let end = layout::line_end(rows, syntax);
         let is_exact = !is_table && matches!(self.purpose, Purpose::Lines | Purpose::Sort { .. });
         let cut = Cut { syntax, end: if end == LineEnd::Lf && !is_exact { LineEnd::CrLf } else { end } };
@@ -291,7 +310,7 @@ impl Converter {
         if let Some(form) = &mut self.form {
             let same =
                 |(one, other): (&Vec<u8>, &Vec<u8>)| layout::is_called(one, &String::from_utf8_lossy(other));
-            if form.syntax != syntax {
+            if form.syntax.separator() != syntax.separator() {
                 return Err(
                     "its separator is not that of the input before it; -t names one for all".to_owned()
                 );
@@ -312,8 +331,12 @@ impl Converter {
             rows.sample(cut)
                 .try_for_each(|row| self.parts.iter_mut().try_for_each(|part| part.look_at(row)))?;
         }
-        if is_table && self.makes_keys() {
-            self.note_dates(&rows.sample(cut).take(SAMPLED_ROWS).collect::<Vec<_>>());
+        if is_table {
+            let sample: Vec<Row<'_>> = rows.sample(cut).collect();
+            self.notes.extend(self.parts.iter_mut().flat_map(|part| part.learn_from_other_columns(&sample)));
+            if self.makes_keys() {
+                self.note_dates(&sample[..sample.len().min(SAMPLED_ROWS)]);
+            }
         }
         Ok(cut)
     }
@@ -406,7 +429,7 @@ impl Converter {
     fn find_header(&mut self, rows: &Source<'_>, cut: Cut) -> Result<(usize, usize), String> {
         let sample: Vec<Row<'_>> = rows.sample(cut).take(SAMPLED_ROWS).collect();
         let (mut has_header, width) = (self.reading.has_header, layout::width(&sample));
-        if !matches!(cut.syntax, Syntax::Table(_)) {
+        if !cut.syntax.is_table() {
             return Ok((usize::from(has_header), width));
         }
         let (at, is_named) = (layout::header(&sample, &self.named()), !self.named().is_empty());
@@ -454,14 +477,17 @@ impl Converter {
         if row.is_empty() {
             return Ok(());
         }
-        if let Syntax::Table(separator) = row.syntax
+        if self.joined.is_none() && layout::joins_rows(row, self.columns) {
+            self.joined = Some(row.line);
+        }
+        if let Some(separator) = row.syntax.of_table()
             && let Some(columns) = self.columns
             && memchr_iter(separator, row.bytes).count() >= columns
             && row.extent() > columns
         {
             (self.columns, self.wide) = (None, Some(row.line));
         }
-        if matches!(row.syntax, Syntax::Table(_)) {
+        if row.syntax.is_table() {
             self.charset.look_at(row);
         }
         self.rows += 1;
@@ -502,9 +528,9 @@ impl Converter {
                 if stable || unique {
                     out.extend_from_slice(&if reverse { !self.rows } else { self.rows }.to_be_bytes());
                 }
-                match row.syntax {
-                    Syntax::Table(separator) => key::pack(row.bytes, separator, out, &mut self.scratch),
-                    _ => out.extend_from_slice(row.bytes),
+                match row.syntax.of_table() {
+                    Some(separator) => key::pack(row.bytes, separator, out, &mut self.scratch),
+                    None => out.extend_from_slice(row.bytes),
                 }
             }
             Purpose::Cell => self.parts.iter_mut().try_for_each(|part| {

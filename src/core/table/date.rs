@@ -16,6 +16,8 @@ use crate::text::narrow;
 const MAX_DATE_BYTES: usize = 80;
 /// The earliest year that two digits mean, as on Windows.
 const FIRST_SHORT_YEAR: u32 = 1950;
+/// The year of a date that has none: a leap year before all others.
+const NO_YEAR: u32 = 4;
 
 /// In English, German, French, Spanish, Portuguese, Italian and Dutch. Three or more of the first letters will do.
 const MONTHS: [&str; 12] = [
@@ -75,6 +77,9 @@ pub struct DateNotation {
     /// Whether the times have a zone, once there was one.
     has_zones: Option<bool>,
     has_short_years: bool,
+    /// Nodes don't report this, so they give up at such a date.
+    #[serde(skip)]
+    lacks_years: bool,
 }
 
 impl DateNotation {
@@ -123,6 +128,7 @@ impl DateNotation {
             return Err(wrong("cannot be compared with the times above it: only some have a time zone"));
         }
         self.has_short_years |= written.has_short_year();
+        self.lacks_years |= written.lacks_year;
         let moment = date.and_time(written.time.unwrap_or_default()).and_utc();
         let seconds = moment.timestamp() - written.zone.map_or(0, |zone| i64::from(zone.local_minus_utc()));
         let mut key = [0; 12];
@@ -132,12 +138,16 @@ impl DateNotation {
     }
 
     /// What the user should know about the dates since the last call.
-    pub(super) fn note(&mut self) -> Option<String> {
+    pub(super) fn notes(&mut self) -> impl Iterator<Item = String> {
         let place = if self.order == Some(DateOrder::Ymd) { "first" } else { "last" };
-        std::mem::take(&mut self.has_short_years).then(|| {
+        let short = std::mem::take(&mut self.has_short_years).then(|| {
             let last = FIRST_SHORT_YEAR + 99;
             format!("the {place} two digits of a date are read as a year from {FIRST_SHORT_YEAR} to {last}")
-        })
+        });
+        let lacking = std::mem::take(&mut self.lacks_years).then(|| {
+            "dates without a year are sorted from January to December, before all others".to_owned()
+        });
+        short.into_iter().chain(lacking)
     }
 }
 
@@ -145,6 +155,11 @@ impl DateNotation {
 pub(super) fn is_date(cell: &[u8]) -> bool {
     let reads = |order| DateNotation { order: Some(order), ..DateNotation::default() }.read(cell).is_ok();
     DateParts::of(cell).is_some() && (reads(DateOrder::Dmy) || reads(DateOrder::Mdy))
+}
+
+/// Whether a text has the parts of one date, one time, or both.
+pub(super) fn is_one_moment(text: &[u8]) -> bool {
+    DateParts::of(text).is_some()
 }
 
 /// Whether dates like this one are in order as text: the year comes first, and all numbers have their full length.
@@ -165,11 +180,14 @@ struct DateParts {
     month: Option<u32>,
     time: Option<NaiveTime>,
     zone: Option<FixedOffset>,
+    lacks_year: bool,
 }
 
 impl DateParts {
     fn of(cell: &[u8]) -> Option<Self> {
         let cell = str::from_utf8(cell.trim_ascii()).ok().filter(|cell| cell.len() <= MAX_DATE_BYTES)?;
+        // Logs put their times in brackets.
+        let cell = cell.trim_start_matches('[').trim_end_matches(']');
         let mut text: String = cell.chars().map(narrow).flat_map(char::to_lowercase).collect();
         let mut written = Self::default();
         if text.contains(':') {
@@ -195,6 +213,9 @@ impl DateParts {
         }
         if let Some(month) = written.month {
             written.numbers.insert(written.numbers.len().min(1), (month, 2));
+            // As in syslog: `Jul  1 09:00:55`.
+            written.lacks_year = written.numbers.len() == 2 && written.time.is_some();
+            written.numbers.extend(written.lacks_year.then_some((NO_YEAR, 4)));
         }
         (written.numbers.len() == 3 || written.numbers.is_empty() && written.time.is_some())
             .then_some(written)
@@ -207,8 +228,16 @@ impl DateParts {
             found.map(|range| text.replace_range(range, " ")).is_some()
         };
         let half_day = take(BEFORE_NOON).then_some(0).or_else(|| take(AFTER_NOON).then_some(12));
-        let start = text[..text.find(':')?].trim_end_matches(|c: char| c.is_ascii_digit()).len();
-        let time = text.split_off(start);
+        let colon = text.find(':')?;
+        let start = text[..colon].trim_end_matches(|c: char| c.is_ascii_digit()).len();
+        // Web servers write a colon after the year: `05/Jan/2024:09:30:00`.
+        let mut time = text.split_off(if colon - start == 4 { colon + 1 } else { start });
+        text.truncate(colon.min(text.len()));
+        // `date` writes the year last: `Jan 5 09:30:00 UTC 2024`.
+        let is_year = |word: &str| word.len() == 4 && word.bytes().all(|byte| byte.is_ascii_digit());
+        if let Some(space) = time.rfind(' ').filter(|space| is_year(&time[space + 1..])) {
+            text.push_str(&time.split_off(space));
+        }
         let end = time.find(|c: char| !c.is_ascii_digit() && !":.,".contains(c)).unwrap_or(time.len());
         let (clock, zone) = time.split_at(end);
         let (hour, rest) = clock.split_once(':')?;

@@ -8,8 +8,8 @@ use memchr::{memchr, memchr_iter, memchr2, memrchr};
 use serde::{Deserialize, Serialize};
 
 use super::date::{self, DateNotation};
-use super::number::{self, Notation, Number};
-use super::rows::{Row, Syntax};
+use super::number::{self, ADVICE, Notation, Number};
+use super::rows::Row;
 use super::{layout, shown};
 use crate::codec::at_most;
 use crate::level::Level;
@@ -36,6 +36,8 @@ pub enum Compare {
     General,
     /// Dates and times. Level 3.
     Dates(DateNotation),
+    /// The same in several cells, which are one moment together if they can be. Level 4.
+    JoinedDates(DateNotation),
 }
 
 impl Compare {
@@ -120,16 +122,13 @@ impl Part {
         };
         let is_seen = !matches!(key, Key::Fields { first, .. } if first as usize > names.len());
         let (notations, number) = Default::default();
-        Ok(Self {
-            key,
-            compare: by.compare,
-            is_inverted: by.reverse,
-            is_seen,
-            decimal,
-            notations,
-            number,
-            strays: None,
-        })
+        let compare = match (by.compare, key) {
+            (Compare::Dates(notation), Key::Fields { first, last }) if first < last => {
+                Compare::JoinedDates(notation)
+            }
+            (compare, _) => compare,
+        };
+        Ok(Self { key, compare, is_inverted: by.reverse, is_seen, decimal, notations, number, strays: None })
     }
 
     /// Whether nodes may make it.
@@ -142,7 +141,9 @@ impl Part {
     /// The level of the nodes that may make it. Those of level 2 know no dates, and fewer notations of numbers. They give
     /// up at such a number, unless the column has text already: then they would count it as text.
     pub(super) fn level(&self) -> Level {
-        if matches!(self.compare, Compare::Dates(_)) || self.strays.is_some() {
+        if matches!(self.compare, Compare::JoinedDates(_)) {
+            Level::FOUR
+        } else if matches!(self.compare, Compare::Dates(_)) || self.strays.is_some() {
             Level::THREE
         } else {
             Level::TWO
@@ -156,7 +157,7 @@ impl Part {
 
     /// Whether this row has text where a number or a date must be.
     pub(super) fn refuses(&self, row: Row<'_>) -> bool {
-        matches!(self.compare, Compare::Numbers | Compare::Dates(_))
+        matches!(self.compare, Compare::Numbers | Compare::Dates(_) | Compare::JoinedDates(_))
             && self.column().and_then(|at| row.cells().nth(at)).is_some_and(|cell| layout::is_text(&cell))
     }
 
@@ -186,6 +187,13 @@ impl Part {
                 let mut cells = row.cells().take(last as usize).skip(first as usize - 1);
                 let Some(cell) = cells.next() else { return each(self, 0, b"") };
                 self.is_seen = true;
+                if matches!(self.compare, Compare::JoinedDates(_)) && !cell.trim_ascii().is_empty() {
+                    let all: Vec<_> = row.cells().take(last as usize).skip(first as usize - 1).collect();
+                    let joined = all.join(&b' ');
+                    if date::is_one_moment(&joined) {
+                        return each(self, 0, &joined);
+                    }
+                }
                 each(self, 0, &cell)?;
                 (1..).zip(cells).try_for_each(|(at, cell)| each(self, at, &cell))
             }
@@ -196,8 +204,8 @@ impl Part {
     pub(super) fn look_at(&mut self, row: Row<'_>) -> Result<(), String> {
         self.cells(row, |part, at, cell| {
             match &mut part.compare {
-                Compare::Dates(notation) => notation.look_at(cell),
-                Compare::Numbers | Compare::General if matches!(row.syntax, Syntax::Table(_)) => {
+                Compare::Dates(notation) | Compare::JoinedDates(notation) => notation.look_at(cell),
+                Compare::Numbers | Compare::General if row.syntax.is_table() => {
                     part.notation(at).0.look_at(cell);
                 }
                 _ => {}
@@ -224,7 +232,7 @@ impl Part {
         advice: fn(&[u8]) -> &'static str,
     ) -> Result<Result<&Number, u8>, String> {
         let is_general = self.compare == Compare::General;
-        if !matches!(row.syntax, Syntax::Table(_)) {
+        if !row.syntax.is_table() {
             return Ok(self.number.read_prefix(cell, is_general).map_or(Ok(&self.number), Err));
         }
         if cell.trim_ascii().is_empty() {
@@ -246,14 +254,51 @@ impl Part {
         Ok(Err(number::TEXT))
     }
 
-    /// See [`Notation::check`].
-    pub(super) fn check(&self, separator: u8) -> Result<(), String> {
-        self.notations.iter().try_for_each(|notation| notation.check(separator))
+    /// Takes the decimal mark of other columns where these first rows leave that of its own in doubt. Returns notes.
+    pub(super) fn learn_from_other_columns(&mut self, rows: &[Row<'_>]) -> Vec<String> {
+        let (Some(first), mut notes) = (self.column(), Vec::new()) else { return Vec::new() };
+        for (column, notation) in (first..).zip(&mut self.notations) {
+            let mut trial = notation.clone();
+            for row in rows {
+                // Errors are reported when the row is read.
+                drop(row.cells().nth(column).map(|cell| trial.read(&cell, row.line, &mut self.number)));
+            }
+            if notation.is_undecided()
+                && let Some((_, cell)) = trial.doubt()
+                && let Some(mark) = layout::decimal_mark(rows)
+            {
+                *notation = Notation::new(Some(mark));
+                let mark = char::from(mark);
+                notes.push(format!(
+                    "{cell} is read with the decimal mark `{mark}` of other columns: --decimal names another"
+                ));
+            }
+        }
+        notes
+    }
+
+    /// Checks that the order doesn't depend on a guess. Between commas, a decimal point is likely, and gets a note.
+    ///
+    /// # Errors
+    /// A sentence that names the cell.
+    pub(super) fn check(&self, separator: u8) -> Result<Option<String>, String> {
+        let mut note = None;
+        for (mark, cell) in self.notations.iter().filter_map(Notation::doubt) {
+            if (mark, separator) != (b'.', b',') {
+                return Err(format!("{cell} may have a decimal mark or a thousands separator: {ADVICE}"));
+            }
+            note.get_or_insert_with(|| {
+                format!(
+                    "{cell} is read as a decimal number: if points separate thousands, give `--decimal ,`"
+                )
+            });
+        }
+        Ok(note)
     }
 
     /// Appends this part of a row's key.
     pub(super) fn write(&mut self, row: Row<'_>, key: &mut Vec<u8>) -> Result<(), String> {
-        let (start, is_table) = (key.len(), matches!(row.syntax, Syntax::Table(_)));
+        let (start, is_table) = (key.len(), row.syntax.is_table());
         self.cells(row, |part, at, cell| {
             if at > 0 {
                 key.extend_from_slice(&NEXT_CELL);
@@ -268,8 +313,10 @@ impl Part {
                         key[from..].make_ascii_uppercase();
                     }
                 },
-                Compare::Dates(_) if cell.trim_ascii().is_empty() => {}
-                Compare::Dates(notation) => escape(&notation.read(cell)?, key),
+                Compare::Dates(_) | Compare::JoinedDates(_) if cell.trim_ascii().is_empty() => {}
+                Compare::Dates(notation) | Compare::JoinedDates(notation) => {
+                    escape(&notation.read(cell)?, key);
+                }
                 Compare::Numbers | Compare::General => match part.number(row, (at, cell), advice)? {
                     Ok(number) => number.write_key(key),
                     Err(kind) => {

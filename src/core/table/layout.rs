@@ -19,7 +19,7 @@ pub(super) fn line_end(rows: &Rows<impl Read>, syntax: Syntax) -> LineEnd {
     let ahead = rows.ahead();
     match syntax {
         Syntax::Records => LineEnd::Lf,
-        Syntax::Table(_) => {
+        Syntax::Table(_) | Syntax::Tabs => {
             let first = rows.sample(Cut { syntax, end: LineEnd::Cr }).next();
             match first.map(|row| &ahead[row.bytes.len()..]) {
                 Some([b'\r', b'\n', ..] | [b'\r', b'\r', b'\n', ..]) => LineEnd::CrLf,
@@ -83,6 +83,52 @@ pub(super) fn with_tabs(rows: &Rows<impl Read>) -> Vec<Row<'_>> {
     let width = Fit::of(&sample, b'\t').map(|fit| fit.width);
     let fitting = sample.iter().filter(|row| Some(row.cells().count()) == width).count();
     if 2 * fitting > sample.len() { sample } else { Vec::new() }
+}
+
+/// Whether the first lines of a table with tabs are its rows, and its quotes would join some of them, or their cells.
+pub(super) fn quotes_are_text(rows: &Rows<impl Read>) -> bool {
+    let read = |syntax| {
+        let all = Cut { syntax, end: LineEnd::Cr }.rows(rows.lines_ahead(), true, 1);
+        all.filter(|row| !row.bytes.is_empty()).collect::<Vec<_>>()
+    };
+    let (lines, quoted) = (read(Syntax::Tabs), read(Syntax::Table(b'\t')));
+    let Some(width) = lines.first().map(|line| line.cells().count()) else { return false };
+    let fit = |rows: &[Row<'_>], width| rows.iter().all(|row| row.cells().count() == width);
+    let has_one_line_per_row =
+        quoted.len() == lines.len() && quoted.first().is_some_and(|row| fit(&quoted, row.cells().count()));
+    // Each row of a spreadsheet may have a line break in its middle.
+    let is_broken = |row: &Row<'_>| row.bytes.contains(&b'\n') && !has_quoted_tab(*row);
+    let are_all_broken = !quoted.is_empty() && quoted.iter().all(is_broken);
+    width > 1 && fit(&lines, width) && !has_one_line_per_row && !are_all_broken
+}
+
+/// Whether a row of a table with tabs, and perhaps a header of so many `columns`, may be several rows with stray quotes.
+pub(super) fn joins_rows(row: Row<'_>, columns: Option<usize>) -> bool {
+    if row.syntax != Syntax::Table(b'\t') || memchr(b'\n', row.bytes).is_none() {
+        return false;
+    }
+    let mut widths = row.bytes.split(|byte| *byte == b'\n').map(|line| memchr_iter(b'\t', line).count() + 1);
+    let width = widths.next().unwrap_or_default();
+    width > 1
+        && widths.all(|other| other == width)
+        && columns.map_or_else(|| has_quoted_tab(row), |columns| columns == width)
+}
+
+fn has_quoted_tab(row: Row<'_>) -> bool {
+    row.cells().any(|cell| cell.contains(&b'\t'))
+}
+
+/// The decimal mark of the columns of numbers that show one, if they agree.
+pub(super) fn decimal_mark(rows: &[Row<'_>]) -> Option<u8> {
+    let mut columns: Vec<Vec<_>> = Vec::new();
+    for row in rows.iter().take(SAMPLED_ROWS) {
+        for (at, cell) in row.cells().enumerate() {
+            columns.resize(columns.len().max(at + 1), Vec::new());
+            columns[at].extend((!cell.trim_ascii().is_empty()).then_some(cell));
+        }
+    }
+    let mut marks = columns.iter().filter_map(|cells| number::mark_of(cells));
+    marks.next().filter(|mark| marks.all(|other| other == *mark))
 }
 
 /// Whether one of these columns, counted from 0, is not the field between spaces, or has a number that lines don't know.

@@ -1,5 +1,7 @@
 //! Numbers in lines and in cells. They stay decimal digits, so any two are compared exactly.
 
+use std::borrow::Cow;
+
 use serde::{Deserialize, Serialize};
 
 use super::amount::{Amount, currency_name};
@@ -108,6 +110,13 @@ pub(super) fn is_number(cell: &[u8]) -> bool {
     Notation::default().read(cell, 0, &mut Number::default()) == Ok(true)
 }
 
+/// The decimal mark of a column, if it has only numbers and shows the mark. `192.168.100.200` shows none.
+pub(super) fn mark_of(cells: &[Cow<'_, [u8]>]) -> Option<u8> {
+    let (mut notation, mut number) = (Notation::default(), Number::default());
+    let are_numbers = cells.iter().all(|cell| notation.read(cell, 0, &mut number) == Ok(true));
+    notation.mark.filter(|mark| are_numbers && cells.iter().any(|cell| cell.contains(mark)))
+}
+
 /// The key of a cell such as `-inf`.
 pub(super) fn infinity(cell: &[u8]) -> Option<u8> {
     let (is_negative, word) = signed(cell.trim_ascii());
@@ -149,16 +158,21 @@ pub(super) struct Notation {
     currency: Option<char>,
 }
 
-const ADVICE: &str = "give `--decimal .` or `--decimal ,`";
+pub(super) const ADVICE: &str = "give `--decimal .` or `--decimal ,`";
 
 impl Notation {
     pub(super) fn new(mark: Option<u8>) -> Self {
         Self { mark, ..Self::default() }
     }
 
+    /// Whether no cell has been read with a decimal mark, known or guessed.
+    pub(super) fn is_undecided(&self) -> bool {
+        self.mark.is_none() && self.guess.is_none()
+    }
+
     /// Learns the decimal mark from a cell that will be read later.
     pub(super) fn look_at(&mut self, cell: &[u8]) {
-        if self.mark.is_none() && self.guess.is_none() {
+        if self.is_undecided() {
             let mut trial = Self::default();
             self.mark = trial.read(cell, 0, &mut Number::default()).ok().and(trial.mark);
         }
@@ -228,18 +242,9 @@ impl Notation {
         Ok(true)
     }
 
-    /// Checks that the order doesn't depend on a guess. Between commas, a point is no guess.
-    ///
-    /// # Errors
-    /// A sentence that names the cell.
-    pub(super) fn check(&self, separator: u8) -> Result<(), String> {
-        match &self.guess {
-            Some((mark, cell))
-                if self.mark.is_none() && self.has_whole_numbers && (*mark, separator) != (b'.', b',') =>
-            {
-                Err(format!("{cell} may have a decimal mark or a thousands separator: {ADVICE}"))
-            }
-            _ => Ok(()),
-        }
+    /// The mark that was taken as the decimal one and the first such cell, if the order depends on that guess.
+    pub(super) fn doubt(&self) -> Option<(u8, &str)> {
+        let (mark, cell) = self.guess.as_ref().filter(|_| self.mark.is_none() && self.has_whole_numbers)?;
+        Some((*mark, cell))
     }
 }

@@ -49,12 +49,20 @@ pub struct Restorer {
     row: Vec<u8>,
     /// Rows written, without the header.
     pub rows: u64,
+    /// If line ends within rows are written as `\n`: the number of such rows.
+    pub escaped: Option<u64>,
 }
 
 impl Restorer {
     pub(super) fn new(purpose: Purpose, parts: &[Part], form: Form, (from, into): (Format, Format)) -> Self {
         let inverted = parts.iter().map(|part| part.is_inverted).collect();
-        Self { purpose, inverted, form, from, into, last: None, row: Vec::new(), rows: 0 }
+        Self { purpose, inverted, form, from, into, last: None, row: Vec::new(), rows: 0, escaped: None }
+    }
+
+    /// Turns records that may have line ends, such as keys with their values, into one line each.
+    pub fn of_values() -> Self {
+        let lines = Self::new(Purpose::Rows, &[], Form::default(), (Format::Records, Format::Lines));
+        Self { escaped: Some(0), ..lines }
     }
 
     /// Whether the blocks of the result are already what the user gets.
@@ -100,7 +108,7 @@ impl Restorer {
                     key.clone_into(self.last.get_or_insert_default());
                 }
                 let row = record.get(key.len() + if stable || unique { POSITION_BYTES } else { 0 }..)?;
-                if let Syntax::Table(separator) = self.form.syntax {
+                if let Some(separator) = self.form.syntax.of_table() {
                     self.row.clear();
                     key::unpack(row, separator, &mut self.row)?;
                     &self.row
@@ -109,6 +117,11 @@ impl Restorer {
                 }
             }
             Purpose::Rank => &record[memchr::memchr(b' ', record)? + 1..],
+            Purpose::Rows if self.escaped.is_some() && record.contains(&b'\n') => {
+                self.escaped = self.escaped.map(|rows| rows + 1);
+                self.row = record.split(|byte| *byte == b'\n').collect::<Vec<_>>().join(&b"\\n"[..]);
+                &self.row
+            }
             Purpose::Rows | Purpose::Lines | Purpose::Cell | Purpose::Words => record,
         };
         self.append(row, out);

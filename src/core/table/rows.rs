@@ -25,6 +25,28 @@ pub(super) enum Syntax {
     Separated(u8),
     /// A table with this separator, and with quotes.
     Table(u8),
+    /// A table with tabs in which quotes are text, as databases write it. No node gets it.
+    Tabs,
+}
+
+impl Syntax {
+    /// The separator, if this is a table.
+    pub(super) fn of_table(self) -> Option<u8> {
+        match self {
+            Self::Table(separator) => Some(separator),
+            Self::Tabs => Some(b'\t'),
+            Self::Lines | Self::Records | Self::Separated(_) => None,
+        }
+    }
+
+    pub(super) fn is_table(self) -> bool {
+        self.of_table().is_some()
+    }
+
+    /// The separator; `None`: spaces and tabs.
+    pub(super) fn separator(self) -> Option<u8> {
+        if let Self::Separated(separator) = self { Some(separator) } else { self.of_table() }
+    }
 }
 
 /// What ends the rows of a text.
@@ -206,7 +228,7 @@ impl Cut {
                 };
             }
             Syntax::Table(separator) => table_row(bytes, separator, or_end, is_all)?,
-            Syntax::Lines | Syntax::Separated(_) => (memchr::memchr2(b'\n', or_end, bytes), 1),
+            Syntax::Lines | Syntax::Separated(_) | Syntax::Tabs => (memchr::memchr2(b'\n', or_end, bytes), 1),
         };
         let (mut end, next) = match end {
             Some(end) if bytes[end..].starts_with(b"\r\n") => (end, end + 2),
@@ -260,8 +282,8 @@ impl<'a> Row<'a> {
             let text = rest?;
             let (cell, end) = match self.syntax {
                 Syntax::Table(separator) => first_cell(text, separator),
-                Syntax::Separated(separator) => {
-                    let end = memchr(separator, text).unwrap_or(text.len());
+                Syntax::Separated(_) | Syntax::Tabs => {
+                    let end = memchr(self.syntax.separator()?, text).unwrap_or(text.len());
                     (Cow::Borrowed(&text[..end]), end)
                 }
                 Syntax::Lines | Syntax::Records => {
@@ -287,7 +309,7 @@ impl<'a> Row<'a> {
 
     /// Whether this is a row of a table with nothing in its cells.
     pub(super) fn is_empty(self) -> bool {
-        let Syntax::Table(separator) = self.syntax else { return false };
+        let Some(separator) = self.syntax.of_table() else { return false };
         self.bytes.iter().all(|byte| [separator, b'"', b' ', b'\t'].contains(byte)) && self.extent() == 0
     }
 }

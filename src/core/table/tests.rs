@@ -634,3 +634,86 @@ fn programs_get_the_cell_the_number_or_the_words() {
     assert_eq!(records(Purpose::Rank, ""), ["01500. \"a\n\"\"b\";1,5E3", "-0.02 c d;-0,02"]);
     assert_eq!(records(Purpose::Words, ""), ["a\n\"b 1,5E3 ", "c d -0,02 ", "e  "]);
 }
+
+#[test]
+fn points_between_thousands_follow_other_columns_or_get_a_note() {
+    let read = |text: &str| run(HEADED, SORT, "n:n", &[text.as_bytes()]).unwrap();
+    let ids = |text: String| text.lines().skip(1).map(|row| &row[..1]).collect::<String>();
+    let (guessed, learnt) = ("if points separate thousands, give `--decimal ,`", "of other columns");
+    for (text, order, note) in [
+        ("id,n\nb,1.200\nc,34.000\na,950\n", "bca", guessed),
+        ("id,n\nb,1.200 €\nc,34.000 €\na,950 €\n", "bca", guessed),
+        ("id,x,n\nb,\"5,25\",1.200\nc,,34.000\na,3,950\n", "abc", learnt),
+        ("id;x;n\nb;5,25;1.200\nc;;34.000\na;3;950\n", "abc", learnt),
+        ("id,x,n\nb,5.25,1.200\nc,,34.000\na,3,950\n", "bca", learnt),
+        ("id,x,n\nb,5.25,\"1,200\"\na,3,950\n", "ab", learnt),
+        // Addresses, text and columns that disagree show nothing.
+        ("id,x,n\nb,192.168.100.200,1.200\na,,950\n", "ba", guessed),
+        ("id,x,n\nb,\"1,2\",1.200\na,all,950\n", "ba", guessed),
+        ("id,x,y,n\nb,\"1,2\",1.2,1.200\na,,,950\n", "ba", guessed),
+        // The column itself shows its mark, or its order needs none.
+        ("id,x,n\nb,\"5,25\",1.200\nc,1,34\na,2,0.125\n", "abc", ""),
+        ("id,n\nb,34.000\na,1.200\n", "ab", ""),
+    ] {
+        let (sorted, notes) = read(text);
+        assert_eq!(ids(sorted), order, "{text}");
+        assert!(notes.contains(note) && notes.is_empty() == note.is_empty(), "{text}: {notes}");
+        assert_eq!(run_on_nodes(HEADED, SORT, "n:n", &[text.to_owned()]), Some(read(text)), "{text}");
+    }
+}
+
+#[test]
+fn quotes_between_tabs_are_text_if_each_line_is_a_row() {
+    let tabs = Reading { kind: InputKind::Tsv, ..HEADED };
+    let read = |reading, text: &str| run(reading, SORT, "id:n", &[text.as_bytes()]).unwrap();
+    let top = "id\ttitle\tyear\n";
+    for rows in [
+        ["1\tFashion 12\"\t1980\n", "2\tLow\t1977\n", "1e1\t\"Heroes\t1977\n"],
+        ["1\tLow\t1977\n", "2\tLodger\t1979\n", "3\t\"Heroes\t1977\n"],
+        ["1\tLow\t1977\n", "2\t\"Heroes\t12\"\n", "3\tLodger\t1979\n"],
+    ] {
+        for reading in [tabs, HEADED] {
+            let (sorted, notes) = read(reading, &[top, rows[2], rows[1], rows[0]].concat());
+            assert_eq!(sorted, [top, &rows.concat()].concat());
+            assert!(notes.starts_with("quotes are read as text"), "{notes}");
+        }
+    }
+    for cell in ["\"two\nlines\"", "\"a\tb\"", "\"say \"\"a\"\"\""] {
+        let (first, second) = ("1\tLow\t1977\n", format!("2\t{cell}\t1977\n"));
+        assert_eq!(
+            read(tabs, &[top, &second, first].concat()),
+            ([top, first, &second].concat(), String::new())
+        );
+    }
+    let late =
+        [top, &"2\tLow\t1977\n".repeat(READ_BYTES / 10), "4\t\"Heroes\t1977\n1\t12\"\t1980\n"].concat();
+    assert!(read(tabs, &late).1.starts_with("a quote joins line 26216 with"));
+}
+
+#[test]
+fn logs_are_sorted_by_their_times() {
+    for (by, ascending) in [
+        (
+            "2-3:d",
+            "h [31/Dec/2023:23:00:00 +0000]|h [05/Jan/2024:09:30:00 +0200]|h [05/Jan/2024:08:00:00 +0000]",
+        ),
+        ("2:d", "h [31/Dec/2023:23:00:00 +0000]|h [01/Feb/2024:08:00:00 +0000]"),
+        ("1-3:d", "Feb 29 15:16:01 x|Jul  1 09:00:55 x|Jul 10 08:00:00 x|Aug 14 02:04:59 x"),
+        ("1-3:d", "1/15/2024 12:10:00 AM|1/15/2024 9:30:00 AM|1/15/2024 1:00:00 PM"),
+        ("1-3:d", "2024-01-06 01:00:00 +0900|2024-01-05 17:30:00 +0000|2024-01-05 13:00:00 -0500"),
+        ("1-5:d", "[Sun Dec 31 23:00:00.5 2023]|[Fri Jan 05 09:30:00.1 2024]"),
+        ("1-6:d", "Sun Dec 31 23:00:00 UTC 2023|Fri Jan  5 09:30:00 UTC 2024"),
+        // Two dates stay two keys.
+        ("1-2:d", "2024-1-5 2024-9-1|2024-1-5 2024-10-1|2024-1-10 2024-2-1"),
+    ] {
+        let lines = |lines: Vec<&str>| lines.join("\n") + "\n";
+        assert_eq!(
+            sorted(LINES, by, &lines(ascending.rsplit('|').collect())),
+            lines(ascending.split('|').collect())
+        );
+    }
+    let (_, notes) = run(LINES, SORT, "1-3:d", &[b"Jul  1 09:00:55\n"]).unwrap();
+    assert!(notes.starts_with("dates without a year"), "{notes}");
+    let mut converter = Converter::new(LINES, SORT, vec!["1-2:d".parse().unwrap()]);
+    assert_eq!(converter.keying(Format::Lines, &b"2024-01-05 9:30\n"[..]).unwrap().level(), Level::FOUR);
+}
