@@ -14,7 +14,7 @@ use super::connect::Client;
 use super::exit::{Code, Failure};
 use super::partial::Partial;
 use super::progress::copying;
-use super::render::note;
+use super::render::{note, visible};
 use roundtable_client::blocks::{DatasetError, DatasetWriter};
 use roundtable_client::client::{Error, Outcome};
 pub(super) use roundtable_client::report::json::summary_json;
@@ -64,6 +64,8 @@ pub(super) async fn download(client: &Client, name: &[u8], file: &Path) -> Resul
 /// Where the records of a dataset are copied to.
 pub(super) enum Destination {
     Stdout(tokio::io::Stdout),
+    /// Standard output, with control characters escaped.
+    Terminal(tokio::io::Stdout),
     File(Box<Partial>, PathBuf),
     Dataset(Box<DatasetWriter>),
 }
@@ -78,9 +80,10 @@ impl Destination {
         Ok(Self::File(Box::new(partial), file.to_owned()))
     }
 
-    async fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+    pub(super) async fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         match self {
             Self::Stdout(out) => Ok(out.write_all(bytes).await?),
+            Self::Terminal(out) => Ok(out.write_all(visible_lines(bytes).as_bytes()).await?),
             Self::File(partial, file) => {
                 let written = partial.file.write_all(bytes).await;
                 written.map_err(|error| unwritable(file, &error, !partial.is_stream()))
@@ -89,9 +92,9 @@ impl Destination {
         }
     }
 
-    async fn finish(self) -> Result<Option<DatasetSummary>, Failure> {
+    pub(super) async fn finish(self) -> Result<Option<DatasetSummary>, Failure> {
         match self {
-            Self::Stdout(mut out) => out.flush().await?,
+            Self::Stdout(mut out) | Self::Terminal(mut out) => out.flush().await?,
             Self::File(partial, file) => {
                 let is_unchanged = !partial.is_stream() && !partial.has_other_names();
                 let finished = partial.finish_for_all_names().await;
@@ -101,6 +104,15 @@ impl Destination {
         }
         Ok(None)
     }
+}
+
+/// Whole lines that cannot control a terminal. They keep their tabs.
+fn visible_lines(bytes: &[u8]) -> String {
+    let line = |line: &[u8]| {
+        let cells = line.strip_suffix(b"\r").unwrap_or(line).split(|byte| *byte == b'\t');
+        cells.map(visible).collect::<Vec<_>>().join("\t")
+    };
+    bytes.split(|byte| *byte == b'\n').map(line).collect::<Vec<_>>().join("\n")
 }
 
 fn unwritable(file: &Path, error: &io::Error, is_unchanged: bool) -> Failure {
@@ -116,7 +128,11 @@ pub(super) async fn deliver(
     restorer: Option<&mut Restorer>,
     encoder: Encoder,
 ) -> Result<DatasetSummary, Failure> {
-    let bar = if matches!(to, Destination::Stdout(_)) { ProgressBar::hidden() } else { copying(Some(0)) };
+    let bar = if matches!(to, Destination::Stdout(_) | Destination::Terminal(_)) {
+        ProgressBar::hidden()
+    } else {
+        copying(Some(0))
+    };
     let copied = tokio::select! {
         copied = copy_out(client, name, &mut to, restorer, encoder, &bar) => copied,
         _ = tokio::signal::ctrl_c() => Err(interrupted()),
@@ -243,5 +259,16 @@ impl From<DatasetError> for Failure {
             _ => (Code::Failed, "there is no dataset"),
         };
         Self::new(code, format!("{error}: {advice}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_cannot_control_a_terminal() {
+        let shown = visible_lines(b"a\t\x1b[1mb\x1b]0;x\x07\r\nC:\\d\rx\xc2\x9b\xff\n");
+        assert_eq!(shown, "a\t\\u{1b}[1mb\\u{1b}]0;x\\u{7}\nC:\\d\\rx\\u{9b}\\xff\n");
     }
 }

@@ -30,6 +30,8 @@ pub(super) enum Code {
     NotAcquired,
     /// The lock was lost while the command ran.
     LockLost,
+    /// A job has written its output, but some of its records failed.
+    RecordsFailed,
     /// Ended by Ctrl-C.
     Interrupted,
     /// The exit code of the command that ran under a lock.
@@ -49,6 +51,7 @@ impl Code {
             Self::Unknown => 7,
             Self::NotAcquired => 8,
             Self::LockLost => 9,
+            Self::RecordsFailed => 10,
             Self::Interrupted => 130,
             Self::Command(number) => number,
         }

@@ -49,6 +49,7 @@ mod log;
 mod login;
 mod man;
 mod members;
+mod offer;
 mod outlet;
 mod paced;
 mod partial;
@@ -107,12 +108,12 @@ const SHUTDOWN: Duration = Duration::from_millis(200);
 /// Runs the command line of this process and returns the exit code.
 ///
 /// Exit codes: 0 done, 1 other failure, 2 wrong usage, 3 not found, 4 conflict, 5 no quorum, 6 no node or swarm
-/// could be reached, 7 outcome unknown, 8 lock not acquired, 9 lock lost while the command ran, 130
-/// ended by Ctrl-C. `lock` and `elect` otherwise pass on the exit code of their command.
+/// could be reached, 7 outcome unknown, 8 lock not acquired, 9 lock lost while the command ran, 10 some
+/// records of a job failed, 130 ended by Ctrl-C. `lock` and `elect` otherwise pass on the exit code of their command.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let args: Vec<OsString> = args.into_iter().collect();
     #[cfg(unix)]
-    if let Some(code) = hold::run_helper(&args) {
+    if let Some(code) = hold::run_helper(&args).or_else(|| offer::run_helper(&args)) {
         return code;
     }
     let Invocation { mut target, format, log_format, threads, reads_join_variable, is_server, command } =

@@ -15,6 +15,7 @@ use super::copy::{Destination, deliver};
 use super::exit::{Code, Failure};
 use super::render::{Output, note, printable};
 use roundtable_client::blocks::DatasetError;
+use roundtable_client::report::plural::counted;
 use roundtable_core::dataset::{DatasetSummary, Format};
 use roundtable_core::state_machine::MAX_KEY_BYTES;
 use roundtable_core::table::{Converter, InputKind, Restorer};
@@ -142,6 +143,8 @@ pub(super) fn output_location(output: Option<&OsStr>, input: &Location) -> Locat
 pub(super) enum Passage<'a> {
     /// The job reads this name as it is. A file gets its output in this encoding.
     Direct(Vec<u8>, Encoding),
+    /// The job reads the keys with this prefix, and its records become one line each.
+    Keys(Vec<u8>),
     /// See [`Converter::finish`].
     Converted { inputs: &'a [Input], converter: Box<Converter>, are_rows: bool, format: Format },
 }
@@ -152,6 +155,8 @@ pub(super) struct Staged {
     pub(super) into: Vec<u8>,
     /// The format to write, if the input was converted.
     pub(super) format: Option<Format>,
+    /// What has converted it.
+    pub(super) converter: Option<Converter>,
 }
 
 /// Runs a job that reads one dataset and writes another; names of temporary datasets begin with `prefix`. Also returns
@@ -174,15 +179,18 @@ pub(super) async fn with_datasets<T>(
     let remove = async |what| drop(client.dataset(temporary(what)).remove().await);
     let mut encoding = Encoding::default();
     let made = async {
-        let (from, restorer) = match passage {
+        let (from, restorer, converter) = match passage {
             Passage::Direct(name, direct) => {
                 encoding = direct;
-                (name, None)
+                (name, None, None)
             }
+            Passage::Keys(prefix) => (prefix, Some(Restorer::of_values()), None),
             Passage::Converted { inputs, converter, are_rows, format } => {
                 let (name, converter) = converted(client, inputs, *converter, temporary("input")).await?;
-                let restorer = converter.finish(are_rows, format);
-                (name, Some(restorer.map_err(|why| Failure::other(format!("{why}: no output was written")))?))
+                let restorer = converter.clone().finish(are_rows, format);
+                let restorer =
+                    restorer.map_err(|why| Failure::other(format!("{why}: no output was written")))?;
+                (name, Some(restorer), Some(converter))
             }
         };
         let into = match output {
@@ -192,7 +200,7 @@ pub(super) async fn with_datasets<T>(
             _ => temporary("output"),
         };
         let format = restorer.as_ref().map(|restorer| restorer.formats().0);
-        Ok((job(Staged { from, into, format }).await?, restorer))
+        Ok((job(Staged { from, into, format, converter }).await?, restorer))
     };
     let made: Result<_, Failure> = made.await;
     remove("input").await;
@@ -227,13 +235,16 @@ async fn fetch(
             let is_packed = file.extension().is_some_and(|ending| ending == "gz");
             (Destination::file(file).await?, Encoder::new(encoding, is_packed))
         }
-        (Location::Pipe, _) => {
-            let is_terminal = std::io::IsTerminal::is_terminal(&std::io::stdout());
-            let encoding = if is_terminal { Encoding::Plain } else { encoding };
-            (Destination::Stdout(tokio::io::stdout()), Encoder::new(encoding, false))
+        (Location::Pipe, _) if std::io::IsTerminal::is_terminal(&std::io::stdout()) => {
+            (Destination::Terminal(tokio::io::stdout()), Encoder::default())
         }
+        (Location::Pipe, _) => (Destination::Stdout(tokio::io::stdout()), Encoder::new(encoding, false)),
     };
     let written = deliver(client, temporary, to, restorer.as_mut(), encoder).await?;
+    if let Some(rows @ 1..) = restorer.as_ref().and_then(|restorer| restorer.escaped) {
+        let rows = counted(rows, "record");
+        note(&format!("line ends within {rows} are written as \\n: `--output-as records` keeps them"));
+    }
     Ok(restorer.map(|restorer| (written, restorer.rows)))
 }
 

@@ -12,8 +12,16 @@ use super::render::note;
 
 const PREFIX: &str = "ROUNDTABLE_";
 /// Variables that belong to no option, without the prefix.
-const OTHERS: &[&str] =
-    &["SECRET", "LOG", "NODE_NAME", "LOCK_NAME", "LOCK_TOKEN", "LOCK_MARKS", "STARTED_IN_BACKGROUND"];
+const OTHERS: &[&str] = &[
+    "SECRET",
+    "LOG",
+    "NODE_NAME",
+    "LOCK_NAME",
+    "LOCK_TOKEN",
+    "LOCK_MARKS",
+    "SHARD",
+    "STARTED_IN_BACKGROUND",
+];
 /// What 0.1.1 has instead of `ROUNDTABLE_NAME`. It wins if both are set.
 const NODE_NAME: &str = "ROUNDTABLE_NODE_NAME";
 /// Variables that have no effect beside another, which a unit may have set.

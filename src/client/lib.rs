@@ -65,8 +65,8 @@ pub mod api {
     pub use crate::connection::{ConnectError, Connection, ConnectionBuilder, StartError};
     pub use crate::invite::Invitation;
     pub use crate::jobs::{
-        DEFAULT_JOB_MEMORY, Job, JobError, JobProgress, JobStage, JobSummary, MIN_JOB_MEMORY, ProgramsError,
-        Sort, SortError, SortProgress, SortStage, SortSummary, UploadError,
+        DEFAULT_JOB_MEMORY, FailedRecord, Job, JobError, JobProgress, JobStage, JobSummary, MIN_JOB_MEMORY,
+        ProgramsError, Sort, SortError, SortProgress, SortStage, SortSummary, UploadError,
     };
     pub use crate::net::{Net, Ticket, TicketError};
     pub use roundtable_core::access::{Rights, Secret, SecretError, TicketId};

@@ -23,7 +23,7 @@ use roundtable_client::connection::rendezvous::{
     Registered, RegisteredStage, Registration, Rendezvous, may_create,
 };
 use roundtable_client::connection::{addresses_in, split};
-use roundtable_client::jobs::{MIN_JOB_MEMORY, Programs, WorkQueue};
+use roundtable_client::jobs::{MIN_JOB_MEMORY, Offers, Programs, WorkQueue};
 use roundtable_client::net::{
     Guests, Identity, Interfaces, LinkBudget, Net, NetConfig, NetError, NetEvent, PortPolicy, Secret, Ticket,
     canonical,
@@ -96,6 +96,7 @@ pub struct NodeBuilder {
     block_budget: Option<u64>,
     job_memory: Option<u64>,
     programs: Vec<Program>,
+    offers: Offers,
 }
 
 /// Receives the progress of loading the data directory.
@@ -144,6 +145,7 @@ impl Default for NodeBuilder {
             block_budget: None,
             job_memory: None,
             programs: Vec::new(),
+            offers: Offers::default(),
         }
     }
 }
@@ -355,6 +357,13 @@ impl NodeBuilder {
         self
     }
 
+    /// Offers commands as programs. The node doesn't start if its swarm is open.
+    #[doc(hidden)]
+    pub fn offering(mut self, offers: Offers) -> Self {
+        self.offers = offers;
+        self
+    }
+
     /// Starts the node. It listens when this returns; [`Node::ready`] waits until it has a swarm.
     ///
     /// Raises this process's soft limit of open files to the hard limit: each client of the node needs one.
@@ -364,7 +373,6 @@ impl NodeBuilder {
     pub async fn start(mut self) -> Result<Node, StartError> {
         let node_name = self.name.take().map(NodeName::try_from).transpose().map_err(StartError::Name)?;
         self.check()?;
-        let programs = Arc::new(Programs::new(&self.programs)?);
         let (tickets, addresses) = split(&self.join)?;
         self.check_tickets(&tickets)?;
         let machine = Machine::this();
@@ -391,6 +399,7 @@ impl NodeBuilder {
         } else {
             (None, choose(&[]))
         };
+        let programs = self.all_programs(secret.is_none())?;
 
         let blocks = Blocks::new(self.block_store(&machine, shares.blocks));
         let (work, assignments) = WorkQueue::new();
@@ -710,6 +719,10 @@ impl NodeBuilder {
         }
         self.zone_name()?;
         Ok(())
+    }
+
+    fn all_programs(&self, is_open: bool) -> Result<Arc<Programs>, StartError> {
+        Ok(Arc::new(Programs::new(&self.programs)?.offering(self.offers.clone(), is_open)?))
     }
 
     fn zone_name(&self) -> Result<Option<DomainName>, ZoneError> {

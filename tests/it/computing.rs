@@ -215,7 +215,7 @@ async fn a_programs_errors_are_reported_and_harm_no_node() {
             out.record(line);
         });
         let floods = Program::new("floods", 1).map(|line, out| (0..100).for_each(|_| out.record(line)));
-        let slow = Program::new("slow", 1).map(|_, _| std::thread::sleep(Duration::from_micros(100)));
+        let slow = Program::new("slow", 1).map(|_, _| std::thread::sleep(Duration::from_millis(60)));
         let breaks = Program::new("breaks", 1).map(|_, out| out.record(b"two\nlines"));
         [panics, floods, slow, breaks].into_iter().fold(on(&machine), NodeBuilder::program)
     };

@@ -8,6 +8,7 @@ mod backup;
 #[path = "../../src/node/sim/checker/mod.rs"]
 mod checker;
 mod clients;
+mod commands;
 mod computing;
 mod contender;
 mod datasets;
@@ -40,6 +41,7 @@ mod signal;
 mod simulated;
 mod skew;
 mod skip;
+mod small_inputs;
 mod sorting;
 mod sparse;
 mod swarm;

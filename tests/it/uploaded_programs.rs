@@ -29,8 +29,10 @@ async fn an_uploaded_program_gives_the_results_of_native_functions() {
     // A second upload, through another node, finds the program.
     assert_eq!(client_of(&nodes[1]).upload(WORD_COUNT.to_vec()).await.unwrap(), program);
 
-    let native = run(client.job("word-count").input("text").output("native")).await;
-    let uploaded = |output: &str| client.job_of(program.clone()).input("text").output(output);
+    // The same tasks combine the same pairs.
+    let over_text = |job: Job<_>| job.input("text").records_per_task(20_000.try_into().unwrap());
+    let native = run(over_text(client.job("word-count")).output("native")).await;
+    let uploaded = |output: &str| over_text(client.job_of(program.clone())).output(output);
     // Two jobs at the same time: each node compiles the program once.
     let (summary, other) = tokio::join!(run(uploaded("uploaded")), run(uploaded("other")));
     let native_counts = sorted_lines(&get(&client, "native").await.unwrap());

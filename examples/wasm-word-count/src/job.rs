@@ -1,6 +1,6 @@
 //! Adapts functions over single records and groups to the packed batches of the interface (`program.wit`).
 
-wit_bindgen::generate!({ world: "job", path: "../../src/client/wasm/program.wit" });
+wit_bindgen::generate!({ world: "job", path: "program.wit" });
 
 pub use exports::roundtable::job::program::{Batch, Groups, Guest, Shape};
 

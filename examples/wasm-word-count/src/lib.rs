@@ -6,7 +6,7 @@
 //! roundtable job run target/wasm32-wasip2/release/word_count.wasm --input text --output counts
 //! ```
 //!
-//! To write your own program, copy this directory and `program.wit`, and change this file.
+//! To write your own program, copy this directory, and change this file.
 
 mod job;
 

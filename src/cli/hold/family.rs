@@ -11,9 +11,11 @@ const MARKS: &str = "ROUNDTABLE_LOCK_MARKS";
 ///
 /// Only Linux shows the latter. A daemon has left its parent, and is known by the command's mark in its environment.
 #[derive(Debug)]
-pub(super) struct Family {
+pub(crate) struct Family {
     groups: Vec<Pid>,
     mark: String,
+    /// No process with a lower id belongs to it.
+    lowest_id: i32,
 }
 
 /// Gives a command a new mark, which its children inherit.
@@ -35,23 +37,35 @@ struct Process {
 }
 
 impl Family {
-    pub(super) fn of(group: Pid, mark: &str) -> Self {
-        Self { groups: vec![group], mark: mark.to_owned() }
+    pub(crate) fn of(group: Pid, mark: &str) -> Self {
+        Self::of_groups(vec![group], mark)
+    }
+
+    pub(crate) fn of_groups(groups: Vec<Pid>, mark: &str) -> Self {
+        Self { groups, mark: mark.to_owned(), lowest_id: 0 }
+    }
+
+    /// Searches only processes that began after the command, unless the ids have begun anew since then.
+    pub(crate) fn young(self) -> Self {
+        let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
+        let newest = load.split_whitespace().nth(4).and_then(|id| id.parse().ok()).unwrap_or(0);
+        let first = self.groups.first().map(|group| group.as_raw_nonzero().get());
+        Self { lowest_id: first.filter(|first| *first <= newest).unwrap_or(0), ..self }
     }
 
     /// Asks all of them to end.
     pub(super) fn terminate(&mut self) {
-        self.find_groups(&processes(&self.mark));
+        self.find_groups(&processes(&self.mark, self.lowest_id));
         self.signal(Signal::TERM);
         // A stopped process ends only after it continues.
         self.signal(Signal::CONT);
     }
 
-    pub(super) fn kill(&mut self) {
+    pub(crate) fn kill(&mut self) {
         // Stop them at once, because the search takes time. Kill them only after it: it finds children through their
         // parents.
         self.signal(Signal::STOP);
-        self.find_groups(&processes(&self.mark));
+        self.find_groups(&processes(&self.mark, self.lowest_id));
         self.signal(Signal::KILL);
     }
 
@@ -68,7 +82,8 @@ impl Family {
 
     fn find_groups(&mut self, processes: &[Process]) {
         for marked in processes.iter().filter(|process| process.is_marked) {
-            let is_foreign = processes.iter().any(|leader| leader.id == marked.group && !leader.is_marked);
+            let is_foreign = marked.group.as_raw_nonzero().get() < self.lowest_id
+                || processes.iter().any(|leader| leader.id == marked.group && !leader.is_marked);
             if !is_foreign && !self.groups.contains(&marked.group) {
                 self.groups.push(marked.group);
             }
@@ -87,9 +102,10 @@ impl Family {
     }
 }
 
-fn processes(mark: &str) -> Vec<Process> {
+fn processes(mark: &str, lowest_id: i32) -> Vec<Process> {
     let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
     entries
+        .filter(|entry| entry.file_name().to_str().and_then(|id| id.parse().ok()) >= Some(lowest_id))
         .filter_map(|entry| {
             let process = parse(&std::fs::read(entry.path().join("stat")).ok()?)?;
             let environment = std::fs::read(entry.path().join("environ")).unwrap_or_default();

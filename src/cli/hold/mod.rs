@@ -24,9 +24,11 @@ use std::time::Duration;
 
 use clap::Args;
 #[cfg(unix)]
-pub(super) use shard::{ShardCommand, cannot_start};
-#[cfg(unix)]
-pub(super) use watchdog::run_helper;
+pub(super) use {
+    family::Family,
+    shard::{ShardCommand, cannot_start},
+    watchdog::{helper, run_helper},
+};
 
 use super::connect::{Client, Target, connect};
 use super::exit::{Code, Failure};

@@ -79,7 +79,8 @@ pub(super) fn gate(command: &[OsString], is_json: bool) -> io::Result<Command> {
     Ok(gate)
 }
 
-fn helper(role: &str) -> io::Result<Command> {
+/// This program once more, in a process group of its own.
+pub(crate) fn helper(role: &str) -> io::Result<Command> {
     // On Linux, this works after an upgrade has replaced the program's file.
     let running = PathBuf::from("/proc/self/exe");
     let mut helper = Command::new(if running.exists() { running } else { std::env::current_exe()? });

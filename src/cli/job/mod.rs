@@ -1,6 +1,7 @@
 //! `job`: programs that run where the data is.
 
 mod builtin;
+mod failed;
 mod run;
 
 use clap::{Args, Subcommand};

@@ -3,16 +3,18 @@
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::Read;
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use indicatif::ProgressBar;
+use indicatif::{HumanDuration, ProgressBar};
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::builtin::Call;
+use super::failed::{self, InputForm};
 use crate::command::Command;
 use crate::connect::{Target, connect};
 use crate::copy::{interrupted, summary_json};
@@ -22,7 +24,7 @@ use crate::progress::bar;
 use crate::render::Output;
 use crate::table::TableOptions;
 use crate::units::{self, parse_bytes, parse_positive_duration};
-use roundtable_client::jobs::{Job, JobError, JobProgress, JobStage, JobSummary, UploadError};
+use roundtable_client::jobs::{FailedRecord, Job, JobError, JobProgress, JobStage, JobSummary, UploadError};
 use roundtable_client::report::json::ids;
 use roundtable_client::report::plural::counted;
 use roundtable_core::compute::{Limits, MAX_COMPONENT_BYTES, ProgramName};
@@ -42,13 +44,18 @@ Examples:
   roundtable job run frequency --arg 2 --keys user/         by the second field
   roundtable job run frequency --arg city --input people.csv
   roundtable job run ./job.wasm --input text --output counts
+  roundtable job run thumb --input photos.txt --keep-going
 
 Every node has these programs: count; word-count [unicode]; frequency [FIELD]; top N [FIELD]; distinct; grep TEXT. \
 FIELD is a number, or a name in the header. `unicode` finds words by Unicode's rules, also in text without spaces. \
 A process that embeds a node can register others (NodeBuilder::program). A WebAssembly component is \
 uploaded as the dataset .program/HASH; it can only read its input and write its output.
 
-INPUT and OUTPUT are as in `roundtable sort`. Exit code 3: no such input, or no node has the program.")]
+A command that nodes offer (`roundtable up --program thumb=./thumb.sh`) runs once for each record, and its output \
+keeps the order of the input. If a node is lost, a record may run twice.
+
+INPUT and OUTPUT are as in `roundtable sort`. Exit code 3: no such input, or no node has the program. Exit code 10: \
+some records failed, and the output has the others.")]
 pub(super) struct Run {
     /// The program's name, or name@version; or a WebAssembly file: FILE.wasm, or a path with a slash
     #[arg(value_parser = parse_program)]
@@ -70,13 +77,22 @@ pub(super) struct Run {
     /// The kind of records in the output; by default that of the input, and lines for keys
     #[arg(long = "output-as", value_name = "RECORDS")]
     output_records: Option<Format>,
-    /// Time limit of a task; at most 10m
+    /// Go on if your program or command fails at a record; list those records, and save them as the next input
+    #[arg(long, conflicts_with = "keys")]
+    keep_going: bool,
+    /// The file for the failed records; by default a new one in this directory
+    #[arg(long, value_name = "FILE", requires = "keep_going")]
+    failed: Option<PathBuf>,
+    /// Records of each task; by default each processor of each node gets several tasks
+    #[arg(long, value_name = "N", conflicts_with = "keys")]
+    per_task: Option<NonZeroU32>,
+    /// Time limit of a call of your program, or of a task; at most 10m, and 24h for a command
     #[arg(long, value_name = "TIME", value_parser = parse_positive_duration, default_value = "120s")]
     task_time: Duration,
     /// Memory limit of a WebAssembly task; at most 1GiB
     #[arg(long, value_name = "SIZE", value_parser = parse_bytes, default_value = "256MiB")]
     task_memory: u64,
-    /// Instruction limit of a WebAssembly task, approximately
+    /// Instruction limit of a WebAssembly call or task, approximately
     #[arg(long, value_name = "FUEL", default_value_t = Limits::default().fuel)]
     task_fuel: u64,
     /// Output limit of a task
@@ -141,9 +157,16 @@ impl Command for Run {
         let keys = Location::Dataset(Vec::new());
         let to =
             output_location(self.output.as_deref(), inputs.first().map_or(&keys, |input| &input.location));
+        if matches!((&to, &self.failed), (Location::File(to), Some(failed)) if std::path::absolute(to).ok() == std::path::absolute(failed).ok())
+        {
+            return Err(Failure::new(Code::Usage, "--failed would replace the output: not run"));
+        }
         let name = if let Found::Named(name) = &program { name.as_str() } else { "" };
         let mut call = Call::new(name, &self.arguments);
         let passage = match &self.keys {
+            Some(prefix) if self.output_records.is_none_or(|format| format == Format::Lines) => {
+                Passage::Keys(prefix.clone().into_encoded_bytes())
+            }
             Some(prefix) => Passage::Direct(prefix.clone().into_encoded_bytes(), Encoding::Plain),
             None => call.passage(&self.table, &inputs, self.output_records)?,
         };
@@ -153,11 +176,20 @@ impl Command for Run {
             Found::Component(component) => client.job_of(client.upload(component).await?),
         };
         let job = call.arguments.into_iter().fold(job, Job::argument);
-        let compute = async |staged| self.compute(job, staged).await;
+        let format = self.table.reading(&inputs, &[], false)?.kind.format();
+        let mut form = InputForm { format, converter: None };
+        let compute = async |mut staged: Staged| {
+            form.converter = staged.converter.take();
+            self.compute(job, staged).await
+        };
         let (mut summary, restored) = with_datasets(client, TEMPORARY, passage, &to, compute).await?;
         summary.output = restored.map(|(output, _)| output).or(summary.output);
         let json = json(&summary, start.elapsed().as_secs_f64());
-        to.report(output, text(&summary, start), json)
+        if !output.json() {
+            failed::list(&summary);
+        }
+        let saved = failed::save(&summary, self.failed.as_deref(), form).await;
+        to.report(output, text(&summary, start), json).and(saved)
     }
 }
 
@@ -172,8 +204,10 @@ impl Run {
     }
 
     /// The job with its input, output and limits.
-    fn described(&self, job: Job, Staged { from, into, format }: Staged) -> Job {
+    fn described(&self, job: Job, Staged { from, into, format, .. }: Staged) -> Job {
         let job = job.limits(self.limits()).output(into);
+        let job = self.per_task.into_iter().fold(job, Job::records_per_task);
+        let job = if self.keep_going { job.keep_going() } else { job };
         let job = if self.keys.is_some() { job.keys(from) } else { job.input(from) };
         format.or(self.output_records).into_iter().fold(job, Job::format)
     }
@@ -198,6 +232,13 @@ impl Run {
 /// Shows the progress of a job: half of the bar for each stage.
 fn show(bar: &ProgressBar, progress: &JobProgress, start: Instant) {
     let JobProgress { stage, bytes, of, tasks, local, ranges, again, second_attempts, .. } = *progress;
+    if progress.is_command {
+        bar.set_length(tasks.1 as u64);
+        bar.set_position(tasks.0 as u64);
+        let left = if tasks.0 > 0 { format!(", {} left", HumanDuration(bar.eta())) } else { String::new() };
+        let (all, failed) = (counted(tasks.1, "record"), progress.failed);
+        return bar.set_message(format!("{} of {all}, {failed} failed, {again} repeated{left}", tasks.0));
+    }
     let whole = 1000;
     let share = |(done, of): (usize, usize)| (done * whole / of.max(1)) as u64;
     bar.set_length(2 * whole as u64);
@@ -230,13 +271,19 @@ fn show(bar: &ProgressBar, progress: &JobProgress, start: Instant) {
 fn text(summary: &JobSummary, start: Instant) -> String {
     let JobSummary { input_records, records, tasks, local, again, second_attempts, moved_bytes, .. } =
         summary;
-    let mut parts = vec![
-        format!("{} of {}", counted(*records, "record"), units::count(*input_records)),
-        format!("{}, {local} where their data is", counted(tasks.0, "task")),
-        format!("{} between nodes", units::bytes(*moved_bytes)),
-    ];
+    let mut parts = if summary.is_command {
+        let (all, nodes) = (counted(*input_records, "record"), counted(summary.members.len(), "node"));
+        vec![format!("{all} on {nodes}, {} of output", counted(*records, "line"))]
+    } else {
+        vec![
+            format!("{} of {}", counted(*records, "record"), units::count(*input_records)),
+            format!("{}, {local} where their data is", counted(tasks.0, "task")),
+            format!("{} between nodes", units::bytes(*moved_bytes)),
+        ]
+    };
     if *again > 0 {
-        parts.push(format!("{again} repeated"));
+        let twice = if summary.is_command { " (they may have run twice)" } else { "" };
+        parts.push(format!("{again} repeated{twice}"));
     }
     if *second_attempts > 0 {
         parts.push(counted(*second_attempts, "second attempt"));
@@ -262,10 +309,14 @@ struct JobJson {
     fetched_blocks: u64,
     moved_bytes: u64,
     without: Vec<String>,
+    members: Vec<String>,
+    failed: Vec<Value>,
     seconds: f64,
 }
 
 fn json(summary: &JobSummary, seconds: f64) -> Value {
+    let failed =
+        |it: &FailedRecord| json!({"record": String::from_utf8_lossy(&it.record), "error": it.error});
     json!(JobJson {
         output: summary.output.as_ref().map(summary_json),
         input_records: summary.input_records,
@@ -280,6 +331,8 @@ fn json(summary: &JobSummary, seconds: f64) -> Value {
         fetched_blocks: summary.fetched_blocks,
         moved_bytes: summary.moved_bytes,
         without: ids(&summary.without),
+        members: ids(&summary.members),
+        failed: summary.failed.iter().map(failed).collect(),
         seconds
     })
 }
@@ -293,12 +346,20 @@ impl From<JobError> for Failure {
             | JobError::NoOutput
             | JobError::Limit(_)
             | JobError::Limits
+            | JobError::Unsupported(_)
+            | JobError::TooManyTasks
             | JobError::Versions { .. } => (Code::Usage, "not run"),
             JobError::NoNode => (Code::Unreachable, "no output was written"),
             JobError::NoProgram { .. } => (
                 Code::NotFound,
-                "not run (a WebAssembly program needs nodes that were built with `--features full`)",
+                "not run (`up --program` offers a command; a WebAssembly program needs nodes that were built with \
+                 `--features full`)",
             ),
+            JobError::Record(_) => {
+                let advice =
+                    "no output was written, but other records may have run; --keep-going keeps their results";
+                return Self::other(format!("{error}: {advice}")).partly();
+            }
             JobError::Program(_) => (Code::Failed, "not run"),
             _ => (Code::Failed, "no output was written"),
         };

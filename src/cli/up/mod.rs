@@ -170,6 +170,8 @@ pub(super) struct Up {
     #[arg(long, value_name = "NAME", env = "ROUNDTABLE_ZONE", hide_env_values = true, value_parser = parse_zone)]
     zone: Option<DomainName>,
     #[command(flatten)]
+    offers: super::offer::OfferOptions,
+    #[command(flatten)]
     redis: Redis,
     #[command(flatten)]
     http: Http,
@@ -781,6 +783,7 @@ impl Up {
         if let Some(limit) = self.job_memory {
             node = node.job_memory(limit);
         }
+        node = node.offering(self.offers.offers()?);
         if self.ignore_time_off {
             node = node.ignore_time_off();
         }

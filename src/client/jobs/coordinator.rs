@@ -5,12 +5,14 @@
 //! the job after a while.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
 
 use super::plan::{Attempt, GivenUp, Made, Parts, Plan, Progress};
+use super::worker::{CALLS_PER_TASK, MAX_SLOTS};
 use crate::blocks::{BlockTransfer, DatasetError, Placement};
 use crate::client::{Client, Error};
 use roundtable_core::dataset::{BlockId, Manifest};
@@ -19,25 +21,28 @@ use roundtable_core::id::{JobId, NodeId};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{
-    InputRef, Refusal, Request, Response, Rpc, RpcError, WorkError, WorkRequest, WorkResponse,
+    Capacity, InputRef, MapInput, ProgramRef, Refusal, Request, Response, Rpc, RpcError, WorkError,
+    WorkRequest, WorkResponse,
 };
 
-/// Tasks of one job that a node runs in parallel.
+/// Tasks of one job that a node runs in parallel, unless it has told of more processors.
 const TASKS_PER_NODE: usize = 2;
 /// Timeout of one task.
 const TASK_LIMIT: Duration = Duration::from_secs(600);
 /// How long a node that failed gets no new task.
 pub(super) const REST: Duration = Duration::from_millis(500);
 /// Time between two checks for returned nodes and stragglers.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long to wait for links with all members before a job begins.
 const LINK_LIMIT: Duration = Duration::from_millis(500);
 /// Time between two looks at these links.
 const LINK_PAUSE: Duration = Duration::from_millis(10);
 /// How long to go on while no node is available.
-const UNREACHABLE_LIMIT: Duration = Duration::from_secs(30);
+pub(super) const UNREACHABLE_LIMIT: Duration = Duration::from_secs(30);
 /// How long to wait for a node to note that the job is over. Nodes that miss it find out by themselves.
 const END_LIMIT: Duration = Duration::from_millis(500);
+/// Time between two signs of life of a job.
+const ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Defines the tasks of a job.
 pub(super) trait Work {
@@ -53,6 +58,11 @@ pub(super) trait Work {
 
     /// The result in a response; `None` if the response is for something else.
     fn made(&self, response: WorkResponse) -> Option<Made<Self::Run, Self::Range>>;
+
+    /// Tasks that a node can run at once, if it has said so.
+    fn slots(&self, _node: NodeId) -> Option<u32> {
+        None
+    }
 }
 
 /// The plan of a job.
@@ -102,7 +112,7 @@ pub(super) async fn carry_out<W: Work>(
     while !plan.is_done() {
         let placement = transfer.placement(false).await?;
         let now = client.now();
-        for attempt in workers.assign(client, &placement, plan, now) {
+        for attempt in workers.assign(client, &placement, work, plan, now) {
             let request = work.request(attempt, plan);
             let (client, placement) = (client.clone(), Arc::clone(&placement));
             running.spawn(boxed(async move {
@@ -170,6 +180,27 @@ pub(super) async fn end(client: &Client, job: JobId) {
     client.tell_linked(END_LIMIT, |swarm| Request::Work { swarm, request }).await;
 }
 
+/// Tells the nodes again and again that the job goes on, so that they keep its runs and commands beside long tasks.
+pub(super) async fn keep_alive(client: &Client, job: JobId) -> Infallible {
+    loop {
+        tokio::time::sleep(ALIVE_INTERVAL).await;
+        // Nodes of any level count this as a use of the job.
+        let request = WorkRequest::Part { job, task: u32::MAX, range: 0, offset: 0, limit: 0 };
+        client.tell_linked(ALIVE_INTERVAL, |swarm| Request::Work { swarm, request }).await;
+    }
+}
+
+/// The members that run tasks and have a link. Requests links with all, because a client closes those that it doesn't
+/// use.
+pub(super) fn linked_workers(client: &Client, placement: &Placement) -> Vec<NodeId> {
+    let rpc = client.rpc();
+    let linked = rpc.linked();
+    for node in placement.workers() {
+        rpc.request_link(*node, placement.addresses(*node));
+    }
+    placement.workers().iter().copied().filter(|node| linked.contains(node)).collect()
+}
+
 /// The nodes that work for a job.
 #[derive(Debug, Default)]
 struct JobWorkers {
@@ -187,26 +218,22 @@ struct JobWorkers {
 
 impl JobWorkers {
     /// Assigns tasks to nodes with free capacity, in turn.
-    fn assign<I, F: Parts, S>(
+    fn assign<W: Work>(
         &mut self,
         client: &Client,
         placement: &Placement,
-        plan: &mut Plan<I, F, S>,
+        work: &W,
+        plan: &mut PlanOf<W>,
         now: Timestamp,
     ) -> Vec<Attempt> {
-        let rpc = client.rpc();
-        let linked = rpc.linked();
-        // Request existing links, too: a client closes links that it doesn't use.
-        for node in placement.workers() {
-            rpc.request_link(*node, placement.addresses(*node));
-        }
-        let linked: Vec<NodeId> =
-            placement.workers().iter().copied().filter(|node| linked.contains(node)).collect();
+        let linked = linked_workers(client, placement);
+        let slots =
+            |node: &NodeId| TASKS_PER_NODE.max(work.slots(*node).unwrap_or(0).min(MAX_SLOTS) as usize);
         self.all_without = !linked.is_empty() && linked.iter().all(|node| self.without.contains(node));
         let mut given = Vec::new();
         let mut reached = false;
-        for room in 1..=TASKS_PER_NODE {
-            for node in linked.iter().filter(|node| !self.without.contains(node)) {
+        for room in 1..=linked.iter().map(slots).max().unwrap_or(0) {
+            for node in linked.iter().filter(|node| room <= slots(node) && !self.without.contains(node)) {
                 if self.resting.get(node).is_some_and(|until| now < *until) {
                     continue;
                 }
@@ -247,6 +274,19 @@ impl JobWorkers {
     }
 }
 
+/// What a node can do for a program; `None`: it gives no answer, or is too old to tell.
+pub(super) async fn capacity(
+    client: &Client,
+    placement: &Placement,
+    node: NodeId,
+    program: ProgramRef,
+) -> Option<Capacity> {
+    match ask(client, placement, node, WorkRequest::Capacity { program }).await {
+        Ok(WorkResponse::Capacity(capacity)) => Some(capacity),
+        _ => None,
+    }
+}
+
 /// Sends a request to a node.
 pub(super) async fn ask(
     client: &Client,
@@ -255,8 +295,19 @@ pub(super) async fn ask(
     request: WorkRequest,
 ) -> Result<WorkResponse, WorkError> {
     let rpc = client.rpc();
+    // Each call of the program has the whole time limit.
+    let calls_take = match &request {
+        WorkRequest::Map { call, input: MapInput::Slices { slices, keeps_going, .. }, .. } => {
+            let records: u64 = slices.iter().map(|slice| u64::from(slice.records)).sum();
+            let calls = if *keeps_going { records } else { records.min(CALLS_PER_TASK) };
+            Some(Duration::from_millis(call.limits.time_ms.saturating_mul(calls)))
+        }
+        _ => None,
+    };
     let request = Request::Work { swarm: placement.swarm(), request };
-    match rpc.call(node, request, TASK_LIMIT).await {
+    match rpc.call(node, request, TASK_LIMIT + calls_take.unwrap_or_default()).await {
+        // An older member has joined.
+        Ok(Response::Refused(Refusal::Unfinished)) if calls_take.is_some() => Err(WorkError::NoProgram),
         Ok(Response::Work(WorkResponse::Failed(error))) => Err(error),
         Ok(Response::Work(response)) => Ok(response),
         Ok(Response::Refused(refusal)) => Err(WorkError::Refused(refusal.to_string())),

@@ -11,25 +11,31 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::marker::PhantomData;
+use std::num::NonZeroU32;
 
 use data_encoding::HEXLOWER;
 use serde_bytes::ByteBuf;
 
+use super::commands::{CommandJob, Spool};
 use super::coordinator::{self, JobFailure, REST};
-use super::map_reduce::{JobSource, MapReduce, Reduced, job_progress, summary};
+use super::map_reduce::{JobSource, MapReduce, Reduced, Slicing, job_progress, summary};
 use super::plan::{GivenUp, Plan};
+use super::slices::records_per_task;
+use super::worker::MAX_COMMAND_TIME_MS;
 use crate::blocks::{BlockTransfer, DatasetError, give_up, seal};
 use crate::client::{AnyRpc, Client, Error, Via};
 use roundtable_core::compute::{
     Limits, MAX_ARGUMENT_BYTES, MAX_ARGUMENTS, MAX_MEMORY_BYTES, MAX_TIME_MS, ProgramError, ProgramName,
-    ProgramNameError, Shape,
+    ProgramNameError, Shape, ready,
 };
-use roundtable_core::dataset::{DatasetSummary, Format, MAX_BLOCKS, Manifest};
+use roundtable_core::dataset::{DatasetSummary, Format, MAX_BLOCK_BYTES, MAX_BLOCKS, Manifest};
 use roundtable_core::future::{ALL_AT_ONCE, Boxed, boxed, join_all};
 use roundtable_core::id::{DatasetId, JobId, NodeId};
 use roundtable_core::state_machine::MAX_KEY_BYTES;
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{
-    Cut, MAX_RANGES, ProgramCall, ProgramRef, Rpc, WorkError, WorkRequest, WorkResponse,
+    Capacity, Cut, MAX_RANGES, MAX_RUNS, MAX_TOLD_RANGE_BYTES, ProgramCall, ProgramRef, Rpc, WorkError,
+    WorkRequest, WorkResponse,
 };
 
 /// Approximate bytes of the input per range; each range is one task.
@@ -38,6 +44,10 @@ const RANGE_BYTES: u64 = 64 * 1024 * 1024;
 const MAX_TOLD_RANGES: usize = 16;
 /// How often to ask all members for the program before the job fails with [`JobError::NoNode`].
 const MAX_DESCRIBE_ROUNDS: u32 = 8;
+/// How often to ask again if only members without a link may have the program.
+const ROUNDS_FOR_LINKS: u32 = 2;
+/// Most characters of a record in an error.
+const MAX_SHOWN_CHARS: usize = 200;
 
 /// The stage of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,6 +78,10 @@ pub struct JobProgress {
     pub again: u64,
     /// Second attempts, begun because the first took too long.
     pub second_attempts: u64,
+    /// Records at which a command has failed so far, in a job that [keeps going](Job::keep_going).
+    pub failed: usize,
+    /// Whether the program is a command: each record is a task, and there are no ranges.
+    pub is_command: bool,
 }
 
 /// The result of a job.
@@ -98,6 +112,58 @@ pub struct JobSummary {
     pub moved_bytes: u64,
     /// Members that did not take part because they lack the program.
     pub without: Vec<NodeId>,
+    /// Members that mapped records, or ran the command.
+    pub members: Vec<NodeId>,
+    /// The records that failed in a job that [keeps going](Job::keep_going), in the order of the input.
+    pub failed: Vec<FailedRecord>,
+    /// Whether the program is a command: each record is a task, and there are no ranges.
+    pub is_command: bool,
+}
+
+impl JobSummary {
+    pub(super) fn empty() -> Self {
+        Self {
+            output: None,
+            input_records: 0,
+            records: 0,
+            pairs: 0,
+            combined_pairs: 0,
+            tasks: (0, 0),
+            local: 0,
+            again: 0,
+            second_attempts: 0,
+            fetched_blocks: 0,
+            moved_bytes: 0,
+            without: Vec::new(),
+            members: Vec::new(),
+            failed: Vec::new(),
+            is_command: false,
+        }
+    }
+}
+
+/// A record at which the program failed. The output has nothing of it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FailedRecord {
+    /// The record, without its line end.
+    pub record: Vec<u8>,
+    /// The cause, for people.
+    pub error: String,
+}
+
+impl FailedRecord {
+    pub(super) fn new(record: &[u8], error: impl fmt::Display) -> Self {
+        Self { record: record.to_vec(), error: error.to_string() }
+    }
+}
+
+impl fmt::Display for FailedRecord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let record = String::from_utf8_lossy(&self.record);
+        let more = if record.chars().nth(MAX_SHOWN_CHARS).is_some() { "..." } else { "" };
+        write!(f, "`{record:.MAX_SHOWN_CHARS$}{more}`: {}", self.error)
+    }
 }
 
 /// Why a job failed. Unless stated otherwise, there is no output.
@@ -160,6 +226,24 @@ pub enum JobError {
     /// discarded.
     #[error("the result is wrong and was discarded: {0}")]
     Wrong(&'static str),
+    /// The options don't fit the program, the input or the members. Nothing was done.
+    #[error("{0}")]
+    Unsupported(&'static str),
+    /// Tasks of [so few records](Job::records_per_task) would be too many. Nothing was done.
+    #[error("a job has at most {MAX_RUNS} tasks: give each more records")]
+    TooManyTasks,
+    /// A command failed at a record. It may have run for other records.
+    #[error("the record {0}")]
+    Record(FailedRecord),
+    /// The output of a command could not be kept in a temporary file. It may have run for any record.
+    #[error("the command's output cannot be kept in the temporary directory: {0}")]
+    Spool(String),
+}
+
+impl JobError {
+    pub(super) fn spool(error: impl fmt::Display) -> Self {
+        Self::Spool(error.to_string())
+    }
 }
 
 fn shown(nodes: &[NodeId]) -> String {
@@ -176,6 +260,9 @@ impl From<Error> for JobError {
 impl<R: Rpc> Client<R> {
     /// A job that runs a program, by its name (`word-count`) or name and version (`word-count@1`), on the members that
     /// have it. `roundtable::docs::usage` lists the built-in programs.
+    ///
+    /// The name may be that of a command that members offer (`roundtable up --program`). The command then runs for each
+    /// record, and again if its member is lost. Each line that it prints is a record of the output.
     pub fn job(&self, program: &str) -> Job<R> {
         let named = |ProgramName { name, version }| ProgramRef::Named { name, version };
         self.new_job(program.parse().map(named))
@@ -195,6 +282,8 @@ impl<R: Rpc> Client<R> {
             input: None,
             output: None,
             format: None,
+            per_task: None,
+            keeps_going: false,
             id: JobId(rand::random()),
             output_id: DatasetId(rand::random()),
         };
@@ -241,6 +330,8 @@ struct JobSpec {
     input: Option<Input>,
     output: Option<Vec<u8>>,
     format: Option<Format>,
+    per_task: Option<NonZeroU32>,
+    keeps_going: bool,
     id: JobId,
     output_id: DatasetId,
 }
@@ -283,6 +374,20 @@ impl<R: Rpc> Job<R> {
         self
     }
 
+    /// Gives each task at most so many records of a dataset. By default, each processor of each member gets several
+    /// tasks, and the tasks of built-in programs are cut by bytes. A command has one record per task.
+    pub fn records_per_task(mut self, records: NonZeroU32) -> Self {
+        self.spec.per_task = Some(records);
+        self
+    }
+
+    /// Lets the job succeed although your program or command fails at some records of a dataset.
+    /// [`JobSummary::failed`] lists them. A failure of `combine` or `reduce` still fails the job.
+    pub fn keep_going(mut self) -> Self {
+        self.spec.keeps_going = true;
+        self
+    }
+
     /// Runs the job. Returns when the output is verified and complete. `progress` is called after each task that ends.
     ///
     /// # Errors
@@ -315,8 +420,16 @@ impl<R: Rpc> Job<R> {
 
 type OnProgress<'a> = &'a mut (dyn FnMut(JobProgress) + Send);
 
-/// The result of each range, in order; the summary; the format of the records.
-type Computed = (Vec<Reduced>, JobSummary, Format);
+/// The records that a job has made.
+enum Made {
+    /// The result of each range, in order.
+    Ranges(Vec<Reduced>),
+    /// What a command has printed.
+    Printed(Box<Spool>),
+}
+
+/// The records, the summary, and the format of the output.
+type Computed = (Made, JobSummary, Format);
 
 impl JobSpec {
     async fn run(&self, progress: OnProgress<'_>) -> Result<JobSummary, JobError> {
@@ -340,7 +453,14 @@ impl JobSpec {
         if self.client.dataset(name.clone()).info().await?.is_some() {
             return Err(DatasetError::Exists.into());
         }
-        let (ranges, mut summary, format) = self.carry_out(Some(&name), progress).await?;
+        let (made, mut summary, format) = self.carry_out(Some(&name), progress).await?;
+        let ranges = match made {
+            Made::Ranges(ranges) => ranges,
+            Made::Printed(mut spool) => {
+                summary.output = Some(self.write(&mut spool, name, format).await?);
+                return Ok(summary);
+            }
+        };
         let mut blocks = Vec::new();
         for range in ranges {
             let records: u64 = range.blocks.iter().map(|block| u64::from(block.records)).sum();
@@ -358,10 +478,40 @@ impl JobSpec {
         Ok(summary)
     }
 
+    /// Writes the lines that a command has printed to a dataset.
+    async fn write(
+        &self,
+        spool: &mut Spool,
+        name: Vec<u8>,
+        format: Format,
+    ) -> Result<DatasetSummary, JobError> {
+        let mut writer = self.client.dataset(name).create(format).await?;
+        for number in 0.. {
+            let Some(output) = spool.get(number).await.map_err(JobError::spool)? else { break };
+            let mut records = Vec::with_capacity(output.len() + 1);
+            Format::Lines.records(&output).for_each(|line| format.append(&mut records, line));
+            writer.write(&records).await?;
+        }
+        Ok(writer.finish().await?)
+    }
+
     async fn collect(&self, progress: OnProgress<'_>) -> Result<(Vec<Vec<u8>>, JobSummary), JobError> {
-        let (ranges, summary, format) = self.carry_out(None, progress).await?;
-        let records = ranges.iter().flat_map(|range| format.counted(&range.told, range.records));
-        let records: Vec<Vec<u8>> = records.map(<[u8]>::to_vec).collect();
+        let (made, summary, format) = self.carry_out(None, progress).await?;
+        let mut records = Vec::new();
+        match made {
+            Made::Ranges(ranges) => records.extend(
+                ranges
+                    .iter()
+                    .flat_map(|range| format.counted(&range.told, range.records))
+                    .map(<[u8]>::to_vec),
+            ),
+            Made::Printed(mut spool) => {
+                for number in 0.. {
+                    let Some(output) = spool.get(number).await.map_err(JobError::spool)? else { break };
+                    records.extend(Format::Lines.records(&output).map(<[u8]>::to_vec));
+                }
+            }
+        }
         if records.len() as u64 != summary.records {
             return Err(JobError::Wrong("the nodes did not return all reduced records"));
         }
@@ -377,7 +527,7 @@ impl JobSpec {
         boxed(async move {
             let mut named = self.program.clone()?;
             if let ProgramRef::Named { name, version: None | Some(1) } = &mut named
-                && let Some(other) = roundtable_core::compute::ready::specialised(name, &self.arguments)
+                && let Some(other) = ready::specialised(name, &self.arguments)
             {
                 other.clone_into(name);
             }
@@ -385,33 +535,126 @@ impl JobSpec {
             let source = self.source().await?;
             let transfer = BlockTransfer::new(self.client.clone()).await?;
             coordinator::check_rights(&self.client).await?;
-            let placement = transfer.placement(false).await?;
-            let Described { program, shape, without } = self.describe(&transfer, named).await?;
-            let of = source.bytes();
-            let most = if output.is_some() { MAX_RANGES } else { MAX_TOLD_RANGES };
-            let ranges = usize::try_from(of.div_ceil(RANGE_BYTES)).unwrap_or(most);
-            let ranges = ranges.max(placement.members().len()).clamp(1, most);
-            let format = self.format.unwrap_or_else(|| source.output_format(shape));
-            let work = MapReduce {
-                job: self.id,
-                call: ProgramCall { program, arguments: self.arguments.clone(), limits: self.limits },
-                cut: if shape.reduce { Cut::Keys } else { Cut::Blocks(source.positions()) },
-                ranges: u32::try_from(ranges).unwrap_or(u32::MAX),
-                format,
-                output: output.map(|name| (self.output_id, name.to_vec())),
+            let computing = async {
+                match self.describe(&transfer, named).await? {
+                    Found::Program(found) => {
+                        self.map_reduce(&transfer, found, source, output, progress).await
+                    }
+                    Found::Command(capacities) => {
+                        self.run_command(&transfer, &capacities, source, output.is_some(), progress).await
+                    }
+                }
             };
-            let expected = source.records();
-            let parts = source.parts(&self.client, &placement, shape).await?;
-            let mut plan = Plan::new(parts, ranges).reducing_nothing(shape.reduce);
-            let done =
-                coordinator::carry_out(&self.client, &transfer, &work, &mut plan, without.clone(), |now| {
-                    progress(job_progress(now, of));
-                });
-            done.await.map_err(|failure| self.error(failure))?;
-            let mut summary = summary(&plan, expected)?;
-            summary.without = without.into_iter().collect();
-            Ok((plan.into_ranges(), summary, format))
+            tokio::select! {
+                computed = computing => computed,
+                never = coordinator::keep_alive(&self.client, self.id) => match never {},
+            }
         })
+    }
+
+    async fn map_reduce(
+        &self,
+        transfer: &BlockTransfer,
+        described: Described,
+        source: JobSource,
+        output: Option<&[u8]>,
+        progress: OnProgress<'_>,
+    ) -> Result<Computed, JobError> {
+        if !self.limits.are_possible() {
+            return Err(JobError::Limits);
+        }
+        let slicing = self.slicing(&described, source.records())?;
+        let Described { program, shape, without, slots, .. } = described;
+        let placement = transfer.placement(false).await?;
+        let of = source.bytes();
+        let most = if output.is_some() { MAX_RANGES } else { MAX_TOLD_RANGES };
+        let ranges = usize::try_from(of.div_ceil(RANGE_BYTES)).unwrap_or(most);
+        let ranges = ranges.max(placement.members().len()).clamp(1, most);
+        let format = self.format.unwrap_or(match source {
+            // Values may have line ends.
+            JobSource::Keys { .. } if output.is_none() => Format::Records,
+            _ => source.output_format(shape),
+        });
+        let expected = source.records();
+        let (parts, positions) = source.parts(&self.client, &placement, shape, slicing).await?;
+        let work = MapReduce {
+            job: self.id,
+            call: ProgramCall { program, arguments: self.arguments.clone(), limits: self.limits },
+            cut: if shape.reduce { Cut::Keys } else { Cut::Blocks(positions) },
+            ranges: u32::try_from(ranges).unwrap_or(u32::MAX),
+            format,
+            output: output.map(|name| (self.output_id, name.to_vec())),
+            slots,
+        };
+        let mut plan = Plan::new(parts, ranges).reducing_nothing(shape.reduce);
+        let done = coordinator::carry_out(&self.client, transfer, &work, &mut plan, without.clone(), |now| {
+            progress(job_progress(now, of));
+        });
+        done.await.map_err(|failure| self.error(failure))?;
+        let mut summary = summary(&plan, expected)?;
+        summary.without = without.into_iter().collect();
+        Ok((Made::Ranges(plan.into_ranges()), summary, format))
+    }
+
+    /// How to cut an input of so many records; `None`: by its blocks or partitions.
+    fn slicing(&self, described: &Described, records: Option<u64>) -> Result<Option<Slicing>, JobError> {
+        let why_not = match records {
+            _ if self.keeps_going && is_built_in(&described.program) => {
+                "only your own programs and commands can keep going"
+            }
+            None => "a job over keys has one task per partition, and cannot keep going",
+            Some(_) if described.has_older_members => {
+                "a member runs an older version, which can neither cut tasks by records nor keep going"
+            }
+            Some(_) if self.per_task.is_none() && is_built_in(&described.program) => return Ok(None),
+            Some(records) => {
+                let slots = described.slots.values().copied().map(u64::from).sum();
+                let per_task = self.per_task.unwrap_or_else(|| records_per_task(records, slots));
+                return Ok(Some(Slicing { per_task, keeps_going: self.keeps_going }));
+            }
+        };
+        if self.keeps_going || self.per_task.is_some() {
+            Err(JobError::Unsupported(why_not))
+        } else {
+            Ok(None)
+        }
+    }
+
+    async fn run_command(
+        &self,
+        transfer: &BlockTransfer,
+        capacities: &VecMap<NodeId, Capacity>,
+        source: JobSource,
+        has_output: bool,
+        progress: OnProgress<'_>,
+    ) -> Result<Computed, JobError> {
+        let refuse = |why| Err(JobError::Unsupported(why));
+        let JobSource::Dataset(input) = source else {
+            return refuse("a command runs over a dataset or a file, not over keys");
+        };
+        if !self.arguments.is_empty() {
+            return refuse("a command takes no arguments from its callers: its offer has them all");
+        } else if self.per_task.is_some_and(|records| records.get() > 1) {
+            return refuse("a command has one record per task");
+        } else if self.limits.time_ms > MAX_COMMAND_TIME_MS {
+            return refuse("a command can have at most 24 h for a record");
+        }
+        let format =
+            self.format.unwrap_or(if input.format == Format::Csv { Format::Lines } else { input.format });
+        let max_bytes = if has_output {
+            MAX_BLOCKS as u64 * MAX_BLOCK_BYTES as u64
+        } else {
+            (MAX_TOLD_RANGES * MAX_TOLD_RANGE_BYTES) as u64
+        };
+        let mut spool = Spool::create(max_bytes).await.map_err(JobError::spool)?;
+        let (client, name) = (&self.client, named_as(&self.program.clone()?));
+        let Self { id: job, limits, keeps_going, .. } = *self;
+        let job = CommandJob { client, transfer, job, name, limits, keeps_going, input };
+        let mut summary = job.run(capacities, &mut spool, progress).await?;
+        let without =
+            capacities.iter().filter(|(node, it)| it.offered_to.is_none() && !summary.members.contains(node));
+        summary.without = without.map(|(node, _)| *node).collect();
+        Ok((Made::Printed(spool.into()), summary, format))
     }
 
     fn check(&self) -> Result<(), JobError> {
@@ -419,7 +662,8 @@ impl JobSpec {
         if self.arguments.len() > MAX_ARGUMENTS || bytes > MAX_ARGUMENT_BYTES {
             return Err(JobError::Limit("the arguments are too long"));
         }
-        if !self.limits.are_possible() {
+        // Commands may take longer than other programs.
+        if !(Limits { time_ms: 0, ..self.limits }).are_possible() {
             return Err(JobError::Limits);
         }
         match &self.input {
@@ -443,17 +687,35 @@ impl JobSpec {
     }
 
     /// Asks the members for the program.
-    async fn describe(&self, transfer: &BlockTransfer, named: ProgramRef) -> Result<Described, JobError> {
+    async fn describe(&self, transfer: &BlockTransfer, named: ProgramRef) -> Result<Found, JobError> {
         for round in 0..MAX_DESCRIBE_ROUNDS {
             let placement = transfer.placement(round > 0).await?;
             let linked = coordinator::link_all(&self.client, &placement).await;
-            let asked = linked.iter().map(|node| {
-                let (placement, request) = (&placement, WorkRequest::Describe { program: named.clone() });
-                async move { (*node, coordinator::ask(&self.client, placement, *node, request).await) }
+            // The work of a built-in program follows from its bytes.
+            let needs_capacity = self.per_task.is_some() || !is_built_in(&named);
+            let asked = linked.iter().map(|&node| {
+                let (client, placement, program) = (&self.client, &placement, named.clone());
+                async move {
+                    let request = WorkRequest::Describe { program: program.clone() };
+                    let answer = coordinator::ask(client, placement, node, request).await;
+                    let capacity = coordinator::capacity(client, placement, node, program);
+                    (node, answer, if needs_capacity { capacity.await } else { None })
+                }
             });
+            let answers = join_all(ALL_AT_ONCE, asked).await;
+            let capacities: VecMap<NodeId, Capacity> =
+                answers.iter().filter_map(|(node, _, capacity)| Some((*node, (*capacity)?))).collect();
+            if capacities.values().any(|capacity| capacity.offered_to.is_some()) {
+                return Ok(Found::Command(capacities));
+            }
             let mut found: Option<(u32, Shape)> = None;
-            let mut without = BTreeSet::new();
-            for (node, answer) in join_all(ALL_AT_ONCE, asked).await {
+            let (mut without, mut slots, mut has_older_members) = (BTreeSet::new(), VecMap::new(), false);
+            for (node, answer, capacity) in answers {
+                match (&answer, capacity) {
+                    (Ok(_), Some(capacity)) => drop(slots.insert(node, capacity.slots)),
+                    (Ok(_), None) => has_older_members = needs_capacity,
+                    (Err(_), _) => {}
+                }
                 match answer {
                     Ok(WorkResponse::Described { version, shape }) => match found {
                         Some((one, other_shape)) if one != version || shape != other_shape => {
@@ -473,9 +735,10 @@ impl JobSpec {
                     ProgramRef::Named { name, .. } => ProgramRef::Named { name, version: Some(version) },
                     uploaded @ ProgramRef::Uploaded { .. } => uploaded,
                 };
-                return Ok(Described { program, shape, without });
+                return Ok(Found::Program(Described { program, shape, without, slots, has_older_members }));
             }
-            if !without.is_empty() {
+            let may_be_elsewhere = round < ROUNDS_FOR_LINKS && linked.len() < placement.workers().len();
+            if !without.is_empty() && !may_be_elsewhere {
                 let nodes = without.into_iter().collect();
                 return Err(JobError::NoProgram { program: named_as(&named), nodes });
             }
@@ -497,6 +760,13 @@ impl JobSpec {
     }
 }
 
+/// What the name of a program means to the members.
+enum Found {
+    Program(Described),
+    /// Some of these members offer a command.
+    Command(VecMap<NodeId, Capacity>),
+}
+
 /// What members report of the program.
 struct Described {
     /// The program, with its version.
@@ -504,6 +774,14 @@ struct Described {
     shape: Shape,
     /// Members that do not have it.
     without: BTreeSet<NodeId>,
+    /// Tasks that those who have it run at once.
+    slots: VecMap<NodeId, u32>,
+    /// Whether one who has it told no such number.
+    has_older_members: bool,
+}
+
+fn is_built_in(program: &ProgramRef) -> bool {
+    matches!(program, ProgramRef::Named { name, .. } if ready::has(name))
 }
 
 fn named_as(program: &ProgramRef) -> String {

@@ -1,20 +1,24 @@
 //! The tasks of a job that runs a program. Map tasks turn a part of the input into a run, on a node that stores that
 //! part; reduce tasks fetch one range of all runs and reduce it.
 
+use std::num::NonZeroU32;
+
 use bytes::Bytes;
 
 use super::coordinator::{PlanOf, Work, input_of};
 use super::plan::{Attempt, Made, Next, Part, Parts, Progress, Sizes, cut_blocks};
-use super::{JobError, JobProgress, JobStage, JobSummary};
+use super::{FailedRecord, JobError, JobProgress, JobStage, JobSummary, slices};
 use crate::blocks::Placement;
 use crate::client::Client;
-use roundtable_core::compute::Shape;
+use roundtable_core::compute::{ProgramError, Shape};
 use roundtable_core::dataset::{BlockInfo, Format, Manifest};
-use roundtable_core::id::{DatasetId, JobId, PartitionId};
+use roundtable_core::id::{DatasetId, JobId, NodeId, PartitionId};
 use roundtable_core::ring::Division;
 use roundtable_core::sort::{Fingerprint, RunPart};
+use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{
-    Cut, Destination, MAX_RANGES, MapInput, ProgramCall, RANGE_BLOCKS, WorkRequest, WorkResponse,
+    Cut, Destination, InputRef, MAX_RANGES, MAX_RUNS, MapInput, ProgramCall, RANGE_BLOCKS, WorkRequest,
+    WorkResponse,
 };
 
 /// Approximate bytes of the input per map task.
@@ -29,6 +33,13 @@ const TASK_TABLE_BYTES: u64 = u64::MAX;
 const RANGES_PER_ATTEMPT: u32 = 1024;
 
 const _: () = assert!(RANGES_PER_ATTEMPT as usize == MAX_RANGES);
+
+/// How to cut a dataset by its records.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Slicing {
+    pub(super) per_task: NonZeroU32,
+    pub(super) keeps_going: bool,
+}
 
 /// The input of the job.
 pub(super) enum JobSource {
@@ -53,7 +64,7 @@ impl JobSource {
     }
 
     /// The number of positions in the input's order: blocks, or partitions.
-    pub(super) fn positions(&self) -> u32 {
+    fn positions(&self) -> u32 {
         match self {
             Self::Dataset(manifest) => u32::try_from(manifest.blocks.len()).unwrap_or(u32::MAX),
             Self::Keys { division, .. } => division.count().get(),
@@ -68,28 +79,37 @@ impl JobSource {
         }
     }
 
-    /// The parts of the input, one per task.
+    /// The parts of the input, one per task, and the number of positions in its order.
     pub(super) async fn parts(
         self,
         client: &Client,
         placement: &Placement,
         shape: Shape,
-    ) -> Result<Vec<Part<MapInput>>, JobError> {
+        slicing: Option<Slicing>,
+    ) -> Result<(Vec<Part<MapInput>>, u32), JobError> {
+        let positions = self.positions();
         match self {
             Self::Dataset(manifest) => {
                 let share = manifest.bytes() / (MIN_TASKS_PER_NODE * placement.members().len().max(1) as u64);
                 let task_bytes =
                     if shape.combine { share.clamp(TASK_BYTES, MAX_TASK_BYTES) } else { TASK_BYTES };
                 let sizes = Sizes { task_bytes, table_bytes: TASK_TABLE_BYTES };
-                let parts = cut_blocks(&input_of(&manifest), placement, sizes).into_iter();
+                let parts = cut_blocks(&input_of(&manifest), placement, sizes);
                 let format = manifest.format;
-                Ok(parts
-                    .map(|Part { input: blocks, bytes, holders }| Part {
-                        input: MapInput::Blocks { blocks, format },
-                        bytes,
-                        holders,
-                    })
-                    .collect())
+                let Some(Slicing { per_task, keeps_going }) = slicing else {
+                    return Ok((as_input(parts, |blocks| MapInput::Blocks { blocks, format }), positions));
+                };
+                let tasks = |part: &Part<Vec<InputRef>>| {
+                    let records: u64 = part.input.iter().map(|block| u64::from(block.info.records)).sum();
+                    records.div_ceil(per_task.get().into())
+                };
+                if parts.iter().map(tasks).sum::<u64>() > MAX_RUNS as u64 {
+                    return Err(JobError::TooManyTasks);
+                }
+                let parts = slices::cut(parts, per_task);
+                let positions: usize = parts.iter().map(|part| part.input.len()).sum();
+                let parts = as_input(parts, |slices| MapInput::Slices { slices, format, keeps_going });
+                Ok((parts, u32::try_from(positions).unwrap_or(u32::MAX)))
             }
             Self::Keys { prefix, division } => {
                 let leaders = client.view().await?.leaders;
@@ -102,10 +122,17 @@ impl JobSource {
                     };
                     Part { input, bytes: 0, holders: leader.into_iter().collect() }
                 };
-                Ok((0..division.count().get()).map(part).collect())
+                Ok(((0..positions).map(part).collect(), positions))
             }
         }
     }
+}
+
+fn as_input<I>(parts: Vec<Part<I>>, of: impl Fn(I) -> MapInput) -> Vec<Part<MapInput>> {
+    parts
+        .into_iter()
+        .map(|Part { input, bytes, holders }| Part { input: of(input), bytes, holders })
+        .collect()
 }
 
 /// Defines the tasks of the job.
@@ -117,6 +144,8 @@ pub(super) struct MapReduce {
     pub(super) format: Format,
     /// `None`: the records are returned to the client.
     pub(super) output: Option<(DatasetId, Vec<u8>)>,
+    /// Tasks that members run at once, as far as they were asked.
+    pub(super) slots: VecMap<NodeId, u32>,
 }
 
 /// The report of a map task.
@@ -126,6 +155,7 @@ pub(super) struct Mapped {
     records: u64,
     made: u64,
     fetched: u32,
+    failed: Vec<(u32, Bytes, ProgramError)>,
 }
 
 impl Parts for Mapped {
@@ -174,7 +204,10 @@ impl Work for MapReduce {
     fn made(&self, response: WorkResponse) -> Option<Made<Mapped, Reduced>> {
         match response {
             WorkResponse::Mapped { parts, pairs, records, made, fetched } => {
-                Some(Made::Run(Mapped { parts, pairs, records, made, fetched }))
+                Some(Made::Run(Mapped { parts, pairs, records, made, fetched, failed: Vec::new() }))
+            }
+            WorkResponse::MappedSlices { parts, pairs, records, made, fetched, failed } => {
+                Some(Made::Run(Mapped { parts, pairs, records, made, fetched, failed }))
             }
             WorkResponse::Reduced { blocks, told, pairs, records, moved } => {
                 Some(Made::Range(Reduced { blocks, told, pairs, records, moved }))
@@ -182,30 +215,43 @@ impl Work for MapReduce {
             _ => None,
         }
     }
+
+    fn slots(&self, node: NodeId) -> Option<u32> {
+        self.slots.get(&node).copied()
+    }
 }
 
 pub(super) fn job_progress(now: Progress, of: u64) -> JobProgress {
     let Progress { merging, bytes, runs, local, ranges, again, second_attempts } = now;
     let stage = if merging { JobStage::Reducing } else { JobStage::Mapping };
-    JobProgress { stage, bytes, of, tasks: runs, local, ranges, again, second_attempts }
+    JobProgress {
+        stage,
+        bytes,
+        of,
+        tasks: runs,
+        local,
+        ranges,
+        again,
+        second_attempts,
+        failed: 0,
+        is_command: false,
+    }
 }
 
 /// Sums up the results, and checks them against each other and the input.
 pub(super) fn summary(plan: &PlanOf<MapReduce>, expected: Option<u64>) -> Result<JobSummary, JobError> {
     let now = plan.progress();
+    let mut failed: Vec<_> = plan.made_runs().flat_map(|run| &run.failed).collect();
+    failed.sort_by_key(|(position, ..)| *position);
+    let failed = failed.into_iter().map(|(_, record, error)| FailedRecord::new(record, error));
     let mut summary = JobSummary {
-        output: None,
-        input_records: 0,
-        records: 0,
-        pairs: 0,
-        combined_pairs: 0,
         tasks: (now.runs.1, now.ranges.1),
         local: now.local,
         again: now.again,
         second_attempts: now.second_attempts,
-        fetched_blocks: 0,
-        moved_bytes: 0,
-        without: Vec::new(),
+        members: plan.makers().into_iter().collect(),
+        failed: failed.collect(),
+        ..JobSummary::empty()
     };
     let (mut made, mut reduced) = (Fingerprint::default(), Fingerprint::default());
     for run in plan.made_runs() {

@@ -174,6 +174,12 @@ impl Running {
 }
 
 impl Instance for Running {
+    fn renew_limits(&mut self) {
+        self.ticks_left = Ticker::ticks(self.limits.time_ms);
+        // This fails only for an engine without fuel, and `begin` has shown that it has some.
+        drop(self.store.set_fuel(self.limits.fuel));
+    }
+
     fn map(&mut self, records: &Records, out: &mut Pairs) -> Result<(), ProgramError> {
         let batch = BatchIn { bytes: records.bytes(), ends: records.ends() };
         self.call_for_batch(self.exports.map, (batch,), |bytes, ends| {

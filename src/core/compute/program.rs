@@ -33,8 +33,9 @@ pub struct Shape {
     pub reduce: bool,
 }
 
-/// The limits of one attempt at a task. Native functions cannot be interrupted: for them `fuel` and `memory_bytes` have
-/// no effect, and `time_ms` is checked between batches.
+/// The limits of one attempt at a task. While your own program maps a dataset, `fuel` and `time_ms` apply to each call.
+/// Native functions cannot be interrupted: for them `fuel` and `memory_bytes` have no effect, and `time_ms` is checked
+/// between batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
     /// Units of work for WebAssembly programs, about one per instruction.
@@ -118,6 +119,10 @@ pub trait Instance: Send {
         let _ = out;
         Ok(())
     }
+
+    /// Gives the next calls the whole limits of time and fuel again.
+    #[doc(hidden)]
+    fn renew_limits(&mut self) {}
 }
 
 /// Why a program failed. The cause is the program or its input, so it would happen again. The node is unharmed.

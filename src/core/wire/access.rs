@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{BlockRequest, ChannelRequest, NodeRequest, Request};
+use super::{BlockRequest, Callers, ChannelRequest, NodeRequest, Request, WorkRequest};
 use crate::access::{AccessList, CheckKey, Grant, Need, Rights, TicketId};
 use crate::hidden::Hidden;
 use crate::id::NodeId;
@@ -100,6 +100,7 @@ impl Rights {
             Request::Channels(ChannelRequest::Receivers { topic, .. }) => Need::Write(&topic.name),
             Request::Channels(ChannelRequest::Publish(message)) => Need::Write(&message.channel),
             Request::Shards { pool, .. } => Need::Write(pool),
+            Request::Work { request: WorkRequest::Run { caller: Callers::Admins, .. }, .. } => Need::Admin,
             Request::Blocks { .. } | Request::Work { .. } => Need::WRITE_ALL,
             Request::Access(request) if matches!(**request, AccessRequest::Merge(_)) => Need::Member,
             Request::Access(_)

@@ -41,9 +41,9 @@ pub use message::{
 pub use node::*;
 pub use shards::{CallResult, MAX_SHARD_CALLS, ShardCall, ShardMessage, ShardResponse};
 pub use work::{
-    Cut, Destination, InputRef, MAX_BLOCK_SAMPLES, MAX_PART_BYTES, MAX_RANGES, MAX_RUNS, MAX_TASK_BLOCKS,
-    MAX_TOLD_KEY_BYTES, MAX_TOLD_RANGE_BYTES, MapInput, ProgramCall, ProgramRef, RANGE_BLOCKS, RunRef, Site,
-    WorkError, WorkRequest, WorkResponse,
+    Callers, Capacity, Cut, Destination, InputRef, MAX_BLOCK_SAMPLES, MAX_PART_BYTES, MAX_RANGES, MAX_RUNS,
+    MAX_TASK_BLOCKS, MAX_TASK_FAILURES, MAX_TOLD_KEY_BYTES, MAX_TOLD_RANGE_BYTES, MapInput, ProgramCall,
+    ProgramRef, RANGE_BLOCKS, RunRef, Site, Slice, WorkError, WorkRequest, WorkResponse,
 };
 
 use crate::access::AccessList;

@@ -28,6 +28,8 @@ pub const MAX_PART_BYTES: u32 = 512 * 1024;
 pub const MAX_TOLD_KEY_BYTES: usize = 1024;
 /// Maximum length of a range that is returned in a response instead of being written.
 pub const MAX_TOLD_RANGE_BYTES: usize = 2 * 1024 * 1024;
+/// Maximum number of records that fail in one task of a job that keeps going.
+pub const MAX_TASK_FAILURES: usize = 16 * 1024;
 
 /// A block of a job's input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +40,35 @@ pub struct InputRef {
     pub block: BlockId,
     /// Its length, records and checksum.
     pub info: BlockInfo,
+}
+
+/// Consecutive records of a block.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Slice {
+    /// The block, with the position of this slice among all slices.
+    pub block: InputRef,
+    /// Records of the block before the slice.
+    pub skipped: u32,
+    /// Records of the slice.
+    pub records: u32,
+}
+
+/// What a member can do for a program.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Capacity {
+    /// Tasks that it runs at once.
+    pub slots: u32,
+    /// Who may run the command of this name; `None`: the member offers none.
+    pub offered_to: Option<Callers>,
+}
+
+/// Who may run a command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Callers {
+    /// Admins and members.
+    Admins,
+    /// Also those who may write all keys.
+    Writers,
 }
 
 /// A reference to a program.
@@ -85,6 +116,17 @@ pub enum MapInput {
         /// The prefix.
         #[serde(with = "crate::codec::bytes")]
         prefix: Vec<u8>,
+    },
+    /// Parts of blocks, in the order of their positions. The limits of time and fuel apply to each call of the program.
+    /// Answered by [`WorkResponse::MappedSlices`].
+    Slices {
+        /// At most [`MAX_TASK_BLOCKS`].
+        #[serde(deserialize_with = "at_most::<_, _, MAX_TASK_BLOCKS>")]
+        slices: Vec<Slice>,
+        /// The format of their records.
+        format: Format,
+        /// Whether to report the records at which the program fails, and to go on.
+        keeps_going: bool,
     },
 }
 
@@ -287,11 +329,32 @@ pub enum WorkRequest {
         #[serde(with = "crate::codec::bytes")]
         name: Vec<u8>,
     },
+    /// Ask what the node can do for a program. Answered by [`WorkResponse::Capacity`].
+    Capacity {
+        /// The program.
+        program: ProgramRef,
+    },
+    /// Run a command that the node offers, for one record. Answered by [`WorkResponse::Ran`].
+    Run {
+        /// The job.
+        job: JobId,
+        /// The name of the offer.
+        name: String,
+        /// The record.
+        record: Bytes,
+        /// The limits of time and output.
+        limits: Limits,
+        /// Whom the sender belongs to. The node checks that against its rights, and then against the offer.
+        caller: Callers,
+    },
 }
 
 impl WorkRequest {
     pub(super) fn level(&self) -> Level {
         match self {
+            Self::Capacity { .. } | Self::Run { .. } | Self::Map { input: MapInput::Slices { .. }, .. } => {
+                Level::FOUR
+            }
             Self::SampleRows { keying, .. }
             | Self::SortRows { keying, .. }
             | Self::MergeRows { keying, .. } => keying.level(),
@@ -390,6 +453,27 @@ pub enum WorkResponse {
         /// Number of blocks fetched from other nodes.
         fetched: u32,
     },
+    /// The run of slices is stored.
+    MappedSlices {
+        /// The size of each range. At most [`MAX_RANGES`].
+        #[serde(deserialize_with = "at_most::<_, _, MAX_RANGES>")]
+        parts: Vec<RunPart>,
+        /// Fingerprint of its pairs.
+        pairs: Fingerprint,
+        /// Number of input records, with the failed ones.
+        records: u64,
+        /// Number of pairs that `map` returned, before `combine`.
+        made: u64,
+        /// Number of blocks fetched from other nodes.
+        fetched: u32,
+        /// The records that failed, each with the position of its slice. At most [`MAX_TASK_FAILURES`].
+        #[serde(deserialize_with = "at_most::<_, _, MAX_TASK_FAILURES>")]
+        failed: Vec<(u32, Bytes, ProgramError)>,
+    },
+    /// What the node can do for the program.
+    Capacity(Capacity),
+    /// The command has succeeded, with this standard output.
+    Ran(Bytes),
 }
 
 /// The position at which a program failed.

@@ -367,6 +367,11 @@ impl<I, F: Parts, S> Plan<I, F, S> {
         self.done_runs().map(|(_, done)| &done.made)
     }
 
+    /// The nodes that made the runs.
+    pub(in crate::jobs) fn makers(&self) -> BTreeSet<NodeId> {
+        self.done_runs().map(|(_, done)| done.node).collect()
+    }
+
     /// The results of the non-empty ranges, in order.
     pub(in crate::jobs) fn into_ranges(self) -> Vec<S> {
         self.ranges.into_iter().filter_map(|range| Some(range.done?.made)).collect()

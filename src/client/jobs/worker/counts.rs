@@ -28,6 +28,7 @@ impl TaskCounts {
             WorkRequest::Sort { job, .. }
             | WorkRequest::Merge { job, .. }
             | WorkRequest::Map { job, .. }
+            | WorkRequest::Run { job, .. }
             | WorkRequest::Reduce { job, .. } => Some(*job),
             WorkRequest::End { job } => {
                 jobs.remove(job);

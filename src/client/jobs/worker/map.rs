@@ -6,21 +6,25 @@
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Seek, SeekFrom, Write};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::mpsc::{self, error::SendError};
 
+use super::calls::{Failures, SmallCalls};
 use super::programs::{Execution, failed};
 use super::runs::{Reserved, RunFile, Runs, WRITE_BYTES};
 use super::{Service, memory};
 use crate::client::Error;
 use crate::report::json::{MAX_READABLE_TIMES, readable};
-use roundtable_core::compute::{MapTask, Mapped, Partitioning, Ranges, Spills, TABLE_BYTES, TaskError};
+use roundtable_core::compute::{
+    Instance, MapTask, Mapped, Partitioning, Ranges, Spills, TABLE_BYTES, TaskError,
+};
 use roundtable_core::dataset::{Format, MAX_BLOCK_BYTES};
 use roundtable_core::id::{JobId, PartitionId, SwarmId};
 use roundtable_core::state_machine::{Entry, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, MAX_VALUE_BYTES};
+use roundtable_core::sync::lock;
 use roundtable_core::wire::{
-    Cut, InputRef, MAX_RANGES, MAX_TASK_BLOCKS, MapInput, ProgramCall, Site, WorkError, WorkResponse,
+    Cut, InputRef, MAX_RANGES, MAX_TASK_BLOCKS, MapInput, ProgramCall, Site, Slice, WorkError, WorkResponse,
 };
 
 /// Pages of keys that wait to be mapped.
@@ -57,8 +61,10 @@ impl MapPart {
             Cut::Blocks(blocks) => Partitioning::Position { blocks },
         };
         let ranges = Ranges { count: self.ranges, by };
+        let failures = matches!(self.input, MapInput::Slices { .. }).then(Arc::<Mutex<Failures>>::default);
         let mapping = async {
             let input_bytes = match &self.input {
+                MapInput::Slices { slices, .. } => memory::of_blocks(&blocks_of(slices)),
                 MapInput::Blocks { blocks, .. } => memory::of_blocks(blocks),
                 MapInput::Keys { .. } | MapInput::KeysAt { .. } => PAGES_BYTES,
             };
@@ -67,6 +73,10 @@ impl MapPart {
             match self.input {
                 MapInput::Blocks { blocks, format } => {
                     map_blocks(service, program, ranges, blocks, format).await
+                }
+                MapInput::Slices { slices, format, keeps_going } => {
+                    let failures = failures.clone().filter(|_| keeps_going);
+                    map_slices(service, program, ranges, (slices, format), failures).await
                 }
                 MapInput::Keys { partition, prefix } => {
                     // A released client names the depth with the swarm.
@@ -81,7 +91,11 @@ impl MapPart {
         let mapped = opened.ended.run_until_cancelled(mapping).await.unwrap_or(Err(WorkError::Ended));
         let (file, Mapped { run, records, pairs: made }, fetched) = mapped?;
         service.keep(self.job, self.task, file)?;
-        Ok(WorkResponse::Mapped { parts: run.parts, pairs: run.pairs, records, made, fetched })
+        let (parts, pairs) = (run.parts, run.pairs);
+        Ok(match failures.map(|failures| std::mem::take(&mut lock(&failures).records)) {
+            Some(failed) => WorkResponse::MappedSlices { parts, pairs, records, made, fetched, failed },
+            None => WorkResponse::Mapped { parts, pairs, records, made, fetched },
+        })
     }
 }
 
@@ -93,17 +107,12 @@ async fn map_blocks(
     blocks: Vec<InputRef>,
     format: Format,
 ) -> Result<(RunFile, Mapped, u32), WorkError> {
-    let is_possible = blocks.len() <= MAX_TASK_BLOCKS
-        && blocks.is_sorted_by_key(|block| block.position)
-        && blocks.iter().all(|block| block.info.length as usize <= MAX_BLOCK_BYTES);
-    if !is_possible {
-        return Err(WorkError::Limit);
-    }
+    check(&blocks)?;
     let (found, fetched) = service.fetch(&blocks).await?;
     let runs = Arc::clone(&service.runs);
     let map = move || {
         let go_on = program.go_on();
-        let mut task = begin(&runs, &program, ranges, &go_on)?;
+        let mut task = begin(&runs, &program, program.start()?, ranges, &go_on)?;
         let mut site = Site::Start;
         for (block, (position, bytes)) in blocks.iter().zip(&found) {
             site = Site::Block(block.info.number);
@@ -114,6 +123,50 @@ async fn map_blocks(
     };
     let (file, mapped) = service.compute(map).await??;
     Ok((file, mapped, fetched))
+}
+
+/// Maps parts of blocks. With `failures`, it notes the records that fail there, and goes on.
+async fn map_slices(
+    service: &Service,
+    program: Execution,
+    ranges: Ranges,
+    (slices, format): (Vec<Slice>, Format),
+    failures: Option<Arc<Mutex<Failures>>>,
+) -> Result<(RunFile, Mapped, u32), WorkError> {
+    let blocks = blocks_of(&slices);
+    check(&blocks)?;
+    let (found, fetched) = service.fetch(&blocks).await?;
+    let (runs, program) = (Arc::clone(&service.runs), Arc::new(program));
+    let map = move || {
+        let records = slices.iter().map(|slice| u64::from(slice.records)).sum();
+        let instance = Box::new(SmallCalls::start(Arc::clone(&program), records, failures.clone())?);
+        let go_on = || program.is_wanted();
+        let mut task = begin(&runs, &program, instance, ranges, &go_on)?;
+        let mut site = Site::Start;
+        for (Slice { block, skipped, records }, (position, bytes)) in slices.into_iter().zip(&found) {
+            site = Site::Block(block.info.number);
+            if let Some(failures) = &failures {
+                lock(failures).position = *position;
+            }
+            let all = format.counted(bytes, block.info.records);
+            let records = all.skip(skipped as usize).take(records as usize);
+            task.0.block(*position, records).map_err(|error| failed(error, site))?;
+        }
+        finish(task, site)
+    };
+    let (file, mapped) = service.compute(map).await??;
+    Ok((file, mapped, fetched))
+}
+
+fn blocks_of(slices: &[Slice]) -> Vec<InputRef> {
+    slices.iter().map(|slice| slice.block).collect()
+}
+
+fn check(blocks: &[InputRef]) -> Result<(), WorkError> {
+    let is_possible = blocks.len() <= MAX_TASK_BLOCKS
+        && blocks.is_sorted_by_key(|block| block.position)
+        && blocks.iter().all(|block| block.info.length as usize <= MAX_BLOCK_BYTES);
+    if is_possible { Ok(()) } else { Err(WorkError::Limit) }
 }
 
 /// Sends entries as records. Those of hashes can be much longer, so they may need several pages.
@@ -149,7 +202,7 @@ async fn map_keys(
     let runs = Arc::clone(&service.runs);
     let map = move || {
         let go_on = program.go_on();
-        let mut task = begin(&runs, &program, ranges, &go_on)?;
+        let mut task = begin(&runs, &program, program.start()?, ranges, &go_on)?;
         let site = Site::Partition(partition);
         while let Some(page) = pages.blocking_recv() {
             let page: Vec<Vec<u8>> = page;
@@ -182,10 +235,10 @@ async fn map_keys(
 fn begin<'a>(
     runs: &Runs,
     program: &Execution,
+    instance: Box<dyn Instance>,
     ranges: Ranges,
     go_on: &'a dyn Fn() -> Result<(), TaskError>,
 ) -> Result<(FileTask<'a>, RunFile), WorkError> {
-    let instance = program.start()?;
     let (file, out) = runs.create()?;
     let out = Metered { file: out, reserved: runs.reserve_nothing() };
     let spills = SpillFiles { path: file.path().with_extension("spill"), reserved: runs.reserve_nothing() };

@@ -1,13 +1,15 @@
 //! A member's part in jobs: sorts or maps blocks into sorted runs, serves parts of them, and merges or reduces ranges.
 //!
-//! Each kind of task has a file (`sort`, `map`, `merge`, `reduce`). `runs` stores the runs and serves them to other
+//! Each kind of task has a file (`sort`, `map`, `merge`, `reduce`, `offers`). `runs` stores the runs and serves them to other
 //! members; `shuffle` fetches them. The number of tasks that compute in parallel is limited by the machine's processors
 //! and by `memory`.
 
+mod calls;
 mod counts;
 mod map;
 mod memory;
 mod merge;
+mod offers;
 mod programs;
 mod queue;
 mod reduce;
@@ -26,7 +28,10 @@ use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
+pub(super) use calls::CALLS_PER_TASK;
 pub use memory::{DEFAULT_JOB_MEMORY, MIN_JOB_MEMORY};
+pub(super) use offers::MAX_COMMAND_TIME_MS;
+pub use offers::{Launcher, MAX_SLOTS, Offer, Offers};
 pub use programs::Programs;
 pub use programs::ProgramsError;
 pub use queue::{Assignment, Assignments, WorkQueue};
@@ -36,11 +41,12 @@ use crate::client::Client;
 use map::MapPart;
 use memory::{Memory, MemoryShare};
 use merge::MergeRange;
+use offers::RunRecord;
 use reduce::ReduceRange;
 use roundtable_core::future::{boxed, spawn_blocking};
 use roundtable_core::id::{JobId, NodeId, SwarmId};
 use roundtable_core::wire::{
-    InputRef, MAX_PART_BYTES, Refusal, Response, WorkError, WorkRequest, WorkResponse,
+    Capacity, InputRef, MAX_PART_BYTES, ProgramRef, Refusal, Response, WorkError, WorkRequest, WorkResponse,
 };
 use runs::{Opened, RequestedPart, RunFile, Runs};
 use sort::{SortBlocks, Sorted};
@@ -70,8 +76,13 @@ impl Worker {
     pub async fn run(self) {
         let Self { me, client, blocks, programs, memory, mut assignments, stop } = self;
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        let slots = u32::try_from(processors).unwrap_or(MAX_SLOTS).min(MAX_SLOTS);
+        let command_slots = programs.offers.slots.map_or(slots, |slots| slots.get().min(MAX_SLOTS));
         let service = Arc::new(Service {
             me,
+            slots,
+            command_slots,
+            commands: Semaphore::new(command_slots as usize),
             runs: Arc::new(Runs::new(Arc::clone(blocks.store()))),
             client,
             blocks,
@@ -113,6 +124,11 @@ struct Service {
     processors: Arc<Semaphore>,
     /// Limits concurrent merges: each reads thousands of runs.
     merges: Semaphore,
+    /// Tasks that a job should run here at once.
+    slots: u32,
+    /// Commands that run at once, for all jobs together.
+    command_slots: u32,
+    commands: Semaphore,
 }
 
 impl Service {
@@ -163,8 +179,20 @@ impl Service {
             WorkRequest::Reduce { job, range, call, runs, format, destination } => {
                 ReduceRange { swarm, job, range, call, runs, format, destination }.run(self).await
             }
+            WorkRequest::Capacity { program } => Ok(WorkResponse::Capacity(self.capacity(&program))),
+            WorkRequest::Run { job, name, record, limits, caller } => {
+                RunRecord { job, name, record, limits, caller }.run(self).await
+            }
         };
         Response::Work(result.unwrap_or_else(WorkResponse::Failed))
+    }
+
+    fn capacity(&self, program: &ProgramRef) -> Capacity {
+        let offered_to = match program {
+            ProgramRef::Named { name, version: None } => self.programs.offers.find(name).map(|it| it.callers),
+            _ => None,
+        };
+        Capacity { slots: if offered_to.is_some() { self.command_slots } else { self.slots }, offered_to }
     }
 
     /// Registers a task with its job.

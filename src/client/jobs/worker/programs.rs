@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use super::Service;
+use super::offers::Offers;
 use super::uploaded::UploadedPrograms;
 use crate::client::Clock;
 use roundtable_core::compute::{
@@ -17,12 +18,13 @@ use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{ProgramCall, ProgramRef, Site, WorkError};
 
 /// Programs by name and version, built-in or registered by the embedding process; and WebAssembly programs by their
-/// hash.
+/// hash; and commands.
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct Programs {
     by_name: VecMap<String, VecMap<u32, Arc<dyn Executable>>>,
     uploaded: UploadedPrograms,
+    pub(super) offers: Offers,
 }
 
 /// Why programs cannot be registered.
@@ -35,6 +37,9 @@ pub enum ProgramsError {
     /// Two programs have the same name and version, or a built-in one already has them.
     #[error("the program `{0}` is registered twice")]
     Twice(ProgramName),
+    /// A node without a secret offers a command.
+    #[error("an open swarm takes no commands as programs, because everyone could run them: use a secret")]
+    Open,
 }
 
 impl Programs {
@@ -52,7 +57,25 @@ impl Programs {
                 return Err(ProgramsError::Twice(program.name().clone()));
             }
         }
-        Ok(Self { by_name, uploaded: UploadedPrograms::new() })
+        Ok(Self { by_name, uploaded: UploadedPrograms::new(), offers: Offers::default() })
+    }
+
+    /// Adds commands, unless the swarm is open.
+    #[doc(hidden)]
+    pub fn offering(self, offers: Offers, is_open: bool) -> Result<Self, ProgramsError> {
+        for (at, offer) in offers.all.iter().enumerate() {
+            let name = ProgramName { name: offer.name.clone(), version: None };
+            if is_open {
+                return Err(ProgramsError::Open);
+            } else if !name.is_sound() {
+                return Err(ProgramsError::Name(name));
+            } else if self.by_name.contains_key(&offer.name)
+                || offers.all[..at].iter().any(|other| other.name == offer.name)
+            {
+                return Err(ProgramsError::Twice(name));
+            }
+        }
+        Ok(Self { offers, ..self })
     }
 
     /// A program and its version; WebAssembly programs have version 0.
@@ -124,14 +147,17 @@ impl Execution {
             .map_err(|error| WorkError::Program { site: Site::Start, error })
     }
 
+    /// Fails if the result is no longer needed.
+    pub(super) fn is_wanted(&self) -> Result<(), TaskError> {
+        if self.stop.is_cancelled() { Err(TaskError::Ended) } else { Ok(()) }
+    }
+
     /// Returns a check to call between batches: whether to go on. The time limit counts from this call.
     pub(super) fn go_on(&self) -> impl Fn() -> Result<(), TaskError> {
         let began = (self.clock)();
         let limit_ms = self.call.limits.time_ms;
         move || {
-            if self.stop.is_cancelled() {
-                return Err(TaskError::Ended);
-            }
+            self.is_wanted()?;
             if (self.clock)().since(began) > Duration::from_millis(limit_ms) {
                 return Err(ProgramError::OutOfTime { limit_ms }.into());
             }

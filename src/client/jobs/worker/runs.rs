@@ -112,6 +112,11 @@ impl Runs {
         }
     }
 
+    /// The time since the last request for a job.
+    pub(super) fn idle(&self, job: JobId, now: Timestamp) -> Duration {
+        lock(&self.jobs).get(&job).map_or(Duration::ZERO, |job| now.since(job.used))
+    }
+
     /// Ends the jobs without recent requests.
     pub(super) fn expire(&self, now: Timestamp) {
         let is_over = |job: &JobRuns| now.since(job.used) >= JOB_TTL && Arc::strong_count(&job.tasks) == 1;

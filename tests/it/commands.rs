@@ -1,0 +1,294 @@
+//! Commands that nodes offer as programs, with real processes.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use roundtable::access::Rights;
+use roundtable::compute::Limits;
+use roundtable::id::JobId;
+use roundtable::jobs::{Launcher, Offer, Offers};
+use roundtable::net::Role;
+use roundtable::wire::{Callers, Refusal, Request, Response, Rpc, WorkError, WorkRequest, WorkResponse};
+use roundtable_core::future::{Boxed, boxed};
+use rustix::process::{Pid, Signal, kill_process, test_kill_process};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::access::knock;
+use super::swarm::{client_of, machine, on, start, within, without_settings};
+
+/// Starts two children, one of which leaves its session where it can, and notes all three ids in the file `$1`.
+const FAMILY: &str = r#"sleep 600 & one=$!
+$(command -v setsid) sleep 600 >/dev/null 2>&1 &
+echo $$ $one $! > "$1.new"; mv "$1.new" "$1"
+"#;
+
+/// A process that ends with its test.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        drop(self.0.kill());
+        drop(self.0.wait());
+    }
+}
+
+/// A directory in which nodes and commands run.
+struct Desk(TempDir);
+
+impl Desk {
+    fn save(&self, name: &str, text: &str) {
+        fs::write(self.0.path().join(name), text).unwrap();
+    }
+
+    fn script(&self, name: &str, text: &str) {
+        self.save(name, &format!("#!/bin/sh\n{text}\n"));
+        fs::set_permissions(self.0.path().join(name), fs::Permissions::from_mode(0o755)).unwrap();
+    }
+
+    fn file(&self, name: &str) -> String {
+        fs::read_to_string(self.0.path().join(name)).unwrap_or_default()
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_roundtable"));
+        without_settings(&mut command).current_dir(self.0.path()).env("A_TOKEN", "secret");
+        command.args(["--runtime-dir", "run", "--timeout", "60s"]).args(line.split_whitespace());
+        command.stdin(Stdio::null());
+        command
+    }
+
+    /// The exit code, standard output and standard error of a command.
+    fn typed(&self, line: &str) -> (i32, String, String) {
+        let output = self.command(line).output().unwrap();
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
+    }
+
+    fn says(&self, line: &str, code: i32, text: &str) {
+        let said = self.typed(line);
+        assert!(said.0 == code && said.2.contains(text), "{line}: {said:?}");
+    }
+
+    /// Starts a command whose standard output goes to this file.
+    fn begin(&self, command: &mut Command, file: &str) -> Running {
+        Running(command.stdout(fs::File::create(self.0.path().join(file)).unwrap()).spawn().unwrap())
+    }
+
+    async fn up(&self, name: &str, options: &str, offers: &[&str]) -> Running {
+        let mut command = self.command(&format!("up --in-memory --port 0 --partitions 4 {options}"));
+        command.args(offers.iter().flat_map(|offer| ["--program", offer]));
+        let node = self.begin(&mut command, name);
+        until("the node has a swarm", || self.file(name).contains("ed the swarm")).await;
+        node
+    }
+
+    /// Waits until a [`FAMILY`] has noted its ids in this file, and returns them.
+    async fn family(&self, file: &str) -> String {
+        until("the command runs", || !self.file(file).is_empty()).await;
+        self.file(file)
+    }
+}
+
+async fn until(what: &str, mut holds: impl FnMut() -> bool) {
+    let waiting = async {
+        while !holds() {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    within(what, waiting).await;
+}
+
+async fn all_end(ids: &str) {
+    let has_ended = |id: &str| {
+        let is_zombie =
+            fs::read_to_string(format!("/proc/{id}/stat")).is_ok_and(|stat| stat.contains(") Z "));
+        is_zombie || test_kill_process(Pid::from_raw(id.parse().unwrap()).unwrap()).is_err()
+    };
+    until("the command and its children end", || ids.split_whitespace().all(has_ended)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_input_is_once_in_the_output_although_a_laptop_joins_and_is_killed() {
+    let desk = Desk(machine());
+    desk.script("work", r#"read n; echo >> "on$1"; until [ -e go ]; do sleep 0.1; done; echo "did $n""#);
+    desk.script("hang", &format!("{FAMILY}wait"));
+    let lines = |before: &str| (0..1000).map(|n| format!("{before}{n}\n")).collect::<Vec<_>>().concat();
+    desk.save("list.txt", &lines(""));
+    let mut nodes = Vec::new();
+    for node in 0..3 {
+        nodes.push(
+            desk.up(&format!("node{node}"), "--program-slots 4", &[&format!("it=./work {node}")]).await,
+        );
+    }
+    let mut job = desk.command("job run it --input list.txt --output out.txt --task-time 1h --format json");
+    let mut job = desk.begin(&mut job, "summary");
+    let runs = || (0..3).map(|node| desk.file(&format!("on{node}")).len()).collect::<Vec<_>>();
+    until("each slot has a record", || runs() == [4; 3]).await;
+
+    let laptop = desk.up("laptop", "--weight 0 --program-slots 1", &["it=./hang ids"]).await;
+    let ids = desk.family("ids").await;
+    drop(laptop);
+    all_end(&ids).await;
+    assert_eq!(runs(), [4; 3]);
+    desk.save("go", "");
+
+    assert!(job.0.wait().unwrap().success());
+    assert!(desk.file("out.txt") == lines("did "));
+    let summary: Value = serde_json::from_str(&desk.file("summary")).unwrap();
+    assert_eq!((&summary["tasks"], summary["members"].as_array().unwrap().len()), (&1000.into(), 3));
+    assert!(summary["again"].as_u64() > Some(0), "{summary}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_records_can_be_the_next_input() {
+    let desk = Desk(machine());
+    desk.script("show", r#"read n; cat "${n%,*}""#);
+    let _node = desk.up("node", "", &["show=./show", "flood=yes"]).await;
+    desk.save("list.txt", "a\nb\nc\nd\n");
+    desk.save("a", "one\ntwo\n");
+    desk.save("c", "no line end");
+    desk.says("job run show -i list.txt -o out.txt", 1, "--keep-going keeps");
+    assert!(!desk.0.path().join("out.txt").exists());
+
+    let (code, out, error) = desk.typed("job run show -i list.txt --keep-going");
+    assert_eq!((code, &*out), (10, "one\ntwo\nno line end\n"));
+    assert!(error.contains("failed: `b`: on ..") && error.contains("exit status: 1: cat: d"), "{error}");
+    let failed = error.split_whitespace().next_back().unwrap();
+    assert_eq!(desk.file(failed), "b\nd\n");
+
+    desk.save("table.csv", "name,n\r\na,1\r\nb,2\r\n");
+    desk.says(
+        "job run show -i table.csv --as csv --header --keep-going --failed left.csv",
+        10,
+        "1 of 2 records",
+    );
+    assert_eq!(desk.file("left.csv"), "name,n\r\nb,2\r\n");
+    desk.says("job run flood -i list.txt", 1, "longer than 1024000 bytes");
+    desk.says("job run show -i list.txt --keep-going -o same --failed ./same", 2, "would replace the output");
+
+    desk.save("b", "");
+    desk.save("d", "mended\n");
+    let (code, out, _) = desk.typed(&format!("job run show -i {failed} --keep-going --failed {failed}"));
+    assert_eq!((code, &*out, &*desk.file(failed)), (0, "mended\n", ""));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_caller_decides_nothing_but_the_record() {
+    let desk = Desk(machine());
+    let _node = desk.up("node", "", &["quote=printf [%s] {}", "env=env", "copy,write=cat"]).await;
+    desk.save("list.txt", "a  b; echo $(id) *\n--version\n+x\n\n");
+    let (code, out, error) = desk.typed("job run quote -i list.txt --keep-going --failed left");
+    assert_eq!((code, &*out, &*desk.file("left")), (10, "[a  b; echo $(id) *]\n[]\n", "--version\n+x\n"));
+    assert!(error.contains("could be read as an option"), "{error}");
+    desk.says("job run quote --arg x -i list.txt", 2, "takes no arguments");
+    let (_, variables, _) = desk.typed("job run env -i list.txt");
+    assert!(variables.contains("PATH=") && !variables.contains("A_TOKEN"), "{variables}");
+
+    assert_eq!(desk.typed("ticket --rights write --save ticket").0, 0);
+    let elsewhere = Desk(machine());
+    elsewhere.save("ticket", &desk.file("ticket"));
+    elsewhere.save("list.txt", "-a\n");
+    elsewhere.says("job run env -i list.txt --server @ticket", 1, "the ticket has write rights");
+    assert_eq!(elsewhere.typed("job run copy -i list.txt --server @ticket").1, "-a\n");
+
+    let up = "up --in-memory --no-mdns --listen /ip4/127.0.0.1/tcp/0";
+    elsewhere.says(&format!("{up} --open --program copy=cat"), 2, "an open swarm takes no commands");
+    elsewhere.says(&format!("{up} --program grep=cat"), 2, "registered twice");
+    elsewhere.says(&format!("{up} --program it=./none"), 2, "is no executable file");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_two_lines_of_readme_work() {
+    let (offer, run) = ("sum=cksum {}", "job run sum --input -");
+    let readme = include_str!("../../README.md");
+    assert!(readme.contains(&format!("up --program '{offer}'`")) && readme.contains(&format!("{run}`")));
+    let desk = Desk(machine());
+    let _node = desk.up("node", "", &[offer]).await;
+    desk.save("list", "/bin/sh\n/bin/ls\n");
+    let sums = desk.command(run).stdin(fs::File::open(desk.0.path().join("list")).unwrap()).output().unwrap();
+    assert_eq!(sums.stdout, Command::new("cksum").args(["/bin/sh", "/bin/ls"]).output().unwrap().stdout);
+}
+
+#[derive(Debug)]
+struct Echo;
+
+impl Launcher for Echo {
+    fn run(&self, record: Bytes, _: u64) -> Boxed<'_, Result<Bytes, WorkError>> {
+        boxed(async { Ok(record) })
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_node_checks_the_rights_whatever_a_request_claims() {
+    let machine = machine();
+    let offer = |name: &str, callers| Offer { name: name.to_owned(), callers, launcher: Arc::new(Echo) };
+    let all = vec![offer("admins", Callers::Admins), offer("writers", Callers::Writers)];
+    let node = start(on(&machine).offering(Offers { all, slots: None })).await;
+    for (rights, allowed) in [
+        (Rights::Admin, &["admins", "writers"][..]),
+        (Rights::Write(Bytes::new()), &["writers"]),
+        (Rights::Write("a".into()), &[]),
+        (Rights::Read(Bytes::new()), &[]),
+    ] {
+        let ticket = client_of(&node).issue_ticket(rights.clone(), "test").await.unwrap().ticket;
+        let (net, mut ran) = (knock(&node, &ticket, Role::Client).await.unwrap(), Vec::new());
+        for name in ["admins", "writers"] {
+            for caller in [Callers::Admins, Callers::Writers] {
+                let (record, limits) = (Bytes::new(), Limits::default());
+                let request =
+                    WorkRequest::Run { job: JobId(1), name: name.to_owned(), record, limits, caller };
+                let request = Request::Work { swarm: node.swarm().unwrap(), request };
+                match Rpc::call(&net, node.id(), request, Duration::from_secs(60)).await.unwrap() {
+                    Response::Work(WorkResponse::Ran(_)) => ran.push(name),
+                    Response::Refused(Refusal::Denied(_))
+                    | Response::Work(WorkResponse::Failed(WorkError::Refused(_))) => {}
+                    other => panic!("{other:?}"),
+                }
+            }
+        }
+        ran.dedup();
+        assert_eq!(ran, allowed, "{rights}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_and_its_children_end_with_their_task() {
+    let desk = Desk(machine());
+    desk.script("leave", FAMILY);
+    desk.script("hang", &format!("{FAMILY}wait"));
+    let _node = desk.up("node", "", &["leave=./leave {}", "hang=./hang {}"]).await;
+    desk.save("list.txt", "left");
+    assert_eq!(desk.typed("job run leave -i list.txt").0, 0);
+    all_end(&desk.family("left").await).await;
+
+    desk.save("list.txt", "late");
+    desk.says("job run hang -i list.txt --task-time 500ms", 1, "took longer than 500 ms");
+    all_end(&desk.file("late")).await;
+
+    desk.save("list.txt", "interrupted");
+    let mut job = desk.begin(&mut desk.command("job run hang -i list.txt --task-time 1h"), "out");
+    let ids = desk.family("interrupted").await;
+    kill_process(Pid::from_child(&job.0), Signal::INT).unwrap();
+    assert_eq!(job.0.wait().unwrap().code(), Some(130));
+    all_end(&ids).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long"]
+async fn a_command_runs_as_long_as_its_caller_lives() {
+    let desk = Desk(machine());
+    desk.script("hang", &format!("{FAMILY}wait"));
+    let _node = desk.up("node", "--program-slots 2", &["hang=./hang {}", "nap=sleep {}"]).await;
+    desk.save("list.txt", "ids");
+    desk.save("naps.txt", "35");
+    let job = desk.begin(&mut desk.command("job run hang -i list.txt --task-time 1h"), "out");
+    let ids = desk.family("ids").await;
+    drop(job);
+    desk.says("job run nap -i naps.txt", 0, "0 lines of output: in");
+    all_end(&ids).await;
+}
