@@ -23,7 +23,6 @@ use roundtable_client::jobs::WorkQueue;
 use roundtable_client::net::{Inbound, LinkInfo, Net, Responder, Role, Unhandled};
 use roundtable_core::access::Rights;
 use roundtable_core::codec::{MAX_MESSAGE_BYTES, decode, encode};
-use roundtable_core::future::boxed;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::level::Level;
 use roundtable_core::state_machine::MAX_DEADLINE;
@@ -343,14 +342,9 @@ impl Inlet {
         let respond = Arc::new(respond);
         let sender = Arc::clone(&respond);
         let is_gone = move || matches!(&*sender, Respond::There(peer) if peer.caller().is_none());
-        let response = self.shards.ask(pool, message, is_gone);
-        // The queues bound the number of these tasks, and how long each waits.
-        drop(tokio::spawn(boxed(async move {
-            let response = response.await;
-            if let Some(respond) = Arc::into_inner(respond) {
-                respond.send(response);
-            }
-        })));
+        self.shards.serve(pool, message, is_gone, move |response| {
+            Arc::into_inner(respond).expect("`is_gone` was dropped").send(response);
+        });
     }
 
     fn queue(&self, input: Input) {

@@ -166,7 +166,7 @@ mod tests {
     #[test]
     fn clocks_that_move_alike_take_a_few_bytes() {
         let beats =
-            |now: u64| encode(&Vec::from_iter((0..100u64).map(|group| (group, now + 1000 * group, 0))));
+            |now: u64| encode(&(0..100u64).map(|group| (group, now + 1000 * group, 0)).collect::<Vec<_>>());
         let (mut sender, mut receiver) = Default::default();
         assert!(pass(&mut sender, &mut receiver, &beats(100_000)) > 700);
         assert!(pass(&mut sender, &mut receiver, &beats(100_400)) < 12);

@@ -80,9 +80,8 @@ impl Resource {
         match self {
             Self::Key(_) => &[Method::GET, Method::PUT, Method::DELETE],
             Self::Registration(_) => &[Method::POST, Method::PUT, Method::DELETE],
-            Self::Transaction => &[Method::POST],
             Self::Lock(_) => &[Method::GET, Method::POST, Method::PUT, Method::DELETE],
-            Self::Shard { .. } => &[Method::POST],
+            Self::Transaction | Self::Shard { .. } => &[Method::POST],
             _ => &[Method::GET],
         }
     }

@@ -13,6 +13,7 @@ use super::error::is_final;
 use super::pool::{Owner, Pool, shard_of};
 use super::{MAX_SHARD_BODY_BYTES, ShardError, Shards, millis};
 use crate::client::call::{Action, Call, CallOutcome};
+use crate::client::values::exact_json;
 use crate::client::{Error, LimitError};
 use roundtable_core::future::boxed;
 use roundtable_core::id::{NodeId, Version};
@@ -96,7 +97,7 @@ impl Shards {
         key: impl AsRef<[u8]>,
         body: &impl Serialize,
     ) -> Result<A, ShardError> {
-        let body = serde_json::to_vec(body);
+        let body = exact_json(body);
         let body = body.map_err(|error| ShardError::Invalid(format!("the request has no JSON: {error}")))?;
         let answer = self.request(key, body).await?;
         serde_json::from_slice(&answer).map_err(|error| ShardError::BadAnswer(error.to_string()))

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
+use tokio_util::task::TaskTracker;
 
 use super::pool::member_of;
 use super::{MAX_SHARD_BODY_BYTES, millis};
@@ -43,6 +44,8 @@ type Address = (Bytes, u128);
 pub struct ShardQueues {
     queues: Mutex<BTreeMap<Address, Arc<Mutex<Queue>>>>,
     room: Arc<Semaphore>,
+    /// The queues bound the number of these tasks, and how long each waits.
+    tasks: TaskTracker,
 }
 
 #[derive(Debug)]
@@ -74,11 +77,30 @@ struct OpenCall {
 
 impl Default for ShardQueues {
     fn default() -> Self {
-        Self { queues: Mutex::default(), room: Arc::new(Semaphore::new(MAX_QUEUED_BYTES)) }
+        Self {
+            queues: Mutex::default(),
+            room: Arc::new(Semaphore::new(MAX_QUEUED_BYTES)),
+            tasks: TaskTracker::new(),
+        }
     }
 }
 
 impl ShardQueues {
+    /// [`ShardQueues::ask`] for a peer, in the background. It drops `is_gone` before it calls `respond`.
+    pub fn serve(
+        &self,
+        pool: &Bytes,
+        message: ShardMessage,
+        is_gone: impl Fn() -> bool + Send + 'static,
+        respond: impl FnOnce(Response) + Send + 'static,
+    ) {
+        let asked = self.ask(pool, message, is_gone);
+        self.tasks.spawn(boxed(async move {
+            let response = asked.await;
+            respond(response);
+        }));
+    }
+
     /// Takes or refuses a request at once, and returns the wait for its response. `is_gone` tells whether the link with the
     /// sender has ended.
     pub fn ask<'a>(

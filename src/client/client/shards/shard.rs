@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::MAX_SHARD_BODY_BYTES;
 use super::inbox::{Delivery, Inbox};
+use crate::client::values::exact_json;
 use crate::client::{Clock, LockGuard};
 use roundtable_core::id::FencingToken;
 use roundtable_core::mutation::{Mutation, planted};
@@ -130,7 +131,7 @@ impl ShardRequest {
 
     /// [`ShardRequest::reply`] with the JSON of a value. If it has none, the caller is told so.
     pub fn reply_json(self, answer: &impl Serialize) {
-        match serde_json::to_vec(answer) {
+        match exact_json(answer) {
             Ok(answer) => self.reply(answer),
             Err(error) => self.call.end(CallResult::Unanswered(format!("its answer has no JSON: {error}"))),
         }

@@ -231,10 +231,13 @@ fn failed(key: &[u8]) -> impl FnOnce(Error) -> KeyError {
     |error| KeyError::new(key, error)
 }
 
+/// The JSON of a value, unless it would be read back as another value.
+pub(super) fn exact_json(value: &impl Serialize) -> serde_json::Result<Vec<u8>> {
+    lossless::check(value).and_then(|()| serde_json::to_vec(value))
+}
+
 fn to_json(key: &[u8], value: &impl Serialize) -> Result<Vec<u8>, KeyError> {
-    lossless::check(value)
-        .and_then(|()| serde_json::to_vec(value))
-        .map_err(|error| KeyError::new(key, KeyErrorKind::Json(error.to_string())))
+    exact_json(value).map_err(|error| KeyError::new(key, KeyErrorKind::Json(error.to_string())))
 }
 
 fn from_json<T: DeserializeOwned>(entry: &AnyEntry) -> Result<T, KeyErrorKind> {

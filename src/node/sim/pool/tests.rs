@@ -113,6 +113,7 @@ impl Pool {
         run.run_task(boxed(judged)).unwrap();
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the task ends with the simulation")]
     fn start(&mut self) -> Member {
         let (leaves, killed) = (CancellationToken::new(), CancellationToken::new());
         let rpc = Watched { rpc: self.rpc.clone(), sent: Arc::clone(&self.sent), killed: killed.clone() };
@@ -184,7 +185,7 @@ fn the_shards_of_a_killed_member_move_once_within_its_lease_and_a_second() {
         sleep(2 * SECOND).await;
         // The worst moment: it has just renewed its locks.
         let before = pool.client.shards(POOL).owners().await.unwrap();
-        sleep(DEFAULT_LEASE / 3 - SECOND).await;
+        sleep((DEFAULT_LEASE / 3).saturating_sub(SECOND)).await;
         pool.starts();
         members[0].killed.cancel();
         members[0].task.abort();
