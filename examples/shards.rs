@@ -13,6 +13,7 @@ use std::error::Error;
 
 use roundtable::{Client, MAX_DEADLINE, Shard, ShardResult, TestSwarm};
 use tokio::sync::oneshot;
+use tokio::task::JoinSet;
 
 type Carts = BTreeMap<String, Vec<String>>;
 
@@ -41,7 +42,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         // A real server leaves at `tokio::signal::ctrl_c()`.
         let (client, name, (stop, stopped)) = (client(node), format!("server {node}"), oneshot::channel());
         let server = client.shards("carts").serve(move |shard| keep_carts(client.clone(), shard));
-        let task = tokio::spawn(server.count(12).name(&name).until(stopped).into_future());
+        let task = JoinSet::from_iter([server.count(12).name(&name).until(stopped).into_future()]);
         servers.insert(name, (stop, task));
     }
 
@@ -52,7 +53,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     let (stop, task) = servers.remove(owner.name()).ok_or("an unknown owner")?;
     stop.send(()).map_err(|()| "the server has ended")?;
-    task.await??;
+    task.join_all().await.into_iter().collect::<Result<(), _>>()?;
     println!("{} has left", owner.name());
 
     let cart: Vec<String> = carts.request_json("ann", &"bread").await?;

@@ -50,6 +50,7 @@
 //! | exclude other processes, or elect a leader | [`locks`] |
 //! | register services, and follow them or a configuration | [`registry`] |
 //! | publish and subscribe | [`channels`] |
+//! | give each room, device or cart one process that owns it | [`shards`] |
 //! | store data larger than a value | [`datasets`] |
 //! | sort a dataset or run a program over it, on all nodes | [`computing`] |
 //! | serve clients in any language | [`redis`], [`http`], [`tls`] |
@@ -114,6 +115,26 @@
 //! # node.leave().await;
 //! # Ok(())
 //! # }
+//! ```
+//!
+//! # Shards
+//!
+//! Each process that serves a pool owns some of its shards, and a request reaches the owner of its key. A shard has at
+//! most one owner at a time. What an owner has not saved is lost when its shard moves: `examples/shards.rs` saves it.
+//!
+//! ```
+//! async fn serve(client: roundtable::Client) -> Result<(), roundtable::ShardError> {
+//!     client.shards("carts").serve(async |mut shard| {
+//!         while let Some(request) = shard.next().await {
+//!             request.reply(format!("shard {} has your cart", shard.number()));
+//!         }
+//!         Ok(())
+//!     }).await
+//! }
+//!
+//! async fn ask(client: roundtable::Client) -> Result<Vec<u8>, roundtable::ShardError> {
+//!     client.shards("carts").request("ann", "add soup").await
+//! }
 //! ```
 //!
 //! # Datasets and jobs
@@ -217,12 +238,14 @@ by_task! {
     registry: Mirror MirrorBuilder MirrorChange Registration RegistrationBuilder;
     /// Publish and subscribe: [`Client::publish`] and [`Client::subscribe`].
     channels: Message Subscription SubscriptionBuilder;
+    /// One owner for each part of your application, and requests that reach it: [`Client::shards`].
+    shards: Owner Serve Shard ShardError ShardRequest ShardResult Shards;
     /// Data larger than a value, immutable and in blocks on several nodes: [`Client::dataset`].
     datasets: Dataset DatasetError DatasetId DatasetReader DatasetSummary DatasetWriter Format SealedDataset;
     /// Sorts and programs that run on all nodes at once: [`Client::sort`] and [`Client::job`].
-    computing: AllValues DEFAULT_JOB_MEMORY Job JobError JobProgress JobStage JobSummary Limits MIN_JOB_MEMORY Order PairSink
-        Program ProgramError ProgramName ProgramRef ProgramsError RecordSink Sort SortError SortKey SortProgress SortStage
-        SortSummary UploadError Value sum;
+    computing: AllValues DEFAULT_JOB_MEMORY FailedRecord Job JobError JobProgress JobStage JobSummary Limits MIN_JOB_MEMORY
+        Order PairSink Program ProgramError ProgramName ProgramRef ProgramsError RecordSink Sort SortError SortKey
+        SortProgress SortStage SortSummary UploadError Value sum;
     /// The options, events and errors of a [`Node`], and connections without one.
     nodes: ConnectError Connection ConnectionBuilder DataError LoadProgress MemberChange NodeEvent Reach ReplicaCount
         StartError;

@@ -109,9 +109,9 @@ async fn a_function_that_fails_is_reported_and_starts_again() {
     let machine = machine();
     let node = start(on(&machine)).await;
     let carts = client_of(&node).shards("carts");
-    let (report, mut reports) = mpsc::unbounded_channel();
+    let (report, mut reports) = mpsc::channel(2);
     let _member =
-        spawn(carts.serve(echo).count(1).on_error(move |_, error| drop(report.send(error.to_string()))));
+        spawn(carts.serve(echo).count(1).on_error(move |_, error| drop(report.try_send(error.to_string()))));
     let mut token = carts.request_json::<u64>("key", &0).await.unwrap();
     for (body, reported) in [("fail", "as asked"), ("panic", "its function panicked")] {
         assert_eq!(carts.request("key", body).await.unwrap_err().outcome(), Outcome::MayBeApplied);
