@@ -3,6 +3,7 @@
 //! - [`usage`]: keys, locks, datasets and jobs, from the shell and from Rust;
 //! - [`redis`]: any language, through a Redis client; which commands there are;
 //! - [`queues`]: job queues on lists, sets, sorted sets and streams;
+//! - [`shards`]: one process owns each room, device or cart, and gets its requests;
 //! - [`http`]: the live page, health, metrics, and keys for any program that speaks HTTP;
 //! - [`deployment`]: nodes on one machine, on a network, as a service and in containers; how many, and how large;
 //! - [`security`]: rights, shutting a machine out, and what an attacker can do;
@@ -35,6 +36,7 @@ macro_rules! chapter {
 chapter!(usage, "usage.md");
 chapter!(redis, "redis.md");
 chapter!(queues, "queues.md");
+chapter!(shards, "shards.md");
 chapter!(http, "http.md");
 chapter!(deployment, "deployment.md");
 chapter!(security, "security.md");
