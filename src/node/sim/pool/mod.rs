@@ -205,10 +205,9 @@ pub(super) async fn run(rpc: SimulatedRpc, mut rng: StdRng, closing: Cancellatio
         let owners = lock(&ledger.0).owners.clone();
         let is_whole = owners.values().filter(|(_, runs)| *runs).count() == SHARDS as usize;
         ledger.check(is_whole, "every shard has an owner again", || format!("{owners:?}"));
-        for _ in 0..3 * SHARDS {
-            let result = ledger.request(&client).await;
-            ledger.check(result.is_ok(), "every shard has an owner again", || format!("{result:?}"));
-        }
+        let answers = join_all(ALL_AT_ONCE, (0..3 * SHARDS).map(|_| ledger.request(&client))).await;
+        let is_served = answers.iter().all(Result::is_ok);
+        ledger.check(is_served, "every shard has an owner again", || format!("{answers:?}"));
         end.cancel();
     };
     join(join_all(ALL_AT_ONCE, members), checking).await;
