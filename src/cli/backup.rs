@@ -28,17 +28,17 @@ Examples:
   roundtable backup monday.rtb
   roundtable backup - | ssh elsewhere 'cat > monday.rtb'
 
-Saves keys, their remaining time to live and their fencing tokens, datasets and scripts; no locks, no tickets. \
-The file has the keys as they were at one moment; `export --from` reads it. \
-Only its owner can read it. It is written as FILE.partial and renamed when it is complete and on disk. \
---timeout applies to each step.")]
+Saves keys with their remaining time to live and their fencing tokens, datasets, and Redis scripts. Locks and tickets \
+are not saved. The file has the keys as they were at one moment; `export --from` reads it. Only you can read the file. \
+It is written as FILE.partial and renamed when it is complete and on disk. --timeout applies to each step.")]
 pub(super) struct Backup {
     /// The file to write; `-` is standard output
     file: PathBuf,
-    /// Leave datasets out; scripts are saved all the same
+    /// Leave datasets out; Redis scripts are still saved
     #[arg(long)]
     no_datasets: bool,
-    /// Without a quorum: save the freshest copies within reach, which may lack writes and hold half of a transaction
+    /// Work without a quorum, and save the freshest copies that can be reached; they may lack writes, or hold half of a
+    /// transaction
     #[arg(long)]
     stale: bool,
 }

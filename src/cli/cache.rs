@@ -8,7 +8,8 @@ use roundtable_core::wire::Rpc;
 
 #[derive(Debug, Args)]
 pub(super) struct PortCache {
-    /// Memory in which the ports keep keys that are read often; 0 turns that off. Such reads are never stale
+    /// Memory for a cache of the keys that Redis and HTTP clients read often; 0 turns it off. Reads from the cache are
+    /// never stale
     #[arg(long, value_name = "SIZE", default_value = "16MiB", env = "ROUNDTABLE_READ_CACHE", hide_env_values = true, value_parser = parse_bytes)]
     read_cache: u64,
 }

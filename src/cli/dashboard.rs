@@ -16,8 +16,8 @@ use roundtable_ports::http::Address;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Serves the page from this process, until Ctrl-C. The link contains a token: whoever has it can read and \
-write the swarm as long as this command runs. Other users of this machine can see it in the list of \
-processes: among strangers, use --no-open.
+write the swarm as long as this command runs. Opening the browser shows the link in this machine's list of processes; \
+if you don't trust its other users, give --no-open.
 
 A node serves the same page itself, with metrics: `roundtable up --http`.")]
 pub(super) struct Dashboard {

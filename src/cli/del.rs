@@ -26,8 +26,8 @@ const MAX_REMOVALS: usize = 256;
 Exit code 3: no such key. Exit code 4: not removed, because the key is at another version or was \
 written with a higher token.
 
-With --prefix, keys are removed one by one, and a key that is written meanwhile may stay. To find none \
-is no failure.")]
+With --prefix, keys are removed one by one, and a key that is written meanwhile may stay. The command also succeeds if \
+no key has the prefix.")]
 pub(super) struct Del {
     /// The key
     key: Key,
@@ -37,7 +37,7 @@ pub(super) struct Del {
     /// Remove the key only if it is at this version; `put` and `scan` print versions
     #[arg(long, value_name = "N", conflicts_with = "token")]
     if_version: Option<u64>,
-    /// Remove the key only if it was never written with a higher fencing token than this one of a lock
+    /// A lock's fencing token: remove the key only if it was never written with a higher one
     #[arg(long, value_name = "N")]
     token: Option<u64>,
 }

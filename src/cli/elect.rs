@@ -15,8 +15,8 @@ use super::render::Output;
 Example:
   roundtable elect scheduler -- ./scheduler
 
-Start it on several machines: one runs the command, the others wait to take over. Environment and exit \
-codes are those of `lock`.")]
+Start it on several machines: one runs the command, the others wait to take over. The command's variables and the exit \
+codes are the same as for `roundtable lock`.")]
 pub(super) struct Elect {
     /// The election's name
     #[arg(value_name = "ELECTION")]

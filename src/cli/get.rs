@@ -14,9 +14,8 @@ use roundtable_core::state_machine::logged::Kind;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Writes the value's bytes as they are; a line end follows only on a terminal. \
-With --format json: value, encoding (utf8 or base64), version and time to live. \
-A collection of a Redis client is printed as JSON, up to 1 MiB of it. \
-Exit code 3: no such key.")]
+With --format json, it prints the value, its encoding (utf8 or base64), its version and its time to live. A Redis \
+collection, such as a list, is printed as JSON, up to 1 MiB of it. Exit code 3: no such key.")]
 pub(super) struct Get {
     /// The key
     key: Key,

@@ -21,13 +21,14 @@ Examples:
   roundtable grow            32 partitions become 64
   roundtable grow --to 256   double them until there are 256
 
-Partitions never merge again, and more of them cost a small swarm some speed: `roundtable members` says when this is \
-due. If the command is interrupted, the members complete the doubling that has begun.")]
+Partitions never merge again, and more of them cost a small swarm some speed. `roundtable members` says when the swarm \
+needs more. If the command is interrupted, the members complete the doubling that has begun.")]
 pub(super) struct Grow {
-    /// Double until there are at least this many; nothing happens if there are
+    /// Double the partitions until there are at least N; does nothing if there are N already
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_PARTITIONS)))]
     to: Option<u32>,
-    /// Grow even if older clients use more than single keys and locks; what they are doing may fail once
+    /// Grow even while clients of older versions do more than use single keys and locks; such an operation may fail
+    /// once
     #[arg(long)]
     force: bool,
 }

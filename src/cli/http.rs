@@ -33,7 +33,7 @@ pub(super) struct Guard {
     /// File with the token that HTTP requests must bear; by default a new one at each start
     #[arg(long, value_name = "FILE", env = "ROUNDTABLE_HTTP_TOKEN_FILE", hide_env_values = true)]
     http_token_file: Option<PathBuf>,
-    /// Name by which HTTP clients reach this machine, beside its addresses; repeatable
+    /// Also answer HTTP requests for this host name, not only for this machine's addresses; repeatable
     #[arg(
         long,
         value_name = "NAME",

@@ -36,9 +36,9 @@ On the other machine, type the code that this command shows:
   roundtable login 4-violin-harbor       use the swarm without one
 
 The code is good for ten minutes and for one machine. A wrong code makes it void, and this command shows a new one. If \
-the other machine is in another network, or is not let in, also give the address that this command shows: \
---join 192.168.1.7:7400. Both machines show the same two words at the end; if they differ, somebody else has used the \
-code.
+the other machine is in another network, or the code alone doesn't work, also give the address that this command \
+shows: --join 192.168.1.7:7400. Both machines show the same two words at the end; if they differ, somebody else has \
+used the code.
 
 With --rights, the code is good for `login` only. `revoke` and `expel` shut a machine out again.")]
 pub(super) struct Invite {

@@ -30,15 +30,15 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 /// Move a node's data to other nodes, then stop it
 #[derive(Debug, Args)]
 #[command(after_help = "\
-To restart a node, use `stop`, or Ctrl-C in its terminal. If it runs --in-memory, Ctrl-C lets it leave. For a node that no \
-longer runs, use `remove`.
+To keep a node's data for a restart, use `stop` instead, or Ctrl-C in its terminal. A node that runs with --in-memory \
+leaves on Ctrl-C. For a node that no longer runs, use `remove`.
 
 A node does not leave while it has the only copy of something: it says what would be lost, and keeps \
 running.")]
 pub(super) struct Leave {
     /// The node's name, or the end of its id; by default the only node on this machine
     node: Option<String>,
-    /// Leave even if data is lost that no other node can take over; deletes it from the disk, too
+    /// Leave even if no other node can take over some of the data; that data is deleted and lost
     #[arg(long)]
     discard_data: bool,
 }

@@ -22,7 +22,7 @@ Examples:
   roundtable man put                               read a page
   roundtable man --out /usr/local/share/man/man1   install all of them")]
 pub(super) struct Man {
-    /// Show the page of this command, by default that of the program; a pipe gets its source
+    /// The command whose page to show; by default the program's own page. Into a pipe, the page is written as roff
     #[arg(value_name = "NAME")]
     command: Vec<String>,
     /// Write all pages to this directory

@@ -16,7 +16,7 @@ use roundtable_client::client::Outcome;
 Example:
   roundtable publish deploys 'version 7 is out'
 
-Each current subscriber gets it at most once, Redis clients too. Nothing is stored.")]
+Each current subscriber, also a Redis client, gets the message at most once. Nothing is stored.")]
 pub(super) struct Publish {
     /// The channel
     channel: Key,

@@ -40,7 +40,7 @@ pub(super) struct Put {
     /// Write only if the key does not exist
     #[arg(long, conflicts_with = "token")]
     if_absent: bool,
-    /// Write only if the key was never written with a higher fencing token than this one of a lock
+    /// A lock's fencing token: write only if the key was never written with a higher one
     // Never taken from the environment: the caller decides whether a write is fenced.
     #[arg(long, value_name = "N")]
     token: Option<u64>,

@@ -33,10 +33,10 @@ pub(super) struct Recover {
     /// Only these partitions (repeatable)
     #[arg(long = "partition", value_name = "N", value_delimiter = ',')]
     partitions: Vec<u32>,
-    /// Continue with the copies that are left; loses what never reached them, and cannot be undone
+    /// Continue with the copies that are left; writes that never reached them are lost, and this cannot be undone
     #[arg(long)]
     force: bool,
-    /// Also restart partitions empty that have no copy left
+    /// With --force: restart the partitions that have no copy left, without their data
     #[arg(long)]
     abandon_lost: bool,
 }

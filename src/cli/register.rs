@@ -27,9 +27,9 @@ Examples:
   roundtable register web/1 10.0.0.7:80 -- ./server
   roundtable watch --prefix web/        shows servers as they come and go
 
-Replaces the key, and deletes it on Ctrl-C or SIGTERM, or when the command exits. If this process is \
-killed, the key goes after its lease. A lost key is registered again when the swarm answers and no other \
-client has written it; the command keeps running meanwhile. The exit code is that of the command.")]
+Sets the key, even if it exists, and deletes it on Ctrl-C or SIGTERM, or when the command exits. If this process is \
+killed, the key expires with its lease. If the key expires during an outage, the command keeps running, and the key is \
+set again afterwards, unless another client has written it. The exit code is that of the command.")]
 pub(super) struct Register {
     /// The key, up to 4 KiB
     key: Key,

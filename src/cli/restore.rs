@@ -20,10 +20,10 @@ use roundtable_client::report::plural::counted;
 /// Put a backup into an empty swarm
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Verifies the whole file before it changes anything, and refuses a swarm that holds more than scripts (exit code 4). The \
-number of partitions may differ. Versions and fencing tokens continue far above those of the backup. After \
-an interruption, restore the same file again: it continues where it stopped, and keeps what was written \
-meanwhile. --timeout applies to each step.")]
+Verifies the whole file before it changes anything. It refuses a swarm that holds any data but Redis scripts (exit \
+code 4). The swarm may have another number of partitions than the backup. Versions and fencing tokens continue far \
+above those of the backup. After an interruption, restore the same file again: the command continues where it stopped, \
+and keeps what clients have written meanwhile. --timeout applies to each step.")]
 pub(super) struct Restore {
     /// A file that `backup` wrote
     file: PathBuf,

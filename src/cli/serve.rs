@@ -14,7 +14,7 @@ use super::tls::Tls;
 /// Answer Redis clients here, for a swarm elsewhere
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Run it beside an application whose machine has no node. It stores nothing, and ends with Ctrl-C.
+Run this command beside an application whose machine has no node. It stores nothing, and ends with Ctrl-C.
 
   roundtable serve --redis                          the swarm of this machine
   roundtable serve --redis --server @swarm.ticket   that of the ticket

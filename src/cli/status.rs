@@ -27,8 +27,9 @@ use roundtable_core::wire::{MemberView, MemoryStatus, NodeStatus, StorageStatus,
 /// Show the state of a node
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Exit code 0: the node serves. Exit code 5: a replica of it has no quorum, or no vote yet. Exit code 6: it has \
-no swarm or does not answer. Exit code 1: it is in a second swarm, or a copy of another node.")]
+Exit code 0: the node serves. Exit code 5: one of the node's replicas has no quorum, or does not vote yet. Exit code \
+6: the node has no swarm or does not answer. Exit code 1: the node is in a second swarm, or runs on a copy of another \
+node's data directory.")]
 pub(super) struct Status {
     /// The node's name, or the end of its id; by default the nearest node
     #[arg(env = "ROUNDTABLE_NODE", hide_env_values = true)]

@@ -21,9 +21,9 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 /// Stop a node; its next start continues with its data
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Other nodes take over what the node leads; its data stays where it is. `roundtable up` starts it again, \
-with --data-dir if it had one. Ctrl-C in the node's terminal does the same. To remove a node for good, use \
-`leave`. A node that runs --in-memory can only leave.")]
+Other nodes take over the partitions that the node leads, and its data stays on its disk. Ctrl-C in the node's \
+terminal stops it in the same way. `roundtable up` starts it again, with --data-dir if it had one. To remove a node \
+for good, use `leave`. A node that runs with --in-memory can't stop, only leave.")]
 pub(super) struct Stop {
     /// The node's name, or the end of its id; by default the only node on this machine
     node: Option<String>,

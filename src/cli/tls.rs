@@ -10,7 +10,8 @@ use roundtable_ports::tls::Certificate;
 // No doc comment: clap would show it as the program's description.
 #[derive(Debug, Args)]
 pub(super) struct Tls {
-    /// Speak only TLS to Redis and HTTP clients, with the certificate chain in this PEM file; a renewal needs no restart
+    /// Speak only TLS to Redis and HTTP clients, with the certificate chain in this PEM file; a renewed file takes
+    /// effect without a restart
     #[arg(long, value_name = "FILE", env = "ROUNDTABLE_TLS_CERT", hide_env_values = true)]
     tls_cert: Option<PathBuf>,
     /// PEM file with the private key of that certificate

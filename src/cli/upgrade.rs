@@ -18,7 +18,7 @@ use roundtable_core::level::Level;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 To upgrade, restart one node after the other with the new program. Until `roundtable upgrade finish`, each node can go \
-back to the old one, and what is new in the protocol is refused.")]
+back to the old program, and the swarm refuses features that need the new one.")]
 pub(super) struct Upgrade {
     #[command(subcommand)]
     command: Option<Sub>,
@@ -28,8 +28,9 @@ pub(super) struct Upgrade {
 enum Sub {
     /// Raise the swarm to the level of this program, once all nodes run it
     #[command(after_help = "\
-Afterwards, older programs refuse the data directories; their clients keep working. The only way back is a backup \
-from before. If this is interrupted, the members complete it by themselves.")]
+Afterwards, an older program can't run a node on these data directories, but still works as a client. The only way \
+back is to restore a backup from before the upgrade. If this command is interrupted, the members finish the upgrade by \
+themselves.")]
     Finish,
 }
 

@@ -17,11 +17,11 @@ use roundtable_client::report::json::{version_json, with_bytes};
 /// Print a key's value each time it changes
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Prints the current value first. Changes in quick succession may appear as one; the removal of a single \
-key is not shown. Stop it with Ctrl-C or --count.
+Prints the current value first. Changes in quick succession may appear as one. Without --prefix, the removal of the \
+key is not shown. Ctrl-C or --count ends the watch.
 
-With --prefix, prints key, version and value of all keys that there are, then each change, separated by \
-tabs; a deleted key has the version `deleted`.
+With --prefix, it prints a line for each existing key, then one for each change. A line has key, version and value, \
+separated by tabs; a deleted key has the version `deleted`.
 
 A watch survives a failover. An outage longer than --timeout ends it, unless you give --reconnect.")]
 pub(super) struct Watch {

@@ -23,18 +23,19 @@ use roundtable_core::id::NodeId;
 /// Shut a node out for good, and change the secret
 #[derive(Debug, Args)]
 #[command(after_help = "\
-For a machine that is lost or stolen; for other nodes, use `leave` or `remove`. The others treat it as crashed, and \
-rebuild its replicas. Nothing on its disk is deleted; if it runs --in-memory, its copy ends with it. \
-`roundtable help secret rotate` says who needs a new ticket.
+Use this for a machine that is lost or stolen; otherwise use `leave` or `remove`. The members treat the expelled node \
+as crashed, and rebuild its replicas. Nothing on its disk is deleted; a node that runs with --in-memory ends and loses \
+its copy. `roundtable help secret rotate` says who needs a new ticket.
 
-If no member remembers the node, run `roundtable secret rotate`: only the nodes that it names can still come back.")]
+If no member remembers the node, run `roundtable secret rotate` instead. After that, only the absent members that the \
+command names can come back.")]
 pub(crate) struct Expel {
     /// The node's name, or the end of its id
     node: String,
     /// Expel it even if partitions have no quorum without it
     #[arg(long)]
     force: bool,
-    /// Write the new ticket of members into this file
+    /// Write the new ticket, with which nodes join, into this file
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,
 }

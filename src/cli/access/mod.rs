@@ -28,10 +28,10 @@ use roundtable_core::hidden::Hidden;
 // Which ticket to make. No doc comment: clap would show it as the command's description.
 #[derive(Debug, Args)]
 pub(super) struct Terms {
-    /// Make a new ticket for clients, which allows only this
+    /// Make a new ticket for clients, with only these rights
     #[arg(long, value_enum)]
     rights: Option<Level>,
-    /// Allow only the keys and locks that begin with this
+    /// Allow only the keys and locks whose names begin with PREFIX
     #[arg(long, value_name = "PREFIX", requires = "rights")]
     prefix: Option<String>,
     /// Who gets the ticket; `ticket --list` shows it

@@ -14,14 +14,14 @@ use roundtable_client::net::Ticket;
 use roundtable_core::hidden::Hidden;
 use roundtable_node::StartError;
 
-/// Make the ticket of a client void
+/// Make a client's ticket invalid
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   roundtable revoke 7Hk2mQx9Tz     by its name in `roundtable ticket --list`
   roundtable revoke @shop.ticket   by the ticket itself
 
-Its connections end at once, and its locks when their leases are over.")]
+Clients with this ticket lose their connections at once, and their locks when the leases run out.")]
 pub(crate) struct Revoke {
     /// The ticket's name, or the ticket in a file (@FILE) or on standard input (-)
     ticket: Hidden<String>,

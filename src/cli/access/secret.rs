@@ -32,7 +32,7 @@ need the new ticket.
 This command names the members that are away. They get the new secret if they are back within 7 days. To keep one \
 out, use `expel`.")]
     Rotate {
-        /// Write the new ticket of members into this file
+        /// Write the new ticket, with which nodes join, into this file
         #[arg(long, value_name = "FILE")]
         save: Option<PathBuf>,
     },

@@ -41,7 +41,8 @@ pub(super) struct Plan {
     /// Concurrent operations of each client
     #[arg(long, value_name = "N", default_value = "1", value_parser = parse_count)]
     pub(super) pipeline: usize,
-    /// Number of keys, chosen at random, or of locks, shared out among the clients
+    /// Number of keys, of which each operation picks one at random; with --op lock, the number of locks, which are
+    /// divided among the clients
     #[arg(long, value_name = "N", default_value = "10000", value_parser = parse_count)]
     pub(super) keys: usize,
     /// Size of a value

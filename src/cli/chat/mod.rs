@@ -60,12 +60,13 @@ const MAX_SHOWN: usize = 100;
 /// Chat with other users of the swarm
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Plain text is a message to the room; /help lists the commands. From a pipe, each line is one entry:
+Plain text is a message to the room; /help lists the commands. From a pipe, each line is a message or a command:
   printf 'hello\\n/put greeting hello\\n' | roundtable chat bot
 
-From a pipe, /lock waits up to --timeout. All lines run, and the exit code is that of the first that failed.")]
+From a pipe, /lock waits up to --timeout. The chat goes on after a line fails, and ends with the exit code of the \
+first line that failed.")]
 pub(super) struct Chat {
-    /// Your name; by default that of the user
+    /// Your name; by default your login name
     #[arg(env = "ROUNDTABLE_NICK", hide_env_values = true, value_parser = check_name)]
     nick: Option<String>,
     /// The room

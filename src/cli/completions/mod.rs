@@ -30,8 +30,8 @@ Add one of these lines to the shell's configuration:
   eval \"$(roundtable completions zsh)\"      ~/.zshrc, after compinit
   roundtable completions fish | source      ~/.config/fish/config.fish
 
-Names of keys, locks, datasets and members come from the swarm that the typed line is for, at most 50. To wait \
-longer for a distant one, set ROUNDTABLE_COMPLETION_WAIT.")]
+Each completion asks the swarm that the typed command would use for up to 50 names of keys, locks, datasets or \
+members. To wait longer for a distant swarm, set ROUNDTABLE_COMPLETION_WAIT.")]
 pub(super) struct Completions {
     shell: Shell,
     /// How long each completion may wait for the swarm's names

@@ -23,8 +23,9 @@ Examples:
   zcat log.gz | roundtable dataset put log -
   roundtable dataset put people people.csv --as csv
 
-The dataset is cut into blocks of whole records, at most 1 MiB each; up to three nodes keep each block. \
-It exists once all of it is written, and never changes. Exit code 4: a dataset of that name exists.")]
+The dataset is cut into blocks of whole records, at most 1 MiB each. A block has as many replicas as a key. \
+The dataset appears only when all of it is written, and never changes after that. Exit code 4: a dataset of that name \
+exists.")]
 pub(super) struct Put {
     /// The dataset's name
     #[arg(value_name = "DATASET")]

@@ -24,12 +24,13 @@ use super::render::Output;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Checks the clock, the limit of open files, the disk, multicast DNS, and the connections with the nodes of the \
-swarm. To check the way to a node elsewhere, give --server. It writes a file of 60 KiB to the disk, removes \
-it, and changes nothing else.
+swarm. To check the connection with a node elsewhere, give --server. The command writes a file of 60 KiB to the disk, \
+removes it, and changes nothing else.
 
 Exit code 1: there is a problem.")]
 pub(super) struct Doctor {
-    /// Check the disk of this directory; by default those of the nodes that run here, or of the user's own data
+    /// Check the disk of this directory; by default the disks of the nodes that run here, or else that of your state
+    /// directory
     #[arg(long, value_name = "DIR", env = "ROUNDTABLE_DATA_DIR", hide_env_values = true)]
     data_dir: Option<PathBuf>,
     /// Check when the certificate in this PEM file expires

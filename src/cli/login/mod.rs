@@ -42,9 +42,10 @@ Examples:
   roundtable login                   list the logins
   roundtable login --use a2354365    choose one
 
-Commands then use that swarm, unless a node runs on this machine or --server names another one. If you log in while a \
-node of another swarm runs, commands refuse whenever that node is stopped, until you choose the login. In another \
-network, give the address of the other machine with the code: --server 192.168.1.7:7400.")]
+Commands then use that swarm, unless a node runs on this machine or --server names another one. If you log in while \
+your node runs in a different swarm, commands stay with that node. While it is stopped, they fail rather than change \
+swarms, until you choose the login with --use. If the inviting machine is in another network, give its address with \
+the code: --server 192.168.1.7:7400.")]
 pub(super) struct Login {
     /// A code, or a ticket in a file (@FILE) or on standard input (-)
     code: Option<Hidden<String>>,

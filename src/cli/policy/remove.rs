@@ -25,11 +25,11 @@ use roundtable_core::wire::{NodeStatus, SwarmView};
 /// Take a dead or stopped node out of the swarm for good
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The other nodes rebuild its replicas at once, or go on with fewer, and the command waits for that. It refuses if a \
-partition has no quorum without the node, or if a dataset needs its blocks.
+The other nodes rebuild the node's replicas at once, and the command waits for that. If too few nodes are left, they \
+go on with fewer replicas. It refuses if a partition has no quorum without the node, or if a dataset needs its blocks.
 
-The secret stays the same. If the node starts again on its directory, it joins as a new one. A node that runs should \
-`leave`; for a stolen machine, use `expel`. To delete a key, use `del`.")]
+The secret stays the same. If the node starts again on its directory, it joins as a new one. For a node that still \
+runs, use `leave`; for a stolen machine, use `expel`. To delete a key, use `del`.")]
 pub(crate) struct Remove {
     /// The node's name, or the end of its id
     node: String,

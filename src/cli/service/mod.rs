@@ -49,9 +49,9 @@ pub(super) struct Service {
 enum Action {
     /// Start the node that `up` would start with these options: now, and at each boot
     #[command(mut_arg("background", |option| option.hide(true)), after_help = "\
-The service is that of your user, who needn't be logged in; as root, it is that of the machine. It continues with the \
-data of a node that you have stopped. A code and --new count once, now; the unit holds no code and no secret. To change \
-options, remove the service and install it again.")]
+The node runs as your user, also while you are logged out. As root, you install a system service instead. If you have \
+stopped a node, the service continues with its data. A code and --new take effect now, not at each boot, and the unit \
+holds no code and no secret. To change options, remove the service and install it again.")]
     Install(Box<Up>),
     /// Stop the service and remove it; the node's data stays
     Remove,

@@ -35,8 +35,8 @@ Examples:
   roundtable export --from monday.rtb --summary
 
 Each line has a key, its value and the time that it has left to live, for `import`. Bytes that are not UTF-8 are \
-in Base64. This is not a snapshot, and has no versions and fencing tokens: for those, use `backup`. Only the \
-keys of a swarm's database 0 are in order.")]
+in Base64. An export from a swarm is not a snapshot, and no export has versions or fencing tokens: for those, use \
+`backup`. The keys are sorted only if they come from database 0 of a running swarm.")]
 pub(crate) struct Export {
     /// Print only keys that begin with this
     #[arg(default_value = "", hide_default_value = true)]

@@ -31,11 +31,11 @@ use roundtable_core::future::spawn_blocking;
   consul kv export | roundtable import -
   etcdctl get --prefix '' -w json | roundtable import -
 
-Replaces keys of the same name, and leaves all others. Times to live count from now. If a line of a file is invalid, nothing is written; from a pipe, the lines before it are. After an interruption, import again.
+Replaces keys of the same name, and leaves all others. Times to live count from now. If a line of a file is invalid, nothing is written. If a line from a pipe is invalid, the lines before it are written. After an interruption, import again.
 
-Of a Redis or Valkey, it copies all databases or the one in the address, and only reads there. Each key is copied as it was at one moment, but different keys at different moments. Use rediss:// for TLS.
+From a Redis or Valkey server, the command copies all databases, or the one in the address, and changes nothing there. Each key is copied as it was at one moment, but different keys at different moments. Use rediss:// for TLS.
 
-It names each key that it leaves out. Then it exits with 1, as it does if the source says that it lacks keys."#)]
+The command names each key that it leaves out, and then exits with 1. It also exits with 1 if the source says that it is incomplete."#)]
 pub(crate) struct Import {
     #[arg(
         help = "JSON objects or an array of them, `-` for standard input, or redis://[USER@]HOST[:PORT][/DATABASE]"

@@ -70,14 +70,14 @@ const ADDRESS_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Who can join depends on where the node listens:
-  roundtable up                 processes of this user on this machine
+  roundtable up                          this user's processes on this machine
   roundtable up --lan                    machines with the secret
   roundtable up --join 4-violin-harbor   the same, with a code from `invite`
   roundtable up --lan --open             everyone who reaches it. No secret!
 
 The node keeps its data in a directory of its own below $XDG_STATE_HOME/roundtable, or else \
-~/.local/state/roundtable. Ctrl-C stops it, and the next `up` continues where it was: in the same swarm, \
-listening as before. To remove a node for good, use `roundtable leave`. `roundtable service install` takes the same \
+~/.local/state/roundtable. Ctrl-C stops the node. The next `up` continues with that data, in the same swarm and on the \
+same addresses. To remove a node for good, use `roundtable leave`. `roundtable service install` takes the same \
 options, and starts the node at each boot.
 
 With --in-memory, Ctrl-C moves the node's data to other nodes, then ends it; a second Ctrl-C ends it at \
@@ -87,8 +87,8 @@ pub(super) struct Up {
     // First: clap takes the values of the other fields out of the matches.
     #[command(flatten)]
     given: line::Given,
-    /// Join a swarm by the code that `roundtable invite` shows there, by a ticket (@FILE, or - for standard input) or
-    /// by an address (192.168.1.7:7400); repeatable
+    /// Join a swarm by a code from `roundtable invite`, by a ticket (@FILE, or - for standard input) or by a node's
+    /// address (192.168.1.7:7400); repeatable
     #[arg(
         long,
         value_name = "ADDRESS",
@@ -97,10 +97,11 @@ pub(super) struct Up {
         value_delimiter = ','
     )]
     join: Vec<Hidden<String>>,
-    /// With --lan or --join: create the swarm only once N new nodes have met; N is more than half of all
+    /// With --lan or --join: create a swarm only when N new nodes have found each other. Choose more than half of your
+    /// nodes, so that they create only one swarm
     #[arg(long, value_name = "N", env = "ROUNDTABLE_EXPECT", hide_env_values = true)]
     expect: Option<NonZeroUsize>,
-    /// The node's name, which commands show and accept; by default that of the host
+    /// The node's name, which commands show and accept; by default the host's name
     #[arg(long, value_name = "NAME", env = "ROUNDTABLE_NAME", hide_env_values = true, value_parser = parse_name)]
     name: Option<String>,
     /// Listen on all interfaces, and be found by multicast DNS
@@ -112,7 +113,8 @@ pub(super) struct Up {
     /// Do not look for nodes by multicast DNS
     #[arg(long, env = "ROUNDTABLE_NO_MDNS", hide_env_values = true)]
     no_mdns: bool,
-    /// Listen on this address only (repeatable), for example /ip4/10.0.0.5/tcp/7400; waits until the machine has it
+    /// Listen on this address only (repeatable), for example 10.0.0.5:7400; the node waits until the machine has the
+    /// address
     #[arg(
         long,
         value_name = "ADDRESS",
@@ -133,37 +135,41 @@ pub(super) struct Up {
     /// Keep nothing on disk, for a cache or a test: data is lost when the last node stops
     #[arg(long, env = "ROUNDTABLE_IN_MEMORY", hide_env_values = true)]
     in_memory: bool,
-    /// Begin with nothing: sets the data of earlier nodes aside, and deletes none of it
+    /// Start without the data of earlier nodes: their directories are renamed, not deleted
     #[arg(long)]
     new: bool,
-    /// Return when the node is ready, and let it run on; `roundtable stop` ends it
+    /// Run the node in the background, and return when it is in a swarm; `roundtable stop` ends it
     #[arg(long)]
     background: bool,
-    /// Number of partitions if this node creates the swarm; 32 suit up to 16 nodes, and `grow` doubles them
+    /// Number of partitions if this node creates the swarm; the default, 32, suits up to 16 nodes. `roundtable grow`
+    /// doubles the number later
     #[arg(long, value_name = "N", env = "ROUNDTABLE_PARTITIONS", hide_env_values = true)]
     partitions: Option<NonZeroU32>,
-    /// Number of replicas if this node creates the swarm: 3, or 5 to survive two failures; `replicas` changes it
+    /// Number of replicas if this node creates the swarm: 3, or 5 to survive two failures. `roundtable replicas`
+    /// changes the number later
     #[arg(long, value_name = "N", env = "ROUNDTABLE_REPLICAS", hide_env_values = true, value_parser = parse_count)]
     replicas: Option<ReplicaCount>,
     /// Rebuild a crashed node's replicas on other nodes after this time; by default 30s
     #[arg(long, value_name = "TIME", env = "ROUNDTABLE_REPLACE_AFTER", hide_env_values = true, value_parser = parse_duration)]
     replace_after: Option<Duration>,
-    /// Don't let keys expire by the time in which the swarm was off; for machines whose clock may be wrong at the start
+    /// Don't count the time in which the whole swarm was off against a key's time to live. Give this to all nodes if
+    /// their clocks may be wrong at boot
     #[arg(long, env = "ROUNDTABLE_IGNORE_TIME_OFF", hide_env_values = true)]
     ignore_time_off: bool,
     /// Space for datasets on this node, for example 20GiB; by default 16GiB
     #[arg(long, value_name = "SIZE", env = "ROUNDTABLE_DATA_LIMIT", hide_env_values = true, value_parser = parse_bytes)]
     data_limit: Option<u64>,
-    /// Memory for the data of this node, for example 2GiB; by default a fifth of that of the machine, up to two fifths of a
-    /// container of its own. When it is full, the node refuses writes that need more
+    /// Memory for the data of this node, for example 2GiB. At this limit, the node refuses writes that need more. The
+    /// default is a fifth of the machine's memory, or up to two fifths of a container in which the node is alone
     #[arg(long, value_name = "SIZE", env = "ROUNDTABLE_MEMORY_LIMIT", hide_env_values = true, value_parser = parse_memory_limit)]
     memory_limit: Option<u64>,
-    /// Memory for jobs and sorts on this node, at least 128MiB; by default a twentieth of that of the machine or
+    /// Memory for jobs and sorts on this node, at least 128MiB; by default a twentieth of the memory of the machine or
     /// container, at most 1GiB
     #[arg(long, value_name = "SIZE", env = "ROUNDTABLE_JOB_MEMORY", hide_env_values = true, value_parser = parse_job_memory)]
     job_memory: Option<u64>,
-    /// This node's share of the data, relative to other nodes; by default it follows from the memory limit. With 0 it
-    /// holds none, as does a node --in-memory beside three with disks
+    /// This node's share of the data, relative to other nodes; by default it follows from the memory limit. With 0, the
+    /// node holds no data. That is the default with --in-memory if at least three members, and half of all with data,
+    /// have disks
     #[arg(long, value_name = "N", env = "ROUNDTABLE_WEIGHT", hide_env_values = true)]
     weight: Option<u32>,
     /// The rack or availability zone of this machine: if all nodes name one, replicas go to different zones
