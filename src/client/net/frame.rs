@@ -2,6 +2,9 @@
 //!
 //! A frame is `u32 length, u8 kind, u64 correlation id, body`, little endian; the length excludes itself. The reader
 //! checks the length before it allocates memory, and allocates only for bytes that have arrived.
+//!
+//! A patch has a shorter header, since it has few bytes itself: `u16 length of the body, u8 id, u8 kind`. No other frame
+//! is so long that the last byte of its length is that kind.
 
 use bytes::{Buf, Bytes, BytesMut};
 
@@ -59,7 +62,6 @@ impl FrameKind {
             9 => Self::Mark,
             10 => Self::Confirmation,
             11 => Self::Coming,
-            12 => Self::Patch,
             _ => return None,
         })
     }
@@ -75,6 +77,12 @@ pub(super) struct Frame {
 /// Appends a frame to `buffer`. The caller must check the body against [`MAX_BODY_BYTES`].
 pub(super) fn append(buffer: &mut Vec<u8>, kind: FrameKind, id: u64, body: &[u8]) {
     debug_assert!(body.len() <= MAX_BODY_BYTES);
+    if kind == FrameKind::Patch {
+        debug_assert!(u16::try_from(body.len()).is_ok() && u8::try_from(id).is_ok());
+        let ([low, high, ..], [id, ..]) = (body.len().to_le_bytes(), id.to_le_bytes());
+        buffer.extend_from_slice(&[low, high, id, kind as u8]);
+        return buffer.extend_from_slice(body);
+    }
     let length = u32::try_from(TAG_BYTES + body.len()).unwrap_or(u32::MAX);
     buffer.reserve(FRAME_OVERHEAD_BYTES + body.len());
     buffer.extend_from_slice(&length.to_le_bytes());
@@ -117,6 +125,13 @@ fn split_frame(buffer: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
     let Some((length, _)) = buffer.split_first_chunk::<LENGTH_BYTES>() else {
         return Ok(None);
     };
+    if let [low, high, id, kind] = *length
+        && kind == FrameKind::Patch as u8
+    {
+        let length = LENGTH_BYTES + usize::from(u16::from_le_bytes([low, high]));
+        let body = (buffer.len() >= length).then(|| buffer.split_to(length).freeze().slice(LENGTH_BYTES..));
+        return Ok(body.map(|body| Frame { kind: FrameKind::Patch, id: id.into(), body }));
+    }
     let length = u32::from_le_bytes(*length) as usize;
     if length > TAG_BYTES + MAX_BODY_BYTES {
         return Err(FrameError::TooLong { bytes: length });
@@ -151,12 +166,13 @@ mod tests {
     proptest! {
         #[test]
         fn frames_survive_any_cut_of_the_stream(
-            bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..200), 0..20),
+            bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..300), 0..20),
             cut in 1..64usize,
         ) {
             let mut stream = Vec::new();
             for (id, body) in (0u64..).zip(&bodies) {
-                append(&mut stream, FrameKind::Request, id, body);
+                let kind = if id % 3 == 0 { FrameKind::Patch } else { FrameKind::Request };
+                append(&mut stream, kind, id, body);
             }
             let mut reader = FrameReader::default();
             let mut read = Vec::new();

@@ -17,9 +17,11 @@ use roundtable_core::codec::{decode, encode};
 const SLOTS: usize = 16;
 /// Longest message that is kept: the heartbeats of some 200 partitions.
 const MAX_KEPT_BYTES: usize = 4 * 1024;
+// A longer patch would be bulk, which later frames overtake.
+const _: () = assert!(MAX_KEPT_BYTES <= roundtable_core::pace::SMALL_BYTES);
 const WORD_BYTES: usize = 4;
 
-/// The bytes to skip, and what to add to the word after them.
+/// The bytes to skip, and how much more than in the step before to add to the word after them.
 type Step = (u16, i32);
 /// Each step with the number of its repetitions.
 type Patch = Vec<(Step, u16)>;
@@ -90,13 +92,19 @@ fn difference(old: &[u8], new: &[u8]) -> Patch {
         }
         (skipped, at) = (0, at + WORD_BYTES);
     }
+    // Small numbers are shorter.
+    let mut before = 0;
+    for ((_, added), _) in &mut patch {
+        (*added, before) = (added.wrapping_sub(before), *added);
+    }
     patch
 }
 
 /// `None`: the patch reaches beyond the message.
 fn apply(patch: &Patch, message: &mut [u8]) -> Option<()> {
-    let mut at = 0;
-    for &((skipped, added), times) in patch {
+    let (mut at, mut added) = (0, 0_i32);
+    for &((skipped, more), times) in patch {
+        added = added.wrapping_add(more);
         for _ in 0..times {
             at += usize::from(skipped);
             let rest = message.get_mut(at..).filter(|rest| !rest.is_empty())?;
@@ -169,7 +177,7 @@ mod tests {
             |now: u64| encode(&(0..100u64).map(|group| (group, now + 1000 * group, 0)).collect::<Vec<_>>());
         let (mut sender, mut receiver) = Default::default();
         assert!(pass(&mut sender, &mut receiver, &beats(100_000)) > 700);
-        assert!(pass(&mut sender, &mut receiver, &beats(100_400)) < 12);
+        assert!(pass(&mut sender, &mut receiver, &beats(100_400)) < 10);
         assert_eq!(pass(&mut sender, &mut receiver, &[0; MAX_KEPT_BYTES + 1]), MAX_KEPT_BYTES + 1);
     }
 
