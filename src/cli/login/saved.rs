@@ -111,12 +111,15 @@ impl Logins {
         if is_current && self.choice.is_chosen {
             return Ok(Some(first.clone()));
         }
-        let node = self.choice.beside.get(swarm).and_then(|id| id.parse().ok()).or_else(stopped);
-        if let Some(same) = self.meant(swarm).find(|login| node.is_some() && login.swarm == node) {
+        // These differ if the machine has had nodes of two swarms. Commands may have meant either.
+        let beside = self.choice.beside.get(swarm).and_then(|id| id.parse().ok());
+        let nodes: Vec<SwarmId> = beside.into_iter().chain(stopped()).collect();
+        let other_than = |login: &Ticket| nodes.iter().find(|node| login.swarm != Some(**node));
+        if let Some(same) = self.meant(swarm).find(|login| !nodes.is_empty() && other_than(login).is_none()) {
             return Ok(Some(same.clone()));
         }
         let all: Vec<String> = self.meant(swarm).map(described).collect();
-        let doubt = match node {
+        let doubt = match other_than(first) {
             Some(node) => format!(
                 "the node of this machine, in the swarm {node}, doesn't run, and the login is for another swarm, {}: no \
                  request was sent; `roundtable up` starts the node, and `roundtable login --use {}` chooses the login",
@@ -234,6 +237,19 @@ mod tests {
         // A released program logs in elsewhere.
         fs::write(home.path().join(CURRENT), ticket("default", 3).to_string()).unwrap();
         assert!(Logins::sound(home.path().to_owned()).fallback("default", || Some(SwarmId(9))).is_err());
+    }
+
+    #[test]
+    fn a_node_that_has_changed_its_swarm_gives_no_way_to_the_login_of_its_old_one() {
+        let home = tempfile::tempdir().unwrap();
+        let (red, blue) = (ticket("default", 1), ticket("default", 2));
+        let beside = [("default".to_owned(), id(&red))].into();
+        let choice = Choice { login: id(&red), is_chosen: false, beside };
+        Logins::sound(home.path().to_owned()).make_current(&red, &choice).unwrap();
+        let logins = Logins::sound(home.path().to_owned());
+        assert_eq!(logins.fallback("default", || red.swarm), Ok(Some(red.clone())));
+        let refusal = logins.fallback("default", || blue.swarm).unwrap_err().message;
+        assert!(refusal.contains(&id(&red)) && refusal.contains(&id(&blue)), "{refusal}");
     }
 
     #[test]
