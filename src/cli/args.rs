@@ -243,6 +243,10 @@ fn entry(name: &str) -> Option<&'static Entry> {
     entries().find(|entry| entry.name == name)
 }
 
+pub(super) fn is_command(name: &str) -> bool {
+    entry(name).is_some()
+}
+
 pub(super) fn definition() -> clap::Command {
     let root = clap::Command::new("roundtable")
         .version(env!("CARGO_PKG_VERSION"))
@@ -434,7 +438,7 @@ mod tests {
             ("service install 4-violin-harbor", "`roundtable service install --join CODE`"),
             ("lock x echo hi", "`roundtable lock NAME -- echo ...`"),
             ("elect x --wait 1s ls -l", "`roundtable elect NAME -- ls ...`"),
-            ("up --lna", "'--lan'"),
+            ("up --lann", "'--lan'"),
         ] {
             let said = rejected(line);
             assert!(said.contains(hint) && !said.contains("rt1"), "{line}: {said}");

@@ -221,6 +221,12 @@ pub(super) fn parse_typed(line: &str) -> Result<ChatInput, String> {
             "not sent: it looks like a command; `/{name}` runs it, and `/say` before it sends it to the room"
         ));
     }
+    // It may have a ticket or a code.
+    if command != line && words.first().is_some_and(|name| crate::args::is_command(name)) {
+        return Err(
+            "not sent: it looks like a command for a shell; `/say` before it sends it to the room".to_owned()
+        );
+    }
     parse(line)
 }
 
@@ -369,8 +375,9 @@ mod tests {
 
     #[test]
     fn a_command_without_its_slash_is_held_back_from_a_person() {
+        let of_shell = ["roundtable get k --stale", "roundtable up --join rt1secret"];
         for line in
-            ["put password x", "put k v --tll 1m", "help", " exit ", "get k", "roundtable get k --stale"]
+            ["put password x", "put k v --tll 1m", "help", " exit ", "get k"].into_iter().chain(of_shell)
         {
             assert!(parse_typed(line).expect_err(line).contains("`/say`"), "{line}");
             assert_eq!(parse_typed(&format!("/say {line}")), Ok(ChatInput::Say(line.trim().to_owned())));
@@ -395,7 +402,8 @@ mod tests {
     fn every_command_of_the_list_is_understood() {
         for (usage, _) in COMMANDS {
             let line = usage.split(" [").next().unwrap_or(usage);
-            assert!(!matches!(parse(line), Ok(ChatInput::Say(_)) | Err(_)), "{line}: {:?}", parse(line));
+            let is_message = matches!(parse(line).expect(line), ChatInput::Say(_));
+            assert_eq!(is_message, line.starts_with("/say "), "{line}");
         }
     }
 

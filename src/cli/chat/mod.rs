@@ -337,6 +337,9 @@ impl Talk {
         for name in before.held.unlock_all().await {
             write_line(&format!("you have given up the lock `{name}`"))?;
         }
+        if !before.watches.is_empty() {
+            write_line("your watches have ended; /watch begins one here")?;
+        }
         Ok(())
     }
 

@@ -68,6 +68,10 @@ impl Watches {
         Ok(answer)
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Ends the watch of a prefix, or all.
     pub(super) fn end(&mut self, prefix: Option<&str>) -> Result<String, Failure> {
         match prefix {
