@@ -91,6 +91,9 @@ impl Command for Leave {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         output.answer(|| format!("{} has left", name(node)), || EventJson::Left.json_about(node))?;
+        if session.local_nodes().contains(&node) {
+            super::service::note_restart(&target.swarm);
+        }
         Ok(())
     }
 }

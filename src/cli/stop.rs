@@ -68,6 +68,9 @@ impl Command for Stop {
             },
             || EventJson::Stopped.json_about(node),
         )?;
+        if session.local_nodes().contains(&node) {
+            super::service::note_restart(&target.swarm);
+        }
         Ok(())
     }
 }

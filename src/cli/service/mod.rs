@@ -19,7 +19,7 @@ use super::connect::{Target, secret};
 use super::event::EventJson;
 use super::exit::Failure;
 use super::given::write_private;
-use super::render::Output;
+use super::render::{Output, note};
 use super::state;
 use super::up::{Up, word};
 use roundtable_client::connection::rendezvous::swarms_here;
@@ -31,7 +31,9 @@ use systemd::Manager;
 
 /// How long `install` waits for the node to be in a swarm. With `--expect`, that may take until the last machine is set up.
 const READY_LIMIT: Duration = Duration::from_secs(10);
-/// Pause between two looks at the node.
+/// How long `install` waits for the manager of a user to start.
+const MANAGER_LIMIT: Duration = Duration::from_secs(10);
+/// Pause between two looks at the node or the manager.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Start a node at boot, with systemd
@@ -69,6 +71,7 @@ impl Command for Service {
     }
 
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        Manager::check_systemd()?;
         let service = NodeService::of(&target.swarm)?;
         match self.action {
             Action::Install(up) => service.install(*up, target, output).await,
@@ -90,7 +93,7 @@ struct NodeService {
 
 impl NodeService {
     fn of(swarm: &str) -> Result<Self, Failure> {
-        let (manager, name) = (Manager::find()?, unit::name(swarm));
+        let (manager, name) = (Manager::of_this_user(), unit::name(swarm));
         let homeless = || Failure::other("nothing was changed: HOME is not set");
         let (units, state) = manager.units().zip(state::directory()).ok_or_else(homeless)?;
         let swarm = if swarm == DEFAULT_SWARM { String::new() } else { format!(" --swarm {swarm}") };
@@ -110,7 +113,7 @@ impl NodeService {
     }
 
     /// Finds, before a code is used up, what would keep the service from running.
-    fn check(&self, swarm: &str) -> Result<(), String> {
+    async fn check(&self, swarm: &str) -> Result<(), String> {
         let is_of_package = || self.manager.control(&["is-enabled", "--quiet", unit::OF_PACKAGE]).is_ok();
         if self.manager.is_of_machine && swarm == DEFAULT_SWARM && is_of_package() {
             return Err(format!(
@@ -119,7 +122,14 @@ impl NodeService {
             ));
         }
         self.manager.linger()?;
-        self.manager.control(&["daemon-reload"])?;
+        // Without a session, as under `sudo -u`, lingering has only now begun to start the user's manager.
+        let until = Instant::now() + MANAGER_LIMIT;
+        while let Err(why) = self.manager.control(&["daemon-reload"]) {
+            if self.manager.is_of_machine || Instant::now() >= until {
+                return Err(why);
+            }
+            sleep(POLL_INTERVAL).await;
+        }
         let units = self.unit.parent().unwrap_or(&self.unit);
         fs::create_dir_all(units).map_err(|error| format!("{}: {error}", units.display()))
     }
@@ -133,8 +143,19 @@ impl NodeService {
         }
         up.check_for_service(target)?;
         let (program, for_machine) = (std::env::current_exe()?, self.manager.is_of_machine);
-        unit::text(&program, &up.line(None)?, None, for_machine).map_err(|why| failure(&why))?;
-        self.check(&target.swarm).map_err(|why| failure(&why))?;
+        let typed = up.line(None)?;
+        // Offered commands are found, and run, as they would be in this shell.
+        let surroundings = if typed.iter().any(|word| word.as_encoded_bytes().starts_with(b"--program=")) {
+            let path = std::env::var_os("PATH").unwrap_or_default();
+            unit::surroundings(&std::env::current_dir()?, &path).map_err(|why| failure(&why))?
+        } else {
+            String::new()
+        };
+        let text = |line: &[OsString], data_dir: Option<&Path>| {
+            unit::text(&program, line, &surroundings, data_dir, for_machine).map_err(|why| failure(&why))
+        };
+        text(&typed, None)?;
+        self.check(&target.swarm).await.map_err(|why| failure(&why))?;
 
         let join = up.prepare(target, output).await?;
         let data_dir = up.reserve_directory(target)?;
@@ -142,8 +163,7 @@ impl NodeService {
         let secret = secret(target)?.filter(|_| target.secret_file.is_none());
         let hidden = self.hide(&join, secret.map(|secret| Hidden(secret.to_text())).as_ref());
         line.extend(hidden.map_err(|error| failure(&format!("{}: {error}", self.secrets.display())))?);
-        let text =
-            unit::text(&program, &line, data_dir.as_deref(), for_machine).map_err(|why| failure(&why))?;
+        let text = text(&line, data_dir.as_deref())?;
         fs::write(&self.unit, &text)
             .map_err(|error| failure(&format!("{}: {error}", self.unit.display())))?;
 
@@ -244,6 +264,18 @@ impl NodeService {
             },
             || EventJson::Uninstalled { unit: &self.unit }.json(),
         )?)
+    }
+}
+
+/// Says that a node that has stopped or left comes back, if this user has a service for its swarm.
+pub(super) fn note_restart(swarm: &str) {
+    let service = NodeService::of(swarm).ok().filter(|service| service.is_installed() == Ok(true));
+    if let Some(NodeService { manager, name, remove, .. }) = service {
+        note(&format!(
+            "your service starts a node again at the next boot, or now with `systemctl{} start {name}`; `{remove}` \
+             removes it",
+            manager.flag()
+        ));
     }
 }
 

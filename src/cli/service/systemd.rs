@@ -8,7 +8,7 @@ use rustix::process::getuid;
 use crate::exit::Failure;
 
 const WITHOUT_SYSTEMD: &str = "to start a node at boot, run `roundtable up --background` with your options once, then add \
-     the line `@reboot PROGRAM up --background` with `crontab -e`, with those options but --join and --new";
+     the line `@reboot PROGRAM up --background` with `crontab -e`; repeat your options there, except --join and --new";
 
 /// The manager that runs the services of this user.
 #[derive(Debug, Clone, Copy)]
@@ -17,11 +17,14 @@ pub(super) struct Manager {
 }
 
 impl Manager {
+    pub(super) fn of_this_user() -> Self {
+        Self { is_of_machine: getuid().is_root() }
+    }
+
     /// Fails with advice if systemd doesn't run this machine.
-    pub(super) fn find() -> Result<Self, Failure> {
-        let manager = Self { is_of_machine: getuid().is_root() };
+    pub(super) fn check_systemd() -> Result<(), Failure> {
         let program = std::env::current_exe().unwrap_or_else(|_| "roundtable".into());
-        run(Command::new("systemctl").args(["show", "--property=Version"])).map(|_| manager).map_err(|why| {
+        run(Command::new("systemctl").args(["show", "--property=Version"])).map(drop).map_err(|why| {
             let advice = WITHOUT_SYSTEMD.replace("PROGRAM", &program.to_string_lossy());
             Failure::other(format!("nothing was changed: systemd doesn't run this machine ({why})\n{advice}"))
         })

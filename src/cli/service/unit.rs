@@ -29,10 +29,22 @@ pub(super) fn name(swarm: &str) -> String {
     name + ".service"
 }
 
+/// The lines that give a service this working directory and this `PATH`.
+pub(super) fn surroundings(directory: &Path, path: &OsStr) -> Result<String, String> {
+    // systemd takes no quotes there, and trims the line.
+    let is_plain = |text: &&str| !text.contains(char::is_control) && !text.ends_with([' ', '\\']);
+    let plain = directory.to_str().filter(is_plain);
+    let plain = plain.ok_or_else(|| format!("systemd can't run commands in {}", directory.display()))?;
+    let mut variable = OsString::from("PATH=");
+    variable.push(path);
+    Ok(format!("WorkingDirectory={}\nEnvironment={}\n", plain.replace('%', "%%"), quoted(&variable)?))
+}
+
 /// The unit that runs a program with these arguments, for the machine or for a user.
 pub(super) fn text(
     program: &Path,
     arguments: &[OsString],
+    surroundings: &str,
     data_dir: Option<&Path>,
     for_machine: bool,
 ) -> Result<String, String> {
@@ -54,7 +66,7 @@ pub(super) fn text(
     // With this pause, systemd never gives up: an address or a disk may come late. Wrong usage doesn't heal.
     Ok(format!(
         "{MARK}\n[Unit]\nDescription=Roundtable node\n{needs}\n\
-         [Service]\nExecStart={command}\nRestart=on-failure\nRestartSec=5\nRestartPreventExitStatus=2\n\n\
+         [Service]\n{surroundings}ExecStart={command}\nRestart=on-failure\nRestartSec=5\nRestartPreventExitStatus=2\n\n\
          [Install]\nWantedBy={target}\n"
     ))
 }
@@ -77,11 +89,18 @@ mod tests {
     #[test]
     fn text_of_the_user_stays_one_argument() {
         let unit =
-            |argument: &str| text(Path::new("/my bin/rt"), &["up".into(), argument.into()], None, false);
+            |argument: &str| text(Path::new("/my bin/rt"), &["up".into(), argument.into()], "", None, false);
         let written = unit(r#"--swarm=a "b" ; 5% $HOME \"#).unwrap();
         let expected = r#"ExecStart="/my bin/rt" up "--swarm=a \"b\" ; 5%% $$HOME \\""#;
         assert!(written.lines().any(|line| line == expected), "{written}");
         assert!(unit("--swarm=a\nUser=root").is_err());
+    }
+
+    #[test]
+    fn a_directory_and_a_path_stay_as_they_are() {
+        let lines = |directory: &str| surroundings(Path::new(directory), "/my bin:/$5%".as_ref());
+        assert_eq!(lines("/a 5%").unwrap(), "WorkingDirectory=/a 5%%\nEnvironment=\"PATH=/my bin:/$5%%\"\n");
+        assert!(["/a\nUser=root", "/a ", "/a\\"].map(lines).iter().all(Result::is_err));
     }
 
     #[test]

@@ -505,6 +505,8 @@ impl Up {
         output: Output,
     ) -> Result<Option<Reach>, Failure> {
         self.lan &= self.listen.is_empty();
+        // A missing command must not use up a code.
+        self.offers.offers()?;
         let typed = given(&self.join)?;
         let mut by_code = has_code(&typed);
         if by_code {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use roundtable::invite::{Code, RedeemError, redeem};
 
-use super::process::Process;
+use super::process::{Detached, Process};
 use super::{LIMIT, Lab, measured, rounds, say, since, within};
 use crate::machine::has;
 
@@ -227,7 +227,9 @@ impl Lab {
         let node = self.roundtable(host);
         let words = std::iter::once(node.get_program()).chain(node.get_args());
         let words: Vec<&str> = words.map(|word| word.to_str().expect("text")).collect();
-        let line = format!("{} up --lan --in-memory", words.join(" "));
+        // The end of its terminal only asks the node to leave, so the test kills it by its id.
+        let line =
+            format!("echo $$ >{}; exec {} up --lan --in-memory", self.file("pid").display(), words.join(" "));
         let mut command = std::process::Command::new("script");
         command.args(["-qefc", &line, "/dev/null"]);
         for (name, value) in node.get_envs() {
@@ -237,6 +239,7 @@ impl Lab {
             };
         }
         let mut terminal = Process::spawn(command, &self.file("terminal"));
+        let _node = Detached(self.file("pid"));
         terminal.says("type the code from there to join", LIMIT);
         let mut inviter = self.invite(0, "invite");
         terminal.types(&format!("{}\n", inviter.code()));

@@ -12,10 +12,15 @@ use super::{LIMIT, Lab, binary, now, say, since, within};
 use crate::skip::skip;
 
 impl Lab {
-    /// The program on host 0, for which a file or directory of the lab stands in place of one of the system.
+    /// The program on host 0, for which a file or directory of the lab stands in place of one of the system. It doesn't see
+    /// the runtime directories of this machine.
     fn seeing(&self, ours: &str, place: &str, words: &[&str]) -> Command {
+        const SCRIPT: &str = r#"for real in /run/user /run/roundtable /tmp/roundtable-0; do
+                [ ! -d $real ] || mount -t tmpfs none $real
+            done
+            mount --bind "$0" "$1"; shift; exec "$@""#;
         let mut command = self.command(0, Path::new("unshare"));
-        command.args(["--mount", "sh", "-c", "mount --bind \"$0\" \"$1\" && shift && exec \"$@\""]);
+        command.args(["--mount", "sh", "-ec", SCRIPT]);
         command.arg(self.file(ours)).arg(place).arg(binary()).args(words);
         command
     }
@@ -140,7 +145,7 @@ fn cron_and_a_session_find_the_node_of_each_other() {
             .env_remove("ROUNDTABLE_RUNTIME_DIR")
             .env("XDG_RUNTIME_DIR", runtime)
             .env("TMPDIR", lab.file("tmp"));
-        // All who run tests as root share /tmp.
+        // Another test may create /tmp/roundtable-0 meanwhile.
         command.env("ROUNDTABLE_SWARM", format!("cron{}", std::process::id()));
         command
     };

@@ -120,3 +120,30 @@ impl Drop for Process {
         self.kill();
     }
 }
+
+/// A process that is no child of the test, by the file with its id. It ends when this is dropped.
+pub(super) struct Detached(pub(super) PathBuf);
+
+impl Detached {
+    pub(super) fn pid(&self) -> Option<Pid> {
+        Pid::from_raw(std::fs::read_to_string(&self.0).ok()?.trim().parse().ok()?)
+    }
+
+    pub(super) fn runs(&self) -> bool {
+        let status = self.pid().and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/status")).ok());
+        status.is_some_and(|status| !status.contains("State:\tZ"))
+    }
+
+    pub(super) fn kill(&self) {
+        if let Some(pid) = self.pid().filter(|_| self.runs()) {
+            // It may have ended meanwhile.
+            let _ = kill_process(pid, Signal::KILL);
+        }
+    }
+}
+
+impl Drop for Detached {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}

@@ -5,9 +5,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use rustix::process::{Pid, Signal, kill_process};
-
 use super::network::address;
+use super::process::Detached;
 use super::{LIMIT, Lab, Said, binary, within};
 use crate::machine::has;
 use crate::skip::skip;
@@ -22,40 +21,15 @@ runs() { grep -qs '^State:.[^Z]' "/proc/$(cat "$here/pid")/status"; }
 case $1 in
 enable)
     line=$(sed -n 's/^ExecStart=//p' "$units/$3")
-    env -i HOME="$HOME" XDG_RUNTIME_DIR="$HOME/run" sh -c "cd /; exec $line" >>"$here/journal" 2>&1 </dev/null &
+    cd "/$(sed -n 's/^WorkingDirectory=.//p' "$units/$3")"
+    env -i HOME="$HOME" XDG_RUNTIME_DIR="$HOME/run" sh -c "exec $line" >>"$here/journal" 2>&1 </dev/null &
     echo $! >"$here/pid" ;;
 disable) kill "$(cat "$here/pid")"; while runs; do sleep 0.1; done; rm "$here/pid" ;;
+daemon-reload) ! rm "$here/starting" 2>/dev/null ;;
 is-active) runs ;;
 is-enabled) [ -e "$here/package" ] ;;
 esac
 "#;
-
-/// A process that is no child of the test, by the file with its id. It ends when this is dropped.
-struct Detached(PathBuf);
-
-impl Detached {
-    fn pid(&self) -> Option<Pid> {
-        Pid::from_raw(fs::read_to_string(&self.0).ok()?.trim().parse().ok()?)
-    }
-
-    fn runs(&self) -> bool {
-        let status = self.pid().and_then(|pid| fs::read_to_string(format!("/proc/{pid}/status")).ok());
-        status.is_some_and(|status| !status.contains("State:\tZ"))
-    }
-
-    fn kill(&self) {
-        if let Some(pid) = self.pid().filter(|_| self.runs()) {
-            // It may have ended meanwhile.
-            let _ = kill_process(pid, Signal::KILL);
-        }
-    }
-}
-
-impl Drop for Detached {
-    fn drop(&mut self) {
-        self.kill();
-    }
-}
 
 /// The systemd of one machine, and a user there who is not root.
 pub(super) struct Systemd {
@@ -131,8 +105,10 @@ impl Systemd {
 
     fn verify(&self, unit: &str) {
         if has("systemd-analyze") {
-            let mut verify = Command::new("systemd-analyze");
-            verify.arg("verify").arg(self.home.join(unit));
+            // It writes to /run.
+            let script = "mount -t tmpfs none /run; systemd-analyze verify \"$0\"";
+            let mut verify = Command::new("unshare");
+            verify.args(["--mount", "sh", "-ec", script]).arg(self.home.join(unit));
             let said = Lab::said(verify);
             assert!(said.code == Some(0) && !said.err.contains("roundtable-node"), "{said:?}");
         }
@@ -157,6 +133,10 @@ fn a_service_joins_by_a_code_once_and_is_back_after_a_reboot() {
     let said = systemd.types(&lab, 1, &install);
     assert!(said.code == Some(1) && said.err.contains("@reboot"), "{said:?}");
     fs::remove_file(systemd.home.join("systemd/absent")).unwrap();
+    let said = systemd.types(&lab, 1, &format!("{install} --program size=./missing"));
+    assert!(said.code == Some(2) && said.err.contains("no executable file"), "{said:?}");
+    // The user's manager doesn't answer at first.
+    fs::write(systemd.home.join("systemd/starting"), "").unwrap();
 
     let said = systemd.types(&lab, 1, &install);
     let unit = systemd.read(UNIT);
@@ -196,8 +176,10 @@ fn the_service_of_root_leaves_other_units_alone_and_shows_no_secret() {
     }
     let Some(systemd) = Systemd::new(&lab, 0) else { return };
     let secret = "5a".repeat(32);
-    let install =
-        format!("ROUNDTABLE_SECRET={secret} roundtable service install --partitions 1 --data-dir 'my data'");
+    std::os::unix::fs::symlink("/bin/cat", systemd.home.join("cat")).unwrap();
+    let install = format!(
+        "ROUNDTABLE_SECRET={secret} roundtable service install --partitions 1 --data-dir 'my data' --program copy=./cat"
+    );
     for (file, why) in [("systemd/package", "/etc/default/roundtable"), (UNIT, "has not written it")] {
         fs::write(systemd.home.join(file), "theirs").unwrap();
         let said = systemd.root_types(&lab, 0, &install);
@@ -217,6 +199,11 @@ fn the_service_of_root_leaves_other_units_alone_and_shows_no_secret() {
     assert_eq!(systemd.root_types(&lab, 0, &put).code, Some(0));
     assert!(
         systemd.home.join("my data/swarm").exists() && !systemd.read("systemd/calls").contains("loginctl")
+    );
+    let said = systemd.root_types(&lab, 0, "roundtable stop");
+    assert!(
+        said.code == Some(0) && said.err.contains("`systemctl start roundtable-node.service`"),
+        "{said:?}"
     );
 }
 
