@@ -1,19 +1,17 @@
 //! `register`: keeps a key for as long as this process, or its command, runs.
 
 use std::ffi::OsString;
-use std::fs::File;
 use std::time::Duration;
 
 use clap::Args;
-use rustix::process::{Pid, Signal, getpgrp, kill_process};
-use rustix::termios::tcgetpgrp;
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Child;
 
 use super::command::Command;
 use super::connect::{Target, connect};
 use super::entry::written;
 use super::exit::{Code, Failure};
-use super::hold::{cannot_run, passed_on};
+use super::hold::{cannot_run, held_terminal, passed_on};
 use super::input::{Key, Source};
 use super::render::{Output, note, printable};
 use super::signals::Signals;
@@ -115,8 +113,7 @@ async fn pass_signal(child: &mut Child, signals: &mut Signals) -> Option<Signal>
         signal = signals.next() => signal,
     };
     // A terminal sends Ctrl-C to the command, too.
-    let is_foreground = || File::open("/dev/tty").is_ok_and(|terminal| tcgetpgrp(terminal) == Ok(getpgrp()));
-    if signal != Signal::INT || !is_foreground() {
+    if signal != Signal::INT || held_terminal().is_none() {
         // An error means that it has just exited.
         let _ = kill_process(Pid::from_raw(child.id()?.cast_signed())?, signal);
     }

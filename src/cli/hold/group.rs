@@ -7,7 +7,7 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use rustix::process::{
-    Pid, Signal, WaitId, WaitIdOptions, getpgrp, kill_current_process_group, kill_process_group, waitid,
+    Pid, Signal, WaitId, WaitIdOptions, kill_current_process_group, kill_process_group, waitid,
 };
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{self, SignalKind};
@@ -126,7 +126,7 @@ impl ProcessGroup {
                 return;
             }
         }
-        terminal::give_back(self.id, getpgrp());
+        terminal::give_back(self.id, terminal::own_group());
         // A process can always signal itself.
         let _ = kill_current_process_group(signal);
     }
@@ -166,7 +166,7 @@ impl ProcessGroup {
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
         if self.wants_terminal {
-            terminal::give_back(self.id, getpgrp());
+            terminal::give_back(self.id, terminal::own_group());
         }
     }
 }

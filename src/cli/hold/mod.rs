@@ -27,6 +27,7 @@ use clap::Args;
 pub(super) use {
     family::Family,
     shard::{ShardCommand, cannot_start},
+    terminal::held_terminal,
     watchdog::{helper, run_helper},
 };
 

@@ -16,7 +16,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use rustix::fs::{OFlags, fcntl_setfl};
-use rustix::process::{Pid, Signal, getpgrp, getpid, getppid, kill_process};
+use rustix::process::{Pid, Signal, getpid, getppid, kill_process};
 
 use super::family::Family;
 use super::{cannot_run, terminal};
@@ -45,7 +45,7 @@ impl Watchdog {
     /// Guards this process group. It has `grace` to end if the holder dies.
     pub(super) fn start(command: Pid, mark: &str, grace: Duration, deadlines: Deadlines) -> io::Result<Self> {
         let mut helper = helper(WATCHDOG)?;
-        helper.args([command, getpgrp()].map(|group| group.as_raw_nonzero().to_string()));
+        helper.args([Some(command), terminal::own_group()].map(|group| Pid::as_raw(group).to_string()));
         helper.arg(mark).arg((Timestamp::ZERO + grace).as_micros().to_string());
         let mut watchdog =
             Self(helper.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
@@ -94,7 +94,7 @@ pub(crate) fn run_helper(args: &[OsString]) -> Option<ExitCode> {
     match args {
         [_, role, command, caller, mark, grace] if role == WATCHDOG => {
             let grace = Duration::from_micros(grace.to_str()?.parse().ok()?);
-            watch(pid(command)?, pid(caller)?, mark.to_str()?, grace);
+            watch(pid(command)?, pid(caller), mark.to_str()?, grace);
             Some(ExitCode::SUCCESS)
         }
         [_, role, holder, format, program, args @ ..] if role == GATE => {
@@ -114,7 +114,7 @@ pub(crate) fn run_helper(args: &[OsString]) -> Option<ExitCode> {
     }
 }
 
-fn watch(command: Pid, caller: Pid, mark: &str, grace: Duration) {
+fn watch(command: Pid, caller: Option<Pid>, mark: &str, grace: Duration) {
     let (sender, told) = mpsc::sync_channel(1);
     std::thread::spawn(move || {
         let mut times = [[0; 8]; 2];

@@ -160,6 +160,19 @@ fn cron_and_a_session_find_the_node_of_each_other() {
 }
 
 #[test]
+fn a_lock_runs_its_command_in_a_namespace_that_has_no_id_for_its_process_group() {
+    let Some(mut lab) = Lab::machine_without_network() else { return };
+    lab.up(0, &["--partitions", "1"]);
+    lab.ready(0);
+    let mut lock = lab.command(0, Path::new("unshare"));
+    lock.args(["--pid", "--fork", "--mount-proc"])
+        .arg(binary())
+        .args(["lock", "nightly", "--", "echo", "held"]);
+    let said = Lab::said(lock);
+    assert!(said.code == Some(0) && said.out == "held\n", "{said:?}");
+}
+
+#[test]
 fn root_leaves_no_files_with_the_user_of_sudo() {
     let Some(mut lab) = Lab::machine_without_network() else { return };
     fs::write(lab.file("passwd"), format!("root:x:0:0::{}:/bin/sh\n", lab.file("root").display())).unwrap();
