@@ -74,7 +74,7 @@ impl Scenario {
 fn programs_beside_nodes_on_disks_hold_nothing_and_take_nothing_with_them() {
     finds(Mutation::ProgramTakesData, || {
         for (level, nodes, programs) in
-            [(Level::THREE, 1, 1), (Level::THREE, 3, 4), (Level::TWO, 3, 4), (Level::ONE, 1, 3)]
+            [(Level::LATEST, 1, 1), (Level::THREE, 3, 4), (Level::TWO, 3, 4), (Level::ONE, 1, 3)]
         {
             let mut scenario = Scenario::new(0);
             scenario.world.program = level;
@@ -83,7 +83,7 @@ fn programs_beside_nodes_on_disks_hold_nothing_and_take_nothing_with_them() {
             scenario.run(3 * SECOND);
             scenario.write_keys(&programs, "value");
             let known = scenario.members_known_to(nodes[0]).len() - nodes.len();
-            assert_eq!(known, if level == Level::THREE { programs.len() } else { 0 }, "level {level}");
+            assert_eq!(known, if level >= Level::THREE { programs.len() } else { 0 }, "level {level}");
             for program in programs {
                 assert!(scenario.has_said(program, &NodeEvent::WithoutData), "level {level}");
                 scenario.kill(program);
@@ -138,11 +138,12 @@ fn a_program_becomes_a_member_when_the_upgrade_is_finished() {
 fn a_joiner_takes_data_by_the_disks_that_it_finds() {
     use TakesData::{UnlessOnDisks, UnlessOnThreeDisks};
     for (level, on_disks, in_memory, rule, takes_data) in [
-        (Level::THREE, 0, 2, UnlessOnDisks, true),
+        (Level::LATEST, 0, 2, UnlessOnDisks, true),
         (Level::ONE, 0, 2, UnlessOnDisks, true),
         (Level::THREE, 1, 2, UnlessOnDisks, true),
-        (Level::THREE, 1, 1, UnlessOnDisks, false),
+        (Level::LATEST, 1, 1, UnlessOnDisks, false),
         (Level::THREE, 2, 0, UnlessOnThreeDisks, true),
+        (Level::LATEST, 3, 0, UnlessOnThreeDisks, false),
         (Level::THREE, 3, 0, UnlessOnThreeDisks, false),
         (Level::TWO, 3, 0, UnlessOnThreeDisks, true),
     ] {

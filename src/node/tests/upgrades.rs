@@ -6,11 +6,12 @@ use roundtable_core::replication;
 use roundtable_core::wire::Member as _;
 
 const SOON: Duration = Duration::from_secs(20);
+const RELEASED: [Level; 3] = [Level::ONE, Level::TWO, Level::THREE];
 
 impl Scenario {
-    /// Three durable nodes with the old program.
-    fn old_swarm(&mut self) -> Vec<NodeId> {
-        self.world.program = Level::ONE;
+    /// Three durable nodes with the program of this level.
+    fn old_swarm(&mut self, level: Level) -> Vec<NodeId> {
+        self.world.program = level;
         let nodes = (0..3).map(|_| self.start_durable()).collect();
         self.settle();
         nodes
@@ -50,7 +51,7 @@ impl Scenario {
 #[test]
 fn a_new_operation_is_refused_until_the_upgrade_is_finished() {
     let mut scenario = Scenario::new(0);
-    let nodes = scenario.old_swarm();
+    let nodes = scenario.old_swarm(Level::ONE);
     for node in &nodes {
         scenario.replace(*node, Level::LATEST);
     }
@@ -61,9 +62,9 @@ fn a_new_operation_is_refused_until_the_upgrade_is_finished() {
 
 #[test]
 fn one_node_that_has_saved_the_level_completes_the_finish_after_its_crash() {
-    for seed in seeds(3) {
+    for (seed, old) in seeds(3).zip(RELEASED.into_iter().cycle()) {
         let mut scenario = Scenario::new(seed);
-        let nodes = scenario.old_swarm();
+        let nodes = scenario.old_swarm(old);
         scenario.put(&nodes, "key", "old");
         scenario.replace(nodes[0], Level::LATEST);
         let swarm = scenario.swarm_of(nodes[0]);
@@ -73,7 +74,7 @@ fn one_node_that_has_saved_the_level_completes_the_finish_after_its_crash() {
         scenario.cut(&nodes[..1], &nodes[1..]);
         scenario.world.finish(nodes[0]);
         scenario.world.replace(nodes[0], Level::LATEST);
-        assert_eq!(scenario.level_of(nodes[1]), Level::ONE);
+        assert_eq!(scenario.level_of(nodes[1]), old);
         scenario.world.heal();
         scenario.finished();
     }
@@ -81,19 +82,19 @@ fn one_node_that_has_saved_the_level_completes_the_finish_after_its_crash() {
 
 #[test]
 fn a_partition_waits_for_a_node_that_went_back_during_the_finish() {
-    for seed in seeds(2) {
+    for (seed, old) in seeds(3).zip(RELEASED.into_iter().cycle()) {
         let mut scenario = Scenario::new(seed);
-        let nodes = scenario.old_swarm();
+        let nodes = scenario.old_swarm(old);
         for node in &nodes {
             scenario.replace(*node, Level::LATEST);
         }
-        scenario.world.replace(nodes[2], Level::ONE);
+        scenario.world.replace(nodes[2], old);
         scenario.world.finish(nodes[0]);
         scenario
             .run_until(SOON, "it is shut out", |it| it.world.counts.contains_key("older members shut out"));
         assert!(matches!(scenario.put(&nodes[..2], "key", "value"), Reply::Written { .. }));
         let levels = scenario.world.core(nodes[0]).unwrap().describe(scenario.now()).unwrap().partitions;
-        assert!(levels.iter().all(|(_, level)| *level == Level::ONE), "{levels:?}");
+        assert!(levels.iter().all(|(_, level)| *level == old), "{levels:?}");
         scenario.replace(nodes[2], Level::LATEST);
         scenario.finished();
     }
@@ -116,7 +117,7 @@ fn old_and_new_programs_that_start_together_create_a_swarm_for_both() {
     for seed in seeds(4) {
         let mut scenario = Scenario::new(seed);
         let new = scenario.start_durable();
-        scenario.old_swarm();
+        scenario.old_swarm(Level::ONE);
         assert_eq!(scenario.level_of(new), Level::ONE);
     }
 }
