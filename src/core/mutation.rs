@@ -98,6 +98,10 @@ pub enum Mutation {
     LearnerAwaitsLeader,
     /// A recovered partition is taken for split because a node of the earlier generation says so.
     OldGrowthBelieved,
+    /// A restarted node doesn't conclude from the children that it once held that the swarm has grown.
+    GoneChildrenForgotten,
+    /// While the swarm grows, no status names a child of which no copy is left.
+    LostChildUnnamed,
     /// One of two nodes stops while a joint configuration still needs its vote.
     OutgoingVoterStops,
     /// A group keeps the vote of a removed node, as if that might return.

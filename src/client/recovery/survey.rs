@@ -125,11 +125,14 @@ impl Survey {
         selected.iter().filter_map(condition).collect()
     }
 
-    /// Whether a partition claims to serve, although no quorum of it answers. Its nodes may not have noticed a loss yet.
+    /// Whether the nodes may not have noticed a loss yet: a partition claims to serve, although no quorum of it answers.
+    /// Or they still have a link with a silent member, and a change of voters may come to depend on it.
     pub(super) fn has_unconfirmed(&self, selected: &BTreeSet<PartitionId>) -> bool {
         let replicas = Replicas::by_partition(self.statuses.values());
         let mut replicas = selected.iter().filter_map(|partition| replicas.get(partition));
+        let unseen = self.linked_but_unseen();
         replicas.any(|replicas| replicas.is_served() && !replicas.can_elect())
+            || self.missing().any(|node| unseen.contains(&node))
     }
 
     /// Why a partition with these replicas does not serve; `None`: it serves.

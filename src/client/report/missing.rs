@@ -50,9 +50,10 @@ pub struct QuorumLoss<'a> {
 }
 
 impl QuorumLoss<'_> {
-    /// The voters that are missed. If no replica without a quorum answers, the dead members with data.
+    /// The voters that are missed. If no replica without a quorum names any, the dead members with data.
     pub fn missing(&self) -> BTreeSet<NodeId> {
-        if self.statuses.iter().flat_map(|status| &status.replicas).any(|replica| !replica.has_quorum) {
+        let mut replicas = self.statuses.iter().flat_map(|status| &status.replicas);
+        if replicas.any(|replica| !replica.has_quorum && !replica.voters.is_empty()) {
             return self.statuses.iter().flat_map(voters).collect();
         }
         let dead = self.members.iter().filter(|it| it.holds_data() && it.state == MemberState::Dead);

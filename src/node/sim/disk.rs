@@ -374,3 +374,15 @@ impl World {
         }
     }
 }
+
+#[cfg(test)]
+impl World {
+    /// A node that is down has lost the note of its last growth. With `is_damaged`, its replicas have also lost their logs.
+    pub(crate) fn lose_growth(&mut self, node: NodeId, is_damaged: bool) {
+        let disk = self.machines.get_mut(&node).unwrap().disk.as_mut().unwrap();
+        disk.growth = Growth::default();
+        for partition in disk.replicas().into_iter().filter(|_| is_damaged) {
+            disk.damage(partition, Remains::Log(0));
+        }
+    }
+}

@@ -37,6 +37,38 @@ impl Scenario {
         (survivor, [one, other])
     }
 
+    /// Three nodes split their only partition. Others join, until `choose` names a founder or the last joiner.
+    fn grown_until(choose: impl Fn(&Self, &[NodeId], NodeId) -> Option<NodeId>) -> (Self, NodeId) {
+        let mut scenario = Self::new(1);
+        scenario.world.setting.partitions = 1;
+        let joiners: Vec<_> = (0..12).map(|_| scenario.world.new_machine(None, true)).collect();
+        let founders: Vec<NodeId> = (0..3).map(|_| scenario.start_durable()).collect();
+        scenario.run(10 * SECOND);
+        scenario.call(founders[0], Grow { swarm: scenario.swarm_of(founders[0]), depth: 1 });
+        scenario.run_until(MINUTE, "it has grown", |it| it.world.growth() == Growth::at(1));
+        let chosen = joiners.into_iter().find_map(|(joiner, machine)| {
+            scenario.world.add(joiner, machine, true);
+            scenario.run(3 * SECOND);
+            choose(&scenario, &founders, joiner)
+        });
+        (scenario, chosen.unwrap())
+    }
+
+    /// All nodes crash. One returns without the note of the growth, is recovered, and must accept every key.
+    fn recover_without_the_growth(&mut self, survivor: NodeId, is_damaged: bool) {
+        for node in self.world.up() {
+            self.world.crash(node, false);
+        }
+        self.world.lose_growth(survivor, is_damaged);
+        self.resume(survivor);
+        self.recover();
+        self.run_client(MINUTE, |client| async move {
+            for key in keys(24) {
+                client.put(key, "new").await.unwrap();
+            }
+        });
+    }
+
     /// Reads a key once, as a client that takes its view from this node and asks it.
     fn read_through(&mut self, node: NodeId, key: &str) -> Option<String> {
         let depth = self.core(node).growth().depth();
@@ -110,6 +142,17 @@ fn a_recovery_right_after_a_power_cut_waits_until_the_loss_shows() {
 }
 
 #[test]
+fn a_recovery_waits_for_a_change_that_counts_on_a_lost_node() {
+    let mut scenario = Scenario::new(2);
+    let [kept, lost, leaving] = scenario.on_disks(3)[..] else { unreachable!() };
+    scenario.write_keys(&[kept], "value");
+    scenario.world.crash(lost, true);
+    scenario.world.leave(leaving);
+    assert!(!scenario.recover().is_empty());
+    scenario.read_keys(&[kept], "value");
+}
+
+#[test]
 fn old_nodes_that_have_grown_neither_stop_a_recovered_one_nor_answer_for_it() {
     finds(Mutation::OldGrowthBelieved, || {
         let mut scenario = Scenario::new(1);
@@ -157,5 +200,58 @@ fn a_recovered_partition_catches_up_with_a_growth_while_it_fills_a_learner() {
         for key in keys(24) {
             assert_eq!(scenario.read_through(old, &key).as_deref(), Some("new"), "{key}");
         }
+    });
+}
+
+#[test]
+fn a_cache_returns_nothing_of_old_nodes_that_have_grown() {
+    let mut scenario = Scenario::new(1);
+    let (survivor, old) = scenario.recovered_before_a_growth();
+    let cached = scenario.run_client(SECOND, |client| async move { client.cached(1 << 20) });
+    let read_all = |scenario: &mut Scenario, value: &'static str| {
+        let cached = cached.clone();
+        scenario.run_client(MINUTE, |_| async move {
+            for key in keys(24) {
+                assert_eq!(cached.get(key.as_str()).await.unwrap().unwrap().value, value.as_bytes(), "{key}");
+            }
+        });
+    };
+    read_all(&mut scenario, "new");
+    for node in old {
+        scenario.resume(node);
+    }
+    for _ in 0..30 {
+        scenario.run(SECOND / 10);
+        read_all(&mut scenario, "new");
+    }
+    assert_eq!(scenario.core(survivor).growth(), Growth::at(1));
+    scenario.run_client(MINUTE, |client| async move {
+        for key in keys(24) {
+            client.put(key, "newer").await.unwrap();
+        }
+    });
+    read_all(&mut scenario, "newer");
+}
+
+#[test]
+fn lost_children_start_again_while_the_survivor_believes_that_the_swarm_grows() {
+    finds(Mutation::LostChildUnnamed, || {
+        for is_damaged in [false, true] {
+            // It holds the parent, and has never seen the keys of the child.
+            let (mut scenario, survivor) = Scenario::grown_until(|it, _, joiner| {
+                (it.replicas(joiner) == [PartitionId(0)].into()).then_some(joiner)
+            });
+            scenario.recover_without_the_growth(survivor, is_damaged);
+        }
+    });
+}
+
+#[test]
+fn a_survivor_without_a_replica_knows_the_growth_by_the_children_that_it_held() {
+    finds(Mutation::GoneChildrenForgotten, || {
+        let (mut scenario, survivor) = Scenario::grown_until(|it, founders, _| {
+            founders.iter().copied().find(|founder| it.replicas(*founder).is_empty())
+        });
+        scenario.recover_without_the_growth(survivor, false);
     });
 }

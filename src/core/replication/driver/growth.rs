@@ -73,12 +73,14 @@ impl Driver {
 
     /// Whether the split that makes this partition is known to have happened.
     fn exists(&self, born: Span) -> bool {
-        let parent = self.state(born.before(born.depth().saturating_sub(1)).id());
+        let parent = born.before(born.depth().saturating_sub(1)).id();
+        let parent_depth =
+            self.state(parent).map(StateMachine::depth).or_else(|| self.damaged.get(&parent)?.whole_at);
         born.depth() <= self.reached
             || self.had_leader.contains(born.id())
             || self.replica_of(born.id()).is_some()
             || self.destroyed.contains_key(&born.id())
-            || parent.is_some_and(|parent| parent.depth() >= born.depth())
+            || parent_depth >= Some(born.depth())
     }
 
     pub(super) fn depth(&self) -> u8 {
@@ -215,6 +217,15 @@ impl Driver {
             };
             (ancestor != partition && whole_at? <= depth).then_some(ancestor)
         })
+    }
+
+    /// Whether a child is known to exist, although this node has neither a replica of it nor an ancestor with its keys.
+    #[doc(hidden)]
+    pub fn lacks(&self, child: PartitionId) -> bool {
+        self.cx.division.and_then(|division| division.newborn(child)).is_some_and(|born| self.exists(born))
+            && self.replica_of(child).is_none()
+            && self.unsplit_ancestor(child).is_none()
+            && self.keeper_of(child).is_none()
     }
 
     /// The partitions that this node can recover only from the replica of an ancestor: each with that ancestor, and a

@@ -21,7 +21,7 @@ use crate::id::{NodeId, PartitionId, ReplicaId, Version};
 use crate::invariant::{CheckBudget, Checked, ENTRY_BYTES, ensure};
 use crate::level::Level;
 use crate::mutation::{Mutation, planted};
-use crate::ring::Division;
+use crate::ring::{Division, Span};
 use crate::state_machine::{Answer, Operation, Origin, Query, StateMachine, Watch};
 use crate::time::Timestamp;
 use crate::vec_map::VecMap;
@@ -118,6 +118,10 @@ impl Driver {
         self.advance_to(now);
         self.join(partitions);
         self.destroyed = stored.destroyed.into_iter().collect();
+        // A crash may lose the note of a growth. Whatever shows a split to `span_of` must show that growth, too.
+        let gone = self.destroyed.keys().filter_map(|partition| self.cx.division?.newborn(*partition));
+        let deepest = gone.map(Span::depth).max().filter(|_| !planted(Mutation::GoneChildrenForgotten));
+        self.note_depth(deepest.unwrap_or(0));
         for (partition, replica) in stored.replicas {
             let born = self.cx.division.and_then(|division| division.newborn(partition));
             let Some(born) =
@@ -134,6 +138,7 @@ impl Driver {
                     self.touched.insert(partition);
                 }
                 Err(damaged) => {
+                    self.note_depth(damaged.whole_at.unwrap_or(0));
                     self.damaged.insert(partition, *damaged);
                 }
             }

@@ -69,7 +69,7 @@ impl NodeStatus {
         self.replicas.iter().filter(|it| it.is_sound() && !it.quorum().has_firm_vote(self.node)).count()
     }
 
-    /// All partitions of a swarm whose view has so many. While it grows, also the children that these nodes hold: the
+    /// All partitions of a swarm whose view has so many. While it grows, also the children that these nodes name: the
     /// number of a child is that of its parent, plus `partitions`.
     #[doc(hidden)]
     pub fn partitions<'a>(partitions: u32, of: impl IntoIterator<Item = &'a Self>) -> BTreeSet<PartitionId> {
@@ -141,6 +141,27 @@ pub struct PartitionStatus {
 }
 
 impl PartitionStatus {
+    /// A partition of which the node knows only that it exists.
+    #[doc(hidden)]
+    pub fn without_state(partition: PartitionId) -> Self {
+        Self {
+            partition,
+            leader: None,
+            has_quorum: false,
+            voters: Vec::new(),
+            learners: Vec::new(),
+            keys: 0,
+            bytes: 0,
+            applied: 0,
+            log_entries: 0,
+            lag: 0,
+            term: 0,
+            last: (0, 0),
+            damaged: false,
+            too_large_for: Vec::new(),
+        }
+    }
+
     /// The nodes that the partition needs, as this replica knows them.
     #[doc(hidden)]
     pub fn quorum(&self) -> Quorum {

@@ -205,13 +205,25 @@ impl JoinedSwarm {
         Ok(())
     }
 
-    /// [`Driver::kept_by_others`](replication::Driver::kept_by_others), unless they have a leader. One that is linked must
-    /// say so itself: it may have come back without its replica.
-    fn kept_by_others(&self) -> impl Iterator<Item = (PartitionId, PartitionId, GroupStatus)> {
+    /// Whether a partition without a replica on this node has a leader. One that is linked must say so itself: it may have
+    /// come back without its replica.
+    fn is_led_elsewhere(&self, id: PartitionId) -> bool {
         let is_unlinked_spare = |node: NodeId| !self.linked.contains(&node) && self.is_spare(node);
-        self.driver.kept_by_others().filter(move |(id, ..)| {
-            !self.leaders.is_announced(*id) && !self.leaders.of(*id).is_some_and(is_unlinked_spare)
-        })
+        self.leaders.is_announced(id) || self.leaders.of(id).is_some_and(is_unlinked_spare)
+    }
+
+    /// [`Driver::kept_by_others`](replication::Driver::kept_by_others), unless they have a leader.
+    fn kept_by_others(&self) -> impl Iterator<Item = (PartitionId, PartitionId, GroupStatus)> {
+        self.driver.kept_by_others().filter(|(id, ..)| !self.is_led_elsewhere(*id))
+    }
+
+    /// While the swarm grows: the children that have no leader, and no copy on this node. A view doesn't count children, so
+    /// `recover` learns of one that is lost only from a status.
+    fn missed_children(&self) -> impl Iterator<Item = PartitionId> {
+        let children = self.partition_ids().skip(self.partitions() as usize);
+        children
+            .filter(|id| self.takes_data() && self.driver.lacks(*id) && !self.is_led_elsewhere(*id))
+            .filter(|_| !planted(Mutation::LostChildUnnamed))
     }
 
     /// Serves a request if the partition has the depth that it names. The driver keeps that so until it is answered.
@@ -524,7 +536,7 @@ impl JoinedSwarm {
             .filter_map(|id| Some((self.number_of(id), (self.driver.group(id)?, self.driver.quorum(id)))))
             .collect();
         groups.extend(self.kept_by_others().map(|(id, _, group)| (self.number_of(id), (group, None))));
-        groups
+        let mut replicas: Vec<PartitionStatus> = groups
             .into_iter()
             .map(|(partition, (group, quorum))| {
                 let (voters, learners) =
@@ -547,6 +559,9 @@ impl JoinedSwarm {
                     too_large_for: refused.map(|replica| replica.node).collect(),
                 }
             })
-            .collect()
+            .collect();
+        replicas.extend(self.missed_children().map(|id| PartitionStatus::without_state(self.number_of(id))));
+        replicas.sort_by_key(|replica| replica.partition);
+        replicas
     }
 }
