@@ -4,6 +4,8 @@ mod follow;
 mod places;
 pub mod rendezvous;
 mod start;
+#[cfg(test)]
+mod tests;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -144,9 +144,10 @@ pub(super) fn cause_of(error: &io::Error) -> Cause {
         kind == Some(io::ErrorKind::TimedOut) || texts.iter().any(|text| text.contains("Timeout"));
     match kind {
         _ if is_noise && is_cut => Cause::HungUp,
-        _ if is_noise => Cause::Stranger,
+        _ if is_noise && texts.iter().any(|text| text.contains("decrypt error")) => Cause::Stranger,
         _ if is_cut || is_closed => Cause::Cut,
-        _ if is_negotiation => Cause::NotRoundtable,
+        // A client reads the answer to its negotiation within the Noise handshake.
+        _ if is_negotiation || is_noise => Cause::NotRoundtable,
         _ if is_timeout => Cause::Unreachable(format!("no answer within {DIAL_LIMIT:?}")),
         Some(io::ErrorKind::ConnectionRefused) => {
             Cause::Unreachable("no program listens there (connection refused)".to_owned())

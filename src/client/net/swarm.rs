@@ -165,8 +165,13 @@ fn transport(
         }
         socket
     });
-    // Not lazy: a node that dials itself must complete both handshakes before either end notices and hangs up.
-    Ok(tcp.upgrade(Version::V1).authenticate(noise).multiplex(yamux).boxed())
+    let negotiation = match config.role {
+        // A client begins Noise and Yamux without waiting for their confirmation, which saves a round trip each.
+        Role::Client => Version::V1Lazy,
+        // A node that dials itself must complete both handshakes before either end notices and hangs up.
+        Role::Member => Version::V1,
+    };
+    Ok(tcp.upgrade(negotiation).authenticate(noise).multiplex(yamux).boxed())
 }
 
 /// A dial without a connection yet.

@@ -304,6 +304,25 @@ async fn another_protocol_version_is_refused_and_reported_by_both() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_learns_why_it_is_refused() {
+    let secret = Secret::random();
+    let other_version =
+        format!("it speaks protocol version 77, this program speaks version {PROTOCOL_VERSION}");
+    for (theirs, protocol_version, reason) in [
+        (Secret::random(), PROTOCOL_VERSION, STRANGER),
+        // It passes the handshake, and fails at the proof.
+        (secret.sibling([1; 16]), PROTOCOL_VERSION, "it has another secret"),
+        (secret.clone(), 77, &other_version),
+    ] {
+        let mut node = start(NetConfig { secret: Some(theirs), protocol_version, ..config() }).await;
+        let mut client = start(NetConfig { secret: Some(secret.clone()), ..client_config() }).await;
+        client.net.dial(&node.address()).unwrap();
+        assert_eq!(client.refusal().await, reason);
+        assert!(client.seen.try_recv().is_err() && node.seen.try_recv().is_err(), "there was a link");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_link_has_the_level_of_the_older_program_and_carries_no_request_above_it() {
     let (mut new, mut newer) = (start(config()).await, start(config()).await);
     let old = start(NetConfig { protocol_version: 15, ..config() }).await;
@@ -318,6 +337,10 @@ async fn a_link_has_the_level_of_the_older_program_and_carries_no_request_above_
         [level(&new, &old), level(&newer, &old), level(&new, &newer)],
         [Level::ONE, Level::ONE, Level::LATEST]
     );
+    let mut client = start(client_config()).await;
+    client.net.dial(&old.address()).unwrap();
+    client.until_up(old.id()).await;
+    assert_eq!(level(&client, &old), Level::ONE);
     let refused = Rpc::call(&new.net, old.id(), wire::Describe.into(), SOON).await;
     assert_eq!(refused, Ok(Response::Refused(Refusal::Unfinished)));
 }
@@ -362,7 +385,12 @@ async fn garbage_on_the_port_is_ignored() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_foreign_program_and_a_closed_port_are_reported_differently() {
-    let mut a = start(config()).await;
+    for dialer in [config(), client_config()] {
+        dial_a_foreign_program_then_a_closed_port(start(dialer).await).await;
+    }
+}
+
+async fn dial_a_foreign_program_then_a_closed_port(mut a: Peer) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let http = async {
@@ -388,7 +416,12 @@ async fn a_foreign_program_and_a_closed_port_are_reported_differently() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_hangs_up_in_the_handshake_is_busy() {
-    let mut a = start(config()).await;
+    for dialer in [config(), client_config()] {
+        dial_a_node_that_hangs_up(start(dialer).await).await;
+    }
+}
+
+async fn dial_a_node_that_hangs_up(mut a: Peer) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let node = Identity::generate().node_id();
     a.net.request_link(node, vec![listener.local_addr().unwrap().to_string()]);
