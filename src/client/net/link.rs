@@ -11,23 +11,24 @@
 use std::fmt;
 use std::future::poll_fn;
 use std::io;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, Mutex};
-use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use futures::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use super::admission::Peer;
+use super::batching::stand_back;
 use super::behaviour::Channel;
 use super::bulk::Flow;
 use super::frame::{Frame, FrameKind, FrameReader, MAX_BODY_BYTES};
-use super::outbox::{Outbox, PushError, QueueBudget};
+use super::outbox::{Outbox, PushError, QueueBudget, Sink};
 use super::patch::KeptMessages;
 use super::{CallError, Inbound, LinkInfo, Role, SendError};
 use roundtable_core::access::{Rights, TicketId};
@@ -138,8 +139,6 @@ pub(super) struct Link {
     unhandled: Arc<Semaphore>,
     /// Number of successful reads on both substreams. It grows as long as the peer is alive.
     reads: AtomicU64,
-    /// Number of writes on both substreams.
-    writes: AtomicU64,
     stop: Mutex<Option<Stop>>,
     stopping: CancellationToken,
     /// The link has ended, and the handler knows.
@@ -205,7 +204,6 @@ impl Link {
             unanswered: AtomicUsize::new(0),
             unhandled: Arc::new(Semaphore::new(MAX_UNHANDLED)),
             reads: AtomicU64::new(0),
-            writes: AtomicU64::new(0),
             stop: Mutex::new(None),
             stopping: CancellationToken::new(),
             ended: CancellationToken::new(),
@@ -542,9 +540,10 @@ where
     let mut tasks = JoinSet::new();
     for (stream, channel) in [(requests, Channel::Requests), (messages, Channel::Messages)] {
         let (reader, writer) = stream.split();
+        let writer: Arc<Sink> = Arc::new(Mutex::new(Box::new(writer)));
         let (reading, writing, inbound) = (Arc::clone(link), Arc::clone(link), Arc::clone(inbound));
         tasks.spawn(boxed(async move { (channel, read(reader, reading, channel, inbound).await) }));
-        tasks.spawn(boxed(async move { (channel, write(writer, &writing, channel).await) }));
+        tasks.spawn(boxed(async move { (channel, write(writer, writing.outbox(channel)).await) }));
     }
     let reason = supervise(link, &mut tasks, rhythm).await;
     tasks.shutdown().await;
@@ -604,7 +603,7 @@ async fn supervise(link: &Link, tasks: &mut Tasks, rhythm: Rhythm) -> String {
                         return UNREAD.to_owned();
                     }
                 }
-                let written = link.writes.load(Ordering::Relaxed);
+                let written = link.requests.writes() + link.messages.writes();
                 // Anything written shows the peer that we are alive.
                 quiet = if written == writes { quiet + 1 } else { 0 };
                 writes = written;
@@ -680,52 +679,36 @@ async fn say_goodbye(link: &Link, tasks: &mut Tasks) -> String {
     }
 }
 
-async fn write<W: AsyncWrite + Unpin>(mut writer: W, link: &Link, channel: Channel) -> End {
-    let outbox = link.outbox(channel);
+async fn write(writer: Arc<Sink>, outbox: &Outbox) -> End {
     let mut batch = Vec::new();
     let written: io::Result<()> = async {
-        while outbox.wait().await {
+        while outbox.wait(&writer).await {
             // Other tasks that are ready may add frames to this batch.
             stand_back().await;
             outbox.take(&mut batch);
             let mut rest = &*batch;
             while !rest.is_empty() {
-                let written = writer.write(rest).await?;
+                let written =
+                    poll_fn(|context| Pin::new(&mut *lock(&writer)).poll_write(context, rest)).await?;
                 outbox.note_written(written);
                 rest = &rest[written..];
                 if written == 0 {
                     return Err(io::ErrorKind::WriteZero.into());
                 }
             }
-            writer.flush().await?;
-            link.writes.fetch_add(1, Ordering::Relaxed);
+            poll_fn(|context| Pin::new(&mut *lock(&writer)).poll_flush(context)).await?;
             batch.clear();
             if batch.capacity() > RETAINED_BYTES {
                 batch = Vec::new();
             }
         }
-        writer.close().await
+        poll_fn(|context| Pin::new(&mut *lock(&writer)).poll_close(context)).await
     }
     .await;
     match written {
         Ok(()) => End::Broken("closed here".to_owned()),
         Err(error) => broken(&error),
     }
-}
-
-/// Lets all ready tasks run first. Otherwise, a task woken by the current one would run next, before all others.
-/// `tokio::task::yield_now` would also poll for I/O, which costs a system call and isn't needed here.
-#[doc(hidden)]
-pub async fn stand_back() {
-    let mut stood_back = false;
-    poll_fn(|context| {
-        if std::mem::replace(&mut stood_back, true) {
-            return Poll::Ready(());
-        }
-        context.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
 }
 
 async fn read<R: AsyncRead + Unpin>(

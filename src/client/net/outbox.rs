@@ -5,12 +5,18 @@
 //!
 //! **Method.** The links with clients share a budget. Each may use as much of it as is still free. So a few clients that
 //! don't read can't take all of it: the first gets half, the next one a quarter, and others still have their turn.
+//!
+//! A frame on an idle substream doesn't wait for the writer's task: the caller writes it (see `batching`).
 
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
+use std::task::{Context, Poll, Waker};
 
+use futures::AsyncWrite;
 use tokio::sync::Notify;
 
+use super::batching::Batching;
 use super::bulk::{Bulk, Flow};
 use super::frame::{self, FrameKind, MAX_BODY_BYTES};
 use roundtable_core::pace::SMALL_BYTES;
@@ -23,6 +29,9 @@ const MAX_QUEUED_BYTES: usize = 2 * MAX_BODY_BYTES;
 /// Maximum number of bytes of refusals and heartbeats above [`MAX_QUEUED_BYTES`], per substream. A peer that exceeds it
 /// sends requests without reading the responses, and the link is closed.
 const MAX_QUEUED_CONTROL_BYTES: usize = 256 * 1024;
+
+/// The writing half of a substream. The writer's task owns it.
+pub(super) type Sink = Mutex<Box<dyn AsyncWrite + Send + Unpin>>;
 
 /// Frames to be written, as one buffer.
 #[derive(Debug)]
@@ -43,6 +52,11 @@ struct Queue {
     /// `None`: all frames go whole and in order.
     bulk: Option<Box<Bulk>>,
     closed: bool,
+    batching: Batching,
+    /// Number of batches so far, with those that callers have written.
+    writes: u64,
+    /// Empty while the writer has a batch, which no frame may overtake.
+    lent: Weak<Sink>,
 }
 
 impl Queue {
@@ -59,6 +73,22 @@ impl Queue {
         }
         frame::append(&mut self.bytes, kind, id, body);
         Ok(())
+    }
+
+    /// Writes what an idle substream takes without waiting, and returns the number of bytes. The writer finds the rest,
+    /// and any error. Yamux sends what it has taken without a flush.
+    fn write_at_once(&mut self) -> Option<usize> {
+        if !self.batching.is_idle() || self.bytes.len() > SMALL_BYTES {
+            return None;
+        }
+        let (sink, mut context) = (self.lent.upgrade()?, Context::from_waker(Waker::noop()));
+        let Poll::Ready(Ok(written)) = Pin::new(&mut *lock(&sink)).poll_write(&mut context, &self.bytes)
+        else {
+            return None;
+        };
+        self.bytes.drain(..written);
+        self.writes += 1;
+        Some(written)
     }
 }
 
@@ -82,7 +112,14 @@ impl Outbox {
     pub(super) fn new(budget: Option<Arc<QueueBudget>>, is_paced: bool) -> Self {
         let bulk = is_paced.then(|| Box::new(Bulk::new()));
         Self {
-            queue: Mutex::new(Queue { bytes: Vec::new(), bulk, closed: false }),
+            queue: Mutex::new(Queue {
+                bytes: Vec::new(),
+                bulk,
+                closed: false,
+                batching: Batching::default(),
+                writes: 0,
+                lent: Weak::new(),
+            }),
             filled: Notify::new(),
             waiting: AtomicUsize::new(0),
             written: AtomicU64::new(0),
@@ -138,10 +175,10 @@ impl Outbox {
         self.change(|queue| queue.bulk.take().map(|bulk| bulk.flush(&mut queue.bytes)));
     }
 
-    /// Changes the queue, counts its bytes, and wakes the writer.
+    /// Changes the queue, counts its bytes, and writes them or wakes the writer.
     fn change<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {
         let mut queue = lock(&self.queue);
-        let (was_empty, before) = (queue.bytes.is_empty(), queue.held());
+        let (queued, before) = (queue.bytes.len(), queue.held());
         let result = change(&mut queue);
         // Wraps around if there are fewer now.
         let more = queue.held().wrapping_sub(before);
@@ -149,7 +186,13 @@ impl Outbox {
         if let Some(budget) = &self.budget {
             budget.used.fetch_add(more, Ordering::Relaxed);
         }
-        let is_filled = was_empty && !queue.bytes.is_empty();
+        if queue.bytes.len() > queued {
+            queue.batching.note(queued == 0);
+            if let Some(written) = queue.write_at_once() {
+                self.note_written(written);
+            }
+        }
+        let is_filled = queued == 0 && !queue.bytes.is_empty();
         drop(queue);
         if is_filled {
             self.filled.notify_one();
@@ -157,17 +200,18 @@ impl Outbox {
         result
     }
 
-    /// Waits for bytes. `false`: the queue is closed and empty.
-    pub(super) async fn wait(&self) -> bool {
+    /// Waits for bytes, and lends `sink` to callers meanwhile. `false`: the queue is closed and empty.
+    pub(super) async fn wait(&self, sink: &Arc<Sink>) -> bool {
         loop {
             {
-                let queue = lock(&self.queue);
+                let mut queue = lock(&self.queue);
                 if !queue.bytes.is_empty() {
                     return true;
                 }
                 if queue.closed {
                     return false;
                 }
+                queue.lent = Arc::downgrade(sink);
             }
             self.filled.notified().await;
         }
@@ -176,7 +220,15 @@ impl Outbox {
     /// Swaps the queued bytes with the empty `batch`. Report with [`note_written`](Self::note_written) when they are
     /// written.
     pub(super) fn take(&self, batch: &mut Vec<u8>) {
-        std::mem::swap(&mut lock(&self.queue).bytes, batch);
+        let mut queue = lock(&self.queue);
+        std::mem::swap(&mut queue.bytes, batch);
+        queue.writes += 1;
+        queue.lent = Weak::new();
+    }
+
+    /// Number of batches so far.
+    pub(super) fn writes(&self) -> u64 {
+        lock(&self.queue).writes
     }
 
     /// Some of the bytes are written.
@@ -227,9 +279,93 @@ impl QueueBudget {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
+    use tokio::io::{AsyncReadExt as _, DuplexStream};
+    use tokio_util::compat::TokioAsyncWriteCompatExt as _;
+
     use super::*;
+    use crate::net::batching::ROW;
+    use crate::net::frame::FRAME_OVERHEAD_BYTES;
 
     const KIB: usize = 1024;
+
+    /// An outbox whose writer the test plays, on a substream that takes 1 KiB.
+    struct Substream {
+        outbox: Outbox,
+        sink: Arc<Sink>,
+        other_end: DuplexStream,
+    }
+
+    impl Substream {
+        fn idle() -> Self {
+            let (ours, other_end) = tokio::io::duplex(KIB);
+            let sink: Arc<Sink> = Arc::new(Mutex::new(Box::new(ours.compat_write())));
+            let mut substream = Self { outbox: Outbox::new(None, true), sink, other_end };
+            for _ in 0..ROW {
+                assert_eq!(substream.burst(1), (0, 1));
+            }
+            substream
+        }
+
+        fn push(&self, bytes: usize) {
+            self.outbox.push(FrameKind::Request, 1, &vec![0; bytes - FRAME_OVERHEAD_BYTES]).unwrap();
+        }
+
+        fn writer_waits(&self) {
+            assert_eq!(self.outbox.wait(&self.sink).now_or_never(), None);
+        }
+
+        /// The bytes that callers have written, and those that the writer takes now.
+        fn written(&mut self) -> (usize, usize) {
+            let mut batch = Vec::new();
+            self.outbox.take(&mut batch);
+            self.outbox.note_written(batch.len());
+            (self.other_end.read(&mut [0; KIB]).now_or_never().map_or(0, Result::unwrap), batch.len())
+        }
+
+        /// As [`written`](Self::written), in frames, after some that come together.
+        fn burst(&mut self, frames: usize) -> (usize, usize) {
+            self.writer_waits();
+            (0..frames).for_each(|_| self.push(20));
+            let (by_callers, by_writer) = self.written();
+            (by_callers / 20, by_writer / 20)
+        }
+    }
+
+    #[test]
+    fn single_frames_go_at_once_until_others_come_with_them() {
+        for frames in 2..=ROW as usize - 1 {
+            let mut substream = Substream::idle();
+            let at_once: usize = (0..10 * ROW).map(|_| substream.burst(1).0).sum();
+            assert_eq!(at_once, 10 * (ROW as usize - 1));
+            assert_eq!(substream.outbox.progress(), None);
+            for _ in 0..2 * ROW {
+                substream.burst(frames);
+            }
+            assert_eq!(substream.burst(frames), (0, frames));
+        }
+    }
+
+    #[test]
+    fn no_frame_overtakes_a_batch_or_the_rest_of_a_frame() {
+        let mut substream = Substream::idle();
+        // The writer has not come back from its last batch.
+        substream.push(20);
+        assert_eq!(substream.written(), (0, 20));
+        substream.writer_waits();
+        substream.push(KIB + 100);
+        assert_eq!(substream.other_end.read(&mut [0; KIB]).now_or_never().unwrap().unwrap(), KIB);
+        substream.push(20);
+        assert_eq!(substream.written(), (0, 120));
+    }
+
+    #[test]
+    fn the_substream_ends_with_its_writer() {
+        let mut substream = Substream::idle();
+        substream.writer_waits();
+        drop(substream.sink);
+        assert_eq!(substream.other_end.read(&mut [0]).now_or_never().unwrap().unwrap(), 0);
+    }
 
     #[test]
     fn clients_that_do_not_read_leave_memory_to_others() {

@@ -36,7 +36,7 @@ use super::inbox::{Inbox, Input, MAX_HELD, RenewalBatch, Respond};
 use super::pace::DiskPace;
 use super::rpc::NodeRpc;
 use access::AccessTasks;
-use roundtable_client::net::{Net, NetEvent, Ticket, stand_back};
+use roundtable_client::net::{Batching, Net, NetEvent, Ticket, stand_back};
 use roundtable_core::future::boxed;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
@@ -130,6 +130,7 @@ pub(super) struct Runtime {
     data: Option<Data>,
     disk: DiskPace,
     inbox: Inbox,
+    batching: Batching,
     net: Net,
     rpc: NodeRpc,
     net_events: mpsc::Receiver<NetEvent>,
@@ -168,6 +169,7 @@ impl Runtime {
             data: None,
             disk: DiskPace::default(),
             inbox,
+            batching: Batching::default(),
             net: rpc.net.clone(),
             rpc,
             net_events,
@@ -282,14 +284,17 @@ impl Runtime {
     }
 
     /// Lets all ready tasks run, and takes the inputs that they produce. These then share the iteration, and so the
-    /// frames, the write to the disk and the wake-ups.
+    /// frames, the write to the disk and the wake-ups. A single input of an idle node doesn't wait for others.
     async fn gather(&mut self, inputs: &mut Vec<Input>) {
-        stand_back().await;
+        if inputs.len() != 1 || !self.batching.is_idle() {
+            stand_back().await;
+        }
         while inputs.len() < MAX_INPUTS_AT_ONCE
             && let Ok(input) = self.inbox.inputs.try_recv()
         {
             inputs.push(input);
         }
+        self.batching.note(inputs.len() <= 1);
     }
 
     /// If the machine was suspended, cuts all links: inputs in their buffers may be too old.
