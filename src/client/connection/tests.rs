@@ -4,6 +4,7 @@ use std::cell::Cell;
 
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
+use tokio_util::task::TaskTracker;
 
 use super::*;
 use crate::client::testing;
@@ -14,7 +15,7 @@ use roundtable_core::wire;
 const SOON: Duration = Duration::from_secs(120);
 
 /// Answers requests as the leader of a swarm in memory.
-struct Leader(testing::Net);
+struct Leader(testing::Net, TaskTracker);
 
 impl Inbound for Leader {
     fn link_up(&self, _: &LinkInfo) {}
@@ -23,7 +24,7 @@ impl Inbound for Leader {
 
     fn request(&self, _: NodeId, body: Bytes, respond: Responder, _: Unhandled) {
         let (swarm, request) = (self.0.clone(), wire::decode(&body).unwrap());
-        tokio::spawn(async move {
+        self.1.spawn(async move {
             respond.send(wire::encode(&swarm.call(testing::node(1), request, SOON).await.unwrap()));
         });
     }
@@ -74,7 +75,7 @@ async fn a_new_connection_gets_a_key_in_six_round_trips() {
         heartbeat: Heartbeat { interval: SOON * 1000, limit: SOON * 1000 },
         ..NetConfig::new(Identity::generate(), DEFAULT_SWARM)
     };
-    let (node, _events) = Net::start(config, Arc::new(Leader(swarm))).await.unwrap();
+    let (node, _events) = Net::start(config, Arc::new(Leader(swarm, TaskTracker::new()))).await.unwrap();
     let port = node.listen_addresses()[0].rsplit('/').next().unwrap().parse().unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let directory = tempfile::tempdir().unwrap();

@@ -334,7 +334,7 @@ mod tests {
 
     #[test]
     fn single_frames_go_at_once_until_others_come_with_them() {
-        for frames in 2..=ROW as usize - 1 {
+        for frames in 2..ROW as usize {
             let mut substream = Substream::idle();
             let at_once: usize = (0..10 * ROW).map(|_| substream.burst(1).0).sum();
             assert_eq!(at_once, 10 * (ROW as usize - 1));
