@@ -4,6 +4,7 @@
 
 mod access;
 mod backup;
+mod channels;
 #[allow(dead_code, unused, reason = "the simulator uses more of it")]
 #[path = "../../src/node/sim/checker/mod.rs"]
 mod checker;

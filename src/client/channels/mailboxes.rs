@@ -83,6 +83,7 @@ struct Mailbox {
 /// A request that waits for a message.
 struct Waiting {
     id: u128,
+    takes: Takes,
     number: u64,
     woken: oneshot::Receiver<()>,
     limit: Duration,
@@ -140,14 +141,15 @@ impl Mailboxes {
         }))
     }
 
-    async fn finish(&self, Waiting { id, number, woken, limit }: Waiting) -> Response {
+    async fn finish(&self, Waiting { id, takes, number, woken, limit }: Waiting) -> Response {
         // An answer without messages if the time is over.
         drop(timeout(limit, woken).await);
         let mut table = lock(&self.table);
         Response::Channels(match table.by_id.get_mut(&id) {
             Some(mailbox) if mailbox.number == number => mailbox.answer(),
-            Some(mailbox) => mailbox.takes.answer(&Backlog::default()),
-            None => ChannelResponse::NoMailbox,
+            // A program before level 4 can't read this answer.
+            None if takes == Takes::ItsTopics => ChannelResponse::NoMailbox,
+            _ => takes.answer(&Backlog::default()),
         })
     }
 
@@ -375,7 +377,7 @@ impl Mailbox {
         }
         let (waiter, woken) = oneshot::channel();
         self.waiter = Some(waiter);
-        Err(Waiting { id, number: self.number, woken, limit })
+        Err(Waiting { id, takes: self.takes, number: self.number, woken, limit })
     }
 
     fn answer(&mut self) -> ChannelResponse {

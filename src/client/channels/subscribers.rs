@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::backlog::length;
 use super::index::{candidates, channel_of, check};
@@ -76,8 +76,12 @@ impl Subscriber {
     }
 
     /// Waits until all living members know this subscriber.
-    pub(super) async fn confirmed(&self) -> Result<(), Error> {
-        self.all.topics.confirmed(self.revision, |_| false).await
+    pub(super) async fn confirmed(&self, deadline: Duration) -> Result<(), Error> {
+        let topics = &self.all.topics;
+        timeout(deadline, topics.confirmed(self.revision, |_| false)).await.unwrap_or_else(|_| {
+            let is_full = topics.state().members.values().any(|it| it.failure == Some(Error::Overloaded));
+            Err(if is_full { Error::Overloaded } else { Error::TimedOut })
+        })
     }
 
     pub(super) fn report_gaps(&self) {

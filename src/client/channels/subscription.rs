@@ -6,7 +6,6 @@ use std::task::{Context, Poll};
 
 use futures::Stream;
 use futures::future::BoxFuture;
-use tokio::time::timeout;
 
 use super::index::check;
 use super::subscribers::Subscriber;
@@ -87,10 +86,7 @@ impl SubscriptionBuilder {
         client.check_rights(&fetching).map_err(failed)?;
         client.link_with_member().await.map_err(failed)?;
         let subscriber = Subscriber::join(&client, topics);
-        timeout(client.deadline(), subscriber.confirmed())
-            .await
-            .unwrap_or(Err(Error::TimedOut))
-            .map_err(failed)?;
+        subscriber.confirmed(client.deadline()).await.map_err(failed)?;
         if reports_gaps {
             subscriber.report_gaps();
         }

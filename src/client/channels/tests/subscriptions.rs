@@ -21,6 +21,8 @@ enum Links {
     Sound,
     LoseAnswers,
     Cut,
+    /// A relay has no room for them.
+    Overloaded,
     /// The members run a program of level 3.
     Older,
 }
@@ -58,6 +60,7 @@ impl Rpc for Swarm {
         sleep(MS).await;
         match (links(), &request) {
             (Links::Cut, _) => return Err(RpcError::NotSent("no link")),
+            (Links::Overloaded, _) => return Ok(Response::Refused(Refusal::Overloaded)),
             (Links::Older, ChannelRequest::Fetch(_)) => return Ok(Response::Refused(Refusal::Unfinished)),
             _ => {}
         }
@@ -65,7 +68,7 @@ impl Rpc for Swarm {
         let response = member.ask(request).await;
         match links() {
             Links::Cut | Links::LoseAnswers => Err(RpcError::Lost("the link broke")),
-            Links::Sound | Links::Older => Ok(response),
+            Links::Sound | Links::Overloaded | Links::Older => Ok(response),
         }
     }
 
@@ -234,4 +237,37 @@ async fn a_subscription_beyond_a_limit_of_a_member_fails_at_once_and_names_it() 
     assert!(client.subscribe("b".repeat(4000)).await.is_err());
     client.publish("a", [1]).await.unwrap();
     assert_eq!(earlier.next().await.unwrap().unwrap().payload, [1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscription_that_is_refused_until_its_deadline_is_no_timeout() {
+    for (links, error) in [(Links::Overloaded, Error::Overloaded), (Links::LoseAnswers, Error::TimedOut)] {
+        let swarm = Swarm::new();
+        swarm.set(links);
+        assert_eq!(swarm.client().subscribe("a").await.unwrap_err().kind, error.into());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_an_older_member_drops_is_reported_and_a_subscription_survives_its_upgrade()
+-> Result<(), KeyError> {
+    let swarm = Swarm::new();
+    swarm.set(Links::Older);
+    let client = swarm.client();
+    let mut orders = client.subscribe("orders").await?;
+    // All in one moment, so that the mailbox overflows.
+    for _ in 0..20 {
+        publish(&swarm.members[0], &vec![0; 1_000_000]).await;
+    }
+    client.publish("orders", [1]).await?;
+    sleep(SECOND).await;
+    assert_eq!(arrived(&mut orders), [Err(Missed(5)), Ok(1)]);
+    for (links, seconds) in [(Links::Cut, 5), (Links::Sound, 20)] {
+        swarm.set(links);
+        sleep(seconds * SECOND).await;
+    }
+    client.publish("orders", [2]).await?;
+    sleep(SECOND).await;
+    assert_eq!((arrived(&mut orders), swarm.mailboxes()), (vec![Ok(2)], [1; 3]));
+    Ok(())
 }

@@ -1,5 +1,6 @@
 //! Nodes that keep everything on their disks: killed, stopped, restarted, and on disks that fail.
 
+mod channels;
 mod crash;
 mod disk;
 mod fault;
