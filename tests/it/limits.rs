@@ -1,11 +1,16 @@
-//! Takes the limits of nodes, jobs and datasets one too far, and finds each named in the error. The client's own tests
+//! Takes the limits of nodes, ports, jobs and datasets one too far, and finds each named in the error. The client's own tests
 //! have those of keys, locks and channels.
 
 use std::fmt::Display;
 
-use roundtable::{Format, Limits};
+use roundtable::http::{Access, Listener, Server};
+use roundtable::{Format, Limits, Node, Program, Rights};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpStream;
 
-use super::swarm::{client_of, machine, on, private_swarm};
+use super::datasets::put;
+use super::durable::roundtable;
+use super::swarm::{client_of, machine, on, private_swarm, start, within};
 
 #[track_caller]
 fn names<T, E: Display>(result: Result<T, E>, limit: &str) {
@@ -28,4 +33,67 @@ async fn a_node_or_a_job_beyond_a_limit_names_it() {
     let job = || client.job("count").input("text");
     names((0..65).fold(job(), |job, _| job.argument("x")).collect(|_| {}).await, "at most 64 arguments");
     names(job().limits(Limits { time_ms: 600_001, ..Limits::default() }).collect(|_| {}).await, "600000 ms");
+}
+
+#[tokio::test]
+async fn too_many_tasks_or_invitations_name_their_limit() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(1).program(Program::new("none", 1).map(|_, _| {}))).await;
+    let client = client_of(&node);
+    put(&client, "lines", &b"x\n".repeat(4097)).await;
+    let job = client.job("none").input("lines").records_per_task(1.try_into().unwrap());
+    names(job.collect(|_| {}).await, "at most 4096 tasks");
+
+    let mut open: Vec<_> = (0..16).map(|_| client.invite(node.id(), "ticket")).collect();
+    futures::future::try_join_all(open.iter_mut().map(roundtable::Invitation::next)).await.unwrap();
+    names(client.invite(node.id(), "ticket").next().await, "at most 16 open invitations");
+}
+
+#[tokio::test]
+#[ignore = "long"]
+async fn one_ticket_too_many_names_the_limit() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(1)).await;
+    for _ in 0..1024 {
+        client_of(&node).issue_ticket(Rights::Admin, "").await.unwrap();
+    }
+    names(client_of(&node).issue_ticket(Rights::Admin, "").await, "1024 tickets");
+}
+
+#[test]
+fn an_option_beyond_a_limit_names_it() {
+    for (line, limit) in [("up --program-slots 129", "1..=128"), ("invite --count 17", "1..=16")] {
+        let output = roundtable(&machine()).args(line.split(' ')).output().unwrap();
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.code() == Some(2) && said.contains(limit), "{line}: {said}");
+    }
+}
+
+async fn serve_http(node: &Node) -> Server {
+    Listener::bind("127.0.0.1:0".parse().unwrap(), Access::default()).await.unwrap().serve(&client_of(node))
+}
+
+/// The open connection after a status of 200, or else the rest of the answer.
+async fn ask_http(server: &Server, request: &str, body: &str) -> Result<BufReader<TcpStream>, String> {
+    let (address, link, length) = (server.address(), server.link(), body.len());
+    let token = link.split_once('#').unwrap().1;
+    let head = format!("Host: {address}\r\nAuthorization: Bearer {token}\r\nContent-Length: {length}");
+    let (mut stream, mut answer) =
+        (BufReader::new(TcpStream::connect(address).await.unwrap()), String::new());
+    let request = format!("{request} HTTP/1.1\r\nConnection: close\r\n{head}\r\n\r\n{body}");
+    stream.write_all(request.as_bytes()).await.unwrap();
+    within("a status", stream.read_line(&mut answer)).await.unwrap();
+    if answer.contains(" 200 ") {
+        return Ok(stream);
+    }
+    within("an answer", stream.read_to_string(&mut answer)).await.unwrap();
+    Err(answer)
+}
+
+#[tokio::test]
+async fn a_transaction_over_http_names_its_limit() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(1)).await;
+    let server = serve_http(&node).await;
+    names(ask_http(&server, "POST /v1/txn", &" ".repeat((4 << 20) + 1)).await, "4194304 bytes");
 }

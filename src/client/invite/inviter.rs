@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use super::MAX_INVITATIONS;
 use crate::client::{AnyRpc, Client, Error, unexpected};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::NodeId;
@@ -57,7 +58,9 @@ impl<R: Rpc> Invitation<R> {
                     return Ok(view.state);
                 }
                 Ok(Response::Refused(Refusal::Overloaded)) => {
-                    return Err(Error::Refused("the node has too many open invitations".to_owned()));
+                    return Err(Error::Refused(format!(
+                        "a node has at most {MAX_INVITATIONS} open invitations: end one, or ask another node"
+                    )));
                 }
                 Ok(Response::Refused(Refusal::Denied(rights))) => return Err(Error::Denied(rights)),
                 Ok(_) => return Err(unexpected()),

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::blocks::seal;
-use roundtable_core::dataset::{Format, Manifest};
+use roundtable_core::dataset::{BlockInfo, Format, MAX_BLOCKS, Manifest};
 use roundtable_core::id::DatasetId;
 use roundtable_core::state_machine::{
     Command, MAX_CLAIMS, MAX_DATASETS, MAX_HOLDERS, MAX_KEY_BYTES, MAX_LEASE_MS, MAX_NOTE_BYTES,
@@ -75,4 +75,7 @@ async fn a_partition_that_is_full_names_its_limit() {
         manifest: manifest(number),
     });
     names(seal(&client, b"k", manifest(0)).await, "at most 1024");
+    let block = |number| BlockInfo { number, length: 1, records: 1, checksum: 0 };
+    let blocks = (0..).map(block).take(MAX_BLOCKS + 1).collect();
+    names(seal(&client, b"k", Manifest { blocks, ..manifest(0) }).await, "at most 32768 blocks");
 }
