@@ -188,7 +188,7 @@
 //! All that this documentation shows keeps compiling with every 0.1 release. Modules that it hides, such as `wire` and
 //! `state_machine`, hold the types of the wire and the log. Their public names stay too, but their enums get new
 //! variants with each [level](docs::upgrading): match those with a wildcard. An item that is itself marked
-//! `#[doc(hidden)]` there is for Roundtable's own crates, and is not promised.
+//! `#[doc(hidden)]` there is for Roundtable's own crates, and is not promised unless a release has documented it.
 //!
 //! # How it works
 //!
@@ -241,23 +241,24 @@ by_task! {
     /// One owner for each part of your application, and requests that reach it: [`Client::shards`].
     shards: Owner Serve Shard ShardError ShardRequest ShardResult Shards;
     /// Data larger than a value, immutable and in blocks on several nodes: [`Client::dataset`].
-    datasets: Dataset DatasetError DatasetId DatasetReader DatasetSummary DatasetWriter Format SealedDataset;
+    datasets: BlockInfo BlockRecords BlockRefusal CutError Dataset DatasetError DatasetId DatasetReader DatasetSummary
+        DatasetWriter Format RecordError SealedDataset;
     /// Sorts and programs that run on all nodes at once: [`Client::sort`] and [`Client::job`].
     computing: AllValues DEFAULT_JOB_MEMORY FailedRecord Job JobError JobProgress JobStage JobSummary Limits MIN_JOB_MEMORY
-        Order PairSink Program ProgramError ProgramName ProgramRef ProgramsError RecordSink Sort SortError SortKey
-        SortProgress SortStage SortSummary UploadError Value sum;
+        Order PairSink Program ProgramError ProgramName ProgramNameError ProgramRef ProgramSite ProgramsError RecordSink
+        Sort SortError SortKey SortProgress SortStage SortSummary UploadError Value WorkError sum;
     /// The options, events and errors of a [`Node`], and connections without one.
-    nodes: ConnectError Connection ConnectionBuilder DataError LoadProgress MemberChange NodeEvent Reach ReplicaCount
-        StartError;
+    nodes: AddressError ConnectError Connection ConnectionBuilder DataError DataFileError LoadProgress MemberChange NetError
+        NodeEvent OpenError PartitionCountError Reach ReplicaCount StartError StoreError ZoneError;
     /// Who may use a swarm, and for what: [`Client::issue_ticket`] and its like.
-    tickets: AccessChanged Invitation Rights Secret SecretError Ticket TicketError TicketId;
+    tickets: AccessChanged Grant Hidden Invitation InvitationState Rights Secret SecretError Ticket TicketError TicketId;
     /// The state of a swarm, its growth and its upgrades: [`Client::view`], [`Client::status`], [`Client::grow`].
-    swarm: GrowError Level MemberState MemberView MemoryStatus NodeId NodeProgram NodeStatus PartitionId PartitionStatus
-        StorageStatus SwarmId SwarmState SwarmView UpgradeError UpgradeStatus;
+    swarm: GrowError KeyRule Level MemberState MemberView MemoryStatus NodeId NodeProgram NodeStatus ParseIdError PartitionId
+        PartitionStatus StorageStatus SwarmId SwarmState SwarmView UpgradeError UpgradeStatus;
     /// [`Client::backup`] and [`Client::restore`].
     backups: BackupError BackupProgress BackupSummary FileError RESTORE_LEAP RestoreError RestoreProgress RestoreSummary;
     /// How a [`Client`] reaches the swarm: its type parameter. Most programs keep a plain `Client`, and need none of these.
-    transport: AnyRpc Net NodeRpc Rpc;
+    transport: AnyRpc Erasable Net NodeRpc Rpc;
 }
 
 // The modules that releases had. `docs/architecture.md` has their layers.

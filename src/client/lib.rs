@@ -61,7 +61,7 @@ pub mod api {
         RwLock, Semaphore, Set, SortedSet, Take, Transaction, TransactionError, Update, UpgradeError,
         UpgradeStatus, Values,
     };
-    pub use crate::client::{Owner, Serve, Shard, ShardError, ShardRequest, ShardResult, Shards};
+    pub use crate::client::{Erasable, Owner, Serve, Shard, ShardError, ShardRequest, ShardResult, Shards};
     pub use crate::connection::{ConnectError, Connection, ConnectionBuilder, StartError};
     pub use crate::invite::Invitation;
     pub use crate::jobs::{
@@ -86,5 +86,17 @@ pub mod api {
     pub use roundtable_core::wire::{
         MemberView, MemoryStatus, NodeStatus, PartitionStatus, ProgramRef, Rpc, StorageStatus, SwarmState,
         SwarmView,
+    };
+    // Other names have these in their signatures.
+    pub use crate::net::{AddressError, NetError};
+    pub use roundtable_core::{
+        access::Grant,
+        compute::ProgramNameError,
+        dataset::{BlockInfo, CutError, RecordError, Records as BlockRecords},
+        hidden::Hidden,
+        id::{KeyRule, ParseIdError},
+        ring::{PartitionCountError, ZoneError},
+        storage::{FileError as DataFileError, OpenError, StoreError},
+        wire::{BlockRefusal, InvitationState, Site as ProgramSite, WorkError},
     };
 }

@@ -19,7 +19,6 @@ pub struct AnyRpc(Arc<dyn DynRpc>);
 
 /// A network whose [`Client`] converts into a plain one with `into`. The orphan rule keeps another crate from
 /// implementing `From` itself.
-#[doc(hidden)]
 pub trait Erasable: Rpc {}
 
 impl<R: Erasable> From<Client<R>> for Client {

@@ -215,6 +215,7 @@ impl CallOptions {
 impl<R: Rpc> Client<R> {
     /// Creates a client over a network. `rng` draws the session id, which must be unique in the life of a swarm: seed
     /// it from the system, except in tests.
+    #[doc(hidden)]
     pub fn new(rpc: R, clock: Clock, rng: StdRng) -> Self {
         let shared = ClientState::new(AnyRpc::new(rpc), clock, rng);
         Self { shared, options: CallOptions::DEFAULT, rpc: PhantomData }
@@ -487,6 +488,7 @@ impl<R: Rpc> Client<R> {
     ///
     /// # Errors
     /// If the node refused, or did not answer before the deadline. [`Error::Unknown`]: a change may have been made.
+    #[doc(hidden)]
     pub async fn ask<A: Listed>(&self, node: NodeId, request: A) -> Result<A::Answer, Error> {
         ask(self, Some(node), request).await
     }

@@ -50,12 +50,15 @@ use crate::access::AccessList;
 use crate::id::NodeId;
 
 /// Sends a request to a node and returns its response. This is a client's whole interface to the network.
+///
+/// Use it as a bound. The methods that take the types of the wire are hidden.
 pub trait Rpc: Clone + Send + Sync + 'static {
     /// Sends a request to `to` and waits at most `timeout` for the response.
     ///
     /// # Errors
     /// [`RpcError::NotSent`]: the request was not sent, so it was not applied. [`RpcError::Lost`]: it was sent, but
     /// there was no response; it may have been applied.
+    #[doc(hidden)]
     fn call(
         &self,
         to: NodeId,
@@ -68,6 +71,7 @@ pub trait Rpc: Clone + Send + Sync + 'static {
     ///
     /// # Errors
     /// As [`call`](Self::call).
+    #[doc(hidden)]
     fn call_patiently(
         &self,
         to: NodeId,
@@ -93,6 +97,7 @@ pub trait Rpc: Clone + Send + Sync + 'static {
     }
 
     /// Who may use the swarm, if the calling node is a member and the swarm has a secret.
+    #[doc(hidden)]
     fn access(&self) -> Option<watch::Receiver<Arc<AccessList>>> {
         None
     }
