@@ -174,6 +174,7 @@ impl Client for EtcdClient {
                 ensure!(answer.succeeded(), "etcd refused the transaction");
             }
             Step::Pipeline { .. } | Step::Queue { .. } => bail!("pipelines and queues are not measured"),
+            Step::Publish { .. } | Step::Request { .. } => bail!("etcd has no messages"),
             Step::Cycle { lock } => {
                 let options = LockOptions::new().with_lease(self.lease);
                 let held = self.lock.lock(lock, Some(options)).await?;

@@ -73,6 +73,23 @@ pub(crate) enum Op {
     LockDistinct,
     /// Taking and releasing one lock that all clients share.
     LockContended,
+    /// Messages on one channel, each until the subscriber has it.
+    OneChannel,
+    /// The same on a thousand channels.
+    ManyChannels,
+    /// Requests that another client answers.
+    Request,
+}
+
+impl Op {
+    /// The number of channels, if it publishes.
+    pub(crate) fn channels(self) -> Option<usize> {
+        match self {
+            Self::OneChannel => Some(1),
+            Self::ManyChannels => Some(1000),
+            _ => None,
+        }
+    }
 }
 
 /// One measurement.
@@ -128,6 +145,10 @@ pub(crate) enum Step<'a> {
     Queue { key: &'a str, value: Option<&'a [u8]> },
     /// Take and release a lock.
     Cycle { lock: &'a str },
+    /// Publish a message.
+    Publish { channel: &'a str, message: &'a [u8] },
+    /// Send a request about a key to another client, and wait for its answer.
+    Request { key: &'a str, body: &'a [u8] },
 }
 
 /// The error for a peer that answers but does not have a written key.
@@ -284,6 +305,8 @@ async fn closed_loop<C: Client>(mut client: C, number: usize, task: Task, end: I
                 rng.fill_bytes(&mut value);
                 Step::Put { key: &key, value: &value }
             }
+            Op::OneChannel | Op::ManyChannels => Step::Publish { channel: &key, message: &value },
+            Op::Request => Step::Request { key: &key, body: &value },
             Op::Get | Op::Day => Step::Get { key: &key },
             Op::LockDistinct | Op::LockContended => Step::Cycle { lock: &lock },
         };
@@ -304,7 +327,7 @@ async fn closed_loop<C: Client>(mut client: C, number: usize, task: Task, end: I
     Ok(tally)
 }
 
-fn key_name(number: usize) -> String {
+pub(crate) fn key_name(number: usize) -> String {
     format!("bench/{number:08}")
 }
 

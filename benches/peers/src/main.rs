@@ -6,6 +6,7 @@ mod etcd;
 mod failover;
 mod links;
 mod load;
+mod messages;
 mod nats;
 mod peer;
 mod picture;
@@ -99,6 +100,8 @@ async fn run(setup: &Setup) -> Result<()> {
             Mode::Queues => results.queues(&peers),
             Mode::Day => results.day(&peers, &setup.clients),
             Mode::Locks => results.locks(&peers, setup.lock_clients),
+            Mode::Channels => results.channels(&peers),
+            Mode::Requests => results.requests(&peers),
             Mode::Failover => results.failover(&peers),
             Mode::Idle => results.idle(&peers),
         });
@@ -127,6 +130,8 @@ async fn measure(setup: &Setup, mode: Mode, peer: Peer, results: &mut Results) -
         Mode::Queues => vec![(Op::Put, load::QUEUE_CLIENTS), (Op::Queue, load::QUEUE_CLIENTS)],
         Mode::Day => setup.clients.iter().map(|clients| (Op::Day, *clients)).collect(),
         Mode::Locks => vec![(Op::LockDistinct, setup.lock_clients), (Op::LockContended, setup.lock_clients)],
+        Mode::Channels => messages::LOADS.to_vec(),
+        Mode::Requests => vec![(Op::Get, messages::CALLERS), (Op::Request, messages::CALLERS)],
         Mode::Failover => {
             let outage = running.fail().await?;
             eprintln!("  {outage:?}");
@@ -141,8 +146,8 @@ async fn measure(setup: &Setup, mode: Mode, peer: Peer, results: &mut Results) -
         }
     };
     for (op, clients) in plan {
-        let sample =
-            running.measure(Task { op, clients, keys: load::KEYS, duration: setup.duration() }).await?;
+        let keys = op.channels().unwrap_or(load::KEYS);
+        let sample = running.measure(Task { op, clients, keys, duration: setup.duration() }).await?;
         eprintln!("  {op:?}, {clients} clients: {} in {:.1} s", sample.operations, sample.seconds);
         results.add(peer, op, clients, sample);
     }

@@ -9,10 +9,13 @@ use async_nats::ConnectOptions;
 use async_nats::jetstream::kv::Store;
 use async_nats::jetstream::stream::{Config, DiscardPolicy, LastRawMessageErrorKind};
 use bytes::Bytes;
+use futures_util::StreamExt as _;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::failover::{self, Connect, Outage};
-use crate::load::{Client, FILLERS, Missing, Sample, Step, Task, fill, measure};
+use crate::load::{Client, FILLERS, Missing, Op, Sample, Step, Task, fill, key_name, measure};
+use crate::messages::{Arrivals, RESPONDERS};
 use crate::servers::{Servers, free_ports};
 use crate::setup::Setup;
 
@@ -83,7 +86,45 @@ impl Nats {
 
     pub(crate) async fn measure(&mut self, task: Task) -> Result<Sample> {
         let clients = self.clients(task.clients).await?;
+        if task.op.channels().is_some() {
+            let (arrivals, publishers) = Arrivals::of(clients);
+            let _subscriber = self.subscribe(task.keys, arrivals).await?;
+            return measure(&mut self.servers, publishers, task).await;
+        }
+        let _responders = if task.op == Op::Request { self.respond().await? } else { JoinSet::new() };
         measure(&mut self.servers, clients, task).await
+    }
+
+    /// Receives the messages of this many channels over one connection, until the tasks are dropped.
+    async fn subscribe(&self, channels: usize, arrivals: Arrivals) -> Result<JoinSet<()>> {
+        let (subscriber, mut tasks) = (NatsClient::open(&self.urls[self.leader]).await?, JoinSet::new());
+        for channel in (0..channels).map(key_name) {
+            let (mut messages, arrivals) = (subscriber.core.subscribe(channel).await?, arrivals.clone());
+            tasks.spawn(async move {
+                while let Some(message) = messages.next().await {
+                    arrivals.note(&message.payload);
+                }
+            });
+        }
+        subscriber.confirm().await?;
+        Ok(tasks)
+    }
+
+    /// Answers each request with its body, until the tasks are dropped.
+    async fn respond(&self) -> Result<JoinSet<()>> {
+        let mut tasks = JoinSet::new();
+        for _ in 0..RESPONDERS {
+            let responder = NatsClient::open(&self.urls[self.leader]).await?;
+            let mut requests = responder.core.queue_subscribe("requests.*", BUCKET.to_owned()).await?;
+            responder.confirm().await?;
+            tasks.spawn(async move {
+                while let Some(request) = requests.next().await
+                    && let Some(caller) = request.reply
+                    && responder.core.publish(caller, request.payload).await.is_ok()
+                {}
+            });
+        }
+        Ok(tasks)
     }
 
     async fn clients(&self, count: usize) -> Result<Vec<NatsClient>> {
@@ -109,16 +150,16 @@ async fn leader_of_bucket(url: &str) -> Result<Option<String>> {
         allow_direct: true,
         ..Config::default()
     };
-    let stream = connect(url).await?.create_stream(config).await?;
+    let stream = async_nats::jetstream::new(connect(url).await?).create_stream(config).await?;
     let cluster = stream.get_info().await?.cluster.context("no cluster")?;
     let others = cluster.replicas.iter().filter(|replica| replica.current).count();
     Ok(cluster.leader.filter(|_| others == SERVERS - 1))
 }
 
-async fn connect(url: &str) -> Result<async_nats::jetstream::Context> {
+async fn connect(url: &str) -> Result<async_nats::Client> {
     // The caller handles the loss of a server.
     let options = ConnectOptions::new().ignore_discovered_servers();
-    Ok(async_nats::jetstream::new(options.connect(url).await?))
+    Ok(options.connect(url).await?)
 }
 
 /// Connects to the first server that answers.
@@ -143,12 +184,20 @@ impl Connect for AnyServer {
 /// A client on a shared connection.
 #[derive(Debug, Clone)]
 struct NatsClient {
+    core: async_nats::Client,
     bucket: Store,
 }
 
 impl NatsClient {
     async fn open(url: &str) -> Result<Self> {
-        Ok(Self { bucket: connect(url).await?.get_key_value(BUCKET).await? })
+        let core = connect(url).await?;
+        Ok(Self { bucket: async_nats::jetstream::new(core.clone()).get_key_value(BUCKET).await?, core })
+    }
+
+    /// Waits until the server knows all subscriptions so far: it handles what a connection sends in order.
+    async fn confirm(&self) -> Result<()> {
+        self.bucket.stream.get_info().await?;
+        Ok(())
     }
 }
 
@@ -166,6 +215,12 @@ impl Client for NatsClient {
                     ensure!(error.kind() != LastRawMessageErrorKind::NoMessageFound, Missing);
                     return Err(error.into());
                 }
+            }
+            Step::Publish { channel, message } => {
+                self.core.publish(channel.to_owned(), Bytes::copy_from_slice(message)).await?;
+            }
+            Step::Request { key, body } => {
+                self.core.request(format!("requests.{key}"), Bytes::copy_from_slice(body)).await?;
             }
             Step::Pipeline { .. } | Step::Queue { .. } => bail!("pipelines and queues are not measured"),
             Step::Transaction { .. } | Step::Cycle { .. } => bail!("NATS has no transactions and no locks"),

@@ -76,6 +76,22 @@ impl Peer {
     /// What an answer guarantees.
     pub(crate) fn promise(self, mode: Mode) -> &'static str {
         match (self, mode) {
+            (Self::Nats, Mode::Channels) => {
+                "core NATS without JetStream, at most once; all clients at one server; unencrypted"
+            }
+            (Self::Redis | Self::RedisShared, Mode::Channels) => {
+                "SPUBLISH and SSUBSCRIBE at the channel's master, at most once; unencrypted"
+            }
+            (Self::RoundtableRedis, Mode::Channels) => {
+                "SPUBLISH at any node and SSUBSCRIBE at one, at most once; encrypted between nodes"
+            }
+            (_, Mode::Channels) => "at most once, and an overflow is reported; encrypted",
+            (Self::Nats, Mode::Requests) => {
+                "request: core NATS, to any of three responders in a queue group; all clients at one server; unencrypted"
+            }
+            (_, Mode::Requests) => {
+                "request: to the one owner of the key's shard, among three clients; encrypted"
+            }
             (Self::Etcd, Mode::Transactions) => "Txn over any keys, on the disk of two of three",
             (Self::Redis, Mode::Transactions) => {
                 "MULTI and WAIT 1 over keys of one slot, in the memory of two of two; unencrypted"
@@ -155,6 +171,13 @@ impl Peer {
     pub(crate) fn does(self, mode: Mode) -> bool {
         match self {
             _ if mode == Mode::Queues => matches!(self, Self::RedisDisk | Self::RoundtableRedisDisk),
+            _ if mode == Mode::Channels => {
+                matches!(
+                    self,
+                    Self::Nats | Self::Redis | Self::RedisShared | Self::Roundtable | Self::RoundtableRedis
+                )
+            }
+            _ if mode == Mode::Requests => matches!(self, Self::Nats | Self::Roundtable),
             Self::RoundtableRedisDisk => false,
             Self::Etcd | Self::Roundtable | Self::RoundtableDisk => mode != Mode::RedisClients,
             Self::RoundtableRedis => matches!(mode, Mode::RedisClients | Mode::Day),

@@ -7,10 +7,12 @@ use std::sync::Arc;
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
 
 use crate::failover::{self, Connect, Outage};
 use crate::links::address;
-use crate::load::{Client, FILLERS, Missing, Sample, Step, Task, fill, measure, write_keys};
+use crate::load::{Client, FILLERS, Missing, Sample, Step, Task, fill, key_name, measure, write_keys};
+use crate::messages::Arrivals;
 use crate::resp::{Connection, Reply, command};
 use crate::servers::{Servers, ports_of};
 use crate::setup::Setup;
@@ -128,7 +130,7 @@ impl RedisCluster {
         match self.connections {
             Connections::Own => {
                 let clients = self.own_clients(task.clients).await?;
-                measure(&mut self.servers, clients, task).await
+                self.drive(clients, task).await
             }
             Connections::Shared => {
                 let mut masters = Vec::new();
@@ -137,9 +139,16 @@ impl RedisCluster {
                 }
                 let client = SharedClient { slots: Arc::clone(&self.slots), masters };
                 let clients = (0..task.clients).map(|_| client.clone()).collect();
-                measure(&mut self.servers, clients, task).await
+                self.drive(clients, task).await
             }
         }
+    }
+
+    async fn drive<C: Client>(&mut self, clients: Vec<C>, task: Task) -> Result<Sample> {
+        if task.op.channels().is_none() {
+            return measure(&mut self.servers, clients, task).await;
+        }
+        OwnClient::open(Arc::clone(&self.slots)).await?.listen_to(&mut self.servers, clients, task).await
     }
 }
 
@@ -262,6 +271,30 @@ impl OwnClient {
         Ok(clients)
     }
 
+    /// Subscribes to all channels of `task`, and measures these publishers.
+    pub(crate) async fn listen_to<C: Client>(
+        mut self,
+        servers: &mut Servers,
+        publishers: Vec<C>,
+        task: Task,
+    ) -> Result<Sample> {
+        for channel in (0..task.keys).map(key_name) {
+            self.connections[self.slots.master_of(&channel)].call(&["SSUBSCRIBE", &channel]).await?.ok()?;
+        }
+        let ((arrivals, publishers), mut readers) = (Arrivals::of(publishers), JoinSet::new());
+        for mut connection in self.connections {
+            let arrivals = arrivals.clone();
+            readers.spawn(async move {
+                while let Ok(Reply::Array(parts)) = connection.reply().await {
+                    if let Some(Reply::Bulk(Some(message))) = parts.last() {
+                        arrivals.note(message);
+                    }
+                }
+            });
+        }
+        measure(servers, publishers, task).await
+    }
+
     async fn write(&mut self, key: &str, words: &[&[u8]]) -> Result<()> {
         command(&mut self.out, words);
         if self.waits {
@@ -336,6 +369,12 @@ impl Client for OwnClient {
             }
             Step::Queue { key, value: None } => self.write(key, &[b"RPOP", key.as_bytes()]).await,
             Step::Pipeline { keys, value } => self.pipeline(keys, value).await,
+            Step::Publish { channel, message } => {
+                command(&mut self.out, &[b"SPUBLISH", channel.as_bytes(), message]);
+                let connection = &mut self.connections[self.slots.master_of(channel)];
+                connection.send(&self.out).await?;
+                found(connection.reply().await?)
+            }
             Step::Get { key } => {
                 command(&mut self.out, &[b"GET", key.as_bytes()]);
                 let connection = &mut self.connections[self.slots.master_of(key)];
@@ -358,6 +397,7 @@ impl Client for OwnClient {
                 acknowledged(connection.reply().await?)
             }
             Step::Cycle { .. } => bail!("Redis Cluster has no locks; see Redlock"),
+            Step::Request { .. } => bail!("Redis has no requests between clients"),
         }
     }
 }
@@ -471,10 +511,14 @@ impl Client for SharedClient {
                 Ok(())
             }
             Step::Get { key } => found(self.call(key, &[b"GET", key.as_bytes()], false).await?),
+            Step::Publish { channel, message } => {
+                found(self.call(channel, &[b"SPUBLISH", channel.as_bytes(), message], false).await?)
+            }
             Step::Transaction { .. } | Step::Pipeline { .. } | Step::Queue { .. } => {
                 bail!("this needs a connection of its own")
             }
             Step::Cycle { .. } => bail!("Redis Cluster has no locks; see Redlock"),
+            Step::Request { .. } => bail!("Redis has no requests between clients"),
         }
     }
 }

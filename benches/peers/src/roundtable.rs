@@ -193,6 +193,10 @@ impl Roundtable {
     pub(crate) async fn measure(&mut self, task: Task) -> Result<Sample> {
         if !self.redis_ports.is_empty() {
             let clients = OwnClient::spread_over(&self.redis_ports, task.clients).await?;
+            if task.op.channels().is_some() {
+                let subscriber = OwnClient::spread_over(&self.redis_ports, 1).await?.swap_remove(0);
+                return subscriber.listen_to(&mut self.servers, clients, task).await;
+            }
             return measure(&mut self.servers, clients, task).await;
         }
         let (op, keys) = match task.op {
@@ -206,6 +210,8 @@ impl Roundtable {
             Op::TwoKeys => ("txn2", task.keys),
             Op::LockDistinct => ("lock", task.clients),
             Op::LockContended => ("lock", 1),
+            Op::OneChannel | Op::ManyChannels => ("publish", task.keys),
+            Op::Request => ("request", task.keys),
         };
         let mut bench = command(&self.binary, &self.runtime_dir);
         bench.args([
@@ -295,9 +301,7 @@ impl Client for Cli {
                 command.args(["put", key]).arg(String::from_utf8_lossy(value).as_ref())
             }
             Step::Get { key } => command.args(["get", key]),
-            Step::Transaction { .. } | Step::Pipeline { .. } | Step::Queue { .. } | Step::Cycle { .. } => {
-                bail!("only keys")
-            }
+            _ => bail!("only keys"),
         };
         let answer = tokio::process::Command::from(command).kill_on_drop(true).output().await?;
         ensure!(answer.status.code() != Some(NOT_FOUND), Missing);

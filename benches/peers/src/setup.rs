@@ -114,6 +114,10 @@ pub(crate) enum Mode {
     Day,
     /// Acquiring and releasing locks.
     Locks,
+    /// Messages from publishers to a subscriber, over 1 and 1,000 channels
+    Channels,
+    /// Requests that another client answers, beside gets
+    Requests,
     /// `kill -9` of a leader or master
     Failover,
     /// CPU time and memory without clients, and bytes per key
@@ -172,11 +176,9 @@ impl Setup {
     pub(crate) fn rounds(&self, mode: Mode) -> u32 {
         match mode {
             _ if self.quick => 1,
-            Mode::Kv | Mode::Transactions | Mode::RedisClients | Mode::Queues | Mode::Day | Mode::Locks => {
-                self.rounds
-            }
             Mode::Failover => self.kills,
             Mode::Idle => 1,
+            _ => self.rounds,
         }
     }
 

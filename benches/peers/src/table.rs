@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 
 use crate::failover::Outage;
 use crate::load::{Op, PIPELINE, QUEUE_CLIENTS, REDIS_LOADS, Sample};
+use crate::messages::{self, CALLERS};
 use crate::peer::{Idle, Peer};
 use crate::setup::Mode;
 
@@ -130,6 +131,29 @@ impl Results {
     /// The table of the mixed day.
     pub(crate) fn day(&self, peers: &[Peer], clients: &[usize]) -> String {
         self.beside_redis(peers, clients.iter().map(|clients| (clients.to_string(), Op::Day, *clients)))
+    }
+
+    /// The table of channels mode.
+    pub(crate) fn channels(&self, peers: &[Peer]) -> String {
+        let loads = messages::LOADS.into_iter().map(|(op, clients)| {
+            let channels = if op == Op::OneChannel { "1 channel" } else { "1,000 channels" };
+            (format!("{clients}, {channels}"), op, clients)
+        });
+        self.beside_redis(peers, loads)
+    }
+
+    /// The table of requests mode.
+    pub(crate) fn requests(&self, peers: &[Peer]) -> String {
+        let mut table =
+            "| | gets/s | requests/s | p50 ms | p99 ms | server CPU | client CPU | of the gets |\n\
+                         |---|---|---|---|---|---|---|---|\n"
+                .to_owned();
+        for peer in peers {
+            let [gets, requests] = [Op::Get, Op::Request].map(|op| self.rate(*peer, op, CALLERS));
+            let (label, cells) = (peer.label(), self.cells(*peer, Op::Request, CALLERS));
+            let _ = writeln!(table, "| {label} | {} | {cells} | {:.2} |", thousands(gets), requests / gets);
+        }
+        table
     }
 
     /// A row for each named load and peer.

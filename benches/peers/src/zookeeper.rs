@@ -223,6 +223,7 @@ impl Client for ZooKeeperClient {
             (Step::Transaction { .. } | Step::Pipeline { .. } | Step::Queue { .. }, _) => {
                 bail!("transactions and pipelines are not measured")
             }
+            (Step::Publish { .. } | Step::Request { .. }, _) => bail!("ZooKeeper has no messages"),
             (Step::Cycle { lock }, _) => {
                 let claim = self.acquire(&path(lock)).await?;
                 self.session.delete(&claim, None).await?;

@@ -5,6 +5,7 @@
 //! simulate a fixed request rate. All tasks share `connections` clients.
 
 mod day;
+mod messages;
 mod plan;
 mod report;
 
@@ -27,6 +28,7 @@ use super::connect::{Client, Session, Target, connect};
 use super::exit::Failure;
 use super::progress;
 use super::render::Output;
+use messages::{Receivers, Sender};
 use plan::{Mix, Plan};
 use report::Report;
 use roundtable_client::client::{Error, LockError};
@@ -73,8 +75,11 @@ impl Command for Bench {
         if matches!(self.plan.mix, Mix::Get | Mix::Mixed | Mix::Day) {
             self.load(first).await?;
         }
-        let report = self.measure(&sessions).await?;
-        if !self.plan.keep && self.plan.mix != Mix::Lock {
+        let receivers = Receivers::start(&self.plan, target).await?;
+        let report = self.measure(&sessions, receivers.as_ref()).await?;
+        if let Some(receivers) = receivers {
+            receivers.end(first).await?;
+        } else if !self.plan.keep && self.plan.mix != Mix::Lock {
             self.clear(first).await?;
         }
         output.answer(|| report.text(), || report.json())?;
@@ -117,7 +122,7 @@ impl Bench {
         Ok(())
     }
 
-    async fn measure(&self, sessions: &[Session]) -> Result<Report, Failure> {
+    async fn measure(&self, sessions: &[Session], receivers: Option<&Receivers>) -> Result<Report, Failure> {
         let done = Arc::new(AtomicU64::new(0));
         let start = Instant::now();
         let end = start + self.plan.duration;
@@ -131,6 +136,7 @@ impl Bench {
                 let worker = Worker {
                     client,
                     locks: OwnLocks::of(lane, self.plan.clients * self.plan.pipeline, self.plan.keys),
+                    sender: receivers.map(|receivers| receivers.sender(lane)),
                     plan: self.plan.clone(),
                     // The same keys in each measurement, different ones in each worker.
                     rng: StdRng::seed_from_u64(lane as u64),
@@ -241,6 +247,8 @@ struct Worker {
     client: Client,
     /// Used only to measure locks.
     locks: OwnLocks,
+    /// Only to measure messages and requests.
+    sender: Option<Sender>,
     plan: Plan,
     rng: StdRng,
     done: Arc<AtomicU64>,
@@ -256,7 +264,7 @@ impl Worker {
             };
             let key = key(number);
             let write = match self.plan.mix {
-                Mix::Put | Mix::Txn1 | Mix::Txn2 => true,
+                Mix::Put | Mix::Txn1 | Mix::Txn2 | Mix::Publish | Mix::Request => true,
                 Mix::Get | Mix::Lock => false,
                 Mix::Mixed => self.rng.random(),
                 Mix::Day => day::writes(&mut self.rng),
@@ -264,7 +272,9 @@ impl Worker {
             let value = if write { value(&mut self.rng, self.plan.bytes_of(number)) } else { Vec::new() };
             let other = self.other_than(&key);
             let start = Instant::now();
-            let outcome = if self.plan.mix == Mix::Lock {
+            let outcome = if let Some(sender) = &mut self.sender {
+                sender.send(&self.client, number, value).await.map(|()| true)
+            } else if self.plan.mix == Mix::Lock {
                 self.cycle().await.map(|()| true).map_err(|error| error.to_string())
             } else if matches!(self.plan.mix, Mix::Txn1 | Mix::Txn2) {
                 let transaction = self.client.transaction().put(key, value.clone());
@@ -338,6 +348,7 @@ mod tests {
             ("--clients 0", "above 0"),
             ("--clients 100000 --pipeline 100", "--pipeline"),
             ("--value-size 2000000", "--value-size"),
+            ("--op publish --value-size 7", "at least 8 bytes"),
             ("--clients 2 --connections 3", "--connections"),
         ] {
             let error = parsed::<Bench>(line).expect_err(line);

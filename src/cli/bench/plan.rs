@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
+use super::messages::STAMP_BYTES;
 use roundtable_core::state_machine::MAX_VALUE_BYTES;
 
 /// Limit of concurrent operations: each is a task and a histogram in this process.
@@ -27,12 +28,15 @@ pub(super) enum Mix {
     // Two keys, most often in two partitions.
     Txn2,
     Day,
+    // Each client waits until a subscriber has its message.
+    Publish,
+    Request,
 }
 
 // No doc comment: clap would show it as the command's description.
 #[derive(Debug, Clone, Args)]
 pub(super) struct Plan {
-    /// The operation to measure; mixed: half put, half get; lock: take and release a lock; txn1, txn2: set one or two keys in a transaction; day: 90 % gets, popular keys, values of 16 B to 64 KiB
+    /// The operation to measure; mixed: half put, half get; lock: take and release a lock; txn1, txn2: set one or two keys in a transaction; day: 90 % gets, popular keys, values of 16 B to 64 KiB; publish: a message, until a subscriber has it; request: to the owner of a shard, which answers
     #[arg(long = "op", value_name = "OPERATION", value_enum, default_value_t)]
     pub(super) mix: Mix,
     /// Clients at work at the same time
@@ -41,8 +45,8 @@ pub(super) struct Plan {
     /// Concurrent operations of each client
     #[arg(long, value_name = "N", default_value = "1", value_parser = parse_count)]
     pub(super) pipeline: usize,
-    /// Number of keys, of which each operation picks one at random; with --op lock, the number of locks, which are
-    /// divided among the clients
+    /// Number of keys or channels, of which each operation picks one at random; with --op lock, the number of locks,
+    /// which are divided among the clients
     #[arg(long, value_name = "N", default_value = "10000", value_parser = parse_count)]
     pub(super) keys: usize,
     /// Size of a value
@@ -78,6 +82,9 @@ impl Plan {
     pub(super) fn check(&self) -> Result<(), String> {
         if self.value_bytes > MAX_VALUE_BYTES {
             return Err(format!("--value-size may be at most {MAX_VALUE_BYTES} bytes"));
+        }
+        if self.mix == Mix::Publish && self.value_bytes < STAMP_BYTES {
+            return Err(format!("--op publish needs a --value-size of at least {STAMP_BYTES} bytes"));
         }
         let in_flight = self.clients.saturating_mul(self.pipeline);
         if in_flight > MAX_IN_FLIGHT {

@@ -95,6 +95,8 @@ impl Report {
             Mix::Lock => "lock and unlock",
             Mix::Txn1 => "transaction of one key",
             Mix::Txn2 => "transaction of two keys",
+            Mix::Publish => "publish and receive",
+            Mix::Request => "request to a shard",
         }
     }
 
@@ -115,7 +117,7 @@ impl Report {
             units::count(self.rate()),
             counted(plan.clients, "client"),
             plan.pipeline,
-            counted(plan.keys, "key"),
+            counted(plan.keys, if plan.mix == Mix::Publish { "channel" } else { "key" }),
             if plan.mix == Mix::Day {
                 "16 B to 64 KiB".to_owned()
             } else {
