@@ -3,7 +3,8 @@
 # machine; also while a node is killed, and with nine of ten keys, or whole records, equal. Every result is compared
 # with that of GNU sort. Fails if one differs, if a node exceeds its memory budget, or if it holds more than twice its
 # share (a fifth, with five nodes) of the data. Then sorts the records from file to file, as lines and as a table;
-# fails if the table takes more than 1.5 times the CPU.
+# fails if the lines take more CPU than GNU sort on one node, or 1.8 times as much on three, or if the table takes more
+# than 1.5 times the CPU of the lines.
 #   benches/sort.sh [MEGABYTES]     1000 by default; needs about ten times as much space in TMPDIR
 # As root on Linux, it runs in a separate network namespace, so that it counts only its own traffic.
 set -euo pipefail
@@ -127,17 +128,22 @@ stop_nodes
 
 # Sorts a file into a file on the running nodes. $1 names the row; the rest are arguments of `sort`.
 from_file() {
-    local name=$1 before result=same
+    local name=$1 before went result=same
     shift
-    before=$(cpu)
+    before=$(cpu) went=$(moved)
     measure rt sort "$@" --output "$work/sorted"
     used=$(number .2f "$used + $(cpu) - $before")
     [ "$(checksum <"$work/sorted")" = "$expected" ] || { result=DIFFERS; fail "$name: the result differs from GNU sort's"; }
     rm -f "$work/sorted"
-    report "$name" - - - - "$result"
+    report "$name" "$(number '.2f GB' "($(moved) - $went) / 1e9")" - - - "$result"
 }
+start_nodes 1 --job-memory "${budget}MiB"
+from_file "1 node, a file of lines" "$work/records"
+[ "$(number d "$used > $gnu")" = 0 ] || fail "a file took $used s of CPU on one node, and $gnu s with GNU sort"
+stop_nodes
 start_nodes 3 --job-memory "${budget}MiB"
 from_file "3 nodes, a file of lines" "$work/records"
+[ "$(number d "$used > 1.8 * $gnu")" = 0 ] || fail "a file took $used s of CPU on three nodes, and $gnu s with GNU sort"
 lines=$used
 # Rows of 100 bytes: a name, an amount with a decimal comma, and a text in quotes.
 awk -v rows=$((megabytes * 10000)) 'BEGIN {

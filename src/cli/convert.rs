@@ -33,6 +33,7 @@ pub(super) async fn converted(
     inputs: &[Input],
     mut converter: Converter,
     temporary: Vec<u8>,
+    is_scratch: bool,
 ) -> Result<(Vec<u8>, Converter), Failure> {
     if let [input @ Input { location: Location::Dataset(name), stored: Some(format), .. }] = inputs {
         let (client, input, format) = (client.clone(), input.clone(), *format);
@@ -47,7 +48,9 @@ pub(super) async fn converted(
             return Ok((name.clone(), converter));
         }
     }
-    let mut writer = client.dataset(temporary.clone()).create(converter.format()).await?;
+    let (dataset, format) = (client.dataset(temporary.clone()), converter.format());
+    let mut writer =
+        if is_scratch { dataset.create_scratch(format).await? } else { dataset.create(format).await? };
     let bar = copying(inputs.iter().map(|input| input.bytes).sum());
     let (sender, mut pieces) = mpsc::channel(WAITING_PIECES);
     let (client, inputs, progress) = (client.clone(), inputs.to_vec(), bar.clone());

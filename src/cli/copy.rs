@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::connect::Client;
 use super::exit::{Code, Failure};
-use super::partial::Partial;
+use super::partial::{Partial, is_stream};
 use super::progress::copying;
 use super::render::{note, visible};
 use roundtable_client::blocks::{DatasetError, DatasetWriter};
@@ -78,6 +78,11 @@ impl Destination {
             _ = tokio::signal::ctrl_c() => return Err(interrupted()),
         };
         Ok(Self::File(Box::new(partial), file.to_owned()))
+    }
+
+    /// Fails if a file cannot be written, before any work is done for it. A pipe is not opened: its reader would end.
+    pub(super) async fn check(file: &Path) -> Result<(), Failure> {
+        if is_stream(file) { Ok(()) } else { Self::file(file).await.map(drop) }
     }
 
     pub(super) async fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
@@ -258,7 +263,10 @@ impl From<DatasetError> for Failure {
             ),
             _ => (Code::Failed, "there is no dataset"),
         };
-        Self::new(code, format!("{error}: {advice}"))
+        let mut failure = Self::new(code, format!("{error}: {advice}"));
+        failure.is_of_blocks =
+            matches!(error, DatasetError::NotKept { .. } | DatasetError::BlockMissing { .. });
+        failure
     }
 }
 

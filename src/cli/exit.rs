@@ -79,6 +79,8 @@ pub(super) struct Failure {
     pub(super) message: String,
     /// Whether the command changed anything, for `--format json`: `no`, `maybe` or `partly`.
     applied: &'static str,
+    /// Nodes could not store or deliver blocks: it may work with more replicas of them.
+    pub(super) is_of_blocks: bool,
 }
 
 /// A failure as `--format json` prints it.
@@ -93,7 +95,7 @@ impl Failure {
     /// A failure with its code and its line.
     pub(super) fn new(code: Code, message: impl Into<String>) -> Self {
         let applied = if code == Code::Unknown { "maybe" } else { "no" };
-        Self { code, message: message.into(), applied }
+        Self { code, message: message.into(), applied, is_of_blocks: false }
     }
 
     /// Marks the failure of a command that had made a part of its changes.

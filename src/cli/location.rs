@@ -13,6 +13,7 @@ use super::connect::Client;
 use super::convert::converted;
 use super::copy::{Destination, deliver};
 use super::exit::{Code, Failure};
+use super::partial::is_stream;
 use super::render::{Output, note, printable};
 use roundtable_client::blocks::DatasetError;
 use roundtable_client::report::plural::counted;
@@ -40,6 +41,11 @@ impl Location {
             Self::File(file) => file.as_os_str().as_encoded_bytes(),
             Self::Pipe => b"standard input",
         }
+    }
+
+    /// Whether it is an ordinary file, which can be read or written once more.
+    pub(super) fn is_ordinary_file(&self) -> bool {
+        matches!(self, Self::File(file) if !is_stream(file))
     }
 
     /// The name of an input in a message.
@@ -149,30 +155,45 @@ pub(super) enum Passage<'a> {
     Converted { inputs: &'a [Input], converter: Box<Converter>, are_rows: bool, format: Format },
 }
 
+/// The temporary datasets of a command.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Temporary {
+    /// The beginning of their names.
+    pub(super) prefix: &'static str,
+    /// They need no replicas, because the command begins anew after a failure that [is of blocks](Failure::is_of_blocks).
+    pub(super) is_scratch: bool,
+}
+
 /// What a job reads and writes.
 pub(super) struct Staged {
     pub(super) from: Vec<u8>,
     pub(super) into: Vec<u8>,
+    /// Whether that may be a scratch dataset.
+    pub(super) is_scratch: bool,
     /// The format to write, if the input was converted.
     pub(super) format: Option<Format>,
     /// What has converted it.
     pub(super) converter: Option<Converter>,
 }
 
-/// Runs a job that reads one dataset and writes another; names of temporary datasets begin with `prefix`. Also returns
-/// the output and its number of rows, if it is not as the job wrote it.
+/// Runs a job that reads one dataset and writes another. Also returns the output and its number of rows, if it is not
+/// as the job wrote it.
 pub(super) async fn with_datasets<T>(
     client: &Client,
-    prefix: &str,
+    Temporary { prefix, is_scratch }: Temporary,
     passage: Passage<'_>,
     output: &Location,
     job: impl AsyncFnOnce(Staged) -> Result<T, Failure>,
 ) -> Result<(T, Option<(DatasetSummary, u64)>), Failure> {
-    if let Location::Dataset(name) = output
-        && client.dataset(name.clone()).info().await?.is_some()
-    {
-        return Err(DatasetError::Exists.into());
+    match output {
+        Location::Dataset(name) if client.dataset(name.clone()).info().await?.is_some() => {
+            return Err(DatasetError::Exists.into());
+        }
+        Location::File(file) => Destination::check(file).await?,
+        Location::Dataset(_) | Location::Pipe => {}
     }
+    // What has gone into a pipe cannot be taken back.
+    let has_scratch_output = is_scratch && output.is_ordinary_file();
     let id: u64 = rand::random();
     let temporary = |what| format!("{prefix}{id:016x}/{what}").into_bytes();
     // It may not exist. `dataset list` shows what cannot be removed now.
@@ -186,7 +207,8 @@ pub(super) async fn with_datasets<T>(
             }
             Passage::Keys(prefix) => (prefix, Some(Restorer::of_values()), None),
             Passage::Converted { inputs, converter, are_rows, format } => {
-                let (name, converter) = converted(client, inputs, *converter, temporary("input")).await?;
+                let (name, converter) =
+                    converted(client, inputs, *converter, temporary("input"), is_scratch).await?;
                 let restorer = converter.clone().finish(are_rows, format);
                 let restorer =
                     restorer.map_err(|why| Failure::other(format!("{why}: no output was written")))?;
@@ -200,13 +222,17 @@ pub(super) async fn with_datasets<T>(
             _ => temporary("output"),
         };
         let format = restorer.as_ref().map(|restorer| restorer.formats().0);
-        Ok((job(Staged { from, into, format, converter }).await?, restorer))
+        Ok((job(Staged { from, into, is_scratch: has_scratch_output, format, converter }).await?, restorer))
     };
     let made: Result<_, Failure> = made.await;
     remove("input").await;
     let result = async {
         let (summary, restorer) = made?;
-        Ok((summary, fetch(client, &temporary("output"), restorer, encoding, output).await?))
+        let mut fetched = fetch(client, &temporary("output"), restorer, encoding, output).await;
+        if let Err(failure) = &mut fetched {
+            failure.is_of_blocks &= has_scratch_output;
+        }
+        Ok((summary, fetched?))
     };
     let result = result.await;
     remove("output").await;

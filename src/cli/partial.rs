@@ -46,8 +46,7 @@ impl Partial {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             found => Some(found?),
         };
-        let target = followed(whole).filter(|_| replaced.as_ref().is_none_or(Metadata::is_file));
-        let Some(whole) = target else {
+        let Some(whole) = followed(whole).filter(|_| !is_stream(whole)) else {
             let file = File::options().append(true).open(whole)?.into();
             return Ok(Self {
                 file,
@@ -137,6 +136,11 @@ impl Drop for Partial {
             let _ = std::fs::remove_file(&self.path);
         }
     }
+}
+
+/// Whether a path is no ordinary file but a pipe, a device or an open file: its bytes pass only once.
+pub(super) fn is_stream(path: &Path) -> bool {
+    followed(path).is_none() || std::fs::metadata(path).is_ok_and(|found| !found.is_file())
 }
 
 /// The path at the end of any links, which need not exist; `None`: it is an open file of a process, as `/dev/fd/3` is.

@@ -13,7 +13,7 @@ use super::connect::{Client, Target, connect};
 use super::convert::keyed;
 use super::copy::{interrupted, summary_json};
 use super::exit::{Code, Failure};
-use super::location::{Input, Location, Passage, Staged, output_location, with_datasets};
+use super::location::{Input, Location, Passage, Staged, Temporary, output_location, with_datasets};
 use super::progress::bar;
 use super::render::{Output, note};
 use super::table::{TableOptions, format_of_rows};
@@ -25,8 +25,7 @@ use roundtable_core::sort::{Key, Order};
 use roundtable_core::table::{By, Compare, Converter, DateOrder, Purpose, Reading};
 use roundtable_core::wire::WorkError;
 
-/// Name prefix of the temporary datasets of `sort`.
-const TEMPORARY: &str = ".sort/";
+const TEMPORARY: Temporary = Temporary { prefix: ".sort/", is_scratch: false };
 
 /// Sort a dataset or a file, on all nodes at once
 #[derive(Debug, Args)]
@@ -106,9 +105,23 @@ impl Command for Sort {
         let summary = if let Some(summary) = sorted {
             summary
         } else {
-            let passage =
-                Passage::Converted { inputs: &inputs, converter: converter.into(), are_rows: true, format };
-            Self::through_command(client, passage, order, &to).await?
+            let sort = async |is_scratch| {
+                let converter = converter.clone().into();
+                let passage = Passage::Converted { inputs: &inputs, converter, are_rows: true, format };
+                Self::through_command(client, Temporary { is_scratch, ..TEMPORARY }, passage, order, &to)
+                    .await
+            };
+            let can_repeat = inputs.iter().all(|input| input.location.is_ordinary_file());
+            let is_scratch = can_repeat && client.allows_scratch().await;
+            match sort(is_scratch).await {
+                Err(failure) if is_scratch && failure.is_of_blocks => {
+                    note(
+                        "a node has failed or is full: sorting once more, with replicas of the temporary data",
+                    );
+                    sort(false).await?
+                }
+                sorted => sorted?,
+            }
         };
         let json = json(&summary, start.elapsed().as_secs_f64());
         to.report(output, text(&summary, start), json)
@@ -191,13 +204,16 @@ impl Sort {
 
     async fn through_command(
         client: &Client,
+        temporary: Temporary,
         passage: Passage<'_>,
         order: Order,
         to: &Location,
     ) -> Result<SortSummary, Failure> {
-        let sort =
-            async |staged: Staged| Ok(Self::sort(client.sort(staged.from, staged.into, order)).await??);
-        let (mut summary, restored) = with_datasets(client, TEMPORARY, passage, to, sort).await?;
+        let sort = async |staged: Staged| {
+            let sort = client.sort(staged.from, staged.into, order);
+            Ok(Self::sort(if staged.is_scratch { sort.into_scratch() } else { sort }).await??)
+        };
+        let (mut summary, restored) = with_datasets(client, temporary, passage, to, sort).await?;
         if let Some((output, rows)) = restored {
             (summary.output, summary.dropped) = (output, summary.records.saturating_sub(rows));
         }
@@ -279,7 +295,9 @@ impl From<SortError> for Failure {
             SortError::NoNode => Code::Unreachable,
             _ => Code::Failed,
         };
-        Self::new(code, format!("{error}: no output was written"))
+        let mut failure = Self::new(code, format!("{error}: no output was written"));
+        failure.is_of_blocks = matches!(error, SortError::Lost(_) | SortError::Task { .. });
+        failure
     }
 }
 

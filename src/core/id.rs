@@ -206,6 +206,24 @@ impl FromStr for SwarmId {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct DatasetId(pub u128);
 
+impl DatasetId {
+    /// The upper half of the id of a scratch dataset.
+    const SCRATCH: u128 = u64::from_be_bytes(*b"scratch!") as u128;
+
+    /// The id of a *scratch* dataset, whose writer can make it again. Each of its blocks has one copy, which is not
+    /// synced. Level 4.
+    #[doc(hidden)]
+    pub fn scratch(random: u64) -> Self {
+        Self((Self::SCRATCH << 64) | u128::from(random))
+    }
+
+    /// Whether this is the id of a [scratch](Self::scratch) dataset.
+    #[doc(hidden)]
+    pub fn is_scratch(self) -> bool {
+        self.0 >> 64 == Self::SCRATCH
+    }
+}
+
 impl fmt::Display for DatasetId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:032x}", self.0)

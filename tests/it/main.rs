@@ -36,6 +36,7 @@ mod redis_queues;
 #[cfg(feature = "lua")]
 mod redis_scripts;
 mod released;
+mod scratch;
 mod shards;
 mod signal;
 #[cfg(feature = "mutations")]

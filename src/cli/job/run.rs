@@ -17,9 +17,9 @@ use super::builtin::Call;
 use super::failed::{self, InputForm};
 use crate::command::Command;
 use crate::connect::{Target, connect};
-use crate::copy::{interrupted, summary_json};
+use crate::copy::{Destination, interrupted, summary_json};
 use crate::exit::{Code, Failure};
-use crate::location::{Input, Location, Passage, Staged, output_location, with_datasets};
+use crate::location::{Input, Location, Passage, Staged, Temporary, output_location, with_datasets};
 use crate::progress::bar;
 use crate::render::Output;
 use crate::table::TableOptions;
@@ -31,8 +31,11 @@ use roundtable_core::compute::{Limits, MAX_COMPONENT_BYTES, ProgramName};
 use roundtable_core::dataset::Format;
 use roundtable_core::text::Encoding;
 
-/// Name prefix of the temporary datasets of `job run`.
-const TEMPORARY: &str = ".run/";
+/// They have replicas: a job may take hours, and a command should not run twice.
+const TEMPORARY: Temporary = Temporary { prefix: ".run/", is_scratch: false };
+
+const OFFER_IT: &str = "To run a script, offer it on each machine with `roundtable up --program NAME=./SCRIPT`, \
+    and give `job run` that name";
 
 /// Run a program over data, on all nodes at once
 #[derive(Debug, Args)]
@@ -122,8 +125,12 @@ impl Program {
         let (mut component, limit) = (Vec::new(), MAX_COMPONENT_BYTES as u64);
         let read = opened.take(limit + 1).read_to_end(&mut component);
         read.map_err(|error| failed(format!("cannot be read: {error}")))?;
-        if component.len() as u64 > limit {
-            return Err(failed(format!("has more than {limit} bytes")));
+        if !component.starts_with(b"\0asm") {
+            return Err(failed(format!("is not a WebAssembly component. {OFFER_IT}")));
+        } else if component.len() as u64 > limit {
+            return Err(failed(format!(
+                "has more than {limit} bytes, as those of Python and JavaScript do. {OFFER_IT}"
+            )));
         }
         Ok(Found::Component(component))
     }
@@ -160,6 +167,9 @@ impl Command for Run {
         if matches!((&to, &self.failed), (Location::File(to), Some(failed)) if std::path::absolute(to).ok() == std::path::absolute(failed).ok())
         {
             return Err(Failure::new(Code::Usage, "--failed would replace the output: not run"));
+        }
+        if let Some(failed) = &self.failed {
+            Destination::check(failed).await?;
         }
         let name = if let Found::Named(name) = &program { name.as_str() } else { "" };
         let mut call = Call::new(name, &self.arguments);

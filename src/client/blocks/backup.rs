@@ -149,7 +149,7 @@ async fn copy<W: AsyncWrite + Unpin + Send>(
     let mut copied = Copied::default();
     // All names first: a request must not wait while a large dataset is copied.
     let listed: Vec<_> = client.datasets().try_collect().await?;
-    for (name, sealed) in listed {
+    for (name, sealed) in listed.into_iter().filter(|(_, sealed)| !sealed.summary.id.is_scratch()) {
         if !wants(is_script(&name)) {
             copied.left_out += 1;
             continue;

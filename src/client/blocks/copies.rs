@@ -11,12 +11,15 @@ use roundtable_core::dataset::BlockId;
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::MAX_ASKED_BLOCKS;
 
-/// The name of a dataset with a block that none of these nodes has, if there is one.
+/// The name of a dataset with a block that none of these nodes has, if there is one. Scratch datasets don't count.
 #[doc(hidden)]
 pub async fn incomplete_on(client: &Client, nodes: &[NodeId]) -> Result<Option<Vec<u8>>, DatasetError> {
     let transfer = BlockTransfer::new(client.clone()).await?;
     let mut datasets = pin!(client.datasets());
-    while let Some((name, _)) = datasets.try_next().await? {
+    while let Some((name, sealed)) = datasets.try_next().await? {
+        if sealed.summary.id.is_scratch() {
+            continue;
+        }
         let Some(manifest) = client.dataset(name.clone()).manifest().await? else { continue };
         for blocks in manifest.blocks.chunks(MAX_ASKED_BLOCKS) {
             let mut missing: Vec<BlockId> =

@@ -76,10 +76,20 @@ impl<R: Rpc> Dataset<R> {
     /// # Errors
     /// [`DatasetError::Exists`] if a dataset of this name exists; or if the swarm does not answer.
     pub async fn create(&self, format: Format) -> Result<DatasetWriter<R>, DatasetError> {
+        self.create_as(DatasetId(rand::random()), format).await
+    }
+
+    /// [`create`](Self::create) for a scratch dataset, which is lost with any member. Ask [`Client::allows_scratch`] first.
+    #[doc(hidden)]
+    pub async fn create_scratch(&self, format: Format) -> Result<DatasetWriter<R>, DatasetError> {
+        self.create_as(DatasetId::scratch(rand::random()), format).await
+    }
+
+    async fn create_as(&self, id: DatasetId, format: Format) -> Result<DatasetWriter<R>, DatasetError> {
         if self.info().await?.is_some() {
             return Err(DatasetError::Exists);
         }
-        DatasetWriter::begin(self.client.clone(), self.name.clone(), format).await
+        DatasetWriter::begin(self.client.clone(), self.name.clone(), id, format).await
     }
 
     /// Starts to read the dataset. The client's deadline applies to each block.

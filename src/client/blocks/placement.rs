@@ -104,7 +104,8 @@ impl Placement {
 
     /// The nodes that should store a block.
     pub fn replicas(&self, block: BlockId) -> &[NodeId] {
-        self.ring.replicas(self.ring.partition_of(&block.key()))
+        let replicas = self.ring.replicas(self.ring.partition_of(&block.key()));
+        if block.dataset.is_scratch() { &replicas[..replicas.len().min(1)] } else { replicas }
     }
 
     /// How many of a block's replicas must store it before a write succeeds.

@@ -24,7 +24,7 @@ const LIMIT: Duration = Duration::from_secs(120);
 
 impl Members {
     /// Makes this member unreachable, or reachable again.
-    fn set_away(&self, number: u8, is_away: bool) {
+    pub(crate) fn set_away(&self, number: u8, is_away: bool) {
         let mut away = lock(&self.away);
         if is_away {
             away.insert(node(number))
@@ -89,6 +89,22 @@ async fn a_member_that_was_away_gets_the_blocks_that_it_lacks() {
     let _repairing = members.repair();
     members.set_away(3, false);
     members.wait_until(|members| members.holders(block).len() == 3).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scratch_dataset_has_one_copy_and_keeps_no_member_from_being_removed() {
+    let members = Members::new();
+    let client = members.client();
+    assert!(!client.allows_scratch().await, "these members have level 1");
+    let mut writer = client.dataset("text").create_scratch(Format::Lines).await.unwrap();
+    writer.write(b"one\n").await.unwrap();
+    let block = BlockId { dataset: writer.finish().await.unwrap().id, number: 0 };
+    let _repairing = members.repair();
+    sleep(LIMIT / 2).await;
+    assert_eq!((members.holders(block).len(), &*read(&client, "text").await), (1, "one\n"));
+    assert_eq!(incomplete_on(&client, &[]).await.unwrap(), None);
+    let backup = client.backup(&mut Vec::new(), |_| {}).await.unwrap();
+    assert_eq!((backup.datasets, backup.left_out), (0, 0));
 }
 
 #[tokio::test(start_paused = true)]

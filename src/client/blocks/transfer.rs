@@ -24,6 +24,8 @@ use roundtable_core::wire::{
 const PLACEMENT_TTL: Duration = Duration::from_secs(2);
 /// Timeout for storing a block, unless the client's deadline is longer: it is up to 1 MiB, and durable nodes sync it.
 const PUT_LIMIT: Duration = Duration::from_secs(30);
+/// The same for a block of a scratch dataset. No other node stands in for its only replica, so its writer begins anew.
+const SCRATCH_PUT_LIMIT: Duration = Duration::from_secs(5);
 /// The longest that a block may be on its way through a slow link.
 pub(super) const BLOCK_LIMIT: Duration = Duration::from_secs(120);
 /// Pause before a node is asked again.
@@ -71,7 +73,8 @@ impl BlockTransfer {
         checksum: u32,
         bytes: &Bytes,
     ) -> Result<(), DatasetError> {
-        let deadline = self.client.now() + self.client.deadline().max(PUT_LIMIT);
+        let least = if block.dataset.is_scratch() { SCRATCH_PUT_LIMIT } else { PUT_LIMIT };
+        let deadline = self.client.now() + self.client.deadline().max(least);
         let mut fresh = false;
         loop {
             let placement = self.placement(fresh).await?;

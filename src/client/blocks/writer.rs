@@ -39,11 +39,16 @@ pub struct DatasetWriter<R = AnyRpc> {
 }
 
 impl<R: Rpc> DatasetWriter<R> {
-    pub(super) async fn begin(client: Client, name: Vec<u8>, format: Format) -> Result<Self, DatasetError> {
+    pub(super) async fn begin(
+        client: Client,
+        name: Vec<u8>,
+        id: DatasetId,
+        format: Format,
+    ) -> Result<Self, DatasetError> {
         Ok(Self {
             transfer: BlockTransfer::new(client).await?,
             name: name.into(),
-            id: DatasetId(rand::random()),
+            id,
             format,
             cutter: Cutter::new(format),
             full: Vec::new(),

@@ -15,6 +15,7 @@ mod coordinator;
 mod job;
 mod map_reduce;
 mod plan;
+mod scratch;
 mod slices;
 mod sort;
 #[cfg(test)]

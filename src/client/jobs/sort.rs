@@ -17,11 +17,12 @@ use bytes::Bytes;
 
 use super::coordinator::{self, JobFailure, PlanOf, REST, Work};
 use super::plan::{Attempt, GivenUp, Made, Next, Parts, Plan, Sizes, cut_blocks};
+use super::scratch::lost_member;
 use crate::blocks::{BlockTransfer, DatasetError, give_up, seal};
 use crate::client::{AnyRpc, Client, Error, Via};
 use roundtable_core::dataset::{Block, BlockId, BlockInfo, DatasetSummary, Manifest};
 use roundtable_core::future::{Boxed, boxed, try_join_all};
-use roundtable_core::id::{DatasetId, JobId};
+use roundtable_core::id::{DatasetId, JobId, NodeId};
 use roundtable_core::sort::{Fingerprint, Order, RunPart, Sample, Splitter, splitters};
 use roundtable_core::table::{Keying, Tally};
 use roundtable_core::wire::{
@@ -115,6 +116,10 @@ pub enum SortError {
     /// The output differs from the input, or is not in order: a node or its memory is faulty. The output was discarded.
     #[error("the result is wrong and was discarded: {0}")]
     Wrong(&'static str),
+    /// A member was lost, and with it a part of a scratch dataset.
+    #[doc(hidden)]
+    #[error("the node ..{} was lost", .0.short())]
+    Lost(NodeId),
 }
 
 impl From<Error> for SortError {
@@ -180,6 +185,14 @@ impl<R: Rpc> Sort<R> {
         self
     }
 
+    /// Makes the output a scratch dataset. Ask [`Client::allows_scratch`] first.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_scratch(mut self) -> Self {
+        self.spec.id = DatasetId::scratch(rand::random());
+        self
+    }
+
     /// Sorts the dataset. Returns when the output is verified and complete.
     ///
     /// # Errors
@@ -236,23 +249,40 @@ impl SortSpec {
         coordinator::check_rights(&self.client).await?;
         let of = manifest.bytes();
         progress(SortProgress { stage: SortStage::Sampling, bytes: 0, of, again: 0 });
-        let input = coordinator::input_of(&manifest);
+        let placement = transfer.placement(false).await?;
+        let has_scratch = manifest.id.is_scratch() || self.id.is_scratch();
+        let (output, summary) = tokio::select! {
+            sorted = self.sort(&transfer, &manifest, progress) => sorted?,
+            node = lost_member(&self.client, &placement), if has_scratch => return Err(SortError::Lost(node)),
+        };
+        seal(&self.client, &self.output, output).await?;
+        Ok(summary)
+    }
+
+    /// Writes the blocks of the output, and checks them.
+    async fn sort(
+        &self,
+        transfer: &BlockTransfer,
+        manifest: &Manifest,
+        progress: &mut (dyn FnMut(SortProgress) + Send),
+    ) -> Result<(Manifest, SortSummary), SortError> {
+        let (input, of) = (coordinator::input_of(manifest), manifest.bytes());
         let placement = transfer.placement(false).await?;
         let ranges = usize::try_from(of.div_ceil(RANGE_BYTES)).unwrap_or(MAX_RANGES);
         let ranges = ranges.max(placement.members().len()).clamp(1, MAX_RANGES);
-        let samples = self.sample(&transfer, &manifest, &input, ranges).await?;
+        let samples = self.sample(transfer, manifest, &input, ranges).await?;
         let splitters = splitters(self.order, samples, ranges);
         let sizes = Sizes { task_bytes: TASK_BYTES, table_bytes: TASK_TABLE_BYTES };
         let parts = cut_blocks(&input, &placement, sizes);
         let mut plan = Plan::new(parts, splitters.len() + 1);
-        let work = Sorting { sort: self, manifest: &manifest, splitters };
-        coordinator::carry_out(&self.client, &transfer, &work, &mut plan, BTreeSet::new(), |now| {
+        let work = Sorting { sort: self, manifest, splitters };
+        coordinator::carry_out(&self.client, transfer, &work, &mut plan, BTreeSet::new(), |now| {
             let stage = if now.merging { SortStage::Merging } else { SortStage::Sorting };
             progress(SortProgress { stage, bytes: now.bytes, of, again: now.again });
         })
         .await?;
         let tally = plan.made_runs().fold(Tally::default(), |tally, sorted| tally.and(sorted.tally));
-        let mut blocks = self.check(&plan, &manifest, tally)?;
+        let mut blocks = self.check(&plan, manifest, tally)?;
         let format = self.rows.as_ref().map_or(manifest.format, |rows| rows.keying.format);
         if let Some(Rows { top, .. }) = self.rows.as_ref().filter(|rows| !rows.top.is_empty()) {
             let records = u32::try_from(format.records(top).count()).unwrap_or(u32::MAX);
@@ -274,8 +304,7 @@ impl SortSpec {
         if !output.is_sound() {
             return Err(DatasetError::TooLong.into());
         }
-        seal(&self.client, &self.output, output).await?;
-        Ok(summary)
+        Ok((output, summary))
     }
 }
 

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::{MIN_JOB_MEMORY, Programs, WorkQueue, Worker};
+use super::{MIN_JOB_MEMORY, Programs, SortError, WorkQueue, Worker};
 use crate::blocks::testing::Members;
 use crate::blocks::tests::{read, write};
 use crate::client::Client;
@@ -87,6 +87,24 @@ async fn workers_sort_a_dataset() {
     assert_eq!((summary.records, summary.dropped), (1000, 0));
     numbers.sort_unstable();
     assert_eq!(read(&client, "sorted").await, numbers.concat());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sort_with_a_scratch_dataset_ends_when_a_member_is_lost() {
+    let (workers, _running) = Workers::start();
+    let client = workers.client();
+    write(&client, "text", "b\na\n").await;
+    let sort = client.sort("text", "sorted", Order::default()).into_scratch();
+    assert!(sort.run(|_| {}).await.unwrap().output.id.is_scratch());
+    assert_eq!(read(&client, "sorted").await, "a\nb\n");
+
+    // These members never end a task.
+    let (stuck, _assignments) = WorkQueue::new();
+    let queues = Arc::new((1..=3).map(|member| (node(member), stuck.clone())).collect());
+    let client = Workers { queues, ..workers.clone() }.client();
+    workers.members.set_away(3, true);
+    let sort = client.sort("sorted", "lost", Order::default());
+    assert_eq!(sort.run(|_| {}).await, Err(SortError::Lost(node(3))));
 }
 
 #[tokio::test(start_paused = true)]

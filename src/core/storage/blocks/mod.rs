@@ -2,7 +2,7 @@
 //!
 //! **Guarantee.** [`BlockStore::get`] returns exactly what [`BlockStore::put`] was given. If a file is damaged or
 //! missing, the store drops the block, and the node must fetch it from another replica. With [`BlockLocation::Kept`], a
-//! block is on disk when `put` returns.
+//! block is on disk when `put` returns, unless it belongs to a scratch dataset.
 //!
 //! **Method.** The file `<swarm>/<dataset>/<number>` is written under a temporary name and renamed when complete. The
 //! file `name` beside it has the dataset's name, so that a restarted node can ask whether the dataset still exists. The
@@ -296,7 +296,7 @@ impl BlockStore {
         let directory = swarm.join(block.dataset.to_string());
         if !directory.join(NAME_FILE).exists() {
             private::make_directory(&directory)?;
-            self.replace(&directory, NAME_FILE, &[name])?;
+            self.replace(&directory, NAME_FILE, &[name], self.is_kept())?;
             for parent in [Some(swarm), swarm.parent()].into_iter().flatten() {
                 self.sync(parent)?;
             }
@@ -306,11 +306,12 @@ impl BlockStore {
         header[..4].copy_from_slice(&MAGIC);
         header[4..8].copy_from_slice(&checksum.to_le_bytes());
         header[8..].copy_from_slice(&length.to_le_bytes());
-        self.replace(&directory, &block.number.to_string(), &[&header, bytes])
+        let is_synced = self.is_kept() && !block.dataset.is_scratch();
+        self.replace(&directory, &block.number.to_string(), &[&header, bytes], is_synced)
     }
 
-    /// Replaces a file atomically, and durably if blocks are kept.
-    fn replace(&self, directory: &Path, name: &str, parts: &[&[u8]]) -> io::Result<()> {
+    /// Replaces a file atomically, and durably if it `is_synced`.
+    fn replace(&self, directory: &Path, name: &str, parts: &[&[u8]], is_synced: bool) -> io::Result<()> {
         let write = self.writes.fetch_add(1, Ordering::Relaxed);
         let unfinished = directory.join(format!("{name}.{write}{TEMP_SUFFIX}"));
         let written = (|| {
@@ -318,7 +319,7 @@ impl BlockStore {
             for part in parts {
                 file.write_all(part)?;
             }
-            if self.is_kept() {
+            if is_synced {
                 file.sync_data()?;
             }
             fs::rename(&unfinished, directory.join(name))
@@ -328,7 +329,7 @@ impl BlockStore {
             let _ = fs::remove_file(&unfinished);
         }
         written?;
-        self.sync(directory)
+        if is_synced { self.sync(directory) } else { Ok(()) }
     }
 
     fn sync(&self, directory: &Path) -> io::Result<()> {

@@ -1,0 +1,47 @@
+//! Scratch datasets: the temporary input and output of a sort whose caller still has the records.
+//!
+//! Each block has one copy, so it crosses the network once instead of three times. In return, such a sort fails as soon
+//! as a member is lost, and its caller repeats it with replicas.
+
+use std::time::Duration;
+
+use super::coordinator::{LOOK_INTERVAL, link_all, linked_workers};
+use crate::blocks::{BlockTransfer, Placement};
+use crate::client::Client;
+use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
+use roundtable_core::wire::{Describe, Rpc};
+
+/// A member counts as lost after this time without a link.
+const LOST_AFTER: Duration = Duration::from_secs(2);
+
+impl<R: Rpc> Client<R> {
+    /// Whether scratch datasets work now: all members know them, and each that stores blocks is reachable.
+    #[doc(hidden)]
+    pub async fn allows_scratch(&self) -> bool {
+        let client = self.erased();
+        let asked = async {
+            let level = client.ask(client.view().await.ok()?.node, Describe).await.ok()?.facts.level;
+            let placement = BlockTransfer::new(client.clone()).await.ok()?.placement(false).await.ok()?;
+            Some(level >= Level::FOUR && missing(&placement, &link_all(&client, &placement).await).is_none())
+        };
+        asked.await.unwrap_or(false)
+    }
+}
+
+/// Waits until a member that stores blocks is lost, and returns it.
+pub(super) async fn lost_member(client: &Client, placement: &Placement) -> NodeId {
+    let mut complete_at = client.now();
+    loop {
+        match missing(placement, &linked_workers(client, placement)) {
+            Some(node) if client.now().since(complete_at) >= LOST_AFTER => return node,
+            Some(_) => {}
+            None => complete_at = client.now(),
+        }
+        tokio::time::sleep(LOOK_INTERVAL).await;
+    }
+}
+
+fn missing(placement: &Placement, linked: &[NodeId]) -> Option<NodeId> {
+    placement.members().iter().copied().find(|node| !linked.contains(node))
+}
