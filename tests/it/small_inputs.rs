@@ -96,6 +96,25 @@ async fn fuel_does_not_add_up_over_records() {
     assert_eq!((summary.input_records, summary.tasks.0), (1001, 3));
 }
 
+#[cfg(feature = "wasm")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_program_gets_all_its_memory_if_the_share_of_a_processor_is_too_little() {
+    use super::written::{NO_BATCH, component};
+
+    let machine = machine();
+    let node = start(on(&machine).job_memory(roundtable::jobs::MIN_JOB_MEMORY)).await;
+    let client = client_of(&node);
+    put(&client, "list", b"1\n~\n").await;
+    // Grows by 2 MiB times the first byte: by 98 MiB for `1`, and by 252 MiB for `~`.
+    let map = format!("(drop (memory.grow (i32.mul (i32.load8_u (local.get 0)) (i32.const 32)))) {NO_BATCH}");
+    let program = client.upload(component(&[("map", &map)])).await.unwrap();
+    let limits = roundtable::compute::Limits { memory_bytes: 200 << 20, ..Default::default() };
+    let job = client.job_of(program).input("list").limits(limits).keep_going();
+    let (_, summary) = within("the job", job.collect(|_| {})).await.unwrap();
+    let failed: Vec<_> = summary.failed.iter().map(ToString::to_string).collect();
+    assert_eq!(failed, ["`~`: the program needs more than 209715200 bytes of memory"]);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn values_may_have_line_ends() {
     let machine = machine();

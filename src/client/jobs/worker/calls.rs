@@ -25,6 +25,14 @@ pub(super) struct Failures {
     pub(super) position: u32,
     pub(super) records: Vec<(u32, Bytes, ProgramError)>,
     bytes: usize,
+    /// The program has less memory than it may use, so a lack of it is not the fault of a record.
+    is_trial: bool,
+}
+
+impl Failures {
+    pub(super) fn new(is_trial: bool) -> Self {
+        Self { is_trial, ..Self::default() }
+    }
 }
 
 /// An instance that passes its batches on in small calls.
@@ -70,6 +78,9 @@ impl SmallCalls {
     fn skip(&mut self, error: ProgramError) -> Result<(), ProgramError> {
         let Some(failures) = &self.failures else { return Err(error) };
         let mut failures = lock(failures);
+        if failures.is_trial && matches!(error, ProgramError::OutOfMemory { .. }) {
+            return Err(error);
+        }
         failures.bytes += self.records.bytes().len() + error.to_string().len();
         if failures.records.len() >= MAX_TASK_FAILURES || failures.bytes > MAX_TASK_FAILED_BYTES {
             return Err(ProgramError::failed(format!("too many records have failed; the last: {error}")));

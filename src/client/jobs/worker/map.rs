@@ -17,14 +17,15 @@ use super::{Service, memory};
 use crate::client::Error;
 use crate::report::json::{MAX_READABLE_TIMES, readable};
 use roundtable_core::compute::{
-    Instance, MapTask, Mapped, Partitioning, Ranges, Spills, TABLE_BYTES, TaskError,
+    Instance, MapTask, Mapped, Partitioning, ProgramError, Ranges, Spills, TABLE_BYTES, TaskError,
 };
 use roundtable_core::dataset::{Format, MAX_BLOCK_BYTES};
 use roundtable_core::id::{JobId, PartitionId, SwarmId};
 use roundtable_core::state_machine::{Entry, MAX_SCAN_BYTES, MAX_SCAN_ENTRIES, MAX_VALUE_BYTES};
 use roundtable_core::sync::lock;
 use roundtable_core::wire::{
-    Cut, InputRef, MAX_RANGES, MAX_TASK_BLOCKS, MapInput, ProgramCall, Site, Slice, WorkError, WorkResponse,
+    Cut, InputRef, MAX_RANGES, MAX_TASK_BLOCKS, MapInput, ProgramCall, ProgramRef, Site, Slice, WorkError,
+    WorkResponse,
 };
 
 /// Pages of keys that wait to be mapped.
@@ -36,6 +37,7 @@ const PAGE_BYTES: usize =
 const PAGES_BYTES: u64 = (WAITING_PAGES as u64 + 2) * PAGE_BYTES as u64;
 
 /// A part of the input to map.
+#[derive(Clone)]
 pub(super) struct MapPart {
     pub(super) swarm: SwarmId,
     pub(super) job: JobId,
@@ -47,7 +49,26 @@ pub(super) struct MapPart {
 }
 
 impl MapPart {
+    /// Few programs need all the memory that they may use, and to reserve it would leave most processors idle. So a
+    /// WebAssembly program first gets one processor's share, and begins anew only if that is too little.
     pub(super) async fn run(self, service: &Service) -> Result<WorkResponse, WorkError> {
+        if let (ProgramRef::Uploaded { .. }, MapInput::Slices { slices, .. }) =
+            (&self.call.program, &self.input)
+        {
+            let share = service.memory.for_each_of(service.slots, memory::of_blocks(&blocks_of(slices)));
+            if share < self.call.limits.memory_bytes && self.call.limits.are_possible() {
+                let mut trial = self.clone();
+                trial.call.limits.memory_bytes = share;
+                match trial.attempt(service, true).await {
+                    Err(WorkError::Program { error: ProgramError::OutOfMemory { .. }, .. }) => {}
+                    ended => return ended,
+                }
+            }
+        }
+        self.attempt(service, false).await
+    }
+
+    async fn attempt(self, service: &Service, is_trial: bool) -> Result<WorkResponse, WorkError> {
         let opened = service.open(self.job)?;
         // Cancelled when this future is dropped.
         let stop = opened.ended.child_token();
@@ -61,7 +82,8 @@ impl MapPart {
             Cut::Blocks(blocks) => Partitioning::Position { blocks },
         };
         let ranges = Ranges { count: self.ranges, by };
-        let failures = matches!(self.input, MapInput::Slices { .. }).then(Arc::<Mutex<Failures>>::default);
+        let failures = matches!(self.input, MapInput::Slices { .. })
+            .then(|| Arc::new(Mutex::new(Failures::new(is_trial))));
         let mapping = async {
             let input_bytes = match &self.input {
                 MapInput::Slices { slices, .. } => memory::of_blocks(&blocks_of(slices)),

@@ -31,6 +31,8 @@ const ROW_BYTES: u64 = 32;
 const OUTPUT_BLOCKS: u64 = 12;
 /// Factor for the memory of a table and its sort order over its counted bytes: vectors that grow.
 const TABLE_TIMES: u64 = 2;
+/// Least memory with which a program is tried.
+const MIN_TRIAL_BYTES: u64 = 16 * 1024 * 1024;
 
 /// The memory for jobs.
 #[derive(Debug)]
@@ -57,6 +59,12 @@ impl Memory {
         let requested = units(bytes).min(self.units);
         let units = Arc::clone(&self.free).acquire_many_owned(requested).await.ok()?;
         Some(MemoryShare { _units: units })
+    }
+
+    /// What a program may use itself, so that this many tasks map inputs of `input_bytes` at once.
+    pub(super) fn for_each_of(&self, tasks: u32, input_bytes: u64) -> u64 {
+        let share = u64::from(self.units / tasks.max(1)) * UNIT_BYTES;
+        share.saturating_sub(of_mapping(input_bytes, 0)).max(MIN_TRIAL_BYTES)
     }
 }
 
@@ -125,6 +133,14 @@ mod tests {
         assert!(memory.take(1).now_or_never().is_none());
         drop(large);
         assert!(memory.take(MIN_JOB_MEMORY).now_or_never().is_some());
+    }
+
+    #[tokio::test]
+    async fn each_of_eight_processors_can_try_a_program() {
+        let memory = Memory::new(DEFAULT_JOB_MEMORY);
+        let needed = of_mapping(1000, memory.for_each_of(8, 1000));
+        let taken: Vec<_> = (0..9).map_while(|_| memory.take(needed).now_or_never()).collect();
+        assert_eq!((taken.len(), memory.for_each_of(128, 1000)), (8, MIN_TRIAL_BYTES));
     }
 
     #[test]
