@@ -19,7 +19,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::access::knock;
-use super::swarm::{client_of, machine, on, start, within, without_settings};
+use super::datasets::put;
+use super::swarm::{client_of, machine, on, settled, start, within, without_settings};
 
 /// Starts two children, one of which leaves its session where it can, and notes all three ids in the file `$1`.
 const FAMILY: &str = r#"sleep 600 & one=$!
@@ -113,7 +114,7 @@ async fn all_end(ids: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_input_is_once_in_the_output_although_a_laptop_joins_and_is_killed() {
+async fn each_input_is_once_in_the_output_although_a_laptop_and_a_member_are_killed() {
     let desk = Desk(machine());
     desk.script("work", r#"read n; echo >> "on$1"; until [ -e go ]; do sleep 0.1; done; echo "did $n""#);
     desk.script("hang", &format!("{FAMILY}wait"));
@@ -135,13 +136,14 @@ async fn each_input_is_once_in_the_output_although_a_laptop_joins_and_is_killed(
     drop(laptop);
     all_end(&ids).await;
     assert_eq!(runs(), [4; 3]);
+    drop(nodes.remove(0));
     desk.save("go", "");
 
     assert!(job.0.wait().unwrap().success());
     assert!(desk.file("out.txt") == lines("did "));
     let summary: Value = serde_json::from_str(&desk.file("summary")).unwrap();
-    assert_eq!((&summary["tasks"], summary["members"].as_array().unwrap().len()), (&1000.into(), 3));
-    assert!(summary["again"].as_u64() > Some(0), "{summary}");
+    assert_eq!((&summary["tasks"], summary["members"].as_array().unwrap().len()), (&1000.into(), 2));
+    assert!(summary["again"].as_u64() >= Some(1 + 4), "{summary}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -175,6 +177,22 @@ async fn failed_records_can_be_the_next_input() {
     desk.save("d", "mended\n");
     let (code, out, _) = desk.typed(&format!("job run show -i {failed} --keep-going --failed {failed}"));
     assert_eq!((code, &*out, &*desk.file(failed)), (0, "mended\n", ""));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_command_runs_if_its_results_cannot_be_saved() {
+    let desk = Desk(machine());
+    desk.script("work", "touch ran");
+    let _node = desk.up("node", "", &["work=./work"]).await;
+    desk.save("list.txt", "a\n");
+    desk.says("job run work -i list.txt --output none/out.txt", 1, "none/out.txt: No such file");
+    desk.says(
+        "job run work -i list.txt --keep-going --failed none/left.txt",
+        1,
+        "none/left.txt: No such file",
+    );
+    desk.says("job run ./work -i list.txt", 1, "offer it on each machine");
+    assert!(!desk.0.path().join("ran").exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -224,11 +242,26 @@ impl Launcher for Echo {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_offer_of_a_member_that_has_just_started_is_found() {
+    let machine = machine();
+    let first = start(on(&machine)).await;
+    let client = client_of(&first);
+    put(&client, "list", b"a\n").await;
+    let all = vec![Offer { name: "echo".to_owned(), callers: Callers::Admins, launcher: Arc::new(Echo) }];
+    let second = start(on(&machine).offering(Offers { all, slots: None })).await;
+    settled(&[&first, &second], 2).await;
+    let (records, _) = within("the job", client.job("echo").input("list").collect(|_| {})).await.unwrap();
+    assert_eq!(records, [b"a"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_node_checks_the_rights_whatever_a_request_claims() {
     let machine = machine();
     let offer = |name: &str, callers| Offer { name: name.to_owned(), callers, launcher: Arc::new(Echo) };
     let all = vec![offer("admins", Callers::Admins), offer("writers", Callers::Writers)];
     let node = start(on(&machine).offering(Offers { all, slots: None })).await;
+    // A new node refuses all work for a moment.
+    within("a job", client_of(&node).job("count").keys("").collect(|_| {})).await.unwrap();
     for (rights, allowed) in [
         (Rights::Admin, &["admins", "writers"][..]),
         (Rights::Write(Bytes::new()), &["writers"]),

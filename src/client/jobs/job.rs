@@ -710,6 +710,9 @@ impl JobSpec {
             }
             let mut found: Option<(u32, Shape)> = None;
             let (mut without, mut slots, mut has_older_members) = (BTreeSet::new(), VecMap::new(), false);
+            // A member that has just started answers within a second.
+            let is_one_silent =
+                answers.iter().any(|(_, answer, _)| matches!(answer, Err(WorkError::Refused(_))));
             for (node, answer, capacity) in answers {
                 match (&answer, capacity) {
                     (Ok(_), Some(capacity)) => drop(slots.insert(node, capacity.slots)),
@@ -737,7 +740,8 @@ impl JobSpec {
                 };
                 return Ok(Found::Program(Described { program, shape, without, slots, has_older_members }));
             }
-            let may_be_elsewhere = round < ROUNDS_FOR_LINKS && linked.len() < placement.workers().len();
+            let may_be_elsewhere = round < ROUNDS_FOR_LINKS && linked.len() < placement.workers().len()
+                || round + 1 < MAX_DESCRIBE_ROUNDS && is_one_silent;
             if !without.is_empty() && !may_be_elsewhere {
                 let nodes = without.into_iter().collect();
                 return Err(JobError::NoProgram { program: named_as(&named), nodes });

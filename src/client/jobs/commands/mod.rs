@@ -122,7 +122,9 @@ impl CommandJob<'_> {
             };
             // The task is never cancelled, so this is a panic in this program.
             match answer.map_err(|_| JobError::NoNode)? {
-                (node, Answer::Capacity(told)) => told.into_iter().for_each(|told| queue.told(node, told)),
+                (node, Answer::Capacity(Some(told))) => queue.told(node, told),
+                // It may have just started.
+                (node, Answer::Capacity(None)) => queue.rest(node, self.client.now()),
                 (node, Answer::Ran(task, response)) => {
                     attempts -= 1;
                     queue.ended(node);
