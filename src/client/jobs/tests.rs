@@ -63,7 +63,9 @@ impl Rpc for Workers {
         };
         let (respond, response) = oneshot::channel();
         self.queues[&to].push(swarm, request, |response| drop(respond.send(response)));
-        response.await.map_err(|_| RpcError::Lost("the worker ended"))
+        let response =
+            tokio::time::timeout(timeout, response).await.map_err(|_| RpcError::Lost("no answer"))?;
+        response.map_err(|_| RpcError::Lost("the worker ended"))
     }
 
     fn linked(&self) -> Vec<NodeId> {
