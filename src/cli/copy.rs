@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::connect::Client;
 use super::exit::{Code, Failure};
-use super::partial::{Partial, is_stream};
+use super::partial::Partial;
 use super::progress::copying;
 use super::render::{note, visible};
 use roundtable_client::blocks::{DatasetError, DatasetWriter};
@@ -80,9 +80,9 @@ impl Destination {
         Ok(Self::File(Box::new(partial), file.to_owned()))
     }
 
-    /// Fails if a file cannot be written, before any work is done for it. A pipe is not opened: its reader would end.
-    pub(super) async fn check(file: &Path) -> Result<(), Failure> {
-        if is_stream(file) { Ok(()) } else { Self::file(file).await.map(drop) }
+    /// Fails if a file cannot be written, before any work is done for it.
+    pub(super) fn check(file: &Path) -> Result<(), Failure> {
+        Partial::check(file).map_err(|error| unwritable(file, &error, true))
     }
 
     pub(super) async fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
@@ -273,6 +273,17 @@ impl From<DatasetError> for Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn checking_an_output_changes_no_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
+        std::fs::write(path("data.partial"), "an input").unwrap();
+        let are_writable = ["data", "new", "none/new"].map(|name| Destination::check(&path(name)).is_ok());
+        assert_eq!(are_writable, [true, true, false]);
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 1);
+        assert_eq!(std::fs::read(path("data.partial")).unwrap(), b"an input");
+    }
 
     #[test]
     fn records_cannot_control_a_terminal() {

@@ -189,7 +189,7 @@ pub(super) async fn with_datasets<T>(
         Location::Dataset(name) if client.dataset(name.clone()).info().await?.is_some() => {
             return Err(DatasetError::Exists.into());
         }
-        Location::File(file) => Destination::check(file).await?,
+        Location::File(file) => Destination::check(file)?,
         Location::Dataset(_) | Location::Pipe => {}
     }
     // What has gone into a pipe cannot be taken back.

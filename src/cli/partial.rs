@@ -56,12 +56,17 @@ impl Partial {
                 finished: true,
             });
         };
-        let mut name = OsString::from(&whole);
-        name.push(PARTIAL);
-        let path = PathBuf::from(name);
+        let path = partial_of(&whole);
         let file = lock(&path, is_private || replaced.is_some())?.into();
         let replaced = replaced.filter(|_| !is_private);
         Ok(Self { file, path, whole, replaced, finished: false })
+    }
+
+    /// Fails if the partial file of `whole` cannot be created, and changes nothing. It opens no stream, whose reader
+    /// would end, and no existing file, which may be an input.
+    pub(super) fn check(whole: &Path) -> io::Result<()> {
+        let is_new = followed(whole).is_some_and(|whole| !partial_of(&whole).exists());
+        if is_new && !is_stream(whole) { Self::create(whole).map(drop) } else { Ok(()) }
     }
 
     /// [`create`](Self::create), on another thread.
@@ -136,6 +141,12 @@ impl Drop for Partial {
             let _ = std::fs::remove_file(&self.path);
         }
     }
+}
+
+fn partial_of(whole: &Path) -> PathBuf {
+    let mut name = OsString::from(whole);
+    name.push(PARTIAL);
+    name.into()
 }
 
 /// Whether a path is no ordinary file but a pipe, a device or an open file: its bytes pass only once.

@@ -169,7 +169,7 @@ impl Command for Run {
             return Err(Failure::new(Code::Usage, "--failed would replace the output: not run"));
         }
         if let Some(failed) = &self.failed {
-            Destination::check(failed).await?;
+            Destination::check(failed)?;
         }
         let name = if let Found::Named(name) = &program { name.as_str() } else { "" };
         let mut call = Call::new(name, &self.arguments);
