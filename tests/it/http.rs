@@ -235,7 +235,7 @@ async fn a_watch_tells_every_change_also_when_leaders_change() {
 #[tokio::test(flavor = "multi_thread")]
 async fn watches_and_waits_from_one_address_leave_room_for_other_requests() {
     let machine = machine();
-    let node = start(on(&machine)).await;
+    let node = start(on(&machine).partitions(2)).await;
     let server = serve(&node).await;
     let client = client_of(&node);
     let lasting = LinkBudget::of_this_process().http.div_ceil(2);
@@ -244,8 +244,9 @@ async fn watches_and_waits_from_one_address_leave_room_for_other_requests() {
     let waits = async { while client.lock_state("taken").await.unwrap().unwrap().waiters.is_empty() {} };
     within("one waits", waits).await;
     let mut watches = Vec::new();
-    for _ in 1..lasting {
-        let mut watch = connect(&server, "GET /v1/watch?key=k", &[&token(&server)], "").await;
+    for number in 1..lasting {
+        let request = if number == 1 { "GET /v1/watch?key=k" } else { "GET /v1/watch?prefix=k" };
+        let mut watch = connect(&server, request, &[&token(&server)], "").await;
         let mut line = String::new();
         while !line.starts_with("x-accel-buffering: no") {
             line.clear();
@@ -256,8 +257,13 @@ async fn watches_and_waits_from_one_address_leave_room_for_other_requests() {
     }
     assert_eq!(ask(&server, "HEAD /v1/watch?key=k", &[], "").await.status, 503);
     assert_eq!(bare(&server, "GET /livez", &[], "").await.status, 200);
+    for watch in &mut watches {
+        event(watch, "listed", "").await;
+    }
     assert_eq!(ask(&server, "PUT /v1/kv/k", &[], "told").await.status, 200);
-    event(watches.last_mut().unwrap(), "put", "told").await;
+    for watch in &mut watches {
+        event(watch, "put", "told").await;
+    }
     drop(held);
 }
 

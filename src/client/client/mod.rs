@@ -16,6 +16,7 @@ pub mod backup;
 mod batch_read;
 mod cache;
 mod call;
+mod change_feed;
 mod collections;
 mod elements;
 mod error;
@@ -64,6 +65,7 @@ pub use backup::{
 };
 pub use cache::CacheStats;
 pub use call::unexpected;
+pub use change_feed::ChangeFeeds;
 pub use collections::{Database, Hash, List, Set, SortedSet, Take};
 pub use error::{Error, Outcome};
 pub use grow::GrowError;

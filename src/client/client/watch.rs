@@ -11,12 +11,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::ops::Bound;
+use std::sync::Arc;
 
+use futures::future::OptionFuture;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
 
 use super::call::{Action, Call, CallOutcome, unexpected};
+use super::change_feed::{FeedReader, SharedWatch};
 use super::map::Page;
 use super::{Client, Entry, Error, PartitionRef};
 use roundtable_core::id::Version;
@@ -107,12 +111,7 @@ impl Client {
 
 /// Watches the keys with a prefix, or only the key that `is_key`.
 pub(super) fn changes(client: Client, prefix: Vec<u8>, is_key: bool) -> Changes {
-    // The first error ends the watch, which would otherwise silently miss the changes of one partition.
-    let steps = stream::try_unfold(Watcher::new(client, prefix, is_key), async |mut watcher| {
-        let changes = watcher.step().await?;
-        Ok::<_, Error>(Some((stream::iter(changes).map(Ok), watcher)))
-    });
-    steps.try_flatten().boxed()
+    Watcher::new(client, prefix, is_key).into_changes()
 }
 
 /// The keys and versions that the caller has been told.
@@ -135,8 +134,10 @@ pub struct Watcher {
     /// The partitions whose first list is not complete. A busy one may be behind again before the last one is listed.
     new: BTreeSet<PartitionRef>,
     /// One request for each partition. They are tasks, so that a slow caller holds up none in the middle of a retry.
-    requests: JoinSet<(PartitionRef, Result<PartitionNews, Error>)>,
+    requests: JoinSet<(PartitionRef, Result<PartitionNews, Error>, Option<OwnedSemaphorePermit>)>,
     is_listed: bool,
+    /// `None`: it waits at the leaders itself.
+    shared: Option<SharedWatch>,
 }
 
 /// The watch of one partition.
@@ -149,12 +150,15 @@ struct PartitionWatch {
     unlisted: Option<Vec<u8>>,
     /// The last request has failed.
     is_interrupted: bool,
+    reader: Option<Arc<FeedReader>>,
 }
 
 /// What a request to a partition brings.
 enum PartitionNews {
     Page(Page<Entry>),
     Waited(CallOutcome),
+    /// What [`FeedReader::read`] returns.
+    Read(Option<Vec<KeyState>>),
     /// An outage has begun.
     Interrupted,
 }
@@ -173,7 +177,22 @@ impl Watcher {
             new: BTreeSet::new(),
             requests: JoinSet::new(),
             is_listed: false,
+            shared: None,
         }
+    }
+
+    /// Learns of changes from feeds. It must not go on after an error then.
+    pub(super) fn sharing(self, shared: SharedWatch) -> Self {
+        Self { shared: Some(shared), ..self }
+    }
+
+    pub(super) fn into_changes(self) -> Changes {
+        // The first error ends the watch, which would otherwise silently miss the changes of one partition.
+        let steps = stream::try_unfold(self, async |mut watcher| {
+            let changes = watcher.step().await?;
+            Ok::<_, Error>(Some((stream::iter(changes).map(Ok), watcher)))
+        });
+        steps.try_flatten().boxed()
     }
 
     /// Whether the caller has been told all keys, and every partition's leader answers.
@@ -198,7 +217,8 @@ impl Watcher {
             let known = mem::take(&mut self.inherited);
             self.begin(view.places(), known);
         }
-        let (place, news) = self.requests.join_next().await.and_then(Result::ok).ok_or(Error::Unreachable)?;
+        let (place, news, _) =
+            self.requests.join_next().await.and_then(Result::ok).ok_or(Error::Unreachable)?;
         let mut part = self.parts.remove(&place).ok_or_else(unexpected)?;
         self.behind.remove(&place);
         if matches!(news, Ok(PartitionNews::Page((_, false))) | Err(Error::Split)) {
@@ -235,7 +255,8 @@ impl Watcher {
                     |key: &Vec<u8>, _: &mut _| place.holds(key) || planted(Mutation::WatchNotDivided);
                 let known = known.extract_if(.., is_here).collect();
                 self.new.insert(place);
-                self.ask(place, PartitionWatch { known, ..PartitionWatch::default() });
+                let reader = self.shared.as_ref().map(|shared| shared.reader(place, self.prefix.clone()));
+                self.ask(place, PartitionWatch { known, reader, ..PartitionWatch::default() });
             }
         }
     }
@@ -247,6 +268,8 @@ impl Watcher {
         if after.is_none() || unlisted.is_some() || is_interrupted {
             self.behind.insert(place);
         }
+        let (reader, is_listing) = (part.reader.clone(), unlisted.is_some());
+        let turn = OptionFuture::from(reader.clone().map(|it| async move { it.turn(is_listing).await }));
         self.parts.insert(place, part);
         let request = async move {
             if let Some(after) = unlisted {
@@ -255,6 +278,9 @@ impl Watcher {
                 let (entries, more) = client.page_of(place, &prefix, &after, limit).await?;
                 return Ok(PartitionNews::Page((entries, more && !is_key)));
             }
+            if let Some(reader) = reader {
+                return reader.read(&client).await.map(PartitionNews::Read);
+            }
             let mut call =
                 Call::new(&client, Action::WaitAt { place, watch: Watch::Prefix { prefix, after } });
             match if is_interrupted { call.resume().await } else { call.listen().await } {
@@ -262,7 +288,10 @@ impl Watcher {
                 outcome => outcome.map(PartitionNews::Waited),
             }
         };
-        self.client.spawn_in(&mut self.requests, async move { (place, request.await) });
+        self.client.spawn_in(&mut self.requests, async move {
+            let turn = turn.await.flatten();
+            (place, request.await, turn)
+        });
     }
 
     /// Returns what the caller doesn't know yet.
@@ -286,7 +315,7 @@ impl Watcher {
 }
 
 /// A key with its present entry; `None`: it is absent.
-type KeyState = (Vec<u8>, Option<Entry>);
+pub(super) type KeyState = (Vec<u8>, Option<Entry>);
 
 impl PartitionWatch {
     /// Advances the watch by a partition's answer, and returns the present state of the keys that it covers.
@@ -300,6 +329,10 @@ impl PartitionWatch {
                 Ok(changes.into_iter().flatten().map(|(key, entry)| (key.into_vec(), entry)).collect())
             }
             PartitionNews::Waited(_) => Err(unexpected()),
+            PartitionNews::Read(states) => {
+                self.unlisted = states.is_none().then(Vec::new);
+                Ok(states.unwrap_or_default())
+            }
             PartitionNews::Page((entries, more)) => {
                 let last = entries.last().filter(|_| more).map(|(key, _)| key.clone());
                 let after = mem::replace(&mut self.unlisted, last).unwrap_or_default();

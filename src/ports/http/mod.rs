@@ -58,7 +58,7 @@ pub use access::{Access, Token};
 use crate::tls::{self, Certificate};
 use connections::{Connection, Connections};
 use live::Feed;
-use roundtable_client::client::Client;
+use roundtable_client::client::{ChangeFeeds, Client};
 use roundtable_client::net::{ClientPort, LinkBudget};
 use roundtable_core::future::boxed;
 use roundtable_core::hidden::Hidden;
@@ -70,7 +70,8 @@ use socket::Socket;
 pub const DEFAULT_PORT: u16 = 7480;
 /// Where to listen: an address and a port, or only one of them.
 pub type Address = tcp::Address<DEFAULT_PORT>;
-/// Maximum number of watches of a prefix: each waits in every partition.
+/// Maximum number of watches of a prefix that each wait in every partition. Further ones share the [`ChangeFeeds`],
+/// which cost the name of every changed key of the swarm.
 const MAX_PREFIX_WATCHES: usize = 64;
 /// Lists of keys that are made at the same time. Further ones wait.
 const MAX_LISTS: usize = 4;
@@ -132,6 +133,7 @@ impl Listener {
             certificate,
             feed: Feed::new(client.clone()),
             prefixes: Arc::new(Semaphore::new(MAX_PREFIX_WATCHES)),
+            changes: Arc::new(ChangeFeeds::new(client)),
             lists: Semaphore::new(MAX_LISTS),
             stop: stop.clone(),
         };
@@ -204,6 +206,7 @@ struct HttpState {
     certificate: Option<Certificate>,
     feed: Feed,
     prefixes: Arc<Semaphore>,
+    changes: Arc<ChangeFeeds>,
     lists: Semaphore,
     stop: CancellationToken,
 }

@@ -5,10 +5,8 @@ use std::time::Duration;
 
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt};
-use hyper::StatusCode;
 use hyper::body::Bytes;
 use serde_json::json;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::HttpState;
 use super::connections::{Connection, Lasting};
@@ -39,9 +37,10 @@ pub(super) fn follow(
     }
     let changes = if let Some(key) = key {
         site.client.watch_any(key, true)
-    } else {
-        let permit = permit(&site.prefixes)?;
+    } else if let Ok(permit) = Arc::clone(&site.prefixes).try_acquire_owned() {
         holding(permit, site.client.watch_any(prefix.unwrap_or_default(), false))
+    } else {
+        site.changes.watch(prefix.unwrap_or_default())
     };
     Ok(stream_of(site, connection.lasting()?, changes.map(|change| told(&change)).boxed()))
 }
@@ -72,13 +71,6 @@ fn holding<T: 'static>(permit: impl Send + 'static, stream: BoxStream<'static, T
         item
     };
     stream.map(hold).boxed()
-}
-
-fn permit(semaphore: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, Problem> {
-    Arc::clone(semaphore).try_acquire_owned().map_err(|_| {
-        let why = "too many watches: no more are served here until others end";
-        Problem::new(StatusCode::SERVICE_UNAVAILABLE, why)
-    })
 }
 
 fn with_heartbeat(news: BoxStream<'static, Bytes>) -> impl Stream<Item = Bytes> + Send + 'static {
