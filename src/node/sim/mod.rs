@@ -52,6 +52,8 @@ pub(super) mod operator;
 mod outages;
 mod policy;
 mod pool;
+#[cfg(test)]
+mod readers;
 mod recoveries;
 mod registry;
 mod rpc;
