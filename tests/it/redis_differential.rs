@@ -1,11 +1,12 @@
-//! The same random pipelines and transactions go to a node and to a real `redis-server`. Their answers must be equal.
+//! The same random pipelines and transactions go to a node and to a real `redis-server`. Their answers must be equal, and
+//! so must the messages that they publish.
 //!
 //! `SEED=N` repeats a run.
 
 use std::fmt::Write as _;
 use std::process::Stdio;
 use std::sync::LazyLock;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom as _;
@@ -17,8 +18,8 @@ use super::redis::serve;
 use super::skip::skip;
 use super::swarm::{machine, on, start, within};
 
-/// Commands in which each capital letter is drawn: a key, a value, a number, a field, seconds, a database. No answer depends on the
-/// time, on an order that Redis doesn't promise, or on its version from 7.0 on.
+/// Commands in which each capital letter is drawn: a key, a value, a number, a field, seconds, a database, a channel. No
+/// answer but that of `time` depends on the time, on an order that Redis doesn't promise, or on its version from 7.0 on.
 const COMMANDS: &[&str] = &[
     "get K",
     "get K",
@@ -74,6 +75,9 @@ const COMMANDS: &[&str] = &[
     "hincrby K F N",
     "hexists K F",
     "ping",
+    "time",
+    "publish P V",
+    "publish P V",
     "get",
     "set K V ex 0",
 ];
@@ -102,6 +106,8 @@ const SCRIPTS: &[&str] = &[
     "eval return{redis.pcall('rpush',ARGV[1],ARGV[2]),redis.pcall('lpop',ARGV[1]),redis.pcall('lrange',ARGV[1],0,-1)} 0 L E",
     "eval return{redis.pcall('zadd',KEYS[1],1,ARGV[1]),redis.pcall('zpopmax',KEYS[1]),redis.pcall('zcard',KEYS[1])} 1 Z E",
     "eval return{struct.unpack('>!4bi3Hs',struct.pack('>!4bi3Hs',ARGV[1],ARGV[1],7,ARGV[2]))} 0 -3 V",
+    "eval return{redis.pcall('incr',KEYS[1]),redis.call('time')} 1 K",
+    "eval return{redis.call('publish',ARGV[1],type(redis.pcall('get',KEYS[1]))),redis.pcall('incr',KEYS[1]),redis.call('publish','news',ARGV[2])} 1 K P V",
 ];
 #[cfg(not(feature = "lua"))]
 const SCRIPTS: &[&str] = &["echo V"];
@@ -115,6 +121,7 @@ fn draw(rng: &mut StdRng, commands: &[&'static str]) -> Vec<&'static str> {
             "N" => &["1", "-5", "9223372036854775807", "x"],
             "F" => &["f", "g", "h"],
             "S" => &["100000"],
+            "P" => &["news", "notes", "unheard"],
             "D" => &["0", "1", "15"],
             "L" | "T" | "Z" | "X" | "H" if rng.random_ratio(1, 12) => &["a", "L", "Z"],
             "L" => &["L", "L2"],
@@ -167,38 +174,109 @@ fn pipeline(rng: &mut StdRng) -> Vec<Vec<&'static str>> {
     commands
 }
 
-/// The answer to each command, as its lines.
+/// Transactions beyond one log entry, by their bytes or their keys, each followed by reads of what it has left.
+fn staged_pipelines() -> Vec<Vec<Vec<String>>> {
+    let words = |line: &str| Vec::from_iter(line.split(' ').map(str::to_owned));
+    let lines = |lines: &str| Vec::from_iter(lines.split(',').map(words));
+    let long = |command: &str| -> Vec<_> {
+        (0..5).map(|number| words(&format!("{command}{number}{}", "x".repeat(900_000)))).collect()
+    };
+    let many = |each: fn(u32) -> String| (0..5100).map(each).map(|line| words(&line)).collect::<Vec<_>>();
+    let transaction = |before, commands, after, reads| {
+        [lines("multi"), lines(before), commands, lines(after), lines("exec"), lines(reads)].concat()
+    };
+    vec![
+        lines("set L string ex 100000,set text x"),
+        transaction("del L", long("rpush L "), "lpop L,publish news list", "llen L,ttl L,lindex L -1"),
+        transaction("del L", long("sadd L "), "incr text,llen L,time", "scard L,type L"),
+        transaction(
+            "publish news before",
+            many(|number| format!("mset a{number} {number} b{number} x")),
+            "incr a7,incr b7,publish notes after",
+            "dbsize,mget a0 a7 b7 a5099",
+        ),
+        transaction(
+            "time",
+            many(|number| format!("rename a{number} c{number}")),
+            "rename a0 b0",
+            "dbsize,keys a*,keys c5099,mget c0 c7 b0",
+        ),
+        // A watched key has changed.
+        [
+            lines("watch text,append text y"),
+            transaction("del L", long("rpush L "), "publish news no", "type L"),
+        ]
+        .concat(),
+    ]
+}
+
+/// The next answer or message, as its lines.
+async fn answer(server: &mut BufReader<impl AsyncRead + Unpin>) -> String {
+    let (mut answer, mut lines) = (String::new(), 1);
+    while lines > 0 {
+        let start = answer.len();
+        assert!(within("an answer", server.read_line(&mut answer)).await.unwrap() > 0);
+        let (kind, rest) = answer[start..].trim_end().split_at(1);
+        let length = rest.parse::<usize>();
+        lines += if kind == "*" { length.clone().unwrap_or(0) } else { 0 };
+        lines -= 1;
+        if kind == "$" && length.is_ok() {
+            server.read_line(&mut answer).await.unwrap();
+        }
+    }
+    answer
+}
+
+/// The answer to each command. A time between the first command and the last answer reads `now`.
 async fn answers(
     server: &mut BufReader<impl AsyncRead + AsyncWrite + Unpin>,
-    commands: &[Vec<&str>],
+    commands: &[Vec<impl AsRef<str>>],
 ) -> Vec<String> {
     let mut request = String::new();
     for command in commands {
         let _ = write!(request, "*{}\r\n", command.len());
-        for word in command {
+        for word in command.iter().map(AsRef::as_ref) {
             let _ = write!(request, "${}\r\n{word}\r\n", word.len());
         }
     }
+    let (began, mut answers) = (UNIX_EPOCH.elapsed().unwrap().as_micros(), Vec::new());
     server.write_all(request.as_bytes()).await.unwrap();
-    let mut answers = vec![String::new(); commands.len()];
-    for answer in &mut answers {
-        let mut lines = 1;
-        while lines > 0 {
-            let start = answer.len();
-            assert!(within("an answer", server.read_line(answer)).await.unwrap() > 0);
-            let (kind, rest) = answer[start..].trim_end().split_at(1);
-            let length = rest.parse::<usize>();
-            lines += if kind == "*" { length.clone().unwrap_or(0) } else { 0 };
-            lines -= 1;
-            if kind == "$" && length.is_ok() {
-                server.read_line(answer).await.unwrap();
+    for _ in commands {
+        answers.push(answer(server).await);
+    }
+    let meanwhile = began..=UNIX_EPOCH.elapsed().unwrap().as_micros();
+    let is_now = |seconds: &str, micros: &str| match (seconds.parse::<u64>(), micros.parse::<u32>()) {
+        (Ok(seconds), Ok(micros @ ..1_000_000)) => {
+            meanwhile.contains(&Duration::new(seconds, micros * 1000).as_micros())
+        }
+        _ => false,
+    };
+    let without_times = |answer: &String| {
+        let mut lines = Vec::new();
+        for line in answer.lines() {
+            lines.push(line);
+            if matches!(lines[..], [.., "*2", "$10", seconds, _, micros] if is_now(seconds, micros)) {
+                lines.splice(lines.len() - 5.., ["now"]);
             }
         }
-    }
-    answers
+        lines.join("|")
+    };
+    answers.iter().map(without_times).collect()
 }
 
-async fn compare(pipelines: usize) {
+/// The messages that a subscriber has got before the one that says `end`.
+async fn messages(subscriber: &mut BufReader<impl AsyncRead + Unpin>) -> Vec<String> {
+    let mut messages = Vec::new();
+    loop {
+        match answer(subscriber).await {
+            last if last.ends_with("\nend\r\n") => return messages,
+            message => messages.push(message),
+        }
+    }
+}
+
+/// Sends the pipelines to both servers. `run` names them in a failure.
+async fn compare(run: &str, pipelines: impl IntoIterator<Item = Vec<Vec<impl AsRef<str>>>>) {
     let machine = machine();
     let socket = machine.path().join("redis.sock");
     let mut command = tokio::process::Command::new("redis-server");
@@ -220,25 +298,51 @@ async fn compare(pipelines: usize) {
     let node = start(on(&machine)).await;
     let server = serve(&node).await;
     let mut ours = BufReader::new(TcpStream::connect(server.address()).await.unwrap());
-    let seed = std::env::var("SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
-    let mut rng = StdRng::seed_from_u64(seed);
-    for _ in 0..pipelines {
-        let commands = pipeline(&mut rng);
+    let mut their_subscriber = BufReader::new(UnixStream::connect(&socket).await.unwrap());
+    let mut our_subscriber = BufReader::new(TcpStream::connect(server.address()).await.unwrap());
+    let subscribe = [vec!["subscribe", "news"], vec!["psubscribe", "no*"]];
+    assert_eq!(
+        answers(&mut our_subscriber, &subscribe).await,
+        answers(&mut their_subscriber, &subscribe).await
+    );
+    for commands in pipelines {
         let (said, expected) = (answers(&mut ours, &commands).await, answers(&mut theirs, &commands).await);
-        for (number, (said, expected)) in said.iter().zip(&expected).enumerate() {
-            assert_eq!(said, expected, "SEED={seed}: the last of {:?}", &commands[..=number]);
+        if let Some(number) = said.iter().zip(&expected).position(|(said, expected)| said != expected) {
+            let words = commands[..=number].iter().map(|words| words.iter().map(AsRef::as_ref));
+            let sent: Vec<_> =
+                words.map(|words| words.map(|it| format!("{it:.200} ")).collect::<String>()).collect();
+            let (said, expected) = (&said[number], &expected[number]);
+            panic!(
+                "{run}: {said:.9999}, not {expected:.9999}, to the last of {:?}",
+                &sent[number.saturating_sub(99)..]
+            );
         }
     }
+    let end = [vec!["publish", "news", "end"]];
+    assert_eq!(answers(&mut ours, &end).await, answers(&mut theirs, &end).await);
+    assert_eq!(messages(&mut our_subscriber).await, messages(&mut their_subscriber).await, "{run}");
     server.stop().await;
+}
+
+async fn compare_random(pipelines: usize) {
+    let seed = std::env::var("SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
+    let mut rng = StdRng::seed_from_u64(seed);
+    compare(&format!("SEED={seed}"), (0..pipelines).map(|_| pipeline(&mut rng))).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn random_pipelines_are_answered_as_by_redis() {
-    compare(600).await;
+    compare_random(600).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
 async fn thousands_of_random_pipelines_are_answered_as_by_redis() {
-    compare(5000).await;
+    compare_random(5000).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
+async fn transactions_in_pieces_are_answered_as_by_redis() {
+    compare("in pieces", staged_pipelines()).await;
 }
