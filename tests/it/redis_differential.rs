@@ -176,8 +176,8 @@ fn pipeline(rng: &mut StdRng) -> Vec<Vec<&'static str>> {
 
 /// Transactions beyond one log entry, by their bytes or their keys, each followed by reads of what it has left.
 fn staged_pipelines() -> Vec<Vec<Vec<String>>> {
-    let words = |line: &str| Vec::from_iter(line.split(' ').map(str::to_owned));
-    let lines = |lines: &str| Vec::from_iter(lines.split(',').map(words));
+    let words = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
+    let lines = |lines: &str| lines.split(',').map(words).collect::<Vec<_>>();
     let long = |command: &str| -> Vec<_> {
         (0..5).map(|number| words(&format!("{command}{number}{}", "x".repeat(900_000)))).collect()
     };
@@ -310,7 +310,7 @@ async fn compare(run: &str, pipelines: impl IntoIterator<Item = Vec<Vec<impl AsR
         if let Some(number) = said.iter().zip(&expected).position(|(said, expected)| said != expected) {
             let words = commands[..=number].iter().map(|words| words.iter().map(AsRef::as_ref));
             let sent: Vec<_> =
-                words.map(|words| words.map(|it| format!("{it:.200} ")).collect::<String>()).collect();
+                words.map(|words| words.map(|it| format!("{it:.200}")).collect::<Vec<_>>()).collect();
             let (said, expected) = (&said[number], &expected[number]);
             panic!(
                 "{run}: {said:.9999}, not {expected:.9999}, to the last of {:?}",

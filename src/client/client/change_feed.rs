@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use super::watch::KeyState;
 use super::{AnyChange, Client, Error, PartitionRef, Watcher, unexpected};
 use roundtable_core::future::{ALL_AT_ONCE, try_join_all};
-use roundtable_core::state_machine::{Answer, Position, Query, Watch};
+use roundtable_core::state_machine::{Answer, Key, Position, Query, Watch};
 use roundtable_core::sync::lock;
 use roundtable_core::vec_map::VecMap;
 
@@ -92,7 +92,7 @@ async fn feed(client: Client, place: PartitionRef, mut position: Position, reade
             match answer {
                 Ok((Some(next), events)) if next == position || !events.is_empty() => {
                     position = next;
-                    let keys = events.into_iter().map(|(key, _)| key).filter(|key| key.is_plain());
+                    let keys = events.into_iter().map(|(key, _)| key).filter(Key::is_plain);
                     let names = keys.map(|key| key.name.into()).collect();
                     own.retain(|reader| reader.upgrade().is_some_and(|reader| reader.note(&names)));
                 }
@@ -152,7 +152,7 @@ impl FeedReader {
     /// The present state of some changed keys. `None`: any key may have changed, so list them all.
     pub(super) async fn read(self: &Arc<Self>, client: &Client) -> Result<Option<Vec<KeyState>>, Error> {
         let oldest =
-            |unread: &mut VecDeque<_>| Vec::from_iter(unread.drain(..unread.len().min(PARALLEL_KEYS)));
+            |unread: &mut VecDeque<_>| unread.drain(..unread.len().min(PARALLEL_KEYS)).collect::<Vec<_>>();
         let Some(names) = lock(&self.unread).as_mut().map(oldest) else {
             return self.watch.feeds.join(self).await.map(|()| None);
         };
