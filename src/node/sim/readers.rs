@@ -205,15 +205,17 @@ async fn sharing(rpc: SimulatedRpc, mut rng: StdRng, closing: CancellationToken)
     let copies = ["", "a", "a", "a1", "b"].map(|prefix| (prefix, Mutex::default()));
     let watches = copies.iter().map(|(prefix, copy)| follow(Arc::clone(&feeds), prefix, copy));
     let writer = async {
-        let (mut contents, mut round) = (Contents::new(), 0_u64);
-        while !closing.is_cancelled() || round < 12 {
+        let (mut contents, mut round, mut is_last) = (Contents::new(), 0_u64, false);
+        while !is_last {
             round += 1;
+            is_last = closing.is_cancelled() && round > 40 && round % 3 != 1;
             let mut transaction = client.transaction();
-            let names = match round {
-                // More than a watch reads key by key.
-                3 => (0..700).map(|number| format!("b{number}")).collect(),
-                _ => vec![format!("a{}", round % 4), format!("a1{}", round % 5), format!("b{}", round % 7)],
-            };
+            let mut names =
+                vec![format!("a{}", round % 4), format!("a1{}", round % 5), format!("b{}", round % 7)];
+            if is_last {
+                // More than a watch reads key by key. No later failover makes it list them anyway.
+                names.extend((10..1400).map(|number| format!("b{number}")));
+            }
             for name in names {
                 if round % 3 == 1 {
                     contents.remove(name.as_bytes());
