@@ -97,3 +97,22 @@ async fn a_transaction_over_http_names_its_limit() {
     let server = serve_http(&node).await;
     names(ask_http(&server, "POST /v1/txn", &" ".repeat((4 << 20) + 1)).await, "4194304 bytes");
 }
+
+#[tokio::test]
+async fn the_redis_port_and_tasks_that_keep_going_name_their_limits() {
+    let machine = machine();
+    let failing = Program::new("failing", 1).map(|_, out| out.fail("no"));
+    let node = start(on(&machine).partitions(1).program(failing)).await;
+    let client = client_of(&node);
+    for (name, record, count, limit) in [("many", 1, 16_385, "at most 16384"), ("large", 800_000, 4, "3 MiB")]
+    {
+        put(&client, name, ("x".repeat(record) + "\n").repeat(count).as_bytes()).await;
+        let job = client.job("failing").input(name).records_per_task(20_000.try_into().unwrap());
+        names(job.keep_going().collect(|_| {}).await, limit);
+    }
+
+    let server = super::redis::serve(&node).await;
+    let mut redis = super::redis::Redis::connect(&server.address().to_string()).await;
+    redis.send(&format!("*2\r\n$4\r\nECHO\r\n${}\r\n", (64 << 20) + 1)).await;
+    names(Err::<(), _>(redis.line().await.unwrap()), "at most 64 MiB");
+}

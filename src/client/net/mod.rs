@@ -424,6 +424,7 @@ struct NetState {
     runtime: tokio::runtime::Handle,
 }
 
+#[doc(hidden)]
 impl Net {
     /// Starts to listen and to connect. `inbound` handles everything that arrives.
     ///

@@ -68,6 +68,7 @@ impl Program {
     }
 
     /// A program that is more than functions: one that prepares state from its arguments, or works on whole batches.
+    #[doc(hidden)]
     pub fn from_executable(
         name: impl Into<String>,
         version: u32,
@@ -125,6 +126,7 @@ impl Program {
     }
 
     /// The executable that runs the program.
+    #[doc(hidden)]
     pub fn executable(&self) -> Arc<dyn Executable> {
         match &self.body {
             Body::Functions(functions) => Arc::new(functions.clone()),

@@ -10,6 +10,8 @@ use super::commands;
 use super::reply::Reply;
 use roundtable_core::state_machine::integer;
 
+/// A longer argument gets the error of Redis, word for word.
+const MAX_BULK_BYTES: usize = 512 * 1024 * 1024;
 /// Longest line: a typed command, or a number with its sign.
 const MAX_LINE_BYTES: usize = 64 * 1024;
 /// Maximum number of arguments of a command.
@@ -173,7 +175,7 @@ impl Parser {
             return broken(format!("expected '$', got '{mark}'"));
         }
         let length = length.and_then(|length| usize::try_from(length).ok());
-        let Some(length) = length.filter(|length| *length <= MAX_COMMAND_BYTES) else {
+        let Some(length) = length.filter(|length| *length <= MAX_BULK_BYTES) else {
             return broken("invalid bulk length");
         };
         if length > MAX_UNTRUSTED.1 && !trusted {
@@ -181,7 +183,10 @@ impl Parser {
         }
         self.bytes += length + ARGUMENT_BYTES;
         if self.bytes > MAX_COMMAND_BYTES {
-            return broken("invalid bulk length");
+            return broken(format!(
+                "invalid bulk length: a command has at most {} MiB",
+                MAX_COMMAND_BYTES >> 20
+            ));
         }
         if let Err(refusal) = commands::check_size(&self.arguments, self.missing, length) {
             self.refuse(refusal);
@@ -341,7 +346,10 @@ mod tests {
         let mut input = format!("*2\r\n${half}\r\n").into_bytes();
         input.resize(input.len() + half, b'x');
         input.extend(format!("\r\n${half}\r\n").into_bytes());
-        assert_eq!(parse(&input).1.unwrap(), "Protocol error: invalid bulk length");
+        assert_eq!(
+            parse(&input).1.unwrap(),
+            "Protocol error: invalid bulk length: a command has at most 64 MiB"
+        );
     }
 
     #[test]

@@ -45,7 +45,10 @@ impl Queue {
     pub(super) fn push(&mut self, words: Vec<Vec<u8>>) -> Result<(), Reply> {
         self.bytes += words.iter().map(|word| word.len() + ARGUMENT_BYTES).sum::<usize>();
         if self.bytes > MAX_COMMAND_BYTES {
-            return Err(Reply::error("the commands of a transaction are too long together"));
+            return Err(Reply::error(format!(
+                "the commands of a transaction are too long together: at most {} MiB",
+                MAX_COMMAND_BYTES >> 20
+            )));
         }
         self.memory.try_hold_requests(self.bytes).then(|| self.commands.push(words)).ok_or_else(no_memory)
     }

@@ -208,7 +208,10 @@ impl CommandJob<'_> {
         if !self.keeps_going {
             return Err(JobError::Record(FailedRecord::new(&task.record, why)));
         } else if results.failed_bytes > MAX_FAILED_BYTES {
-            let why = format!("{why}; too many records have failed");
+            let why = format!(
+                "{why}; too many records have failed: a job keeps at most {} MiB",
+                MAX_FAILED_BYTES >> 20
+            );
             return Err(JobError::Record(FailedRecord::new(&task.record, why)));
         }
         results.failed.push((task.number, FailedRecord::new(&task.record, why)));

@@ -83,7 +83,10 @@ impl SmallCalls {
         }
         failures.bytes += self.records.bytes().len() + error.to_string().len();
         if failures.records.len() >= MAX_TASK_FAILURES || failures.bytes > MAX_TASK_FAILED_BYTES {
-            return Err(ProgramError::failed(format!("too many records have failed; the last: {error}")));
+            return Err(ProgramError::failed(format!(
+                "too many records have failed: a task keeps at most {MAX_TASK_FAILURES}, or {} MiB; the last: {error}",
+                MAX_TASK_FAILED_BYTES >> 20
+            )));
         }
         let position = failures.position;
         failures.records.push((position, Bytes::copy_from_slice(self.records.bytes()), error));
