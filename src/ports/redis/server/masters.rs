@@ -20,7 +20,7 @@ const FRESH: Duration = Duration::from_secs(1);
 const STATUS_TIMEOUT: Duration = Duration::from_millis(300);
 /// Members that started within this time count as equally old, and their ids decide: each server measures ages with an
 /// error of its own.
-const SAME_AGE: Duration = Duration::from_secs(10);
+const SAME_AGE: Duration = Duration::from_millis(100);
 
 /// When each healthy member started, in microseconds by this server's clock, which may have started later.
 pub(in crate::redis) type Starts = VecMap<NodeId, i128>;
@@ -38,6 +38,7 @@ impl Masters {
             let start = |node: NodeId| async move {
                 let Ok(status) = client.status(node).await else { return Some((node, *known.get(&node)?)) };
                 let start = i128::from(client.now().as_micros()) - i128::from(status.uptime_ms) * 1000;
+                let start = better_start(known.get(&node).copied(), start);
                 (!status.leaving && has_quorum(&status)?).then_some((node, start))
             };
             let found = join_all(ALL_AT_ONCE, members.into_iter().map(start)).await;
@@ -45,6 +46,13 @@ impl Masters {
         }
         starts.clone()
     }
+}
+
+/// A measured start is late by the time that the status took, so the earliest is the best. One that is later than a status
+/// may take belongs to a restart.
+fn better_start(known: Option<i128>, measured: i128) -> i128 {
+    let is_same_start = |known: &i128| measured - known <= STATUS_TIMEOUT.as_micros().cast_signed();
+    known.filter(is_same_start).map_or(measured, |known| known.min(measured))
 }
 
 /// Whether most of a member's replicas have a quorum. `None`: it has none.
@@ -69,12 +77,17 @@ pub(super) fn oldest<A>(starts: &Starts, members: impl Iterator<Item = (NodeId, 
 fn the_oldest_healthy_member_is_the_master_and_errors_of_measurement_change_nothing() {
     use roundtable_client::client::testing::node;
 
-    let master = |starts_s: [Option<i128>; 3]| {
-        let starts = (1..).zip(starts_s).filter_map(|(number, at)| Some((node(number), at? * 1_000_000)));
+    let master = |starts_ms: [Option<i128>; 3]| {
+        let starts = (1..).zip(starts_ms).filter_map(|(number, at)| Some((node(number), at? * 1000)));
         oldest(&starts.collect(), (1..=3).map(|number| (node(number), number)))
     };
-    assert_eq!(master([Some(60), Some(30), Some(-5)]), Some(3));
-    assert_eq!(master([Some(60), Some(30), None]), Some(2));
-    assert_eq!(master([Some(60), Some(1), Some(0)]), master([Some(60), Some(0), Some(1)]));
+    assert_eq!(master([Some(600), Some(300), Some(-5)]), Some(3));
+    assert_eq!(master([Some(600), Some(300), None]), Some(2));
+    assert_eq!(master([Some(600), Some(1), Some(0)]), master([Some(600), Some(0), Some(1)]));
     assert_eq!(master([None; 3]), None);
+    // A slow status, a fast one, and one after a restart.
+    assert_eq!(
+        [200_000, 10, 900_000].map(|measured| better_start(Some(1000), measured)),
+        [1000, 10, 900_000]
+    );
 }
