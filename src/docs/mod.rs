@@ -1,5 +1,6 @@
 //! How to use Roundtable and how it works, in chapters. No code.
 //!
+//! - [`guide`]: from three empty machines to a restored backup, one task at a time;
 //! - [`usage`]: keys, locks, datasets and jobs, from the shell and from Rust;
 //! - [`redis`]: any language, through a Redis client; which commands there are;
 //! - [`queues`]: job queues on lists, sets, sorted sets and streams;
@@ -33,6 +34,7 @@ macro_rules! chapter {
     };
 }
 
+chapter!(guide, "guide.md");
 chapter!(usage, "usage.md");
 chapter!(redis, "redis.md");
 chapter!(queues, "queues.md");

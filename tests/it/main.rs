@@ -14,6 +14,7 @@ mod computing;
 mod contender;
 mod datasets;
 mod demo;
+mod documents;
 mod durable;
 mod embedding;
 mod first_format;

@@ -4,6 +4,8 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
+use roundtable::invite::Code;
+
 use super::{Lab, binary};
 use crate::machine::has;
 
@@ -14,6 +16,31 @@ const USAGE: &str = include_str!("../../../src/docs/usage.md");
 
 /// A command, and the output that the text shows.
 type Example = (&'static str, &'static str);
+
+/// The part of a document that its reader has not read yet.
+pub(super) struct Text(pub(super) &'static str);
+
+impl Text {
+    /// The next block, which is in this language.
+    pub(super) fn block(&mut self, language: &str) -> &'static str {
+        let (_, rest) = self.0.split_once("\n```").expect("one more block");
+        let (block, rest) = rest.split_once("\n```").expect("its end");
+        self.0 = rest;
+        block.strip_prefix(language).unwrap_or_else(|| panic!("run this block: {block}")).trim()
+    }
+
+    /// Reads on to these words, which come before the next block.
+    pub(super) fn reads<'a>(&mut self, words: &'a str) -> &'a str {
+        let (before, rest) = self.0.split_once(words).unwrap_or_else(|| panic!("the text lacks {words:?}"));
+        assert!(!before.contains("```"), "a block comes before {words:?}");
+        self.0 = rest;
+        words
+    }
+
+    pub(super) fn has_no_more_blocks(&self) {
+        assert!(!self.0.contains("```"), "a new block: run it");
+    }
+}
 
 /// The commands of a `console` block.
 pub(super) fn examples(block: &'static str) -> Vec<Example> {
@@ -30,7 +57,7 @@ fn blocks(text: &'static str) -> Vec<Vec<Example>> {
 /// The output without what differs each time: ids, versions, addresses, sizes, times, and how work was divided.
 pub(super) fn masked(output: &str) -> Vec<String> {
     let differs = |word: &str| {
-        let is_unit = ["B", "KiB", "MiB"].contains(&word.trim_end_matches([',', ':']));
+        let is_unit = ["B", "KiB", "MiB", "GiB", "TiB"].contains(&word.trim_end_matches([',', ':']));
         is_unit || word.contains("..") || word.contains(|c: char| c.is_ascii_digit())
     };
     let line = |line: &str| {
@@ -41,6 +68,11 @@ pub(super) fn masked(output: &str) -> Vec<String> {
         words.join(" ")
     };
     output.lines().map(line).collect()
+}
+
+/// The codes that `invite` has shown.
+pub(super) fn codes(output: &str) -> impl Iterator<Item = &str> {
+    output.lines().map(str::trim).filter(|line| line.parse::<Code>().is_ok())
 }
 
 /// The program and the files that the examples name.
@@ -83,7 +115,7 @@ impl Lab {
 
 #[test]
 fn the_quick_start_is_as_readme_says() {
-    let [before, after, _, chat] = &blocks(README)[..] else { panic!("a new block: run it") };
+    let [before, after, chat] = &blocks(README)[..] else { panic!("a new block: run it") };
     let mut lab = Lab::this_machine();
     for node in 0..3 {
         lab.up_with(node, &[]);

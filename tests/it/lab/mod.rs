@@ -24,6 +24,7 @@ mod cut;
 mod doctor;
 mod documents;
 mod durable;
+mod guide;
 mod hostile;
 mod invite;
 mod judge;

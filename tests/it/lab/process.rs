@@ -77,6 +77,13 @@ impl Process {
         status.lines().any(|line| line.starts_with("State:\tT"))
     }
 
+    /// Whether it has a handler for a signal.
+    pub(super) fn catches(&self, signal: Signal) -> bool {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).expect("it runs");
+        let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:\t")).expect("a mask");
+        u64::from_str_radix(caught, 16).expect("a number") >> (signal.as_raw() - 1) & 1 == 1
+    }
+
     /// Writes to its standard input.
     pub(super) fn types(&mut self, text: &str) {
         let input = self.child.stdin.as_mut().expect("it is open");

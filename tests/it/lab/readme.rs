@@ -4,16 +4,17 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 
+use roundtable::{Client, Connection, MAX_DEADLINE, ShardError};
 use rustix::process::Signal;
 
-use super::documents::{README, examples, masked};
+use super::documents::{README, Text, codes, examples, masked};
 use super::network::address;
 use super::process::Process;
 use super::service::Systemd;
 use super::{LIMIT, Lab, binary, setting, within};
 use crate::machine::has;
 
-/// The variable that makes [`the_rust_snippet`] run.
+/// The variable that makes [`the_rust_snippets`] run.
 const SNIPPET: &str = "ROUNDTABLE_TEST_SNIPPET";
 /// The code and the address in README's commands.
 const CODE: &str = "4-violin-harbor";
@@ -25,26 +26,10 @@ struct Reader {
     terminals: Vec<Process>,
     services: Vec<Systemd>,
     lab: Lab,
-    rest: &'static str,
+    text: Text,
 }
 
 impl Reader {
-    /// The next block, which is in this language.
-    fn block(&mut self, language: &str) -> &'static str {
-        let (_, rest) = self.rest.split_once("\n```").expect("one more block");
-        let (block, rest) = rest.split_once("\n```").expect("its end");
-        self.rest = rest;
-        block.strip_prefix(language).unwrap_or_else(|| panic!("run this block: {block}")).trim()
-    }
-
-    /// Reads on to these words, which come before the next block.
-    fn reads<'a>(&mut self, words: &'a str) -> &'a str {
-        let (before, rest) = self.rest.split_once(words).unwrap_or_else(|| panic!("README lacks {words:?}"));
-        assert!(!before.contains("```"), "a block comes before {words:?}");
-        self.rest = rest;
-        words
-    }
-
     /// A program on a machine, which knows only its user's directories.
     fn program(&self, host: usize, program: &Path) -> Command {
         let home = self.lab.file(&format!("home{host}"));
@@ -71,7 +56,7 @@ impl Reader {
 
     /// Types each command of the next block, and compares what it prints.
     fn follows(&mut self, host: usize) {
-        for (typed, shown) in examples(self.block("console")) {
+        for (typed, shown) in examples(self.text.block("console")) {
             let said = self.types(host, typed);
             assert_eq!(masked(&said), masked(shown), "$ {typed}\n{said}");
         }
@@ -92,13 +77,20 @@ impl Reader {
         assert!(self.terminals[terminal].ended(LIMIT).success());
     }
 
-    /// Runs `invite` on the first machine, and puts its code and its address into a command.
-    fn invited(&mut self, typed: &str) -> String {
-        let terminal = self.opens(0, "roundtable invite", "adds a node");
-        let shown = self.terminals[terminal].output();
-        let code = shown.split_whitespace().next().unwrap();
-        assert!(code.parse::<roundtable::invite::Code>().is_ok(), "{shown}");
+    /// Puts a real code and the first machine's address into a command.
+    fn invited(&self, inviter: usize, number: usize, typed: &str) -> String {
+        let shown = self.terminals[inviter].output();
+        let code = codes(&shown).nth(number).unwrap_or_else(|| panic!("{shown}"));
         typed.replace(CODE, code).replace(ADDRESS, &address(0))
+    }
+
+    /// Types a command that installs a service. `None` if this machine can't stand in for systemd.
+    fn installs(&mut self, host: usize, typed: &str) -> Option<()> {
+        let systemd = Systemd::new(&self.lab, host)?;
+        let said = systemd.types(&self.lab, host, typed);
+        assert_eq!(said.code, Some(0), "{said:?}");
+        self.services.push(systemd);
+        Some(())
     }
 
     fn waits_until_any_node_may_stop(&self, host: usize) {
@@ -107,90 +99,92 @@ impl Reader {
     }
 
     fn first_screen(&mut self) {
-        let demo = self.block("sh").replace("cargo run", "roundtable");
-        let demo = self.opens(0, &demo, "Ctrl-C ends the demo");
+        let (demo, test) = self.text.block("sh").split_once('\n').unwrap();
+        let demo = self.opens(0, &demo.replace("cargo run", "roundtable"), "Ctrl-C ends the demo");
         self.presses_ctrl_c(demo);
-        assert_eq!(self.block("sh"), "cargo test");
+        assert_eq!(test, "cargo test");
     }
 
     fn quick_start(&mut self) {
-        assert!(self.block("sh").starts_with("cargo install "));
-        self.reads("Run `roundtable up` in three terminals");
+        self.text.reads("`cargo install ");
+        self.text.reads("Run `roundtable up` in three terminals");
         let nodes = [(); 3].map(|()| self.opens(0, "roundtable up", "ed the swarm"));
         self.waits_until_any_node_may_stop(0);
         self.follows(0);
-        self.reads("Crash one of the nodes");
+        self.text.reads("Crash one of the nodes");
         self.terminals[nodes[0]].signal(Signal::KILL);
         self.follows(0);
-        let dashboard = self.reads("roundtable dashboard");
+        let help = self.text.reads("roundtable help");
+        assert!(self.types(0, help).contains("invite"));
+        let dashboard = self.text.reads("roundtable dashboard");
         let dashboard = self.opens(0, dashboard, "open the link");
         self.presses_ctrl_c(dashboard);
-        let help = self.reads("roundtable help");
-        assert!(self.types(0, help).contains("invite"));
-        self.reads("Stop those from above first");
+        self.text.reads("Stop the nodes from above");
         self.presses_ctrl_c(nodes[1]);
         self.presses_ctrl_c(nodes[2]);
     }
 
-    /// Machines 0 to 2 get a node, and machine 3 a login.
-    fn network(&mut self) {
-        let [(up, shown)] = examples(self.block("console"))[..] else { panic!("one command") };
-        let first = self.opens(0, up, "run `roundtable invite` here");
-        let said = self.terminals[first].output();
-        // This terminal is a file, so its events begin with their time.
-        let lines: Vec<_> =
-            masked(&said).iter().map(|line| line.trim_start_matches("# ").to_owned()).collect();
-        assert!(lines.starts_with(&masked(shown)), "{said}");
-
-        self.reads("`roundtable invite` shows a code");
-        let (join, login) = self.block("sh").split_once('\n').unwrap();
-        let join = self.invited(join);
-        self.opens(1, &join, "joined the swarm");
+    /// Machines 0 to 2 get a service and reboot, and machine 3 gets a login.
+    fn network(&mut self) -> Option<()> {
+        let [first, invite, join] = self.text.block("sh").lines().collect::<Vec<_>>()[..] else {
+            panic!("three commands")
+        };
+        self.installs(0, first)?;
+        let inviter = self.opens(0, invite, "within ten minutes");
+        self.installs(1, &self.invited(inviter, 0, join))?;
         assert!(self.types(1, "roundtable put invited yes").starts_with("version"));
-        let login = self.invited(login);
-        self.types(3, &login);
+        let login = self.text.reads("roundtable login 4-violin-harbor");
+        let second_inviter = self.opens(0, "roundtable invite", "within ten minutes");
+        self.types(3, &self.invited(second_inviter, 0, login));
         assert_eq!(self.types(3, "roundtable get invited").trim(), "yes");
-
-        let by_address = self.block("sh");
-        let by_address = self.invited(by_address);
-        self.opens(2, &by_address, "joined the swarm");
+        let by_address = self.text.block("sh");
+        self.installs(2, &self.invited(inviter, 1, by_address))?;
         self.waits_until_any_node_may_stop(2);
-    }
 
-    /// The nodes of machines 0 to 2 become services, and their machines reboot.
-    fn services(&mut self) {
-        let typed = self.block("sh");
-        for host in 0..3 {
-            let Some(systemd) = Systemd::new(&self.lab, host) else { return };
-            let said = systemd.types(&self.lab, host, typed);
-            assert_eq!(said.code, Some(0), "{said:?}");
-            self.services.push(systemd);
-            self.waits_until_any_node_may_stop(host);
-        }
         for (host, systemd) in self.services.iter().enumerate() {
             systemd.reboot(&self.lab, host);
         }
         self.waits_until_any_node_may_stop(0);
         assert_eq!(self.types(3, "roundtable get invited").trim(), "yes");
+        Some(())
+    }
+
+    fn script(&mut self) {
+        let offer = self.text.reads("roundtable up --program 'sum=cksum {}'");
+        self.opens(1, offer, "joined the swarm");
+        let run = self.text.reads("ls /bin/*sh | roundtable job run sum --input -");
+        let sums = self.types(1, "ls /bin/*sh | xargs cksum");
+        let said = self.types(1, run);
+        assert!(!sums.is_empty() && said.contains(&sums), "{said}");
+        self.waits_until_any_node_may_stop(1);
     }
 
     fn other_languages(&mut self) {
-        let redis = self.reads("roundtable up --redis");
+        let redis = self.text.reads("roundtable up --redis");
         let redis = self.opens(2, redis, "joined the swarm");
         if has("redis-cli") {
             assert_eq!(self.types(2, "redis-cli get menu").trim(), "soup");
         }
         self.presses_ctrl_c(redis);
-        let http = self.reads("roundtable up --http");
+        let http = self.text.reads("roundtable up --http");
         self.opens(2, http, "back in the swarm");
+    }
 
+    fn rust(&mut self) {
         let indented = |line: &str| if line.is_empty() { "\n".to_owned() } else { format!("    {line}\n") };
-        let snippet: String = self.block("rust").lines().map(indented).collect();
-        assert!(include_str!("readme.rs").contains(&snippet), "copy the snippet into `snippet`");
+        for paragraph in [self.text.block("rust"), self.text.block("rust")].join("\n\n").split("\n\n") {
+            let code: String = paragraph.lines().map(indented).collect();
+            assert!(include_str!("readme.rs").contains(&code), "copy this below:\n{code}");
+        }
         let mut program = self.program(1, &std::env::current_exe().unwrap());
-        program.args(["--exact", "lab::readme::the_rust_snippet", "--nocapture"]).env(SNIPPET, "1");
-        let said = Lab::said(program);
-        assert_eq!(said.code, Some(0), "{said:?}");
+        program.args(["--exact", "lab::readme::the_rust_snippets", "--nocapture"]).env(SNIPPET, "1");
+        let terminal = self.terminals.len();
+        self.terminals.push(Process::spawn(program, &self.lab.file("snippets")));
+        within(LIMIT, "the program waits for a signal", || {
+            assert_eq!(self.terminals[terminal].try_ended(), None);
+            self.terminals[terminal].catches(Signal::INT).then_some(())
+        });
+        self.presses_ctrl_c(terminal);
         assert_eq!(self.types(0, "roundtable get invoices/last").trim(), "1204");
     }
 
@@ -219,31 +213,37 @@ impl Drop for Reader {
 fn readme_works_from_top_to_bottom() {
     let Some(lab) = Lab::bridge(3) else { return };
     symlink(std::path::absolute(binary()).unwrap(), lab.file("roundtable")).unwrap();
-    let mut reader = Reader { terminals: Vec::new(), services: Vec::new(), lab, rest: README };
+    let mut reader = Reader { terminals: Vec::new(), services: Vec::new(), lab, text: Text(README) };
     reader.first_screen();
     reader.quick_start();
-    reader.network();
-    reader.services();
-    reader.reads("## Chat");
+    let Some(()) = reader.network() else { return };
+    reader.text.reads("## Chat");
     reader.follows(3);
+    reader.script();
     reader.other_languages();
-    assert!(!reader.rest.contains("```"), "a new block: run it");
+    reader.rust();
+    reader.text.has_no_more_blocks();
     reader.chat_on_three_machines();
 }
 
 /// Not a test by itself: the program of [`readme_works_from_top_to_bottom`].
 #[tokio::test(flavor = "multi_thread")]
-async fn the_rust_snippet() {
+async fn the_rust_snippets() {
     if setting(SNIPPET).is_some() {
-        Box::pin(snippet()).await.unwrap();
+        let client = Client::from(Connection::builder().connect().await.unwrap().client());
+        let client = client.with_deadline(MAX_DEADLINE);
+        tokio::select! {
+            ended = shard_server(&client) => panic!("{ended:?}"),
+            answer = shard_caller(&client) => assert!(answer.unwrap().ends_with(b" has your cart")),
+        }
+        Box::pin(node()).await.unwrap();
     }
 }
 
-/// README's code, word for word.
-async fn snippet() -> Result<(), Box<dyn std::error::Error>> {
-    use roundtable::Node;
+// The functions below have README's code, word for word.
 
-    let node = Node::builder().start().await?;
+async fn node() -> Result<(), Box<dyn std::error::Error>> {
+    let node = roundtable::Node::builder().start().await?;
     node.ready().await;
     let client = node.client();
     client.put("greeting", "hello").await?;
@@ -251,5 +251,25 @@ async fn snippet() -> Result<(), Box<dyn std::error::Error>> {
     let guard = client.lock("invoices").acquire().await?;
     client.put_fenced("invoices/last", "1204", guard.token()).await?;
     guard.release().await?;
+
+    node.leave_on_signal().await?; // waits for Ctrl-C or SIGTERM, then hands over to the other nodes
     Ok(())
+}
+
+#[rustfmt::skip]
+async fn shard_server(client: &Client) -> Result<(), ShardError> {
+    // On each server. The function runs once for each shard that this process owns.
+    client.shards("carts").serve(async |mut shard| {
+        while let Some(request) = shard.next().await {
+            request.reply(format!("shard {} has your cart", shard.number()));
+        }
+        Ok(())
+    }).await?;
+    Ok(())
+}
+
+async fn shard_caller(client: &Client) -> Result<Vec<u8>, ShardError> {
+    // In any program. The request reaches the owner of the key "ann".
+    let answer = client.shards("carts").request("ann", "add soup").await?;
+    Ok(answer)
 }

@@ -1,0 +1,39 @@
+use std::collections::HashMap;
+use std::time::Duration;
+
+use roundtable::{Client, Connection, Shard, ShardResult};
+
+/// Runs once for each shard that this process owns.
+async fn keep_carts(client: Client, mut shard: Shard) -> ShardResult {
+    let mut carts = HashMap::new();
+    while let Some(request) = shard.next().await {
+        let key = [b"cart/", request.key()].concat();
+        let mut cart = match carts.remove(&key) {
+            Some(cart) => cart,
+            None => client.get(key.clone()).await?.map(|saved| saved.value).unwrap_or_default(),
+        };
+        cart.extend([request.body(), b"\n"].concat());
+        client.put_fenced(key.clone(), cart.clone(), shard.token()).await?;
+        request.reply(cart.clone());
+        carts.insert(key, cart);
+    }
+    Ok(())
+}
+
+#[tokio::main]
+async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let client = Client::from(Connection::builder().connect().await?.client());
+    let pool = client.with_deadline(Duration::from_secs(30)).shards("carts");
+    match &std::env::args().collect::<Vec<_>>()[1..] {
+        [verb, host, ..] if verb == "serve" => {
+            let server = pool.serve(move |shard| keep_carts(client.clone(), shard));
+            server.count(12).name(host).until(tokio::signal::ctrl_c()).await?;
+        }
+        [verb, customer, item, ..] if verb == "add" => {
+            let cart = pool.request(customer, item.as_str()).await?;
+            print!("{}", String::from_utf8(cart)?);
+        }
+        _ => return Err("usage: carts serve HOST, or carts add CUSTOMER ITEM".into()),
+    }
+    Ok(())
+}
