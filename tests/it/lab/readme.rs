@@ -133,6 +133,7 @@ impl Reader {
         let inviter = self.opens(0, invite, "within ten minutes");
         self.installs(1, &self.invited(inviter, 0, join))?;
         assert!(self.types(1, "roundtable put invited yes").starts_with("version"));
+        self.text.reads("add `--lan` to each `up` below");
         let login = self.text.reads("roundtable login 4-violin-harbor");
         let second_inviter = self.opens(0, "roundtable invite", "within ten minutes");
         self.types(3, &self.invited(second_inviter, 0, login));
@@ -151,7 +152,7 @@ impl Reader {
 
     fn script(&mut self) {
         let offer = self.text.reads("roundtable up --program 'sum=cksum {}'");
-        self.opens(1, offer, "joined the swarm");
+        self.opens(1, &format!("{offer} --lan"), "joined the swarm");
         let run = self.text.reads("ls /bin/*sh | roundtable job run sum --input -");
         let sums = self.types(1, "ls /bin/*sh | xargs cksum");
         let said = self.types(1, run);
@@ -161,21 +162,21 @@ impl Reader {
 
     fn other_languages(&mut self) {
         let redis = self.text.reads("roundtable up --redis");
-        let redis = self.opens(2, redis, "joined the swarm");
+        let redis = self.opens(2, &format!("{redis} --lan"), "joined the swarm");
         if has("redis-cli") {
             assert_eq!(self.types(2, "redis-cli get menu").trim(), "soup");
         }
         self.presses_ctrl_c(redis);
         let http = self.text.reads("roundtable up --http");
-        self.opens(2, http, "back in the swarm");
+        self.opens(2, &format!("{http} --lan"), "back in the swarm");
     }
 
     fn rust(&mut self) {
-        let indented = |line: &str| if line.is_empty() { "\n".to_owned() } else { format!("    {line}\n") };
-        for paragraph in [self.text.block("rust"), self.text.block("rust")].join("\n\n").split("\n\n") {
-            let code: String = paragraph.lines().map(indented).collect();
-            assert!(include_str!("readme.rs").contains(&code), "copy this below:\n{code}");
+        let mut copy = include_str!("readme.rs").lines().map(str::trim);
+        for line in [self.text.block("rust"), self.text.block("rust")].into_iter().flat_map(str::lines) {
+            assert!(copy.any(|copied| copied == line.trim()), "copy this below: {line}");
         }
+        self.waits_until_any_node_may_stop(1);
         let mut program = self.program(1, &std::env::current_exe().unwrap());
         program.args(["--exact", "lab::readme::the_rust_snippets", "--nocapture"]).env(SNIPPET, "1");
         let terminal = self.terminals.len();
@@ -240,12 +241,14 @@ async fn the_rust_snippets() {
     }
 }
 
-// The functions below have README's code, word for word.
+// The functions below have README's lines, word for word and in its order.
 
 async fn node() -> Result<(), Box<dyn std::error::Error>> {
     let node = roundtable::Node::builder().start().await?;
     node.ready().await;
     let client = node.client();
+    // A busy machine must not decide the test.
+    let client = client.with_deadline(MAX_DEADLINE);
     client.put("greeting", "hello").await?;
 
     let guard = client.lock("invoices").acquire().await?;

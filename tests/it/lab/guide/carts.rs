@@ -22,8 +22,9 @@ async fn keep_carts(client: Client, mut shard: Shard) -> ShardResult {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let client = Client::from(Connection::builder().connect().await?.client());
-    let pool = client.with_deadline(Duration::from_secs(30)).shards("carts");
+    let client = Connection::builder().connect().await?.client();
+    let client = Client::from(client.with_deadline(Duration::from_secs(30)));
+    let pool = client.shards("carts");
     match &std::env::args().collect::<Vec<_>>()[1..] {
         [verb, host, ..] if verb == "serve" => {
             let server = pool.serve(move |shard| keep_carts(client.clone(), shard));

@@ -4,6 +4,7 @@ use roundtable::{Connection, Contents};
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let host = std::env::args().nth(1).ok_or("usage: web HOST")?;
     let client = Connection::builder().connect().await?.client();
+    let client = client.with_deadline(std::time::Duration::from_secs(30));
 
     let _registered = client.register(format!("web/{host}"), format!("{host}:8000")).await?;
     let mut servers = client.mirror("web/").await?;
