@@ -154,8 +154,10 @@ impl Reader {
         let offer = self.text.reads("roundtable up --program 'sum=cksum {}'");
         self.opens(1, &format!("{offer} --lan"), "joined the swarm");
         let run = self.text.reads("ls /bin/*sh | roundtable job run sum --input -");
-        let sums = self.types(1, "ls /bin/*sh | xargs cksum");
-        let said = self.types(1, run);
+        let is_member = || self.types(0, "roundtable members").contains(": 4 alive");
+        within(LIMIT, "the first machine knows the new node", || is_member().then_some(()));
+        let sums = self.types(0, "ls /bin/*sh | xargs cksum");
+        let said = self.types(0, run);
         assert!(!sums.is_empty() && said.contains(&sums), "{said}");
         self.waits_until_any_node_may_stop(1);
     }
