@@ -18,7 +18,7 @@ use super::units;
 use super::view::{missing_text, plain_address};
 use roundtable_client::client::Error;
 use roundtable_client::invite::{Invitation, MAX_INVITATIONS};
-use roundtable_client::net::Ticket;
+use roundtable_client::net::{Ticket, is_loopback};
 use roundtable_client::report::layout::Layout;
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::membership::MemberState;
@@ -32,8 +32,9 @@ const MAX_SHOWN: usize = 3;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 On the other machine, type the code that this command shows:
-  roundtable up --join 4-violin-harbor   add a node
-  roundtable login 4-violin-harbor       use the swarm without one
+  roundtable up --join 4-violin-harbor                add a node
+  roundtable service install --join 4-violin-harbor   add one that starts at boot
+  roundtable login 4-violin-harbor                    use the swarm without one
 
 The code is good for ten minutes and for one machine. A wrong code makes it void, and this command shows a new one. If \
 the other machine is in another network, or the code alone doesn't work, also give the address that this command \
@@ -235,7 +236,6 @@ fn show(
 
 /// The addresses in a ticket that other machines can reach.
 fn remote_addresses(ticket: &str) -> Vec<String> {
-    let is_loopback = |address: &String| address.starts_with("/ip4/127.") || address.starts_with("/ip6/::1/");
     let addresses = ticket.parse().map_or_else(|_| Vec::new(), |ticket: Ticket| ticket.addresses);
     let remote = addresses.iter().filter(|address| !is_loopback(address));
     remote.take(MAX_SHOWN).map(|address| plain_address(address)).collect()

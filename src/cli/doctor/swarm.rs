@@ -8,7 +8,7 @@ use crate::connect::{Target, connection};
 use crate::may_stop::{MayStop, Obstacle, statuses};
 use crate::view::{name, plain_address};
 use roundtable_client::client::{Client, Error};
-use roundtable_client::net::{Interfaces, Ticket};
+use roundtable_client::net::{Interfaces, Ticket, is_loopback};
 use roundtable_client::report::health::Health;
 use roundtable_client::report::layout::Layout;
 use roundtable_client::report::missing::QuorumLoss;
@@ -214,10 +214,6 @@ fn links(SwarmReading { view, statuses, here, misleading, .. }: &SwarmReading) -
     let text = format!("no connection between {}", named(&apart));
     let fix = "one of the two must reach the other: see to the route between them, and to the firewall of one of them";
     Finding::problem("links", text, if is_misled { ANNOUNCE } else { fix })
-}
-
-fn is_loopback(address: &str) -> bool {
-    ["127.", "[::1]"].iter().any(|begin| plain_address(address).starts_with(begin))
 }
 
 /// A member and its address.

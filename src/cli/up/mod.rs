@@ -19,6 +19,7 @@ use std::time::Duration;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
 use futures::FutureExt as _;
+use futures::future::join;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, sleep};
@@ -47,7 +48,7 @@ use events::EventPrinter;
 pub(super) use line::word;
 use nearby::OtherSwarms;
 use roundtable_client::connection::rendezvous::{running_beside, running_here, swarms_here};
-use roundtable_client::net::{AddressError, Interfaces, Ticket, canonical};
+use roundtable_client::net::{AddressError, Interfaces, Ticket, canonical, is_loopback};
 use roundtable_client::report::json::merged;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::ring::{DomainName, ReplicaCount, ZoneError};
@@ -368,13 +369,14 @@ impl Up {
         let printer =
             EventPrinter { swarm: node.swarm_name().to_owned(), is_on_network: is_on_network(&node) };
         let mut screen = Screen::new(node.client().erased(), output);
-        let mut other_count = std::pin::pin!(note_other_count(&node, self.replicas).fuse());
+        let notes = join(note_other_count(&node, self.replicas), warn_if_out_of_reach(&node));
+        let mut notes = std::pin::pin!(notes.fuse());
         let mut ready = std::pin::pin!(background::report_ready(&node).fuse());
         loop {
             tokio::select! {
                             () = &mut ready => {}
                             verdict = screen.next() => print_verdict(&verdict, &node, &storage, output).await?,
-                            () = &mut other_count => {}
+                            ((), ()) = &mut notes => {}
                             refusal = others.next() => others.print(refusal, &printer, output)?,
                             event = events.recv() => match event {
                                 Ok(event) if others.ask(&printer.swarm, &event) => {}
@@ -845,6 +847,24 @@ async fn start_in(node: NodeBuilder, directory: &Path) -> Result<Node, StartErro
 /// Whether other machines can reach a node.
 fn is_on_network(node: &Node) -> bool {
     *node.reach() != Reach::ThisMachine
+}
+
+/// Warns if a node with data listens only on this machine, although several members of its swarm are on the network. Two
+/// such nodes on different machines could not exchange data.
+async fn warn_if_out_of_reach(node: &Node) {
+    if is_on_network(node) {
+        return;
+    }
+    // By then it has heard from the members.
+    node.ready().await;
+    let Ok(view) = node.client().view().await else { return };
+    let on_network = view.holders().filter(|member| !member.addresses.iter().all(|it| is_loopback(it)));
+    if on_network.count() > 1 && view.holders().any(|member| member.node == node.id()) {
+        note(
+            "WARNING: this node listens on this machine only, but its swarm is on the network, and other machines \
+             can't reach it; stop it, and start it again with --lan",
+        );
+    }
 }
 
 /// Where a node listens that joins these addresses: on this machine if they are of this machine.

@@ -74,7 +74,7 @@ pub use names::UnknownHost;
 pub use refusals::ClientPort;
 pub use roundtable_core::access::{Secret, SecretError};
 pub use spare::UNUSED_AFTER;
-pub use ticket::{Ticket, TicketError};
+pub use ticket::{Ticket, TicketError, is_loopback};
 
 use access::Access;
 use admission::LocalNode;

@@ -86,7 +86,9 @@ impl Ticket {
     }
 }
 
-fn is_loopback(address: &str) -> bool {
+/// Whether only its own machine reaches a multiaddress.
+#[doc(hidden)]
+pub fn is_loopback(address: &str) -> bool {
     address.starts_with("/ip4/127.") || address.starts_with("/ip6/::1/")
 }
 

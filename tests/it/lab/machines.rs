@@ -220,6 +220,13 @@ fn nodes_that_start_before_a_network_with_only_ipv6_find_each_other() {
 }
 
 #[test]
+fn a_node_on_loopback_warns_that_the_other_machines_of_its_swarm_cannot_reach_it() {
+    let Some(lab) = Lab::open_swarm(2, 2) else { return };
+    let second = lab.begin("second", &["up", "--in-memory"]);
+    within(LIMIT, "a warning", || second.output().contains("start it again with --lan").then_some(()));
+}
+
+#[test]
 fn a_node_waits_for_the_address_of_its_tunnel() {
     let Some(mut lab) = Lab::bridge(1) else { return };
     for flags in [&["--listen", "10.8.0.1:7400", "--partitions", "1"][..], &[]] {
