@@ -6,6 +6,7 @@ use std::process::Command;
 
 use roundtable::{Client, Connection, MAX_DEADLINE, ShardError};
 use rustix::process::Signal;
+use serde_json::Value;
 
 use super::documents::{README, Text, codes, examples, masked};
 use super::network::address;
@@ -154,8 +155,11 @@ impl Reader {
         let offer = self.text.reads("roundtable up --program 'sum=cksum {}'");
         self.opens(1, &format!("{offer} --lan"), "joined the swarm");
         let run = self.text.reads("ls /bin/*sh | roundtable job run sum --input -");
-        let is_member = || self.types(0, "roundtable members").contains(": 4 alive");
-        within(LIMIT, "the first machine knows the new node", || is_member().then_some(()));
+        within(LIMIT, "the new node is on the ring, and so gets work", || {
+            let view =
+                serde_json::from_str::<Value>(&self.types(0, "roundtable members --format json")).ok()?;
+            (view["members"].as_array()?.iter().filter(|it| it["on_ring"] == true).count() == 4).then_some(())
+        });
         let sums = self.types(0, "ls /bin/*sh | xargs cksum");
         let said = self.types(0, run);
         assert!(!sums.is_empty() && said.contains(&sums), "{said}");

@@ -8,6 +8,8 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use rustix::process::{Pid, Signal, kill_process};
+
 use super::documents::{Text, codes, masked};
 use super::process::Process;
 use super::service::Systemd;
@@ -47,8 +49,8 @@ program!(carts, "carts.rs");
 
 /// A user in the middle of the guide. No block can be skipped.
 struct Reader {
-    /// The commands that still run, each with its host. They end before the lab does.
-    terminals: Vec<(usize, Process)>,
+    /// The commands that still run. They end before the lab does.
+    terminals: Vec<Process>,
     /// The machines that have power.
     services: BTreeMap<usize, Systemd>,
     /// The real code for each one that the guide shows.
@@ -119,12 +121,12 @@ impl Reader {
     /// Starts a command in a new terminal, and waits until it has printed this. Returns all that it has printed.
     fn opens(&mut self, host: usize, typed: &str, shown: &str) -> String {
         let file = self.lab.file(&format!("terminal{}", self.terminals.len()));
-        self.terminals.push((host, Process::spawn(self.shell(host, &format!("exec {typed}")), &file)));
+        self.terminals.push(Process::spawn(self.shell(host, &format!("exec {typed}")), &file));
         self.last_terminal_shows(shown)
     }
 
     fn last_terminal_shows(&mut self, shown: &str) -> String {
-        let (_, terminal) = self.terminals.last_mut().unwrap();
+        let terminal = self.terminals.last_mut().unwrap();
         within(LIMIT, shown, || {
             let (ended, said) = (terminal.try_ended(), terminal.output());
             assert_eq!(ended, None, "{said}");
@@ -140,7 +142,7 @@ impl Reader {
                 self.opens(host, typed, shown)
             } else if typed.starts_with("roundtable invite") {
                 self.opens(host, &typed, shown);
-                let (_, terminal) = self.terminals.last_mut().unwrap();
+                let terminal = self.terminals.last_mut().unwrap();
                 terminal.says("within ten minutes", LIMIT);
                 let said = terminal.output();
                 self.codes.extend(codes(shown).zip(codes(&said).map(str::to_owned)));
@@ -174,7 +176,17 @@ impl Reader {
         let others: Vec<usize> = (0..MACHINES.len()).filter(|&other| other != host).collect();
         self.lab.cut(&[host], &others);
         self.services.remove(&host);
-        self.terminals.iter_mut().filter(|(at, _)| *at == host).for_each(|(_, terminal)| terminal.kill());
+        self.ends_processes(host);
+    }
+
+    /// Kills all processes in a host's namespace, and so also the command of a `register`.
+    fn ends_processes(&self, host: usize) {
+        let mut list = Command::new("ip");
+        list.args(["netns", "pids", &self.lab.network().host(host)]);
+        for pid in Lab::said(list).out.lines().filter_map(|pid| Pid::from_raw(pid.parse().ok()?)) {
+            // It may have ended meanwhile.
+            let _ = kill_process(pid, Signal::KILL);
+        }
     }
 
     fn three_machines(&mut self) {
@@ -254,11 +266,9 @@ impl Drop for Reader {
         if std::thread::panicking() || setting("ROUNDTABLE_TRANSCRIPTS").is_some() {
             say(&self.transcript.join("\n"));
         }
+        (0..MACHINES.len()).for_each(|host| self.ends_processes(host));
         // The lab prints their output if the test fails.
-        for (_, mut terminal) in self.terminals.drain(..) {
-            terminal.kill();
-            self.lab.ended.push(terminal);
-        }
+        self.lab.ended.append(&mut self.terminals);
     }
 }
 
