@@ -33,7 +33,7 @@ const MAX_SHOWN: usize = 3;
 #[command(after_help = "\
 On the other machine, type the code that this command shows:
   roundtable up --join 4-violin-harbor                add a node
-  roundtable service install --join 4-violin-harbor   add one that starts at boot
+  roundtable service install --join 4-violin-harbor   add a node as a service
   roundtable login 4-violin-harbor                    use the swarm without one
 
 The code is good for ten minutes and for one machine. A wrong code makes it void, and this command shows a new one. If \
