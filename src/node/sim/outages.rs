@@ -115,7 +115,11 @@ impl Simulation {
                 self.world.block(node, other);
                 self.world.block(other, node);
             }
-            4 => self.world.stall(node, self.world.now + FOR_GOOD),
+            4 => {
+                // An idle node writes nothing, so it learns that its disk hangs only from a write. That one must succeed.
+                self.world.stall(node, self.world.now + FOR_GOOD);
+                self.goes_on(&format!("the disk of {node:?}"))?;
+            }
             5 => self.cut_power(&self.with_it(node, Some(Domain::Machine))),
             6 => {
                 // It starts from an old copy of its directory.
