@@ -27,12 +27,14 @@ const PEERS: [Peer; 5] =
 const NODES: [usize; 2] = [3, 9];
 const CLIENTS: [usize; 2] = [1, 64];
 /// Each with its name, and the number of requests in one step.
-const OPS: [(Op, &str, f64); 5] = [
+const OPS: [(Op, &str, f64); 7] = [
     (Op::Get, "get", 1.0),
     (Op::Put, "put", 1.0),
     (Op::Day, "mixed day", 1.0),
     (Op::OneKey, "transaction", 1.0),
     (Op::LockDistinct, "lock or release", 2.0),
+    (Op::RequestInNode, "request to a node", 1.0),
+    (Op::Request, "request to a client", 1.0),
 ];
 /// Few, because a single client writes them before it reads.
 pub(crate) const KEYS: usize = 256;
@@ -70,10 +72,11 @@ pub(crate) async fn measure(setup: &Setup, rounds: u32) -> Result<String> {
             let trip = round_trip(setup).await?;
             trips.push(trip);
             let mut setup = setup.clone();
-            setup.nodes = nodes;
+            (setup.nodes, setup.echoes) = (nodes, peer == Peer::Roundtable);
             let mut running = peer.start(&setup, None).await?;
             for (clients, (op, name, requests)) in CLIENTS.into_iter().flat_map(|n| OPS.map(|op| (n, op))) {
-                if (peer, op) == (Peer::Redis, Op::LockDistinct) {
+                let is_request = matches!(op, Op::Request | Op::RequestInNode);
+                if (peer, op) == (Peer::Redis, Op::LockDistinct) || (is_request && !setup.echoes) {
                     continue;
                 }
                 let Sample { p50, operations, seconds, failed, .. } =

@@ -79,6 +79,8 @@ pub(crate) enum Op {
     ManyChannels,
     /// Requests that another client answers.
     Request,
+    /// Requests that Roundtable's nodes answer themselves.
+    RequestInNode,
 }
 
 impl Op {
@@ -306,7 +308,7 @@ async fn closed_loop<C: Client>(mut client: C, number: usize, task: Task, end: I
                 Step::Put { key: &key, value: &value }
             }
             Op::OneChannel | Op::ManyChannels => Step::Publish { channel: &key, message: &value },
-            Op::Request => Step::Request { key: &key, body: &value },
+            Op::Request | Op::RequestInNode => Step::Request { key: &key, body: &value },
             Op::Get | Op::Day => Step::Get { key: &key },
             Op::LockDistinct | Op::LockContended => Step::Cycle { lock: &lock },
         };

@@ -118,7 +118,9 @@ async fn run(setup: &Setup) -> Result<()> {
 
 /// One round of one peer, from its start to its end.
 async fn measure(setup: &Setup, mode: Mode, peer: Peer, results: &mut Results) -> Result<()> {
-    let mut running = peer.start(setup, None).await?;
+    let mut setup = setup.clone();
+    setup.echoes = mode == Mode::Requests;
+    let mut running = peer.start(&setup, None).await?;
     let plan: Vec<(Op, usize)> = match mode {
         Mode::Kv => {
             setup.clients.iter().flat_map(|clients| [(Op::Put, *clients), (Op::Get, *clients)]).collect()
@@ -131,7 +133,10 @@ async fn measure(setup: &Setup, mode: Mode, peer: Peer, results: &mut Results) -
         Mode::Day => setup.clients.iter().map(|clients| (Op::Day, *clients)).collect(),
         Mode::Locks => vec![(Op::LockDistinct, setup.lock_clients), (Op::LockContended, setup.lock_clients)],
         Mode::Channels => messages::LOADS.to_vec(),
-        Mode::Requests => vec![(Op::Get, messages::CALLERS), (Op::Request, messages::CALLERS)],
+        Mode::Requests => {
+            let in_node = (peer == Peer::Roundtable).then_some(Op::RequestInNode);
+            [Op::Get, Op::Request].into_iter().chain(in_node).map(|op| (op, messages::CALLERS)).collect()
+        }
         Mode::Failover => {
             let outage = running.fail().await?;
             eprintln!("  {outage:?}");

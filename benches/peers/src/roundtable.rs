@@ -20,6 +20,8 @@ use crate::setup::Setup;
 const REPLICAS: usize = 3;
 /// A name of its own: other swarms on this machine are left alone.
 const SWARM: &str = "peers";
+/// The pool of shards whose members are the nodes.
+const POOL: &str = "bench/echo";
 /// Interval between readings of the CPU times.
 const SAMPLE_EVERY: Duration = Duration::from_millis(10);
 /// A `bench` that exceeds its duration by this much has failed.
@@ -137,6 +139,9 @@ impl Roundtable {
             let mut command = command(&binary, &runtime_dir);
             command.args(["up", "--partitions", &shape.partitions.to_string()]);
             command.args(APART.then_some("--lan"));
+            if setup.echoes {
+                command.args(["--echo", POOL]);
+            }
             if let Some(port) = redis_ports.get(number) {
                 command.args(["--redis", &port.to_string()]);
             }
@@ -211,7 +216,7 @@ impl Roundtable {
             Op::LockDistinct => ("lock", task.clients),
             Op::LockContended => ("lock", 1),
             Op::OneChannel | Op::ManyChannels => ("publish", task.keys),
-            Op::Request => ("request", task.keys),
+            Op::Request | Op::RequestInNode => ("request", task.keys),
         };
         let mut bench = command(&self.binary, &self.runtime_dir);
         bench.args([
@@ -230,6 +235,9 @@ impl Roundtable {
             &task.duration.as_secs().to_string(),
         ]);
         bench.args(self.is_cached.then_some("--cached"));
+        if task.op == Op::RequestInNode {
+            bench.args(["--pool", POOL]);
+        }
         // With `--keep`, the process ends when its measurement ends.
         bench.arg("--keep").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
 

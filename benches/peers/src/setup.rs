@@ -64,6 +64,9 @@ pub(crate) struct Setup {
     /// Members of etcd and Roundtable, masters of Redis Cluster
     #[arg(skip = 3_usize)]
     pub(crate) nodes: usize,
+    /// Whether Roundtable's nodes are members of a pool of shards
+    #[arg(skip)]
+    pub(crate) echoes: bool,
     /// An empty directory on a disk, for all servers
     #[arg(long, env = "PEERS_SCRATCH", hide = true)]
     pub(crate) scratch: PathBuf,

@@ -145,13 +145,16 @@ impl Results {
     /// The table of requests mode.
     pub(crate) fn requests(&self, peers: &[Peer]) -> String {
         let mut table =
-            "| | gets/s | requests/s | p50 ms | p99 ms | server CPU | client CPU | of the gets |\n\
-                         |---|---|---|---|---|---|---|---|\n"
+            "| | who answers | gets/s | requests/s | p50 ms | p99 ms | server CPU | client CPU | of the gets |\n\
+                         |---|---|---|---|---|---|---|---|---|\n"
                 .to_owned();
-        for peer in peers {
-            let [gets, requests] = [Op::Get, Op::Request].map(|op| self.rate(*peer, op, CALLERS));
-            let (label, cells) = (peer.label(), self.cells(*peer, Op::Request, CALLERS));
-            let _ = writeln!(table, "| {label} | {} | {cells} | {:.2} |", thousands(gets), requests / gets);
+        let clients = peers.iter().map(|peer| (*peer, Op::Request, "clients"));
+        let nodes =
+            peers.contains(&Peer::Roundtable).then_some((Peer::Roundtable, Op::RequestInNode, "nodes"));
+        for (peer, op, who) in clients.chain(nodes) {
+            let [gets, requests] = [Op::Get, op].map(|op| self.rate(peer, op, CALLERS));
+            let (label, cells, share) = (peer.label(), self.cells(peer, op, CALLERS), requests / gets);
+            let _ = writeln!(table, "| {label} | {who} | {} | {cells} | {share:.2} |", thousands(gets));
         }
         table
     }

@@ -1,4 +1,5 @@
-//! Messages and requests to shards. Their receivers run in this process, each over a connection of its own.
+//! Messages and requests to shards. Their receivers run in this process, each over a connection of its own, unless
+//! nodes answer the requests themselves.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,12 +35,21 @@ pub(super) struct Receivers {
 
 impl Receivers {
     /// Returns when they are ready; `None` if the operation needs none.
-    pub(super) async fn start(plan: &Plan, target: &Target) -> Result<Option<Self>, Failure> {
-        let name = format!("bench/{:08x}", rand::random::<u32>());
+    pub(super) async fn start(
+        plan: &Plan,
+        target: &Target,
+        client: &Client,
+    ) -> Result<Option<Self>, Failure> {
+        let name = plan.pool.clone().unwrap_or_else(|| format!("bench/{:08x}", rand::random::<u32>()));
         let mut receivers = Self { name, arrived: Arc::new([]), tasks: JoinSet::new(), sessions: Vec::new() };
         match plan.mix {
             Mix::Publish => receivers.subscribe(plan, target).await?,
-            Mix::Request => receivers.serve(target).await?,
+            Mix::Request => {
+                if plan.pool.is_none() {
+                    receivers.serve(target).await?;
+                }
+                receivers.wait_for_owners(client).await?;
+            }
             _ => return Ok(None),
         }
         Ok(Some(receivers))
@@ -75,7 +85,10 @@ impl Receivers {
         for session in &self.sessions {
             self.tasks.spawn(session.client.shards(&self.name).serve(echo).into_future());
         }
-        let client = &self.sessions[0].client;
+        Ok(())
+    }
+
+    async fn wait_for_owners(&mut self, client: &Client) -> Result<(), Failure> {
         let owned = async {
             loop {
                 if let Some(Ok(ended)) = self.tasks.try_join_next() {
@@ -96,10 +109,10 @@ impl Receivers {
         Sender { name: self.name.clone(), arrived, stamp: lane as u64, lanes: self.arrived.len() as u64 }
     }
 
-    /// Ends them, and removes the key of the pool.
+    /// Ends them, and removes the key of a pool that they made.
     pub(super) async fn end(mut self, client: &Client) -> Result<(), Failure> {
         self.tasks.shutdown().await;
-        if self.arrived.is_empty() {
+        if self.arrived.is_empty() && !self.sessions.is_empty() {
             client.delete(format!("{}/.shards/count", self.name)).await?;
         }
         Ok(())
@@ -139,14 +152,15 @@ impl Sender {
 /// Whether each shard has an owner, and each member has shards.
 fn is_spread(owners: &[Option<Owner>]) -> bool {
     let names: Option<BTreeSet<_>> = owners.iter().map(|owner| owner.as_ref().map(Owner::name)).collect();
-    names.is_some_and(|names| names.len() == MEMBERS)
+    names.is_some_and(|names| names.len() >= MEMBERS)
 }
 
 fn channel(name: &str, number: usize) -> String {
     format!("{name}/{number}")
 }
 
-async fn echo(mut shard: Shard) -> ShardResult {
+/// Answers each request with its body.
+pub(crate) async fn echo(mut shard: Shard) -> ShardResult {
     while let Some(request) = shard.next().await {
         let body = request.body().to_vec();
         request.reply(body);

@@ -28,6 +28,7 @@ use super::connect::{Client, Session, Target, connect};
 use super::exit::Failure;
 use super::progress;
 use super::render::Output;
+pub(super) use messages::echo;
 use messages::{Receivers, Sender};
 use plan::{Mix, Plan};
 use report::Report;
@@ -75,7 +76,7 @@ impl Command for Bench {
         if matches!(self.plan.mix, Mix::Get | Mix::Mixed | Mix::Day) {
             self.load(first).await?;
         }
-        let receivers = Receivers::start(&self.plan, target).await?;
+        let receivers = Receivers::start(&self.plan, target, first).await?;
         let report = self.measure(&sessions, receivers.as_ref()).await?;
         if let Some(receivers) = receivers {
             receivers.end(first).await?;

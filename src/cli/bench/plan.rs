@@ -67,6 +67,9 @@ pub(super) struct Plan {
     /// Leave the keys in the store
     #[arg(long)]
     pub(super) keep: bool,
+    /// Send the requests to this pool, whose members are the nodes of `up --echo`. For `benches/peers`
+    #[arg(long, hide = true)]
+    pub(super) pool: Option<String>,
 }
 
 impl Plan {

@@ -204,6 +204,7 @@ mod tests {
                 stale: false,
                 cached: false,
                 keep: false,
+                pool: None,
             },
             elapsed: Duration::from_secs(2),
             latencies,

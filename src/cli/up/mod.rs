@@ -22,6 +22,7 @@ use futures::FutureExt as _;
 use futures::future::join;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use super::cache::PortCache;
@@ -176,6 +177,9 @@ pub(super) struct Up {
     /// The rack or availability zone of this machine: if all nodes name one, replicas go to different zones
     #[arg(long, value_name = "NAME", env = "ROUNDTABLE_ZONE", hide_env_values = true, value_parser = parse_zone)]
     zone: Option<DomainName>,
+    /// Be a member of this pool of shards, and answer each request with its body. For `benches/peers`
+    #[arg(long, env = "ROUNDTABLE_ECHO", hide = true)]
+    echo: Option<String>,
     #[command(flatten)]
     offers: super::offer::OfferOptions,
     #[command(flatten)]
@@ -372,8 +376,11 @@ impl Up {
         let notes = join(note_other_count(&node, self.replicas), warn_if_out_of_reach(&node));
         let mut notes = std::pin::pin!(notes.fuse());
         let mut ready = std::pin::pin!(background::report_ready(&node).fuse());
+        let echo = |pool| node.client().shards(pool).serve(super::bench::echo).into_future();
+        let mut echo: JoinSet<_> = self.echo.iter().map(echo).collect();
         loop {
             tokio::select! {
+                            Some(Ok(Err(error))) = echo.join_next() => return Err(error.into()),
                             () = &mut ready => {}
                             verdict = screen.next() => print_verdict(&verdict, &node, &storage, output).await?,
                             ((), ()) = &mut notes => {}
