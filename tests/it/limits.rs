@@ -2,9 +2,15 @@
 //! have those of keys, locks and channels.
 
 use std::fmt::Display;
+use std::sync::Arc;
 
+use bytes::Bytes;
+use roundtable::compute::ProgramError;
 use roundtable::http::{Access, Listener, Server};
+use roundtable::jobs::{Launcher, Offer, Offers};
+use roundtable::wire::{Callers, Site, WorkError};
 use roundtable::{Format, Limits, Node, Program, Rights};
+use roundtable_core::future::{Boxed, boxed};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
@@ -115,4 +121,43 @@ async fn the_redis_port_and_tasks_that_keep_going_name_their_limits() {
     let mut redis = super::redis::Redis::connect(&server.address().to_string()).await;
     redis.send(&format!("*2\r\n$4\r\nECHO\r\n${}\r\n", (64 << 20) + 1)).await;
     names(Err::<(), _>(redis.line().await.unwrap()), "at most 64 MiB");
+
+    let mut redis = super::redis::Redis::connect(&server.address().to_string()).await;
+    let mset = [&["MSET"][..], &["k", "v"].repeat(100_001)].concat();
+    names(Err::<(), _>(redis.ask(&mset).await.unwrap()), "up to 100000 keys");
+    let mebibyte = "x".repeat(1 << 20);
+    assert_eq!(redis.ask(&["MULTI"]).await.unwrap(), "+OK");
+    for _ in 0..63 {
+        assert_eq!(redis.ask(&["ECHO", &mebibyte]).await.unwrap(), "+QUEUED");
+    }
+    names(Err::<(), _>(redis.ask(&["ECHO", &mebibyte]).await.unwrap()), "at most 64 MiB");
+}
+
+/// A command that fails for each record.
+#[derive(Debug)]
+struct Failing;
+
+impl Launcher for Failing {
+    fn run(&self, _: Bytes, _: u64) -> Boxed<'_, Result<Bytes, WorkError>> {
+        let error = ProgramError::OutOfTime { limit_ms: 1 };
+        boxed(async { Err(WorkError::Program { site: Site::Start, error }) })
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_job_of_a_command_names_its_limits() {
+    let machine = machine();
+    let all =
+        vec![Offer { name: "failing".to_owned(), callers: Callers::Admins, launcher: Arc::new(Failing) }];
+    let node = start(on(&machine).partitions(1).offering(Offers { all, slots: None })).await;
+    let client = client_of(&node);
+    let job = |input| client.job("failing").input(input).keep_going();
+
+    put(&client, "large", ("x".repeat(1_000_000) + "\n").repeat(68).as_bytes()).await;
+    names(job("large").collect(|_| {}).await, "at most 64 MiB");
+    let too_long = Limits { time_ms: 24 * 3_600_000 + 1, ..Limits::default() };
+    names(job("large").limits(too_long).collect(|_| {}).await, "at most 24 h");
+    put(&client, "many", &b"\n".repeat(10_000_001)).await;
+    names(job("many").collect(|_| {}).await, "at most 10,000,000 records");
 }

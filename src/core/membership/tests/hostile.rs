@@ -75,14 +75,14 @@ fn gossip_beyond_a_limit_is_refused() {
     let gossip = forged(&Gossip::Exchange { entries: vec![of(identity)], reply: false });
     assert!(matches!(node.handle_message(from, &gossip, now), Err(MembershipError::TooLong)));
     let mut rng = StdRng::seed_from_u64(3);
-    let mut refused = false;
+    let mut refused = None;
     for _ in 0..=MAX_MEMBERS / 256 {
         let entries =
             (0..256).map(|_| of(Identity::named(NodeId::from_public_key(rng.random()), 1))).collect();
         let gossip = forged(&Gossip::Exchange { entries, reply: false });
-        refused |= matches!(node.handle_message(from, &gossip, now), Err(MembershipError::TooManyMembers));
+        refused = node.handle_message(from, &gossip, now).err();
     }
-    assert!(refused);
+    assert_eq!(refused.unwrap().to_string(), "more than 8192 members");
     assert!(node.members().count() <= MAX_MEMBERS);
 }
 
