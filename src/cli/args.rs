@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use clap::builder::styling::Style;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Args, FromArgMatches as _};
+use clap::{ArgMatches, Args, FromArgMatches as _};
 
 use super::command::{Entry, Ready, command, guide};
 use super::connect::Target;
@@ -197,20 +197,13 @@ pub(super) struct Invocation {
 /// What to print instead: help, the version, or a usage error.
 pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocation, clap::Error> {
     let args: Vec<OsString> = args.into_iter().collect();
-    let mut definition = variables::applied(definition());
-    let matches = definition.try_get_matches_from_mut(&args).or_else(|error| {
-        let joined = super::code::joined(&args).filter(|_| error.use_stderr());
-        joined.map_or(Err(error), |args| definition.try_get_matches_from_mut(args))
-    });
-    let matches = match matches {
-        Ok(matches) => matches,
-        Err(error) => match legacy::rewritten(&args, &definition) {
-            Some(args) => definition
-                .try_get_matches_from_mut(args)
-                .map_err(|error| variables::named(error, &definition))?,
-            None => return Err(explained(variables::named(error, &definition), &args, &mut definition)),
-        },
-    };
+    // Defining all commands takes longer than a get, and only help and errors need them.
+    let named = entries().filter(|entry| args.iter().any(|arg| arg == entry.name));
+    let mut definition = variables::applied(with_commands(named));
+    let matches = definition.try_get_matches_from_mut(&args).or_else(|_| {
+        definition = variables::applied(self::definition());
+        matched_or_explained(&args, &mut definition)
+    })?;
     variables::check(&definition, &matches)?;
     let Global { target, format, log_format, threads } = Global::from_arg_matches(&matches)?;
     let given = matches.subcommand().and_then(|(name, matches)| Some((entry(name)?, matches)));
@@ -235,6 +228,23 @@ pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Invocati
     })
 }
 
+/// Parses a command line in each form that it may have.
+fn matched_or_explained(
+    args: &[OsString],
+    definition: &mut clap::Command,
+) -> Result<ArgMatches, clap::Error> {
+    let matches = definition.try_get_matches_from_mut(args).or_else(|error| {
+        let joined = super::code::joined(args).filter(|_| error.use_stderr());
+        joined.map_or(Err(error), |args| definition.try_get_matches_from_mut(args))
+    });
+    matches.or_else(|error| match legacy::rewritten(args, definition) {
+        Some(args) => {
+            definition.try_get_matches_from_mut(args).map_err(|error| variables::named(error, definition))
+        }
+        None => Err(explained(variables::named(error, definition), args, definition)),
+    })
+}
+
 fn entries() -> impl Iterator<Item = &'static Entry> {
     COMMANDS.iter().flat_map(|(_, commands)| *commands).chain(UNLISTED)
 }
@@ -248,6 +258,12 @@ pub(super) fn is_command(name: &str) -> bool {
 }
 
 pub(super) fn definition() -> clap::Command {
+    let root = with_commands(entries());
+    let overview = overview(&root);
+    root.help_template(overview)
+}
+
+fn with_commands(commands: impl Iterator<Item = &'static Entry>) -> clap::Command {
     let root = clap::Command::new("roundtable")
         .version(env!("CARGO_PKG_VERSION"))
         .about(ABOUT)
@@ -255,10 +271,8 @@ pub(super) fn definition() -> clap::Command {
         .max_term_width(110)
         .subcommand_required(true)
         .arg_required_else_help(true)
-        .subcommands(entries().map(Entry::definition));
-    let root = Global::augment_args(root);
-    let overview = overview(&root);
-    root.help_template(overview)
+        .subcommands(commands.map(Entry::definition));
+    Global::augment_args(root)
 }
 
 /// The program's help: one screen, with a line for each command.
