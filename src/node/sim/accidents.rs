@@ -1,8 +1,8 @@
-//! Nodes are destroyed at a random moment of a change, in a swarm of their own.
+//! Nodes are destroyed at a random moment of a change, in a swarm of their own with the features of the scenario.
 //!
 //! **Properties.** Every partition serves within [`available::LIMIT`]: after one `recover`, or by itself if a majority is
-//! left. If `recover` reports no loss, every acknowledged write is there. From then on, keys are linearizable, and new
-//! nodes restore all replicas.
+//! left. If `recover` reports no loss, every acknowledged write is there. From then on, all checkers accept what clients
+//! see, new nodes restore all replicas, and an upgrade can be finished.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -11,12 +11,14 @@ use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 use tokio::time::{sleep, timeout};
 
-use super::checker::Verdict;
-use super::invariants::{Violation, available, replicas_agree};
+use super::features::Feature;
+use super::invariants::{Violation, available};
 use super::network::LinkConditions;
 use super::run::{CONVERGED, Failure, Simulation};
+use super::upgrade::FINISHED;
 use crate::core::Core;
 use roundtable_client::client::Client;
+use roundtable_client::net::UNUSED_AFTER;
 use roundtable_client::recovery::{Findings, Outage};
 use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
@@ -29,6 +31,8 @@ const PARTITIONS: u32 = 4;
 /// The number of counters that a client increments.
 const COUNTERS: usize = 24;
 const PAUSE: Duration = Duration::from_millis(10);
+/// How long the workloads run while new nodes join.
+const WORK: Duration = Duration::from_secs(2);
 
 /// The least value that each counter must have.
 type Counts = [i64; COUNTERS];
@@ -53,12 +57,25 @@ impl Change {
     fn takes_a_node(self) -> bool {
         matches!(self, Self::Leave | Self::Remove | Self::Stop)
     }
+
+    /// The lowest level of a swarm that can make this change.
+    fn level(self) -> Level {
+        match self {
+            Self::Join | Self::Leave | Self::Stop | Self::Upgrade => Level::ONE,
+            Self::Grow => Level::TWO,
+            Self::Replicas | Self::Remove => Level::THREE,
+        }
+    }
 }
 
 impl Simulation {
     pub(super) fn accident(&mut self) -> Result<(), Failure> {
         let change = Change::ALL[self.world.rng.random_range(0..Change::ALL.len())];
-        let nodes = self.create_for(change)?;
+        let older = self.scenario.upgrades_from();
+        let change = if older.is_some_and(|level| level < change.level()) { Change::Upgrade } else { change };
+        let older = older.or((change == Change::Upgrade).then_some(Level::THREE));
+        let nodes = self.create_for(change, older)?;
+        let has_five_voters = self.world.policy().replicas() == ReplicaCount::Five && nodes.len() >= 5;
         let client = self.library.client(&mut self.world);
         self.run_task(boxed(count_each(client.clone(), [0; COUNTERS])))?;
         // Every replica has the first counts.
@@ -75,7 +92,8 @@ impl Simulation {
         writer.abort();
         self.world.network.conditions = LinkConditions::usual();
 
-        let has_majority = destroyed == 1 && nodes.len() >= 3 && !change.takes_a_node();
+        let may_lose = if has_five_voters && change != Change::Replicas { 2 } else { 1 };
+        let has_majority = destroyed.len() <= may_lose && nodes.len() >= 3 && !change.takes_a_node();
         self.world.count(if has_majority {
             "accidents with a majority left"
         } else {
@@ -92,33 +110,69 @@ impl Simulation {
             what: format!("{change:?}: {}\n{found:?}\n{}", failure.what, self.world.groups()),
             ..failure
         })?;
-        self.rebuild()
+        self.rebuild(&destroyed, older.is_some()).map_err(|failure| Failure {
+            what: format!("after an accident, {change:?}: {}", failure.what),
+            ..failure
+        })
     }
 
-    /// Creates a swarm that depends on the seed alone.
-    fn create_for(&mut self, change: Change) -> Result<Vec<NodeId>, Failure> {
-        let world = &mut self.world;
-        (world.setting.partitions, world.setting.has_short_slices) = (PARTITIONS, false);
-        (world.physical, world.replicas, world.expects_successors) = (1, ReplicaCount::Three, true);
-        if change == Change::Upgrade {
-            world.program = Level::THREE;
-        }
-        let is_durable = world.rng.random() || matches!(change, Change::Stop | Change::Upgrade);
-        let count = *[2, 2, 3, 3, 4, 5].choose(&mut world.rng).expect("not empty");
-        let nodes = (0..count).map(|_| world.start(is_durable, false)).collect();
+    /// Creates the swarm, at the `older` level if there is one. Returns its nodes with data.
+    fn create_for(&mut self, change: Change, older: Option<Level>) -> Result<Vec<NodeId>, Failure> {
+        let (world, has) = (&mut self.world, |feature| self.scenario.has(feature));
+        (world.program, world.expects_successors) = (older.unwrap_or(Level::LATEST), true);
+        let has_grown = has(Feature::Growth) && world.program >= Change::Grow.level();
+        world.setting.partitions = PARTITIONS >> u8::from(has_grown);
+        let is_durable = world.rng.random() || change == Change::Stop || older.is_some();
+        let (is_large, is_visited) = (has(Feature::LargeSwarm), has(Feature::Visitors));
+        let count = if has(Feature::TwoNodes) {
+            2
+        } else if is_large {
+            17
+        } else {
+            world.replicas.get() - 1 + *[0, 1, 1, 2, 3].choose(&mut world.rng).expect("not empty")
+        };
+        let nodes: Vec<NodeId> = (0..count).map(|_| world.start(is_durable, false)).collect();
         self.settle(CONVERGED)?;
+        if has_grown {
+            self.grow(nodes[0]);
+            self.end_growth()?;
+        }
+        if older.is_some() && change != Change::Upgrade {
+            self.replace_some(&nodes)?;
+        }
+        for _ in 0..if is_visited { 2 } else { 0 } {
+            self.world.start_visitor();
+        }
+        self.settle(CONVERGED)?;
+        if is_large {
+            self.run_for(2 * UNUSED_AFTER)?;
+        }
         Ok(nodes)
+    }
+
+    /// Asks a node to double the partitions.
+    fn grow(&mut self, asked: NodeId) {
+        let swarm = self.world.swarm_of(asked);
+        self.world.with(asked, |core, now| drop(core.grow(swarm, core.growth().depth() + 1, now)));
+    }
+
+    /// Gives the new program to some nodes, one after the other.
+    fn replace_some(&mut self, nodes: &[NodeId]) -> Result<(), Failure> {
+        for node in &nodes[..self.world.rng.random_range(1..=nodes.len())] {
+            self.world.replace(*node, Level::LATEST);
+            self.run_for(Duration::from_millis(700))?;
+        }
+        Ok(())
     }
 
     /// Begins a change. If that takes a node, it takes the first.
     fn begin(&mut self, change: Change, nodes: &[NodeId]) -> Result<(), Failure> {
         let (first, asked, world) = (nodes[0], nodes[1], &mut self.world);
-        let (swarm, is_durable) = (world.swarm_of(asked), world.machines[&first].is_durable());
         match change {
-            Change::Join => drop(world.start(is_durable, true)),
+            Change::Join => drop(world.start(world.machines[&first].is_durable(), true)),
             Change::Leave => world.leave(first),
-            Change::Grow => world.with(asked, |core, now| drop(core.grow(swarm, 1, now))),
-            Change::Replicas => drop(world.change_policy(asked, PolicyChange::Replicas(ReplicaCount::Five))),
+            Change::Grow => self.grow(asked),
+            Change::Replicas => world.switch_replicas(asked),
             Change::Remove => {
                 world.crash(first, false);
                 world.change_policy(asked, PolicyChange::Remove(first));
@@ -126,10 +180,7 @@ impl Simulation {
             Change::Stop => world.with(first, Core::hand_over),
             Change::Upgrade => {
                 world.program = Level::LATEST;
-                for node in &nodes[..world.rng.random_range(1..=nodes.len())] {
-                    self.world.replace(*node, Level::LATEST);
-                    self.run_for(Duration::from_millis(700))?;
-                }
+                self.replace_some(nodes)?;
                 if self.world.older().is_empty() {
                     self.world.finish(asked);
                 }
@@ -138,14 +189,19 @@ impl Simulation {
         Ok(())
     }
 
-    /// Destroys some nodes for good, and returns how many. A member of the swarm stays, and those with a disk run again.
-    fn destroy_some(&mut self, change: Change, first: NodeId) -> usize {
+    /// Destroys some nodes for good, and returns those with data. One of these stays, and stopped ones run again.
+    fn destroy_some(&mut self, change: Change, first: NodeId) -> Vec<NodeId> {
         let world = &mut self.world;
         if change == Change::Stop {
             world.crash(first, false);
         }
-        let mut nodes: Vec<NodeId> =
-            world.machines.iter().filter(|(_, machine)| !machine.is_gone).map(|(node, _)| *node).collect();
+        for visitor in world.visitors() {
+            if world.rng.random() {
+                world.end_visit(visitor);
+            }
+        }
+        let holders = world.machines.iter().filter(|(_, machine)| !machine.is_gone && !machine.is_visitor);
+        let mut nodes: Vec<NodeId> = holders.map(|(node, _)| *node).collect();
         nodes.shuffle(&mut world.rng);
         let stays = |node: &NodeId| {
             (*node != first || !matches!(change, Change::Leave | Change::Remove))
@@ -162,31 +218,36 @@ impl Simulation {
             machine.is_gone |= nodes.contains(node) || !machine.is_up() && !machine.is_durable();
         }
         world.restart_in(first, Duration::ZERO);
-        nodes.len()
+        nodes
     }
 
-    /// Starts new nodes while clients work, and checks the end.
-    fn rebuild(&mut self) -> Result<(), Failure> {
-        let (clients, anchors) = (self.clients.clone(), self.world.up());
-        self.start_program("accidents: operations afterwards", |rpc, rng, closing| {
-            clients.run(anchors, rpc, rng, closing)
-        });
+    /// Replaces the destroyed nodes while clients work, and checks the end.
+    fn rebuild(&mut self, destroyed: &[NodeId], upgrades: bool) -> Result<(), Failure> {
+        self.start_workloads();
+        let asked = self.world.up()[0];
+        self.world.replace_older();
+        self.await_service(self.world.now)?;
         for _ in 0..self.world.policy().replicas().get() {
             let is_durable = self.world.rng.random();
             self.world.start(is_durable, true);
         }
-        self.run_for(Duration::from_secs(1))?;
-        self.end_programs()?;
+        for node in destroyed.iter().filter(|_| self.scenario.has(Feature::Removals)) {
+            self.world.change_policy(asked, PolicyChange::Remove(*node));
+        }
+        self.run_for(WORK)?;
+        if upgrades {
+            self.finish_upgrade()?;
+        }
+        self.end_workloads()?;
+        self.world.counts.insert("accidents: operations afterwards", self.clients.completed());
         self.end_growth()?;
         self.settle(CONVERGED)?;
-        self.run_for(Duration::from_secs(1))?;
-        replicas_agree::check(&mut self.world)?;
-        let what = match self.clients.recorder.history().check() {
-            Verdict::Linearizable => return Ok(()),
-            Verdict::Violation(found) => found.to_string(),
-            Verdict::GaveUp(key) => format!("the search for {} took too long", key.escape_ascii()),
-        };
-        Err(Violation::new("linearizable after an accident", what).into())
+        if upgrades {
+            self.run_for(FINISHED)?;
+        }
+        self.world.check_finished()?;
+        self.check_at_rest()?;
+        self.judge()
     }
 }
 

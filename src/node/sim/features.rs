@@ -14,6 +14,7 @@ use std::str::FromStr;
 use sha2::{Digest as _, Sha256};
 
 use super::run::{Options, Report};
+use roundtable_core::level::Level;
 #[cfg(feature = "mutations")]
 use roundtable_core::mutation::Mutation;
 
@@ -33,6 +34,8 @@ pub enum Feature {
     UpgradeFromOne,
     /// The swarm begins with the program of level 2, and is upgraded during the faults.
     UpgradeFromTwo,
+    /// The swarm begins with the program of level 3, and is upgraded during the faults.
+    UpgradeFromThree,
     /// The swarm begins with a quarter of its partitions, and grows.
     Growth,
     /// An operator removes nodes. With five replicas, the operator also changes their number.
@@ -52,9 +55,18 @@ pub enum Feature {
 }
 
 /// The pairs that no run can have, with the reason. If a seed draws both, it keeps the first.
-const IMPOSSIBLE_PAIRS: [(Feature, Feature, &str); 2] = [
+const IMPOSSIBLE_PAIRS: [(Feature, Feature, &str); 4] = [
     (Feature::TwoNodes, Feature::LargeSwarm, "a swarm begins with one number of nodes"),
     (Feature::UpgradeFromOne, Feature::UpgradeFromTwo, "a swarm begins with one program"),
+    (Feature::UpgradeFromOne, Feature::UpgradeFromThree, "a swarm begins with one program"),
+    (Feature::UpgradeFromTwo, Feature::UpgradeFromThree, "a swarm begins with one program"),
+];
+
+/// The upgrades, each with the level that it begins at.
+pub(super) const UPGRADES: [(Feature, Level); 3] = [
+    (Feature::UpgradeFromOne, Level::ONE),
+    (Feature::UpgradeFromTwo, Level::TWO),
+    (Feature::UpgradeFromThree, Level::THREE),
 ];
 
 struct Definition {
@@ -67,13 +79,14 @@ struct Definition {
 
 impl Feature {
     /// All features.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::TwoNodes,
         Self::LargeSwarm,
         Self::Machines,
         Self::FiveReplicas,
         Self::UpgradeFromOne,
         Self::UpgradeFromTwo,
+        Self::UpgradeFromThree,
         Self::Growth,
         Self::Removals,
         Self::Visitors,
@@ -92,6 +105,7 @@ impl Feature {
             Self::FiveReplicas => ("five-replicas", 2, "swarms with five replicas"),
             Self::UpgradeFromOne => ("upgrade-from-1", 7, "programs of level 1 replaced"),
             Self::UpgradeFromTwo => ("upgrade-from-2", 6, "programs of level 2 replaced"),
+            Self::UpgradeFromThree => ("upgrade-from-3", 5, "programs of level 3 replaced"),
             Self::Growth => ("growth", 2, "splits"),
             Self::Removals => ("removals", 4, "removals"),
             Self::Visitors => ("visitors", 2, "visitors"),
@@ -176,8 +190,13 @@ impl Scenario {
     /// The scenario of this seed, with the features that a planted fault needs.
     #[cfg(feature = "mutations")]
     pub fn for_finding(mutation: Mutation, seed: u64) -> Self {
-        // Large swarms, pools and rests take the most time.
-        let quick = Self::of(seed).without(&[Feature::LargeSwarm, Feature::Shards, Feature::Rest]);
+        // Large swarms, pools and rests take the most time. No planted fault needs level 3.
+        let quick = Self::of(seed).without(&[
+            Feature::LargeSwarm,
+            Feature::Shards,
+            Feature::Rest,
+            Feature::UpgradeFromThree,
+        ]);
         let plain = Self::of(seed).without(&Feature::ALL);
         match mutation {
             Mutation::IdleCloseIsBreak => quick.with(&[Feature::LargeSwarm]),
@@ -218,6 +237,11 @@ impl Scenario {
     /// Whether the run has the feature.
     pub fn has(&self, feature: Feature) -> bool {
         self.features.contains(&feature)
+    }
+
+    /// The level of the old program, if the swarm begins with one.
+    pub(super) fn upgrades_from(&self) -> Option<Level> {
+        UPGRADES.into_iter().find(|(feature, _)| self.has(*feature)).map(|(_, level)| level)
     }
 
     /// The features of the run.

@@ -28,7 +28,6 @@ use super::world::{Alarm, MAX_GAIN_PPM, Setting, StepOutcome, World};
 use super::{caches, engine, idle, pool, registry};
 use roundtable_client::net::UNUSED_AFTER;
 use roundtable_core::id::PartitionId;
-use roundtable_core::level::Level;
 use roundtable_core::mutation::is_searching;
 use roundtable_core::ring::ReplicaCount;
 use roundtable_core::state_machine::{Answer, Operation, Query, Reply};
@@ -153,7 +152,7 @@ struct Prober {
 }
 
 pub(super) struct Simulation {
-    scenario: Scenario,
+    pub(super) scenario: Scenario,
     options: Options,
     pub(super) world: World,
     pub(super) calls: Calls,
@@ -273,10 +272,8 @@ impl Simulation {
             [Durability::None, Durability::All, Durability::Some][self.world.rng.random_range(0..3)];
         let is_pair = self.scenario.has(Feature::TwoNodes);
         let durable = if self.upgrades() || is_pair { Durability::All } else { durable };
-        if self.upgrades() {
-            self.world.released =
-                if self.scenario.has(Feature::UpgradeFromOne) { Level::ONE } else { Level::TWO };
-            self.world.program = self.world.released;
+        if let Some(level) = self.scenario.upgrades_from() {
+            (self.world.released, self.world.program) = (level, level);
         }
         let is_large = self.scenario.has(Feature::LargeSwarm);
         let count = self.world.rng.random_range(if is_large { 16..=24 } else { 3..=6 });
@@ -294,29 +291,7 @@ impl Simulation {
             self.world.count(Feature::LargeSwarm.evidence());
         }
         self.age_keys()?;
-        let nodes = self.world.up();
-        let (clients, anchors) = (self.clients.clone(), nodes.clone());
-        self.start_program("operations on keys", |rpc, rng, closing| clients.run(anchors, rpc, rng, closing));
-        let (contenders, anchor) = (self.contenders.clone(), nodes.first().copied());
-        self.start_program("operations under locks", |rpc, rng, closing| {
-            contenders.run(anchor, rpc, rng, closing)
-        });
-        self.transactors =
-            Some(Transactors::new(&mut self.world, &nodes, self.scenario.has(Feature::Stages)));
-        self.workers = self.scenario.has(Feature::Queue).then(|| Workers::new(&mut self.world, &nodes));
-        if self.scenario.has(Feature::Registry) {
-            self.start_program(Feature::Registry.evidence(), registry::run);
-        }
-        if self.scenario.has(Feature::Shards) {
-            self.start_program(Feature::Shards.evidence(), pool::run);
-        }
-        // The faults that these programs find have their own tests, so a search for another fault skips them.
-        if !is_searching() {
-            self.start_program("cached reads", caches::read_and_write);
-            if self.scenario.has(Feature::Stages) {
-                self.start_program("transfers by the engine", engine::transfer_in_storm);
-            }
-        }
+        self.start_workloads();
         let storm = self.storm.insert(Storm::new(
             &mut self.world,
             durable,
@@ -341,6 +316,33 @@ impl Simulation {
         Ok(())
     }
 
+    /// Starts the clients that every run has, and those of the scenario's features.
+    pub(super) fn start_workloads(&mut self) {
+        let nodes = self.world.up();
+        let (clients, anchors) = (self.clients.clone(), nodes.clone());
+        self.start_program("operations on keys", |rpc, rng, closing| clients.run(anchors, rpc, rng, closing));
+        let (contenders, anchor) = (self.contenders.clone(), nodes.first().copied());
+        self.start_program("operations under locks", |rpc, rng, closing| {
+            contenders.run(anchor, rpc, rng, closing)
+        });
+        self.transactors =
+            Some(Transactors::new(&mut self.world, &nodes, self.scenario.has(Feature::Stages)));
+        self.workers = self.scenario.has(Feature::Queue).then(|| Workers::new(&mut self.world, &nodes));
+        if self.scenario.has(Feature::Registry) {
+            self.start_program(Feature::Registry.evidence(), registry::run);
+        }
+        if self.scenario.has(Feature::Shards) {
+            self.start_program(Feature::Shards.evidence(), pool::run);
+        }
+        // The faults that these programs find have their own tests, so a search for another fault skips them.
+        if !is_searching() {
+            self.start_program("cached reads", caches::read_and_write);
+            if self.scenario.has(Feature::Stages) {
+                self.start_program("transfers by the engine", engine::transfer_in_storm);
+            }
+        }
+    }
+
     /// Creates a swarm of three durable nodes and two partitions, for a part that makes its own faults.
     pub(super) fn create_small(&mut self) -> Result<(), Failure> {
         self.world.setting.partitions = 2;
@@ -352,7 +354,7 @@ impl Simulation {
 
     /// Whether the swarm begins with the old program.
     fn upgrades(&self) -> bool {
-        self.scenario.has(Feature::UpgradeFromOne) || self.scenario.has(Feature::UpgradeFromTwo)
+        self.scenario.upgrades_from().is_some()
     }
 
     fn storm(&mut self) -> Result<(), Failure> {
@@ -402,11 +404,23 @@ impl Simulation {
     /// Heals everything; the clients continue for a while.
     fn heal(&mut self) -> Result<(), Failure> {
         let Some(storm) = &mut self.storm else { return Ok(()) };
-        self.world.program = Level::LATEST;
-        for node in self.world.older() {
-            self.world.replace(node, Level::LATEST);
-        }
+        self.world.replace_older();
         let healed = storm.end(&mut self.world);
+        self.await_service(healed)?;
+        self.end_growth()?;
+        self.settle(CONVERGED)?;
+        self.convergence = Some(self.world.now.since(healed));
+        if self.upgrades() {
+            self.finish_upgrade()?;
+            self.run_for(FINISHED)?;
+        }
+        self.world.check_finished()?;
+        self.end_workloads()?;
+        self.check_at_rest()
+    }
+
+    /// Runs until every partition has accepted a write and answered a read.
+    pub(super) fn await_service(&mut self, healed: Timestamp) -> Result<(), Failure> {
         let known = self.world.known_ids();
         self.prober = Some(Prober {
             available: Available::new(&known, healed),
@@ -430,25 +444,31 @@ impl Simulation {
             }
             self.recovery = prober.available.took();
         }
-        self.end_growth()?;
-        self.settle(CONVERGED)?;
-        self.convergence = Some(self.world.now.since(healed));
-        if self.upgrades()
-            && let Some(node) = self.world.up().pop()
-        {
+        Ok(())
+    }
+
+    /// Asks a node to finish the upgrade.
+    pub(super) fn finish_upgrade(&mut self) -> Result<(), Failure> {
+        if let Some(node) = self.world.up().pop() {
             // A node refuses to finish while it has a link to an older program, also to one that has ended unnoticed.
             self.run_for(Duration::from_millis(super::network::SILENCE_MS.1))?;
             self.world.finish(node);
-            self.run_for(FINISHED)?;
         }
-        self.world.check_finished()?;
+        Ok(())
+    }
+
+    pub(super) fn end_workloads(&mut self) -> Result<(), Failure> {
         if let Some(transactors) = &mut self.transactors {
             transactors.close();
         }
         if let Some(workers) = &mut self.workers {
             workers.close();
         }
-        self.end_programs()?;
+        self.end_programs()
+    }
+
+    /// Checks the swarm after its clients have ended, and reads what they left for [`Self::judge`].
+    pub(super) fn check_at_rest(&mut self) -> Result<(), Failure> {
         // Longer than any call and any lease.
         self.run_for(Duration::from_secs(15))?;
         replicas_agree::check(&mut self.world)?;
@@ -500,7 +520,7 @@ impl Simulation {
         Ok(())
     }
 
-    fn judge(&mut self) -> Result<(), Failure> {
+    pub(super) fn judge(&mut self) -> Result<(), Failure> {
         if let Some(prober) = &self.prober {
             let wrong = set::violations(&lock(&self.clients.results).elements, &prober.found);
             if !wrong.is_empty() {

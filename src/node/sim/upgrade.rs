@@ -6,7 +6,7 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 
-use super::features::Feature;
+use super::features::UPGRADES;
 use super::invariants::Violation;
 use super::world::{Alarm, World};
 use crate::core::Core;
@@ -38,10 +38,9 @@ impl World {
             self.count("programs put back");
             self.replace(node, self.released);
         } else if let Some(older) = self.older().into_iter().find(|node| nodes.contains(node)) {
-            let is_from_one = self.released == Level::ONE;
-            self.count(
-                if is_from_one { Feature::UpgradeFromOne } else { Feature::UpgradeFromTwo }.evidence(),
-            );
+            if let Some((upgrade, _)) = UPGRADES.into_iter().find(|(_, from)| *from == self.released) {
+                self.count(upgrade.evidence());
+            }
             self.replace(older, Level::LATEST);
         }
     }
@@ -51,6 +50,14 @@ impl World {
         let older =
             self.machines.iter().filter(|(_, machine)| !machine.is_gone && machine.program < Level::LATEST);
         older.map(|(node, _)| *node).collect()
+    }
+
+    /// Restarts all machines that have the old program with the new one.
+    pub(super) fn replace_older(&mut self) {
+        self.program = Level::LATEST;
+        for node in self.older() {
+            self.replace(node, Level::LATEST);
+        }
     }
 
     /// Restarts a machine with another program.
