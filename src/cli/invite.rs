@@ -20,7 +20,9 @@ use roundtable_client::client::Error;
 use roundtable_client::invite::{Invitation, MAX_INVITATIONS};
 use roundtable_client::net::{Ticket, is_loopback};
 use roundtable_client::report::layout::Layout;
+use roundtable_client::report::missing::{advice, without_majority};
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
+use roundtable_core::id::NodeId;
 use roundtable_core::membership::MemberState;
 use roundtable_core::wire::{InvitationState, JoinTicket, NodeStatus, SwarmView};
 use roundtable_node::DEFAULT_SWARM;
@@ -107,10 +109,11 @@ impl Command for Invite {
     }
 }
 
-/// A warning if partitions have no quorum while nodes are missing. Without missing nodes, an election is under way.
+/// A warning if partitions can't elect a leader without the missing nodes. There is none while a node is only slow: it
+/// may have the replicas that seem to be missing.
 fn cannot_serve(view: &SwarmView, statuses: &[NodeStatus], layout: &Layout) -> Option<String> {
     let replicas = || statuses.iter().flat_map(|status| &status.replicas);
-    let mut stopped = NodeStatus::partitions(view.partitions, statuses);
+    let mut stopped = without_majority(view, statuses);
     for replica in replicas().filter(|replica| replica.has_quorum) {
         stopped.remove(&replica.partition);
     }
@@ -119,11 +122,16 @@ fn cannot_serve(view: &SwarmView, statuses: &[NodeStatus], layout: &Layout) -> O
     let voters = replicas().flat_map(|replica| replica.voters.iter().copied());
     let mut missing: BTreeSet<_> = with_data.map(|member| member.node).chain(voters).collect();
     missing.retain(|node| statuses.iter().all(|status| status.node != *node));
+    let runs =
+        |node: &NodeId| *node == view.node || statuses.iter().any(|status| status.links.contains(node));
+    if missing.iter().any(runs) {
+        return None;
+    }
     let swarm = if view.name == DEFAULT_SWARM { String::new() } else { format!(" --swarm {}", view.name) };
     (!stopped.is_empty() && !missing.is_empty()).then(|| {
         let returning: Vec<_> = missing.iter().filter(|node| layout.may_return(**node)).collect();
         let cure = match &units::first_few(returning.iter().map(|node| missing_text(**node, &view.members)))[..] {
-            [] => roundtable_client::report::missing::advice(&missing, layout),
+            [] => advice(&missing, layout),
             nodes => format!(
                 "start the missing nodes again, with `roundtable up{swarm} --lan` where they ran: {}",
                 nodes.join(", ")
@@ -259,5 +267,15 @@ mod tests {
         assert!(text.contains(&name(node(2))) && !text.contains(&name(node(1))), "{text}");
         assert_eq!(warning(2, true), None);
         assert_eq!(warning(3, false), None, "an election");
+    }
+
+    #[test]
+    fn a_busy_swarm_gets_no_warning() {
+        let view = SwarmView { partitions: 1, ..view(3) };
+        let warning = |statuses: &[NodeStatus]| cannot_serve(&view, statuses, &Layout::default());
+        let electing = |number| status(number, vec![replica(0, &[1, 2, 3], (9, 1))]);
+        assert_eq!(warning(&[electing(1), electing(2)]), None, "an election beside a dead node");
+        assert_eq!(warning(&[NodeStatus { links: vec![node(2)], ..electing(1) }]), None, "node 2 is slow");
+        assert_eq!(warning(&[]), None, "the node that gave the view is slow");
     }
 }

@@ -15,7 +15,7 @@ use crate::render::Output;
 use crate::select::choose;
 use crate::units;
 use crate::view::name;
-use roundtable_client::report::missing::without_majority;
+use roundtable_client::report::missing::count_without_majority;
 use roundtable_client::report::names::named_view;
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
@@ -80,8 +80,12 @@ impl Expel {
         if statuses.is_empty() {
             return Err(Failure::other("not expelled: no other member answers; start one first"));
         }
-        match without_majority(&view, &statuses) {
-            stuck if stuck > 0 && !self.force => Err(Failure::new(
+        if self.force {
+            return Ok(());
+        }
+        match count_without_majority(client, &view, &statuses, Some(node), client.deadline()).await {
+            0 => Ok(()),
+            stuck => Err(Failure::new(
                 Code::NoQuorum,
                 format!(
                     "not expelled: {} would have no quorum without this node; start more nodes first, or give --force \
@@ -89,7 +93,6 @@ impl Expel {
                     units::partitions(stuck)
                 ),
             )),
-            _ => Ok(()),
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::units;
 use crate::view::name;
 use roundtable_client::blocks::incomplete_on;
 use roundtable_client::report::layout::Layout;
-use roundtable_client::report::missing::{QuorumLoss, without_majority};
+use roundtable_client::report::missing::{QuorumLoss, count_without_majority};
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::rivals::diagnose;
 use roundtable_core::id::NodeId;
@@ -75,7 +75,7 @@ async fn check_copies(
     statuses: &[NodeStatus],
     node: NodeId,
 ) -> Result<(), Failure> {
-    let stuck = without_majority(view, statuses);
+    let stuck = count_without_majority(client, view, statuses, Some(node), ANSWER_LIMIT).await;
     if stuck > 0 {
         let (layout, diagnosis) = tokio::join!(Layout::look(client, view), diagnose(client, view.node));
         let loss = QuorumLoss { members: &view.members, statuses, layout: &layout, diagnosis: &diagnosis };

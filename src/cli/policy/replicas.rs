@@ -13,7 +13,7 @@ use crate::render::{Output, note};
 use crate::units;
 use crate::view::name;
 use roundtable_client::report::layout::replica_count;
-use roundtable_client::report::missing::without_majority;
+use roundtable_client::report::missing::count_without_majority;
 use roundtable_client::report::names::named_view;
 use roundtable_core::id::NodeId;
 use roundtable_core::ring::{PolicyChange, ReplicaCount};
@@ -69,7 +69,7 @@ fn on_ring(view: &SwarmView) -> impl Iterator<Item = NodeId> {
 async fn change(client: &Client, view: &SwarmView, count: ReplicaCount) -> Result<(), Failure> {
     let named = |nodes: BTreeSet<NodeId>| units::first_few(nodes.into_iter().map(name)).join(", ");
     let statuses = client.statuses(view, ANSWER_LIMIT).await;
-    if without_majority(view, &statuses) > 0 {
+    if count_without_majority(client, view, &statuses, None, ANSWER_LIMIT).await > 0 {
         let message = "nothing was changed: a partition has no quorum; `roundtable status` shows why";
         return Err(Failure::new(Code::NoQuorum, message));
     }

@@ -411,7 +411,7 @@ impl<'a> Call<'a> {
                 return NextStep::Fail(denied);
             }
             let Some(node) = self.client.router.reach(to, attempts - 1).await else { return NextStep::Pause };
-            let timeout = self.remaining().min(ATTEMPT_TIMEOUT);
+            let timeout = self.remaining().min(self.attempt_timeout);
             self.last = match self.client.router.rpc.call(node, *request, timeout).await {
                 Ok(Response::Refused(Refusal::Overloaded)) => Error::Overloaded,
                 Ok(Response::Refused(Refusal::NoQuorum)) => Error::NoQuorum,
@@ -429,6 +429,10 @@ impl<'a> Call<'a> {
                 Err(RpcError::NotSent(_)) => Error::Unreachable,
                 Err(RpcError::Lost(_)) => {
                     self.maybe_applied |= changes;
+                    if to.is_some() {
+                        // No other node can answer, and this one may only be slow.
+                        self.attempt_timeout = self.attempt_timeout.max(2 * timeout);
+                    }
                     Error::TimedOut
                 }
             };

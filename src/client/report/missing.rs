@@ -1,13 +1,15 @@
 //! What helps when voters are missing.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use super::layout::Layout;
 use super::replicas::Replicas;
 use super::rivals::objection;
 use super::units::first_few;
 use super::view::name;
-use roundtable_core::id::NodeId;
+use crate::client::Client;
+use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::membership::MemberState;
 use roundtable_core::wire::{Diagnosis, MemberView, NodeStatus, SwarmView};
 
@@ -112,16 +114,40 @@ impl QuorumLoss<'_> {
     }
 }
 
-/// The number of partitions in which these nodes can't elect a leader.
-pub fn without_majority(view: &SwarmView, statuses: &[NodeStatus]) -> usize {
-    let electing = Replicas::by_partition(statuses).values().filter(|replicas| replicas.can_elect()).count();
-    NodeStatus::partitions(view.partitions, statuses).len() - electing
+/// The partitions in which these nodes can't elect a leader.
+pub fn without_majority(view: &SwarmView, statuses: &[NodeStatus]) -> BTreeSet<PartitionId> {
+    let replicas = Replicas::by_partition(statuses);
+    let mut stuck = NodeStatus::partitions(view.partitions, statuses);
+    stuck.retain(|partition| !replicas.get(partition).is_some_and(Replicas::can_elect));
+    stuck
+}
+
+/// Counts the partitions [`without_majority`] that a second look confirms. That asks all members but `absent`, and waits
+/// `limit` for them.
+///
+/// Nodes answer at different moments. If a replica moves in between, neither its old node nor its new one reports it.
+pub async fn count_without_majority(
+    client: &Client,
+    view: &SwarmView,
+    statuses: &[NodeStatus],
+    absent: Option<NodeId>,
+    limit: Duration,
+) -> usize {
+    let first = without_majority(view, statuses);
+    if first.is_empty() {
+        return 0;
+    }
+    let Ok(mut later) = client.view().await else { return first.len() };
+    later.members.retain(|member| Some(member.node) != absent);
+    let second = without_majority(&later, &client.statuses(&later, limit).await);
+    // A growth gives the partitions other numbers.
+    if later.partitions == view.partitions { second.intersection(&first).count() } else { second.len() }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::testing::{joint_replica, member, node, replica, status, view};
+    use crate::report::testing::{client_of, joint_replica, member, node, replica, status, view};
     use roundtable_core::ring::Host;
     use roundtable_core::wire::{PartitionStatus, Rival, RivalKind};
 
@@ -155,9 +181,28 @@ mod tests {
         let view = SwarmView { partitions: 1, ..view(3) };
         let without = |numbers: [u8; 2]| {
             let held = || vec![joint_replica(0, &[1, 2], &[1, 2, 3], (9, 1))];
-            without_majority(&view, &numbers.map(|number| status(number, held())))
+            without_majority(&view, &numbers.map(|number| status(number, held()))).len()
         };
         assert_eq!([without([1, 2]), without([1, 3])], [0, 1]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_replica_that_moves_between_two_answers_is_not_missing() {
+        // Node 3 is dead. Node 1 has answered before node 4 took the place of node 2, and node 2 afterwards.
+        let torn = [status(1, vec![replica(0, &[1, 2, 3], (9, 1))]), status(2, Vec::new())];
+        let moved = || [1, 4].map(|number| status(number, vec![replica(0, &[1, 3, 4], (12, 1))])).to_vec();
+        let of = |members| SwarmView { partitions: 1, leaders: vec![None], ..view(members) };
+        let (client, before) = (client_of(of(4), Duration::ZERO, moved), of(3));
+        let without = |number| {
+            count_without_majority(&client, &before, &torn, Some(node(number)), Duration::from_secs(5))
+        };
+        assert_eq!([without(3).await, without(4).await], [0, 1]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_member_that_takes_more_than_a_second_for_each_answer_is_not_missing() {
+        let client = client_of(view(1), Duration::from_millis(1_500), || vec![status(1, Vec::new())]);
+        assert_eq!(client.statuses(&view(1), Duration::from_secs(5)).await.len(), 1);
     }
 
     #[test]

@@ -1,10 +1,21 @@
 //! Swarm views and node statuses for tests.
 
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+
 use super::layout::Layout;
+use crate::client::Client;
+use crate::client::testing::client_over;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::membership::MemberState;
 use roundtable_core::replication::Quorum;
-use roundtable_core::wire::{MemberView, MemoryStatus, NodeStatus, PartitionStatus, SwarmState, SwarmView};
+use roundtable_core::ring::Growth;
+use roundtable_core::wire::{
+    MemberView, MemoryStatus, NodeRequest, NodeResponse, NodeStatus, PartitionStatus, Request, Response, Rpc,
+    RpcError, SwarmState, SwarmView,
+};
 
 pub fn node(number: u8) -> NodeId {
     NodeId::from_public_key([number; 32])
@@ -78,4 +89,46 @@ pub fn view(members: u8) -> SwarmView {
     let ring = Layout::default().ring(&view).expect("64 partitions");
     view.leaders = (0..64).map(|number| ring.owner(PartitionId(number))).collect();
     view
+}
+
+/// A client of nodes that have this view, take any change of the policy, and tell the status that `statuses` has for them
+/// at that time. Each answer takes `delay`.
+pub fn client_of(
+    view: SwarmView,
+    delay: Duration,
+    statuses: impl Fn() -> Vec<NodeStatus> + Send + Sync + 'static,
+) -> Client {
+    client_over(ReportingNodes { view, delay, statuses: Arc::new(statuses) }, 0, Arc::default())
+}
+
+#[derive(Clone)]
+struct ReportingNodes {
+    view: SwarmView,
+    delay: Duration,
+    statuses: Arc<dyn Fn() -> Vec<NodeStatus> + Send + Sync>,
+}
+
+impl Rpc for ReportingNodes {
+    async fn call(&self, to: NodeId, request: Request, timeout: Duration) -> Result<Response, RpcError> {
+        let answer = match request {
+            Request::Node(NodeRequest::Routes(_)) => {
+                Some(NodeResponse::Routes((self.view.clone(), Growth::default())))
+            }
+            Request::Node(NodeRequest::ChangePolicy(_)) => Some(NodeResponse::ChangePolicy(())),
+            Request::Node(NodeRequest::Status(_)) => (self.statuses)()
+                .into_iter()
+                .find(|it| it.node == to)
+                .map(|it| NodeResponse::Status(it.into())),
+            _ => None,
+        };
+        let answer = answer.filter(|_| self.delay < timeout);
+        sleep(if answer.is_some() { self.delay } else { timeout }).await;
+        answer.map(Response::Node).ok_or(RpcError::Lost("no response"))
+    }
+
+    fn linked(&self) -> Vec<NodeId> {
+        self.view.holders().map(|member| member.node).collect()
+    }
+
+    fn request_link(&self, _: NodeId, _: &[String]) {}
 }
