@@ -80,3 +80,54 @@ async fn apply(
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{client_of, node, replica, status, view};
+    use crate::view::name;
+
+    /// Removes node 4 from a partition that node 1 leads. `edit` changes the statuses, by the time since the start.
+    /// Returns the failure, if there is one, and the time taken.
+    async fn remove(edit: fn(Duration, &mut Vec<NodeStatus>)) -> (Option<Failure>, Duration) {
+        let (view, began) = (SwarmView { partitions: 1, leaders: vec![None], ..view(3) }, Instant::now());
+        let client = client_of(view.clone(), Duration::ZERO, move || {
+            let led =
+                PartitionStatus { leader: Some(node(1)), has_quorum: true, ..replica(0, &[1, 2, 4], (9, 1)) };
+            let leader = NodeStatus { links: vec![node(2), node(3)], ..status(1, vec![led]) };
+            let mut statuses = vec![leader, status(2, Vec::new()), status(3, Vec::new())];
+            edit(began.elapsed(), &mut statuses);
+            statuses
+        });
+        let removal =
+            apply(&client, &view, PolicyChange::Remove(node(4)), |_, it| !it.voters.contains(&node(4)));
+        let result = tokio::time::timeout(10 * STALL_LIMIT, removal).await.expect("it ends");
+        (result.err(), began.elapsed())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_removal_that_is_held_up_gives_up_after_a_minute_and_names_the_cause() {
+        let silent = remove(|_, all| all.truncate(2)).await;
+        let leaderless = remove(|_, all| all[0].replicas[0].has_quorum = false).await;
+        for ((failure, took), code, cause) in [
+            (silent, Code::Failed, format!("there is no answer from {}", name(node(3)))),
+            (leaderless, Code::NoQuorum, "a quorum is missing".to_owned()),
+        ] {
+            let Failure { code: given, message, .. } = failure.expect("it gives up");
+            assert!(message.starts_with(&format!("gave up waiting for 1 partition: {cause}")), "{message}");
+            assert_eq!(given, code);
+            assert!((60..75).contains(&took.as_secs()), "{took:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_removal_waits_for_as_long_as_replicas_are_copied() {
+        let (failure, took) = remove(|time, all| {
+            if time >= 3 * STALL_LIMIT {
+                all[0].replicas[0].voters[2] = node(3);
+            }
+        })
+        .await;
+        assert!(failure.is_none() && took >= 3 * STALL_LIMIT, "{failure:?} after {took:?}");
+    }
+}
