@@ -46,13 +46,16 @@ async fn main() -> Result<()> {
         Some(ticket) if ticket.starts_with("rt1") => builder.reach(Reach::Lan).join([ticket]),
         Some(_) => return Err("usage: chat [NICK [--lan | TICKET]]".into()),
     };
+    // A program that has no locks to release first needs only `Node::leave_on_signal`, as in the example `peer`.
     let (mut ctrl_c, mut hangup) = (signal(SignalKind::interrupt())?, signal(SignalKind::hangup())?);
+    let mut terminate = signal(SignalKind::terminate())?;
     let node = builder.start().await?;
     let mut user = User { client: node.client().erased(), nick, locks: HashMap::new(), said: 0 };
     let ended = tokio::select! {
         ended = user.chat(&node) => ended,
         _ = ctrl_c.recv() => Ok(()),
         _ = hangup.recv() => Ok(()),
+        _ = terminate.recv() => Ok(()),
     };
     // Without this, the end is a crash for the others.
     let leaving = async {

@@ -65,8 +65,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let entry = reader.get("greeting").await?.ok_or("greeting is missing")?;
     println!("the first node has crashed, and greeting is still: {}", String::from_utf8_lossy(&entry.value));
 
-    // The data ends with the last nodes. In a swarm that goes on, `leave` first moves it to the others. A server
-    // does that on Ctrl-C and SIGTERM with its last line: `node.leave_on_signal().await?`.
+    // The data ends with the last nodes. In a swarm that goes on, `leave` first moves it to the others. The
+    // example `peer` does that on Ctrl-C and SIGTERM.
     for node in others {
         node.stop().await;
     }
