@@ -31,6 +31,8 @@ use roundtable_core::wire::{
 
 /// Most blocks of the input to sample.
 const SAMPLED_BLOCKS: usize = 128;
+/// Most blocks to sample per range. Each is read whole. In a sorted input, ranges differ by one in so many parts.
+const BLOCKS_PER_RANGE: usize = 8;
 /// Desired samples per range.
 const SAMPLES_PER_RANGE: usize = 64;
 /// Fewest samples per block.
@@ -422,7 +424,7 @@ impl SortSpec {
         input: &[InputRef],
         ranges: usize,
     ) -> Result<Vec<Sample>, SortError> {
-        let step = input.len().div_ceil(SAMPLED_BLOCKS).max(1);
+        let step = input.len().div_ceil(SAMPLED_BLOCKS.min(ranges * BLOCKS_PER_RANGE)).max(1);
         let sampled: Vec<InputRef> = input.iter().copied().skip(step / 2).step_by(step).collect();
         let desired = ranges * SAMPLES_PER_RANGE / sampled.len().max(1);
         let count = u32::try_from(desired).unwrap_or(u32::MAX).clamp(MIN_BLOCK_SAMPLES, MAX_BLOCK_SAMPLES);

@@ -3,6 +3,9 @@
 use super::MAX_BLOCK_BYTES;
 use super::format::{Format, RecordError, Search};
 
+/// Bytes that are added to the buffer at once, so that little is left to copy when a block is cut off.
+const PIECE_BYTES: usize = 16 * 1024;
+
 /// A full block, or the last one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Block {
@@ -23,7 +26,7 @@ pub struct CutError {
     pub error: RecordError,
 }
 
-/// Cuts a stream into blocks. Holds at most one block and the last pushed bytes.
+/// Cuts a stream into blocks. Holds at most one block and the beginning of the next.
 #[derive(Debug)]
 pub struct Cutter {
     format: Format,
@@ -49,6 +52,10 @@ impl Cutter {
     /// # Errors
     /// If a record is too long. Earlier blocks are valid.
     pub fn push(&mut self, bytes: &[u8], full: &mut Vec<Block>) -> Result<(), CutError> {
+        bytes.chunks(PIECE_BYTES).try_for_each(|piece| self.push_piece(piece, full))
+    }
+
+    fn push_piece(&mut self, bytes: &[u8], full: &mut Vec<Block>) -> Result<(), CutError> {
         self.buffer.extend_from_slice(bytes);
         loop {
             let found = self.format.end(&self.buffer[self.whole..], &mut self.search);
@@ -99,7 +106,11 @@ impl Cutter {
     }
 
     fn cut(&mut self) -> Block {
-        let rest = self.buffer.split_off(self.whole);
+        // A stream that has filled one block is likely to fill the next, and a buffer that grows is copied.
+        let goes_on = self.buffer.len() > self.whole;
+        let mut rest = Vec::with_capacity(if goes_on { MAX_BLOCK_BYTES + PIECE_BYTES } else { 0 });
+        rest.extend_from_slice(&self.buffer[self.whole..]);
+        self.buffer.truncate(self.whole);
         let bytes = std::mem::replace(&mut self.buffer, rest);
         self.before += u64::from(self.records);
         self.whole = 0;

@@ -140,6 +140,12 @@ impl<E, S: Iterator<Item = Result<Bytes, E>>> Merge<S> {
         self.dropped
     }
 
+    /// The key of the last returned record.
+    #[doc(hidden)]
+    pub fn last_key(&self) -> Option<&[u8]> {
+        self.last.as_ref().map(|(_, key)| &key[..])
+    }
+
     /// Advances the first cursor to its next record.
     fn go_on(&mut self) -> Result<(), MergeError<E>> {
         let Some(first) = self.heap.first().map(|first| *first as usize) else { return Ok(()) };

@@ -91,17 +91,18 @@ impl Table<'_> {
 
     /// Brings the records of these items into the processor's cache. In a loop this short, their misses overlap.
     fn touch<'a>(&self, items: &'a [Item]) -> &'a [Item] {
-        let ends = |item: &Item| {
+        let bytes = |item: &Item| {
             let record = self.record(item.at);
-            record.first().unwrap_or(&0) ^ record.last().unwrap_or(&0)
+            let middle = record.get(record.len() / 2);
+            record.first().unwrap_or(&0) ^ middle.unwrap_or(&0) ^ record.last().unwrap_or(&0)
         };
-        std::hint::black_box(items.iter().map(ends).fold(0, |all, ends| all ^ ends));
+        std::hint::black_box(items.iter().map(bytes).fold(0, |all, bytes| all ^ bytes));
         items
     }
 
     fn compare(&self, one: &Item, other: &Item) -> Ordering {
         let parts = |item: &Item| (self.key(item.at), self.record(item.at), self.position(item.at));
-        one.prefix.cmp(&other.prefix).then_with(|| self.order.records(parts(one), parts(other)))
+        self.order.records(parts(one), parts(other))
     }
 }
 
@@ -121,23 +122,28 @@ pub fn sort_into_run(
         order,
         format,
         splitters,
-        (blocks, blocks.iter().map(|block| format.records(block.bytes))),
+        (blocks, blocks.iter().map(|block| format.records(block.bytes)), 0),
         out,
     )
 }
 
-/// [`sort_into_run`], given the records of each block.
+/// [`sort_into_run`], given the records of each block, and the number of records to reserve memory for.
 #[doc(hidden)]
 pub fn sort_records<'a>(
     order: Order,
     format: Format,
     splitters: &[Splitter],
-    (blocks, records): (&'a [InputBlock<'a>], impl Iterator<Item = Records<'a>>),
+    (blocks, records, count): (&'a [InputBlock<'a>], impl Iterator<Item = Records<'a>>, usize),
     out: &mut impl Write,
 ) -> io::Result<Run> {
-    let mut table = Table { order, blocks, places: Vec::new(), keys: Vec::new(), ends: Vec::new() };
+    let mut table =
+        Table { order, blocks, places: Vec::with_capacity(count), keys: Vec::new(), ends: Vec::new() };
     let (mut items, input) = collect(&mut table, format, records)?;
-    items.sort_unstable_by(|one, other| table.compare(one, other));
+    // Numbers alone are sorted without branches, which is several times as fast.
+    items.sort_unstable_by_key(|item| item.prefix);
+    for equal in items.chunk_by_mut(|one, other| one.prefix == other.prefix) {
+        equal.sort_unstable_by(|one, other| table.compare(one, other));
+    }
     let mut run =
         Run { parts: vec![RunPart::default(); splitters.len() + 1], input, dropped: Fingerprint::default() };
     let mut range = 0;
@@ -173,7 +179,7 @@ fn collect<'a>(
     format: Format,
     records: impl Iterator<Item = Records<'a>>,
 ) -> io::Result<(Vec<Item>, Fingerprint)> {
-    let mut items = Vec::new();
+    let mut items = Vec::with_capacity(table.places.capacity());
     let mut input = Fingerprint::default();
     let mut made = Vec::new();
     for (block, (input_block, records)) in table.blocks.iter().zip(records).enumerate() {

@@ -23,6 +23,7 @@ pub enum BlockRequest {
         /// CRC-32C of the bytes.
         checksum: u32,
         /// At most [`MAX_BLOCK_BYTES`](crate::dataset::MAX_BLOCK_BYTES).
+        #[serde(with = "crate::codec::bytes")]
         bytes: Bytes,
     },
     /// Read a block. Answered by [`BlockResponse::Block`].
@@ -54,6 +55,7 @@ pub enum BlockResponse {
         /// CRC-32C of the bytes.
         checksum: u32,
         /// The bytes.
+        #[serde(with = "crate::codec::bytes")]
         bytes: Bytes,
     },
     /// For each block of the request, whether the node stores it.

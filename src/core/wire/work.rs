@@ -389,7 +389,7 @@ pub enum WorkResponse {
         fetched: u32,
     },
     /// The next bytes; empty at the end.
-    Part(Bytes),
+    Part(#[serde(with = "crate::codec::bytes")] Bytes),
     /// The range is written.
     Merged {
         /// Its blocks in order. A majority of each block's replicas has stored it.

@@ -98,13 +98,10 @@ fn merge(
 ) -> Result<Summed, Failed> {
     let mut merge = Merge::new(order, format, sources)?;
     let (mut output, mut dropped) = (Fingerprint::default(), Fingerprint::default());
-    let mut ends: Option<(Bytes, Bytes)> = None;
-    let (mut last_key, mut row) = (Vec::new(), Vec::new());
+    let (mut first_key, mut row) = (None, Vec::new());
     let told = |key: &[u8]| Bytes::copy_from_slice(&key[..key.len().min(MAX_TOLD_KEY_BYTES)]);
     while let Some(merged) = merge.next_record()? {
-        if ends.is_none() {
-            ends = Some((told(merged.key), Bytes::new()));
-        }
+        first_key.get_or_insert_with(|| told(merged.key));
         if let Some(restorer) = &mut restorer {
             row.clear();
             restorer.record(merged.record, &mut row).ok_or(Failed::NoRow)?;
@@ -117,12 +114,8 @@ fn merge(
             filler.push(merged.record)?;
         }
         output.add(merged.record);
-        last_key.clear();
-        last_key.extend_from_slice(&merged.key[..merged.key.len().min(MAX_TOLD_KEY_BYTES)]);
     }
-    if let Some((_, last)) = &mut ends {
-        *last = Bytes::from(last_key);
-    }
+    let ends = first_key.zip(merge.last_key().map(told));
     filler.finish()?;
     Ok(Summed { output, dropped: dropped.and(merge.dropped()), ends })
 }

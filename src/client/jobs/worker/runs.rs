@@ -142,10 +142,12 @@ impl Runs {
         let start = run.parts[..range].iter().map(|part| part.bytes).sum::<u64>() + offset;
         let length = (part.bytes - offset).min(requested.limit);
         let read = move || -> io::Result<Bytes> {
-            let mut bytes = vec![0; usize::try_from(length).map_err(io::Error::other)?];
+            let mut bytes = Vec::with_capacity(usize::try_from(length).map_err(io::Error::other)?);
             let mut file = File::open(&run.path)?;
             file.seek(SeekFrom::Start(start))?;
-            file.read_exact(&mut bytes)?;
+            if (file.take(length).read_to_end(&mut bytes)? as u64) < length {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
             Ok(bytes.into())
         };
         match spawn_blocking(read).await {

@@ -72,12 +72,15 @@ impl SortBlocks {
                 let records: u64 = stored.iter().map(|block| u64::from(block.info.records)).sum();
                 let (blocks, bytes) = input_of(&found);
                 let most = bytes + records * RECORD_OVERHEAD_BYTES;
+                // The number is the caller's claim.
+                let count = usize::try_from(records.min(bytes)).unwrap_or(0);
                 let records = blocks
                     .iter()
                     .zip(&stored)
                     .map(|(block, it)| format.counted(block.bytes, it.info.records));
-                let (file, Run { parts, input, dropped }) =
-                    runs.write(most, |out| sort_records(order, format, &splitters, (&blocks, records), out))?;
+                let (file, Run { parts, input, dropped }) = runs.write(most, |out| {
+                    sort_records(order, format, &splitters, (&blocks, records, count), out)
+                })?;
                 Ok((file, WorkResponse::Sorted { parts, input, dropped, fetched }))
             }
             Sorted::Rows(keying) => {
