@@ -20,7 +20,7 @@ use roundtable_client::blocks::DatasetError;
 use roundtable_client::jobs::Rows;
 use roundtable_core::dataset::Format;
 use roundtable_core::future::{boxed, spawn_blocking};
-use roundtable_core::table::Converter;
+use roundtable_core::table::{Converter, Restorer};
 use roundtable_core::text::Encoding;
 use roundtable_core::wire::Describe;
 
@@ -83,6 +83,11 @@ pub(super) async fn converted(
             Err(failure)
         }
     }
+}
+
+/// See [`Converter::finish`].
+pub(super) fn restorer(converter: Converter, are_rows: bool, format: Format) -> Result<Restorer, Failure> {
+    converter.finish(are_rows, format).map_err(|why| Failure::other(format!("{why}: no output was written")))
 }
 
 /// What nodes need to convert a dataset themselves, and its encoding. `None`: it must be [`converted`].

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 
-use futures::StreamExt as _;
+use bytes::Bytes;
+use futures::{Stream, StreamExt as _};
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
@@ -58,7 +59,8 @@ pub(super) async fn download(client: &Client, name: &[u8], file: &Path) -> Resul
     let is_stdout = file.as_os_str() == "-";
     let to =
         if is_stdout { Destination::Stdout(tokio::io::stdout()) } else { Destination::file(file).await? };
-    deliver(client, name, to, None, Encoder::default()).await
+    let reader = client.dataset(name).read().await?;
+    deliver((reader.summary(), reader.blocks()), to, None, Encoder::default()).await
 }
 
 /// Where the records of a dataset are copied to.
@@ -125,10 +127,9 @@ fn unwritable(file: &Path, error: &io::Error, is_unchanged: bool) -> Failure {
     Failure::other(format!("{}: {error}: {outcome}", file.display()))
 }
 
-/// Copies a dataset, restored and encoded. Returns what was written.
+/// Copies the blocks of a dataset, restored and encoded. Returns what was written.
 pub(super) async fn deliver(
-    client: &Client,
-    name: &[u8],
+    dataset: (DatasetSummary, impl Stream<Item = Result<Bytes, impl Into<Failure>>>),
     mut to: Destination,
     restorer: Option<&mut Restorer>,
     encoder: Encoder,
@@ -139,7 +140,7 @@ pub(super) async fn deliver(
         copying(Some(0))
     };
     let copied = tokio::select! {
-        copied = copy_out(client, name, &mut to, restorer, encoder, &bar) => copied,
+        copied = copy_out(dataset, &mut to, restorer, encoder, &bar) => copied,
         _ = tokio::signal::ctrl_c() => Err(interrupted()),
     };
     bar.finish_and_clear();
@@ -188,22 +189,19 @@ pub(super) async fn open(file: &Path) -> Result<Input, Failure> {
 }
 
 async fn copy_out(
-    client: &Client,
-    name: &[u8],
+    (mut summary, blocks): (DatasetSummary, impl Stream<Item = Result<Bytes, impl Into<Failure>>>),
     to: &mut Destination,
     mut restorer: Option<&mut Restorer>,
     mut encoder: Encoder,
     bar: &ProgressBar,
 ) -> Result<DatasetSummary, Failure> {
-    let reader = client.dataset(name).read().await?;
-    let mut summary = reader.summary();
     bar.set_length(summary.bytes);
     let top = restorer.as_deref().map(Restorer::top).unwrap_or_default();
     to.write(&encoder.encode(&top)?).await?;
     summary.bytes = top.len() as u64;
-    let mut blocks = pin!(reader.blocks());
+    let mut blocks = pin!(blocks);
     while let Some(block) = blocks.next().await {
-        let mut block = block?;
+        let mut block = block.map_err(Into::into)?;
         bar.inc(block.len() as u64);
         if let Some(restorer) = &mut restorer {
             let wrong = || Failure::other("the result has a record that the input had not: it was discarded");

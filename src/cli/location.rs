@@ -7,10 +7,12 @@
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
+use futures::Stream;
 use serde_json::Value;
 
 use super::connect::Client;
-use super::convert::converted;
+use super::convert::{converted, restorer};
 use super::copy::{Destination, deliver};
 use super::exit::{Code, Failure};
 use super::partial::is_stream;
@@ -160,16 +162,21 @@ pub(super) enum Passage<'a> {
 pub(super) struct Temporary {
     /// The beginning of their names.
     pub(super) prefix: &'static str,
-    /// They need no replicas, because the command begins anew after a failure that [is of blocks](Failure::is_of_blocks).
+    /// The input needs no replicas, because the command begins anew after a failure that [is of blocks](Failure::is_of_blocks).
     pub(super) is_scratch: bool,
+}
+
+impl Temporary {
+    /// The beginning of the names of one attempt.
+    pub(super) fn fresh_prefix(self) -> String {
+        format!("{}{:016x}/", self.prefix, rand::random::<u64>())
+    }
 }
 
 /// What a job reads and writes.
 pub(super) struct Staged {
     pub(super) from: Vec<u8>,
     pub(super) into: Vec<u8>,
-    /// Whether that may be a scratch dataset.
-    pub(super) is_scratch: bool,
     /// The format to write, if the input was converted.
     pub(super) format: Option<Format>,
     /// What has converted it.
@@ -180,7 +187,7 @@ pub(super) struct Staged {
 /// as the job wrote it.
 pub(super) async fn with_datasets<T>(
     client: &Client,
-    Temporary { prefix, is_scratch }: Temporary,
+    temporary: Temporary,
     passage: Passage<'_>,
     output: &Location,
     job: impl AsyncFnOnce(Staged) -> Result<T, Failure>,
@@ -192,10 +199,8 @@ pub(super) async fn with_datasets<T>(
         Location::File(file) => Destination::check(file)?,
         Location::Dataset(_) | Location::Pipe => {}
     }
-    // What has gone into a pipe cannot be taken back.
-    let has_scratch_output = is_scratch && output.is_ordinary_file();
-    let id: u64 = rand::random();
-    let temporary = |what| format!("{prefix}{id:016x}/{what}").into_bytes();
+    let (prefix, is_scratch) = (temporary.fresh_prefix(), temporary.is_scratch);
+    let temporary = |what| format!("{prefix}{what}").into_bytes();
     // It may not exist. `dataset list` shows what cannot be removed now.
     let remove = async |what| drop(client.dataset(temporary(what)).remove().await);
     let mut encoding = Encoding::default();
@@ -209,10 +214,7 @@ pub(super) async fn with_datasets<T>(
             Passage::Converted { inputs, converter, are_rows, format } => {
                 let (name, converter) =
                     converted(client, inputs, *converter, temporary("input"), is_scratch).await?;
-                let restorer = converter.clone().finish(are_rows, format);
-                let restorer =
-                    restorer.map_err(|why| Failure::other(format!("{why}: no output was written")))?;
-                (name, Some(restorer), Some(converter))
+                (name, Some(restorer(converter.clone(), are_rows, format)?), Some(converter))
             }
         };
         let into = match output {
@@ -222,7 +224,7 @@ pub(super) async fn with_datasets<T>(
             _ => temporary("output"),
         };
         let format = restorer.as_ref().map(|restorer| restorer.formats().0);
-        Ok((job(Staged { from, into, is_scratch: has_scratch_output, format, converter }).await?, restorer))
+        Ok((job(Staged { from, into, format, converter }).await?, restorer))
     };
     let made: Result<_, Failure> = made.await;
     remove("input").await;
@@ -230,7 +232,8 @@ pub(super) async fn with_datasets<T>(
         let (summary, restorer) = made?;
         let mut fetched = fetch(client, &temporary("output"), restorer, encoding, output).await;
         if let Err(failure) = &mut fetched {
-            failure.is_of_blocks &= has_scratch_output;
+            // The output had replicas already, and what has gone into a pipe cannot be taken back.
+            failure.is_of_blocks = false;
         }
         Ok((summary, fetched?))
     };
@@ -247,26 +250,41 @@ async fn fetch(
     encoding: Encoding,
     output: &Location,
 ) -> Result<Option<(DatasetSummary, u64)>, Failure> {
+    if matches!(output, Location::Dataset(_)) && restorer.as_ref().is_none_or(Restorer::changes_nothing) {
+        return Ok(None);
+    }
+    let reader = client.dataset(temporary).read().await?;
+    write_output(client, (reader.summary(), reader.blocks()), restorer, encoding, output).await
+}
+
+/// Writes the output from the blocks of a result. Returns it and its number of rows, if it is not as in the blocks.
+pub(super) async fn write_output(
+    client: &Client,
+    result: (DatasetSummary, impl Stream<Item = Result<Bytes, impl Into<Failure>>>),
+    restorer: Option<Restorer>,
+    encoding: Encoding,
+    output: &Location,
+) -> Result<Option<(DatasetSummary, u64)>, Failure> {
     let encoding = restorer.as_ref().map_or(encoding, Restorer::encoding);
     let mut restorer = restorer.filter(|restorer| !restorer.changes_nothing());
-    let (to, encoder) = match (output, &restorer) {
-        (Location::Dataset(_), None) => return Ok(None),
-        (Location::Dataset(name), Some(restorer)) => {
-            let writer = client.dataset(name.clone()).create(restorer.formats().1).await?;
+    let (to, encoder) = match output {
+        Location::Dataset(name) => {
+            let format = restorer.as_ref().map_or(result.0.format, |restorer| restorer.formats().1);
+            let writer = client.dataset(name.clone()).create(format).await?;
             // Nodes cut a dataset at the line ends of ASCII, and a byte order mark would be a part of its first record.
             let encoding = if matches!(encoding, Encoding::CodePage(_)) { encoding } else { Encoding::Plain };
             (Destination::Dataset(Box::new(writer)), Encoder::new(encoding, false))
         }
-        (Location::File(file), _) => {
+        Location::File(file) => {
             let is_packed = file.extension().is_some_and(|ending| ending == "gz");
             (Destination::file(file).await?, Encoder::new(encoding, is_packed))
         }
-        (Location::Pipe, _) if std::io::IsTerminal::is_terminal(&std::io::stdout()) => {
+        Location::Pipe if std::io::IsTerminal::is_terminal(&std::io::stdout()) => {
             (Destination::Terminal(tokio::io::stdout()), Encoder::default())
         }
-        (Location::Pipe, _) => (Destination::Stdout(tokio::io::stdout()), Encoder::new(encoding, false)),
+        Location::Pipe => (Destination::Stdout(tokio::io::stdout()), Encoder::new(encoding, false)),
     };
-    let written = deliver(client, temporary, to, restorer.as_mut(), encoder).await?;
+    let written = deliver(result, to, restorer.as_mut(), encoder).await?;
     if let Some(rows @ 1..) = restorer.as_ref().and_then(|restorer| restorer.escaped) {
         let rows = counted(rows, "record");
         note(&format!("line ends within {rows} are written as \\n: `--output-as records` keeps them"));

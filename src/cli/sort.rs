@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal as _};
+use std::path::Path;
 
 use clap::Args;
 use serde::Serialize;
@@ -10,19 +11,22 @@ use tokio::time::Instant;
 
 use super::command::Command;
 use super::connect::{Client, Target, connect};
-use super::convert::keyed;
-use super::copy::{interrupted, summary_json};
+use super::convert::{converted, keyed, restorer};
+use super::copy::{Destination, interrupted, summary_json};
 use super::exit::{Code, Failure};
-use super::location::{Input, Location, Passage, Staged, Temporary, output_location, with_datasets};
+use super::location::{
+    Input, Location, Passage, Staged, Temporary, output_location, with_datasets, write_output,
+};
 use super::progress::bar;
 use super::render::{Output, note};
 use super::table::{TableOptions, format_of_rows};
 use super::units;
 use roundtable_client::jobs::{self, SortError, SortProgress, SortStage, SortSummary};
 use roundtable_client::report::plural::counted;
-use roundtable_core::dataset::Format;
+use roundtable_core::dataset::{DatasetSummary, Format};
 use roundtable_core::sort::{Key, Order};
 use roundtable_core::table::{By, Compare, Converter, DateOrder, Purpose, Reading};
+use roundtable_core::text::Encoding;
 use roundtable_core::wire::WorkError;
 
 const TEMPORARY: Temporary = Temporary { prefix: ".sort/", is_scratch: false };
@@ -106,6 +110,13 @@ impl Command for Sort {
             summary
         } else {
             let sort = async |is_scratch| {
+                // Only a file stays hidden until the last record is verified.
+                if let Location::File(file) = &to
+                    && is_scratch
+                    && to.is_ordinary_file()
+                {
+                    return Self::into_file(client, &inputs, converter.clone(), (order, format), file).await;
+                }
                 let converter = converter.clone().into();
                 let passage = Passage::Converted { inputs: &inputs, converter, are_rows: true, format };
                 Self::through_command(client, Temporary { is_scratch, ..TEMPORARY }, passage, order, &to)
@@ -181,8 +192,8 @@ impl Sort {
         };
         let mut has_keys = true;
         let sort = async |staged: Staged| {
-            let sorted =
-                Self::sort(client.sort(staged.from, staged.into, Order::default()).of_rows(rows)).await?;
+            let sort = client.sort(staged.from, staged.into, Order::default()).of_rows(rows);
+            let sorted = Self::watched(&sort, async |progress| sort.run(progress).await).await?;
             has_keys = !matches!(sorted, Err(SortError::Task { error: WorkError::NoKeys, .. }));
             let summary = sorted?;
             for text in converter.notes_of(summary.tally) {
@@ -211,17 +222,50 @@ impl Sort {
     ) -> Result<SortSummary, Failure> {
         let sort = async |staged: Staged| {
             let sort = client.sort(staged.from, staged.into, order);
-            Ok(Self::sort(if staged.is_scratch { sort.into_scratch() } else { sort }).await??)
+            Ok(Self::watched(&sort, async |progress| sort.run(progress).await).await??)
         };
-        let (mut summary, restored) = with_datasets(client, temporary, passage, to, sort).await?;
-        if let Some((output, rows)) = restored {
-            (summary.output, summary.dropped) = (output, summary.records.saturating_sub(rows));
-        }
-        Ok(summary)
+        let (summary, restored) = with_datasets(client, temporary, passage, to, sort).await?;
+        Ok(as_restored(summary, restored))
+    }
+
+    /// Lets the nodes sort a scratch copy of the inputs into runs, and merges these into a file.
+    async fn into_file(
+        client: &Client,
+        inputs: &[Input],
+        converter: Converter,
+        (order, format): (Order, Format),
+        file: &Path,
+    ) -> Result<SortSummary, Failure> {
+        Destination::check(file)?;
+        let name = format!("{}input", TEMPORARY.fresh_prefix()).into_bytes();
+        let sort = client.sort(name.clone(), Vec::new(), order);
+        let begun = async {
+            let (_, converter) = converted(client, inputs, converter, name.clone(), true).await?;
+            let restorer = restorer(converter, true, format)?;
+            Ok((Self::watched(&sort, async |progress| sort.stream(progress).await).await??, restorer))
+        };
+        let begun: Result<_, Failure> = begun.await;
+        // It may not exist. `dataset list` shows what cannot be removed now.
+        drop(client.dataset(name).remove().await);
+        let written = async {
+            let (mut stream, restorer) = begun?;
+            let expected = DatasetSummary { bytes: stream.input_bytes, ..stream.summary.output };
+            let (result, to) = ((expected, stream.blocks()), Location::File(file.into()));
+            let restored = write_output(client, result, Some(restorer), Encoding::default(), &to).await?;
+            let restored = restored
+                .map(|(it, rows)| (DatasetSummary { blocks: stream.summary.output.blocks, ..it }, rows));
+            Ok(as_restored(stream.summary, restored))
+        };
+        let written = written.await;
+        sort.cancel().await;
+        written
     }
 
     /// Runs a sort with a progress bar. Fails if the user interrupts it.
-    async fn sort(sort: jobs::Sort) -> Result<Result<SortSummary, SortError>, Failure> {
+    async fn watched<T>(
+        sort: &jobs::Sort,
+        run: impl AsyncFnOnce(&(dyn Fn(SortProgress) + Sync)) -> Result<T, SortError>,
+    ) -> Result<Result<T, SortError>, Failure> {
         let bar = bar("{bar:40} {percent:>3}% {msg}, {bytes_per_sec}, {eta} left");
         let progress = |progress: SortProgress| {
             let (stage, before) = match progress.stage {
@@ -236,7 +280,7 @@ impl Sort {
             bar.set_message(format!("{stage}{again}"));
         };
         let summary = tokio::select! {
-            summary = sort.run(progress) => Ok(summary),
+            summary = run(&progress) => Ok(summary),
             _ = tokio::signal::ctrl_c() => Err(interrupted()),
         };
         bar.finish_and_clear();
@@ -245,6 +289,14 @@ impl Sort {
         }
         summary
     }
+}
+
+/// The summary of a sort whose output the command has changed, into this one with this number of rows.
+fn as_restored(mut summary: SortSummary, restored: Option<(DatasetSummary, u64)>) -> SortSummary {
+    if let Some((output, rows)) = restored {
+        (summary.output, summary.dropped) = (output, summary.records.saturating_sub(rows));
+    }
+    summary
 }
 
 fn text(summary: &SortSummary, start: Instant) -> String {

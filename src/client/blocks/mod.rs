@@ -34,6 +34,6 @@ pub use reader::DatasetReader;
 pub use repair::Repair;
 pub use scrub::Scrub;
 pub use service::Blocks;
-pub(crate) use transfer::BlockTransfer;
+pub(crate) use transfer::{BLOCK_LIMIT, BlockTransfer};
 pub use writer::DatasetWriter;
 pub(crate) use writer::seal;

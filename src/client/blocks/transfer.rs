@@ -27,7 +27,7 @@ const PUT_LIMIT: Duration = Duration::from_secs(30);
 /// The same for a block of a scratch dataset. No other node stands in for its only replica, so its writer begins anew.
 const SCRATCH_PUT_LIMIT: Duration = Duration::from_secs(5);
 /// The longest that a block may be on its way through a slow link.
-pub(super) const BLOCK_LIMIT: Duration = Duration::from_secs(120);
+pub(crate) const BLOCK_LIMIT: Duration = Duration::from_secs(120);
 /// Pause before a node is asked again.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Longest time with one placement before it is refreshed.

@@ -28,4 +28,4 @@ pub use sort::Rows;
 pub use sort::{Sort, SortError, SortProgress, SortStage, SortSummary};
 pub use upload::UploadError;
 pub use worker::{Assignment, Assignments, Launcher, MAX_SLOTS, Offer, Offers, Programs, WorkQueue, Worker};
-pub use worker::{DEFAULT_JOB_MEMORY, MIN_JOB_MEMORY, ProgramsError};
+pub use worker::{DEFAULT_JOB_MEMORY, MIN_JOB_MEMORY, ProgramsError, SortStream};

@@ -1,4 +1,4 @@
-//! Scratch datasets: the temporary input and output of a sort whose caller still has the records.
+//! Scratch datasets: the temporary input of a sort whose caller still has the records.
 //!
 //! Each block has one copy, so it crosses the network once instead of three times. In return, such a sort fails as soon
 //! as a member is lost, and its caller repeats it with replicas.

@@ -6,19 +6,21 @@
 //!
 //! **Method.** A sample of the input's records gives the splitters. Then the [`coordinator`](super::coordinator)
 //! assigns tasks to nodes: the first sort blocks into a run, on a node that stores them; the second fetch one range of
-//! all runs, merge it and write it.
+//! all runs, merge it and write it. For a [`SortStream`], nodes only make the runs.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::marker::PhantomData;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::SortStream;
 use super::coordinator::{self, JobFailure, PlanOf, REST, Work};
 use super::plan::{Attempt, GivenUp, Made, Next, Parts, Plan, Sizes, cut_blocks};
 use super::scratch::lost_member;
-use crate::blocks::{BlockTransfer, DatasetError, give_up, seal};
+use crate::blocks::{BlockTransfer, DatasetError, Placement, give_up, seal};
 use crate::client::{AnyRpc, Client, Error, Via};
 use roundtable_core::dataset::{Block, BlockId, BlockInfo, DatasetSummary, Manifest};
 use roundtable_core::future::{Boxed, boxed, try_join_all};
@@ -47,6 +49,7 @@ const RANGE_BYTES: u64 = 32 * 1024 * 1024;
 const TASK_BYTES: u64 = 16 * 1024 * 1024;
 /// Most memory that one task needs beside its blocks: for inputs of very short records.
 const TASK_TABLE_BYTES: u64 = 64 * 1024 * 1024;
+const SIZES: Sizes = Sizes { task_bytes: TASK_BYTES, table_bytes: TASK_TABLE_BYTES };
 /// The number of the block with the header of a table. No range uses it.
 const TOP_BLOCK: u32 = u32::MAX;
 
@@ -187,12 +190,14 @@ impl<R: Rpc> Sort<R> {
         self
     }
 
-    /// Makes the output a scratch dataset. Ask [`Client::allows_scratch`] first.
+    /// Sorts records, and returns them instead of writing the output. Call [`cancel`](Self::cancel) afterwards, whatever
+    /// the result.
     #[doc(hidden)]
-    #[must_use]
-    pub fn into_scratch(mut self) -> Self {
-        self.spec.id = DatasetId::scratch(rand::random());
-        self
+    pub async fn stream(
+        &self,
+        mut progress: impl FnMut(SortProgress) + Send,
+    ) -> Result<SortStream, SortError> {
+        self.spec.stream(&mut progress).await
     }
 
     /// Sorts the dataset. Returns when the output is verified and complete.
@@ -240,25 +245,67 @@ impl SortSpec {
         &self,
         progress: &mut (dyn FnMut(SortProgress) + Send),
     ) -> Result<SortSummary, SortError> {
-        let dataset = self.client.dataset(self.input.clone());
-        let is_meant =
-            |manifest: &Manifest| self.rows.as_ref().is_none_or(|rows| rows.dataset == manifest.id);
-        let manifest = dataset.manifest().await?.filter(is_meant).ok_or(DatasetError::NotFound)?;
+        let manifest = self.manifest().await?;
         if self.client.dataset(self.output.clone()).info().await?.is_some() {
             return Err(DatasetError::Exists.into());
         }
-        let transfer = BlockTransfer::new(self.client.clone()).await?;
-        coordinator::check_rights(&self.client).await?;
-        let of = manifest.bytes();
-        progress(SortProgress { stage: SortStage::Sampling, bytes: 0, of, again: 0 });
+        let transfer = self.transfer().await?;
+        progress(SortProgress { stage: SortStage::Sampling, bytes: 0, of: manifest.bytes(), again: 0 });
         let placement = transfer.placement(false).await?;
-        let has_scratch = manifest.id.is_scratch() || self.id.is_scratch();
-        let (output, summary) = tokio::select! {
-            sorted = self.sort(&transfer, &manifest, progress) => sorted?,
-            node = lost_member(&self.client, &placement), if has_scratch => return Err(SortError::Lost(node)),
-        };
+        let sorting = self.sort(&transfer, &manifest, progress);
+        let (output, summary) = self.unless_lost(&manifest, &placement, sorting).await?;
         seal(&self.client, &self.output, output).await?;
         Ok(summary)
+    }
+
+    fn stream<'a>(
+        &'a self,
+        progress: &'a mut (dyn FnMut(SortProgress) + Send),
+    ) -> Boxed<'a, Result<SortStream, SortError>> {
+        boxed(async move {
+            let (manifest, transfer) = (self.manifest().await?, self.transfer().await?);
+            let placement = transfer.placement(false).await?;
+            let mut plan = Plan::of_runs(cut_blocks(&coordinator::input_of(&manifest), &placement, SIZES));
+            let work = Sorting { sort: self, manifest: &manifest, splitters: Vec::new() };
+            self.unless_lost(&manifest, &placement, work.carry_out(&transfer, &mut plan, progress)).await?;
+            let sums = self.check_runs(&plan, &manifest)?;
+            let output = Manifest { id: self.id, format: manifest.format, blocks: Vec::new() };
+            let summary = SortSummary { dropped: 0, ..summary(&plan, &output) };
+            let job = (placement.swarm(), self.job);
+            Ok(SortStream::begin(
+                &self.client,
+                job,
+                (self.order, plan.runs_of(0)),
+                sums,
+                (summary, manifest.bytes()),
+            ))
+        })
+    }
+
+    async fn manifest(&self) -> Result<Manifest, SortError> {
+        let dataset = self.client.dataset(self.input.clone());
+        let is_meant =
+            |manifest: &Manifest| self.rows.as_ref().is_none_or(|rows| rows.dataset == manifest.id);
+        Ok(dataset.manifest().await?.filter(is_meant).ok_or(DatasetError::NotFound)?)
+    }
+
+    async fn transfer(&self) -> Result<Arc<BlockTransfer>, SortError> {
+        let transfer = BlockTransfer::new(self.client.clone()).await?;
+        coordinator::check_rights(&self.client).await?;
+        Ok(transfer)
+    }
+
+    /// Ends the work early if a part of a scratch input is lost.
+    async fn unless_lost<T>(
+        &self,
+        input: &Manifest,
+        placement: &Placement,
+        work: impl Future<Output = Result<T, SortError>>,
+    ) -> Result<T, SortError> {
+        tokio::select! {
+            done = work => done,
+            node = lost_member(&self.client, placement), if input.id.is_scratch() => Err(SortError::Lost(node)),
+        }
     }
 
     /// Writes the blocks of the output, and checks them.
@@ -274,17 +321,9 @@ impl SortSpec {
         let ranges = ranges.max(placement.members().len()).clamp(1, MAX_RANGES);
         let samples = self.sample(transfer, manifest, &input, ranges).await?;
         let splitters = splitters(self.order, samples, ranges);
-        let sizes = Sizes { task_bytes: TASK_BYTES, table_bytes: TASK_TABLE_BYTES };
-        let parts = cut_blocks(&input, &placement, sizes);
-        let mut plan = Plan::new(parts, splitters.len() + 1);
-        let work = Sorting { sort: self, manifest, splitters };
-        coordinator::carry_out(&self.client, transfer, &work, &mut plan, BTreeSet::new(), |now| {
-            let stage = if now.merging { SortStage::Merging } else { SortStage::Sorting };
-            progress(SortProgress { stage, bytes: now.bytes, of, again: now.again });
-        })
-        .await?;
-        let tally = plan.made_runs().fold(Tally::default(), |tally, sorted| tally.and(sorted.tally));
-        let mut blocks = self.check(&plan, manifest, tally)?;
+        let mut plan = Plan::new(cut_blocks(&input, &placement, SIZES), splitters.len() + 1);
+        Sorting { sort: self, manifest, splitters }.carry_out(transfer, &mut plan, progress).await?;
+        let mut blocks = self.check(&plan, manifest)?;
         let format = self.rows.as_ref().map_or(manifest.format, |rows| rows.keying.format);
         if let Some(Rows { top, .. }) = self.rows.as_ref().filter(|rows| !rows.top.is_empty()) {
             let records = u32::try_from(format.records(top).count()).unwrap_or(u32::MAX);
@@ -292,17 +331,7 @@ impl SortSpec {
             blocks.insert(0, transfer.write(id, &self.output, Block { bytes: top.clone(), records }).await?);
         }
         let output = Manifest { id: self.id, format, blocks };
-        let records: u64 = plan.made_runs().map(|sorted| sorted.input.records).sum();
-        let summary = SortSummary {
-            output: output.summary(),
-            records,
-            dropped: records - plan.made_ranges().map(|merged| merged.output.records).sum::<u64>(),
-            tasks: (plan.progress().runs.1, plan.progress().ranges.1),
-            again: plan.progress().again,
-            fetched_blocks: plan.made_runs().map(|sorted| u64::from(sorted.fetched)).sum(),
-            moved_bytes: plan.made_ranges().map(|merged| merged.moved).sum(),
-            tally,
-        };
+        let summary = summary(&plan, &output);
         if !output.is_sound() {
             return Err(DatasetError::TooLong.into());
         }
@@ -310,11 +339,45 @@ impl SortSpec {
     }
 }
 
+fn summary(plan: &PlanOf<Sorting<'_>>, output: &Manifest) -> SortSummary {
+    let records: u64 = plan.made_runs().map(|sorted| sorted.input.records).sum();
+    SortSummary {
+        output: output.summary(),
+        records,
+        dropped: records - plan.made_ranges().map(|merged| merged.output.records).sum::<u64>(),
+        tasks: (plan.progress().runs.1, plan.progress().ranges.1),
+        again: plan.progress().again,
+        fetched_blocks: plan.made_runs().map(|sorted| u64::from(sorted.fetched)).sum(),
+        moved_bytes: plan.made_ranges().map(|merged| merged.moved).sum(),
+        tally: tally(plan),
+    }
+}
+
+fn tally(plan: &PlanOf<Sorting<'_>>) -> Tally {
+    plan.made_runs().fold(Tally::default(), |tally, sorted| tally.and(sorted.tally))
+}
+
 /// Defines the tasks of a sort.
 struct Sorting<'a> {
     sort: &'a SortSpec,
     manifest: &'a Manifest,
     splitters: Vec<Splitter>,
+}
+
+impl Sorting<'_> {
+    async fn carry_out(
+        &self,
+        transfer: &BlockTransfer,
+        plan: &mut PlanOf<Self>,
+        progress: &mut (dyn FnMut(SortProgress) + Send),
+    ) -> Result<(), SortError> {
+        let of = self.manifest.bytes();
+        let done = coordinator::carry_out(&self.sort.client, transfer, self, plan, BTreeSet::new(), |now| {
+            let stage = if now.merging { SortStage::Merging } else { SortStage::Sorting };
+            progress(SortProgress { stage, bytes: now.bytes, of, again: now.again });
+        });
+        Ok(done.await?)
+    }
 }
 
 /// The report of a sort task.
@@ -455,23 +518,28 @@ impl SortSpec {
         Ok(try_join_all(SAMPLED_AT_ONCE, samples).await?.into_iter().flatten().collect())
     }
 
-    /// Checks the output against the input. Returns its blocks.
-    fn check(
+    /// Checks the runs against the input. Returns its fingerprint, and that of the records which are in no run.
+    fn check_runs(
         &self,
         plan: &PlanOf<Sorting<'_>>,
         manifest: &Manifest,
-        tally: Tally,
-    ) -> Result<Vec<BlockInfo>, SortError> {
+    ) -> Result<(Fingerprint, Fingerprint), SortError> {
         let none = (Fingerprint::default(), Fingerprint::default());
         let (input, dropped) = plan
             .made_runs()
             .fold(none, |(input, dropped), sorted| (input.and(sorted.input), dropped.and(sorted.dropped)));
         // A row may be several records, or none.
         let are_rows = self.rows.is_some();
-        if if are_rows { tally.bytes != manifest.bytes() } else { input.records != manifest.records() } {
+        if if are_rows { tally(plan).bytes != manifest.bytes() } else { input.records != manifest.records() }
+        {
             return Err(SortError::Wrong("the number of sorted records is not that of the input"));
         }
-        let mut written = dropped;
+        Ok((input, dropped))
+    }
+
+    /// Checks the output against the input. Returns its blocks.
+    fn check(&self, plan: &PlanOf<Sorting<'_>>, manifest: &Manifest) -> Result<Vec<BlockInfo>, SortError> {
+        let (input, mut written) = self.check_runs(plan, manifest)?;
         let mut last: Option<&[u8]> = None;
         let mut blocks = Vec::new();
         for merged in plan.made_ranges() {
@@ -483,7 +551,7 @@ impl SortSpec {
                 last = Some(end);
             }
             let records: u64 = merged.blocks.iter().map(|block| u64::from(block.records)).sum();
-            if records != merged.output.records && !are_rows {
+            if records != merged.output.records && self.rows.is_none() {
                 return Err(SortError::Wrong("the blocks do not hold the merged records"));
             }
             blocks.extend_from_slice(&merged.blocks);

@@ -4,24 +4,29 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures::TryStreamExt as _;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::{MIN_JOB_MEMORY, Programs, SortError, WorkQueue, Worker};
+use super::{MIN_JOB_MEMORY, Programs, SortError, SortSummary, WorkQueue, Worker};
 use crate::blocks::testing::Members;
 use crate::blocks::tests::{read, write};
 use crate::client::Client;
 use crate::client::testing::{client_over, node};
+use roundtable_core::dataset::Format;
 use roundtable_core::id::NodeId;
 use roundtable_core::sort::Order;
-use roundtable_core::wire::{Request, Response, Rpc, RpcError};
+use roundtable_core::wire::{Request, Response, Rpc, RpcError, WorkError, WorkResponse};
 
 /// [`Members`] with workers.
 #[derive(Clone)]
 struct Workers {
     members: Members,
     queues: Arc<BTreeMap<NodeId, WorkQueue>>,
+    /// What the caller gets for a part of a run.
+    parts: fn(Bytes) -> WorkResponse,
 }
 
 impl Workers {
@@ -34,7 +39,7 @@ impl Workers {
             queues.insert(member, queue);
             waiting.push((member, assignments));
         }
-        let workers = Self { members, queues: Arc::new(queues) };
+        let workers = Self { members, queues: Arc::new(queues), parts: WorkResponse::Part };
         for (me, assignments) in waiting {
             let rpc = Self { members: workers.members.seen_by(me), ..workers.clone() };
             let worker = Worker {
@@ -65,7 +70,10 @@ impl Rpc for Workers {
         self.queues[&to].push(swarm, request, |response| drop(respond.send(response)));
         let response =
             tokio::time::timeout(timeout, response).await.map_err(|_| RpcError::Lost("no answer"))?;
-        response.map_err(|_| RpcError::Lost("the worker ended"))
+        match response.map_err(|_| RpcError::Lost("the worker ended"))? {
+            Response::Work(WorkResponse::Part(bytes)) => Ok(Response::Work((self.parts)(bytes))),
+            response => Ok(response),
+        }
     }
 
     fn linked(&self) -> Vec<NodeId> {
@@ -95,9 +103,10 @@ async fn workers_sort_a_dataset() {
 async fn a_sort_with_a_scratch_dataset_ends_when_a_member_is_lost() {
     let (workers, _running) = Workers::start();
     let client = workers.client();
-    write(&client, "text", "b\na\n").await;
-    let sort = client.sort("text", "sorted", Order::default()).into_scratch();
-    assert!(sort.run(|_| {}).await.unwrap().output.id.is_scratch());
+    let mut writer = client.dataset("text").create_scratch(Format::Lines).await.unwrap();
+    writer.write(b"b\na\n").await.unwrap();
+    writer.finish().await.unwrap();
+    client.sort("text", "sorted", Order::default()).run(|_| {}).await.unwrap();
     assert_eq!(read(&client, "sorted").await, "a\nb\n");
 
     // These members never end a task.
@@ -105,8 +114,53 @@ async fn a_sort_with_a_scratch_dataset_ends_when_a_member_is_lost() {
     let queues = Arc::new((1..=3).map(|member| (node(member), stuck.clone())).collect());
     let client = Workers { queues, ..workers.clone() }.client();
     workers.members.set_away(3, true);
-    let sort = client.sort("sorted", "lost", Order::default());
+    let sort = client.sort("text", "lost", Order::default());
     assert_eq!(sort.run(|_| {}).await, Err(SortError::Lost(node(3))));
+    assert_eq!(sort.stream(|_| {}).await.unwrap_err(), SortError::Lost(node(3)));
+}
+
+/// Writes the numbers below 20,000 twice, in lines of 100 bytes. Returns each once, in order.
+async fn write_numbers(client: &Client) -> String {
+    let line = |number: u32| format!("{number:099}\n");
+    write(client, "numbers", &(0..40_000).map(|at| line(at * 7919 % 20_000)).collect::<String>()).await;
+    (0..20_000).map(line).collect()
+}
+
+/// Sorts the numbers into a stream, and leaves out repeated ones.
+async fn streamed(client: &Client) -> Result<(Vec<u8>, SortSummary), SortError> {
+    let sort = client.sort("numbers", "unused", Order { unique: true, ..Order::default() });
+    let mut stream = sort.stream(|_| {}).await?;
+    let blocks: Vec<_> = stream.blocks().try_collect().await?;
+    Ok((blocks.concat(), stream.summary))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_has_the_sorted_records_and_no_node_stores_them() {
+    let (workers, _running) = Workers::start();
+    let client = workers.client();
+    let expected = write_numbers(&client).await;
+    let (sorted, summary) = streamed(&client).await.unwrap();
+    assert!(sorted == expected.as_bytes());
+    let SortSummary { output, records, dropped, tasks, moved_bytes, .. } = summary;
+    assert_eq!((output.records, output.bytes, output.blocks), (20_000, 2_000_000, 2));
+    assert_eq!((records, dropped, tasks, moved_bytes), (40_000, 20_000, (3, 1), 0));
+    assert!((1..=3).all(|member| workers.members.blocks(node(member)).store().datasets().len() == 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_ends_with_an_error_if_a_run_is_lost_or_damaged() {
+    let (workers, _running) = Workers::start();
+    write_numbers(&workers.client()).await;
+    let with = |parts| Workers { parts, ..workers.clone() }.client();
+    let lost = streamed(&with(|_| WorkResponse::Failed(WorkError::NoRun))).await.unwrap_err();
+    assert!(matches!(lost, SortError::Task { error: WorkError::RunLost { .. }, .. }), "{lost}");
+    // The order stays: only the checksum shows that these are other records.
+    let changed = |part: Bytes| {
+        let replace = |byte: &u8| if *byte == b'9' { b':' } else { *byte };
+        WorkResponse::Part(part.iter().map(replace).collect())
+    };
+    let damaged = streamed(&with(changed)).await.unwrap_err();
+    assert_eq!(damaged, SortError::Wrong("its records are not those of the input"));
 }
 
 #[tokio::test(start_paused = true)]

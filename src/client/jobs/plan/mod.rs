@@ -128,6 +128,8 @@ pub(in crate::jobs) struct Plan<I, F, S> {
     range_bytes: Vec<u64>,
     /// Reduce the first range even if all ranges are empty.
     reduces_nothing: bool,
+    /// Whether tasks merge the ranges.
+    merges: bool,
     /// Durations of successful tasks: first of runs, then of ranges.
     took: [Vec<Duration>; 2],
     again: u64,
@@ -190,6 +192,7 @@ impl<I, F: Parts, S> Plan<I, F, S> {
             ranges: (0..ranges).map(|_| TaskState::new()).collect(),
             range_bytes: vec![0; ranges],
             reduces_nothing: false,
+            merges: true,
             took: [Vec::new(), Vec::new()],
             again: 0,
             second_attempts: 0,
@@ -199,6 +202,11 @@ impl<I, F: Parts, S> Plan<I, F, S> {
     /// Sets whether to reduce the first range even if all ranges are empty.
     pub(in crate::jobs) fn reducing_nothing(self, reduces_nothing: bool) -> Self {
         Self { reduces_nothing, ..self }
+    }
+
+    /// A plan to make a run of each part, with one range that no task merges.
+    pub(in crate::jobs) fn of_runs(parts: Vec<Part<I>>) -> Self {
+        Self { merges: false, ..Self::new(parts, 1) }
     }
 
     /// The next task for a node, if any.
@@ -225,7 +233,7 @@ impl<I, F: Parts, S> Plan<I, F, S> {
         let of_nothing = self.reduces_nothing && self.range_bytes.iter().all(|bytes| *bytes == 0);
         (0..self.ranges.len()).filter(move |range| {
             let is_meant = self.range_bytes[*range] > 0 || (of_nothing && *range == 0);
-            is_meant && self.ranges[*range].done.is_none()
+            self.merges && is_meant && self.ranges[*range].done.is_none()
         })
     }
 
@@ -238,16 +246,20 @@ impl<I, F: Parts, S> Plan<I, F, S> {
             }
             Next::Range(at) => {
                 self.second_attempts += u64::from(!self.ranges[at].running.is_empty());
-                let runs = self.done_runs().filter_map(|(task, done)| {
-                    let bytes = done.made.parts().get(at)?.bytes;
-                    Some(RunRef { node: done.node, task: run_name(task, done.number), bytes })
-                        .filter(|_| bytes > 0)
-                });
-                let runs = runs.collect();
+                let runs = self.runs_of(at);
                 self.ranges[at].begin(node, runs, now)
             }
         };
         Attempt { task, number, node }
+    }
+
+    /// The finished runs that have a part of this range.
+    pub(in crate::jobs) fn runs_of(&self, range: usize) -> Vec<RunRef> {
+        let runs = self.done_runs().filter_map(|(task, done)| {
+            let bytes = done.made.parts().get(range)?.bytes;
+            Some(RunRef { node: done.node, task: run_name(task, done.number), bytes }).filter(|_| bytes > 0)
+        });
+        runs.collect()
     }
 
     fn done_runs(&self) -> impl Iterator<Item = (usize, &Done<F>)> {

@@ -26,9 +26,9 @@ pub(super) struct MergeRange {
 }
 
 /// Checksums of a merged range.
-struct Summed {
-    output: Fingerprint,
-    dropped: Fingerprint,
+pub(super) struct Summed {
+    pub(super) output: Fingerprint,
+    pub(super) dropped: Fingerprint,
     ends: Option<(Bytes, Bytes)>,
 }
 
@@ -47,7 +47,13 @@ impl MergeRange {
     }
 
     async fn merge(self, service: &Service) -> Result<WorkResponse, WorkError> {
-        let mut fetching = Fetching::begin(service, self.swarm, self.job, self.range, &self.runs);
+        let mut fetching = Fetching::begin(
+            (&service.client, Some(service.me)),
+            self.swarm,
+            self.job,
+            self.range,
+            &self.runs,
+        );
         let sources = std::mem::take(&mut fetching.sources);
         let (order, format, restorer) = match &self.sorted {
             Sorted::Records(order, format) => (*order, *format, None),
@@ -59,21 +65,28 @@ impl MergeRange {
         let (merged, written) = tokio::join!(merging, writing);
         // A write error is the cause of the merge error, so report it first.
         let blocks = written?;
-        let Summed { output, dropped, ends } = merged?.map_err(|error| match error {
-            Failed::Merge(MergeError::Source { at, .. }) => WorkError::RunLost { task: self.runs[at].task },
-            Failed::Merge(_) | Failed::NoRow => WorkError::UnexpectedAnswer,
-            Failed::NotTaken => WorkError::Ended,
-        })?;
+        let Summed { output, dropped, ends } = merged?.map_err(|failed| failed.among(&self.runs))?;
         Ok(WorkResponse::Merged { blocks, output, dropped, ends, moved: fetching.moved() })
     }
 }
 
-enum Failed {
+pub(super) enum Failed {
     Merge(MergeError<CutShort>),
     /// A record is no row with a key.
     NoRow,
     /// The receiver of the blocks is gone.
     NotTaken,
+}
+
+impl Failed {
+    /// The error of a merge of these runs.
+    pub(super) fn among(self, runs: &[RunRef]) -> WorkError {
+        match self {
+            Self::Merge(MergeError::Source { at, .. }) => WorkError::RunLost { task: runs[at].task },
+            Self::Merge(_) | Self::NoRow => WorkError::UnexpectedAnswer,
+            Self::NotTaken => WorkError::Ended,
+        }
+    }
 }
 
 impl From<MergeError<CutShort>> for Failed {
@@ -89,7 +102,7 @@ impl From<NotTaken> for Failed {
 }
 
 /// Merges sources into blocks. Blocks the thread.
-fn merge(
+pub(super) fn merge(
     order: Order,
     format: Format,
     mut restorer: Option<Restorer>,

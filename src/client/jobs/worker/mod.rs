@@ -2,7 +2,7 @@
 //!
 //! Each kind of task has a file (`sort`, `map`, `merge`, `reduce`, `offers`). `runs` stores the runs and serves them to other
 //! members; `shuffle` fetches them. The number of tasks that compute in parallel is limited by the machine's processors
-//! and by `memory`.
+//! and by `memory`. With `stream`, a process that is no member merges the runs itself.
 
 mod calls;
 mod counts;
@@ -16,6 +16,7 @@ mod reduce;
 mod runs;
 mod shuffle;
 mod sort;
+mod stream;
 #[cfg_attr(not(feature = "wasm"), path = "not_uploaded.rs")]
 mod uploaded;
 
@@ -35,6 +36,7 @@ pub use offers::{Launcher, MAX_SLOTS, Offer, Offers};
 pub use programs::Programs;
 pub use programs::ProgramsError;
 pub use queue::{Assignment, Assignments, WorkQueue};
+pub use stream::SortStream;
 
 use crate::blocks::{BlockTransfer, Blocks, DatasetError};
 use crate::client::Client;

@@ -46,7 +46,7 @@ impl ReduceRange {
 
     async fn reduce(self, service: &Service, program: Execution) -> Result<WorkResponse, WorkError> {
         let Self { swarm, job, range, runs, format, destination, .. } = self;
-        let mut fetching = Fetching::begin(service, swarm, job, range, &runs);
+        let mut fetching = Fetching::begin((&service.client, Some(service.me)), swarm, job, range, &runs);
         let sources = std::mem::take(&mut fetching.sources);
         let tasks: Vec<u32> = runs.iter().map(|run| run.task).collect();
         // Shared by both destinations, which differ in where records go.

@@ -14,11 +14,11 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 
 use super::Service;
-use crate::blocks::{BlockTransfer, DatasetError};
-use crate::client::AnyRpc;
+use crate::blocks::{BLOCK_LIMIT, BlockTransfer, DatasetError};
+use crate::client::{AnyRpc, Client};
 use roundtable_core::dataset::{Block, BlockId, BlockInfo, Format, MAX_BLOCK_BYTES};
 use roundtable_core::future::boxed;
-use roundtable_core::id::{DatasetId, JobId, SwarmId};
+use roundtable_core::id::{DatasetId, JobId, NodeId, SwarmId};
 use roundtable_core::wire::{
     MAX_PART_BYTES, RANGE_BLOCKS, Refusal, Request, Response, Rpc, RpcError, RunRef, WorkError, WorkRequest,
     WorkResponse,
@@ -30,7 +30,7 @@ const READ_AHEAD: usize = 1;
 const WAITING_BLOCKS: usize = 1;
 /// Blocks being sent to their replicas in parallel.
 const MAX_UNDER_WAY: usize = 3;
-/// Timeout of a request for a part of a run.
+/// Timeout of a request for a part of a run, unless the part is on its way through a slow link.
 const PART_LIMIT: Duration = Duration::from_secs(10);
 /// Bytes of runs that one range has in memory: with many runs the parts are shorter, down to [`MIN_PART_BYTES`].
 const RANGE_BYTES: usize = 64 * 1024 * 1024;
@@ -40,6 +40,8 @@ const PARTS_PER_RUN: usize = READ_AHEAD + 2;
 const MIN_PART_BYTES: usize = 16 * 1024;
 /// Parts requested in parallel, for one range.
 const MAX_ASKED_PARTS: usize = 32;
+/// Bytes of these parts. A link whose queue is full refuses a response, and the node must read the part again.
+const MAX_ASKED_BYTES: usize = 4 * 1024 * 1024;
 /// How long a node may be overloaded before its run counts as lost.
 const BUSY_LIMIT: Duration = Duration::from_secs(30);
 /// Failed requests for a part before its run counts as lost.
@@ -56,17 +58,23 @@ pub(super) struct Fetching {
 }
 
 impl Fetching {
-    /// Starts to fetch a range.
-    pub(super) fn begin(service: &Service, swarm: SwarmId, job: JobId, range: u32, runs: &[RunRef]) -> Self {
+    /// Starts to fetch a range. `me`: the member that this process is, if any.
+    pub(super) fn begin(
+        (client, me): (&Client, Option<NodeId>),
+        swarm: SwarmId,
+        job: JobId,
+        range: u32,
+        runs: &[RunRef],
+    ) -> Self {
         let moved = Arc::new(AtomicU64::new(0));
         let mut tasks = JoinSet::new();
         let mut sources = Vec::with_capacity(runs.len());
-        let permits = Arc::new(Semaphore::new(MAX_ASKED_PARTS));
         let limit = part_bytes(runs.len());
+        let permits = Arc::new(Semaphore::new(MAX_ASKED_PARTS.min(MAX_ASKED_BYTES / limit as usize)));
         for run in runs {
             let (sender, receiver) = mpsc::channel(READ_AHEAD);
-            let is_remote = run.node != service.me;
-            let (rpc, permits) = (service.client.rpc().clone(), Arc::clone(&permits));
+            let is_remote = Some(run.node) != me;
+            let (rpc, permits) = (client.rpc().clone(), Arc::clone(&permits));
             let moved = is_remote.then(|| Arc::clone(&moved));
             tasks.spawn(boxed(
                 RangeFetch { rpc, swarm, job, range, run: *run, limit, permits, moved }.run(sender),
@@ -131,7 +139,7 @@ impl RangeFetch {
             let permit = self.permits.acquire().await.ok()?;
             let request = WorkRequest::Part { job, task, range, offset, limit };
             let request = Request::Work { swarm: self.swarm, request };
-            match self.rpc.call(node, request, PART_LIMIT).await {
+            match self.rpc.call_patiently(node, request, PART_LIMIT, BLOCK_LIMIT).await {
                 Ok(Response::Work(WorkResponse::Part(bytes))) => return Some(bytes),
                 Ok(Response::Work(_)) => return None,
                 Ok(Response::Refused(Refusal::Overloaded)) => busy += PAUSE,
