@@ -4,7 +4,7 @@
 # with that of GNU sort. Fails if one differs, if a node exceeds its memory budget, or if it holds more than twice its
 # share (a fifth, with five nodes) of the data. Then sorts the records from file to file, as lines and as a table;
 # fails if the lines take more CPU than GNU sort on one node, or 1.8 times as much on three, or if the table takes more
-# than 1.5 times the CPU of the lines.
+# than 1.5 times the CPU of the lines. With one node, the command sorts a file by itself.
 #   benches/sort.sh [MEGABYTES]     1000 by default; needs about ten times as much space in TMPDIR
 # As root on Linux, it runs in a separate network namespace, so that it counts only its own traffic.
 set -euo pipefail
@@ -138,7 +138,7 @@ from_file() {
     report "$name" "$(number '.2f GB' "($(moved) - $went) / 1e9")" - - - "$result"
 }
 start_nodes 1 --job-memory "${budget}MiB"
-from_file "1 node, a file of lines" "$work/records"
+from_file "1 node (idle), a file of lines" "$work/records"
 [ "$(number d "$used > $gnu")" = 0 ] || fail "a file took $used s of CPU on one node, and $gnu s with GNU sort"
 stop_nodes
 start_nodes 3 --job-memory "${budget}MiB"

@@ -51,29 +51,13 @@ pub(super) async fn converted(
     let (dataset, format) = (client.dataset(temporary.clone()), converter.format());
     let mut writer =
         if is_scratch { dataset.create_scratch(format).await? } else { dataset.create(format).await? };
-    let bar = copying(inputs.iter().map(|input| input.bytes).sum());
-    let (sender, mut pieces) = mpsc::channel(WAITING_PIECES);
-    let (client, inputs, progress) = (client.clone(), inputs.to_vec(), bar.clone());
-    let converting = on_thread(move || {
-        for input in inputs.iter().take_while(|_| !sender.is_closed()) {
-            reading(&client, input, &mut converter, |it, source| {
-                it.read(progress.wrap_read(source), |piece| sender.blocking_send(piece).is_ok())
-            })?;
-        }
-        Ok(converter)
-    });
-    let writing = async {
+    let write = async |mut pieces: mpsc::Receiver<Vec<u8>>| {
         while let Some(piece) = pieces.recv().await {
             writer.write(&piece).await?;
         }
         Ok(())
     };
-    let done = tokio::select! {
-        done = futures::future::try_join(converting, writing) => done,
-        _ = tokio::signal::ctrl_c() => Err(interrupted()),
-    };
-    bar.finish_and_clear();
-    match done {
+    match convert(client, inputs, converter, write).await {
         Ok((converter, ())) => {
             writer.finish().await?;
             Ok((temporary, converter))
@@ -83,6 +67,32 @@ pub(super) async fn converted(
             Err(failure)
         }
     }
+}
+
+/// Passes the converted records to `take`, in pieces of whole records.
+pub(super) async fn convert<T>(
+    client: &Client,
+    inputs: &[Input],
+    mut converter: Converter,
+    take: impl AsyncFnOnce(mpsc::Receiver<Vec<u8>>) -> Result<T, Failure>,
+) -> Result<(Converter, T), Failure> {
+    let bar = copying(inputs.iter().map(|input| input.bytes).sum());
+    let (sender, pieces) = mpsc::channel(WAITING_PIECES);
+    let (client, inputs, progress) = (client.clone(), inputs.to_vec(), bar.clone());
+    let converting = on_thread(move || {
+        for input in inputs.iter().take_while(|_| !sender.is_closed()) {
+            reading(&client, input, &mut converter, |it, source| {
+                it.read(progress.wrap_read(source), |piece| sender.blocking_send(piece).is_ok())
+            })?;
+        }
+        Ok(converter)
+    });
+    let done = tokio::select! {
+        done = futures::future::try_join(converting, take(pieces)) => done,
+        _ = tokio::signal::ctrl_c() => Err(interrupted()),
+    };
+    bar.finish_and_clear();
+    done
 }
 
 /// See [`Converter::finish`].

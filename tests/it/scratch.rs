@@ -43,3 +43,47 @@ async fn a_file_is_sorted_although_a_node_dies_with_the_only_copy_of_a_part() {
     assert!(Format::Lines.records(&std::fs::read(machine.path().join("out")).unwrap()).eq(expected));
     assert_eq!(listed().await, []);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_is_sorted_alike_by_the_command_by_one_node_and_by_two() {
+    let machine = machine();
+    let file = |name: &str| machine.path().join(name);
+    // Returns the number of dropped records, and the notes.
+    let sort = |temporary: &str, options: &str, expected: &[u8]| {
+        let mut sort = Command::new(env!("CARGO_BIN_EXE_roundtable"));
+        without_settings(&mut sort).current_dir(machine.path()).env("TMPDIR", file(temporary));
+        sort.args("--runtime-dir run --timeout 60s --format json sort -o out".split(' '));
+        let ended = sort.args(options.split(' ')).output().unwrap();
+        let said = String::from_utf8(ended.stderr).unwrap();
+        assert!(ended.status.success() && std::fs::read(file("out")).unwrap() == expected, "{said}");
+        std::fs::remove_file(file("out")).unwrap();
+        let json: serde_json::Value = serde_json::from_slice(&ended.stdout).unwrap();
+        assert_eq!(json["output"]["bytes"], expected.len());
+        (json["dropped"].clone(), said)
+    };
+    let data = lines(3 << 20, 14);
+    let mut unique: Vec<_> = data.split_inclusive(|byte| *byte == b'\n').collect();
+    let records = unique.len();
+    unique.sort_unstable();
+    unique.dedup();
+    std::fs::write(file("in"), &data).unwrap();
+    std::fs::write(file("in.csv"), "id;n\r\nb;30\r\nc;4\r\na;4\r\n").unwrap();
+    std::fs::write(file("empty"), "").unwrap();
+    let sorts_all = |temporary| {
+        assert_eq!(sort(temporary, "in.csv --by n:n -u", b"id;n\r\nc;4\r\nb;30\r\n").0, 1);
+        assert_eq!(sort(temporary, "empty", b"").0, 0);
+        let (dropped, said) = sort(temporary, "in -u", &unique.concat());
+        assert_eq!(dropped, records - unique.len());
+        said
+    };
+
+    let first = start(on(&machine)).await;
+    std::fs::create_dir(file("tmp")).unwrap();
+    assert_eq!(sorts_all("tmp"), "");
+    assert_eq!(std::fs::read_dir(file("tmp")).unwrap().count(), 0);
+    assert!(sorts_all("missing").contains("sorting once more, on the node"));
+    let second = start(on(&machine)).await;
+    settled(&[&first, &second], 2).await;
+    assert_eq!(sorts_all("missing"), "");
+    assert!(client_of(&first).datasets().try_collect::<Vec<_>>().await.unwrap().is_empty());
+}

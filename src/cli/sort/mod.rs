@@ -1,8 +1,9 @@
 //! `sort`: sorts a dataset or a file on all nodes at once.
 
+mod alone;
+
 use std::ffi::OsString;
 use std::io::{self, IsTerminal as _};
-use std::path::Path;
 
 use clap::Args;
 use serde::Serialize;
@@ -11,7 +12,7 @@ use tokio::time::Instant;
 
 use super::command::Command;
 use super::connect::{Client, Target, connect};
-use super::convert::{converted, keyed, restorer};
+use super::convert::{convert, converted, keyed, restorer};
 use super::copy::{Destination, interrupted, summary_json};
 use super::exit::{Code, Failure};
 use super::location::{
@@ -21,6 +22,7 @@ use super::progress::bar;
 use super::render::{Output, note};
 use super::table::{TableOptions, format_of_rows};
 use super::units;
+use alone::Runs;
 use roundtable_client::jobs::{self, SortError, SortProgress, SortStage, SortSummary};
 use roundtable_client::report::plural::counted;
 use roundtable_core::dataset::{DatasetSummary, Format};
@@ -30,6 +32,10 @@ use roundtable_core::text::Encoding;
 use roundtable_core::wire::WorkError;
 
 const TEMPORARY: Temporary = Temporary { prefix: ".sort/", is_scratch: false };
+/// Why a sort begins anew.
+const LOST: &str = "a node has failed or is full: sorting once more, with replicas of the temporary data";
+const NO_SPACE: &str =
+    "the temporary directory (TMPDIR) is full or not writable: sorting once more, on the node";
 
 /// Sort a dataset or a file, on all nodes at once
 #[derive(Debug, Args)]
@@ -107,16 +113,9 @@ impl Command for Sort {
         let start = Instant::now();
         let sorted = Self::on_nodes(client, &inputs, &converter, format, &to).await?;
         let summary = if let Some(summary) = sorted {
-            summary
+            summary.into()
         } else {
-            let sort = async |is_scratch| {
-                // Only a file stays hidden until the last record is verified.
-                if let Location::File(file) = &to
-                    && is_scratch
-                    && to.is_ordinary_file()
-                {
-                    return Self::into_file(client, &inputs, converter.clone(), (order, format), file).await;
-                }
+            let with = async |is_scratch| {
                 let converter = converter.clone().into();
                 let passage = Passage::Converted { inputs: &inputs, converter, are_rows: true, format };
                 Self::through_command(client, Temporary { is_scratch, ..TEMPORARY }, passage, order, &to)
@@ -124,12 +123,23 @@ impl Command for Sort {
             };
             let can_repeat = inputs.iter().all(|input| input.location.is_ordinary_file());
             let is_scratch = can_repeat && client.allows_scratch().await;
-            match sort(is_scratch).await {
+            let (sorted, why) = match &to {
+                // Only a file stays hidden until its last record is verified.
+                Location::File(file) if is_scratch && to.is_ordinary_file() => {
+                    Destination::check(file)?;
+                    let (converter, how) = (converter.clone(), (order, format));
+                    if client.view().await?.members.len() == 1 {
+                        (Self::alone(client, &inputs, converter, how, &to).await, NO_SPACE)
+                    } else {
+                        (Self::merged_here(client, &inputs, converter, how, &to).await, LOST)
+                    }
+                }
+                _ => (with(is_scratch).await, LOST),
+            };
+            match sorted {
                 Err(failure) if is_scratch && failure.is_of_blocks => {
-                    note(
-                        "a node has failed or is full: sorting once more, with replicas of the temporary data",
-                    );
-                    sort(false).await?
+                    note(why);
+                    with(false).await?
                 }
                 sorted => sorted?,
             }
@@ -219,24 +229,23 @@ impl Sort {
         passage: Passage<'_>,
         order: Order,
         to: &Location,
-    ) -> Result<SortSummary, Failure> {
+    ) -> Result<Summary, Failure> {
         let sort = async |staged: Staged| {
             let sort = client.sort(staged.from, staged.into, order);
             Ok(Self::watched(&sort, async |progress| sort.run(progress).await).await??)
         };
         let (summary, restored) = with_datasets(client, temporary, passage, to, sort).await?;
-        Ok(as_restored(summary, restored))
+        Ok(Summary::from(summary).restored(restored))
     }
 
     /// Lets the nodes sort a scratch copy of the inputs into runs, and merges these into a file.
-    async fn into_file(
+    async fn merged_here(
         client: &Client,
         inputs: &[Input],
         converter: Converter,
         (order, format): (Order, Format),
-        file: &Path,
-    ) -> Result<SortSummary, Failure> {
-        Destination::check(file)?;
+        to: &Location,
+    ) -> Result<Summary, Failure> {
         let name = format!("{}input", TEMPORARY.fresh_prefix()).into_bytes();
         let sort = client.sort(name.clone(), Vec::new(), order);
         let begun = async {
@@ -250,15 +259,30 @@ impl Sort {
         let written = async {
             let (mut stream, restorer) = begun?;
             let expected = DatasetSummary { bytes: stream.input_bytes, ..stream.summary.output };
-            let (result, to) = ((expected, stream.blocks()), Location::File(file.into()));
-            let restored = write_output(client, result, Some(restorer), Encoding::default(), &to).await?;
-            let restored = restored
-                .map(|(it, rows)| (DatasetSummary { blocks: stream.summary.output.blocks, ..it }, rows));
-            Ok(as_restored(stream.summary, restored))
+            let result = (expected, stream.blocks());
+            let restored = write_output(client, result, Some(restorer), Encoding::default(), to).await?;
+            Ok(Summary::from(stream.summary).restored(restored))
         };
         let written = written.await;
         sort.cancel().await;
         written
+    }
+
+    /// Sorts the inputs into a file without the nodes.
+    async fn alone(
+        client: &Client,
+        inputs: &[Input],
+        converter: Converter,
+        (order, format): (Order, Format),
+        to: &Location,
+    ) -> Result<Summary, Failure> {
+        let of_records = converter.format();
+        let sort = async |pieces| Runs::of(order, of_records, pieces).await;
+        let (converter, runs) = convert(client, inputs, converter, sort).await?;
+        let (restorer, mut summary) = (restorer(converter, true, format)?, runs.summary());
+        let result = (DatasetSummary { bytes: runs.bytes, ..summary.output }, runs.merged(&mut summary));
+        let restored = write_output(client, result, Some(restorer), Encoding::default(), to).await?;
+        Ok(summary.restored(restored))
     }
 
     /// Runs a sort with a progress bar. Fails if the user interrupts it.
@@ -291,16 +315,39 @@ impl Sort {
     }
 }
 
-/// The summary of a sort whose output the command has changed, into this one with this number of rows.
-fn as_restored(mut summary: SortSummary, restored: Option<(DatasetSummary, u64)>) -> SortSummary {
-    if let Some((output, rows)) = restored {
-        (summary.output, summary.dropped) = (output, summary.records.saturating_sub(rows));
-    }
-    summary
+/// What the command reports: see [`SortSummary`].
+struct Summary {
+    output: DatasetSummary,
+    records: u64,
+    dropped: u64,
+    tasks: (usize, usize),
+    again: u64,
+    fetched_blocks: u64,
+    moved_bytes: u64,
 }
 
-fn text(summary: &SortSummary, start: Instant) -> String {
-    let SortSummary { output, dropped, tasks, again, moved_bytes, .. } = summary;
+impl From<SortSummary> for Summary {
+    fn from(summary: SortSummary) -> Self {
+        let SortSummary { output, records, dropped, tasks, again, fetched_blocks, moved_bytes, .. } = summary;
+        Self { output, records, dropped, tasks, again, fetched_blocks, moved_bytes }
+    }
+}
+
+impl Summary {
+    /// The summary after the command has restored the output, into this one with this number of rows.
+    fn restored(mut self, restored: Option<(DatasetSummary, u64)>) -> Self {
+        if let Some((output, rows)) = restored {
+            // The blocks of a stream were not counted when it began.
+            let blocks = if output.blocks == 0 { self.output.blocks } else { output.blocks };
+            self.output = DatasetSummary { blocks, ..output };
+            self.dropped = self.records.saturating_sub(rows);
+        }
+        self
+    }
+}
+
+fn text(summary: &Summary, start: Instant) -> String {
+    let Summary { output, dropped, tasks, again, moved_bytes, .. } = summary;
     let mut parts = vec![format!("{}, {}", counted(output.records, "record"), units::bytes(output.bytes))];
     if *dropped > 0 {
         parts.push(format!("{} dropped", units::count(*dropped)));
@@ -326,7 +373,7 @@ struct SortJson {
     seconds: f64,
 }
 
-fn json(summary: &SortSummary, seconds: f64) -> Value {
+fn json(summary: &Summary, seconds: f64) -> Value {
     json!(SortJson {
         output: summary_json(&summary.output),
         records: summary.records,
