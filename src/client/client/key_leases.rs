@@ -11,14 +11,14 @@ use super::{Client, Error, PartitionRef, unexpected};
 use roundtable_core::future::{Boxed, boxed, finish_anyway, join_all, try_join_all};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::{
-    Answer, KeyBytes, LeaseMode, LeaseRequest, LeaseScope, MAX_KEY_BYTES, MAX_LEASED_KEYS, PartitionMark,
-    Watch,
+    Answer, KeyBytes, LeaseMode, LeaseRequest, LeaseScope, MAX_KEY_BYTES, MAX_LEASED_KEYS, MAX_STAGED_KEYS,
+    PartitionMark, Watch,
 };
 use roundtable_core::sync::lock;
 
 /// Requests about key leases that are sent at the same time.
 const PARALLEL: usize = 512;
-/// Most bytes of the names in one key lease.
+/// Most bytes of the names in one request.
 const MAX_NAME_BYTES: usize = 1024 * 1024;
 /// Time to tell leaders that key leases have ended. They would end by themselves, later.
 const END_TIMEOUT: Duration = Duration::from_millis(500);
@@ -31,8 +31,6 @@ pub(super) struct KeyLeases {
     places: BTreeSet<PartitionRef>,
     /// The holder's rank; `None` before its first key lease.
     rank: Option<u64>,
-    /// The keys that other clients have changed after the holder had read them.
-    spoilt: BTreeSet<Vec<u8>>,
     /// The fallback for a leader that knows no key leases: the key at which this holder has a turn, and whether that is
     /// its only key.
     turn: Option<(Vec<u8>, bool)>,
@@ -46,7 +44,6 @@ impl KeyLeases {
             holder,
             places: BTreeSet::new(),
             rank: None,
-            spoilt: BTreeSet::new(),
             turn: None,
         }
     }
@@ -61,12 +58,7 @@ impl KeyLeases {
         if matches!(self.turn, Some((_, false))) { 0 } else { self.holder }
     }
 
-    /// Notes that another client has changed this key: it goes first if not all keys fit a request.
-    pub(super) fn note_spoilt(&mut self, name: &[u8]) {
-        self.spoilt.insert(name.to_vec());
-    }
-
-    /// Waits until it has key leases on these keys, or on as many as fit a request.
+    /// Waits until it has key leases on these keys.
     pub(super) async fn take(
         &mut self,
         keys: &BTreeMap<Vec<u8>, LeaseMode>,
@@ -98,18 +90,21 @@ impl KeyLeases {
             parts.entry(view.place_of(name)).or_default().push((KeyBytes::from(name.clone()), *mode));
         }
         let (holder, duration_ms) = (self.holder, u32::try_from(duration.as_millis()).unwrap_or(u32::MAX));
-        let spoilt = &self.spoilt;
-        let lease = |rank, keys| {
-            Watch::Lease(LeaseRequest { holder, rank, duration_ms, scope: scope_of(keys, spoilt) })
+        let client = &self.client;
+        let lease = |place, mut rank, keys| async move {
+            for scope in scopes_of(keys) {
+                let request = LeaseRequest { holder, rank, duration_ms, scope };
+                rank = Some(client.ask_leader(place, Watch::Lease(request)).await?.0);
+            }
+            Ok::<_, Error>(rank)
         };
         // Transactions on the same keys queue in their first partition, and so don't meet in the others.
         if let Some((place, keys)) = parts.pop_first() {
             self.places.insert(place);
-            self.rank = Some(self.client.ask_leader(place, lease(self.rank, keys)).await?.0);
+            self.rank = lease(place, self.rank, keys).await?;
         }
         self.places.extend(parts.keys());
-        let others =
-            parts.into_iter().map(|(place, keys)| self.client.ask_leader(place, lease(self.rank, keys)));
+        let others = parts.into_iter().map(|(place, keys)| lease(place, self.rank, keys));
         try_join_all(PARALLEL, others).await.map(drop)
     }
 
@@ -144,17 +139,23 @@ impl KeyLeases {
     }
 }
 
-/// As many keys as fit a request. The `spoilt` come first, then the shortest names: those of a queue rather than those of
-/// its jobs.
-fn scope_of(mut keys: Vec<(KeyBytes, LeaseMode)>, spoilt: &BTreeSet<Vec<u8>>) -> LeaseScope {
-    keys.sort_by_key(|(name, _)| (!spoilt.contains(&name[..]), name.len()));
-    keys.truncate(MAX_LEASED_KEYS);
-    let mut bytes = 0;
-    keys.retain(|(name, _)| {
-        bytes += name.len();
-        bytes <= MAX_NAME_BYTES
-    });
-    LeaseScope::Keys(keys)
+/// Cuts the keys of a partition into requests. An older leader keeps only the last request, so that one has the shortest
+/// names: those of a queue rather than those of its jobs.
+fn scopes_of(mut keys: Vec<(KeyBytes, LeaseMode)>) -> Vec<LeaseScope> {
+    keys.sort_by_key(|(name, _)| name.len());
+    let mut rest = keys.into_iter().take(MAX_STAGED_KEYS).peekable();
+    let mut scopes = Vec::new();
+    while rest.peek().is_some() {
+        let mut bytes = 0;
+        let fitting = std::iter::from_fn(|| {
+            rest.next_if(|(name, _)| {
+                bytes += name.len();
+                bytes <= MAX_NAME_BYTES
+            })
+        });
+        scopes.insert(0, LeaseScope::Keys(fitting.take(MAX_LEASED_KEYS).collect()));
+    }
+    scopes
 }
 
 impl Drop for KeyLeases {

@@ -275,7 +275,7 @@ impl Net {
     }
 
     /// Makes this node the leader of the partition.
-    pub(crate) fn lead(&self, partition: u32, number: u8) {
+    pub fn lead(&self, partition: u32, number: u8) {
         self.world().leads.insert(PartitionId(partition), node(number));
     }
 
@@ -528,12 +528,12 @@ impl World {
     /// The request waits with this number.
     fn ask_lease(&mut self, partition: PartitionId, watch: &Watch) -> u64 {
         self.last_tag += 1;
-        let (tag, now, mark) = (self.last_tag, self.now().as_micros(), self.mark(partition));
+        let (tag, now, mark) = (self.last_tag, self.now(), self.mark(partition));
         let table = self.leases.entry(partition).or_default();
         let answer = match watch {
-            Watch::Lease(asked) => table.ask(tag, asked, now).map(|_| None).unwrap(),
+            Watch::Lease(asked) => table.ask(tag, asked, now.as_micros(), now).map(|_| None).unwrap(),
             Watch::Turn { key, turn, is_over: false } => {
-                table.ask_turn(tag, key, *turn, now).map(|_| None).unwrap()
+                table.ask_turn(tag, key, *turn, now.as_micros()).map(|_| None).unwrap()
             }
             Watch::Turn { key, turn, .. } => {
                 table.end_turn(key, *turn);

@@ -8,7 +8,7 @@ use super::command::check_key;
 use super::{Key, KeyBytes, LimitError, Operation, Sender, StateMachine, Target};
 use crate::mutation::{Mutation, planted};
 
-/// Maximum number of keys of one key lease.
+/// Maximum number of keys of one request for a key lease. Further requests of its holder add their keys.
 #[doc(hidden)]
 pub const MAX_LEASED_KEYS: usize = 10_000;
 

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::fmt::Write as _;
 
+use futures::future::try_join_all;
 use tokio::time::sleep;
 
 use super::tests::{answers, converse};
@@ -32,21 +33,37 @@ async fn a_value_of_any_kind_is_replaced_by_a_collection_beyond_one_log_entry() 
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_long_transaction_succeeds_beside_a_writer_who_is_told_to_try_again() {
+#[tokio::test]
+async fn one_command_fills_a_deleted_collection_beyond_one_log_entry() {
+    let client = Net::new().upgraded().client().with_deadline(MAX_DEADLINE);
+    let long = "x".repeat(900_000);
+    for (command, length, added) in [("rpush", "llen k", 4), ("sadd", "scard k", 4), ("hset", "hlen k", 2)] {
+        let mut input = format!("multi\ndel k\n*6\r\n${}\r\n{command}\r\n$1\r\nk\r\n", command.len());
+        for number in 0..4 {
+            let _ = write!(input, "${}\r\n{number}{long}\r\n", long.len() + 1);
+        }
+        let said = answers(&client, None, format!("{input}exec\n{length}\n").as_bytes()).await;
+        assert!(said.ends_with(&format!("\n:{added}\n:{added}\n")), "{said}");
+    }
+}
+
+/// Runs a transaction on more keys of one partition than a request for a key lease has. Each attempt takes this long,
+/// while a writer changes ever other keys among them.
+async fn outlast_a_writer(attempt_ms: u32) {
+    const KEYS: usize = MAX_LEASED_KEYS + 2000;
     let (net, is_done) = (Net::of(SwarmId(7), 1).upgraded(), Cell::new(false));
-    // Not all its keys fit a key lease, and the busy one has the longest name.
-    let (busy, client) = ("the-busy-key", net.client().with_deadline(10_000 * MS));
+    let client = net.client().with_deadline((2 * attempt_ms + 2000) * MS);
+    let busy = |round: usize| (round % 100 * (KEYS / 100)).to_string();
     let attempt = |client: roundtable_client::Client| async move {
-        let version = client.get(busy).await?.map(|entry| entry.version);
-        sleep(1500 * MS).await;
-        let others = (0..MAX_LEASED_KEYS).map(|number| (Key::from(number.to_string()), Condition::Absent));
-        let conditions = others.chain([(busy.into(), version.map_or(Condition::Absent, Condition::Version))]);
+        let mut conditions: Vec<_> =
+            (0..KEYS).map(|key| (Key::from(key.to_string()), Condition::Absent)).collect();
+        let entries = try_join_all((0..100).map(|round| client.get(busy(round)))).await?;
+        for ((_, condition), entry) in conditions.iter_mut().step_by(KEYS / 100).zip(entries) {
+            *condition = entry.map_or(Condition::Absent, |entry| Condition::Version(entry.version));
+        }
+        sleep(attempt_ms * MS).await;
         let changes = vec![("done".into(), Change::Increment { by: 1 })];
-        Ok::<_, TransactionError>((
-            (),
-            Draft { conditions: conditions.collect(), changes, ..Draft::default() },
-        ))
+        Ok::<_, TransactionError>(((), Draft { conditions, changes, ..Draft::default() }))
     };
     let long = async {
         let result = Engine::new(&client).staging().run(attempt).await;
@@ -54,11 +71,12 @@ async fn a_long_transaction_succeeds_beside_a_writer_who_is_told_to_try_again() 
         result
     };
     let writer = async {
-        let (client, mut errors) = (net.client_drawing(2).with_deadline(1200 * MS), Vec::new());
-        while !is_done.get() {
-            errors.extend(
-                Some(said(&client, &[&format!("incr {busy}")]).await).filter(|it| it.starts_with('-')),
-            );
+        let (client, mut errors) = (net.client_drawing(2).with_deadline(700 * MS), Vec::new());
+        for round in (0..).step_by(47).take_while(|_| !is_done.get()) {
+            let began = tokio::time::Instant::now();
+            let said = said(&client, &[&format!("incr {}", busy(round))]).await;
+            assert!(began.elapsed() <= client.deadline());
+            errors.extend(Some(said).filter(|it| it.starts_with('-')));
             sleep(50 * MS).await;
         }
         errors
@@ -66,6 +84,50 @@ async fn a_long_transaction_succeeds_beside_a_writer_who_is_told_to_try_again() 
     let (result, errors) = tokio::join!(long, writer);
     result.unwrap().1.unwrap();
     assert!(!errors.is_empty() && errors.iter().all(|error| error.starts_with("-TRYAGAIN")), "{errors:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_transaction_succeeds_beside_a_writer_who_is_told_to_try_again() {
+    outlast_a_writer(4000).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_that_outlasts_its_key_leases_renews_them() {
+    outlast_a_writer(12_000).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_transaction_has_its_whole_time_for_the_second_attempt() {
+    let net = Net::of(SwarmId(7), 1).upgraded();
+    let (client, other) = (net.client().with_deadline(1000 * MS), net.client_drawing(2));
+    // Its 5000 conditions and 5000 changes get two more seconds.
+    let appends: String = (0..5000).map(|key| format!("append {key} x\n")).collect::<Vec<_>>().concat();
+    let input = format!("multi\n{appends}exec\n");
+    let stall = async || {
+        net.behaviour(1, NodeBehaviour::Refusing(Refusal::Overloaded));
+        sleep(1600 * MS).await;
+        net.behaviour(1, NodeBehaviour::Sound);
+    };
+    let spoil = async {
+        loop {
+            other.put("0", "v").await.unwrap();
+        }
+    };
+    let until_leased = async {
+        while net.is_free() {
+            sleep(MS).await;
+        }
+    };
+    let hinder = async {
+        stall().await;
+        tokio::select! {
+            biased;
+            () = until_leased => stall().await,
+            () = spoil => {}
+        }
+    };
+    let said = tokio::join!(hinder, answers(&client, None, input.as_bytes())).1;
+    assert!(said.contains("+QUEUED\n*5000\n:2\n:1\n"), "{:?}", said.lines().last());
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,6 +8,7 @@
 //! task releases them.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -30,6 +31,8 @@ const MAX_PAUSE: Duration = Duration::from_millis(100);
 const RESERVE_SHARE: u32 = 20;
 /// A key lease lasts this long, and twice as long as the last attempt on top of that.
 const MIN_KEY_LEASE: Duration = Duration::from_millis(500);
+/// A leader grants a key lease for 5 s at most. A longer one is renewed this often.
+const RENEWAL: Duration = Duration::from_secs(2);
 /// Without key leases, a second look may take this much longer than the reads: some key of many may always be locked.
 const LOOK_SLACK: Duration = Duration::from_millis(250);
 /// After this many conflicts, a read-only transaction goes through the log instead of reading its keys a second time.
@@ -83,10 +86,14 @@ pub struct Engine {
     deadline: Timestamp,
     extra_time: Duration,
     max_attempts: u32,
+    /// Longest wait for the key leases of an attempt.
+    patience: Duration,
     may_stage: bool,
     key_leases: KeyLeases,
     /// The keys on which the next attempt needs key leases.
     wanted: BTreeMap<Vec<u8>, LeaseMode>,
+    /// How long the last attempt wanted them.
+    lease_time: Duration,
     /// The next attempt has its key leases.
     has_key_leases: bool,
     /// Attempts that other clients have spoilt.
@@ -103,9 +110,11 @@ impl Engine {
             deadline: client.now() + client.deadline(),
             extra_time: Duration::ZERO,
             max_attempts: u32::MAX,
+            patience: Duration::MAX,
             may_stage: false,
             key_leases: KeyLeases::new(&client),
             wanted: BTreeMap::new(),
+            lease_time: Duration::ZERO,
             has_key_leases: false,
             lost: 0,
             began: client.now(),
@@ -117,6 +126,12 @@ impl Engine {
     #[must_use]
     pub fn with_attempts(self, max_attempts: u32) -> Self {
         Self { max_attempts, ..self }
+    }
+
+    /// Gives up if it must wait longer than this for key leases.
+    #[must_use]
+    pub fn with_patience(self, patience: Duration) -> Self {
+        Self { patience, ..self }
     }
 
     /// Sends a transaction in pieces if it exceeds the limits of one log entry.
@@ -155,7 +170,13 @@ impl Engine {
                 break Err(error.into());
             }
             self.has_key_leases = false;
-            let (value, draft) = match compute(self.client()).await {
+            let must_renew = self.lease_time > RENEWAL;
+            let computed = tokio::select! {
+                biased;
+                computed = compute(self.client()) => computed,
+                never = async { self.renew_key_leases().await }, if must_renew => match never {},
+            };
+            let (value, draft) = match computed {
                 Ok(computed) => computed,
                 Err(error) => break Err(error),
             };
@@ -183,7 +204,7 @@ impl Engine {
             if self.wanted.is_empty() || self.has_key_leases {
                 return Ok(());
             }
-            let duration = MIN_KEY_LEASE + self.client.now().since(self.began) * 2;
+            self.lease_time = MIN_KEY_LEASE + self.client.now().since(self.began) * 2;
             if self.lost >= self.max_attempts {
                 return Err(TransactionError::Contended);
             }
@@ -192,17 +213,29 @@ impl Engine {
                 let share = lock(&self.client.shared.router.rng).random_range(0.2..1.0);
                 tokio::time::sleep(pause.mul_f64(share).min(self.left())).await;
             }
-            let limit = self.left().saturating_sub(self.client.deadline() / RESERVE_SHARE);
+            let limit = self.left().saturating_sub(self.client.deadline() / RESERVE_SHARE).min(self.patience);
             if limit.is_zero() {
                 return Err(TransactionError::Contended);
             }
-            match tokio::time::timeout(limit, self.key_leases.take(&self.wanted, duration)).await {
+            match tokio::time::timeout(limit, self.key_leases.take(&self.wanted, self.lease_time)).await {
                 Err(_) => return Err(TransactionError::Contended),
                 Ok(Err(Error::NoQuorum)) => return Err(Error::NoQuorum.into()),
                 // The attempt may succeed without key leases, or fail with an error of its own.
                 Ok(_) => (self.began, self.has_key_leases) = (self.client.now(), true),
             }
             Ok(())
+        })
+    }
+
+    /// Keeps the key leases for as long as the attempt wanted them.
+    fn renew_key_leases(&mut self) -> Boxed<'_, Infallible> {
+        boxed(async move {
+            while self.client.now() + RENEWAL < self.began + self.lease_time {
+                tokio::time::sleep(RENEWAL).await;
+                // The attempt may succeed without them.
+                drop(self.key_leases.take(&self.wanted, self.lease_time).await);
+            }
+            std::future::pending().await
         })
     }
 
@@ -221,9 +254,7 @@ impl Engine {
             } else if !queues {
                 match self.commit(&draft).await {
                     Err(TransactionError::Contended) => {}
-                    Err(TransactionError::Condition { number, .. }) if number >= draft.required => {
-                        self.key_leases.note_spoilt(&draft.conditions[number].0.name);
-                    }
+                    Err(TransactionError::Condition { number, .. }) if number >= draft.required => {}
                     outcome => return Some(outcome),
                 }
                 self.lost += 1;

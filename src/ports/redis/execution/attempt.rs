@@ -27,6 +27,10 @@ const MAX_TRIED_BYTES: usize = 4 * 1024 * 1024;
 /// Commands that have got more bytes than this from remote collections run on another thread.
 const QUICK_TRIED_BYTES: usize = 256 * 1024;
 
+/// A transaction with this much [`extra_time`] is large: two attempts may not fit its deadline, and it has key leases
+/// only from the second on. So the time of its first attempt doesn't count.
+const LARGE: Duration = Duration::from_secs(1);
+
 /// The output of each command. `None`: a key that the client watches has changed, and nothing happened.
 pub(super) type Executed = Result<Option<Vec<CommandOutput>>, ExecFailure>;
 
@@ -42,10 +46,15 @@ impl PipelineStore<'_> {
         if let Some(outputs) = self.execute_unread(transaction, engine).await? {
             return Ok(Some(outputs));
         }
-        let result = engine
-            .run(|_| ExecAttempt { store: self, transaction, before, began: Clock.now(), due }.draft())
-            .await;
-        let result = match result {
+        let (start, mut attempts) = (self.client.now(), 0);
+        let attempt = |_| {
+            attempts += 1;
+            if attempts == 2 && self.due().since(due) >= LARGE {
+                self.postpone(self.due() + self.client.now().since(start));
+            }
+            ExecAttempt { store: self, transaction, before, began: Clock.now(), due }.draft()
+        };
+        let result = match engine.run(attempt).await {
             Ok(((None, _), _) | (_, Err(TransactionError::Condition { .. }))) => Ok(None),
             Ok(((Some(mut outputs), _turns), Ok(_))) => {
                 self.publish(transaction, &mut outputs).await;

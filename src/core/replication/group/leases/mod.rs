@@ -34,7 +34,7 @@ impl Group {
         let unix_us = cx.wall_clocks.get(&cx.me).map_or(0, |own| own.shows(cx.now)).saturating_mul(1000);
         let leases = &mut lead.waits.leases;
         let replaced = match watch {
-            Watch::Lease(asked) => leases.ask(request, asked, unix_us),
+            Watch::Lease(asked) => leases.ask(request, asked, unix_us, cx.now),
             Watch::Turn { key, turn, is_over: false } => leases.ask_turn(request, key, *turn, unix_us),
             Watch::Turn { key, turn, is_over: true } => {
                 leases.end_turn(key, *turn);

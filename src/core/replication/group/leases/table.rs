@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use crate::invariant::{Checked, ensure};
 use crate::state_machine::{
-    Answer, LeaseMode, LeaseRequest, LeaseScope, Operation, Origin, PartitionMark, StateMachine, Step, Target,
+    Answer, LeaseMode, LeaseRequest, LeaseScope, MAX_LEASED_KEYS, MAX_STAGED_KEYS, Operation, Origin,
+    PartitionMark, StateMachine, Step, Target,
 };
 use crate::time::Timestamp;
 
@@ -20,8 +21,8 @@ const HOLD: Duration = Duration::from_millis(500);
 const LONG: Duration = HOLD.saturating_mul(2);
 /// Most writes of one group that are held back, and most bytes of them. Others don't wait here.
 const MAX_HELD: (usize, usize) = (1024, 4 * 1024 * 1024);
-/// Most key leases of one group, running or waiting, and most keys of them all.
-const MAX_KEY_LEASES: (usize, usize) = (4096, 65_536);
+/// Most key leases of one group, running or waiting, and most keys of them all. The largest transaction fits.
+const MAX_KEY_LEASES: (usize, usize) = (4096, MAX_STAGED_KEYS + 3 * MAX_LEASED_KEYS);
 /// Most holders of one group whose end is remembered.
 const MAX_ENDED: usize = 64;
 
@@ -59,6 +60,10 @@ impl KeySet {
 
     fn add(&mut self, other: &Self) {
         other.0.iter().for_each(|(key, mode)| self.insert(*key, *mode));
+    }
+
+    fn covers(&self, other: &Self) -> bool {
+        other.0.iter().all(|(key, mode)| self.0.get(key).is_some_and(|own| own >= mode))
     }
 
     fn excludes(&self, key: u32, mode: LeaseMode) -> bool {
@@ -176,7 +181,8 @@ impl LeaseTable {
         highest.map_or(0, |rank| rank.saturating_add(1))
     }
 
-    /// Queues a key lease, in the place of its holder's earlier one. Returns a request that the caller must refuse.
+    /// Queues a key lease, in the place and with the keys of its holder's earlier one. A request for keys that a long
+    /// key lease has already only renews that. Returns a request that the caller must refuse.
     /// A new rank is at least `unix_us`, so that the ranks of different leaders compare.
     #[doc(hidden)]
     pub fn ask(
@@ -184,6 +190,7 @@ impl LeaseTable {
         request: u64,
         asked: &LeaseRequest,
         unix_us: u64,
+        now: Timestamp,
     ) -> Result<Option<u64>, TableFull> {
         if let Some(at) = self.ended.iter().position(|holder| *holder == asked.holder) {
             // A holder that does want another key lease asks again.
@@ -206,6 +213,16 @@ impl LeaseTable {
             until: None,
             after: 0,
         };
+        // In the queue, it would let the held writes pass.
+        if let Some(own) = earlier.map(|at| &mut self.leases[at])
+            && own.until.is_some()
+            && own.is_long()
+            && lease.is_long()
+            && own.keys.covers(&lease.keys)
+        {
+            (own.duration, own.until) = (lease.duration, Some(now + lease.duration));
+            return Ok(own.request.replace(request));
+        }
         self.replace(earlier, lease)
     }
 
@@ -227,9 +244,13 @@ impl LeaseTable {
         )
     }
 
-    fn replace(&mut self, earlier: Option<usize>, lease: KeyLease) -> Result<Option<u64>, TableFull> {
+    fn replace(&mut self, earlier: Option<usize>, mut lease: KeyLease) -> Result<Option<u64>, TableFull> {
         if self.leases.len() >= MAX_KEY_LEASES.0 || self.len() + lease.keys.0.len() > MAX_KEY_LEASES.1 {
             return Err(TableFull);
+        }
+        if let Some(at) = earlier {
+            let asked = std::mem::replace(&mut lease.keys, std::mem::take(&mut self.leases[at].keys));
+            lease.keys.add(&asked);
         }
         let open = earlier.and_then(|at| self.remove(at));
         let at =
