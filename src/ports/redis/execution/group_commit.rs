@@ -1,14 +1,14 @@
-//! Group commit: transactions that meet at a key wait in a queue, and commit together.
+//! Group commit: transactions that would hinder each other wait in a queue, and commit together.
 //!
 //! **Problem.** Of many transactions that read and change one key at the same time, one succeeds. Key leases make that
-//! fair, but each still costs a commit, so many clients would be no faster than one.
+//! fair, but each still costs a commit. And each [pipeline](super::pipeline) costs two log entries in each of its
+//! partitions. So many clients would be no faster than one.
 //!
-//! **Method.** Within a server they wait in a queue. Its head runs the commands of all that have come meanwhile as one
-//! transaction. Each sees what those before it have written, and all were sent before it began, so no client can tell. If
-//! that is refused for the sake of one of them, each runs by itself.
+//! **Rule.** A transaction that is likely to meet others waits in a queue: that of its first key, or that of all
+//! pipelines. If the queue has lately met another server's, its head takes a key lease on the queue's name. Then it
+//! commits all that have come as one. If that fails for a reason that not all of them share, each commits by itself.
 //!
-//! All [pipelines](super::pipeline) share one queue: each would cost two log entries in each of its partitions. If
-//! those of different servers meet, the servers take turns: one key lease costs less than one in each partition.
+//! Each sees what those before it have written, and all were sent before the commit began, so no client can tell.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,58 +17,64 @@ use super::attempt::Executed;
 use super::store::PipelineStore;
 use crate::redis::failure::ExecFailure;
 use crate::redis::plan::{Plan, RedisTransaction};
-use crate::redis::server::{Deadline, Dequeued, QueuedCommit};
+use crate::redis::server::{Deadline, Dequeued, QueueHead, QueuedCommit};
 use roundtable_client::client::{Engine, Error};
 use roundtable_core::state_machine::{LeaseMode, MAX_KEY_BYTES};
-use roundtable_core::sync::lock;
 
-/// The name of the queue of pipelines. No key is empty.
-const PIPELINES: &[u8] = &[];
-/// The key on which servers get a key lease, to take turns with their pipelines. Nothing is stored there.
-const TURN: &[u8] = b"\0pipelines";
-/// Longest wait for that key lease: most of the deadline must be left for the commands.
-const MAX_TURN_WAIT: Duration = Duration::from_millis(500);
-/// Attempts of pipelines together, before each runs by itself.
+/// The name of the queue of pipelines. Large commits of two servers nearly always share some key, and one key lease on
+/// this name costs less than one in each partition.
+const PIPELINES: &[u8] = b"\0pipelines";
+/// Attempts of joint pipelines.
 const PIPELINE_ATTEMPTS: u32 = 3;
-/// After a joint commit has failed, pipelines commit separately for this long: many don't need the failed partition.
-const APART: Duration = Duration::from_secs(10);
-/// A commit is a *crowd* if at least this many pipelines join its first, with [`CROWD_COMMANDS`] commands in all.
-const CROWD_PIPELINES: usize = 8;
-const CROWD_COMMANDS: usize = 256;
-/// After a joint commit of many pipelines, new ones queue for a joint commit for this long.
-const CROWD_DURATION: Duration = Duration::from_millis(50);
-/// Under such load, a commit waits this long for more pipelines. Otherwise the clients would form two groups that
-/// alternate.
-const GATHER: Duration = Duration::from_millis(1);
+/// Longest pause between two joint commits of pipelines.
+const MAX_PAUSE: Duration = Duration::from_millis(20);
 
 impl PipelineStore<'_> {
-    /// [`PipelineStore::execute`], together with others at the same key. Neighbours in a pipeline give up soon if
-    /// they meet other clients, unless they are scripts or have only one key.
+    /// [`PipelineStore::execute`], together with others.
     pub(super) async fn commit(&self, own: &Arc<RedisTransaction>) -> Executed {
-        let is_pipeline = own.is_merged && own.scripts().next().is_none() && !own.has_one_key();
-        let is_apart = || self.client.now() < *lock(&self.shared.apart_until);
-        match own.queue_name() {
-            Some(name) if !is_pipeline => self.commit_at_key(&name, own).await,
-            Some(_) if !is_apart() => self.commit_pipeline(own).await,
-            _ => self.execute(own, &mut self.engine(if is_pipeline { 1 } else { u32::MAX })?).await,
+        let Some(key) = own.first_key() else { return self.commit_alone(own).await };
+        let name = if own.is_pipeline() { PIPELINES } else { &key };
+        if let Some(result) = self.try_unqueued(name, own).await {
+            return result;
+        }
+        let dequeued = self.shared.queues.wait(name, own, self.client.rights().clone()).await;
+        if let Dequeued::Head(_, Deadline::Renewed) | Dequeued::Alone(Deadline::Renewed) = dequeued {
+            self.extend();
+        }
+        match dequeued {
+            Dequeued::Head(head, _) if name == PIPELINES => self.commit_pipelines(head, own).await,
+            Dequeued::Head(head, _) => self.commit_at_key(name, head, own).await,
+            Dequeued::Done(result) => result.map(Some),
+            Dequeued::Alone(_) => self.commit_alone(own).await,
         }
     }
 
-    /// Commits together with the batches that have the same first key.
-    async fn commit_at_key(&self, name: &[u8], own: &Arc<RedisTransaction>) -> Executed {
+    /// A pipeline gives up as soon as it meets another client, because its commands can run in smaller groups.
+    async fn commit_alone(&self, own: &Arc<RedisTransaction>) -> Executed {
+        self.execute(own, &mut self.engine(if own.is_pipeline() { 1 } else { u32::MAX })?).await
+    }
+
+    /// Tries the transaction once, unless it is likely to meet others. `None`: it must queue.
+    async fn try_unqueued(&self, name: &[u8], own: &Arc<RedisTransaction>) -> Option<Executed> {
         // Scripts at the same key nearly always spoil each other's attempts.
-        let must_queue = own.scripts().any(|script| !script.is_read_only && !script.keys.is_empty());
-        if !must_queue && let Some(result) = self.try_unqueued(name, own).await {
-            return result;
+        let writes_by_script = own.scripts().any(|script| !script.is_read_only && !script.keys.is_empty());
+        if writes_by_script || self.client.is_contended(name) || self.shared.queues.has(name) {
+            return None;
         }
-        let head = match self.wait_in_queue(name, own).await {
-            Dequeued::Head(head, _) => head,
-            Dequeued::Done(result) => return result.map(Some),
-            Dequeued::Alone(_) => return self.execute(own, &mut self.engine(u32::MAX)?).await,
-        };
+        let permit = (name == PIPELINES).then(|| self.shared.lone_pipelines.try_acquire());
+        let _permit = permit.transpose().ok()?;
+        match async { self.execute(own, &mut self.engine(1)?).await }.await {
+            Err(failure) if failure.is_contended() => self.client.note_contended(name),
+            result => return Some(result),
+        }
+        None
+    }
+
+    /// Commits the transactions that have this first key.
+    async fn commit_at_key(&self, name: &[u8], head: QueueHead, own: &Arc<RedisTransaction>) -> Executed {
         let mut engine = self.engine(u32::MAX)?;
         if self.client.is_contended(name) {
-            // Queued batches have the same first key. More arrive while this one waits for other servers.
+            // More transactions arrive while this one waits for other servers.
             own.lease_keys(&mut engine);
             engine.begin().await?;
         }
@@ -81,81 +87,64 @@ impl PipelineStore<'_> {
         let ran_scripts = !was_held_up && all.scripts().next().is_some();
         let deadline = if ran_scripts { Deadline::Renewed } else { Deadline::Kept };
         head.pass_on(deadline);
-        match result {
-            Err(failure) if !failure.is_of_the_swarm() => {
-                self.disband(own, others, failure, deadline, u32::MAX).await
-            }
-            result => share(result, others),
-        }
+        self.conclude(own, others, result, deadline).await
     }
 
-    /// Commits with the other pipelines of this server.
-    async fn commit_pipeline(&self, own: &Arc<RedisTransaction>) -> Executed {
-        let is_crowded = || self.client.now() < *lock(&self.shared.crowded_until);
-        if !is_crowded()
-            && let Ok(_permit) = self.shared.lone_pipelines.try_acquire()
-            && let Some(result) = self.try_unqueued(PIPELINES, own).await
-        {
-            return result;
-        }
-        let head = match self.wait_in_queue(PIPELINES, own).await {
-            Dequeued::Head(head, _) => head,
-            Dequeued::Done(result) => return result.map(Some),
-            Dequeued::Alone(_) => return self.execute(own, &mut self.engine(1)?).await,
-        };
+    /// Commits the pipelines of this server. Few of them may need a key that is leased, or a partition that has no
+    /// quorum, so the joint commit doesn't wait for those.
+    async fn commit_pipelines(&self, head: QueueHead, own: &Arc<RedisTransaction>) -> Executed {
         let turn = if self.client.is_contended(PIPELINES) { self.take_turn().await } else { None };
-        if is_crowded() && turn.is_none() {
-            tokio::time::sleep(GATHER).await;
-        }
-        let mut engine = self.engine(PIPELINE_ATTEMPTS)?;
-        let (all, others) = head.merge(own, self.client.rights());
-        let result = self.execute(&all, &mut engine).await;
+        let hasty = PipelineStore::new(&self.client()?.with_quorum_wait(Duration::ZERO), self.shared);
+        let mut engine = hasty.engine(PIPELINE_ATTEMPTS)?.with_patience(self.patience());
+        let (began, (all, others)) = (self.client.now(), head.merge(own, self.client.rights()));
+        let result = hasty.execute(&all, &mut engine).await;
         // Stay contended: without a turn, the next pipelines would conflict again.
         if engine.has_lost() || (turn.is_some() && !others.is_empty()) {
             self.client.note_contended(PIPELINES);
         }
         drop(turn);
-        if others.len() >= CROWD_PIPELINES && all.steps.len() >= CROWD_COMMANDS {
-            *lock(&self.shared.crowded_until) = self.client.now() + CROWD_DURATION;
+        if result.is_ok() && !others.is_empty() {
+            // These clients will probably send again. If they missed the next commit, two groups would alternate.
+            head.pass_on_after(1 + others.len(), MAX_PAUSE.min(self.client.now().since(began) / 2));
+        } else {
+            drop(head);
         }
-        drop(head);
-        let Err(failure) = result else { return share(result, others) };
-        if failure.is_contended() || failure.is_of_the_swarm() {
-            let time = if failure.is_contended() { APART / 10 } else { APART };
-            *lock(&self.shared.apart_until) = self.client.now() + time;
+        match result {
+            Err(failure) if failure.error() == Some(&Error::NoQuorum) => {
+                self.disband(own, others, failure, Deadline::Kept).await
+            }
+            result => self.conclude(own, others, result, Deadline::Kept).await,
         }
-        if failure.is_of_the_swarm() && failure.error() != Some(&Error::NoQuorum) {
-            return share(Err(failure), others);
-        }
-        self.disband(own, others, failure, Deadline::Kept, 1).await
     }
 
-    /// This server's turn, which ends when it is dropped. `None`: its partition has no quorum, or another server hangs.
+    /// The key lease on the queue of pipelines, which ends when it is dropped. It has an engine of its own, because the
+    /// first write of a commit would end it. `None`: its partition has no quorum, or another server hangs.
     async fn take_turn(&self) -> Option<Engine> {
-        let mut turn = Engine::new(&self.client.with_deadline(MAX_TURN_WAIT.min(self.client.deadline() / 4)));
-        turn.lease_keys([(TURN, LeaseMode::Exclusive)]);
+        let mut turn =
+            Engine::new(&self.client.with_deadline(self.patience()).with_quorum_wait(Duration::ZERO));
+        turn.lease_keys([(PIPELINES, LeaseMode::Exclusive)]);
         turn.begin().await.ok().map(|()| turn)
     }
 
-    /// Tries the transaction once without queueing, unless the queue `name` exists or lately had conflicts. `None`: the
-    /// transaction must queue.
-    async fn try_unqueued(&self, name: &[u8], own: &Arc<RedisTransaction>) -> Option<Executed> {
-        if self.client.is_contended(name) || self.shared.queues.has(name) {
-            return None;
-        }
-        match async { self.execute(own, &mut self.engine(1)?).await }.await {
-            Err(failure) if failure.is_contended() => self.client.note_contended(name),
-            result => return Some(result),
-        }
-        None
+    /// Longest wait of joint pipelines for key leases: time must be left for each to commit by itself.
+    fn patience(&self) -> Duration {
+        self.client.deadline() / 4
     }
 
-    async fn wait_in_queue(&self, name: &[u8], own: &Arc<RedisTransaction>) -> Dequeued {
-        let dequeued = self.shared.queues.wait(name, own, self.client.rights().clone()).await;
-        if let Dequeued::Head(_, Deadline::Renewed) | Dequeued::Alone(Deadline::Renewed) = dequeued {
-            self.extend();
+    /// Ends a joint commit. All share its success, or a failure of the swarm.
+    async fn conclude(
+        &self,
+        own: &Arc<RedisTransaction>,
+        others: Vec<QueuedCommit>,
+        result: Executed,
+        deadline: Deadline,
+    ) -> Executed {
+        match result {
+            Err(failure) if !failure.is_of_the_swarm() && !others.is_empty() => {
+                self.disband(own, others, failure, deadline).await
+            }
+            result => share(result, others),
         }
-        dequeued
     }
 
     /// Runs each transaction of a group separately, after a failure that has changed nothing and may affect only some.
@@ -165,16 +154,14 @@ impl PipelineStore<'_> {
         others: Vec<QueuedCommit>,
         failure: ExecFailure,
         deadline: Deadline,
-        attempts: u32,
     ) -> Executed {
-        if others.is_empty() {
-            return Err(failure);
-        }
         others.into_iter().rev().for_each(|other| drop(other.tell.send(Dequeued::Alone(deadline))));
         if deadline == Deadline::Renewed {
             self.extend();
         }
-        self.execute(own, &mut self.engine(attempts).or(Err(failure))?).await
+        // Without time for another attempt, the failure stands.
+        self.client().or(Err(failure))?;
+        self.commit_alone(own).await
     }
 
     fn engine(&self, attempts: u32) -> Result<Engine, Error> {
@@ -193,15 +180,17 @@ fn share(result: Executed, others: Vec<QueuedCommit>) -> Executed {
 }
 
 impl RedisTransaction {
-    /// Whether all its commands name the same key.
-    fn has_one_key(&self) -> bool {
+    /// Whether its commands are neighbours in a pipeline that name several keys, and are no scripts.
+    fn is_pipeline(&self) -> bool {
         let mut keys = self.steps.iter().flat_map(|step| step.keys());
-        keys.next().is_some_and(|first| keys.all(|key| key == first))
+        self.is_merged
+            && self.scripts().next().is_none()
+            && !keys.next().is_some_and(|first| keys.all(|key| key == first))
     }
 
-    /// The name of the queue in which the transaction waits for a joint commit: its first key, or the hash of a script
-    /// that declares no key. `None`: it watches keys or only reads, and so runs alone.
-    fn queue_name(&self) -> Option<Vec<u8>> {
+    /// Its first key, or the hash of a script that declares no key. `None`: it watches keys or only reads, and so
+    /// commits alone.
+    fn first_key(&self) -> Option<Vec<u8>> {
         let first = |step: &Arc<Plan>| match &**step {
             Plan::Script(script, _) => {
                 Some(script.keys.first().cloned().unwrap_or_else(|| script.hash.to_string().into_bytes()))
@@ -233,11 +222,14 @@ mod tests {
 
     use super::*;
     use crate::redis::tests::{merged, session};
-    use roundtable_client::client::testing::{MS, Net};
+    use roundtable_client::client::testing::{MS, Net, NodeBehaviour};
+    use roundtable_client::report::layout::Layout;
+    use roundtable_client::report::location::KeyLocation;
+    use roundtable_core::wire::Refusal;
 
     /// Commits a pipeline on keys of its own, and returns when that was done.
     async fn pipeline(store: &PipelineStore<'_>, number: usize) -> Instant {
-        let sets = (0..CROWD_COMMANDS / CROWD_PIPELINES).map(|key| format!("set {number}:{key} v"));
+        let sets = (0..32).map(|key| format!("set {number}:{key} v"));
         store.commit(&merged(sets)).await.unwrap();
         Instant::now()
     }
@@ -278,18 +270,58 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn after_a_crowd_pipelines_gather_for_one_commit() {
+    async fn clients_that_keep_sending_pipelines_share_one_commit() {
         let (net, server) = (Net::new().upgraded(), session(None).shared.clone());
-        let store = PipelineStore::new(&net.client(), &server);
-        let requests = async |clients| {
+        let store = &PipelineStore::new(&net.client(), &server);
+        let requests = async |rounds| {
             let before = net.asked();
-            join_all((0..clients).map(|number| pipeline(&store, number))).await;
+            let client = |number| async move {
+                for _ in 0..rounds {
+                    pipeline(store, number).await;
+                }
+            };
+            join_all((0..16).map(client)).await;
+            sleep(MAX_PAUSE).await;
+            assert!(!server.queues.has(PIPELINES));
             net.asked() - before
         };
-        requests(2 * CROWD_PIPELINES).await;
-        // One for each partition.
-        assert_eq!(requests(2 * CROWD_PIPELINES).await, net.states().len());
-        sleep(CROWD_DURATION).await;
-        assert!(requests(2).await > net.states().len());
+        requests(1).await;
+        // One for each partition in each further round.
+        assert_eq!(requests(15).await - requests(5).await, 10 * net.states().len());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pipeline_that_is_held_up_does_not_hold_up_those_of_its_queue() {
+        for (is_leased, most) in [(true, 700 * MS), (false, 50 * MS)] {
+            let (net, server) = (Net::new().upgraded(), session(None).shared.clone());
+            let view = net.client_drawing(3).view().await.unwrap();
+            let partition =
+                |key: &str| KeyLocation::of(key.as_bytes(), &view, &Layout::default()).unwrap().partition;
+            let mut free =
+                (0..).map(|key| format!("k{key}")).filter(|key| partition(key) != partition("held"));
+            let mut keys = [(); 3].map(|()| free.by_ref().take(4).collect::<Vec<_>>());
+            keys[1].push("held".to_owned());
+            let mut holder = Engine::new(&net.client_drawing(2));
+            if is_leased {
+                // The key lease lasts twice this time.
+                sleep(2000 * MS).await;
+                holder.lease_keys([(&b"held"[..], LeaseMode::Exclusive)]);
+                holder.begin().await.unwrap();
+            } else {
+                net.lead(partition("held").0, 2);
+                net.behaviour(2, NodeBehaviour::Refusing(Refusal::NoQuorum));
+            }
+            let (client, began) = (net.client().with_deadline(2500 * MS), Instant::now());
+            // So all wait in the queue.
+            client.note_contended(PIPELINES);
+            let commit = async |keys: Vec<String>| {
+                let sets = merged(keys.iter().map(|key| format!("set {key} v")));
+                let result = PipelineStore::new(&client, &server).commit(&sets).await;
+                (result.is_ok(), began.elapsed())
+            };
+            let results = join_all(keys.map(commit)).await;
+            assert_eq!([results[0].0, results[1].0, results[2].0], [true, false, true]);
+            assert!(results[0].1.max(results[2].1) < most, "{results:?}");
+        }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::mem::take;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use tokio::sync::oneshot;
 
@@ -16,7 +17,22 @@ const MAX_STEPS: usize = 1024;
 
 /// The queues of a server, by name. A queue exists while one of its transactions runs.
 #[derive(Debug, Clone, Default)]
-pub(in crate::redis) struct CommitQueues(Arc<Mutex<HashMap<Vec<u8>, VecDeque<QueuedCommit>>>>);
+pub(in crate::redis) struct CommitQueues(Arc<Mutex<HashMap<Vec<u8>, Queue>>>);
+
+#[derive(Debug, Default)]
+struct Queue {
+    waiting: VecDeque<QueuedCommit>,
+    /// The length that the last head waits for. Dropping the sender wakes it.
+    awaited: Option<(usize, oneshot::Sender<()>)>,
+}
+
+impl Queue {
+    /// Wakes the last head if the queue is as long as it wants, or fills a commit.
+    fn wake_if_full(&mut self) {
+        let steps = || self.waiting.iter().map(|queued| queued.transaction.steps.len()).sum::<usize>();
+        self.awaited.take_if(|(length, _)| self.waiting.len() >= *length || steps() >= MAX_STEPS);
+    }
+}
 
 #[derive(Debug)]
 pub(in crate::redis) struct QueuedCommit {
@@ -65,13 +81,14 @@ impl CommitQueues {
         {
             let mut queues = lock(&self.0);
             let Some(queue) = queues.get_mut(name) else {
-                queues.insert(name.to_vec(), VecDeque::new());
+                queues.insert(name.to_vec(), Queue::default());
                 return Dequeued::Head(
                     QueueHead(self.clone(), name.to_vec(), Deadline::Kept),
                     Deadline::Kept,
                 );
             };
-            queue.push_back(QueuedCommit { transaction: Arc::clone(own), rights, tell });
+            queue.waiting.push_back(QueuedCommit { transaction: Arc::clone(own), rights, tell });
+            queue.wake_if_full();
         }
         // The one that ran it was cancelled.
         told.await.unwrap_or_else(|_| Dequeued::Done(Err(Error::Unknown.into())))
@@ -86,7 +103,7 @@ impl QueueHead {
         rights: &Rights,
     ) -> (Arc<RedisTransaction>, Vec<QueuedCommit>) {
         let (mut others, mut steps) = (Vec::new(), 0);
-        if let Some(queue) = lock(&self.0.0).get_mut(&self.1) {
+        if let Some(Queue { waiting: queue, .. }) = lock(&self.0.0).get_mut(&self.1) {
             while steps < MAX_STEPS && queue.front().is_some_and(|next| next.rights == *rights) {
                 steps += queue[0].transaction.steps.len();
                 others.extend(queue.pop_front());
@@ -102,12 +119,25 @@ impl QueueHead {
     pub(in crate::redis) fn pass_on(mut self, deadline: Deadline) {
         self.2 = deadline;
     }
+
+    /// Passes on in the background, when so many more transactions have come, or after `limit`.
+    pub(in crate::redis) fn pass_on_after(self, arrivals: usize, limit: Duration) {
+        let (wake, woken) = oneshot::channel();
+        if let Some(queue) = lock(&self.0.0).get_mut(&self.1) {
+            queue.awaited = Some((queue.waiting.len() + arrivals, wake));
+            queue.wake_if_full();
+        }
+        tokio::spawn(async move {
+            drop(tokio::time::timeout(limit, woken).await);
+            drop(self);
+        });
+    }
 }
 
 impl Drop for QueueHead {
     fn drop(&mut self) {
         let mut queues = lock(&self.0.0);
-        let mut waiting = std::iter::from_fn(|| queues.get_mut(&self.1)?.pop_front());
+        let mut waiting = std::iter::from_fn(|| queues.get_mut(&self.1)?.waiting.pop_front());
         let Some(next) = waiting.find(|it| !it.tell.is_closed()) else { return drop(queues.remove(&self.1)) };
         drop(queues);
         // If that transaction was cancelled just now, the `QueueHead` is dropped again, and passes to the one after it.

@@ -20,7 +20,7 @@ use tokio::sync::Semaphore;
 use super::budget::{Budget, Reads};
 use super::scripts::Scripts;
 pub(super) use channels::{Channels, SWITCH_MASTER, Subscriber};
-pub(super) use commit_queue::{CommitQueues, Deadline, Dequeued, QueuedCommit};
+pub(super) use commit_queue::{CommitQueues, Deadline, Dequeued, QueueHead, QueuedCommit};
 pub(super) use failover::{Failover, ip_of, reachable};
 pub(super) use notifications::Selection;
 pub(super) use publish_order::{PublishOrder, PublishTurn};
@@ -102,10 +102,6 @@ pub(super) struct ServerState {
     pub(super) reads: Reads,
     pub(super) queues: CommitQueues,
     pub(super) lone_pipelines: Semaphore,
-    /// Until when pipelines don't commit together.
-    pub(super) apart_until: Mutex<Timestamp>,
-    /// Until when pipelines wait for each other, because there are many.
-    pub(super) crowded_until: Mutex<Timestamp>,
     pub(super) channels: Arc<Channels>,
     pub(super) publish_order: PublishOrder,
     pub(super) scripts: Scripts,
@@ -136,8 +132,6 @@ impl ServerState {
             budget,
             queues: CommitQueues::default(),
             lone_pipelines: Semaphore::new(MAX_LONE_PIPELINES),
-            apart_until: Mutex::default(),
-            crowded_until: Mutex::default(),
             publish_order: PublishOrder::default(),
             scripts: Scripts::default(),
             has_databases: AtomicBool::new(false),
