@@ -62,7 +62,8 @@ impl<R> Client<R> {
     }
 
     /// Starts a task that ends by itself, or with the last clone of the client. Without any runtime, the work is dropped.
-    pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+    #[doc(hidden)]
+    pub fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         let mut tasks = lock(&self.shared.background.tasks);
         while tasks.try_join_next().is_some() {}
         self.spawn_in(&mut tasks, work);

@@ -105,7 +105,8 @@ impl PipelineStore<'_> {
         drop(turn);
         if result.is_ok() && !others.is_empty() {
             // These clients will probably send again. If they missed the next commit, two groups would alternate.
-            head.pass_on_after(1 + others.len(), MAX_PAUSE.min(self.client.now().since(began) / 2));
+            let pause = MAX_PAUSE.min(self.client.now().since(began) / 2);
+            self.client.spawn(head.pass_on_after(1 + others.len(), pause));
         } else {
             drop(head);
         }

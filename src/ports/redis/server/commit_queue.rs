@@ -120,17 +120,21 @@ impl QueueHead {
         self.2 = deadline;
     }
 
-    /// Passes on in the background, when so many more transactions have come, or after `limit`.
-    pub(in crate::redis) fn pass_on_after(self, arrivals: usize, limit: Duration) {
+    /// A future that passes on when so many more transactions have come from now on, or after `limit`.
+    pub(in crate::redis) fn pass_on_after(
+        self,
+        arrivals: usize,
+        limit: Duration,
+    ) -> impl Future<Output = ()> {
         let (wake, woken) = oneshot::channel();
         if let Some(queue) = lock(&self.0.0).get_mut(&self.1) {
             queue.awaited = Some((queue.waiting.len() + arrivals, wake));
             queue.wake_if_full();
         }
-        tokio::spawn(async move {
+        async move {
             drop(tokio::time::timeout(limit, woken).await);
             drop(self);
-        });
+        }
     }
 }
 
