@@ -97,40 +97,6 @@ async fn a_transaction_that_outlasts_its_key_leases_renews_them() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_large_transaction_has_its_whole_time_for_the_second_attempt() {
-    let net = Net::of(SwarmId(7), 1).upgraded();
-    let (client, other) = (net.client().with_deadline(1000 * MS), net.client_drawing(2));
-    // Its 5000 conditions and 5000 changes get two more seconds.
-    let appends: String = (0..5000).map(|key| format!("append {key} x\n")).collect::<Vec<_>>().concat();
-    let input = format!("multi\n{appends}exec\n");
-    let stall = async || {
-        net.behaviour(1, NodeBehaviour::Refusing(Refusal::Overloaded));
-        sleep(1600 * MS).await;
-        net.behaviour(1, NodeBehaviour::Sound);
-    };
-    let spoil = async {
-        loop {
-            other.put("0", "v").await.unwrap();
-        }
-    };
-    let until_leased = async {
-        while net.is_free() {
-            sleep(MS).await;
-        }
-    };
-    let hinder = async {
-        stall().await;
-        tokio::select! {
-            biased;
-            () = until_leased => stall().await,
-            () = spoil => {}
-        }
-    };
-    let said = tokio::join!(hinder, answers(&client, None, input.as_bytes())).1;
-    assert!(said.contains("+QUEUED\n*5000\n:2\n:1\n"), "{:?}", said.lines().last());
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_swarm_without_a_quorum_does_not_look_empty() {
     let net = Net::new().upgraded();
     let client = net.client();

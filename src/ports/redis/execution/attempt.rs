@@ -251,6 +251,52 @@ impl ExecAttempt<'_> {
     }
 }
 
+#[cfg(test)]
+#[tokio::test(start_paused = true)]
+async fn a_large_transaction_has_its_whole_time_for_the_second_attempt() {
+    use crate::redis::tests::{merged, session};
+    use roundtable_client::client::testing::{MS, Net, NodeBehaviour};
+    use roundtable_core::id::SwarmId;
+    use roundtable_core::wire::Refusal;
+
+    let net = Net::of(SwarmId(7), 1).upgraded();
+    let (client, other) = (net.client().with_deadline(1000 * MS), net.client_drawing(2));
+    // Its 5000 conditions and 5000 changes get two more seconds.
+    let appends = merged((0..5000).map(|key| format!("append {key} x")));
+    let server = session(None).shared.clone();
+    let (store, mut engine) = (PipelineStore::new(&client, &server), Engine::new(&client));
+    let stall = async |ms: u32| {
+        net.behaviour(1, NodeBehaviour::Refusing(Refusal::Overloaded));
+        sleep(ms * MS).await;
+        net.behaviour(1, NodeBehaviour::Sound);
+    };
+    let spoil = async {
+        loop {
+            other.put("0", "v").await.unwrap();
+        }
+    };
+    let until_leased = async {
+        while net.is_free() {
+            sleep(MS).await;
+        }
+    };
+    let hinder = async {
+        stall(1500).await;
+        tokio::select! {
+            biased;
+            () = until_leased => stall(2200).await,
+            () = spoil => {}
+        }
+        std::future::pending::<()>().await;
+    };
+    tokio::select! {
+        biased;
+        () = hinder => {}
+        result = store.execute(&appends, &mut engine) => assert_eq!(result.unwrap().unwrap().len(), 5000),
+    }
+    assert!(engine.has_lost());
+}
+
 #[cfg(all(test, feature = "lua"))]
 mod tests {
     use super::*;
