@@ -13,6 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use super::features::Feature;
 use super::invariants::{Violation, available};
+use super::machine::Spot;
 use super::network::LinkConditions;
 use super::run::{CONVERGED, Failure, Simulation};
 use super::upgrade::FINISHED;
@@ -227,9 +228,10 @@ impl Simulation {
         let asked = self.world.up()[0];
         self.world.replace_older();
         self.await_service(self.world.now)?;
-        for _ in 0..self.world.policy().replicas().get() {
+        // On different machines: while only two have nodes, a dead voter on a third rightly keeps its place.
+        for machine in (0..self.world.physical).cycle().take(self.world.policy().replicas().get()) {
             let is_durable = self.world.rng.random();
-            self.world.start(is_durable, true);
+            self.world.start_at(Some(Spot { zone: None, machine }), is_durable, true);
         }
         for node in destroyed.iter().filter(|_| self.scenario.has(Feature::Removals)) {
             self.world.change_policy(asked, PolicyChange::Remove(*node));
