@@ -44,7 +44,7 @@ fn whatever_the_health_report_allows_to_stop_stops_nothing_else() {
 
 #[test]
 fn a_swarm_comes_back_after_an_accident_during_any_change() {
-    for seed in seeds(2) {
+    for seed in seeds(6) {
         let result = Simulation::new(Scenario::of(seed), &Options::default()).accident();
         assert_eq!(result, Ok(()), "seed {seed} (ROUNDTABLE_SEED={seed})");
     }
