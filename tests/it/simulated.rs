@@ -25,7 +25,9 @@ fn only(features: &[Feature], seed: u64) -> Scenario {
 #[ignore = "slow"]
 fn the_same_seed_gives_the_same_run() {
     let options = Options { operations: 40, full_digest: true, ..Options::default() };
-    let run = |seed| only(&[Feature::Growth, Feature::Registry], seed).simulate(&options);
+    // All that run the library's tasks, which tokio may wake in a random order.
+    let features = [Feature::Growth, Feature::Stages, Feature::Queue, Feature::Registry, Feature::Shards];
+    let run = |seed| only(&features, seed).simulate(&options);
     for seed in seeds(1) {
         let (first, second) = (run(seed), run(seed));
         assert_eq!(first.digest, second.digest, "seed {seed}");

@@ -1,16 +1,18 @@
 //! A member's traffic with the node that queues its calls: it fetches them, and sends their results.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join;
 use futures::stream::{self, StreamExt as _};
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Notify, mpsc};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::inbox::{Inbox, Unsent};
 use super::pool::Pool;
 use super::queues::BATCH_BYTES;
+use super::watched::Watched;
 use super::{RETRY_PAUSE, millis};
 use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
@@ -37,7 +39,7 @@ pub(super) struct Link {
     pub(super) pool: Pool,
     pub(super) secret: u128,
     /// The node that has its queue; `None`: no node has taken it yet.
-    pub(super) node: watch::Sender<Option<NodeId>>,
+    pub(super) node: Arc<Watched<Option<NodeId>>>,
 }
 
 impl Link {
@@ -76,11 +78,11 @@ impl Link {
         // Different members choose different nodes.
         let turn = usize::try_from(self.pool.random() % members.len().max(1) as u128).unwrap_or(0);
         members.rotate_left(turn);
-        let last = *self.node.borrow();
+        let last = *self.node.get();
         members.sort_by_key(|it| (Some(it.node) != rpc.home(), Some(it.node) != last, !it.holds_data()));
         for member in members {
             if self.fetch(member.node, Duration::ZERO, inbox).await {
-                self.node.send_if_modified(|node| node.replace(member.node) != Some(member.node));
+                self.node.change(|node| *node = Some(member.node));
                 return true;
             }
         }
@@ -93,7 +95,7 @@ impl Link {
         let fetching = async {
             let mut pause = RETRY_PAUSE;
             while !closing.is_cancelled() {
-                let node = *self.node.borrow();
+                let node = *self.node.get();
                 let is_answered = match node {
                     Some(node) => self.fetch(node, FETCH_WAIT, inbox).await,
                     None => false,
@@ -118,7 +120,7 @@ impl Link {
         };
         let close = async {
             closing.run_until_cancelled(expiring).await;
-            let node = *self.node.borrow();
+            let node = *self.node.get();
             if let Some(node) = node {
                 self.ask(node, ShardMessage::Close { secret: self.secret }, Duration::ZERO).await;
             }

@@ -17,6 +17,7 @@ use super::inbox::Inbox;
 use super::link::Link;
 use super::owner::tend;
 use super::pool::{Note, Pool, member_of, notes};
+use super::watched::Watched;
 use super::{DEFAULT_SHARDS, RETRY_PAUSE, Shard, ShardError, ShardResult};
 use crate::client::{DEFAULT_LEASE, Error, LimitError, LockError, LockGuard, LockView, ttl_ms, unexpected};
 use roundtable_core::future::{Boxed, boxed};
@@ -142,7 +143,7 @@ impl Serve {
         }
         let (inbox, results) = Inbox::new(count);
         let inbox = Arc::new(inbox);
-        let link = Link { pool: pool.clone(), secret, node: watch::Sender::new(None) };
+        let link = Link { pool: pool.clone(), secret, node: Arc::new(Watched::new(None)) };
         if takes_requests {
             // If no node takes the queue now, the link goes on searching.
             link.open(&inbox).await;
@@ -151,8 +152,8 @@ impl Serve {
             pool,
             terms,
             note: Note { member: number, count, node: None, name },
-            node: link.node.subscribe(),
-            plan: watch::Sender::new(Plan { ring: Ring::new([], count, 1), phase: Phase::Serving }),
+            node: Arc::clone(&link.node),
+            plan: Watched::new(Plan { ring: Ring::new([], count, 1), phase: Phase::Serving }),
             inbox: Arc::clone(&inbox),
         });
         // A task of its own, since every request passes through it.
@@ -205,8 +206,8 @@ pub(super) struct Member {
     pub(super) terms: Terms,
     /// Without its node, which may change.
     pub(super) note: Note,
-    pub(super) node: watch::Receiver<Option<NodeId>>,
-    pub(super) plan: watch::Sender<Plan>,
+    pub(super) node: Arc<Watched<Option<NodeId>>>,
+    pub(super) plan: Watched<Plan>,
     pub(super) inbox: Arc<Inbox>,
 }
 
@@ -292,7 +293,7 @@ impl Member {
             () = until => {}
             error = keeping => return Err(error),
         }
-        self.plan.send_modify(|plan| plan.phase = Phase::Leaving);
+        self.plan.change(|plan| plan.phase = Phase::Leaving);
         // If the release fails, the lease ends the membership.
         drop(timeout(SUCCESSOR_WAIT, seat.release()).await);
         Ok(())
@@ -300,16 +301,10 @@ impl Member {
 
     /// Lets a leaving member end when no other is left, or none has asked for its shards in time.
     async fn end_without_successors(&self) -> Infallible {
-        self.until(|plan| plan.phase == Phase::Leaving).await;
-        drop(timeout(SUCCESSOR_WAIT, self.until(|plan| plan.ring.is_empty())).await);
-        self.plan.send_modify(|plan| plan.phase = Phase::Ending);
+        self.plan.until(|plan| plan.phase == Phase::Leaving).await;
+        drop(timeout(SUCCESSOR_WAIT, self.plan.until(|plan| plan.ring.is_empty())).await);
+        self.plan.change(|plan| plan.phase = Phase::Ending);
         std::future::pending().await
-    }
-
-    /// Waits until the plan meets a condition.
-    pub(super) async fn until(&self, holds: impl FnMut(&Plan) -> bool) {
-        // This member has the sender.
-        drop(self.plan.subscribe().wait_for(holds).await);
     }
 
     /// Keeps the ring equal to the members. Returns only if it cannot go on.
@@ -339,7 +334,7 @@ impl Member {
                     return ShardError::OtherCount { pool: first.count.get(), named: count.get() };
                 }
                 let ring = Ring::new(notes.iter().map(|note| (place_of(note), 1)), count, 1);
-                self.plan.send_modify(|plan| plan.ring = ring);
+                self.plan.change(|plan| plan.ring = ring);
             }
         };
         tokio::select! {

@@ -30,6 +30,7 @@ mod queues;
 mod shard;
 #[cfg(test)]
 mod tests;
+mod watched;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -27,16 +27,16 @@ const LOST: &str = "it was cancelled: its lock was lost";
 pub(super) async fn tend(member: Arc<Member>, shard: u32) -> Result<(), Error> {
     let mut pause = RETRY_PAUSE;
     loop {
-        member.until(|plan| plan.phase != Phase::Serving || member.wants(shard, plan)).await;
-        if member.plan.borrow().phase != Phase::Serving {
+        member.plan.until(|plan| plan.phase != Phase::Serving || member.wants(shard, plan)).await;
+        if member.plan.get().phase != Phase::Serving {
             return Ok(());
         }
-        let note = Note { node: *member.node.borrow(), ..member.note.clone() };
+        let note = Note { node: *member.node.get(), ..member.note.clone() };
         let lock = member.pool.client.lock(member.pool.shard_lock(shard)).lease(member.terms.lease);
         let lock = lock.note(note.to_string());
         let acquired = tokio::select! {
             biased;
-            () = member.until(|plan| !member.wants(shard, plan)) => continue,
+            () = member.plan.until(|plan| !member.wants(shard, plan)) => continue,
             acquired = boxed(lock.acquire()) => acquired,
         };
         let guard = match acquired {
@@ -58,13 +58,13 @@ pub(super) async fn tend(member: Arc<Member>, shard: u32) -> Result<(), Error> {
             drop(boxed(guard.release()).await);
         }
         if is_lost && planted(Mutation::ShardNotTakenAgain) {
-            member.until(|plan| plan.phase != Phase::Serving).await;
+            member.plan.until(|plan| plan.phase != Phase::Serving).await;
         }
         if ended.is_ok() || is_lost || began.elapsed() > MAX_RESTART_PAUSE {
             pause = RETRY_PAUSE;
         }
         if ended.is_err() {
-            drop(timeout(pause, member.until(|plan| plan.phase != Phase::Serving)).await);
+            drop(timeout(pause, member.plan.until(|plan| plan.phase != Phase::Serving)).await);
             pause = (2 * pause).min(MAX_RESTART_PAUSE);
         }
     }
@@ -119,15 +119,15 @@ impl Member {
         let looking = async {
             let mut pause = LOOK_PAUSES.0;
             loop {
-                if self.wants(shard, &self.plan.borrow()) {
-                    self.until(|plan| !self.wants(shard, plan)).await;
+                if self.wants(shard, &self.plan.get()) {
+                    self.plan.until(|plan| !self.wants(shard, plan)).await;
                     pause = LOOK_PAUSES.0;
                 }
                 sleep(pause).await;
                 pause = (pause * 3 / 2).min(LOOK_PAUSES.1);
                 if let Ok(Some(lock)) = boxed(self.pool.client.lock_state(self.pool.shard_lock(shard))).await
                     && let Some(next) = lock.waiters.first().and_then(Note::of)
-                    && self.plan.borrow().gives(shard, &next)
+                    && self.plan.get().gives(shard, &next)
                 {
                     return;
                 }
@@ -135,21 +135,20 @@ impl Member {
         };
         tokio::select! {
             biased;
-            () = self.until(|plan| plan.phase == Phase::Ending) => {}
+            () = self.plan.until(|plan| plan.phase == Phase::Ending) => {}
             () = looking => {}
         }
     }
 
     /// Keeps the lock's note naming the node that has this member's queue.
     async fn keep_note(&self, guard: &LockGuard, mut note: Note) -> std::convert::Infallible {
-        let mut node = self.node.clone();
-        while let Ok(moved) = node.wait_for(|node| *node != note.node).await.map(|node| *node) {
+        loop {
+            self.node.until(|node| *node != note.node).await;
             // After a failure the lock may have either note, so this repeats until it knows.
-            note.node = moved;
+            note.node = *self.node.get();
             while boxed(guard.set_note(note.to_string().into())).await.is_err() {
                 sleep(RETRY_PAUSE).await;
             }
         }
-        std::future::pending().await
     }
 }
