@@ -92,7 +92,7 @@ impl Library {
     }
 
     /// Moves the runtime's clock to the world's time.
-    fn catch_up(&mut self, world: &mut World) {
+    pub(super) fn catch_up(&mut self, world: &mut World) {
         self.rpc.look_at(world);
         let now = self.began.0 + world.now.since(self.began.1);
         self.run_during(world, async {

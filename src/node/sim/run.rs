@@ -366,6 +366,8 @@ impl Simulation {
             self.world.end_visits();
             self.rests_until = self.world.now + rest;
             self.run_for(rest)?;
+            // Their timers ring before they get another answer: those who held a lock must learn that it is lost.
+            self.library.catch_up(&mut self.world);
             began = began + rest;
         }
         let target = self.options.operations;
