@@ -127,10 +127,10 @@ impl Recovery {
         let mut earlier = BTreeSet::new();
         for round in self.children_first(actions) {
             if !earlier.is_empty() {
-                // The survivors must first learn that the partitions of the earlier round serve again.
+                // The survivors must first learn that the partitions of the earlier rounds serve again.
                 self.watch(&earlier, progress).await?;
             }
-            earlier = round.iter().map(|action| action.partition).collect();
+            earlier.extend(round.iter().map(|action| action.partition));
             let ask = |action: Action| async move {
                 let Action { partition, node, empty } = action;
                 Progress::Answered(action, self.client.recover_by(&self.map, node, partition, empty).await)

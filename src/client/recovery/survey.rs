@@ -125,13 +125,18 @@ impl Survey {
         selected.iter().filter_map(condition).collect()
     }
 
-    /// Whether the nodes may not have noticed a loss yet: a partition claims to serve, although no quorum of it answers.
-    /// Or they still have a link with a silent member, and a change of voters may come to depend on it.
+    /// Whether the nodes may not have noticed a loss or a recovery yet:
+    /// - a partition claims to serve, although no quorum of it answers;
+    /// - a partition serves, but a member still offers an ancestor's copy of its keys, and so refuses to recover that
+    ///   ancestor. In a large swarm, the news of a leader takes a while;
+    /// - they still have a link with a silent member, and a change of voters may come to depend on it.
     pub(super) fn has_unconfirmed(&self, selected: &BTreeSet<PartitionId>) -> bool {
         let replicas = Replicas::by_partition(self.statuses.values());
         let mut replicas = selected.iter().filter_map(|partition| replicas.get(partition));
         let unseen = self.linked_but_unseen();
-        replicas.any(|replicas| replicas.is_served() && !replicas.can_elect())
+        // A replica of the partition itself has applied something.
+        let has_ancestors_copy = |it: &Replicas<'_>| it.copies().any(|(_, it)| it.damaged && it.applied == 0);
+        replicas.any(|it| it.is_served() && (!it.can_elect() || has_ancestors_copy(it)))
             || self.missing().any(|node| unseen.contains(&node))
     }
 

@@ -129,6 +129,16 @@ fn a_leader_whose_quorum_does_not_answer_is_not_believed_yet() {
 }
 
 #[test]
+fn a_recovery_counts_once_no_member_offers_the_copy_of_an_ancestor() {
+    let led = || vec![PartitionStatus { has_quorum: true, ..replica(0, &[1], (50, 3)) }];
+    let is_unconfirmed = |applied| {
+        let copy = PartitionStatus { damaged: true, applied, ..replica(0, &[2, 3, 4], (40, 1)) };
+        survey(vec![(1, led()), (2, vec![copy])]).has_unconfirmed(&[PartitionId(0)].into())
+    };
+    assert!(is_unconfirmed(0) && !is_unconfirmed(5));
+}
+
+#[test]
 fn members_that_may_have_the_last_copy_are_named() {
     let survey = survey(vec![(1, Vec::new()), (2, Vec::new())]);
     let findings = find(&survey);
