@@ -29,7 +29,7 @@ use super::behaviour::Channel;
 use super::bulk::Flow;
 use super::frame::{Frame, FrameKind, FrameReader, MAX_BODY_BYTES};
 use super::outbox::{Outbox, PushError, QueueBudget, Sink};
-use super::patch::KeptMessages;
+use super::patch::{KeptMessages, is_repetition};
 use super::{CallError, Inbound, LinkInfo, Role, SendError};
 use roundtable_core::access::{Rights, TicketId};
 use roundtable_core::future::boxed;
@@ -328,7 +328,11 @@ impl Link {
 
     pub(super) fn send(&self, body: &[u8]) -> Result<(), SendError> {
         sent(body, || match &self.sent {
-            Some(kept) => lock(kept).send(body, |kind, id, body| self.messages.push(kind, id, body)),
+            Some(kept) => lock(kept).send(body, |kind, id, body| {
+                // A member repeats several messages at a time, and nobody waits for them: they can share a packet.
+                let push = if is_repetition(kind, body) { Outbox::push_for_writer } else { Outbox::push };
+                push(&self.messages, kind, id, body)
+            }),
             None => self.messages.push(FrameKind::Message, 0, body),
         })
     }

@@ -142,6 +142,14 @@ impl Outbox {
         self.change(|queue| queue.append(MAX_QUEUED_BYTES, kind, id, body))
     }
 
+    /// Queues a short frame, and leaves it to the writer, which sends it with those that follow at once.
+    pub(super) fn push_for_writer(&self, kind: FrameKind, id: u64, body: &[u8]) -> Result<(), PushError> {
+        self.change(|queue| {
+            queue.lent = Weak::new();
+            queue.append(MAX_QUEUED_BYTES, kind, id, body)
+        })
+    }
+
     /// Queues a frame as bulk.
     pub(super) fn push_bulk(
         &self,
@@ -357,6 +365,15 @@ mod tests {
         assert_eq!(substream.other_end.read(&mut [0; KIB]).now_or_never().unwrap().unwrap(), KIB);
         substream.push(20);
         assert_eq!(substream.written(), (0, 120));
+    }
+
+    #[test]
+    fn frames_for_the_writer_go_together_on_an_idle_substream() {
+        let mut substream = Substream::idle();
+        substream.writer_waits();
+        substream.outbox.push_for_writer(FrameKind::Request, 1, &[0; 20 - FRAME_OVERHEAD_BYTES]).unwrap();
+        substream.push(20);
+        assert_eq!(substream.written(), (0, 40));
     }
 
     #[test]

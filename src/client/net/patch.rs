@@ -77,6 +77,12 @@ impl KeptMessages {
     }
 }
 
+/// Whether a frame repeats an earlier message without any change.
+pub(super) fn is_repetition(kind: FrameKind, body: &[u8]) -> bool {
+    // The encoding of a patch without steps.
+    kind == FrameKind::Patch && body == [0]
+}
+
 /// The patch between two messages of one length.
 fn difference(old: &[u8], new: &[u8]) -> Patch {
     let (mut patch, mut skipped, mut at) = (Patch::new(), 0, 0);

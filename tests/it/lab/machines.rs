@@ -255,7 +255,7 @@ fn changes(path: &Path) -> Vec<(PathBuf, Option<SystemTime>)> {
 #[ignore = "slow"]
 fn an_idle_node_writes_nothing_and_sends_little() {
     /// Half of the traffic of version 0.1.2.
-    const MAX_MB_A_DAY: u64 = 400;
+    const MAX_MB_A_DAY: u128 = 400;
     let Some(mut lab) = Lab::bridge(3) else { return };
     let secret = secret_file(&lab, "secret");
     for node in 0..3 {
@@ -269,10 +269,10 @@ fn an_idle_node_writes_nothing_and_sends_little() {
     };
     // The first stretch may still have the last moves of leaders.
     within(LIMIT, "an idle stretch", || {
-        let (began, (before, files)) = (now(), look());
+        let ((before, files), began) = (look(), now());
         std::thread::sleep(Duration::from_secs(15));
         let (after, files_now) = look();
-        let megabytes = (after - before) * 86_400 / since(began).as_secs() / 1_000_000;
+        let megabytes = u128::from(after - before) * 86_400 / since(began).as_millis() / 1_000;
         say(&format!("an idle node sends and receives {megabytes} MB a day"));
         (files == files_now && megabytes <= MAX_MB_A_DAY).then_some(())
     });
