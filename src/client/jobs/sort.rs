@@ -20,6 +20,7 @@ use super::SortStream;
 use super::coordinator::{self, JobFailure, PlanOf, REST, Work};
 use super::plan::{Attempt, GivenUp, Made, Next, Parts, Plan, Sizes, cut_blocks};
 use super::scratch::lost_member;
+use super::worker::MadeRuns;
 use crate::blocks::{BlockTransfer, DatasetError, Placement, give_up, seal};
 use crate::client::{AnyRpc, Client, Error, Via};
 use roundtable_core::dataset::{Block, BlockId, BlockInfo, DatasetSummary, Manifest};
@@ -125,6 +126,10 @@ pub enum SortError {
     #[doc(hidden)]
     #[error("the node ..{} was lost", .0.short())]
     Lost(NodeId),
+    /// A sort without nodes could not write or read its runs: the directory, and the cause.
+    #[doc(hidden)]
+    #[error("a temporary file in {0}")]
+    TemporaryFile(String),
 }
 
 impl From<Error> for SortError {
@@ -268,17 +273,11 @@ impl SortSpec {
             let mut plan = Plan::of_runs(cut_blocks(&coordinator::input_of(&manifest), &placement, SIZES));
             let work = Sorting { sort: self, manifest: &manifest, splitters: Vec::new() };
             self.unless_lost(&manifest, &placement, work.carry_out(&transfer, &mut plan, progress)).await?;
-            let sums = self.check_runs(&plan, &manifest)?;
+            let (input, dropped) = self.check_runs(&plan, &manifest)?;
             let output = Manifest { id: self.id, format: manifest.format, blocks: Vec::new() };
             let summary = SortSummary { dropped: 0, ..summary(&plan, &output) };
-            let job = (placement.swarm(), self.job);
-            Ok(SortStream::begin(
-                &self.client,
-                job,
-                (self.order, plan.runs_of(0)),
-                sums,
-                (summary, manifest.bytes()),
-            ))
+            let made = MadeRuns { order: self.order, summary, bytes: manifest.bytes(), input, dropped };
+            Ok(SortStream::from_nodes(&self.client, placement.swarm(), self.job, plan.runs_of(0), made))
         })
     }
 

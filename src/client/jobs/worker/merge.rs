@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::shuffle::{self, CutShort, Fetching, Filler, NotTaken, RunParts};
+use super::shuffle::{self, CutShort, Fetching, Filler, NotTaken};
 use super::sort::Sorted;
 use super::{Service, memory};
 use roundtable_core::dataset::Format;
@@ -70,15 +70,16 @@ impl MergeRange {
     }
 }
 
-pub(super) enum Failed {
-    Merge(MergeError<CutShort>),
+/// `E`: the error of a source.
+pub(super) enum Failed<E> {
+    Merge(MergeError<E>),
     /// A record is no row with a key.
     NoRow,
     /// The receiver of the blocks is gone.
     NotTaken,
 }
 
-impl Failed {
+impl Failed<CutShort> {
     /// The error of a merge of these runs.
     pub(super) fn among(self, runs: &[RunRef]) -> WorkError {
         match self {
@@ -89,26 +90,26 @@ impl Failed {
     }
 }
 
-impl From<MergeError<CutShort>> for Failed {
-    fn from(error: MergeError<CutShort>) -> Self {
+impl<E> From<MergeError<E>> for Failed<E> {
+    fn from(error: MergeError<E>) -> Self {
         Self::Merge(error)
     }
 }
 
-impl From<NotTaken> for Failed {
+impl<E> From<NotTaken> for Failed<E> {
     fn from(_: NotTaken) -> Self {
         Self::NotTaken
     }
 }
 
 /// Merges sources into blocks. Blocks the thread.
-pub(super) fn merge(
+pub(super) fn merge<E>(
     order: Order,
     format: Format,
     mut restorer: Option<Restorer>,
-    sources: Vec<RunParts>,
+    sources: Vec<impl Iterator<Item = Result<Bytes, E>>>,
     mut filler: Filler,
-) -> Result<Summed, Failed> {
+) -> Result<Summed, Failed<E>> {
     let mut merge = Merge::new(order, format, sources)?;
     let (mut output, mut dropped) = (Fingerprint::default(), Fingerprint::default());
     let (mut first_key, mut row) = (None, Vec::new());

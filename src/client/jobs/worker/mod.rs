@@ -2,8 +2,9 @@
 //!
 //! Each kind of task has a file (`sort`, `map`, `merge`, `reduce`, `offers`). `runs` stores the runs and serves them to other
 //! members; `shuffle` fetches them. The number of tasks that compute in parallel is limited by the machine's processors
-//! and by `memory`. With `stream`, a process that is no member merges the runs itself.
+//! and by `memory`. With `stream`, a process that is no member merges the runs itself; with `alone`, it also makes them.
 
+mod alone;
 mod calls;
 mod counts;
 mod map;
@@ -36,6 +37,7 @@ pub use offers::{Launcher, MAX_SLOTS, Offer, Offers};
 pub use programs::Programs;
 pub use programs::ProgramsError;
 pub use queue::{Assignment, Assignments, WorkQueue};
+pub(super) use stream::MadeRuns;
 pub use stream::SortStream;
 
 use crate::blocks::{BlockTransfer, Blocks, DatasetError};

@@ -10,7 +10,7 @@ use futures::{Stream, stream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::merge::{Summed, merge};
+use super::merge::{Failed, Summed, merge};
 use super::shuffle::{Fetching, Filler};
 use crate::client::Client;
 use crate::jobs::coordinator::keep_alive;
@@ -29,34 +29,60 @@ pub struct SortStream {
     /// Bytes of the input. The output has as many, unless records are dropped.
     pub input_bytes: u64,
     blocks: mpsc::Receiver<Block>,
-    merged: Boxed<'static, Result<Summed, WorkError>>,
+    merged: Boxed<'static, Result<Summed, SortError>>,
     /// The fingerprint of the input, and that of its records which are in no run.
     input: Fingerprint,
     dropped: Fingerprint,
-    _fetching: Fetching,
-    _alive: JoinSet<()>,
+    /// What must run as long as the merge.
+    tasks: JoinSet<()>,
+}
+
+/// What is known of a sort once its runs are made.
+pub(in crate::jobs) struct MadeRuns {
+    pub(in crate::jobs) order: Order,
+    /// It has no output yet.
+    pub(in crate::jobs) summary: SortSummary,
+    /// Bytes of the input.
+    pub(in crate::jobs) bytes: u64,
+    /// The fingerprint of the input, and that of its records which are in no run.
+    pub(in crate::jobs) input: Fingerprint,
+    pub(in crate::jobs) dropped: Fingerprint,
 }
 
 impl SortStream {
-    /// Starts to merge runs that have one range. `summary` has no output yet.
-    pub(in crate::jobs) fn begin(
+    /// Starts to merge runs that nodes keep, and that have one range.
+    pub(in crate::jobs) fn from_nodes(
         client: &Client,
-        (swarm, job): (SwarmId, JobId),
-        (order, runs): (Order, Vec<RunRef>),
-        (input, dropped): (Fingerprint, Fingerprint),
-        (summary, input_bytes): (SortSummary, u64),
+        swarm: SwarmId,
+        job: JobId,
+        runs: Vec<RunRef>,
+        made: MadeRuns,
     ) -> Self {
         let mut fetching = Fetching::begin((client, None), swarm, job, 0, &runs);
-        let (sources, format) = (std::mem::take(&mut fetching.sources), summary.output.format);
+        let explain = move |failed: Failed<_>| SortError::Task { attempts: 1, error: failed.among(&runs) };
+        let mut stream = Self::merging(made, std::mem::take(&mut fetching.sources), explain);
+        let client = client.clone();
+        stream.tasks.spawn(boxed(async move {
+            let _fetching = fetching;
+            // If the input was in order, a run waits for all those before it.
+            match keep_alive(&client, job).await {}
+        }));
+        stream
+    }
+
+    /// Starts to merge runs, on a thread that their sources may block.
+    pub(super) fn merging<E>(
+        made: MadeRuns,
+        sources: Vec<impl Iterator<Item = Result<Bytes, E>> + Send + 'static>,
+        explain: impl FnOnce(Failed<E>) -> SortError + Send + 'static,
+    ) -> Self {
+        let MadeRuns { order, summary, bytes, input, dropped } = made;
+        let format = summary.output.format;
         let (filler, blocks) = Filler::new(format);
-        let merging = spawn_blocking(move || {
-            merge(order, format, None, sources, filler).map_err(|failed| failed.among(&runs))
-        });
-        let merged = boxed(async move { merging.await.unwrap_or(Err(WorkError::Ended)) });
-        // If the input was in order, a run waits for all those before it.
-        let (mut alive, client) = (JoinSet::new(), client.clone());
-        alive.spawn(boxed(async move { match keep_alive(&client, job).await {} }));
-        Self { summary, input_bytes, blocks, merged, input, dropped, _fetching: fetching, _alive: alive }
+        let merging = spawn_blocking(move || merge(order, format, None, sources, filler).map_err(explain));
+        let ended = SortError::Task { attempts: 1, error: WorkError::Ended };
+        let merged = boxed(async move { merging.await.unwrap_or(Err(ended)) });
+        Self { summary, input_bytes: bytes, blocks, merged, input, dropped, tasks: JoinSet::new() }
     }
 
     /// The blocks in order; call it once. Discard them if it ends with an error.
@@ -72,8 +98,7 @@ impl SortStream {
             written.bytes += bytes.len() as u64;
             return Ok(Some(bytes.into()));
         }
-        let Summed { output, dropped, .. } =
-            (&mut self.merged).await.map_err(|error| SortError::Task { attempts: 1, error })?;
+        let Summed { output, dropped, .. } = (&mut self.merged).await?;
         if output.and(dropped).and(self.dropped) != self.input || written.records != output.records {
             return Err(SortError::Wrong("its records are not those of the input"));
         }

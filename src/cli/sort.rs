@@ -1,7 +1,5 @@
 //! `sort`: sorts a dataset or a file on all nodes at once.
 
-mod alone;
-
 use std::ffi::OsString;
 use std::io::{self, IsTerminal as _};
 
@@ -22,12 +20,11 @@ use super::progress::bar;
 use super::render::{Output, note};
 use super::table::{TableOptions, format_of_rows};
 use super::units;
-use alone::Runs;
-use roundtable_client::jobs::{self, SortError, SortProgress, SortStage, SortSummary};
+use roundtable_client::jobs::{self, SortError, SortProgress, SortStage, SortStream, SortSummary};
 use roundtable_client::report::plural::counted;
 use roundtable_core::dataset::{DatasetSummary, Format};
 use roundtable_core::sort::{Key, Order};
-use roundtable_core::table::{By, Compare, Converter, DateOrder, Purpose, Reading};
+use roundtable_core::table::{By, Compare, Converter, DateOrder, Purpose, Reading, Restorer};
 use roundtable_core::text::Encoding;
 use roundtable_core::wire::WorkError;
 
@@ -49,7 +46,8 @@ Examples:
 
 INPUT is a dataset if one of that name exists, otherwise a file. OUTPUT is of the same kind as INPUT. \
 ./NAME is always a file, and dataset:NAME a dataset. Lines get the order of `sort` in the C locale. The input may \
-be UTF-16 or gzip; the output keeps its encoding and line ends, and is gzip if its name ends with .gz.")]
+be UTF-16 or gzip; the output keeps its encoding and line ends, and is gzip if its name ends with .gz. If the \
+swarm has only one member, the command sorts from file to file by itself, with a temporary file in TMPDIR.")]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
 pub(super) struct Sort {
     /// Datasets or files; by default `-`, standard input
@@ -113,7 +111,7 @@ impl Command for Sort {
         let start = Instant::now();
         let sorted = Self::on_nodes(client, &inputs, &converter, format, &to).await?;
         let summary = if let Some(summary) = sorted {
-            summary.into()
+            summary
         } else {
             let with = async |is_scratch| {
                 let converter = converter.clone().into();
@@ -229,13 +227,13 @@ impl Sort {
         passage: Passage<'_>,
         order: Order,
         to: &Location,
-    ) -> Result<Summary, Failure> {
+    ) -> Result<SortSummary, Failure> {
         let sort = async |staged: Staged| {
             let sort = client.sort(staged.from, staged.into, order);
             Ok(Self::watched(&sort, async |progress| sort.run(progress).await).await??)
         };
-        let (summary, restored) = with_datasets(client, temporary, passage, to, sort).await?;
-        Ok(Summary::from(summary).restored(restored))
+        let (summary, output) = with_datasets(client, temporary, passage, to, sort).await?;
+        Ok(restored(summary, output))
     }
 
     /// Lets the nodes sort a scratch copy of the inputs into runs, and merges these into a file.
@@ -245,7 +243,7 @@ impl Sort {
         converter: Converter,
         (order, format): (Order, Format),
         to: &Location,
-    ) -> Result<Summary, Failure> {
+    ) -> Result<SortSummary, Failure> {
         let name = format!("{}input", TEMPORARY.fresh_prefix()).into_bytes();
         let sort = client.sort(name.clone(), Vec::new(), order);
         let begun = async {
@@ -256,16 +254,12 @@ impl Sort {
         let begun: Result<_, Failure> = begun.await;
         // It may not exist. `dataset list` shows what cannot be removed now.
         drop(client.dataset(name).remove().await);
-        let written = async {
-            let (mut stream, restorer) = begun?;
-            let expected = DatasetSummary { bytes: stream.input_bytes, ..stream.summary.output };
-            let result = (expected, stream.blocks());
-            let restored = write_output(client, result, Some(restorer), Encoding::default(), to).await?;
-            Ok(Summary::from(stream.summary).restored(restored))
+        let summary = match begun {
+            Ok((stream, restorer)) => written(client, stream, restorer, to).await,
+            Err(failure) => Err(failure),
         };
-        let written = written.await;
         sort.cancel().await;
-        written
+        summary
     }
 
     /// Sorts the inputs into a file without the nodes.
@@ -275,14 +269,11 @@ impl Sort {
         converter: Converter,
         (order, format): (Order, Format),
         to: &Location,
-    ) -> Result<Summary, Failure> {
+    ) -> Result<SortSummary, Failure> {
         let of_records = converter.format();
-        let sort = async |pieces| Runs::of(order, of_records, pieces).await;
-        let (converter, runs) = convert(client, inputs, converter, sort).await?;
-        let (restorer, mut summary) = (restorer(converter, true, format)?, runs.summary());
-        let result = (DatasetSummary { bytes: runs.bytes, ..summary.output }, runs.merged(&mut summary));
-        let restored = write_output(client, result, Some(restorer), Encoding::default(), to).await?;
-        Ok(summary.restored(restored))
+        let sort = async |pieces| Ok(SortStream::alone(order, of_records, pieces).await?);
+        let (converter, stream) = convert(client, inputs, converter, sort).await?;
+        written(client, stream, restorer(converter, true, format)?, to).await
     }
 
     /// Runs a sort with a progress bar. Fails if the user interrupts it.
@@ -315,39 +306,31 @@ impl Sort {
     }
 }
 
-/// What the command reports: see [`SortSummary`].
-struct Summary {
-    output: DatasetSummary,
-    records: u64,
-    dropped: u64,
-    tasks: (usize, usize),
-    again: u64,
-    fetched_blocks: u64,
-    moved_bytes: u64,
+/// Writes the records of a stream into a file.
+async fn written(
+    client: &Client,
+    mut stream: SortStream,
+    restorer: Restorer,
+    to: &Location,
+) -> Result<SortSummary, Failure> {
+    let result = (DatasetSummary { bytes: stream.input_bytes, ..stream.summary.output }, stream.blocks());
+    let output = write_output(client, result, Some(restorer), Encoding::default(), to).await?;
+    Ok(restored(stream.summary, output))
 }
 
-impl From<SortSummary> for Summary {
-    fn from(summary: SortSummary) -> Self {
-        let SortSummary { output, records, dropped, tasks, again, fetched_blocks, moved_bytes, .. } = summary;
-        Self { output, records, dropped, tasks, again, fetched_blocks, moved_bytes }
+/// The summary after the command has restored the output, into this one with this number of rows.
+fn restored(mut summary: SortSummary, restored: Option<(DatasetSummary, u64)>) -> SortSummary {
+    if let Some((output, rows)) = restored {
+        // The blocks of a stream were not counted when it began.
+        let blocks = if output.blocks == 0 { summary.output.blocks } else { output.blocks };
+        summary.output = DatasetSummary { blocks, ..output };
+        summary.dropped = summary.records.saturating_sub(rows);
     }
+    summary
 }
 
-impl Summary {
-    /// The summary after the command has restored the output, into this one with this number of rows.
-    fn restored(mut self, restored: Option<(DatasetSummary, u64)>) -> Self {
-        if let Some((output, rows)) = restored {
-            // The blocks of a stream were not counted when it began.
-            let blocks = if output.blocks == 0 { self.output.blocks } else { output.blocks };
-            self.output = DatasetSummary { blocks, ..output };
-            self.dropped = self.records.saturating_sub(rows);
-        }
-        self
-    }
-}
-
-fn text(summary: &Summary, start: Instant) -> String {
-    let Summary { output, dropped, tasks, again, moved_bytes, .. } = summary;
+fn text(summary: &SortSummary, start: Instant) -> String {
+    let SortSummary { output, dropped, tasks, again, moved_bytes, .. } = summary;
     let mut parts = vec![format!("{}, {}", counted(output.records, "record"), units::bytes(output.bytes))];
     if *dropped > 0 {
         parts.push(format!("{} dropped", units::count(*dropped)));
@@ -373,7 +356,7 @@ struct SortJson {
     seconds: f64,
 }
 
-fn json(summary: &Summary, seconds: f64) -> Value {
+fn json(summary: &SortSummary, seconds: f64) -> Value {
     json!(SortJson {
         output: summary_json(&summary.output),
         records: summary.records,
@@ -395,7 +378,8 @@ impl From<SortError> for Failure {
             _ => Code::Failed,
         };
         let mut failure = Self::new(code, format!("{error}: no output was written"));
-        failure.is_of_blocks = matches!(error, SortError::Lost(_) | SortError::Task { .. });
+        failure.is_of_blocks =
+            matches!(error, SortError::Lost(_) | SortError::Task { .. } | SortError::TemporaryFile(_));
         failure
     }
 }

@@ -1,4 +1,4 @@
-//! Sorts in the command's own process. A swarm of one member has no work to share, and sending the records there and
+//! Sorts in the caller's own process. A swarm of one member has no work to share, and sending the records there and
 //! back takes more CPU than sorting them.
 //!
 //! The steps are those of the nodes: sorted runs, here in one temporary file, then a merge, which checks the
@@ -7,19 +7,20 @@
 use std::fs::File;
 use std::io::{self, BufWriter, Read as _, Seek as _, SeekFrom, Write as _};
 use std::ops::Range;
+use std::sync::Arc;
 
-use bytes::Bytes;
-use futures::{Stream, stream};
 use tokio::sync::mpsc;
 
-use super::Summary;
-use crate::exit::Failure;
-use roundtable_core::dataset::{DatasetSummary, Format, MAX_BLOCK_BYTES};
+use super::merge::Failed;
+use super::stream::{MadeRuns, SortStream};
+use crate::jobs::{SortError, SortSummary};
+use roundtable_core::dataset::{DatasetSummary, Format};
 use roundtable_core::future::spawn_blocking;
 use roundtable_core::id::DatasetId;
 use roundtable_core::private;
-use roundtable_core::sort::{Fingerprint, InputBlock, Merge, Order, sort_into_run};
-use roundtable_core::wire::MAX_RUNS;
+use roundtable_core::sort::{Fingerprint, InputBlock, Order, sort_into_run};
+use roundtable_core::table::Tally;
+use roundtable_core::wire::{MAX_RUNS, WorkError};
 
 /// Memory to sort one run. The records of the next are read meanwhile.
 const RUN_BYTES: usize = 64 * 1024 * 1024;
@@ -30,26 +31,35 @@ const MERGED_BYTES: usize = 32 * 1024 * 1024;
 /// Most bytes that are written or read at once.
 const PIECE_BYTES: usize = 256 * 1024;
 
+impl SortStream {
+    /// Sorts pieces of whole records without any node.
+    ///
+    /// # Errors
+    /// If the temporary file cannot be written.
+    pub async fn alone(
+        order: Order,
+        format: Format,
+        pieces: mpsc::Receiver<Vec<u8>>,
+    ) -> Result<Self, SortError> {
+        Runs::of(order, format, pieces).await.map(Runs::merged).map_err(|error| unsorted(&error))
+    }
+}
+
 /// Sorted runs in a file without a name.
-pub(super) struct Runs {
+struct Runs {
     order: Order,
     format: Format,
     file: File,
     places: Vec<Range<u64>>,
     /// The pieces of the input so far, and their bytes.
     pieces: u32,
-    pub(super) bytes: u64,
+    bytes: u64,
     input: Fingerprint,
     dropped: Fingerprint,
 }
 
 impl Runs {
-    /// Sorts pieces of whole records. A failure [is of blocks](Failure::is_of_blocks): a node may have more space.
-    pub(super) async fn of(
-        order: Order,
-        format: Format,
-        mut pieces: mpsc::Receiver<Vec<u8>>,
-    ) -> Result<Self, Failure> {
+    async fn of(order: Order, format: Format, mut pieces: mpsc::Receiver<Vec<u8>>) -> io::Result<Self> {
         let mut next_run = async || {
             let (mut run, mut memory) = (Vec::new(), 0);
             while memory < RUN_BYTES
@@ -61,19 +71,12 @@ impl Runs {
             }
             run
         };
-        let sorting = async {
-            let (mut runs, mut run) = (Self::new(order, format)?, next_run().await);
-            while !run.is_empty() {
-                let (added, next) = tokio::join!(spawn_blocking(move || runs.with(&run)), next_run());
-                (runs, run) = (added??, next);
-            }
-            Ok(runs)
-        };
-        sorting.await.map_err(|error: io::Error| {
-            let mut failure = unsorted(&error);
-            failure.is_of_blocks = true;
-            failure
-        })
+        let (mut runs, mut run) = (Self::new(order, format)?, next_run().await);
+        while !run.is_empty() {
+            let (added, next) = tokio::join!(spawn_blocking(move || runs.with(&run)), next_run());
+            (runs, run) = (added??, next);
+        }
+        Ok(runs)
     }
 
     fn new(order: Order, format: Format) -> io::Result<Self> {
@@ -103,64 +106,39 @@ impl Runs {
         Ok(self)
     }
 
-    /// The summary of the sort before the merge.
-    pub(super) fn summary(&self) -> Summary {
-        let id = DatasetId(rand::random());
-        let output = DatasetSummary { id, format: self.format, blocks: 0, records: 0, bytes: 0 };
-        let (records, tasks) = (self.input.records, (self.places.len(), 1));
-        Summary { output, records, dropped: 0, tasks, again: 0, fetched_blocks: 0, moved_bytes: 0 }
-    }
-
-    /// The sorted records in blocks, which are counted in `summary`. Discard them if it ends with an error.
-    pub(super) fn merged(self, summary: &mut Summary) -> impl Stream<Item = Result<Bytes, Failure>> {
-        let (full, blocks) = mpsc::channel(1);
-        let merging = spawn_blocking(move || self.merge(&full));
-        stream::try_unfold((blocks, merging, summary), async |(mut blocks, merging, summary)| {
-            let Some(block) = blocks.recv().await else {
-                let records = merging.await.map_err(io::Error::from).flatten().map_err(|it| unsorted(&it))?;
-                (summary.output.records, summary.dropped) = (records, summary.records - records);
-                return Ok(None);
-            };
-            summary.output.blocks += 1;
-            summary.output.bytes += block.len() as u64;
-            Ok(Some((block, (blocks, merging, summary))))
-        })
-    }
-
-    /// Returns the number of records. Blocks the thread.
-    fn merge(self, full: &mpsc::Sender<Bytes>) -> io::Result<u64> {
-        let (file, most) = (&self.file, (MERGED_BYTES / self.places.len().max(1)).min(PIECE_BYTES));
-        let sources = self.places.into_iter().map(|Range { start, end }| {
+    fn merged(self) -> SortStream {
+        let Self { order, format, file, places, bytes, input, dropped, .. } = self;
+        let summary = SortSummary {
+            output: DatasetSummary { id: DatasetId(rand::random()), format, blocks: 0, records: 0, bytes: 0 },
+            records: input.records,
+            dropped: 0,
+            tasks: (places.len(), 1),
+            again: 0,
+            fetched_blocks: 0,
+            moved_bytes: 0,
+            tally: Tally::default(),
+        };
+        let (file, most) = (Arc::new(file), (MERGED_BYTES / places.len().max(1)).min(PIECE_BYTES));
+        // One thread reads them all, so they can share the file's position.
+        let sources = places.into_iter().map(|Range { start, end }| {
+            let file = Arc::clone(&file);
             (start..end).step_by(most).map(move |at| {
-                let mut piece = Vec::with_capacity(most);
-                { file }.seek(SeekFrom::Start(at))?;
+                let (mut file, mut piece) = (&*file, Vec::with_capacity(most));
+                file.seek(SeekFrom::Start(at))?;
                 file.take((end - at).min(most as u64)).read_to_end(&mut piece)?;
                 io::Result::Ok(piece.into())
             })
         });
-        let mut merge = Merge::new(self.order, self.format, sources).map_err(io::Error::other)?;
-        let send = |block: Vec<u8>| full.blocking_send(block.into()).map_err(io::Error::other);
-        let (mut block, mut output) = (Vec::new(), Fingerprint::default());
-        while let Some(merged) = merge.next_record().map_err(io::Error::other)? {
-            if block.len() + self.format.encoded_len(merged.record) > MAX_BLOCK_BYTES {
-                send(std::mem::replace(&mut block, Vec::with_capacity(MAX_BLOCK_BYTES)))?;
-            }
-            self.format.append(&mut block, merged.record);
-            output.add(merged.record);
-        }
-        if !block.is_empty() {
-            send(block)?;
-        }
-        if output.and(merge.dropped()).and(self.dropped) != self.input {
-            return Err(io::Error::other("its records are not those of the input"));
-        }
-        Ok(output.records)
+        let explain = |failed| match failed {
+            Failed::Merge(error) => unsorted(&io::Error::other(error)),
+            Failed::NoRow | Failed::NotTaken => SortError::Task { attempts: 1, error: WorkError::Ended },
+        };
+        SortStream::merging(MadeRuns { order, summary, bytes, input, dropped }, sources.collect(), explain)
     }
 }
 
-fn unsorted(error: &io::Error) -> Failure {
-    let directory = std::env::temp_dir();
-    Failure::other(format!("a temporary file in {}: {error}: no output was written", directory.display()))
+fn unsorted(error: &io::Error) -> SortError {
+    SortError::TemporaryFile(format!("{}: {error}", std::env::temp_dir().display()))
 }
 
 #[cfg(test)]
@@ -182,10 +160,10 @@ mod tests {
         Runs::of(order, Format::Lines, pieces).await.unwrap()
     }
 
-    async fn merged(runs: Runs) -> Result<(String, Summary), Failure> {
-        let mut summary = runs.summary();
-        let blocks: Vec<_> = runs.merged(&mut summary).try_collect().await?;
-        Ok((String::from_utf8(blocks.concat()).unwrap(), summary))
+    async fn merged(runs: Runs) -> Result<(String, SortSummary), SortError> {
+        let mut stream = runs.merged();
+        let blocks: Vec<_> = stream.blocks().try_collect().await?;
+        Ok((String::from_utf8(blocks.concat()).unwrap(), stream.summary))
     }
 
     #[tokio::test]
