@@ -9,6 +9,7 @@
 //! once the flood fills the budget faster than a handshake takes.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::future::Future;
 use std::io;
 use std::net::{IpAddr, Ipv6Addr};
@@ -23,9 +24,9 @@ use libp2p::core::muxing::StreamMuxerBox;
 use libp2p::core::transport::{Boxed, DialOpts, ListenerId, TransportError, TransportEvent};
 use libp2p::core::{Multiaddr, Transport};
 use libp2p::multiaddr::Protocol;
-use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
+use rand::{RngExt as _, SeedableRng};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use super::cause::{OtherNode, SlowHandshake};
@@ -45,49 +46,48 @@ pub(super) struct Arrivals {
 struct Waiting {
     last: u64,
     rng: StdRng,
-    connections: BTreeMap<u64, (Option<IpAddr>, CancellationToken)>,
+    /// The numbered connections of each address. No list is empty.
+    by_source: BTreeMap<Option<IpAddr>, Vec<(u64, CancellationToken)>>,
 }
 
 /// One connection. Dropping it ends its part of the budget: the other end has proved itself, or the connection is gone.
 #[derive(Debug)]
 pub(super) struct Arrival {
     arrivals: Arc<Arrivals>,
+    source: Option<IpAddr>,
     number: u64,
     replaced: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
 impl Arrivals {
     pub(super) fn new(limit: usize, seed: u64) -> Arc<Self> {
-        let waiting = Waiting { last: 0, rng: StdRng::seed_from_u64(seed), connections: BTreeMap::new() };
+        let waiting = Waiting { last: 0, rng: StdRng::seed_from_u64(seed), by_source: BTreeMap::new() };
         Arc::new(Self { limit: limit.max(1), waiting: Mutex::new(waiting) })
     }
 
     /// Adds a connection from this address.
     pub(super) fn enter(self: &Arc<Self>, from: &Multiaddr) -> Arrival {
         let mut waiting = lock(&self.waiting);
-        if waiting.connections.len() >= self.limit
-            && let Some(number) = waiting.one_of_most()
-            && let Some((_, replaced)) = waiting.connections.remove(&number)
-        {
-            replaced.cancel();
+        if waiting.by_source.values().map(Vec::len).sum::<usize>() >= self.limit {
+            waiting.replace_one();
         }
         waiting.last += 1;
-        let (number, replaced) = (waiting.last, CancellationToken::new());
-        waiting.connections.insert(number, (source(from), replaced.clone()));
-        Arrival { arrivals: Arc::clone(self), number, replaced: Box::pin(replaced.cancelled_owned()) }
+        let (source, number, replaced) = (source(from), waiting.last, CancellationToken::new());
+        waiting.by_source.entry(source).or_default().push((number, replaced.clone()));
+        Arrival { arrivals: Arc::clone(self), source, number, replaced: Box::pin(replaced.cancelled_owned()) }
     }
 }
 
 impl Waiting {
-    /// A random connection from an address with the most.
-    fn one_of_most(&mut self) -> Option<u64> {
-        let mut sources: BTreeMap<Option<IpAddr>, usize> = BTreeMap::new();
-        for (from, _) in self.connections.values() {
-            *sources.entry(*from).or_default() += 1;
+    /// Ends a random connection from an address with the most. The work grows only with the number of addresses.
+    fn replace_one(&mut self) {
+        let most = self.by_source.values().map(Vec::len).max();
+        let of_most = self.by_source.values_mut().filter(|connections| Some(connections.len()) == most);
+        if let Some(connections) = of_most.choose(&mut self.rng) {
+            let (_, replaced) = connections.swap_remove(self.rng.random_range(0..connections.len()));
+            replaced.cancel();
         }
-        let most = sources.values().copied().max()?;
-        let of_most = self.connections.iter().filter(|(_, (from, _))| sources.get(from) == Some(&most));
-        of_most.map(|(number, _)| *number).choose(&mut self.rng)
+        self.by_source.retain(|_, connections| !connections.is_empty());
     }
 }
 
@@ -105,7 +105,12 @@ impl Arrival {
 
 impl Drop for Arrival {
     fn drop(&mut self) {
-        lock(&self.arrivals.waiting).connections.remove(&self.number);
+        if let Entry::Occupied(mut connections) = lock(&self.arrivals.waiting).by_source.entry(self.source) {
+            connections.get_mut().retain(|(number, _)| *number != self.number);
+            if connections.get().is_empty() {
+                connections.remove();
+            }
+        }
     }
 }
 
@@ -125,6 +130,8 @@ pub(super) struct Guarded {
     pub(super) transport: Boxed<(PeerId, StreamMuxerBox)>,
     pub(super) arrivals: Arc<Arrivals>,
     pub(super) limit: Duration,
+    /// The last event was an incoming connection.
+    pub(super) has_accepted: bool,
 }
 
 async fn in_time<T>(handshake: impl Future<Output = io::Result<T>>, limit: Duration) -> io::Result<T> {
@@ -171,12 +178,18 @@ impl Transport for Guarded {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<TransportEvent<Self::ListenerUpgrade, io::Error>> {
+        // All other tasks run between two connections. Otherwise a flood could keep the links silent until they close.
+        if std::mem::take(&mut self.has_accepted) {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         let limit = self.limit;
         Pin::new(&mut self.transport).poll(context).map(|event| {
             let arrival = match &event {
                 TransportEvent::Incoming { send_back_addr, .. } => Some(self.arrivals.enter(send_back_addr)),
                 _ => None,
             };
+            self.has_accepted = arrival.is_some();
             event.map_upgrade(|handshake| -> Self::ListenerUpgrade {
                 Box::pin(async move {
                     let handshake = in_time(handshake, limit);
@@ -257,7 +270,7 @@ mod tests {
         assert!(is_replaced(&mut first) != is_replaced(&mut third));
         assert!(!is_replaced(&mut fourth));
         drop((first, third, fourth));
-        assert!(lock(&arrivals.waiting).connections.is_empty());
+        assert!(lock(&arrivals.waiting).by_source.is_empty());
     }
 
     #[test]

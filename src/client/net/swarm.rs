@@ -93,7 +93,9 @@ pub(super) async fn start(config: &NetConfig, shared: Arc<NetState>) -> Result<(
     .with_idle_connection_timeout(Duration::ZERO);
     let arrivals = Arrivals::new(config.budget.arrivals, rand::random());
     let transport = transport(config, &shared)?;
-    let transport = Guarded { transport, arrivals: Arc::clone(&arrivals), limit: HANDSHAKE_LIMIT }.boxed();
+    let transport =
+        Guarded { transport, arrivals: Arc::clone(&arrivals), limit: HANDSHAKE_LIMIT, has_accepted: false }
+            .boxed();
     let swarm = Swarm::new(
         transport,
         Behaviour::new(mdns, arrivals, ADMISSION_LIMIT, shared.us.has_levels()),
