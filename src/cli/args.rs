@@ -138,8 +138,7 @@ const ABOUT: &str = "A peer-to-peer key-value store and lock service";
 
 const EXIT_CODES: &str = "\
 Exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 conflict, 5 no quorum,
-6 unreachable, 7 unknown (may be applied), 8 lock not acquired, 9 lock lost,
-10 some records of a job failed";
+6 unreachable, 7 may be applied, 8 lock not free, 9 lock lost, 10 records failed";
 
 /// Columns of the overview of all commands.
 const WIDTH: usize = 80;
