@@ -11,7 +11,9 @@ import contextlib
 import itertools
 import json
 import os
+import select
 import socket
+import socketserver
 import subprocess
 import sys
 import tempfile
@@ -186,20 +188,36 @@ def refusals(source, server):
         assert "redis-server" in run("refused", "import dump.rdb", code=1)[1]
 
 
-def busy_lists(source, server, port):
+@contextlib.contextmanager
+def rotating(port, keys):
+    """The address of a relay to the server. It rotates these lists before it passes on anything that a client sends."""
+
+    class Relay(socketserver.BaseRequestHandler):
+        def handle(self):
+            user, client = Redis(port), self.request
+            user("AUTH", "admin")
+            with socket.create_connection(("127.0.0.1", port)) as server:
+                while True:
+                    sender = select.select([client, server], [], [])[0][0]
+                    if not (data := sender.recv(1 << 16)):
+                        return
+                    if sender is client:
+                        user.pipeline([["RPOPLPUSH", key, key] for key in keys])
+                    (server if sender is client else client).sendall(data)
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay) as relay:
+        threading.Thread(target=relay.serve_forever).start()
+        try:
+            yield f"127.0.0.1:{relay.server_address[1]}"
+        finally:
+            relay.shutdown()
+
+
+def busy_lists(source, server):
     """A list that changes all the time is copied at one moment. If it is too large for that, it is named."""
-    jobs, done = [b"%d" % it for it in range(5000)], threading.Event()
+    jobs = [b"%d" % it for it in range(5000)]
     source.pipeline([["FLUSHALL"], ["RPUSH", "queue", *jobs], ["RPUSH", "heavy", *(it * 600 for it in jobs)]])
     source("RPUSH", "still", *(it * 600 for it in jobs))
-
-    def rotate():
-        user = Redis(port)
-        user("AUTH", "admin")
-        while not done.is_set():
-            user.pipeline([["RPOPLPUSH", key, key] for key in ("queue", "heavy")] * 50)
-
-    user = threading.Thread(target=rotate, daemon=True)
-    user.start()
     for rights, advice, copied in (
         ([], "allow WATCH", [b"queue"]),
         (["+@transaction"], "stop its writers", [b"queue", b"still"]),
@@ -210,8 +228,6 @@ def busy_lists(source, server, port):
             assert "left out `heavy`" in said and advice in said, said
             assert sorted(copy("KEYS", "*")) == copied
             assert sorted(copy("LRANGE", "queue", 0, -1)) == sorted(jobs)
-    done.set()
-    user.join()
 
 
 def main():
@@ -229,7 +245,8 @@ def main():
         ratio = copies(source, f"127.0.0.1:{port}")
         source("ACL", "SETUSER", "reader", "-@transaction")
         refusals(source, f"127.0.0.1:{port}")
-        busy_lists(source, f"127.0.0.1:{port}", port)
+        with rotating(port, ["queue", "heavy"]) as relay:
+            busy_lists(source, relay)
     print(f"{KEYS} keys are equal")
     assert KEYS < 1_000_000 or ratio <= 2, "import is too slow"
 
