@@ -38,6 +38,8 @@ mod listings;
 mod log;
 mod memory;
 mod message;
+#[cfg(any(test, feature = "testing"))]
+mod observed;
 mod pacer;
 mod partitions;
 mod quorum;
@@ -56,6 +58,8 @@ pub use message::{
     Body, GroupMessage, LogEntry, MAX_FRAME_MESSAGES, MAX_MESSAGE_ENTRIES, RaftKind, RaftMessage,
     SnapshotAck, SnapshotChunk, SnapshotState,
 };
+#[cfg(any(test, feature = "testing"))]
+pub use observed::{AppliedConfig, Observed};
 pub use pacer::Pacing;
 pub use quorum::Quorum;
 
@@ -140,61 +144,6 @@ pub enum Output {
         /// Index of the entry.
         index: u64,
     },
-}
-
-/// What the groups of a node applied, for the checks of a simulator.
-#[cfg(any(test, feature = "testing"))]
-#[derive(Debug, Default)]
-#[doc(hidden)]
-pub struct Observed {
-    /// Whether to collect anything.
-    on: bool,
-    /// Partition, index, entry and term.
-    pub applied: Vec<(PartitionId, u64, Vec<u8>)>,
-    /// Configurations that came into force.
-    pub configs: Vec<AppliedConfig>,
-    /// Recovered partitions, each with the first term of its new generation.
-    pub recovered: Vec<(PartitionId, u64)>,
-    /// Children that were founded, each with its first configuration.
-    pub founded: Vec<AppliedConfig>,
-    /// The keys of writes to partitions that were split, each with the partition and its depth.
-    pub written: Vec<(PartitionId, u8, Vec<u8>)>,
-}
-
-#[cfg(any(test, feature = "testing"))]
-impl Observed {
-    fn found(&mut self, partition: PartitionId, (index, term): (u64, u64), voters: &[u64]) {
-        self.founded.push(AppliedConfig {
-            partition,
-            term,
-            index,
-            voters: voters.to_vec(),
-            outgoing: Vec::new(),
-        });
-    }
-
-    fn write(&mut self, partition: PartitionId, depth: u8, operation: &crate::state_machine::Operation) {
-        if self.on && depth > 0 {
-            self.written.extend(operation.keys().map(|key| (partition, depth, key.to_vec())));
-        }
-    }
-}
-
-/// A configuration of a group, from the point at which it is in force on a replica.
-#[cfg(any(test, feature = "testing"))]
-#[derive(Debug)]
-#[doc(hidden)]
-pub struct AppliedConfig {
-    /// Its partition.
-    pub partition: PartitionId,
-    /// Term of the entry that created it.
-    pub term: u64,
-    /// Log index.
-    pub index: u64,
-    /// Replicas that vote.
-    pub voters: Vec<u64>,
-    /// While joint: the voters of the previous configuration.
-    pub outgoing: Vec<u64>,
 }
 
 /// The outcome of a proposal, read or wait.

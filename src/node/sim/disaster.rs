@@ -11,9 +11,8 @@ use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::calls::{Ask, Done};
-use super::checker::transactions::happened;
 use super::disk::Remains;
-use super::invariants::Violation;
+use super::invariants::{Transacted, Violation};
 use super::run::{CONVERGED, Failure, Simulation};
 use super::world::World;
 use crate::core::NodeEvent;
@@ -74,13 +73,13 @@ impl Simulation {
             return Ok(());
         }
         for _ in 0..self.world.rng.random_range(1..=2) {
-            let mut partitions = self.known();
+            let (mut partitions, transacted) = (self.known(), self.world.judge.transacted());
             damage(&mut self.world, &mut partitions);
             self.run_for(UNATTENDED)?;
             self.check_silence(&partitions)?;
             self.recover()?;
             self.settle(CONVERGED)?;
-            self.check_what_is_left(&partitions)?;
+            self.check_what_is_left(&partitions, &transacted)?;
             self.check_versions(&partitions)?;
         }
         Ok(())
@@ -155,7 +154,12 @@ impl Simulation {
     }
 
     /// After the recovery, a partition has all its data if a copy was undamaged, and never data that did not exist.
-    fn check_what_is_left(&mut self, partitions: &Partitions) -> Result<(), Failure> {
+    /// `transacted` is from before the damage.
+    fn check_what_is_left(
+        &mut self,
+        partitions: &Partitions,
+        transacted: &Transacted,
+    ) -> Result<(), Failure> {
         for (partition, key, done) in self.read(partitions)? {
             let known = &partitions[&partition];
             let before = known.entry(&key);
@@ -166,7 +170,7 @@ impl Simulation {
                 // If its transaction was still open in what is left, it has been completed again.
                 Done::Answer(Answer::Entry(Some(entry))) => {
                     before.is_some_and(|before| entry.version < before.version || entry.value == before.value)
-                        || self.was_committed(&key, &entry.value)
+                        || transacted.contains(&(key.clone(), entry.value.clone()))
                 }
                 Done::Answer(Answer::Entry(None)) => true,
                 _ => false,
@@ -176,15 +180,6 @@ impl Simulation {
             }
         }
         Ok(())
-    }
-
-    /// Whether a transaction that happened wrote this value, perhaps before later ones.
-    fn was_committed(&self, key: &[u8], value: &[u8]) -> bool {
-        let mut all = self.transactors.iter().flat_map(|all| happened(all.history()).unwrap_or_default());
-        all.any(|seen| {
-            seen.name.to_string().as_bytes() == value
-                && seen.writes.iter().any(|written| written.as_bytes() == key)
-        })
     }
 
     fn lost(&mut self, partition: PartitionId, known: &Known, key: &[u8], done: &Done) -> Failure {

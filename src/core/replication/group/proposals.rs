@@ -450,12 +450,17 @@ impl Group {
         }
         let depth = self.machine.depth();
         #[cfg(any(test, feature = "testing"))]
-        cx.observed.write(self.partition, depth, &command.operation);
+        let releasing = {
+            cx.observed.write(self.partition, depth, &command.operation);
+            cx.observed.releasing(&self.machine, &command.operation)
+        };
         let reply = if self.lead.as_ref().is_some_and(|lead| lead.recent.is_some()) {
             self.apply_recorded(index, command, cx)
         } else {
             self.machine.apply(index, command)
         };
+        #[cfg(any(test, feature = "testing"))]
+        cx.observed.released(&self.machine, releasing);
         if self.machine.depth() > depth {
             self.has_split(cx);
         }

@@ -108,7 +108,7 @@ pub(crate) fn violation(history: &[Seen]) -> Option<String> {
 }
 
 /// The transactions that happened. `Err`: a value was read that no such transaction can have written.
-pub(crate) fn happened(history: &[Seen]) -> Result<Vec<&Seen>, String> {
+fn happened(history: &[Seen]) -> Result<Vec<&Seen>, String> {
     let by_name: BTreeMap<Name, &Seen> = history.iter().map(|seen| (seen.name, seen)).collect();
     let mut waiting: VecDeque<&Seen> = history.iter().filter(|seen| seen.ended.is_some()).collect();
     let mut happened: BTreeMap<Name, &Seen> = waiting.iter().map(|seen| (seen.name, *seen)).collect();

@@ -56,6 +56,9 @@ impl fmt::Display for Violation {
 #[derive(Debug, Default)]
 pub(crate) struct Judge(BTreeMap<SwarmId, Seen>);
 
+/// The keys and values that transactions have written after they had prepared them.
+pub(crate) type Transacted = BTreeSet<(Vec<u8>, Vec<u8>)>;
+
 /// What was seen in one swarm.
 #[derive(Debug, Default)]
 struct Seen {
@@ -66,6 +69,7 @@ struct Seen {
     changed: BTreeMap<PartitionId, Timestamp>,
     /// The terms in which the later generations of each group began.
     recovered: BTreeMap<PartitionId, BTreeSet<u64>>,
+    transacted: Transacted,
 }
 
 impl Seen {
@@ -79,6 +83,10 @@ impl Judge {
     /// When the voters of a group last changed.
     pub(crate) fn changed(&self, partition: PartitionId) -> Option<Timestamp> {
         self.0.values().filter_map(|seen| seen.changed.get(&partition).copied()).max()
+    }
+
+    pub(crate) fn transacted(&self) -> Transacted {
+        self.0.values().flat_map(|seen| seen.transacted.iter().cloned()).collect()
     }
 
     pub(crate) fn look(&mut self, node: NodeId, core: &mut Core, now: Timestamp) -> Result<(), Violation> {
@@ -105,6 +113,7 @@ impl Judge {
                 seen.changed.insert(partition, now);
             }
         }
+        seen.transacted.extend(observed.committed);
         observed.written.into_iter().try_for_each(|write| one_holder::written(base, write))?;
         for (partition, index, what) in observed.applied {
             seen.children.applied(partition);
