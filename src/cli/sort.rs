@@ -29,10 +29,8 @@ use roundtable_core::text::Encoding;
 use roundtable_core::wire::WorkError;
 
 const TEMPORARY: Temporary = Temporary { prefix: ".sort/", is_scratch: false };
-/// Why a sort begins anew.
+/// Why a sort on the nodes begins anew.
 const LOST: &str = "a node has failed or is full: sorting once more, with replicas of the temporary data";
-const NO_SPACE: &str =
-    "the temporary directory (TMPDIR) is full or not writable: sorting once more, on the node";
 
 /// Sort a dataset or a file, on all nodes at once
 #[derive(Debug, Args)]
@@ -121,22 +119,26 @@ impl Command for Sort {
             };
             let can_repeat = inputs.iter().all(|input| input.location.is_ordinary_file());
             let is_scratch = can_repeat && client.allows_scratch().await;
-            let (sorted, why) = match &to {
+            let (sorted, is_alone) = match &to {
                 // Only a file stays hidden until its last record is verified.
                 Location::File(file) if is_scratch && to.is_ordinary_file() => {
                     Destination::check(file)?;
                     let (converter, how) = (converter.clone(), (order, format));
                     if client.view().await?.members.len() == 1 {
-                        (Self::alone(client, &inputs, converter, how, &to).await, NO_SPACE)
+                        (Self::alone(client, &inputs, converter, how, &to).await, true)
                     } else {
-                        (Self::merged_here(client, &inputs, converter, how, &to).await, LOST)
+                        (Self::merged_here(client, &inputs, converter, how, &to).await, false)
                     }
                 }
-                _ => (with(is_scratch).await, LOST),
+                _ => (with(is_scratch).await, false),
             };
             match sorted {
                 Err(failure) if is_scratch && failure.is_of_blocks => {
-                    note(why);
+                    if is_alone {
+                        note(&format!("{}; sorting once more, on the node", failure.message));
+                    } else {
+                        note(LOST);
+                    }
                     with(false).await?
                 }
                 sorted => sorted?,

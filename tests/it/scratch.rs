@@ -81,7 +81,8 @@ async fn a_file_is_sorted_alike_by_the_command_by_one_node_and_by_two() {
     std::fs::create_dir(file("tmp")).unwrap();
     assert_eq!(sorts_all("tmp"), "");
     assert_eq!(std::fs::read_dir(file("tmp")).unwrap().count(), 0);
-    assert!(sorts_all("missing").contains("sorting once more, on the node"));
+    let said = sorts_all("missing");
+    assert!(said.contains("missing: No such file") && said.contains("once more, on the node"), "{said}");
     let second = start(on(&machine)).await;
     settled(&[&first, &second], 2).await;
     assert_eq!(sorts_all("missing"), "");

@@ -128,7 +128,7 @@ pub enum SortError {
     Lost(NodeId),
     /// A sort without nodes could not write or read its runs: the directory, and the cause.
     #[doc(hidden)]
-    #[error("a temporary file in {0}")]
+    #[error("cannot use a temporary file (TMPDIR) in {0}")]
     TemporaryFile(String),
 }
 
