@@ -257,6 +257,7 @@ impl LockSession {
                     return;
                 }
                 tokio::select! {
+                    biased;
                     changed = trust.changed() => if changed.is_err() { return },
                     () = tokio::time::sleep(left.min(CLOCK_SLICE)) => {}
                 }
