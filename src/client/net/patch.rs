@@ -188,6 +188,22 @@ mod tests {
     }
 
     #[test]
+    fn only_an_unchanged_message_is_a_repetition() {
+        let mut sender = KeptMessages::default();
+        let repeats = [[0; 20], [0; 20], [1; 20], [1; 20]].map(|mut message| {
+            message[0] = 0;
+            let mut repeats = false;
+            let push = |kind, _, body: &[u8]| {
+                repeats = is_repetition(kind, body);
+                Ok::<(), ()>(())
+            };
+            assert_eq!(sender.send(&message, push), Ok(()));
+            repeats
+        });
+        assert_eq!(repeats, [false, true, false, true]);
+    }
+
+    #[test]
     fn a_patch_beyond_its_message_or_the_slots_is_refused() {
         let patch = encode::<Patch>(&vec![((0, 1), 2)]);
         for (id, is_valid) in [(0, false), (1, false), (2, true), (17, false)] {
