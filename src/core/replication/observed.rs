@@ -80,3 +80,41 @@ pub struct AppliedConfig {
     /// While joint: the voters of the previous configuration.
     pub outgoing: Vec<u64>,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state_machine::logged::Change;
+    use crate::state_machine::{
+        Command, Decision, Part, PartitionTime, Reply, Transacted, TransactionId, Verdict,
+    };
+
+    /// What is recorded when a transaction that would replace a value ends with this verdict.
+    fn recorded(verdict: fn(Version) -> Verdict) -> Vec<(Vec<u8>, Vec<u8>)> {
+        let mut observed = Observed { on: true, ..Observed::default() };
+        let mut machine = StateMachine::default();
+        let mut apply = |index, operation| {
+            let keys = observed.releasing(&machine, &operation);
+            let reply = machine.apply(index, Command { time: PartitionTime(0), origin: None, operation });
+            observed.released(&machine, keys);
+            reply
+        };
+        apply(1, Operation::Put { key: b"k".into(), value: b"old".into(), ttl_ms: None });
+        let id =
+            TransactionId { expiry: PartitionTime(1000), home: PartitionId(1), generation: 0, random: 1 };
+        let change = Change::Put { value: b"new".into(), ttl_ms: None, token: None };
+        let part = Part { conditions: Vec::new(), changes: vec![(b"k".to_vec().into(), change)] };
+        let Reply::Transaction(Transacted::Prepared { lock, .. }) = apply(2, Operation::Prepare { id, part })
+        else {
+            panic!("not prepared")
+        };
+        apply(3, Operation::Decide { decisions: vec![Decision { id, verdict: verdict(lock) }] });
+        observed.committed
+    }
+
+    #[test]
+    fn only_the_value_of_a_committed_transaction_is_recorded() {
+        assert_eq!(recorded(|lock| Verdict::Commit { lock }), [(b"k".to_vec(), b"new".to_vec())]);
+        assert_eq!(recorded(|_| Verdict::Abort), []);
+    }
+}

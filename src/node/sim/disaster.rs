@@ -12,7 +12,7 @@ use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::calls::{Ask, Done};
 use super::disk::Remains;
-use super::invariants::{Transacted, Violation};
+use super::invariants::{CommittedWrites, Violation};
 use super::run::{CONVERGED, Failure, Simulation};
 use super::world::World;
 use crate::core::NodeEvent;
@@ -73,13 +73,13 @@ impl Simulation {
             return Ok(());
         }
         for _ in 0..self.world.rng.random_range(1..=2) {
-            let (mut partitions, transacted) = (self.known(), self.world.judge.transacted());
+            let (mut partitions, committed) = (self.known(), self.world.judge.committed_writes());
             damage(&mut self.world, &mut partitions);
             self.run_for(UNATTENDED)?;
             self.check_silence(&partitions)?;
             self.recover()?;
             self.settle(CONVERGED)?;
-            self.check_what_is_left(&partitions, &transacted)?;
+            self.check_what_is_left(&partitions, &committed)?;
             self.check_versions(&partitions)?;
         }
         Ok(())
@@ -154,11 +154,11 @@ impl Simulation {
     }
 
     /// After the recovery, a partition has all its data if a copy was undamaged, and never data that did not exist.
-    /// `transacted` is from before the damage.
+    /// `committed` is from before the damage.
     fn check_what_is_left(
         &mut self,
         partitions: &Partitions,
-        transacted: &Transacted,
+        committed: &CommittedWrites,
     ) -> Result<(), Failure> {
         for (partition, key, done) in self.read(partitions)? {
             let known = &partitions[&partition];
@@ -170,7 +170,7 @@ impl Simulation {
                 // If its transaction was still open in what is left, it has been completed again.
                 Done::Answer(Answer::Entry(Some(entry))) => {
                     before.is_some_and(|before| entry.version < before.version || entry.value == before.value)
-                        || transacted.contains(&(key.clone(), entry.value.clone()))
+                        || committed.contains(&(key.clone(), entry.value.clone()))
                 }
                 Done::Answer(Answer::Entry(None)) => true,
                 _ => false,

@@ -57,7 +57,7 @@ impl fmt::Display for Violation {
 pub(crate) struct Judge(BTreeMap<SwarmId, Seen>);
 
 /// The keys and values that transactions have written after they had prepared them.
-pub(crate) type Transacted = BTreeSet<(Vec<u8>, Vec<u8>)>;
+pub(crate) type CommittedWrites = BTreeSet<(Vec<u8>, Vec<u8>)>;
 
 /// What was seen in one swarm.
 #[derive(Debug, Default)]
@@ -69,7 +69,7 @@ struct Seen {
     changed: BTreeMap<PartitionId, Timestamp>,
     /// The terms in which the later generations of each group began.
     recovered: BTreeMap<PartitionId, BTreeSet<u64>>,
-    transacted: Transacted,
+    committed_writes: CommittedWrites,
 }
 
 impl Seen {
@@ -85,8 +85,8 @@ impl Judge {
         self.0.values().filter_map(|seen| seen.changed.get(&partition).copied()).max()
     }
 
-    pub(crate) fn transacted(&self) -> Transacted {
-        self.0.values().flat_map(|seen| seen.transacted.iter().cloned()).collect()
+    pub(crate) fn committed_writes(&self) -> CommittedWrites {
+        self.0.values().flat_map(|seen| seen.committed_writes.iter().cloned()).collect()
     }
 
     pub(crate) fn look(&mut self, node: NodeId, core: &mut Core, now: Timestamp) -> Result<(), Violation> {
@@ -113,7 +113,7 @@ impl Judge {
                 seen.changed.insert(partition, now);
             }
         }
-        seen.transacted.extend(observed.committed);
+        seen.committed_writes.extend(observed.committed);
         observed.written.into_iter().try_for_each(|write| one_holder::written(base, write))?;
         for (partition, index, what) in observed.applied {
             seen.children.applied(partition);
