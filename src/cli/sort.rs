@@ -379,7 +379,11 @@ impl From<SortError> for Failure {
             SortError::NoNode => Code::Unreachable,
             _ => Code::Failed,
         };
-        let mut failure = Self::new(code, format!("{error}: no output was written"));
+        let mut failure = match error {
+            // The command only notes this, and sorts on the node instead.
+            SortError::TemporaryFile(_) => Self::new(code, error.to_string()),
+            _ => Self::new(code, format!("{error}: no output was written")),
+        };
         failure.is_of_blocks =
             matches!(error, SortError::Lost(_) | SortError::Task { .. } | SortError::TemporaryFile(_));
         failure

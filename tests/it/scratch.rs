@@ -83,6 +83,7 @@ async fn a_file_is_sorted_alike_by_the_command_by_one_node_and_by_two() {
     assert_eq!(std::fs::read_dir(file("tmp")).unwrap().count(), 0);
     let said = sorts_all("missing");
     assert!(said.contains("missing: No such file") && said.contains("once more, on the node"), "{said}");
+    assert!(!said.contains("no output"), "{said}");
     let second = start(on(&machine)).await;
     settled(&[&first, &second], 2).await;
     assert_eq!(sorts_all("missing"), "");
