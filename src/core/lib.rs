@@ -7,6 +7,10 @@
 //! `roundtable-client` for a smaller build.
 
 #![forbid(unsafe_code)]
+#![cfg_attr(
+    not(feature = "member"),
+    allow(dead_code, rustdoc::broken_intra_doc_links, reason = "some callers and targets need the feature")
+)]
 
 #[cfg(not(unix))]
 compile_error!("Roundtable needs Linux or macOS: on Windows, build and run it in WSL");

@@ -4,20 +4,14 @@ use foca::{Header, Message};
 use serde::{Deserialize, Serialize};
 use sha1::{Digest, Sha1};
 
-use super::{Me, Member, MemberState, MembershipError};
+use super::{MAX_ADDRESS_BYTES, MAX_ADDRESSES, Me, Member, MemberState, MembershipError};
 use crate::codec::{self, DecodeError};
 use crate::id::NodeId;
 
 use bytes::{Buf, BufMut};
 
-/// Maximum number of a member's addresses.
-pub const MAX_ADDRESSES: usize = 8;
-
-/// Maximum length of an address, in bytes.
-pub const MAX_ADDRESS_BYTES: usize = 256;
-
-/// Maximum number of members in one exchange message; a longer list is split. With the limits above, a message has less
-/// than 1 MiB.
+/// Maximum number of members in one exchange message; a longer list is split. With the limits on addresses, a message
+/// has less than 1 MiB.
 pub(super) const MAX_ENTRIES_PER_EXCHANGE: usize = 256;
 
 /// A member in the protocol. Two are equal if node and incarnation are: the incarnation determines the other fields.

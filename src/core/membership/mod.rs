@@ -28,7 +28,9 @@
 //!   data is forgotten after 20 s.
 //! - *Listening*: a node can learn the members without becoming one (`listening`).
 
+#[cfg(feature = "member")]
 mod identity;
+#[cfg(feature = "member")]
 mod protocol;
 #[cfg(test)]
 mod tests;
@@ -41,9 +43,27 @@ use crate::codec::DecodeError;
 use crate::id::NodeId;
 use crate::time::Timestamp;
 
-pub use identity::{MAX_ADDRESS_BYTES, MAX_ADDRESSES};
-pub use protocol::{MAX_DEPARTED, MAX_GOSSIP_BYTES, MAX_MEMBERS, Membership};
-pub use protocol::{SMALL_SWARM, neighbours};
+#[cfg(feature = "member")]
+pub use protocol::{Membership, neighbours};
+
+/// Maximum number of a member's addresses.
+pub const MAX_ADDRESSES: usize = 8;
+
+/// Maximum length of an address, in bytes.
+pub const MAX_ADDRESS_BYTES: usize = 256;
+
+/// Maximum length of a gossip message, in bytes.
+pub const MAX_GOSSIP_BYTES: usize = 1024 * 1024;
+
+/// Maximum number of known members in any state. A message that would exceed it is refused.
+pub const MAX_MEMBERS: usize = 8192;
+
+/// Maximum number of remembered dead and left members. Beyond it, those next to expire are forgotten first.
+pub const MAX_DEPARTED: usize = 1024;
+
+/// Up to this many present members, each is linked with all others.
+#[doc(hidden)]
+pub const SMALL_SWARM: usize = 16;
 
 /// The state of a member, as the swarm sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -27,30 +27,42 @@
 //!   all groups of a pass, and sends nothing that depends on it before [`Driver::persisted`]. Otherwise a node that
 //!   restarts is a new node.
 
+#[cfg(feature = "member")]
 mod caches;
 mod config;
+#[cfg(feature = "member")]
 mod context;
+#[cfg(feature = "member")]
 mod convert;
+mod copy;
+#[cfg(feature = "member")]
 mod driver;
 mod durable;
+#[cfg(feature = "member")]
 mod group;
+#[cfg(feature = "member")]
 mod listings;
+#[cfg(feature = "member")]
 mod log;
 mod memory;
 mod message;
 #[cfg(any(test, feature = "testing"))]
 mod observed;
+#[cfg(feature = "member")]
 mod pacer;
 mod partitions;
 mod quorum;
+#[cfg(feature = "member")]
 mod snapshot;
 #[cfg(test)]
 mod tests;
 
 pub use config::DriverConfig;
+pub use copy::ReplicaCopy;
+#[cfg(feature = "member")]
 pub use driver::Driver;
-pub use driver::copies::ReplicaCopy;
 pub use durable::{Gap, HardState, LargeSnapshot, Stored, StoredReplica, StoredSnapshot, Write};
+#[cfg(feature = "member")]
 pub use group::{BlockedClients, ClientWrite, LeaseTable, TableFull};
 pub use memory::MemoryUse;
 pub use memory::room_for_replicas;
@@ -60,6 +72,7 @@ pub use message::{
 };
 #[cfg(any(test, feature = "testing"))]
 pub use observed::{AppliedConfig, Observed};
+#[cfg(feature = "member")]
 pub use pacer::Pacing;
 pub use quorum::Quorum;
 

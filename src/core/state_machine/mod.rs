@@ -67,6 +67,7 @@ mod tests;
 mod transaction;
 mod work;
 
+#[cfg(feature = "member")]
 pub(crate) use cache::KeyFilter;
 pub use cache::{CacheGrant, CacheRenewal, CacheRenewed};
 pub use cache::{CacheRecall, KeyFingerprint, MAX_CACHE_LIST};
@@ -84,6 +85,7 @@ pub use key_lease::MAX_LEASED_KEYS;
 pub use key_lease::{LeaseMode, LeaseRequest, LeaseScope, PartitionMark};
 pub use kind::joined;
 pub use kind::{KeyEvent, Verb, push_string, strings};
+#[cfg(feature = "member")]
 pub(crate) use listing::Listing;
 pub use lock::{
     Claim, ClaimState, ClaimView, LockMode, LockView, MAX_CLAIMS, MAX_HOLDERS, MAX_LEASE_MS, MAX_LISTED,
@@ -112,6 +114,7 @@ pub use transaction::{
     TransactionId, Verdict,
 };
 pub use transaction::{MAX_STAGED_BYTES, MAX_STAGED_KEYS};
+#[cfg(feature = "member")]
 pub(crate) use work::SLICE_US;
 
 use std::sync::Arc;

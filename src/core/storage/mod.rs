@@ -25,9 +25,11 @@ mod index;
 mod reader;
 mod reclaim;
 mod replay;
+#[cfg(feature = "member")]
 mod saver;
 mod segment;
 mod snapshot;
+#[cfg(feature = "member")]
 mod store;
 mod tail;
 #[cfg(test)]
@@ -43,6 +45,7 @@ pub use data_error::DataError;
 pub use dir::{DataDir, FORMAT, FileError, OpenError};
 pub use disk::{SYNC_BYTES, evict, is_full};
 pub use replay::Finding;
+#[cfg(feature = "member")]
 pub use store::{Event, Store, SubmitError};
 
 use crate::replication::Stored;

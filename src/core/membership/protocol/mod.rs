@@ -16,6 +16,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::identity::{self, Fingerprint, Gossip, Identity, PacketCodec};
 use super::{Change, Me, Member, MemberState, MembershipConfig, MembershipError, Output};
+use super::{MAX_DEPARTED, MAX_GOSSIP_BYTES, MAX_MEMBERS};
 use crate::codec;
 use crate::id::NodeId;
 use crate::mutation::{Mutation, planted};
@@ -23,16 +24,7 @@ use crate::time::Timestamp;
 use exchange::{MAX_COMPARISONS, MAX_OFFERS};
 use listening::Listening;
 use sparse::Sparse;
-pub use sparse::{SMALL_SWARM, neighbours};
-
-/// Maximum length of a gossip message, in bytes.
-pub const MAX_GOSSIP_BYTES: usize = 1024 * 1024;
-
-/// Maximum number of known members in any state. A message that would exceed it is refused.
-pub const MAX_MEMBERS: usize = 8192;
-
-/// Maximum number of remembered dead and left members. Beyond it, those next to expire are forgotten first.
-pub const MAX_DEPARTED: usize = 1024;
+pub use sparse::neighbours;
 
 /// A member without data is forgotten this soon: a test suite starts thousands, and if late gossip revives one, no replica
 /// moves.

@@ -16,13 +16,10 @@ use std::time::Duration;
 use super::{Effects, Membership};
 use crate::id::NodeId;
 use crate::membership::identity::{Entry, Standing};
-use crate::membership::{Member, MemberState};
+use crate::membership::{Member, MemberState, SMALL_SWARM};
 use crate::time::Timestamp;
 use crate::vec_map::VecMap;
 
-/// Up to this many present members, each is linked with all others.
-#[doc(hidden)]
-pub const SMALL_SWARM: usize = 16;
 /// The number of cycles. Each orders the members by another quarter of their public keys.
 const CYCLES: usize = 4;
 /// Least time between two messages with changes.

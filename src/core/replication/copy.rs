@@ -1,0 +1,32 @@
+//! How fresh a replica is, for a backup without a quorum.
+
+use serde::{Deserialize, Serialize};
+
+use crate::id::PartitionId;
+use crate::ring::Span;
+
+/// What a replica holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct ReplicaCopy {
+    pub partition: PartitionId,
+    pub depth: u8,
+    /// Whether it still has the upper half of its last split.
+    pub has_half: bool,
+    pub generation: u64,
+    /// The term and the index of its last entry.
+    pub last: (u64, u64),
+}
+
+impl ReplicaCopy {
+    /// Whether this copy has all keys of `span`: it is that partition, or an ancestor that still has them.
+    pub fn covers(self, span: Span) -> bool {
+        let whole_at = self.depth.saturating_sub(self.has_half.into());
+        self.depth <= span.depth() && span.before(whole_at).id() == self.partition
+    }
+
+    /// Orders the copies that cover a partition. A half that is kept doesn't change any more.
+    pub fn freshness(self, span: Span) -> (u64, u8, bool, (u64, u64)) {
+        (self.generation, self.depth, span.before(self.depth).id() == self.partition, self.last)
+    }
+}
