@@ -169,12 +169,16 @@ impl Simulation {
         self.goes_on(&format!("{nodes:?} (disks hang: {hangs})"))
     }
 
-    /// One of three is off for long. Then another one goes off, and the first returns.
+    /// One of three is off for long; its nodes die one by one. Then another one goes off, and the first returns.
     fn take_turns(&mut self, kind: Domain) -> Result<(), Failure> {
         self.world.count("outages in turn");
         let node = self.any_node();
         let first = self.with_it(node, Some(kind));
-        self.cut_power(&first);
+        for node in &first {
+            let pause = self.world.setting.replace_after.mul_f64(self.world.rng.random_range(0.0..0.4));
+            self.run_for(pause)?;
+            self.world.crash(*node, true);
+        }
         self.run_for(self.world.setting.replace_after + 3 * NOTICED)?;
         self.goes_on(&format!("{first:?}"))?;
         let node = self.any_node();

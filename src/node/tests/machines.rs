@@ -8,6 +8,7 @@ use crate::sim::machine::Spot;
 use roundtable_client::report::health::Health;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
+use roundtable_core::ring::ReplicaCount;
 use roundtable_core::wire::Finish;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -94,6 +95,29 @@ fn groups_wait_for_a_third_machine_until_its_nodes_are_expelled() {
     scenario.world.expel_gone();
     scenario.settle();
     assert!(scenario.health(nodes[1]).text().contains("there are only 2"));
+}
+
+#[test]
+fn groups_wait_for_a_third_machine_whose_nodes_died_one_by_one() {
+    for replicas in [ReplicaCount::Three, ReplicaCount::Five] {
+        let mut scenario = Scenario::new(1);
+        scenario.world.replicas = replicas;
+        let nodes = scenario.on_machines(&[0, 0, 0, 1, 1, 1, 2, 2, 2]);
+        scenario.settle();
+        scenario.run(SECOND);
+        // Each leaves the ring while the later ones are dead, but still on it.
+        for node in &nodes[..3] {
+            scenario.world.crash(*node, true);
+            scenario.run(5 * SECOND);
+        }
+        scenario.run(40 * SECOND);
+        for (partition, voters) in scenario.voters(&nodes[3..]) {
+            for machine in nodes[3..].chunks(3) {
+                let there = machine.iter().filter(|node| voters.contains(node)).count();
+                assert!(there * 2 < voters.len(), "{replicas:?}: {partition} has {voters:?} of {nodes:?}");
+            }
+        }
+    }
 }
 
 #[test]

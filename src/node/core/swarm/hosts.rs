@@ -119,16 +119,20 @@ impl JoinedSwarm {
         others.chain([(self.me, self.facts.host.clone())]).collect()
     }
 
+    /// Whether a member runs: by its link, or by gossip in a large swarm, where most members have no link.
+    fn is_here(&self, node: NodeId) -> bool {
+        match self.membership.member(node) {
+            Some(member) if self.is_sparse() => member.state.is_present(),
+            _ => node == self.me || self.linked.contains(&node),
+        }
+    }
+
     /// The hosts with the present names of their machines: members that are not back since a reboot have the old one.
     pub(super) fn current_hosts(&self) -> Hosts {
         let mut hosts = self.told_hosts();
-        let is_here = |node: &NodeId| match self.membership.member(*node) {
-            Some(member) if self.is_sparse() => member.state.is_present(),
-            _ => *node == self.me || self.linked.contains(node),
-        };
-        let here = hosts.iter().filter(|(node, _)| is_here(node)).map(|(_, host)| host.clone());
+        let here = hosts.iter().filter(|(node, _)| self.is_here(**node)).map(|(_, host)| host.clone());
         let renamed: VecMap<_, _> = here.filter_map(|host| host.previous_machine.zip(host.machine)).collect();
-        for (_, host) in hosts.iter_mut().filter(|(node, _)| !is_here(node)) {
+        for (_, host) in hosts.iter_mut().filter(|(node, _)| !self.is_here(**node)) {
             if let Some(name) = host.machine.as_ref().and_then(|name| renamed.get(name)) {
                 host.machine = Some(name.clone());
             }
@@ -165,15 +169,20 @@ impl JoinedSwarm {
         voters: &[NodeId],
     ) -> Option<Vec<NodeId>> {
         let (hosts, members) = (&self.placement.hosts, self.placement.ring.members());
-        let (staying, absent): (Vec<NodeId>, Vec<NodeId>) =
-            voters.iter().partition(|node| members.binary_search(node).is_ok());
         let may_return =
             |node: &NodeId| self.is_away(*node) && hosts.get(node).is_some_and(|host| host.durable);
-        let awaited = kind.of(absent.iter().copied().find(may_return)?, hosts)?;
+        // The nodes of a dead domain leave the ring one by one, so those still on it don't count.
+        let is_dead = |domain: &_| {
+            members.iter().all(|node| kind.of(*node, hosts) != Some(*domain) || !self.is_here(*node))
+        };
+        let unwanted = voters.iter().filter(|node| !wanted.contains(node) && may_return(node));
+        let awaited = unwanted.filter_map(|node| kind.of(*node, hosts)).find(is_dead)?;
+        let stays =
+            |node: &&NodeId| members.binary_search(node).is_ok() && kind.of(**node, hosts) != Some(awaited);
         let replicas = self.policy.replicas();
         let mut domains = VecMap::new();
         let mut targets = Vec::new();
-        for node in staying.iter().chain(wanted).chain(members) {
+        for node in voters.iter().chain(wanted).chain(members).filter(stays) {
             let taken = domains.entry(kind.of(*node, hosts)?).or_insert(0);
             if *taken < replicas.minority() && !targets.contains(node) {
                 *taken += 1;
@@ -183,10 +192,10 @@ impl JoinedSwarm {
         targets.sort_by_key(|node| (wanted.iter().position(|it| it == node).unwrap_or(usize::MAX), *node));
         if targets.len() > 2 {
             // Beside two targets, the voter stays anyway.
-            targets.extend(absent.into_iter().filter(may_return));
+            targets.extend(voters.iter().filter(|node| !stays(node) && may_return(node)));
             targets.truncate(replicas.get());
         }
-        (domains.len() == 2 && !domains.contains_key(awaited)).then_some(targets)
+        (domains.len() == 2).then_some(targets)
     }
 
     /// Whether two nodes may fail together, while the rest of the swarm goes on.
