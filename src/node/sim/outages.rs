@@ -21,7 +21,7 @@ use roundtable_core::state_machine::{Answer, Operation, Query, Reply};
 
 /// The nodes on each machine.
 const SIZES: [&[usize]; 7] =
-    [&[1, 1, 1], &[2, 2, 2], &[2, 2, 2], &[2, 2, 1], &[3, 3, 1], &[2, 2], &[2, 1, 1, 2]];
+    [&[1, 1, 1], &[2, 2, 2], &[3, 3, 3], &[2, 2, 1], &[3, 3, 1], &[2, 2], &[2, 1, 1, 2]];
 /// The nodes on each machine, in swarms with five replicas.
 const SIZES_FOR_FIVE: [&[usize]; 5] = [&[1; 5], &[2, 1, 1, 1, 1], &[2, 2, 2], &[2, 2, 1], &[3, 3]];
 /// Machines of a swarm with zones; two are in each.
@@ -57,7 +57,7 @@ impl Simulation {
             self.take_at_its_word(durable)?;
             self.repair(durable)?;
         }
-        if durable && (has_zones || sizes == [2, 2, 2]) {
+        if durable && (has_zones || matches!(sizes, [2, 2, 2] | [3, 3, 3])) {
             self.take_turns(if has_zones { Domain::Zone } else { Domain::Machine })?;
         }
         Ok(())
