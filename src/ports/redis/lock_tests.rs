@@ -123,11 +123,36 @@ async fn a_client_that_left_keeps_its_place_only_for_a_while() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_end_of_a_wait_takes_nothing_from_its_retry() {
+    for released_ms in 290..320 {
+        let client = Net::new().client();
+        let ((mut first, serve_first), (mut retry, serve_retry), (mut other, serve_other)) =
+            (connect(&client), connect(&client), connect(&client));
+        let talk = async {
+            token(&ask(&mut other, &["rt.lock job holder"]).await);
+            let (_, said, _) = tokio::join!(
+                ask(&mut first, &["rt.lock job me wait 300"]),
+                ask(&mut retry, &["rt.lock job me wait 5000"]),
+                async {
+                    sleep(released_ms * MS).await;
+                    ask(&mut other, &["rt.unlock job holder"]).await
+                },
+            );
+            token(&said);
+            assert_eq!(ask(&mut other, &["rt.lock job other"]).await, "$-1|", "after {released_ms} ms");
+            drop((first, retry, other));
+        };
+        let _ = tokio::join!(serve_first, serve_retry, serve_other, talk);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn mistakes_are_named() {
     converse(
         &Net::new().client(),
         &[
             ("rt.lock job", "-ERR wrong number of arguments for 'rt.lock' command"),
+            ("rt.lock job \"\"", "-ERR the owner is empty"),
             ("rt.lock job me wait", "-ERR syntax error"),
             ("rt.lock job me wait -1", "-ERR value is not an integer or out of range"),
             ("rt.lock job me exat 5", "-ERR syntax error"),

@@ -68,7 +68,7 @@ impl Client {
     }
 
     async fn claimed(&self, terms: ClaimTerms) -> Result<Option<FencingToken>, Error> {
-        let ClaimTerms { name, claim, lease, wait, note, .. } = terms;
+        let ClaimTerms { name, claim, lease, wait, note, is_own } = terms;
         let sent = self.now();
         let until = sent + wait;
         let reply = self
@@ -97,11 +97,13 @@ impl Client {
         loop {
             let remaining = until.since(self.now());
             if remaining.is_zero() {
-                // The claim may hold the lock by now, and a retry of this request may rely on that.
                 if let Some(Some(token)) = self.renewed(&name, claim).await? {
                     return Ok(Some(token));
                 }
-                self.release_claim(name, claim).await?;
+                // A named claim keeps its place: before a release arrives, a retry may have been given the lock.
+                if is_own {
+                    self.release_claim(name, claim).await?;
+                }
                 return Ok(None);
             }
             let client = self.with_deadline(remaining.min(lease / RENEW_SHARE));

@@ -17,7 +17,7 @@ use crate::redis::reply::Reply;
 use crate::redis::session::Session;
 use roundtable_client::client::{ClaimTerms, DEFAULT_LEASE, claim_of};
 use roundtable_core::id::FencingToken;
-use roundtable_core::state_machine::integer;
+use roundtable_core::state_machine::{Claim, integer};
 
 pub(super) const COMMANDS: &[Command] = &[
     alone(server("rt.lock", -3, take)),
@@ -31,7 +31,7 @@ const MAX_WAIT: Duration = Duration::from_secs(60 * 60);
 
 /// `RT.LOCK name owner [EX seconds | PX milliseconds] [WAIT milliseconds]`
 fn take(session: &mut Session, mut arguments: Arguments) -> Planned {
-    let (name, owner) = (arguments.word(), arguments.word());
+    let (name, claim) = named_claim(&mut arguments)?;
     let (mut lease, mut wait) = (DEFAULT_LEASE, Duration::ZERO);
     while let Some(option) = arguments.option() {
         if option == b"wait" {
@@ -55,13 +55,23 @@ fn take(session: &mut Session, mut arguments: Arguments) -> Planned {
     }
     // Others see who holds the lock.
     let note = session.name.clone();
-    let claim = claim_of(&name, &owner);
     Ok(Plan::Lock(ClaimTerms { name, claim, lease, wait, note, is_own: false }))
 }
 
 fn release(_: &mut Session, mut arguments: Arguments) -> Planned {
+    let (name, claim) = named_claim(&mut arguments)?;
+    Ok(Plan::Unlock { name, claim })
+}
+
+/// Reads a lock's name and its owner.
+fn named_claim(arguments: &mut Arguments) -> Result<(Vec<u8>, Claim), Reply> {
     let (name, owner) = (arguments.word(), arguments.word());
-    Ok(Plan::Unlock { claim: claim_of(&name, &owner), name })
+    // This is probably an unset variable in a script, and all its runs would share the lock.
+    if owner.is_empty() {
+        return Err(Reply::error("the owner is empty"));
+    }
+    let claim = claim_of(&name, &owner);
+    Ok((name, claim))
 }
 
 /// `RT.SET key value TOKEN token [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds]`
