@@ -22,8 +22,8 @@ use roundtable_client::net::{Ticket, is_loopback};
 use roundtable_client::report::layout::Layout;
 use roundtable_client::report::missing::{advice, without_majority};
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
+use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
-use roundtable_core::membership::MemberState;
 use roundtable_core::wire::{InvitationState, JoinTicket, NodeStatus, SwarmView};
 use roundtable_node::DEFAULT_SWARM;
 

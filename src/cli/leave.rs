@@ -18,8 +18,8 @@ use roundtable_client::report::layout::Layout;
 use roundtable_client::report::missing::{self, QuorumLoss};
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::rivals::diagnose;
+use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
-use roundtable_core::membership::MemberState;
 use roundtable_core::wire::{MemberView, NodeStatus};
 
 /// Interval between checks of the node.

@@ -20,9 +20,9 @@ use roundtable_client::report::layout::Layout;
 use roundtable_client::report::names::{self, named_view};
 use roundtable_client::report::plural::some_of;
 use roundtable_client::report::rivals;
+use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
-use roundtable_core::membership::MemberState;
 use roundtable_core::ring::{DEFAULT_REPLICAS, Domain, DomainName, MAX_PARTITIONS};
 use roundtable_core::wire::{MemoryStatus, NodeStatus, SwarmView};
 

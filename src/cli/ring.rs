@@ -138,7 +138,7 @@ mod tests {
     use crate::members::members_text;
     use crate::render::Format;
     use crate::testing::view;
-    use roundtable_core::membership::MemberState;
+    use roundtable_core::gossip::MemberState;
 
     fn plain() -> Output {
         Output::plain(Format::Text)

@@ -379,8 +379,8 @@ fn verdict(status: &NodeStatus) -> Result<(), Failure> {
 mod tests {
     use super::*;
     use crate::testing::{member, node, replica, status};
+    use roundtable_core::gossip::MemberState;
     use roundtable_core::id::SwarmId;
-    use roundtable_core::membership::MemberState;
     use roundtable_core::wire::{MemoryStatus, PartitionStatus};
 
     #[test]

@@ -74,11 +74,11 @@ pub mod api {
         AllValues, Limits, PairSink, Program, ProgramError, ProgramName, RecordSink, Value, sum,
     };
     pub use roundtable_core::dataset::{DatasetSummary, Format};
+    pub use roundtable_core::gossip::MemberState;
     pub use roundtable_core::id::{
         DatasetId, FencingToken, NodeId, PartitionId, SessionId, SwarmId, Version,
     };
     pub use roundtable_core::level::Level;
-    pub use roundtable_core::membership::MemberState;
     pub use roundtable_core::sort::{Key as SortKey, Order};
     pub use roundtable_core::state_machine::{MAX_KEY_BYTES, MAX_VALUE_BYTES, SealedDataset};
     pub use roundtable_core::storage::DataError;

@@ -25,11 +25,11 @@ pub mod compute;
 #[cfg_attr(doc, doc(hidden))]
 pub mod dataset;
 #[cfg_attr(doc, doc(hidden))]
+pub mod gossip;
+#[cfg_attr(doc, doc(hidden))]
 pub mod hidden;
 #[cfg_attr(doc, doc(hidden))]
 pub mod id;
-#[cfg_attr(doc, doc(hidden))]
-pub mod membership;
 #[cfg_attr(doc, doc(hidden))]
 pub mod replication;
 #[cfg_attr(doc, doc(hidden))]
@@ -46,6 +46,10 @@ pub mod tcp;
 pub mod time;
 #[cfg_attr(doc, doc(hidden))]
 pub mod wire;
+
+// Its released name.
+#[doc(hidden)]
+pub use gossip as membership;
 
 // Only the crates of the workspace use these.
 #[doc(hidden)]

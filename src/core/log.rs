@@ -6,8 +6,12 @@
 
 pub use tracing;
 
-/// How the path of a module begins, and what its target has instead.
-const CRATES: [(&str, &str); 5] = [
+/// How the path of a module begins, and what its target has instead. The first match counts. A module that has moved
+/// keeps its released target by a line here.
+const CRATES: &[(&str, &str)] = &[
+    ("roundtable_core::gossip", "roundtable::membership"),
+    ("roundtable_node::protocol::swarm::routing", "roundtable::node::core::swarm::requests"),
+    ("roundtable_node::protocol", "roundtable::node::core"),
     ("roundtable_core", "roundtable"),
     ("roundtable_client", "roundtable"),
     ("roundtable_ports", "roundtable"),
@@ -83,7 +87,7 @@ fn targets_are_the_paths_in_the_released_crate() {
         ("roundtable_core::storage::store", "roundtable::storage::store"),
         ("roundtable_client::net::link", "roundtable::net::link"),
         ("roundtable_ports::redis", "roundtable::redis"),
-        ("roundtable_node::core::swarm", "roundtable::node::core::swarm"),
+        ("roundtable_node::protocol::swarm", "roundtable::node::core::swarm"),
         ("roundtable_node", "roundtable::node"),
         ("roundtable_cli::login", "roundtable::cli::login"),
     ] {

@@ -11,13 +11,13 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::core::{Core, CoreConfig, Creation, TakesData};
 use super::data::{BLOCKS, Data, LastStart, OpenedData, PreviousSwarm};
 use super::inbox::{Inlet, inlet};
 use super::local_nodes::LocalNodes;
 use super::machine::{self, MIN_MEMORY_LIMIT, Machine, Shares};
 use super::runtime::{NodeSignals, Runtime};
 use super::{DEFAULT_SWARM, MAX_SWARM_NAME_BYTES, Node, Parts, StartError};
+use crate::protocol::{Core, CoreConfig, Creation, TakesData};
 use roundtable_client::blocks::Blocks;
 use roundtable_client::connection::rendezvous::{
     Registered, RegisteredStage, Registration, Rendezvous, may_create,
@@ -31,10 +31,10 @@ use roundtable_client::net::{
 use roundtable_core::access::{AccessList, Rights};
 use roundtable_core::compute::Program;
 use roundtable_core::future::spawn_blocking;
+use roundtable_core::gossip::MAX_ADDRESSES;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
-use roundtable_core::membership::MAX_ADDRESSES;
 use roundtable_core::replication::DriverConfig;
 use roundtable_core::ring::{DomainName, MAX_WEIGHT, PartitionCount, ReplicaCount, ZoneError};
 use roundtable_core::storage::{BlockLocation, BlockStore, DEFAULT_BLOCK_BUDGET, Progress, StoreConfig};

@@ -10,11 +10,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-use super::core::WarningLimiter;
 use super::dissolve::AttemptResult;
 use super::older_work::OlderWork;
 use super::relay::RelayedRequest;
 use super::rpc::NodeRpc;
+use crate::protocol::WarningLimiter;
 use roundtable_client::blocks::Blocks;
 use roundtable_client::channels::Mailboxes;
 use roundtable_client::client::ShardQueues;

@@ -13,7 +13,6 @@
 #![forbid(unsafe_code)]
 
 mod builder;
-mod core;
 mod counters;
 mod data;
 mod dissolve;
@@ -24,6 +23,7 @@ mod local_nodes;
 mod machine;
 mod older_work;
 mod pace;
+mod protocol;
 mod relay;
 mod rpc;
 mod runtime;
@@ -46,10 +46,10 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub use builder::{DEFAULT_PARTITIONS, NodeBuilder, REPLICAS, Reach};
-pub use core::{MemberChange, NodeEvent};
 pub use data::KeptNode;
 pub use machine::MIN_MEMORY_LIMIT;
 pub use machine::id as machine_id;
+pub use protocol::{MemberChange, NodeEvent};
 #[doc(inline)]
 pub use roundtable_client::{
     api::*,

@@ -14,9 +14,9 @@ use rand::seq::IndexedRandom;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::core::NodeEvent;
 use super::inbox::Input;
 use super::runtime::NodeSignals;
+use crate::protocol::NodeEvent;
 use roundtable_client::connection::rendezvous::{
     Registered, RegisteredStage, Registration, Rendezvous, may_create,
 };

@@ -523,8 +523,8 @@ fn user_name() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use roundtable_core::gossip::MemberState;
     use roundtable_core::id::SwarmId;
-    use roundtable_core::membership::MemberState;
     use roundtable_core::wire::MemberView;
 
     fn view(members: &[(u8, MemberState)]) -> SwarmView {

@@ -135,7 +135,7 @@ mod tests {
     use super::*;
     use crate::render::Format;
     use crate::testing::{node, view};
-    use roundtable_core::membership::MemberState;
+    use roundtable_core::gossip::MemberState;
 
     #[test]
     fn a_person_sees_who_is_there_and_whether_a_node_may_stop() {

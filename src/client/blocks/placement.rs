@@ -8,8 +8,8 @@ use std::fmt;
 
 use crate::report::layout::Layout;
 use roundtable_core::dataset::BlockId;
+use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, SwarmId};
-use roundtable_core::membership::MemberState;
 use roundtable_core::ring::{DEFAULT_REPLICAS, Hosts, PartitionCount, Ring};
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{MemberView, SwarmView};

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 
 use crate::client::Error;
+use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
-use roundtable_core::membership::MemberState;
 use roundtable_core::sync::lock;
 use roundtable_core::wire::{MAX_TOPICS, SwarmView, Topic, TopicKind};
 

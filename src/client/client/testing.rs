@@ -19,8 +19,8 @@ use tokio::time::{Instant, sleep};
 
 use super::*;
 use crate::channels::Mailboxes;
+use roundtable_core::gossip::MemberState;
 use roundtable_core::level::Level;
-use roundtable_core::membership::MemberState;
 use roundtable_core::replication::{BlockedClients, ClientWrite, LeaseTable};
 use roundtable_core::ring::{Division, Growth, RingPosition};
 use roundtable_core::state_machine::{

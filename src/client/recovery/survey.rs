@@ -10,8 +10,8 @@ use super::RecoveryError;
 use crate::client::Client;
 use crate::report::layout::Layout;
 use crate::report::replicas::Replicas;
+use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId};
-use roundtable_core::membership::MemberState;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{MemberView, NodeStatus, SwarmState, SwarmView};
 

@@ -6,8 +6,8 @@ use super::Action;
 use super::survey::{Findings, Outage, Remains, Survey, learn};
 use crate::report::testing::{self, joint_replica, node, replica};
 use crate::report::view::name;
+use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
-use roundtable_core::membership::MemberState;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{MemberView, NodeStatus, PartitionStatus, SwarmState, SwarmView};
 

@@ -344,7 +344,7 @@ impl MayStopWatch {
 mod tests {
     use super::*;
     use crate::report::testing::{joint_replica, member, node, replica, status, view};
-    use roundtable_core::membership::MemberState;
+    use roundtable_core::gossip::MemberState;
     use roundtable_core::wire::StorageStatus;
 
     /// A swarm of two partitions with these voters.

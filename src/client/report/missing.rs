@@ -9,8 +9,8 @@ use super::rivals::objection;
 use super::units::first_few;
 use super::view::name;
 use crate::client::Client;
+use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId};
-use roundtable_core::membership::MemberState;
 use roundtable_core::wire::{Diagnosis, MemberView, NodeStatus, SwarmView};
 
 /// The voters that a node has no link with, in its partitions without a quorum.

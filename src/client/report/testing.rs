@@ -8,8 +8,8 @@ use tokio::time::sleep;
 use super::layout::Layout;
 use crate::client::Client;
 use crate::client::testing::client_over;
+use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
-use roundtable_core::membership::MemberState;
 use roundtable_core::replication::Quorum;
 use roundtable_core::ring::Growth;
 use roundtable_core::wire::{

@@ -7,8 +7,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::units;
+use roundtable_core::gossip::{MemberState, SMALL_SWARM};
 use roundtable_core::id::NodeId;
-use roundtable_core::membership::{MemberState, SMALL_SWARM};
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{MemberView, MemoryStatus, NodeStatus, SwarmView};
 

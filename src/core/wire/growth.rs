@@ -7,8 +7,8 @@ use serde::de::DeserializeOwned;
 
 use super::*;
 use crate::dataset::{BlockInfo, Format, Manifest};
+use crate::gossip::{MAX_ADDRESSES, MemberState};
 use crate::id::{DatasetId, PartitionId, ReplicaId, SessionId, SwarmId, Version};
-use crate::membership::{MAX_ADDRESSES, MemberState};
 use crate::replication::{
     Body, GroupMessage, LogEntry, MAX_FRAME_MESSAGES, MAX_MESSAGE_ENTRIES, RaftKind, RaftMessage,
 };

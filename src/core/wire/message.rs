@@ -5,10 +5,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::access::{AccessRequest, AccessResponse};
+use super::asks::{Facts, MAX_SHOWN_MEMBERS, MemberView, NodeName, NodeRequest, NodeResponse};
 use super::blocks::{BlockRequest, BlockResponse};
 use super::channels::{ChannelRequest, ChannelResponse};
 use super::invite::{InvitationView, InviteRequest};
-use super::node::{Facts, MAX_SHOWN_MEMBERS, MemberView, NodeName, NodeRequest, NodeResponse};
 use super::shards::{ShardMessage, ShardResponse};
 use super::work::{WorkRequest, WorkResponse};
 use crate::access::Rights;

@@ -4,6 +4,7 @@
 //! `net` transports the encoded bytes, and the simulator passes the values.
 
 mod access;
+mod asks;
 mod blocks;
 mod channels;
 #[cfg(test)]
@@ -12,7 +13,6 @@ mod fuzz;
 mod growth;
 mod invite;
 mod message;
-mod node;
 #[cfg(test)]
 mod recorded;
 mod shards;
@@ -38,7 +38,7 @@ pub use message::{
     TransactionNotice,
 };
 // A glob, so that only one list names each request.
-pub use node::*;
+pub use asks::*;
 pub use shards::{CallResult, MAX_SHARD_CALLS, ShardCall, ShardMessage, ShardResponse};
 pub use work::{
     Callers, Capacity, Cut, Destination, InputRef, MAX_BLOCK_SAMPLES, MAX_PART_BYTES, MAX_RANGES, MAX_RUNS,

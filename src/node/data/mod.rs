@@ -32,7 +32,7 @@ use tokio_util::task::TaskTracker;
 pub use kept::KeptNode;
 pub(super) use kept::LastStart;
 
-use super::core::{HeldData, RememberedMember, Resume};
+use crate::protocol::{HeldData, RememberedMember, Resume};
 use roundtable_client::net::{Identity, Secret};
 use roundtable_core::access::AccessList;
 use roundtable_core::codec::{DecodeError, decode, encode};

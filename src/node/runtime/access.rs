@@ -13,8 +13,8 @@ use crate::inbox::Respond;
 use roundtable_client::net::Net;
 use roundtable_core::access::{AccessList, ListError};
 use roundtable_core::future::boxed;
+use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
-use roundtable_core::membership::MemberState;
 use roundtable_core::time::Clock;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{

@@ -28,13 +28,13 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::core::{Core, NodeEvent, Output, SealPurpose};
 use super::counters::{Counted, Counters};
 use super::data::Data;
 use super::dissolve::{AttemptResult, DissolveAttempt};
 use super::inbox::{Inbox, Input, MAX_HELD, RenewalBatch, Respond};
 use super::pace::DiskPace;
 use super::rpc::NodeRpc;
+use crate::protocol::{Core, NodeEvent, Output, SealPurpose};
 use access::AccessTasks;
 use roundtable_client::net::{Batching, Net, NetEvent, Ticket, stand_back};
 use roundtable_core::future::boxed;

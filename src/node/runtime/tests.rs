@@ -3,8 +3,8 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use super::*;
-use crate::core::{CoreConfig, Creation};
 use crate::inbox::{self, Inlet, MAX_QUEUED_LOCAL_BYTES, MAX_QUEUED_MESSAGE_BYTES, MAX_QUEUED_REQUEST_BYTES};
+use crate::protocol::{CoreConfig, Creation};
 use roundtable_client::blocks::Blocks;
 use roundtable_client::jobs::WorkQueue;
 use roundtable_client::net::{Identity, Inbound, NetConfig, Role};
@@ -35,7 +35,7 @@ fn config_of_a_node() -> CoreConfig {
         partitions: PartitionCount::new(8).unwrap(),
         replicas: roundtable_core::ring::ReplicaCount::Three,
         weight: 1,
-        takes_data: crate::core::TakesData::Always,
+        takes_data: crate::protocol::TakesData::Always,
         container_limit: u64::MAX,
         memory_limit: u64::MAX,
         creation: Creation::Never,

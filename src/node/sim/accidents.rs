@@ -17,7 +17,7 @@ use super::machine::Spot;
 use super::network::LinkConditions;
 use super::run::{CONVERGED, Failure, Simulation};
 use super::upgrade::FINISHED;
-use crate::core::Core;
+use crate::protocol::Core;
 use roundtable_client::client::Client;
 use roundtable_client::net::UNUSED_AFTER;
 use roundtable_client::recovery::{Findings, Outage};

@@ -15,7 +15,7 @@ use super::disk::Remains;
 use super::invariants::{CommittedWrites, Violation};
 use super::run::{CONVERGED, Failure, Simulation};
 use super::world::World;
-use crate::core::NodeEvent;
+use crate::protocol::NodeEvent;
 use roundtable_core::id::{NodeId, PartitionId, SessionId};
 use roundtable_core::replication::Role;
 use roundtable_core::state_machine::{Answer, Claim, Entry, LockMode, Operation, Query, Reply, StateMachine};

@@ -13,7 +13,7 @@ use rand::rngs::StdRng;
 
 use super::invariants::{disk_stops_nothing, within_level};
 use super::world::{Event, World};
-use crate::core::{Output, RememberedMember, Resume};
+use crate::protocol::{Output, RememberedMember, Resume};
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::level::Level;
 use roundtable_core::replication::{HardState, LargeSnapshot, Stored, StoredSnapshot, Write};

@@ -391,7 +391,7 @@ impl Storm {
         let machine = &world.machines[&node];
         if machine.is_durable() && !machine.is_leaving && !machine.is_paused {
             world.count("stops");
-            world.with(node, crate::core::Core::hand_over);
+            world.with(node, crate::protocol::Core::hand_over);
             self.last(world, Lasting::Stop(node), 20, 300);
         }
     }

@@ -13,7 +13,7 @@ use super::calls::Ask;
 use super::invariants::Violation;
 use super::machine::{Machine, Size};
 use super::run::{CONVERGED, Failure, Simulation};
-use crate::core::Core;
+use crate::protocol::Core;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::ring::ReplicaCount;
 use roundtable_core::state_machine::Operation;

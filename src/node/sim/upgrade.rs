@@ -9,7 +9,7 @@ use rand::seq::IndexedRandom;
 use super::features::UPGRADES;
 use super::invariants::Violation;
 use super::world::{Alarm, World};
-use crate::core::Core;
+use crate::protocol::Core;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::wire::Member;

@@ -6,7 +6,7 @@ use rand::seq::IteratorRandom;
 use super::features::Feature;
 use super::machine::{Machine, Size};
 use super::world::{Alarm, World};
-use crate::core::{Core, TakesData};
+use crate::protocol::{Core, TakesData};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 

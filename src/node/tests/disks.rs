@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::{PARTITIONS, Scenario, for_seeds, keys, partition_of, read};
-use crate::core::Core;
 use crate::pace::STALL_TIMEOUT;
+use crate::protocol::Core;
 use crate::sim::disk::Remains;
 use crate::sim::world::CallId;
 use roundtable_core::id::{NodeId, PartitionId, SessionId};

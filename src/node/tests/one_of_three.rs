@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::{PARTITIONS, Scenario, for_seeds, keys};
-use crate::core::NodeEvent;
+use crate::protocol::NodeEvent;
 use roundtable_client::report::may_stop::{MayStop, Obstacle};
+use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
-use roundtable_core::membership::MemberState;
 use roundtable_core::time::Timestamp;
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -1,7 +1,7 @@
 //! Peers that come and go: members without data, and a swarm of two.
 
 use super::*;
-use crate::core::TakesData;
+use crate::protocol::TakesData;
 use roundtable_core::level::Level;
 use roundtable_core::mutation::{Mutation, finds};
 use roundtable_core::wire::{Member as _, MemberView};

@@ -1,7 +1,7 @@
 //! Nodes that a deployment replaces or restarts, one after the other.
 
 use super::*;
-use crate::core::TakesData;
+use crate::protocol::TakesData;
 use roundtable_core::wire::Member as _;
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::super::core::NodeEvent;
 use super::Scenario;
+use crate::protocol::NodeEvent;
 use roundtable_core::seeds::seeds;
 
 /// Nodes that start within a second.

@@ -1,8 +1,8 @@
 use super::*;
 use roundtable_core::compute::ProgramError;
 use roundtable_core::dataset::{BlockId, BlockInfo};
+use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{DatasetId, SwarmId};
-use roundtable_core::membership::MemberState;
 use roundtable_core::wire::{MemberView, Site, SwarmView};
 
 const SIZES: Sizes = Sizes { task_bytes: 400, table_bytes: 4000 };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Violation;
-use crate::core::Core;
+use crate::protocol::Core;
 use crate::sim::world::World;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::replication::Role;

@@ -27,7 +27,7 @@ pub(crate) mod without_data;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::core::Core;
+use crate::protocol::Core;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::time::Timestamp;
 

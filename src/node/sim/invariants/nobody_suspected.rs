@@ -2,10 +2,10 @@
 //! is a failure. After the heal, every suspicion of a living member ends.
 
 use super::Violation;
-use crate::core::{MemberChange, NodeEvent};
+use crate::protocol::{MemberChange, NodeEvent};
 use crate::sim::world::World;
+use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
-use roundtable_core::membership::MemberState;
 use roundtable_core::wire::{Member as _, MemberView};
 
 pub(crate) fn check(world: &World) -> Result<(), Violation> {

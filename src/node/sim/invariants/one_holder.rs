@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Violation;
-use crate::core::Core;
+use crate::protocol::Core;
 use crate::sim::world::World;
 use roundtable_core::id::PartitionId;
 use roundtable_core::replication::AppliedConfig;

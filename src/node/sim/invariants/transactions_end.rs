@@ -2,7 +2,7 @@
 //! confirmation.
 
 use super::Violation;
-use crate::core::Core;
+use crate::protocol::Core;
 use crate::sim::world::World;
 use roundtable_core::id::Version;
 

@@ -2,7 +2,7 @@
 //! an older program can take a node's place until the upgrade is finished there.
 
 use super::Violation;
-use crate::core::Output;
+use crate::protocol::Output;
 use roundtable_core::codec::decode;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;

@@ -1,7 +1,7 @@
 //! **Property.** No join, rebuild, growth or move takes a node past the memory limit that it started with.
 
 use super::Violation;
-use crate::core::Core;
+use crate::protocol::Core;
 use roundtable_core::id::NodeId;
 
 pub(crate) fn check(node: NodeId, core: &mut Core, limit: u64) -> Result<(), Violation> {

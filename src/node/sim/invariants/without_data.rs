@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::Violation;
-use crate::core::Core;
+use crate::protocol::Core;
 use crate::sim::machine::Machine;
 use crate::sim::world::World;
 use roundtable_core::id::NodeId;

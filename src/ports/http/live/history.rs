@@ -214,7 +214,7 @@ mod tests {
     use super::*;
     use crate::http::metrics::example;
     use roundtable_client::report::testing::{member, node, view};
-    use roundtable_core::membership::MemberState;
+    use roundtable_core::gossip::MemberState;
 
     #[test]
     fn events_tell_who_came_and_went_since_the_first_look() {

@@ -336,7 +336,7 @@ mod tests {
     use super::*;
     use crate::http::metrics::example;
     use roundtable_client::report::testing::{node, replica, status, view};
-    use roundtable_core::membership::MemberState;
+    use roundtable_core::gossip::MemberState;
 
     /// Three members with one partition on each of them.
     fn swarm() -> (SwarmView, Vec<NodeMetrics>) {

@@ -13,9 +13,9 @@ use std::time::Duration;
 use super::{Core, Creation, HELLO_INTERVAL, NodeEvent, Output, Stage};
 use roundtable_client::net::ip_in;
 use roundtable_client::report::rivals::warning;
+use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::level::Level;
-use roundtable_core::membership::MemberState;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Hello, MAX_RIVALS, Member as _, Message, Rival, RivalKind};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::JoinedSwarm;
 use super::placement::STEP_INTERVAL;
-use crate::core::Output;
+use crate::protocol::Output;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::replication::Role;

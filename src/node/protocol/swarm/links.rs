@@ -13,9 +13,9 @@ use std::time::Duration;
 use rand::seq::IteratorRandom;
 
 use super::JoinedSwarm;
-use crate::core::Output;
+use crate::protocol::Output;
+use roundtable_core::gossip::{MemberState, neighbours};
 use roundtable_core::id::NodeId;
-use roundtable_core::membership::{MemberState, neighbours};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::Message;

@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::JoinedSwarm;
 use super::room::is_stranded;
-use crate::core::{NodeEvent, Output};
+use crate::protocol::{NodeEvent, Output};
 use roundtable_core::id::NodeId;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::StateMachine;

@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::JoinedSwarm;
-use crate::core::Output;
+use crate::protocol::Output;
+use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId};
-use roundtable_core::membership::MemberState;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Checksums, Message};
 

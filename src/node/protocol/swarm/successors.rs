@@ -8,8 +8,8 @@
 use std::time::Duration;
 
 use super::JoinedSwarm;
-use crate::core::CoreConfig;
-use roundtable_core::membership::{Change, Member, MemberState, MembershipConfig};
+use crate::protocol::CoreConfig;
+use roundtable_core::gossip::{Change, Member, MemberState, MembershipConfig};
 use roundtable_core::ring::ReplicaCount;
 use roundtable_core::time::Timestamp;
 

@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Ask, Member};
 use crate::codec::at_most;
+use crate::gossip::{MAX_ADDRESSES, MAX_MEMBERS, MemberState};
 use crate::id::{NodeId, SwarmId};
-use crate::membership::{MAX_ADDRESSES, MAX_MEMBERS, MemberState};
 use crate::ring::MAX_PARTITIONS;
 use crate::time::Timestamp;
 use crate::wire::Refusal;

@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 
 use super::JoinedSwarm;
-use crate::core::Output;
+use crate::protocol::Output;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::level::Level;
 use roundtable_core::ring::{Domain, Host, Hosts};

@@ -8,8 +8,8 @@
 use std::cmp::Reverse;
 
 use super::JoinedSwarm;
+use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
-use roundtable_core::membership::MemberState;
 use roundtable_core::replication::GroupStatus;
 
 /// After this many refusals, a group tries no further member.

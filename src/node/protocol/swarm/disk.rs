@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::JoinedSwarm;
-use crate::core::{NodeEvent, Output};
+use crate::protocol::{NodeEvent, Output};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::Refusal;
 

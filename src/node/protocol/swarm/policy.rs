@@ -5,7 +5,7 @@
 //! on it, and hands over what it has, as a leaving node does. It ends only when it holds nothing.
 
 use super::{JoinedSwarm, LastCopies};
-use crate::core::Output;
+use crate::protocol::Output;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::ring::{PlacementPolicy, PolicyChange};

@@ -14,7 +14,7 @@
 
 use super::JoinedSwarm;
 use super::placement::STEP_INTERVAL;
-use crate::core::Output;
+use crate::protocol::Output;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::level::Level;
 use roundtable_core::mutation::{Mutation, planted};

@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use super::JoinedSwarm;
 use super::reconcile::{GroupView, PlacementStep, next_step};
 use super::room::without_room;
-use crate::core::{CoreConfig, MemberChange, NodeEvent, Output};
+use crate::protocol::{CoreConfig, MemberChange, NodeEvent, Output};
+use roundtable_core::gossip::{self, Change, MemberState};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::invariant::{Checked, ensure};
-use roundtable_core::membership::{self, Change, MemberState};
 use roundtable_core::replication::{self, GroupStatus, Role};
 use roundtable_core::ring::{Hosts, PartitionCount, ReplicaCount, Ring};
 use roundtable_core::time::Timestamp;
@@ -93,15 +93,15 @@ impl JoinedSwarm {
         let mut changed = Vec::new();
         while let Some(output) = self.membership.poll_output() {
             match output {
-                membership::Output::Send { to, bytes } => {
+                gossip::Output::Send { to, bytes } => {
                     let message = Message::Gossip { swarm: self.id, bytes };
                     self.outputs.push_back(Output::Send { to, message });
                 }
-                membership::Output::Changed(change) => {
+                gossip::Output::Changed(change) => {
                     self.member_changed(&change);
                     changed.push(change.member.node);
                 }
-                membership::Output::Forgotten { node } => self.note_forgotten(node),
+                gossip::Output::Forgotten { node } => self.note_forgotten(node),
             }
         }
         if !changed.is_empty() {

@@ -14,9 +14,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{Effects, Membership};
+use crate::gossip::identity::{Entry, Standing};
+use crate::gossip::{Member, MemberState, SMALL_SWARM};
 use crate::id::NodeId;
-use crate::membership::identity::{Entry, Standing};
-use crate::membership::{Member, MemberState, SMALL_SWARM};
 use crate::time::Timestamp;
 use crate::vec_map::VecMap;
 

@@ -15,9 +15,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{Membership, as_millis, log_refused};
+use crate::gossip::MembershipError;
+use crate::gossip::identity::{Entry, Fingerprint, Gossip, Identity, MAX_ENTRIES_PER_EXCHANGE, Standing};
 use crate::id::NodeId;
-use crate::membership::MembershipError;
-use crate::membership::identity::{Entry, Fingerprint, Gossip, Identity, MAX_ENTRIES_PER_EXCHANGE, Standing};
 use crate::time::Timestamp;
 
 /// Number of nodes to which a node offers its list in each announce period. After that many exchanges, its list equals

@@ -20,8 +20,8 @@ mod older;
 mod placement;
 mod policy;
 mod reconcile;
-mod requests;
 mod room;
+mod routing;
 mod stopping;
 mod successors;
 mod transactions;
@@ -49,11 +49,10 @@ use leaving::Leaving;
 use links::NeededLinks;
 use news::PendingNews;
 use placement::{ReplicaPlacement, SETTLE, STEP_INTERVAL};
-use requests::WaitDeadlines;
+use roundtable_core::gossip::{Me, MemberState, Membership, MembershipConfig};
 use roundtable_core::id::{NodeId, PartitionId, SwarmId, Version};
 use roundtable_core::invariant::Checked;
 use roundtable_core::level::Level;
-use roundtable_core::membership::{Me, MemberState, Membership, MembershipConfig};
 use roundtable_core::replication::{
     self, Driver, DriverConfig, GroupMessage, GroupStatus, MemoryUse, Stored,
 };
@@ -61,6 +60,7 @@ use roundtable_core::ring::{Division, DomainName, Growth, Host, PartitionCount, 
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{Facts, MemoryStatus, Message, Response};
+use routing::WaitDeadlines;
 use stopping::Stops;
 use successors::Successors;
 use transactions::Transactions;

@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use super::JoinedSwarm;
-use crate::core::{NodeEvent, Output};
+use crate::protocol::{NodeEvent, Output};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::mutation::{Mutation, planted};

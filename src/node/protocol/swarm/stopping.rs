@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use super::JoinedSwarm;
 use super::placement::STEP_INTERVAL;
-use crate::core::{NodeEvent, Output};
+use crate::protocol::{NodeEvent, Output};
+use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
 use roundtable_core::invariant::{Checked, ensure};
 use roundtable_core::level::Level;
-use roundtable_core::membership::MemberState;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::replication::{GroupStatus, ReplicaProgress, Role};
 use roundtable_core::time::Timestamp;

@@ -10,9 +10,9 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use super::{Membership, log_refused, swim_config};
+use crate::gossip::MemberState;
+use crate::gossip::identity::{Fingerprint, Gossip, Identity, MAX_ENTRIES_PER_EXCHANGE, PacketCodec};
 use crate::id::NodeId;
-use crate::membership::MemberState;
-use crate::membership::identity::{Fingerprint, Gossip, Identity, MAX_ENTRIES_PER_EXCHANGE, PacketCodec};
 use crate::time::Timestamp;
 
 /// The state of a node that listens.

@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 
 use super::{JoinedSwarm, RememberedMember};
-use crate::core::Output;
+use crate::protocol::Output;
+use roundtable_core::gossip::{Member, MemberState};
 use roundtable_core::id::NodeId;
 use roundtable_core::invariant::{Checked, ensure};
-use roundtable_core::membership::{Member, MemberState};
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;

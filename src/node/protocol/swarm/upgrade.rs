@@ -10,7 +10,7 @@
 use std::net::SocketAddr;
 
 use super::JoinedSwarm;
-use crate::core::Output;
+use crate::protocol::Output;
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::level::Level;
 use roundtable_core::mutation::{Mutation, planted};
