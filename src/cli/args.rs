@@ -7,99 +7,100 @@ use clap::builder::styling::Style;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, Args, FromArgMatches as _};
 
-use super::command::{Entry, Ready, command, guide};
 use super::connect::Target;
 use super::legacy;
-use super::render::Format;
-use super::variables;
+use crate::commands::{Entry, Ready, command, guide};
+use crate::commands::{access, data, help, keys, locks, look, operate, run};
+use crate::options::variables;
+use crate::output::render::Format;
 
 /// All commands, grouped by purpose. To add a command, add its file and a line here.
 const COMMANDS: &[(&str, &[Entry])] = &[
     (
         "Run",
         &[
-            command::<super::demo::Demo>("demo"),
-            command::<super::up::Up>("up"),
-            command::<super::stop::Stop>("stop"),
-            command::<super::leave::Leave>("leave"),
-            command::<super::invite::Invite>("invite"),
-            command::<super::chat::Chat>("chat"),
+            command::<run::demo::Demo>("demo"),
+            command::<run::up::Up>("up"),
+            command::<run::stop::Stop>("stop"),
+            command::<run::leave::Leave>("leave"),
+            command::<access::invite::Invite>("invite"),
+            command::<run::chat::Chat>("chat"),
         ],
     ),
     (
         "Keys",
         &[
-            command::<super::put::Put>("put"),
-            command::<super::get::Get>("get"),
-            command::<super::del::Del>("del"),
-            command::<super::incr::Incr>("incr"),
-            command::<super::expire::Expire>("expire"),
-            command::<super::scan::Scan>("scan"),
-            command::<super::txn::Txn>("txn"),
-            command::<super::watch::Watch>("watch"),
+            command::<keys::put::Put>("put"),
+            command::<keys::get::Get>("get"),
+            command::<keys::del::Del>("del"),
+            command::<keys::incr::Incr>("incr"),
+            command::<keys::expire::Expire>("expire"),
+            command::<keys::scan::Scan>("scan"),
+            command::<keys::txn::Txn>("txn"),
+            command::<keys::watch::Watch>("watch"),
         ],
     ),
     (
         "Locks",
         &[
-            command::<super::lock::Lock>("lock"),
-            command::<super::elect::Elect>("elect"),
-            command::<super::locks::Locks>("locks"),
+            command::<locks::lock::Lock>("lock"),
+            command::<locks::elect::Elect>("elect"),
+            command::<locks::list::Locks>("locks"),
         ],
     ),
     (
         "Data",
         &[
-            command::<super::dataset::Dataset>("dataset"),
-            command::<super::sort::Sort>("sort"),
-            command::<super::job::Job>("job"),
+            command::<data::dataset::Dataset>("dataset"),
+            command::<data::sort::Sort>("sort"),
+            command::<data::job::Job>("job"),
         ],
     ),
     (
         "Look",
         &[
-            command::<super::dashboard::Dashboard>("dashboard"),
-            command::<super::status::Status>("status"),
-            command::<super::members::Members>("members"),
-            command::<super::ring::Ring>("ring"),
-            command::<super::r#where::Where>("where"),
+            command::<look::dashboard::Dashboard>("dashboard"),
+            command::<look::status::Status>("status"),
+            command::<look::members::Members>("members"),
+            command::<look::ring::Ring>("ring"),
+            command::<look::r#where::Where>("where"),
         ],
     ),
     (
         "Operate",
         &[
-            command::<super::backup::Backup>("backup"),
-            command::<super::restore::Restore>("restore"),
-            command::<super::recover::Recover>("recover"),
-            command::<super::doctor::Doctor>("doctor"),
+            command::<operate::backup::Backup>("backup"),
+            command::<operate::restore::Restore>("restore"),
+            command::<operate::recover::Recover>("recover"),
+            command::<look::doctor::Doctor>("doctor"),
         ],
     ),
 ];
 
 /// Commands for which the overview has no line left. It only names them.
 const UNLISTED: &[Entry] = &[
-    command::<super::service::Service>("service"),
-    command::<super::register::Register>("register"),
-    command::<super::shards::Shards>("shards"),
-    command::<super::ttl::Ttl>("ttl"),
-    command::<super::transfer::Export>("export"),
-    command::<super::transfer::Import>("import"),
-    command::<super::login::Login>("login"),
-    command::<super::access::Ticket>("ticket"),
-    command::<super::access::Revoke>("revoke"),
-    command::<super::access::Expel>("expel"),
-    command::<super::access::Secret>("secret"),
-    command::<super::bench::Bench>("bench"),
-    command::<super::publish::Publish>("publish"),
-    command::<super::subscribe::Subscribe>("subscribe"),
-    command::<super::serve::Serve>("serve"),
-    command::<super::upgrade::Upgrade>("upgrade"),
-    command::<super::grow::Grow>("grow"),
-    command::<super::policy::Remove>("remove"),
-    command::<super::policy::Replicas>("replicas"),
-    command::<super::version::Version>("version"),
-    guide::<super::completions::Completions>("completions"),
-    guide::<super::man::Man>("man"),
+    command::<run::service::Service>("service"),
+    command::<locks::register::Register>("register"),
+    command::<locks::shards::Shards>("shards"),
+    command::<keys::ttl::Ttl>("ttl"),
+    command::<operate::transfer::Export>("export"),
+    command::<operate::transfer::Import>("import"),
+    command::<access::login::Login>("login"),
+    command::<access::Ticket>("ticket"),
+    command::<access::Revoke>("revoke"),
+    command::<access::Expel>("expel"),
+    command::<access::Secret>("secret"),
+    command::<look::bench::Bench>("bench"),
+    command::<keys::publish::Publish>("publish"),
+    command::<keys::subscribe::Subscribe>("subscribe"),
+    command::<run::serve::Serve>("serve"),
+    command::<operate::upgrade::Upgrade>("upgrade"),
+    command::<operate::grow::Grow>("grow"),
+    command::<operate::policy::Remove>("remove"),
+    command::<operate::policy::Replicas>("replicas"),
+    command::<help::version::Version>("version"),
+    guide::<help::completions::Completions>("completions"),
+    guide::<help::man::Man>("man"),
 ];
 
 /// Words that users try before they know a command's name.
@@ -234,7 +235,7 @@ fn matched_or_explained(
     definition: &mut clap::Command,
 ) -> Result<ArgMatches, clap::Error> {
     let matches = definition.try_get_matches_from_mut(args).or_else(|error| {
-        let joined = super::code::joined(args).filter(|_| error.use_stderr());
+        let joined = crate::connect::code::joined(args).filter(|_| error.use_stderr());
         joined.map_or(Err(error), |args| definition.try_get_matches_from_mut(args))
     });
     matches.or_else(|error| match legacy::rewritten(args, definition) {

@@ -7,10 +7,10 @@ use std::ffi::OsString;
 use clap::ArgMatches;
 use serde_json::Value;
 
-use super::code::has_code;
 use super::connect::Target;
-use super::login;
-use super::render::note;
+use crate::commands::access::login;
+use crate::connect::code::has_code;
+use crate::output::render::note;
 use roundtable_client::connection::rendezvous::running_here;
 use roundtable_core::hidden::Hidden;
 
@@ -113,7 +113,8 @@ pub(super) fn reads_join_variable(command: &str, matches: &ArgMatches) -> bool {
 /// Connects a client by `ROUNDTABLE_JOIN` if nothing else names a swarm; otherwise says that the variable is ignored.
 pub(super) fn apply_join_variable(target: &mut Target) {
     let variable = std::env::var(JOIN_VARIABLE).unwrap_or_default();
-    let addresses = variable.split(',').map(super::variables::bare).filter(|address| !address.is_empty());
+    let addresses =
+        variable.split(',').map(crate::options::variables::bare).filter(|address| !address.is_empty());
     let addresses: Vec<Hidden<String>> = addresses.map(|address| Hidden(address.to_owned())).collect();
     // A code is good for one use, by the node that it was given to.
     if addresses.is_empty() || has_code(&addresses) {

@@ -1,91 +1,20 @@
 //! The command line of Roundtable: text -> clap's arguments -> one command -> exit code.
 //!
 //! Each command is a file with its arguments, help, implementation and tests; `args` lists them. Commands share the
-//! other files: `connect` reaches the swarm, `render` writes answers, `exit` ends with a code and one line that says
-//! whether anything was changed and what to do.
+//! other folders: `connect` reaches the swarm, `options` and `machine` read their input, and `output` writes answers.
 //!
 //! This crate uses all the others. **Don't depend on it:** the crate `roundtable` installs the program, and has these
 //! functions as `roundtable::cli`.
 
 #![forbid(unsafe_code)]
 
-mod access;
 mod args;
-mod backup;
-mod bench;
-mod cache;
-mod chat;
-mod code;
-mod command;
-mod completions;
+mod commands;
 mod connect;
-mod convert;
-mod copy;
-mod dashboard;
-mod dataset;
-mod del;
-mod demo;
-mod doctor;
-mod elect;
-mod entry;
-mod event;
-mod exit;
-mod expire;
-mod get;
-mod given;
-mod grow;
-mod hold;
-mod http;
-mod incr;
-mod input;
-mod invite;
-mod job;
-mod leave;
 mod legacy;
-mod location;
-mod lock;
-mod locks;
-mod log;
-mod login;
-mod man;
-mod members;
-mod offer;
-mod outlet;
-mod paced;
-mod partial;
-mod policy;
-mod progress;
-mod publish;
-mod put;
-mod recover;
-mod redis;
-mod register;
-mod render;
-mod restore;
-mod ring;
-mod scan;
-mod select;
-mod serve;
-mod service;
-mod shards;
-mod signals;
-mod sort;
-mod state;
-mod status;
-mod stop;
-mod subscribe;
-mod table;
-mod tls;
-mod transfer;
-mod ttl;
-mod txn;
-mod up;
-mod upgrade;
-mod variables;
-mod version;
-mod watch;
-mod r#where;
-mod words;
+mod machine;
+mod options;
+mod output;
 
 use std::ffi::OsString;
 use std::io;
@@ -93,9 +22,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use args::Invocation;
-use exit::{Code, Failure};
-pub use log::log;
-use render::Output;
+use output::exit::{Code, Failure};
+pub use output::log::log;
+use output::render::Output;
 
 // The commands find them here.
 #[cfg(test)]
@@ -113,7 +42,9 @@ const SHUTDOWN: Duration = Duration::from_millis(200);
 pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let args: Vec<OsString> = args.into_iter().collect();
     #[cfg(unix)]
-    if let Some(code) = hold::run_helper(&args).or_else(|| offer::run_helper(&args)) {
+    if let Some(code) =
+        commands::locks::hold::run_helper(&args).or_else(|| commands::run::offer::run_helper(&args))
+    {
         return code;
     }
     let Invocation { mut target, format, log_format, threads, reads_join_variable, is_server, command } =
@@ -125,7 +56,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
                 return if rejected.use_stderr() { Code::Usage.into() } else { ExitCode::SUCCESS };
             }
         };
-    log::start(log::usual(is_server), log_format);
+    output::log::start(output::log::usual(is_server), log_format);
     let runtime = match runtime(threads.unwrap_or_else(default_threads)) {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -133,18 +64,18 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
         }
     };
     if is_server {
-        variables::warn_of_ignored(&args::definition());
+        options::variables::warn_of_ignored(&args::definition());
     }
     if reads_join_variable {
         legacy::apply_join_variable(&mut target);
     }
-    let outcome = match given::read_ahead(&target.server) {
+    let outcome = match options::given::read_ahead(&target.server) {
         Ok(()) => runtime.block_on(command(target, Output::stdout(format))),
         Err(failure) => Err(failure),
     };
     runtime.shutdown_timeout(SHUTDOWN);
     let code = outcome.map_or_else(|failure| failure.report(format), |()| ExitCode::SUCCESS);
-    outlet::finish();
+    output::outlet::finish();
     code
 }
 

@@ -9,6 +9,8 @@ pub use tracing;
 /// How the path of a module begins, and what its target has instead. The first match counts. A module that has moved
 /// keeps its released target by a line here.
 const CRATES: &[(&str, &str)] = &[
+    ("roundtable_cli::commands::run", "roundtable::cli"),
+    ("roundtable_cli::commands::access::login", "roundtable::cli::login"),
     ("roundtable_core::gossip", "roundtable::membership"),
     ("roundtable_node::protocol::swarm::routing", "roundtable::node::core::swarm::requests"),
     ("roundtable_node::protocol", "roundtable::node::core"),
@@ -89,7 +91,7 @@ fn targets_are_the_paths_in_the_released_crate() {
         ("roundtable_ports::redis", "roundtable::redis"),
         ("roundtable_node::protocol::swarm", "roundtable::node::core::swarm"),
         ("roundtable_node", "roundtable::node"),
-        ("roundtable_cli::login", "roundtable::cli::login"),
+        ("roundtable_cli::commands::run::up", "roundtable::cli::up"),
     ] {
         assert_eq!(LogTarget::of(module).as_str(), target);
     }

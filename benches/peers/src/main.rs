@@ -1,6 +1,6 @@
 //! Benchmarks Roundtable against comparable stores; see `benches/peers/run`.
 
-#[path = "../../../src/cli/bench/day.rs"]
+#[path = "../../../src/cli/commands/look/bench/day.rs"]
 mod day;
 mod etcd;
 mod failover;

@@ -1,0 +1,281 @@
+//! `invite`: shows a short code that lets one other machine in, until it is used.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use clap::builder::RangedU64ValueParser;
+use clap::{ArgMatches, Args};
+
+use super::Terms;
+use crate::commands::Command;
+use crate::connect::{Target, connect};
+use crate::may_stop::statuses;
+use crate::output::event::EventJson;
+use crate::output::exit::{Code, Failure};
+use crate::output::render::{Output, note};
+use crate::units;
+use crate::view::{missing_text, plain_address};
+use roundtable_client::client::Error;
+use roundtable_client::invite::{Invitation, MAX_INVITATIONS};
+use roundtable_client::net::{Ticket, is_loopback};
+use roundtable_client::report::layout::Layout;
+use roundtable_client::report::missing::{advice, without_majority};
+use roundtable_core::future::{ALL_AT_ONCE, join_all};
+use roundtable_core::gossip::MemberState;
+use roundtable_core::id::NodeId;
+use roundtable_core::wire::{InvitationState, JoinTicket, NodeStatus, SwarmView};
+use roundtable_node::DEFAULT_SWARM;
+
+/// Addresses that are shown beside a code.
+const MAX_SHOWN: usize = 3;
+
+/// Let another machine in by a short code
+#[derive(Debug, Args)]
+#[command(after_help = "\
+On the other machine, type the code that this command shows:
+  roundtable up --join 4-violin-harbor                add a node
+  roundtable service install --join 4-violin-harbor   add a node as a service
+  roundtable login 4-violin-harbor                    use the swarm without one
+
+The code is good for ten minutes and for one machine. A wrong code makes it void, and this command shows a new one. If \
+the other machine is in another network, or the code alone doesn't work, also give the address that this command \
+shows: --join 192.168.1.7:7400. Both machines show the same two words at the end; if they differ, somebody else has \
+used the code.
+
+With --rights, the code is good for `login` only. `revoke` and `expel` shut a machine out again.")]
+pub(crate) struct Invite {
+    /// Show N codes, each for one machine
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = RangedU64ValueParser::<usize>::new().range(1..=MAX_INVITATIONS as u64))]
+    count: usize,
+    #[command(flatten)]
+    terms: Terms,
+}
+
+impl Command for Invite {
+    fn check(&self, _: &ArgMatches) -> Result<(), String> {
+        self.terms.check()
+    }
+
+    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        let session = connect(target).await?;
+        let node = session.linked_node().ok_or(Error::Unreachable)?;
+        let ticket = session.client.ask(node, JoinTicket).await?.0;
+        let addresses = remote_addresses(&ticket);
+        if addresses.is_empty() {
+            note(
+                "this node listens on this machine only: no other machine can use the code; `roundtable up --lan` starts one \
+                 that others reach",
+            );
+        }
+        if let Ok(view) = session.client.view().await
+            && let Some(warning) = cannot_serve(
+                &view,
+                &statuses(&session.client, &view).await,
+                &Layout::look(&session.client, &view).await,
+            )
+        {
+            note(&output.warning(&warning));
+        }
+        let shown = AtomicUsize::new(0);
+        let invite = async |_| {
+            let issued = self.terms.issue(&session.client).await?;
+            let ticket = issued.as_ref().map_or_else(|| ticket.clone(), Ticket::to_string);
+            let usage = Usage { for_nodes: issued.is_none(), count: self.count, shown: &shown };
+            let ended = follow(session.client.invite(node, ticket), &addresses, usage, output).await;
+            if ended.is_err()
+                && let Some(id) = issued.and_then(|ticket| ticket.secret).map(|secret| secret.id())
+                && session.client.revoke(id).await.is_err()
+            {
+                note(&format!(
+                    "the ticket of this invitation may still be valid: run `roundtable revoke {id}`"
+                ));
+            }
+            // The other codes stay good, so the command goes on.
+            ended.inspect_err(|failure| {
+                if self.count > 1 {
+                    note(&failure.message);
+                }
+            })
+        };
+        let ended = join_all(ALL_AT_ONCE, (0..self.count).map(invite)).await;
+        let used = ended.iter().flatten().count();
+        match ended.into_iter().find_map(Result::err) {
+            Some(failure) if self.count > 1 => {
+                Err(failure.after(used as u64, &format!("{used} of {} machines", self.count)))
+            }
+            failure => failure.map_or(Ok(()), Err),
+        }
+    }
+}
+
+/// A warning if partitions can't elect a leader without the missing nodes. There is none while a node is only slow: it
+/// may have the replicas that seem to be missing.
+fn cannot_serve(view: &SwarmView, statuses: &[NodeStatus], layout: &Layout) -> Option<String> {
+    let replicas = || statuses.iter().flat_map(|status| &status.replicas);
+    let mut stopped = without_majority(view, statuses);
+    for replica in replicas().filter(|replica| replica.has_quorum) {
+        stopped.remove(&replica.partition);
+    }
+    let with_data =
+        view.members.iter().filter(|member| member.holds_data() && member.state != MemberState::Left);
+    let voters = replicas().flat_map(|replica| replica.voters.iter().copied());
+    let mut missing: BTreeSet<_> = with_data.map(|member| member.node).chain(voters).collect();
+    missing.retain(|node| statuses.iter().all(|status| status.node != *node));
+    let runs =
+        |node: &NodeId| *node == view.node || statuses.iter().any(|status| status.links.contains(node));
+    if missing.iter().any(runs) {
+        return None;
+    }
+    let swarm = if view.name == DEFAULT_SWARM { String::new() } else { format!(" --swarm {}", view.name) };
+    (!stopped.is_empty() && !missing.is_empty()).then(|| {
+        let returning: Vec<_> = missing.iter().filter(|node| layout.may_return(**node)).collect();
+        let cure = match &units::first_few(returning.iter().map(|node| missing_text(**node, &view.members)))[..] {
+            [] => advice(&missing, layout),
+            nodes => format!(
+                "start the missing nodes again, with `roundtable up{swarm} --lan` where they ran: {}",
+                nodes.join(", ")
+            ),
+        };
+        format!(
+            "WARNING: the swarm can't serve, and another machine won't help: it has no quorum in {}\n{cure}\n\
+             to begin a new swarm instead, stop the nodes here and run `roundtable up{swarm} --lan --new`",
+            units::partitions(stopped.len()),
+        )
+    })
+}
+
+/// What the user is told to do with the codes.
+#[derive(Clone, Copy)]
+struct Usage<'a> {
+    /// They let nodes in, and not only clients.
+    for_nodes: bool,
+    count: usize,
+    /// How many were shown so far.
+    shown: &'a AtomicUsize,
+}
+
+/// Shows what becomes of an invitation, until it ends.
+async fn follow(
+    mut invitation: Invitation,
+    addresses: &[String],
+    usage: Usage<'_>,
+    output: Output,
+) -> Result<(), Failure> {
+    loop {
+        match invitation.next().await? {
+            InvitationState::Open { code, left_ms, wrong_from } => {
+                show(&code.0, left_ms, wrong_from.as_deref(), addresses, usage, output)?;
+            }
+            InvitationState::Used { host, words } => {
+                output.answer(
+                    || format!("{host} is let in: both machines show `{words}`"),
+                    || EventJson::Used { host: &host, words: &words }.json(),
+                )?;
+                return Ok(());
+            }
+            InvitationState::Expired => {
+                return Err(Failure::other(
+                    "the code expired unused after ten minutes: run this again for a new one",
+                ));
+            }
+            InvitationState::Forgotten => {
+                return Err(Failure::other(
+                    "the node no longer has this invitation: it was restarted, or this command was suspended; its \
+                     code is void, but somebody may have used it before (`roundtable members` shows the nodes): run \
+                     this again for a new one",
+                ));
+            }
+            InvitationState::Guessed { host } => {
+                let message = format!(
+                    "too many wrong codes, the last from {host}: no machine was let in; use a ticket instead \
+                     (`roundtable ticket --save FILE`)"
+                );
+                return Err(Failure::new(Code::Failed, message));
+            }
+        }
+    }
+}
+
+fn show(
+    code: &str,
+    left_ms: u64,
+    wrong_from: Option<&str>,
+    addresses: &[String],
+    usage: Usage<'_>,
+    output: Output,
+) -> io::Result<()> {
+    // Somebody else may answer for this machine, unless the other one knows the address.
+    let otherwise = match addresses {
+        [] => String::new(),
+        known => {
+            let known = known.join(" or ");
+            format!(
+                "if it isn't let in, also give the address of this one: --join {known} (`login`: --server)\n"
+            )
+        }
+    };
+    let Usage { for_nodes, count, shown } = usage;
+    let is_last = wrong_from.is_none() && shown.fetch_add(1, Ordering::Relaxed) + 1 == count;
+    let commands = if for_nodes {
+        "`roundtable up --join CODE` or `roundtable login CODE`"
+    } else {
+        "`roundtable login CODE`"
+    };
+    output.answer(
+        || match wrong_from {
+            Some(host) => {
+                format!("a wrong code came from {host}, so that one is void; the new one is\n\n  {code}\n\n{otherwise}")
+            }
+            None if !is_last => format!("  {code}"),
+            None if count > 1 => format!("  {code}\n\non each other machine, with a code of its own, within ten minutes:\n  {commands}\n{otherwise}"),
+            None if !for_nodes => format!("\n  {code}\n\non the other machine, within ten minutes:\n  roundtable login {code}\n{otherwise}"),
+            None => format!(
+                "\n  {code}\n\non the other machine, within ten minutes:\n  \
+                 roundtable up --join {code}   adds a node\n  \
+                 roundtable login {code}       uses the swarm without one\n{otherwise}"
+            ),
+        },
+        || {
+            EventJson::Code { code, left_ms, wrong_from, addresses }.json()
+        },
+    )
+}
+
+/// The addresses in a ticket that other machines can reach.
+fn remote_addresses(ticket: &str) -> Vec<String> {
+    let addresses = ticket.parse().map_or_else(|_| Vec::new(), |ticket: Ticket| ticket.addresses);
+    let remote = addresses.iter().filter(|address| !is_loopback(address));
+    remote.take(MAX_SHOWN).map(|address| plain_address(address)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{node, replica, status, view};
+    use crate::view::name;
+    use roundtable_core::wire::PartitionStatus;
+
+    #[test]
+    fn only_a_swarm_that_waits_for_missing_nodes_gets_a_warning() {
+        let warning = |running: u8, has_quorum| {
+            let held = PartitionStatus { has_quorum, ..replica(0, &[1, 2, 3], (9, 1)) };
+            let statuses: Vec<_> = (1..=running).map(|number| status(number, vec![held.clone()])).collect();
+            cannot_serve(&SwarmView { partitions: 1, ..view(3) }, &statuses, &Layout::default())
+        };
+        let text = warning(1, false).expect("a warning");
+        assert!(text.contains(&name(node(2))) && !text.contains(&name(node(1))), "{text}");
+        assert_eq!(warning(2, true), None);
+        assert_eq!(warning(3, false), None, "an election");
+    }
+
+    #[test]
+    fn a_busy_swarm_gets_no_warning() {
+        let view = SwarmView { partitions: 1, ..view(3) };
+        let warning = |statuses: &[NodeStatus]| cannot_serve(&view, statuses, &Layout::default());
+        let electing = |number| status(number, vec![replica(0, &[1, 2, 3], (9, 1))]);
+        assert_eq!(warning(&[electing(1), electing(2)]), None, "an election beside a dead node");
+        assert_eq!(warning(&[NodeStatus { links: vec![node(2)], ..electing(1) }]), None, "node 2 is slow");
+        assert_eq!(warning(&[]), None, "the node that gave the view is slow");
+    }
+}

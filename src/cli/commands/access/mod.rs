@@ -1,0 +1,107 @@
+//! Commands that let others in or shut them out, and what they share.
+
+mod expel;
+pub(crate) mod invite;
+pub(crate) mod login;
+mod revoke;
+mod secret;
+mod ticket;
+
+use std::path::Path;
+
+use clap::{Args, ValueEnum};
+use serde_json::{Value, json};
+
+pub(crate) use expel::Expel;
+pub(crate) use revoke::Revoke;
+pub(crate) use secret::Secret;
+pub(crate) use ticket::Ticket;
+
+use crate::connect::Client;
+use crate::options::given::write_private;
+use crate::output::exit::{Code, Failure};
+use crate::output::render::{Output, note};
+use crate::view::name;
+use login::with_members;
+use roundtable_client::client::{AccessChanged, Error, Rights};
+use roundtable_client::net;
+use roundtable_core::hidden::Hidden;
+
+// Which ticket to make. No doc comment: clap would show it as the command's description.
+#[derive(Debug, Args)]
+pub(crate) struct Terms {
+    /// Make a new ticket for clients, with only these rights
+    #[arg(long, value_enum)]
+    rights: Option<Level>,
+    /// Allow only the keys and locks whose names begin with PREFIX
+    #[arg(long, value_name = "PREFIX", requires = "rights")]
+    prefix: Option<String>,
+    /// Who gets the ticket; `ticket --list` shows it
+    #[arg(long, value_name = "TEXT", requires = "rights")]
+    note: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Level {
+    Read,
+    Write,
+    Admin,
+}
+
+impl Terms {
+    pub(crate) fn check(&self) -> Result<(), String> {
+        if self.rights == Some(Level::Admin) && self.prefix.is_some() {
+            return Err("admin rights have no prefix: give --rights read or write".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Makes the ticket of a client; `None`: that of members is wanted.
+    pub(crate) async fn issue(&self, client: &Client) -> Result<Option<net::Ticket>, Failure> {
+        let prefix = self.prefix.clone().unwrap_or_default().into();
+        let rights = match self.rights {
+            None => return Ok(None),
+            Some(Level::Read) => Rights::Read(prefix),
+            Some(Level::Write) => Rights::Write(prefix),
+            Some(Level::Admin) => Rights::Admin,
+        };
+        let view = client.view().await?;
+        let issued =
+            client.issue_ticket(rights, self.note.clone().unwrap_or_default()).await.map_err(failure)?;
+        warn(&issued);
+        Ok(Some(with_members(issued.ticket, &view)))
+    }
+}
+
+/// Says that a change is made.
+fn report(changed: &AccessChanged, text: String, mut json: Value, output: Output) -> Result<(), Failure> {
+    json["unconfirmed"] = json!(changed.unconfirmed.iter().map(ToString::to_string).collect::<Vec<_>>());
+    output.answer(|| text, || json)?;
+    warn(changed);
+    Ok(())
+}
+
+fn warn(changed: &AccessChanged) {
+    if !changed.unconfirmed.is_empty() {
+        let names: Vec<_> = changed.unconfirmed.iter().map(|node| name(*node)).collect();
+        note(&format!(
+            "not confirmed by {}: a member that is away, or whose disk is full, saves the change when it can",
+            names.join(", ")
+        ));
+    }
+}
+
+fn save(path: &Path, ticket: String) -> Result<(), Failure> {
+    write_private(path, &Hidden(ticket))
+        .map_err(|error| Failure::other(format!("the ticket is not saved: {}: {error}", path.display())))
+}
+
+pub(crate) fn failure(error: Error) -> Failure {
+    match error {
+        Error::Unknown => Failure::new(
+            Code::Unknown,
+            format!("{error}: run this again, on the machine of a node if you are shut out"),
+        ),
+        error => error.into(),
+    }
+}

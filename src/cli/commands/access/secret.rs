@@ -1,0 +1,48 @@
+//! `secret rotate`: changes the swarm's secret while it runs.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use serde_json::json;
+
+use super::{failure, report, save};
+use crate::commands::Command;
+use crate::connect::{Target, connect};
+use crate::output::exit::Failure;
+use crate::output::render::Output;
+
+/// What users must know after the secret has changed.
+pub(super) const CHANGED: &str =
+    "the swarm has a new secret: new nodes, and clients that were given the old one, need a new ticket";
+
+/// Change the swarm's secret
+#[derive(Debug, Args)]
+pub(crate) struct Secret {
+    #[command(subcommand)]
+    command: Sub,
+}
+
+#[derive(Debug, Subcommand)]
+enum Sub {
+    /// Give all members a new secret, while the swarm runs
+    #[command(after_help = "\
+Nodes, commands on their machines, logins, and tickets made with --rights keep working. New nodes and other clients \
+need the new ticket.
+
+This command names the members that are away. They get the new secret if they are back within 7 days. To keep one \
+out, use `expel`.")]
+    Rotate {
+        /// Write the new ticket, with which nodes join, into this file
+        #[arg(long, value_name = "FILE")]
+        save: Option<PathBuf>,
+    },
+}
+
+impl Command for Secret {
+    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        let Sub::Rotate { save: path } = self.command;
+        let changed = connect(target).await?.client.rotate_secret().await.map_err(failure)?;
+        report(&changed, CHANGED.to_owned(), json!({"rotated": true}), output)?;
+        path.map_or(Ok(()), |path| save(&path, changed.ticket.to_string()))
+    }
+}

@@ -1,0 +1,291 @@
+//! Copies records between the swarm and files or pipes.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{Stream, StreamExt as _};
+use indicatif::ProgressBar;
+use serde_json::{Value, json};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
+
+use crate::connect::Client;
+use crate::machine::partial::Partial;
+use crate::output::exit::{Code, Failure};
+use crate::output::progress::copying;
+use crate::output::render::{note, visible};
+use roundtable_client::blocks::{DatasetError, DatasetWriter};
+use roundtable_client::client::{Error, Outcome};
+pub(crate) use roundtable_client::report::json::summary_json;
+use roundtable_core::dataset::{CutError, DatasetSummary, Format, RecordError};
+use roundtable_core::table::Restorer;
+use roundtable_core::text::Encoder;
+use roundtable_core::wire::BlockRefusal;
+
+/// Bytes read from a file at once.
+const READ_BYTES: usize = 256 * 1024;
+
+/// An open file, or standard input.
+pub(crate) struct Input {
+    reader: Box<dyn AsyncRead + Unpin + Send>,
+    length: Option<u64>,
+}
+
+/// Writes an input to a new dataset. An interrupt leaves no dataset.
+pub(crate) async fn upload(
+    client: &Client,
+    input: Input,
+    name: &[u8],
+    records: Format,
+) -> Result<DatasetSummary, Failure> {
+    let mut writer = client.dataset(name).create(records).await?;
+    let bar = copying(input.length);
+    let copied = tokio::select! {
+        copied = copy_in(input.reader, &mut writer, &bar) => copied,
+        _ = tokio::signal::ctrl_c() => Err(interrupted()),
+    };
+    bar.finish_and_clear();
+    if let Err(failure) = copied {
+        writer.abort().await;
+        return Err(failure);
+    }
+    Ok(writer.finish().await?)
+}
+
+/// Writes a dataset to a file, or to standard output (`-`). The file gets its name only when it is complete.
+pub(crate) async fn download(client: &Client, name: &[u8], file: &Path) -> Result<DatasetSummary, Failure> {
+    let is_stdout = file.as_os_str() == "-";
+    let to =
+        if is_stdout { Destination::Stdout(tokio::io::stdout()) } else { Destination::file(file).await? };
+    let reader = client.dataset(name).read().await?;
+    deliver((reader.summary(), reader.blocks()), to, None, Encoder::default()).await
+}
+
+/// Where the records of a dataset are copied to.
+pub(crate) enum Destination {
+    Stdout(tokio::io::Stdout),
+    /// Standard output, with control characters escaped.
+    Terminal(tokio::io::Stdout),
+    File(Box<Partial>, PathBuf),
+    Dataset(Box<DatasetWriter>),
+}
+
+impl Destination {
+    /// Waits for a reader if the file is a pipe.
+    pub(crate) async fn file(file: &Path) -> Result<Self, Failure> {
+        let partial = tokio::select! {
+            partial = Partial::begin(file) => partial.map_err(|error| unwritable(file, &error, true))?,
+            _ = tokio::signal::ctrl_c() => return Err(interrupted()),
+        };
+        Ok(Self::File(Box::new(partial), file.to_owned()))
+    }
+
+    /// Fails if a file cannot be written, before any work is done for it.
+    pub(crate) fn check(file: &Path) -> Result<(), Failure> {
+        Partial::check(file).map_err(|error| unwritable(file, &error, true))
+    }
+
+    pub(crate) async fn write(&mut self, bytes: &[u8]) -> Result<(), Failure> {
+        match self {
+            Self::Stdout(out) => Ok(out.write_all(bytes).await?),
+            Self::Terminal(out) => Ok(out.write_all(visible_lines(bytes).as_bytes()).await?),
+            Self::File(partial, file) => {
+                let written = partial.file.write_all(bytes).await;
+                written.map_err(|error| unwritable(file, &error, !partial.is_stream()))
+            }
+            Self::Dataset(writer) => Ok(writer.write(bytes).await?),
+        }
+    }
+
+    pub(crate) async fn finish(self) -> Result<Option<DatasetSummary>, Failure> {
+        match self {
+            Self::Stdout(mut out) | Self::Terminal(mut out) => out.flush().await?,
+            Self::File(partial, file) => {
+                let is_unchanged = !partial.is_stream() && !partial.has_other_names();
+                let finished = partial.finish_for_all_names().await;
+                finished.map_err(|error| unwritable(&file, &error, is_unchanged))?;
+            }
+            Self::Dataset(writer) => return Ok(Some(writer.finish().await?)),
+        }
+        Ok(None)
+    }
+}
+
+/// Whole lines that cannot control a terminal. They keep their tabs.
+fn visible_lines(bytes: &[u8]) -> String {
+    let line = |line: &[u8]| {
+        let cells = line.strip_suffix(b"\r").unwrap_or(line).split(|byte| *byte == b'\t');
+        cells.map(visible).collect::<Vec<_>>().join("\t")
+    };
+    bytes.split(|byte| *byte == b'\n').map(line).collect::<Vec<_>>().join("\n")
+}
+
+fn unwritable(file: &Path, error: &io::Error, is_unchanged: bool) -> Failure {
+    let outcome = if is_unchanged { "the file was not changed" } else { "the output is incomplete" };
+    Failure::other(format!("{}: {error}: {outcome}", file.display()))
+}
+
+/// Copies the blocks of a dataset, restored and encoded. Returns what was written.
+pub(crate) async fn deliver(
+    dataset: (DatasetSummary, impl Stream<Item = Result<Bytes, impl Into<Failure>>>),
+    mut to: Destination,
+    restorer: Option<&mut Restorer>,
+    encoder: Encoder,
+) -> Result<DatasetSummary, Failure> {
+    let bar = if matches!(to, Destination::Stdout(_) | Destination::Terminal(_)) {
+        ProgressBar::hidden()
+    } else {
+        copying(Some(0))
+    };
+    let copied = tokio::select! {
+        copied = copy_out(dataset, &mut to, restorer, encoder, &bar) => copied,
+        _ = tokio::signal::ctrl_c() => Err(interrupted()),
+    };
+    bar.finish_and_clear();
+    match (copied, to) {
+        (Ok(summary), to) => Ok(to.finish().await?.unwrap_or(summary)),
+        (Err(failure), Destination::Dataset(writer)) => {
+            writer.abort().await;
+            Err(failure)
+        }
+        (Err(failure), _) => Err(failure),
+    }
+}
+
+async fn copy_in(
+    mut input: impl AsyncRead + Unpin,
+    writer: &mut DatasetWriter,
+    bar: &ProgressBar,
+) -> Result<(), Failure> {
+    let mut buffer = vec![0; READ_BYTES];
+    loop {
+        let count = input
+            .read(&mut buffer)
+            .await
+            .map_err(|error| Failure::other(format!("not written: the input cannot be read: {error}")))?;
+        if count == 0 {
+            return Ok(());
+        }
+        writer.write(&buffer[..count]).await?;
+        bar.inc(count as u64);
+    }
+}
+
+/// Opens a file, or standard input (`-`).
+pub(crate) async fn open(file: &Path) -> Result<Input, Failure> {
+    if file.as_os_str() == "-" {
+        return Ok(Input { reader: Box::new(tokio::io::stdin()), length: None });
+    }
+    let unreadable = |error: io::Error| Failure::other(format!("not written: {}: {error}", file.display()));
+    let opened = tokio::fs::File::open(file).await.map_err(unreadable)?;
+    let metadata = opened.metadata().await.map_err(unreadable)?;
+    if metadata.is_dir() {
+        return Err(unreadable(io::ErrorKind::IsADirectory.into()));
+    }
+    let length = metadata.is_file().then_some(metadata.len());
+    Ok(Input { reader: Box::new(opened), length })
+}
+
+async fn copy_out(
+    (mut summary, blocks): (DatasetSummary, impl Stream<Item = Result<Bytes, impl Into<Failure>>>),
+    to: &mut Destination,
+    mut restorer: Option<&mut Restorer>,
+    mut encoder: Encoder,
+    bar: &ProgressBar,
+) -> Result<DatasetSummary, Failure> {
+    bar.set_length(summary.bytes);
+    let top = restorer.as_deref().map(Restorer::top).unwrap_or_default();
+    to.write(&encoder.encode(&top)?).await?;
+    summary.bytes = top.len() as u64;
+    let mut blocks = pin!(blocks);
+    while let Some(block) = blocks.next().await {
+        let mut block = block.map_err(Into::into)?;
+        bar.inc(block.len() as u64);
+        if let Some(restorer) = &mut restorer {
+            let wrong = || Failure::other("the result has a record that the input had not: it was discarded");
+            block = restorer.block(&block).ok_or_else(wrong)?.into();
+        }
+        to.write(&encoder.encode(&block)?).await?;
+        summary.bytes += block.len() as u64;
+    }
+    to.write(&encoder.finish()?).await?;
+    if let Some(restorer) = restorer {
+        (summary.records, summary.format) = (restorer.rows, restorer.formats().1);
+    }
+    Ok(summary)
+}
+
+/// A dataset as JSON, with the duration of the copy.
+pub(crate) fn timed_json(summary: &DatasetSummary, took: Duration) -> Value {
+    let mut json = summary_json(summary);
+    json["seconds"] = json!(took.as_secs_f64());
+    json
+}
+
+/// The failure of a command that was ended by Ctrl-C.
+pub(crate) fn interrupted() -> Failure {
+    note("interrupted");
+    Failure::new(Code::Interrupted, "")
+}
+
+impl From<DatasetError> for Failure {
+    fn from(error: DatasetError) -> Self {
+        let (code, advice) = match &error {
+            DatasetError::Store(error) if error.outcome() == Outcome::MayBeApplied => {
+                return Self::new(
+                    Code::Unknown,
+                    format!("{error}: `roundtable dataset list` shows whether the dataset is there"),
+                );
+            }
+            DatasetError::Store(error) => return Error::clone(error).into(),
+            DatasetError::Exists => {
+                (Code::Conflict, "not written; a dataset never changes: remove it or choose another name")
+            }
+            DatasetError::NotFound => (Code::NotFound, "`roundtable dataset list` shows all datasets"),
+            DatasetError::NotKept { reason: Some(BlockRefusal::Full { .. }), .. } => (
+                Code::Failed,
+                "not written; remove other datasets, or raise the limit of the nodes (`up --data-limit`)",
+            ),
+            DatasetError::NotKept { .. } => {
+                (Code::NoQuorum, "not written; `roundtable members` shows which nodes are missing")
+            }
+            DatasetError::BlockMissing { .. } => (
+                Code::NoQuorum,
+                "what was written before it is correct; `roundtable members` shows which nodes are missing",
+            ),
+            DatasetError::Data(CutError { error: RecordError::TooLong, .. }) => (
+                Code::Failed,
+                "there is no dataset; in a table, a quote at the beginning of a cell must be closed",
+            ),
+            _ => (Code::Failed, "there is no dataset"),
+        };
+        let mut failure = Self::new(code, format!("{error}: {advice}"));
+        failure.is_of_blocks =
+            matches!(error, DatasetError::NotKept { .. } | DatasetError::BlockMissing { .. });
+        failure
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn checking_an_output_changes_no_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
+        std::fs::write(path("data.partial"), "an input").unwrap();
+        let are_writable = ["data", "new", "none/new"].map(|name| Destination::check(&path(name)).is_ok());
+        assert_eq!(are_writable, [true, true, false]);
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 1);
+        assert_eq!(std::fs::read(path("data.partial")).unwrap(), b"an input");
+    }
+
+    #[test]
+    fn records_cannot_control_a_terminal() {
+        let shown = visible_lines(b"a\t\x1b[1mb\x1b]0;x\x07\r\nC:\\d\rx\xc2\x9b\xff\n");
+        assert_eq!(shown, "a\t\\u{1b}[1mb\\u{1b}]0;x\\u{7}\nC:\\d\\rx\\u{9b}\\xff\n");
+    }
+}

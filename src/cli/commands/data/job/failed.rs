@@ -1,0 +1,69 @@
+//! The records that failed in a job that keeps going: a list for people, and a file that can be the next input.
+
+use std::path::{Path, PathBuf};
+
+use crate::commands::data::copy::Destination;
+use crate::output::exit::{Code, Failure};
+use crate::output::render::{note, visible};
+use crate::units;
+use roundtable_client::jobs::{FailedRecord, JobSummary};
+use roundtable_client::report::plural::counted;
+use roundtable_core::dataset::Format;
+use roundtable_core::table::Converter;
+use roundtable_core::text::Encoder;
+
+/// How the input was written.
+pub(super) struct InputForm {
+    pub(super) format: Format,
+    /// Knows its header, encoding and line ends.
+    pub(super) converter: Option<Converter>,
+}
+
+/// Names each failed record with its error.
+pub(super) fn list(summary: &JobSummary) {
+    for failed in &summary.failed {
+        note(&format!("failed: {}", visible(failed.to_string().as_bytes())));
+    }
+}
+
+/// Saves the failed records; by default in a new file, if there are any.
+///
+/// # Errors
+/// If a record has failed, or the file cannot be written.
+pub(super) async fn save(summary: &JobSummary, file: Option<&Path>, form: InputForm) -> Result<(), Failure> {
+    let unnamed = || PathBuf::from(format!("failed-{:08x}.txt", rand::random::<u32>()));
+    let Some(file) = file.map(PathBuf::from).or_else(|| (!summary.failed.is_empty()).then(unnamed)) else {
+        return Ok(());
+    };
+    let saved = async {
+        let bytes = form.encode(&summary.failed, file.extension().is_some_and(|ending| ending == "gz"))?;
+        let mut destination = Destination::file(&file).await?;
+        destination.write(&bytes).await?;
+        destination.finish().await
+    };
+    let place = match saved.await {
+        Ok(_) if summary.failed.is_empty() => return Ok(()),
+        Ok(_) => format!("to run them again, give --input {}", Path::new(".").join(&file).display()),
+        Err(failure) => format!("their list was not saved: {}", failure.message),
+    };
+    let (failed, all) = (units::count(summary.failed.len() as u64), counted(summary.input_records, "record"));
+    let code = if summary.failed.is_empty() { Code::Failed } else { Code::RecordsFailed };
+    Err(Failure::new(code, format!("{failed} of {all} failed, and the output has the others; {place}"))
+        .partly())
+}
+
+impl InputForm {
+    fn encode(self, failed: &[FailedRecord], is_packed: bool) -> Result<Vec<u8>, Failure> {
+        let restorer = self.converter.map(|converter| converter.finish(true, self.format));
+        let mut restorer = restorer.transpose().map_err(Failure::other)?;
+        let (mut text, encoding) =
+            restorer.as_ref().map(|restorer| (restorer.top(), restorer.encoding())).unwrap_or_default();
+        for FailedRecord { record, .. } in failed {
+            if restorer.as_mut().and_then(|restorer| restorer.record(record, &mut text)).is_none() {
+                self.format.append(&mut text, record);
+            }
+        }
+        let mut encoder = Encoder::new(encoding, is_packed);
+        Ok([encoder.encode(&text)?.into_owned(), encoder.finish()?].concat())
+    }
+}

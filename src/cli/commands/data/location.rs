@@ -1,0 +1,316 @@
+//! Where `sort` and `job run` read and write: a dataset, a file, or a pipe.
+//!
+//! The command converts its input into a temporary dataset, unless it is a dataset that needs no change, and fetches
+//! its output from another. It removes both when it ends, also after a failure; if it is killed, `dataset list` shows
+//! them.
+
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use futures::Stream;
+use serde_json::Value;
+
+use super::convert::{converted, restorer};
+use super::copy::{Destination, deliver};
+use crate::connect::Client;
+use crate::machine::partial::is_stream;
+use crate::output::exit::{Code, Failure};
+use crate::output::render::{Output, note, printable};
+use roundtable_client::blocks::DatasetError;
+use roundtable_client::report::plural::counted;
+use roundtable_core::dataset::{DatasetSummary, Format};
+use roundtable_core::state_machine::MAX_KEY_BYTES;
+use roundtable_core::table::{Converter, InputKind, Restorer};
+use roundtable_core::text::{Encoder, Encoding};
+
+/// Before a name that means a dataset, whatever files there are.
+const DATASET: &[u8] = b"dataset:";
+
+/// Where records are read or written.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Location {
+    Dataset(Vec<u8>),
+    File(PathBuf),
+    /// Standard input or output.
+    Pipe,
+}
+
+impl Location {
+    fn name(&self) -> &[u8] {
+        match self {
+            Self::Dataset(name) => name,
+            Self::File(file) => file.as_os_str().as_encoded_bytes(),
+            Self::Pipe => b"standard input",
+        }
+    }
+
+    /// Whether it is an ordinary file, which can be read or written once more.
+    pub(crate) fn is_ordinary_file(&self) -> bool {
+        matches!(self, Self::File(file) if !is_stream(file))
+    }
+
+    /// The name of an input in a message.
+    pub(crate) fn shown(&self) -> String {
+        printable(self.name())
+    }
+
+    /// Reports the result; on standard error if the output went through standard output.
+    pub(crate) fn report(&self, output: Output, text: String, json: Value) -> Result<(), Failure> {
+        if *self == Self::Pipe {
+            note(&if output.json() { json.to_string() } else { text });
+            return Ok(());
+        }
+        Ok(output.answer(|| text, || json)?)
+    }
+}
+
+/// An input that exists.
+#[derive(Debug, Clone)]
+pub(crate) struct Input {
+    pub(crate) location: Location,
+    /// The format of a dataset.
+    pub(crate) stored: Option<Format>,
+    pub(crate) bytes: Option<u64>,
+}
+
+impl Input {
+    /// The input with this name. Of a dataset and a file with one name, it is the file if the name has a slash.
+    pub(crate) async fn find(client: &Client, typed: &OsStr) -> Result<Self, Failure> {
+        if typed == "-" {
+            return Ok(Self { location: Location::Pipe, stored: None, bytes: None });
+        }
+        let (typed_bytes, file) = (typed.as_encoded_bytes(), std::fs::metadata(typed));
+        let marked = typed_bytes.strip_prefix(DATASET).filter(|_| file.is_err());
+        let mut dataset = None;
+        for name in std::iter::once(typed_bytes).chain(marked) {
+            let is_name = (1..=MAX_KEY_BYTES).contains(&name.len()) && !(is_path(name) && file.is_ok());
+            if is_name && dataset.is_none() {
+                dataset = client.dataset(name).info().await?.map(|found| (name.to_vec(), found.summary));
+            }
+        }
+        let shown = printable(typed_bytes);
+        let is_file = file.as_ref().is_ok_and(|file| !file.is_dir());
+        if is_file && dataset.is_some() {
+            let both = format!("`{shown}` is both a dataset and a file");
+            if typed_bytes.contains(&b'/') {
+                note(&format!("{both}: reading the file; dataset:{shown} is the dataset"));
+                dataset = None;
+            } else {
+                note(&format!("{both}: reading the dataset; ./{shown} is the file"));
+            }
+        }
+        match (dataset, file) {
+            (Some((name, DatasetSummary { format, bytes, .. })), _) => {
+                Ok(Self { location: Location::Dataset(name), stored: Some(format), bytes: Some(bytes) })
+            }
+            (None, Ok(file)) => {
+                let bytes = file.is_file().then_some(file.len());
+                Ok(Self { location: Location::File(typed.into()), stored: None, bytes })
+            }
+            (None, Err(_)) => {
+                Err(Failure::new(Code::NotFound, format!("no dataset and no file is called `{shown}`")))
+            }
+        }
+    }
+
+    /// The kind that its name tells.
+    pub(crate) fn named_kind(&self) -> InputKind {
+        InputKind::of_name(self.location.name())
+    }
+}
+
+fn is_path(name: &[u8]) -> bool {
+    [&b"/"[..], b"./", b"../"].iter().any(|start| name.starts_with(start))
+}
+
+/// Where the output goes: the same kind as the input. A name with a slash is a file, unless the input is a dataset with
+/// a slash and there is no such directory.
+pub(crate) fn output_location(output: Option<&OsStr>, input: &Location) -> Location {
+    let Some(output) = output.filter(|output| *output != "-" && *output != "/dev/stdout") else {
+        return Location::Pipe;
+    };
+    let (name, file) = (output.as_encoded_bytes(), Path::new(output));
+    if let Some(name) = name.strip_prefix(DATASET) {
+        return Location::Dataset(name.to_vec());
+    }
+    let is_dataset = match input {
+        Location::Dataset(input) if name.contains(&b'/') => {
+            input.contains(&b'/') && !is_path(name) && !file.parent().is_some_and(Path::is_dir)
+        }
+        Location::Dataset(_) => true,
+        Location::File(_) | Location::Pipe => false,
+    };
+    if is_dataset && file.is_file() {
+        note(&format!("writing the dataset `{0}`; ./{0} is the file of that name", printable(name)));
+    }
+    if is_dataset { Location::Dataset(name.to_vec()) } else { Location::File(file.into()) }
+}
+
+/// How records get to a job and back.
+pub(crate) enum Passage<'a> {
+    /// The job reads this name as it is. A file gets its output in this encoding.
+    Direct(Vec<u8>, Encoding),
+    /// The job reads the keys with this prefix, and its records become one line each.
+    Keys(Vec<u8>),
+    /// See [`Converter::finish`].
+    Converted { inputs: &'a [Input], converter: Box<Converter>, are_rows: bool, format: Format },
+}
+
+/// The temporary datasets of a command.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Temporary {
+    /// The beginning of their names.
+    pub(crate) prefix: &'static str,
+    /// The input needs no replicas, because the command begins anew after a failure that [is of blocks](Failure::is_of_blocks).
+    pub(crate) is_scratch: bool,
+}
+
+impl Temporary {
+    /// The beginning of the names of one attempt.
+    pub(crate) fn fresh_prefix(self) -> String {
+        format!("{}{:016x}/", self.prefix, rand::random::<u64>())
+    }
+}
+
+/// What a job reads and writes.
+pub(crate) struct Staged {
+    pub(crate) from: Vec<u8>,
+    pub(crate) into: Vec<u8>,
+    /// The format to write, if the input was converted.
+    pub(crate) format: Option<Format>,
+    /// What has converted it.
+    pub(crate) converter: Option<Converter>,
+}
+
+/// Runs a job that reads one dataset and writes another. Also returns the output and its number of rows, if it is not
+/// as the job wrote it.
+pub(crate) async fn with_datasets<T>(
+    client: &Client,
+    temporary: Temporary,
+    passage: Passage<'_>,
+    output: &Location,
+    job: impl AsyncFnOnce(Staged) -> Result<T, Failure>,
+) -> Result<(T, Option<(DatasetSummary, u64)>), Failure> {
+    match output {
+        Location::Dataset(name) if client.dataset(name.clone()).info().await?.is_some() => {
+            return Err(DatasetError::Exists.into());
+        }
+        Location::File(file) => Destination::check(file)?,
+        Location::Dataset(_) | Location::Pipe => {}
+    }
+    let (prefix, is_scratch) = (temporary.fresh_prefix(), temporary.is_scratch);
+    let temporary = |what| format!("{prefix}{what}").into_bytes();
+    // It may not exist. `dataset list` shows what cannot be removed now.
+    let remove = async |what| drop(client.dataset(temporary(what)).remove().await);
+    let mut encoding = Encoding::default();
+    let made = async {
+        let (from, restorer, converter) = match passage {
+            Passage::Direct(name, direct) => {
+                encoding = direct;
+                (name, None, None)
+            }
+            Passage::Keys(prefix) => (prefix, Some(Restorer::of_values()), None),
+            Passage::Converted { inputs, converter, are_rows, format } => {
+                let (name, converter) =
+                    converted(client, inputs, *converter, temporary("input"), is_scratch).await?;
+                (name, Some(restorer(converter.clone(), are_rows, format)?), Some(converter))
+            }
+        };
+        let into = match output {
+            Location::Dataset(name) if restorer.as_ref().is_none_or(Restorer::changes_nothing) => {
+                name.clone()
+            }
+            _ => temporary("output"),
+        };
+        let format = restorer.as_ref().map(|restorer| restorer.formats().0);
+        Ok((job(Staged { from, into, format, converter }).await?, restorer))
+    };
+    let made: Result<_, Failure> = made.await;
+    remove("input").await;
+    let result = async {
+        let (summary, restorer) = made?;
+        let mut fetched = fetch(client, &temporary("output"), restorer, encoding, output).await;
+        if let Err(failure) = &mut fetched {
+            // The output had replicas already, and what has gone into a pipe cannot be taken back.
+            failure.is_of_blocks = false;
+        }
+        Ok((summary, fetched?))
+    };
+    let result = result.await;
+    remove("output").await;
+    result
+}
+
+/// Writes the output from a temporary dataset, unless the job wrote it.
+async fn fetch(
+    client: &Client,
+    temporary: &[u8],
+    restorer: Option<Restorer>,
+    encoding: Encoding,
+    output: &Location,
+) -> Result<Option<(DatasetSummary, u64)>, Failure> {
+    if matches!(output, Location::Dataset(_)) && restorer.as_ref().is_none_or(Restorer::changes_nothing) {
+        return Ok(None);
+    }
+    let reader = client.dataset(temporary).read().await?;
+    write_output(client, (reader.summary(), reader.blocks()), restorer, encoding, output).await
+}
+
+/// Writes the output from the blocks of a result. Returns it and its number of rows, if it is not as in the blocks.
+pub(crate) async fn write_output(
+    client: &Client,
+    result: (DatasetSummary, impl Stream<Item = Result<Bytes, impl Into<Failure>>>),
+    restorer: Option<Restorer>,
+    encoding: Encoding,
+    output: &Location,
+) -> Result<Option<(DatasetSummary, u64)>, Failure> {
+    let encoding = restorer.as_ref().map_or(encoding, Restorer::encoding);
+    let mut restorer = restorer.filter(|restorer| !restorer.changes_nothing());
+    let (to, encoder) = match output {
+        Location::Dataset(name) => {
+            let format = restorer.as_ref().map_or(result.0.format, |restorer| restorer.formats().1);
+            let writer = client.dataset(name.clone()).create(format).await?;
+            // Nodes cut a dataset at the line ends of ASCII, and a byte order mark would be a part of its first record.
+            let encoding = if matches!(encoding, Encoding::CodePage(_)) { encoding } else { Encoding::Plain };
+            (Destination::Dataset(Box::new(writer)), Encoder::new(encoding, false))
+        }
+        Location::File(file) => {
+            let is_packed = file.extension().is_some_and(|ending| ending == "gz");
+            (Destination::file(file).await?, Encoder::new(encoding, is_packed))
+        }
+        Location::Pipe if std::io::IsTerminal::is_terminal(&std::io::stdout()) => {
+            (Destination::Terminal(tokio::io::stdout()), Encoder::default())
+        }
+        Location::Pipe => (Destination::Stdout(tokio::io::stdout()), Encoder::new(encoding, false)),
+    };
+    let written = deliver(result, to, restorer.as_mut(), encoder).await?;
+    if let Some(rows @ 1..) = restorer.as_ref().and_then(|restorer| restorer.escaped) {
+        let rows = counted(rows, "record");
+        note(&format!("line ends within {rows} are written as \\n: `--output-as records` keeps them"));
+    }
+    Ok(restorer.map(|restorer| (written, restorer.rows)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_output_is_what_the_input_is() {
+        let (dataset, file) = (Location::Dataset(b"in".to_vec()), Location::File("in".into()));
+        let of = |output: &str, input: &Location| output_location(Some(OsStr::new(output)), input);
+        assert_eq!(output_location(None, &dataset), Location::Pipe);
+        assert_eq!(of("-", &file), Location::Pipe);
+        assert_eq!(of("out", &dataset), Location::Dataset(b"out".to_vec()));
+        assert_eq!(of("./out", &dataset), Location::File("./out".into()));
+        assert_eq!(of("logs/out", &dataset), Location::File("logs/out".into()));
+        assert_eq!(
+            of("logs/out", &Location::Dataset(b"logs/in".to_vec())),
+            Location::Dataset(b"logs/out".to_vec())
+        );
+        assert_eq!(of("dataset:a/b", &file), Location::Dataset(b"a/b".to_vec()));
+        assert_eq!(of("out", &file), Location::File("out".into()));
+        assert_eq!(of("out", &Location::Pipe), Location::File("out".into()));
+    }
+}

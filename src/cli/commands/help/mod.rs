@@ -1,0 +1,5 @@
+//! Commands that describe this program.
+
+pub(crate) mod completions;
+pub(crate) mod man;
+pub(crate) mod version;

@@ -1,0 +1,110 @@
+//! `del`: removes a key, optionally under a condition, or all keys with a prefix.
+
+use std::cell::Cell;
+
+use clap::Args;
+use futures::StreamExt as _;
+use serde_json::json;
+
+use crate::commands::Command;
+use crate::connect::{Client, Target, connect};
+use crate::options::input::Key;
+use crate::output::entry::not_found;
+use crate::output::exit::Failure;
+use crate::output::progress::counting;
+use crate::output::render::Output;
+use roundtable_client::client::Error;
+use roundtable_client::report::plural::counted;
+use roundtable_core::id::{FencingToken, Version};
+
+/// Most removals under way.
+const MAX_REMOVALS: usize = 256;
+
+/// Remove a key
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Exit code 3: no such key. Exit code 4: not removed, because the key is at another version or was \
+written with a higher token.
+
+With --prefix, keys are removed one by one, and a key that is written meanwhile may stay. The command also succeeds if \
+no key has the prefix.")]
+pub(crate) struct Del {
+    /// The key
+    key: Key,
+    /// Remove all keys that begin with KEY
+    #[arg(long, conflicts_with_all = ["if_version", "token"])]
+    prefix: bool,
+    /// Remove the key only if it is at this version; `put` and `scan` print versions
+    #[arg(long, value_name = "N", conflicts_with = "token")]
+    if_version: Option<u64>,
+    /// A lock's fencing token: remove the key only if it was never written with a higher one
+    #[arg(long, value_name = "N")]
+    token: Option<u64>,
+}
+
+impl Command for Del {
+    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        let session = connect(target).await?;
+        let (client, key) = (&session.client, self.key.0);
+        if self.prefix {
+            let count = delete_all(client, &key).await?;
+            output.answer(
+                || format!("deleted {}", counted(count, "key")),
+                || json!({"deleted": count > 0, "count": count}),
+            )?;
+            return Ok(());
+        }
+        let existed = match (self.if_version, self.token) {
+            (Some(version), _) => {
+                client.compare_and_delete(key.as_slice(), Version(version)).await?;
+                true
+            }
+            (None, Some(token)) => client.delete_fenced(key.as_slice(), FencingToken(token)).await?,
+            (None, None) => client.delete(key.as_slice()).await?,
+        };
+        if !existed {
+            return Err(not_found(&key));
+        }
+        output.answer(|| "deleted".to_owned(), || json!({"deleted": true}))?;
+        Ok(())
+    }
+}
+
+/// Returns how many keys it removed. After a failure it begins no further removal, and waits for those under way.
+async fn delete_all(client: &Client, prefix: &[u8]) -> Result<u64, Failure> {
+    let bar = counting("deleted", None);
+    let has_failed = Cell::new(false);
+    let entries = client.scan_any(prefix, &[]).take_while(|_| std::future::ready(!has_failed.get()));
+    let removals = entries.map(|entry| {
+        let key = entry.map(|(key, _)| key);
+        async move { client.delete(key?).await }
+    });
+    let mut removals = removals.buffer_unordered(MAX_REMOVALS);
+    let mut failure = None;
+    while let Some(removal) = removals.next().await {
+        match removal {
+            Ok(existed) => bar.inc(u64::from(existed)),
+            // A removal that may have happened matters more than one that has not.
+            Err(error) if !has_failed.replace(true) || error == Error::Unknown => failure = Some(error),
+            Err(_) => {}
+        }
+    }
+    let count = bar.position();
+    let done = format!("deleting {}", counted(count, "key"));
+    failure.map_or(Ok(count), |error| Err(Failure::from(error).after(count, &done)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::parsed;
+
+    #[test]
+    fn a_removal_has_one_condition_at_most() {
+        let del = parsed::<Del>("k --token 17").expect("valid");
+        assert_eq!((del.token, del.if_version), (Some(17), None));
+        assert_eq!(parsed::<Del>("k --if-version 3").expect("valid").if_version, Some(3));
+        assert!(parsed::<Del>("k --if-version 3 --token 17").is_err());
+        assert!(parsed::<Del>("--prefix k --token 17").is_err());
+    }
+}

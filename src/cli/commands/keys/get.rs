@@ -1,0 +1,45 @@
+//! `get`: writes a key's value to standard output.
+
+use clap::Args;
+
+use crate::commands::Command;
+use crate::connect::{Target, connect};
+use crate::options::input::Key;
+use crate::output::entry::{entry_json, not_found, readable};
+use crate::output::exit::Failure;
+use crate::output::render::{Output, note, printable, write_line};
+use roundtable_core::state_machine::logged::Kind;
+
+/// Print a key's value
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Writes the value's bytes as they are; a line end follows only on a terminal. \
+With --format json, it prints the value, its encoding (utf8 or base64), its version and its time to live. A Redis \
+collection, such as a list, is printed as JSON, up to 1 MiB of it. Exit code 3: no such key.")]
+pub(crate) struct Get {
+    /// The key
+    key: Key,
+    /// Let any replica answer, also without a quorum; the value may be old
+    #[arg(long)]
+    stale: bool,
+}
+
+impl Command for Get {
+    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        let session = connect(target).await?;
+        let client = if self.stale { session.client.stale() } else { session.client.clone() };
+        let key = self.key.0;
+        let Some(entry) = client.get_any(&key).await? else {
+            return Err(not_found(&key));
+        };
+        if output.json() {
+            write_line(&entry_json(&key, &entry).to_string())?;
+        } else {
+            if entry.kind != Kind::String {
+                note(&format!("`{}` is a {} of a Redis client", printable(&key), entry.kind.name()));
+            }
+            output.raw(&readable(&entry))?;
+        }
+        Ok(())
+    }
+}

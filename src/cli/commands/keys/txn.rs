@@ -1,0 +1,235 @@
+//! `txn`: changes several keys at one moment, or none.
+
+use std::io::Read;
+use std::time::Duration;
+
+use clap::Args;
+
+use crate::commands::Command;
+use crate::connect::{Target, connect};
+use crate::options::words::split;
+use crate::output::entry::entry_line;
+use crate::output::exit::{Code, Failure, unlisted};
+use crate::output::render::{Output, printable};
+use crate::units::parse_positive_duration;
+use roundtable_client::client::{Change, Committed, Condition, TransactionError};
+use roundtable_client::report::steps::{Step, commit, committed_json, key_of_condition};
+use roundtable_core::id::{FencingToken, Version};
+use roundtable_core::state_machine::{MAX_PART_BYTES, MAX_TRANSACTION_KEYS};
+use roundtable_core::text::Reader;
+
+/// Longest input, in bytes.
+const MAX_INPUT_BYTES: usize = 16 * MAX_PART_BYTES;
+
+/// Change several keys at once, or none
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Reads one line for each step from standard input:
+  if exists KEY                    nothing happens unless all conditions hold
+  if absent KEY
+  if version KEY N
+  if value KEY VALUE
+  get KEY                          the value before the changes
+  put KEY VALUE [--ttl TIME] [--token N]
+  del KEY
+  incr KEY [BY]
+
+Quote as in a shell: put 'a key' \"two\\nlines\". Lines that begin with # are ignored.
+
+Example:
+  roundtable txn <<'END'
+  if absent seat-12
+  put seat-12 ada
+  incr seats-sold
+  END
+
+Exit code 4: a condition does not hold, nothing was changed.")]
+pub(crate) struct Txn {}
+
+impl Command for Txn {
+    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        let steps = parse(std::io::stdin()).map_err(|mistake| Failure::new(Code::Usage, mistake))?;
+        let session = connect(target).await?;
+        let committed = commit(&session.client, &steps).await.map_err(|error| failure(&error, &steps))?;
+        output.answer(|| as_text(&steps, &committed), || committed_json(&steps, &committed))?;
+        Ok(())
+    }
+}
+
+/// Says which condition does not hold.
+#[deny(clippy::wildcard_enum_match_arm)]
+fn failure(error: &TransactionError, steps: &[Step]) -> Failure {
+    match error {
+        TransactionError::Condition { number, found } => {
+            let key = printable(key_of_condition(steps, *number));
+            let found = found.map_or_else(|| "absent".to_owned(), |version| format!("at version {version}"));
+            let number = number + 1;
+            let what = format!(
+                "conflict: condition {number} does not hold, `{key}` is {found}: nothing was changed"
+            );
+            Failure::new(Code::Conflict, what)
+        }
+        TransactionError::Contended => Failure::new(
+            Code::Conflict,
+            format!("{error}: nothing was changed; try again or with a longer --timeout"),
+        ),
+        TransactionError::Store(error) => error.clone().into(),
+        TransactionError::Key(error) => (**error).clone().into(),
+        _ => unlisted(),
+    }
+}
+
+/// A line for each step with a result.
+fn as_text(steps: &[Step], committed: &Committed) -> String {
+    let mut lines = vec!["committed".to_owned()];
+    lines.extend(steps.iter().filter_map(|step| match step {
+        Step::Get(key) => Some(match committed.any_entry(key) {
+            Some(entry) => entry_line(key, &entry),
+            None => format!("{}\tabsent", printable(key)),
+        }),
+        Step::Change(key, Change::Increment { .. }) => {
+            Some(format!("{}\t{}", printable(key), committed.sum(key).unwrap_or_default()))
+        }
+        Step::Change(key, Change::Delete { .. }) if !committed.existed(key) => {
+            Some(format!("{}\twas absent", printable(key)))
+        }
+        Step::If(..) | Step::Change(..) => None,
+    }));
+    lines.join("\n")
+}
+
+/// Parses the input.
+///
+/// # Errors
+/// A sentence that names the line.
+fn parse(input: impl Read + Send) -> Result<Vec<Step>, String> {
+    let mut reader =
+        Reader::new(input).map_err(|error| format!("standard input: {error}; nothing was changed"))?;
+    let (mut steps, mut bytes) = (Vec::new(), 0);
+    for number in 1_u64.. {
+        let wrong = |mistake: String| format!("line {number}: {mistake}; nothing was changed");
+        let Some(line) = reader.line(MAX_PART_BYTES).map_err(|error| wrong(error.to_string()))? else {
+            break;
+        };
+        bytes += line.len() + 1;
+        if bytes > MAX_INPUT_BYTES {
+            return Err(wrong(format!("the input is longer than {MAX_INPUT_BYTES} bytes")));
+        }
+        let line = line.trim();
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        if steps.len() == MAX_TRANSACTION_KEYS {
+            return Err(wrong(format!("a transaction has at most {MAX_TRANSACTION_KEYS} steps")));
+        }
+        steps.push(step(line).map_err(wrong)?);
+    }
+    if steps.is_empty() {
+        return Err("no steps on standard input; `roundtable help txn` shows them".to_owned());
+    }
+    Ok(steps)
+}
+
+fn step(line: &str) -> Result<Step, String> {
+    let words = split(line)?;
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let condition = |key: &str, condition| Ok(Step::If(key.into(), condition));
+    let change = |key: &str, change| Ok(Step::Change(key.into(), change));
+    match words[..] {
+        ["if", "exists", key] => condition(key, Condition::Exists),
+        ["if", "absent", key] => condition(key, Condition::Absent),
+        ["if", "version", key, version] => condition(key, Condition::Version(Version(number(version)?))),
+        ["if", "value", key, value] => condition(key, Condition::Value(value.into())),
+        ["get", key] => Ok(Step::Get(key.into())),
+        ["put", key, value, ref options @ ..] => {
+            let (ttl, token) = put_options(options)?;
+            let ttl_ms = ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX).max(1));
+            change(key, Change::Put { value: value.into(), ttl_ms, token })
+        }
+        ["del", key] => change(key, Change::Delete { token: None }),
+        ["incr", key] => change(key, Change::Increment { by: 1 }),
+        ["incr", key, by] => {
+            let by = by.parse().map_err(|_| format!("`{by}` is not a whole number"))?;
+            change(key, Change::Increment { by })
+        }
+        _ => Err(format!("`{}` is not a step; `roundtable help txn` shows them", line.escape_debug())),
+    }
+}
+
+fn put_options(mut options: &[&str]) -> Result<(Option<Duration>, Option<FencingToken>), String> {
+    let (mut ttl, mut token) = (None, None);
+    while let [name, value, rest @ ..] = options {
+        match *name {
+            "--ttl" => ttl = Some(parse_positive_duration(value)?),
+            "--token" => token = Some(FencingToken(number(value)?)),
+            _ => break,
+        }
+        options = rest;
+    }
+    match options.first() {
+        Some(option) => Err(format!("`{option}` is not an option of put, or lacks its value")),
+        None => Ok((ttl, token)),
+    }
+}
+
+fn number(text: &str) -> Result<u64, String> {
+    text.parse().map_err(|_| format!("`{text}` is not a number"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_step_of_the_help_is_understood() {
+        let text = "# seats\nif exists a\nif absent a\nif version a 12\nif value a 'x y'\n\nget a\n\
+                    put a b --ttl 30m --token 7\ndel a\nincr a\nincr a -5\n";
+        let steps = parse(text.as_bytes()).expect("valid");
+        assert_eq!(steps.len(), 9);
+        assert_eq!(steps[3], Step::If(b"a".to_vec(), Condition::Value(b"x y".to_vec())));
+        let put = Change::Put { value: b"b".to_vec(), ttl_ms: Some(1_800_000), token: Some(FencingToken(7)) };
+        assert_eq!(steps[5], Step::Change(b"a".to_vec(), put));
+        assert_eq!(steps[8], Step::Change(b"a".to_vec(), Change::Increment { by: -5 }));
+    }
+
+    #[test]
+    fn steps_are_read_as_windows_saves_them() {
+        for bytes in roundtable_core::text::testing::saved("get é\r\n\r\nget b\r\n") {
+            assert_eq!(parse(bytes.as_slice()), Ok(vec![Step::Get("é".into()), Step::Get("b".into())]));
+        }
+    }
+
+    #[test]
+    fn too_many_steps_are_refused_before_the_rest_is_read() {
+        let most = "get a\n".repeat(MAX_TRANSACTION_KEYS);
+        assert_eq!(parse(most.as_bytes()).expect("valid").len(), MAX_TRANSACTION_KEYS);
+        let endless = most.as_bytes().chain(&b"get b\n"[..]).chain(std::io::repeat(b'\n'));
+        assert!(
+            parse(endless).expect_err("too many").contains("line 10001: a transaction has at most 10000")
+        );
+    }
+
+    #[test]
+    fn a_mistake_names_its_line() {
+        for (text, hint) in [
+            ("get a\nput a", "line 2: `put a` is not a step"),
+            ("put a b --tll 5s", "`--tll`"),
+            ("put a b --ttl", "`--ttl`"),
+            ("if version a b", "`b` is not a number"),
+            ("put 'a b", "quote"),
+            ("# nothing", "no steps"),
+        ] {
+            let mistake = parse(text.as_bytes()).expect_err(text);
+            assert!(mistake.contains(hint), "{text}: {mistake}");
+        }
+    }
+
+    #[test]
+    fn a_condition_that_does_not_hold_is_named_by_its_key() {
+        let steps = parse(&b"if exists a\nput c d\nif absent b"[..]).expect("valid");
+        let error = TransactionError::Condition { number: 1, found: Some(Version(12)) };
+        let failure = failure(&error, &steps);
+        assert_eq!(failure.code, Code::Conflict);
+        assert!(failure.message.contains("condition 2 does not hold, `b` is at version 12"), "{failure:?}");
+    }
+}

@@ -1,0 +1,33 @@
+//! `elect`: runs a command on one machine at a time, the elected leader.
+
+use clap::Args;
+
+use super::hold::Hold;
+use crate::commands::Command;
+use crate::connect::Target;
+use crate::options::input::Key;
+use crate::output::exit::Failure;
+use crate::output::render::Output;
+
+/// Run a command on the elected leader only
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Example:
+  roundtable elect scheduler -- ./scheduler
+
+Start it on several machines: one runs the command, the others wait to take over. The command's variables and the exit \
+codes are the same as for `roundtable lock`.")]
+pub(crate) struct Elect {
+    /// The election's name
+    #[arg(value_name = "ELECTION")]
+    name: Key,
+    #[command(flatten)]
+    hold: Hold,
+}
+
+impl Command for Elect {
+    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        // An election is the lock of its name.
+        self.hold.run(&self.name.0, None, target, output).await
+    }
+}

@@ -1,0 +1,172 @@
+//! A command that runs under a lock, in a process group of its own.
+
+use std::ffi::{OsStr, OsString};
+use std::io::{self, IsTerminal as _};
+use std::os::unix::ffi::OsStrExt as _;
+use std::process::{ExitStatus, Stdio};
+use std::time::Duration;
+
+use rustix::process::{
+    Pid, Signal, WaitId, WaitIdOptions, kill_current_process_group, kill_process_group, waitid,
+};
+use tokio::process::{Child, Command};
+use tokio::signal::unix::{self, SignalKind};
+
+use super::family::{self, Family};
+use super::watchdog::{self, Deadlines, Watchdog};
+use super::{GRACE_SHARE, terminal};
+use crate::output::render::Output;
+use roundtable_client::client::LockGuard;
+use roundtable_core::time::{Clock, Timestamp};
+
+/// The watchdog learns of renewals at least this often per lease.
+const REPORTS_PER_LEASE: u32 = 10;
+/// Pause before a stopped command continues. Where no shell controls jobs, it may stop again at once.
+const RESUME_PAUSE: Duration = Duration::from_millis(20);
+/// Time between two checks whether a command that was asked to end has done so.
+const END_CHECK: Duration = Duration::from_millis(10);
+
+/// The command and its children.
+#[derive(Debug)]
+pub(super) struct ProcessGroup {
+    child: Child,
+    id: Pid,
+    mark: String,
+    lease: Duration,
+    grace: Duration,
+    /// `None`: the command has not passed its gate.
+    watchdog: Option<Watchdog>,
+    /// SIGCHLD: the command may have stopped.
+    changes: unix::Signal,
+    is_stopped: bool,
+    wants_terminal: bool,
+}
+
+impl ProcessGroup {
+    /// The command of a shard gets its number, and no input: several run at once.
+    pub(super) fn start(
+        command: &[OsString],
+        shard: Option<u32>,
+        guard: &LockGuard,
+        lease: Duration,
+        grace: Duration,
+        output: Output,
+    ) -> io::Result<Self> {
+        let changes = unix::signal(SignalKind::child())?;
+        let mut gate = watchdog::gate(command, output.json())?;
+        let mark = family::mark(&mut gate);
+        if let Some(shard) = shard {
+            gate.env("ROUNDTABLE_SHARD", shard.to_string()).stdin(Stdio::null());
+        }
+        let child = Command::from(gate)
+            .env("ROUNDTABLE_LOCK_TOKEN", guard.token().to_string())
+            .env("ROUNDTABLE_LOCK_NAME", OsStr::from_bytes(guard.name()))
+            .kill_on_drop(true)
+            .spawn()?;
+        let id = child.id().and_then(|id| Pid::from_raw(id.cast_signed())).ok_or(io::ErrorKind::NotFound)?;
+        let wants_terminal = shard.is_none() && io::stdin().is_terminal();
+        Ok(Self { child, id, mark, lease, grace, watchdog: None, changes, is_stopped: false, wants_terminal })
+    }
+
+    pub(super) fn signal(&self, signal: Signal) {
+        // An error means that the group has ended already.
+        let _ = kill_process_group(self.id, signal);
+    }
+
+    /// Does the next thing that the command or its watchdog needs. Returns the command's status, if it has ended. Can be
+    /// cancelled. After an error, the command is killed.
+    pub(super) async fn attend(&mut self, guard: &LockGuard) -> io::Result<Option<ExitStatus>> {
+        let pause = (self.lease / REPORTS_PER_LEASE).min(guard.remaining() / 2);
+        tokio::select! {
+            status = self.child.wait() => return status.map(Some),
+            _ = self.changes.recv() => {}
+            () = tokio::time::sleep(if self.is_stopped { RESUME_PAUSE } else { pause }) => {}
+        }
+        let stop = waitid(WaitId::Pid(self.id), WaitIdOptions::STOPPED | WaitIdOptions::NOHANG);
+        let stop = stop.ok().flatten().and_then(|status| Signal::from_named_raw(status.stopping_signal()?));
+        if self.watchdog.is_none() {
+            if stop.is_none() {
+                return Ok(None);
+            }
+            self.is_stopped = true;
+        }
+        self.report(guard).inspect_err(|_| Family::of(self.id, &self.mark).kill())?;
+        match stop {
+            Some(signal @ (Signal::TSTP | Signal::TTIN | Signal::TTOU)) => self.follow(signal),
+            _ if self.is_stopped && guard.is_held() => {
+                if self.wants_terminal {
+                    terminal::lend(self.id);
+                }
+                self.is_stopped = false;
+                self.signal(Signal::CONT);
+            }
+            _ => {}
+        }
+        Ok(None)
+    }
+
+    /// Tells the watchdog until when the lock is held; starts one if none works.
+    fn report(&mut self, guard: &LockGuard) -> io::Result<()> {
+        // This process ends the command when the lock is lost. The watchdog acts only if it has not.
+        let (lost, margin) = (Clock.now() + guard.remaining(), self.lease / GRACE_SHARE);
+        let deadlines = Deadlines { terminate: lost + margin / 2, kill: lost + margin };
+        if self.watchdog.as_mut().is_none_or(|watchdog| watchdog.tell(deadlines).is_err()) {
+            self.watchdog = Some(Watchdog::start(self.id, &self.mark, self.grace, deadlines)?);
+        }
+        Ok(())
+    }
+
+    /// The terminal has stopped the command. The shell sees only this process, so it stops as well, and renews nothing
+    /// until it continues.
+    fn follow(&mut self, signal: Signal) {
+        self.is_stopped = true;
+        if signal != Signal::TSTP {
+            self.wants_terminal = true;
+            if terminal::lend(self.id) {
+                return;
+            }
+        }
+        terminal::give_back(self.id, terminal::own_group());
+        // A process can always signal itself.
+        let _ = kill_current_process_group(signal);
+    }
+
+    /// Sends SIGTERM, and waits until the command and its children have ended. Can be cancelled.
+    pub(super) async fn ask_to_end(&mut self, guard: &LockGuard) -> io::Result<()> {
+        // Without a watchdog, the command is still stopped at its gate.
+        if self.watchdog.is_some() {
+            let mut family = Family::of(self.id, &self.mark);
+            family.terminate();
+            while self.child.try_wait()?.is_none() || !family.is_gone() {
+                self.report(guard)?;
+                tokio::time::sleep(END_CHECK).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the command and its children.
+    pub(super) async fn end(&mut self) {
+        if let Some(watchdog) = &mut self.watchdog {
+            // The watchdog may have ended the command, and itself.
+            drop(watchdog.tell(Deadlines { terminate: Timestamp::NEVER, kill: Clock.now() + self.grace }));
+        }
+        let mut family = Family::of(self.id, &self.mark);
+        // Without a watchdog, the command is still stopped at its gate, and `terminate` would let it start.
+        if self.watchdog.is_some() {
+            family.terminate();
+            // The children may outlive the leader.
+            drop(tokio::time::timeout(self.grace, self.child.wait()).await);
+        }
+        family.kill();
+        drop(self.child.wait().await);
+    }
+}
+
+impl Drop for ProcessGroup {
+    fn drop(&mut self) {
+        if self.wants_terminal {
+            terminal::give_back(self.id, terminal::own_group());
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! `locks`: shows holders and waiters of locks.
+
+use std::time::Duration;
+
+use clap::Args;
+use futures::TryStreamExt as _;
+
+use crate::commands::Command;
+use crate::connect::{Target, connect};
+use crate::options::input::Key;
+use crate::output::exit::{Code, Failure};
+use crate::output::render::{Output, printable};
+use crate::units;
+use roundtable_client::client::{ClaimView, LockView};
+use roundtable_client::report::json::{lock_json, mode};
+
+/// Show holders and waiters of locks
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Prints a line for each holder and each waiter: name, state, token, mode, lease and note, separated by \
+tabs. Exit code 3: the given lock is free.")]
+pub(crate) struct Locks {
+    /// Show only this lock
+    #[arg(value_name = "LOCK")]
+    name: Option<Key>,
+}
+
+impl Command for Locks {
+    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        let session = connect(target).await?;
+        let client = &session.client;
+        if let Some(Key(name)) = self.name {
+            let Some(lock) = client.lock_state(name.as_slice()).await? else {
+                return Err(Failure::new(Code::NotFound, format!("`{}` is free", printable(&name))));
+            };
+            output.answer(|| text(&name, &lock), || lock_json(&name, &lock))?;
+            return Ok(());
+        }
+        let mut locks = std::pin::pin!(client.locks());
+        while let Some((name, lock)) = locks.try_next().await? {
+            output.answer(|| text(&name, &lock), || lock_json(&name, &lock))?;
+        }
+        Ok(())
+    }
+}
+
+/// A lock as lines: one for each holder and each waiter.
+pub(crate) fn text(name: &[u8], lock: &LockView) -> String {
+    let line = |claim: &ClaimView| {
+        let state = match claim.token {
+            Some(token) => format!("held\ttoken {token}"),
+            None => "waits\t-".to_owned(),
+        };
+        let (mode, lease) = (mode(claim.mode), units::duration(Duration::from_millis(claim.lease_ms)));
+        format!("{}\t{state}\t{mode}\tlease {lease}\t{}", printable(name), printable(&claim.note))
+    };
+    let lines: Vec<String> = lock.holders.iter().chain(&lock.waiters).map(line).collect();
+    lines.join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+    use roundtable_client::client::{Claim, LockMode};
+    use roundtable_core::id::{FencingToken, SessionId, Version};
+
+    #[test]
+    fn holders_and_waiters_are_a_line_each() {
+        let claim = |token| ClaimView {
+            claim: Claim { session: SessionId(1), number: 0 },
+            mode: LockMode::Permit { of: 3 },
+            arrival: Version(11),
+            token,
+            lease_ms: 9_500,
+            note: b"backup (17)".to_vec(),
+        };
+        let lock = LockView {
+            version: Version(1),
+            holders: vec![claim(Some(FencingToken(12)))],
+            waiters: vec![claim(None)],
+        };
+        assert_eq!(
+            text(b"a\n", &lock),
+            "a\\n\theld\ttoken 12\t1 of 3\tlease 9.5s\tbackup (17)\na\\n\twaits\t-\t1 of 3\tlease 9.5s\tbackup (17)"
+        );
+        assert_eq!(lock_json(b"a", &lock)["holders"][0]["token"], 12);
+        assert_eq!(lock_json(b"a", &lock)["waiters"][0]["token"], Value::Null);
+        assert_eq!(lock_json(b"a", &lock)["waiters"][0]["arrival"], 11);
+    }
+}

@@ -1,0 +1,55 @@
+//! `lock`: runs a command while holding a lock, or a permit of a semaphore.
+
+use std::num::NonZeroU32;
+
+use clap::Args;
+
+use super::hold::Hold;
+use crate::commands::Command;
+use crate::connect::Target;
+use crate::options::input::Key;
+use crate::output::exit::Failure;
+use crate::output::render::Output;
+
+/// Run a command while holding a lock
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  roundtable lock nightly -- ./backup.sh
+  roundtable lock pool -n 3 --wait 1m -- ./crunch
+
+The command finds the lock's name in ROUNDTABLE_LOCK_NAME and the fencing token in \
+ROUNDTABLE_LOCK_TOKEN. The exit code is that of the command. Exit code 8: the lock was not acquired, \
+the command was not run. Exit code 9: the lock was lost; the command and its children got SIGTERM and, \
+after the grace time, SIGKILL.")]
+pub(crate) struct Lock {
+    /// The lock's name
+    #[arg(value_name = "LOCK")]
+    name: Key,
+    /// Let N processes hold the lock at the same time
+    #[arg(short = 'n', long, value_name = "N")]
+    permits: Option<NonZeroU32>,
+    #[command(flatten)]
+    hold: Hold,
+}
+
+impl Command for Lock {
+    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        self.hold.run(&self.name.0, self.permits, target, output).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::parsed;
+
+    #[test]
+    fn the_command_keeps_its_own_flags() {
+        let lock = parsed::<Lock>("name -n 3 --wait 1m -- ls -l --wait").expect("valid");
+        assert_eq!((lock.name.0.as_slice(), lock.permits.map(NonZeroU32::get)), (&b"name"[..], Some(3)));
+        assert_eq!(lock.hold.command, ["ls", "-l", "--wait"]);
+        assert!(parsed::<Lock>("").expect_err("no name").contains("LOCK"));
+        assert!(parsed::<Lock>("name").expect_err("no command").contains("COMMAND"));
+    }
+}

@@ -1,0 +1,121 @@
+//! `register`: keeps a key for as long as this process, or its command, runs.
+
+use std::ffi::OsString;
+use std::time::Duration;
+
+use clap::Args;
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::process::Child;
+
+use super::hold::{cannot_run, held_terminal, passed_on};
+use crate::commands::Command;
+use crate::connect::{Target, connect};
+use crate::machine::signals::Signals;
+use crate::options::input::{Key, Source};
+use crate::output::entry::written;
+use crate::output::exit::{Code, Failure};
+use crate::output::render::{Output, note, printable};
+use crate::units::parse_positive_duration;
+use roundtable_client::client::Registration;
+
+/// Keep a key for as long as this process or a command runs
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  roundtable register web/1 10.0.0.7:80 -- ./server
+  roundtable watch --prefix web/        shows servers as they come and go
+
+Sets the key, even if it exists, and deletes it on Ctrl-C or SIGTERM, or when the command exits. If this process is \
+killed, the key expires with its lease. If the key expires during an outage, the command keeps running, and the key is \
+set again afterwards, unless another client has written it. The exit code is that of the command.")]
+pub(crate) struct Register {
+    /// The key, up to 4 KiB
+    key: Key,
+    /// The value, up to 1 MiB; `-` reads it from standard input
+    #[arg(allow_hyphen_values = true)]
+    value: Source,
+    /// How long the key stays after this process stops renewing it; 100ms to 1h
+    #[arg(long, value_name = "TIME", value_parser = parse_positive_duration, default_value = "10s")]
+    lease: Duration,
+    /// The command and its arguments
+    #[arg(value_name = "COMMAND", last = true)]
+    command: Vec<OsString>,
+}
+
+impl Command for Register {
+    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        let value = self.value.read()?;
+        let session = connect(target).await?;
+        let mut signals = Signals::new()?;
+        let registration = session.client.register(self.key.0, value).lease(self.lease).await?;
+        let Some((program, arguments)) = self.command.split_first() else {
+            let version = registration.version();
+            let ended = async {
+                written(version, output)?;
+                if signals.next().await == Signal::INT {
+                    Err(Failure::new(Code::Interrupted, ""))
+                } else {
+                    Ok(())
+                }
+            };
+            return keep(registration, ended).await?;
+        };
+        let mut child = match tokio::process::Command::new(program).args(arguments).spawn() {
+            Ok(child) => child,
+            Err(error) => {
+                release(registration).await;
+                return Err(cannot_run(program, &error));
+            }
+        };
+        // The key goes as soon as the command is asked to end, so that no new clients come. SIGHUP often means "reload".
+        let ending = async { while pass_signal(&mut child, &mut signals).await == Some(Signal::HUP) {} };
+        if let Err(failure) = keep(registration, ending).await {
+            note(&format!("roundtable: {}; the command goes on without its key", failure.text()));
+        }
+        while pass_signal(&mut child, &mut signals).await.is_some() {}
+        passed_on(child.wait().await?)
+    }
+}
+
+/// Keeps the key registered until `end`, and then deletes it.
+async fn keep<T>(mut registration: Registration, end: impl Future<Output = T>) -> Result<T, Failure> {
+    let key = printable(registration.key());
+    let restoring = async {
+        loop {
+            registration.lost().await;
+            note(&format!(
+                "roundtable: `{key}` was lost: waiting until the swarm answers and the key is free"
+            ));
+            if let Err(error) = registration.restore().await {
+                return error;
+            }
+            note(&format!("roundtable: `{key}` is registered again"));
+        }
+    };
+    let ended = tokio::select! {
+        ended = end => ended,
+        error = restoring => return Err(error.into()),
+    };
+    release(registration).await;
+    Ok(ended)
+}
+
+async fn release(registration: Registration) {
+    if let Err(error) = registration.release().await {
+        note(&format!("roundtable: {error}: the key goes when its lease ends"));
+    }
+}
+
+/// Passes the next signal on to the command. `None`: the command has exited.
+async fn pass_signal(child: &mut Child, signals: &mut Signals) -> Option<Signal> {
+    let signal = tokio::select! {
+        _ = child.wait() => return None,
+        signal = signals.next() => signal,
+    };
+    // A terminal sends Ctrl-C to the command, too.
+    if signal != Signal::INT || held_terminal().is_none() {
+        // An error means that it has just exited.
+        let _ = kill_process(Pid::from_raw(child.id()?.cast_signed())?, signal);
+    }
+    Some(signal)
+}

@@ -1,0 +1,179 @@
+//! `shards`: runs a command once for each shard that this machine owns, or shows the owners.
+
+use std::ffi::OsString;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use clap::{ArgMatches, Args};
+use rustix::process::Signal;
+use serde_json::json;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::hold::{ShardCommand, cannot_start};
+use crate::commands::Command;
+use crate::connect::{Target, connect};
+use crate::machine::signals::Signals;
+use crate::options::input::Key;
+use crate::output::exit::{Code, Failure};
+use crate::output::render::{Output, Table, note, printable, visible};
+use crate::units::{parse_duration, parse_positive_duration};
+use roundtable_client::client::{self, Owner, Serve, Shard, ShardError, ShardResult};
+use roundtable_core::ring::MAX_PARTITIONS;
+
+/// Divide work among machines: run a command per shard
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  roundtable shards carts --count 12 -- ./worker    on each machine
+  roundtable shards carts                           shows the owners
+
+Each shard's command runs on one machine at a time, with the shard's number, from 0, in ROUNDTABLE_SHARD, \
+and its fencing token in ROUNDTABLE_LOCK_TOKEN. When a shard moves, its command gets SIGTERM, and the next \
+one starts after it has ended. A command that ends by itself starts again after a pause. Ctrl-C and SIGTERM \
+hand all shards over; a second signal ends their commands at once.")]
+pub(crate) struct Shards {
+    /// The name of the pool of machines
+    #[arg(value_name = "POOL")]
+    name: Key,
+    /// The number of shards, 1 to 4096; the first machine decides it for good, by default 64
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_PARTITIONS)))]
+    count: Option<u32>,
+    /// How long the shards have no owner after this process stops renewing them; 100ms to 1h
+    #[arg(long, value_name = "TIME", value_parser = parse_positive_duration, default_value = "10s")]
+    lease: Duration,
+    /// Time between SIGTERM and SIGKILL when a shard moves
+    #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "10s")]
+    handover: Duration,
+    /// Time between SIGTERM and SIGKILL when a shard is lost; by default a twentieth of the lease
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    grace: Option<Duration>,
+    /// What the list of owners shows of this process; by default the host's name and the process id
+    #[arg(long, value_name = "TEXT")]
+    note: Option<String>,
+    /// The command and its arguments
+    #[arg(value_name = "COMMAND", last = true)]
+    command: Vec<OsString>,
+}
+
+impl Command for Shards {
+    fn check(&self, _: &ArgMatches) -> Result<(), String> {
+        if self.command.is_empty() && self.count.is_some() {
+            return Err("`--count` needs a command: roundtable shards POOL --count N -- COMMAND".to_owned());
+        }
+        Ok(())
+    }
+
+    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        let session = connect(target).await?;
+        let pool = session.client.shards(&self.name.0);
+        if self.command.is_empty() { show(&pool, output).await } else { self.serve(&pool, output).await }
+    }
+}
+
+/// What the commands of all shards share.
+#[derive(Debug)]
+struct Commands {
+    command: ShardCommand,
+    running: TaskTracker,
+    /// Cancelled when this process should leave the pool.
+    leaving: CancellationToken,
+    /// Why it leaves, unless that is a signal.
+    failure: OnceLock<Failure>,
+}
+
+impl Shards {
+    async fn serve(self, pool: &client::Shards, output: Output) -> Result<(), Failure> {
+        let mut signals = Signals::new()?;
+        let commands = Arc::new(Commands {
+            command: ShardCommand::new(self.command, self.lease, self.grace, output),
+            running: TaskTracker::new(),
+            leaving: CancellationToken::new(),
+            failure: OnceLock::new(),
+        });
+        let name = self.note.unwrap_or_else(|| {
+            format!("{} ({})", crate::commands::run::up::host_name().unwrap_or_default(), std::process::id())
+        });
+        let mut member = member(pool, &commands).name(name).lease(self.lease).handover(self.handover);
+        if let Some(count) = self.count {
+            member = member.count(count);
+        }
+        let mut first = None;
+        let second_signal = async {
+            first = Some(signals.next().await);
+            commands.leaving.cancel();
+            signals.next().await;
+        };
+        let served = tokio::select! {
+            served = member => served,
+            () = second_signal => Ok(()),
+        };
+        commands.running.close();
+        commands.running.wait().await;
+        served?;
+        match commands.failure.get() {
+            Some(failure) => Err(failure.clone()),
+            None if first == Some(Signal::INT) => Err(Failure::new(Code::Interrupted, "")),
+            None => Ok(()),
+        }
+    }
+}
+
+fn member(pool: &client::Shards, commands: &Arc<Commands>) -> Serve {
+    let (leaving, commands) = (commands.leaving.clone().cancelled_owned(), Arc::clone(commands));
+    pool.serve(move |shard| Arc::clone(&commands).run(shard)).without_requests().until(leaving).on_error(
+        |shard, error| note(&format!("roundtable: shard {shard}: {}", visible(error.to_string().as_bytes()))),
+    )
+}
+
+impl Commands {
+    /// Runs the command in a task that outlives a cancellation: it keeps the lock until it has ended the command.
+    async fn run(self: Arc<Self>, shard: Shard) -> ShardResult {
+        let cancelled = CancellationToken::new();
+        let _cancels = cancelled.drop_guard_ref();
+        let lock = shard.lock().ok_or("its lock was lost")?;
+        let (number, closing) = (shard.number(), shard.closing());
+        let (this, cancelled) = (Arc::clone(&self), cancelled.clone());
+        let command = async move { this.command.run(number, &lock, closing, cancelled.cancelled()).await };
+        let Some(status) = self.running.spawn(command).await?? else { return Ok(()) };
+        if let Some(code) = cannot_start(status) {
+            // Its share of the shards would have no owner for as long as this process stays.
+            let failure = Failure::new(Code::Command(code), "the command cannot be run: left the pool");
+            self.failure.get_or_init(|| failure);
+            self.leaving.cancel();
+            return Err("its command cannot be run".into());
+        }
+        Err(format!("its command has ended ({status}), and starts again after a pause").into())
+    }
+}
+
+async fn show(pool: &client::Shards, output: Output) -> Result<(), Failure> {
+    let owners = pool.owners().await?;
+    let text = || {
+        let mut table = Table::new(&["shard", "token", "owner"]);
+        for (shard, owner) in owners.iter().enumerate() {
+            let [token, name] = match owner {
+                Some(owner) => [owner.token().to_string(), printable(owner.name().as_bytes())],
+                None => ["-", "none"].map(str::to_owned),
+            };
+            table.row([shard.to_string(), token, name]);
+        }
+        table.render(output)
+    };
+    let one = |(shard, owner): (usize, &Option<Owner>)| {
+        let (name, token) = owner.as_ref().map(|owner| (owner.name(), owner.token().0)).unzip();
+        json!({"shard": shard, "owner": name, "token": token})
+    };
+    Ok(output.answer(text, || json!({"shards": owners.iter().enumerate().map(one).collect::<Vec<_>>()}))?)
+}
+
+impl From<ShardError> for Failure {
+    fn from(error: ShardError) -> Self {
+        match error {
+            ShardError::Store(error) => error.into(),
+            ShardError::NoPool => Self::new(Code::NotFound, error.to_string()),
+            ShardError::OtherCount { .. } => Self::new(Code::Conflict, error.to_string()),
+            _ => Self::other(error.to_string()),
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! `dashboard`: shows the swarm in a browser, without a port on any node.
+
+use std::process::Stdio;
+
+use clap::Args;
+
+use crate::commands::Command;
+use crate::connect::{Target, connect};
+use crate::machine::signals::Signals;
+use crate::options::http::{Guard, introduce};
+use crate::output::exit::Failure;
+use crate::output::render::{Output, note};
+use roundtable_ports::http::Address;
+
+/// See the swarm in a browser
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Serves the page from this process, until Ctrl-C. The link contains a token: whoever has it can read and \
+write the swarm as long as this command runs. Opening the browser shows the link in this machine's list of processes; \
+if you don't trust its other users, give --no-open.
+
+A node serves the same page itself, with metrics: `roundtable up --http`.")]
+pub(crate) struct Dashboard {
+    /// Serve the page here; by default at 127.0.0.1:7480 or the next free port
+    #[arg(long, value_name = "ADDRESS")]
+    listen: Option<Address>,
+    /// Only print the link
+    #[arg(long)]
+    no_open: bool,
+    #[command(flatten)]
+    guard: Guard,
+}
+
+impl Command for Dashboard {
+    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        let mut signals = Signals::new()?;
+        let session = connect(target).await?;
+        let listener = self.guard.listen(self.listen.unwrap_or_default()).await?;
+        let server = listener.serve(&session.client);
+        introduce(&server, self.guard.has_new_token(), output)?;
+        if !self.no_open && !open(server.link()) {
+            note("open the link in a browser");
+        }
+        signals.next().await;
+        server.stop().await;
+        Ok(())
+    }
+}
+
+/// Opens a link in the user's browser. `false`: there is none.
+fn open(link: &str) -> bool {
+    let (program, has_screen) = if cfg!(target_os = "macos") {
+        ("open", true)
+    } else {
+        // Without a screen, it would start a browser in this terminal.
+        ("xdg-open", ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| std::env::var_os(name).is_some()))
+    };
+    let mut command = tokio::process::Command::new(program);
+    let command = command.arg(link).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    has_screen && command.spawn().is_ok()
+}

@@ -1,0 +1,240 @@
+//! `members`: shows the swarm's members as one node sees them.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::commands::Command;
+use crate::commands::operate::upgrade::{level_text, program_json, program_text};
+use crate::connect::{Target, connect};
+use crate::may_stop::statuses;
+use crate::output::exit::Failure;
+use crate::output::render::{Output, Table};
+use crate::view::{alive, confirm_leaders, leads, memory_text, name, needs_link, plain_address, standing};
+use roundtable_client::client::UpgradeStatus;
+use roundtable_client::report::health::Health;
+use roundtable_client::report::json::ids;
+use roundtable_client::report::layout::Layout;
+use roundtable_client::report::names::{self, named_view};
+use roundtable_client::report::plural::some_of;
+use roundtable_client::report::rivals;
+use roundtable_core::gossip::MemberState;
+use roundtable_core::id::NodeId;
+use roundtable_core::level::Level;
+use roundtable_core::ring::{DEFAULT_REPLICAS, Domain, DomainName, MAX_PARTITIONS};
+use roundtable_core::wire::{MemoryStatus, NodeStatus, SwarmView};
+
+/// Show the swarm's members
+#[derive(Debug, Args)]
+pub(crate) struct Members {}
+
+impl Command for Members {
+    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        let session = connect(target).await?;
+        let mut view = named_view(&session.client).await?;
+        let (statuses, layout) =
+            tokio::join!(statuses(&session.client, &view), Layout::look(&session.client, &view));
+        confirm_leaders(&mut view, &statuses);
+        let health = Health::judge(&view, &statuses, &layout);
+        let upgrade = session.client.upgrade_of(&view, &statuses).await;
+        let diagnosis = rivals::diagnose(&session.client, view.node).await;
+        output.answer(
+            || {
+                let listing = listing(&view, &statuses, Some(&upgrade), output);
+                let notes =
+                    unlinked_text(&view, &statuses) + &crowded_text(&view) + &rivals::lines(&diagnosis, true);
+                format!("{listing}{notes}\n{}", health.text())
+            },
+            || rivals::beside(&diagnosis, health.beside(members_json(&view, &statuses, &upgrade, &layout))),
+        )?;
+        Ok(())
+    }
+}
+
+/// The members as a table.
+pub(crate) fn members_text(view: &SwarmView, statuses: &[NodeStatus], output: Output) -> String {
+    listing(view, statuses, None, output)
+}
+
+/// The table of members, with programs and the level if they are known.
+fn listing(
+    view: &SwarmView,
+    statuses: &[NodeStatus],
+    upgrade: Option<&UpgradeStatus>,
+    output: Output,
+) -> String {
+    let leads = leads(view);
+    let columns = ["NODE", "STATE", "ADDRESS", "WEIGHT", "LEADS", "MEMORY"];
+    let mut table = Table::new(&[&columns[..], upgrade.map_or(&[], |_| &["PROGRAM"])].concat());
+    for member in &view.members {
+        let memory = memory_of(member.node, statuses);
+        let here = if member.node == view.node { " *" } else { "" };
+        let cells = [
+            name(member.node) + here,
+            standing(member).to_owned(),
+            member.addresses.first().map_or_else(|| "-".to_owned(), |address| plain_address(address)),
+            member.weight.to_string(),
+            leads.get(&member.node).copied().unwrap_or(0).to_string(),
+            memory.map_or_else(|| if member.holds_data() { "-" } else { "no data" }.to_owned(), memory_text),
+        ];
+        table.row(cells.into_iter().chain(upgrade.map(|upgrade| program_text(upgrade, member.node))));
+    }
+    let alive = alive(view);
+    let led = view.leaders.iter().flatten().count();
+    let level = upgrade.map_or_else(String::new, |upgrade| format!("\n{}", level_text(upgrade)));
+    format!(
+        "{}\n\nswarm `{}` {}: {alive} alive, {} a leader; * answered{level}",
+        table.render(output),
+        view.name,
+        view.swarm,
+        some_of(led, view.partitions, "partition", ["has", "have"]),
+    )
+}
+
+/// The pairs of living members that lack a link, as far as one of the two has answered.
+fn unlinked(view: &SwarmView, statuses: &[NodeStatus]) -> BTreeSet<[NodeId; 2]> {
+    let alive: Vec<NodeId> =
+        view.holders().filter(|it| it.state == MemberState::Alive).map(|member| member.node).collect();
+    let mut pairs = BTreeSet::new();
+    for status @ NodeStatus { node, links, .. } in
+        statuses.iter().filter(|status| alive.contains(&status.node))
+    {
+        let is_needed = needs_link(view, status);
+        let others =
+            alive.iter().filter(|other| *other != node && is_needed(**other) && !links.contains(other));
+        pairs.extend(others.map(|other| [*node.min(other), *node.max(other)]));
+    }
+    pairs
+}
+
+/// A line about them, if there are any.
+fn unlinked_text(view: &SwarmView, statuses: &[NodeStatus]) -> String {
+    let pairs = unlinked(view, statuses);
+    let Some([one, other]) = pairs.first() else { return String::new() };
+    let more = if pairs.len() > 1 { format!(" ({} such pairs)", pairs.len()) } else { String::new() };
+    format!(
+        "\nno link between {} and {}{more}: a node behind a forwarded port needs --announce; `roundtable doctor` there \
+         tells more",
+        name(*one),
+        name(*other)
+    )
+}
+
+/// The partitions that the swarm should grow to, if it has more members with data than half its partitions.
+fn due_partitions(view: &SwarmView) -> Option<u32> {
+    let (mut enough, holders) = (view.partitions, view.holders().count());
+    while (enough as usize) < 2 * holders && 2 * enough <= MAX_PARTITIONS {
+        enough *= 2;
+    }
+    (enough > view.partitions && holders > DEFAULT_REPLICAS).then_some(enough)
+}
+
+/// A line about that.
+fn crowded_text(view: &SwarmView) -> String {
+    due_partitions(view).map_or_else(String::new, |enough| {
+        format!(
+            "\ntoo few partitions to spread evenly over {} members: run `roundtable grow --to {enough}`",
+            view.holders().count()
+        )
+    })
+}
+
+/// A member's memory, if it answered.
+fn memory_of(node: NodeId, statuses: &[NodeStatus]) -> Option<&MemoryStatus> {
+    statuses.iter().find(|status| status.node == node).map(|status| &status.memory)
+}
+
+/// The answer of `members`, to which the health report is added.
+#[derive(Serialize)]
+struct MembersJson<'a> {
+    swarm: String,
+    name: &'a str,
+    partitions: u32,
+    replicas: usize,
+    grow_to: Option<u32>,
+    level: Level,
+    answered_by: String,
+    alive: usize,
+    members: Vec<MemberJson<'a>>,
+    unlinked: Vec<Vec<String>>,
+}
+
+#[derive(Serialize)]
+struct MemberJson<'a> {
+    node: String,
+    name: Option<String>,
+    state: &'a str,
+    addresses: &'a [String],
+    weight: u32,
+    on_ring: bool,
+    machine: Option<&'a DomainName>,
+    zone: Option<&'a DomainName>,
+    leads: usize,
+    memory: Option<&'a MemoryStatus>,
+    program: Value,
+}
+
+fn members_json(
+    view: &SwarmView,
+    statuses: &[NodeStatus],
+    upgrade: &UpgradeStatus,
+    layout: &Layout,
+) -> Value {
+    let leads = leads(view);
+    let members = view
+        .members
+        .iter()
+        .map(|member| MemberJson {
+            node: member.node.to_string(),
+            name: names::of(member.node),
+            state: standing(member),
+            addresses: &member.addresses,
+            weight: member.weight,
+            on_ring: member.on_ring,
+            machine: Domain::Machine.of(member.node, &layout.hosts),
+            zone: Domain::Zone.of(member.node, &layout.hosts),
+            leads: leads.get(&member.node).copied().unwrap_or(0),
+            memory: memory_of(member.node, statuses),
+            program: program_json(upgrade, member.node),
+        })
+        .collect();
+    json!(MembersJson {
+        swarm: view.swarm.to_string(),
+        name: &view.name,
+        partitions: view.partitions,
+        replicas: layout.replicas.get(),
+        grow_to: due_partitions(view),
+        level: upgrade.level,
+        answered_by: view.node.to_string(),
+        alive: alive(view),
+        members,
+        unlinked: unlinked(view, statuses).iter().map(|pair| ids(pair)).collect()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use roundtable_client::report::testing::{member, node, replica, status, view};
+
+    fn swarm(members: u8) -> SwarmView {
+        SwarmView { members: (1..=members).map(member).collect(), partitions: 32, ..view(1) }
+    }
+
+    #[test]
+    fn a_large_swarm_lacks_only_the_links_within_a_partition() {
+        let statuses =
+            [NodeStatus { links: vec![node(2)], ..status(1, vec![replica(0, &[1, 2, 3], (1, 1))]) }];
+        assert_eq!(unlinked(&swarm(16), &statuses).len(), 14);
+        assert_eq!(unlinked(&swarm(17), &statuses), [[node(1), node(3)]].into());
+    }
+
+    #[test]
+    fn more_members_than_half_the_partitions_are_pointed_out() {
+        assert_eq!(crowded_text(&swarm(16)), "");
+        assert!(crowded_text(&swarm(17)).ends_with("`roundtable grow --to 64`"));
+        assert!(crowded_text(&swarm(100)).ends_with("`roundtable grow --to 256`"));
+    }
+}

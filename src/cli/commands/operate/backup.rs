@@ -1,0 +1,287 @@
+//! `backup`: writes the keys and datasets of a swarm to a file.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use serde::Serialize;
+use serde_json::{Value, json};
+use tokio::io::AsyncWrite;
+use tokio::time::Instant;
+
+use crate::commands::Command;
+use crate::connect::{Session, Target, connect};
+use crate::machine::paced::Paced;
+use crate::machine::partial::{Partial, make_private};
+use crate::output::exit::{Code, Failure, unlisted};
+use crate::output::progress::bar;
+use crate::output::render::{Output, note};
+use crate::units;
+use roundtable_client::client::{BackupError, BackupProgress, BackupSummary, Error};
+use roundtable_client::report::plural::counted;
+use roundtable_core::id::PartitionId;
+
+/// Write all keys and datasets of the swarm to a file
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  roundtable backup monday.rtb
+  roundtable backup - | ssh elsewhere 'cat > monday.rtb'
+
+Saves keys with their remaining time to live and their fencing tokens, datasets, and Redis scripts. Locks and tickets \
+are not saved. The file has the keys as they were at one moment; `export --from` reads it. Only you can read the file. \
+It is written as FILE.partial and renamed when it is complete and on disk. --timeout applies to each step.")]
+pub(crate) struct Backup {
+    /// The file to write; `-` is standard output
+    file: PathBuf,
+    /// Leave datasets out; Redis scripts are still saved
+    #[arg(long)]
+    no_datasets: bool,
+    /// Work without a quorum, and save the freshest copies that can be reached; they may lack writes, or hold half of a
+    /// transaction
+    #[arg(long)]
+    stale: bool,
+}
+
+/// What every summary of a backup says, whether the backup was written, restored or only read.
+#[derive(Serialize)]
+pub(crate) struct BackupJson<'a> {
+    pub(crate) swarm: String,
+    pub(crate) name: &'a str,
+    pub(crate) keys: u64,
+    pub(crate) datasets: u64,
+    pub(crate) scripts: u64,
+    pub(crate) stale: bool,
+    pub(crate) missing_partitions: &'a [PartitionId],
+    #[serde(flatten)]
+    pub(crate) details: BackupDetailsJson,
+}
+
+/// The keys that depend on what was done with the backup.
+#[derive(Serialize)]
+#[serde(untagged)]
+pub(crate) enum BackupDetailsJson {
+    Written {
+        partitions: u32,
+        bytes: u64,
+        seconds: f64,
+        whole_transactions: bool,
+        left_out: u64,
+        one_moment: bool,
+    },
+    Restored {
+        before: u64,
+        kept: u64,
+        above: u64,
+        seconds: f64,
+        datasets_kept: u64,
+    },
+    Read {
+        taken_unix_ms: Option<u64>,
+        databases: Value,
+        kinds: Value,
+        one_moment: bool,
+        whole_transactions: bool,
+    },
+}
+
+impl Command for Backup {
+    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        let to_stdout = self.file.as_os_str() == "-";
+        if to_stdout && output.terminal {
+            return Err(Failure::new(
+                Code::Usage,
+                "a backup cannot be written to a terminal: give a file, or use a pipe",
+            ));
+        }
+        let session = connect(target).await?;
+        let start = Instant::now();
+        let summary = tokio::select! {
+            summary = self.write(&session, to_stdout) => summary?,
+            _ = tokio::signal::ctrl_c() => {
+                return Err(Failure::new(Code::Interrupted, "interrupted: no backup was written"));
+            }
+        };
+        let took = start.elapsed();
+        let BackupSummary {
+            swarm,
+            name,
+            partitions,
+            keys,
+            bytes,
+            whole_transactions,
+            datasets,
+            scripts,
+            left_out,
+            one_moment,
+            missing,
+            ..
+        } = &summary;
+        let text = || {
+            let (keys, bytes) = (counted(*keys, "key"), units::bytes(*bytes));
+            let took = units::duration(took);
+            let (with, without) = (with_datasets(*datasets, *scripts), without(&summary));
+            format!(
+                "{keys} of {} of the swarm `{name}`{with}: {bytes} in {took}, {without}",
+                counted(*partitions, "partition")
+            )
+        };
+        let json = || {
+            let details = BackupDetailsJson::Written {
+                partitions: *partitions,
+                bytes: *bytes,
+                seconds: took.as_secs_f64(),
+                whole_transactions: *whole_transactions,
+                left_out: *left_out,
+                one_moment: *one_moment,
+            };
+            json!(BackupJson {
+                swarm: swarm.to_string(),
+                name,
+                keys: *keys,
+                datasets: *datasets,
+                scripts: *scripts,
+                stale: self.stale,
+                missing_partitions: missing,
+                details
+            })
+        };
+        if self.stale {
+            warn_if_stale(true, missing);
+        } else if !whole_transactions {
+            note(
+                "roundtable: this backup is for the older program, so it may hold half of a transaction that ran \
+                 meanwhile: stop the writers first, or run `roundtable upgrade finish`",
+            );
+        } else if !one_moment {
+            note(
+                "roundtable: this backup has whole transactions, but is not of one moment: a node runs an older \
+                 program, or the leaders answer too slowly. Stop the writers first, or back up closer to the nodes",
+            );
+        }
+        if to_stdout {
+            note(&if output.json() { json().to_string() } else { text() });
+        } else {
+            output.answer(text, json)?;
+        }
+        if !missing.is_empty() {
+            return Err(Failure::new(Code::NoQuorum, "the backup was written, but is incomplete").partly());
+        }
+        Ok(())
+    }
+}
+
+impl Backup {
+    async fn write(&self, session: &Session, to_stdout: bool) -> Result<BackupSummary, Failure> {
+        let bar = bar("{bar:40} {pos}/{len} partitions, {msg}");
+        let progress = |progress: BackupProgress| {
+            bar.set_length(u64::from(progress.of));
+            bar.set_position(u64::from(progress.partitions));
+            let (keys, bytes) = (counted(progress.keys, "key"), units::bytes(progress.bytes));
+            bar.set_message(format!("{keys}, {bytes}"));
+        };
+        let summary = if to_stdout {
+            make_private(&io::stdout());
+            self.write_to(session, &mut tokio::io::stdout(), progress).await?
+        } else {
+            let unwritable = |error| unwritable(&self.file, &error);
+            let mut partial = Partial::begin_private(&self.file).await.map_err(unwritable)?;
+            let summary = if partial.is_stream() {
+                self.write_to(session, &mut partial.file, progress).await?
+            } else {
+                let mut file = Paced::new(&mut partial.file).await.map_err(unwritable)?;
+                self.write_to(session, &mut file, progress).await?
+            };
+            partial.finish().await.map_err(unwritable)?;
+            summary
+        };
+        bar.finish_and_clear();
+        Ok(summary)
+    }
+
+    async fn write_to(
+        &self,
+        session: &Session,
+        mut file: &mut (dyn AsyncWrite + Unpin + Send),
+        progress: impl FnMut(BackupProgress) + Send,
+    ) -> Result<BackupSummary, BackupError> {
+        if self.stale {
+            session.client.backup_stale(&mut file, !self.no_datasets, progress).await
+        } else if self.no_datasets {
+            session.client.backup_without_datasets(&mut file, progress).await
+        } else {
+            session.client.backup(&mut file, progress).await
+        }
+    }
+}
+
+/// Says what a backup without a quorum lacks.
+pub(crate) fn warn_if_stale(is_stale: bool, missing: &[PartitionId]) {
+    if is_stale {
+        note(
+            "roundtable: this backup is stale: it may lack acknowledged writes, and hold half of a transaction",
+        );
+    }
+    if !missing.is_empty() {
+        let (count, numbers) = (counted(missing.len(), "partition"), units::ranges(missing));
+        note(&format!(
+            "roundtable: it lacks the keys of {count} of which no copy was within reach: {numbers}"
+        ));
+    }
+}
+
+/// The datasets and scripts of a backup, to follow its keys in a sentence.
+pub(crate) fn with_datasets(datasets: u64, scripts: u64) -> String {
+    let named = |(count, what): (u64, &str)| match count {
+        0 => String::new(),
+        1 => format!(", 1 {what}"),
+        _ => format!(", {} {what}s", units::count(count)),
+    };
+    [(datasets, "dataset"), (scripts, "script")].map(named).concat()
+}
+
+/// What a backup doesn't hold.
+fn without(summary: &BackupSummary) -> String {
+    match summary.left_out {
+        0 => "without locks and tickets".to_owned(),
+        count => format!("without locks, tickets and {} of the datasets and scripts", units::count(count)),
+    }
+}
+
+fn unwritable(path: &Path, error: &io::Error) -> Failure {
+    Failure::other(format!("{}: {error}: no backup was written", path.display()))
+}
+
+impl From<BackupError> for Failure {
+    #[deny(clippy::wildcard_enum_match_arm)]
+    fn from(error: BackupError) -> Self {
+        let message = format!("{error}: no backup was written");
+        match error {
+            BackupError::Partition { error: Error::NoQuorum, .. } | BackupError::Store(Error::NoQuorum) => {
+                Self::new(Code::NoQuorum, format!("{message}; --stale saves the copies that are left"))
+            }
+            BackupError::Partition { error, .. } | BackupError::Store(error) => {
+                Self::new(Self::from(error).code, message)
+            }
+            BackupError::Io(error) if error.kind() == io::ErrorKind::BrokenPipe => error.into(),
+            BackupError::Dataset { .. } => {
+                Self::other(format!("{message}; --no-datasets leaves datasets out"))
+            }
+            BackupError::Io(_) => Self::other(message),
+            _ => unlisted(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_says_that_there_is_no_backup() {
+        let error = BackupError::Partition { partition: PartitionId(3), error: Error::NoQuorum };
+        let failure = Failure::from(error);
+        assert_eq!(failure.code, Code::NoQuorum);
+        assert!(failure.message.contains("no backup was written; --stale"), "{}", failure.message);
+    }
+}

@@ -1,0 +1,9 @@
+//! Commands that back up, repair and change a whole swarm.
+
+pub(crate) mod backup;
+pub(crate) mod grow;
+pub(crate) mod policy;
+pub(crate) mod recover;
+pub(crate) mod restore;
+pub(crate) mod transfer;
+pub(crate) mod upgrade;

@@ -1,0 +1,98 @@
+//! `remove`: takes a dead or stopped node out of the swarm for good.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use serde_json::json;
+
+use super::{ANSWER_LIMIT, apply};
+use crate::commands::Command;
+use crate::connect::select::choose;
+use crate::connect::{Client, Target, connect};
+use crate::output::exit::{Code, Failure};
+use crate::output::render::{Output, visible};
+use crate::units;
+use crate::view::name;
+use roundtable_client::blocks::incomplete_on;
+use roundtable_client::report::layout::Layout;
+use roundtable_client::report::missing::{QuorumLoss, count_without_majority};
+use roundtable_client::report::names::named_view;
+use roundtable_client::report::rivals::diagnose;
+use roundtable_core::id::NodeId;
+use roundtable_core::ring::PolicyChange;
+use roundtable_core::wire::{NodeStatus, SwarmView};
+
+/// Take a dead or stopped node out of the swarm for good
+#[derive(Debug, Args)]
+#[command(after_help = "\
+The other nodes rebuild the node's replicas at once, and the command waits for that. If too few nodes are left, they \
+go on with fewer replicas. It refuses if a partition has no quorum without the node, or if a dataset needs its blocks.
+
+The secret stays the same. If the node starts again on its directory, it joins as a new one. For a node that still \
+runs, use `leave`; for a stolen machine, use `expel`. To delete a key, use `del`.")]
+pub(crate) struct Remove {
+    /// The node's name, or the end of its id
+    node: String,
+}
+
+impl Command for Remove {
+    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        let session = connect(target).await?;
+        let client = &session.client;
+        let mut view = named_view(client).await?;
+        let members: Vec<NodeId> = view.members.iter().map(|member| member.node).collect();
+        let named = choose(&self.node, members.iter().copied());
+        // A node that has only just stopped counts as present, and would not answer.
+        view.members.retain(|member| named != Ok(member.node));
+        let statuses = client.statuses(&view, ANSWER_LIMIT).await;
+        let runs = |node: &NodeId| {
+            *node == view.node || statuses.iter().any(|it| it.node == *node || it.links.contains(node))
+        };
+        // Its successor may have the same name, and only the groups may remember a node that is long gone.
+        let voters = statuses.iter().flat_map(NodeStatus::led).flat_map(|replica| &replica.voters);
+        let away: BTreeSet<_> = members.iter().chain(voters).filter(|node| !runs(node)).collect();
+        let node = named.or_else(|failure| choose(&self.node, away.into_iter().copied()).or(Err(failure)))?;
+        if runs(&node) {
+            return Err(Failure::other(format!(
+                "not removed: {} runs, or did a moment ago; stop it first, or let `roundtable leave` move its data",
+                name(node)
+            )));
+        }
+        check_copies(client, &view, &statuses, node).await?;
+        apply(client, &view, PolicyChange::Remove(node), |_, replica| {
+            !replica.voters.contains(&node) && !replica.learners.contains(&node)
+        })
+        .await?;
+        output.answer(|| format!("{} is removed", name(node)), || json!({"removed": node.to_string()}))?;
+        Ok(())
+    }
+}
+
+/// Checks that the nodes with these statuses have a majority of each partition, and a copy of each block.
+async fn check_copies(
+    client: &Client,
+    view: &SwarmView,
+    statuses: &[NodeStatus],
+    node: NodeId,
+) -> Result<(), Failure> {
+    let stuck = count_without_majority(client, view, statuses, Some(node), ANSWER_LIMIT).await;
+    if stuck > 0 {
+        let (layout, diagnosis) = tokio::join!(Layout::look(client, view), diagnose(client, view.node));
+        let loss = QuorumLoss { members: &view.members, statuses, layout: &layout, diagnosis: &diagnosis };
+        let message = format!(
+            "not removed: no quorum in {} without {}; {}",
+            units::partitions(stuck),
+            name(node),
+            loss.advice()
+        );
+        return Err(Failure::new(Code::NoQuorum, message));
+    }
+    let others: Vec<NodeId> = statuses.iter().map(|status| status.node).collect();
+    let Some(dataset) = incomplete_on(client, &others).await? else { return Ok(()) };
+    Err(Failure::other(format!(
+        "not removed: {} may have the last copy of a part of the dataset `{}`; start it again and let it `leave`; if \
+         that is impossible, `roundtable dataset del` gives the dataset up",
+        name(node),
+        visible(&dataset)
+    )))
+}

@@ -1,0 +1,208 @@
+//! `export`: prints keys as JSON Lines.
+
+use std::ffi::OsString;
+use std::io::{self, Write as _};
+use std::path::PathBuf;
+
+use clap::Args;
+use futures::TryStreamExt as _;
+use indicatif::ProgressBar;
+
+use super::line::{self, Shown};
+use super::saved;
+use super::writer::named;
+use crate::commands::Command;
+use crate::connect::{Client, Target, connect};
+use crate::output::exit::Failure;
+use crate::output::progress::counting;
+use crate::output::render::Output;
+use roundtable_client::client::{Error, unexpected};
+use roundtable_client::report::plural::counted;
+use roundtable_core::future::{ALL_AT_ONCE, try_join_all};
+use roundtable_core::state_machine::collection::{Action, AnyEntry, Head, MAX_NAMED, Span};
+use roundtable_core::state_machine::logged::Kind;
+use roundtable_core::state_machine::{Answer, Database, Edits, Key, Query, strings};
+
+/// Keys that are read at the same time, in a database that has no scan of values.
+const CONCURRENT_KEYS: usize = 64;
+
+/// Print the keys of the swarm or of a backup as JSON Lines
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  roundtable export user/ > users.jsonl
+  roundtable export user/ --from monday.rtb | roundtable import - --if-absent
+  roundtable export --from monday.rtb --summary
+
+Each line has a key, its value and the time that it has left to live, for `import`. Bytes that are not UTF-8 are \
+in Base64. An export from a swarm is not a snapshot, and no export has versions or fencing tokens: for those, use \
+`backup`. The keys are sorted only if they come from database 0 of a running swarm.")]
+pub(crate) struct Export {
+    /// Print only keys that begin with this
+    #[arg(default_value = "", hide_default_value = true)]
+    prefix: OsString,
+    /// The Redis database, 0 to 15 or `all`
+    #[arg(long, value_name = "N", default_value = "0", value_parser = databases)]
+    database: Box<[Database]>,
+    /// Read this backup, without any swarm
+    #[arg(long, value_name = "FILE")]
+    from: Option<PathBuf>,
+    /// Only check the backup, and say what it holds and when it was taken
+    #[arg(long, requires = "from", conflicts_with = "database")]
+    summary: bool,
+}
+
+fn databases(text: &str) -> Result<Box<[Database]>, &'static str> {
+    let chosen: Box<[_]> = Database::all().filter(|it| text == "all" || text == it.to_string()).collect();
+    if chosen.is_empty() { Err("give 0 to 15, or `all`") } else { Ok(chosen) }
+}
+
+/// Standard output, with a count of its keys.
+pub(super) struct Lines {
+    out: io::BufWriter<io::StdoutLock<'static>>,
+    bar: ProgressBar,
+}
+
+impl Lines {
+    pub(super) fn print(&mut self, key: &Key, shown: Shown<'_>) -> io::Result<()> {
+        self.bar.inc((!shown.continues).into());
+        writeln!(self.out, "{}", line::line(key, shown)?)
+    }
+}
+
+impl Command for Export {
+    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        let prefix = self.prefix.as_encoded_bytes();
+        if let Some(file) = self.from.as_ref().filter(|_| self.summary) {
+            return saved::summarize(file, prefix, output).await;
+        }
+        let bar = if output.terminal { ProgressBar::hidden() } else { counting("exported", None) };
+        let mut lines = Lines { out: io::BufWriter::new(io::stdout().lock()), bar };
+        let printed = match &self.from {
+            Some(file) => saved::print(file, prefix, &self.database, &mut lines).await,
+            None => print(&connect(target).await?.client, prefix, &self.database, &mut lines).await,
+        };
+        printed.map_err(|failure| match lines.bar.position() {
+            // A closed output has no message.
+            keys @ 1.. if !failure.message.is_empty() => {
+                let Failure { code, message, .. } = failure;
+                Failure::new(
+                    code,
+                    format!("the export is incomplete after {}: {message}", counted(keys, "key")),
+                )
+            }
+            _ => failure,
+        })?;
+        Ok(lines.out.flush()?)
+    }
+}
+
+async fn print(
+    client: &Client,
+    prefix: &[u8],
+    databases: &[Database],
+    lines: &mut Lines,
+) -> Result<(), Failure> {
+    for database in databases {
+        if *database == Database::FIRST {
+            let mut entries = client.scan_any(prefix, &[]);
+            while let Some((name, entry)) = entries.try_next().await? {
+                print_entry(client, &name.into(), &entry, lines).await?;
+            }
+        } else {
+            print_by_names(client, prefix, *database, lines).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Lists the names of each partition, and reads their keys.
+async fn print_by_names(
+    client: &Client,
+    prefix: &[u8],
+    database: Database,
+    lines: &mut Lines,
+) -> Result<(), Failure> {
+    let mut pages: Vec<_> =
+        client.known_view().await?.places().map(|place| (place, Vec::new(), None)).collect();
+    while let Some((place, after, listing)) = pages.pop() {
+        let query = Query::Names { database, prefix: prefix.to_vec(), after: after.clone(), listing };
+        match client.read_at(place, query).await {
+            Ok(Answer::Names { names, listing }) => {
+                pages.extend(listing.and(names.last()).map(|last| (place, last.to_vec(), listing)));
+                let keys: Vec<_> = names.into_iter().map(|name| database.key(name.into_vec())).collect();
+                for keys in keys.chunks(CONCURRENT_KEYS) {
+                    let entries = try_join_all(ALL_AT_ONCE, keys.iter().map(|key| get(client, key))).await?;
+                    for (key, entry) in
+                        keys.iter().zip(entries).filter_map(|(key, entry)| Some((key, entry?)))
+                    {
+                        print_entry(client, key, &entry, lines).await?;
+                    }
+                }
+            }
+            Ok(Answer::NoListing) if listing.is_some() => pages.push((place, after, None)),
+            Ok(_) => return Err(unexpected().into()),
+            Err(Error::Split) => pages.extend(place.halves()?.map(|half| (half, after.clone(), None))),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
+}
+
+async fn get(client: &Client, key: &Key) -> Result<Option<AnyEntry>, Error> {
+    match client.of_all_kinds().read(Query::GetIn { key: key.clone() }).await? {
+        Answer::Entry(entry) => Ok(entry.map(AnyEntry::from)),
+        _ => Err(unexpected()),
+    }
+}
+
+async fn print_entry(client: &Client, key: &Key, entry: &AnyEntry, lines: &mut Lines) -> Result<(), Failure> {
+    let AnyEntry { kind, ttl_ms, .. } = *entry;
+    if entry.length.is_none() {
+        return Ok(lines.print(key, Shown::whole(kind, &entry.value, ttl_ms))?);
+    }
+    // Try to read it in one request, which concurrent changes can't interrupt.
+    let each = vec![Edits::of(kind, Action::Flat)];
+    let tried = client.try_edits(key.clone(), None, Edits::default(), each).await?.pop();
+    match tried.filter(|tried| tried.exists).and_then(|tried| tried.result.ok()) {
+        Some(flat) if strings(&flat.strings).count() < MAX_NAMED => {
+            Ok(lines.print(key, Shown::whole(kind, &flat.strings, ttl_ms))?)
+        }
+        _ => large(client, key, |shown| lines.print(key, shown)).await,
+    }
+}
+
+/// Prints a collection page by page, all at one version.
+async fn large(
+    client: &Client,
+    key: &Key,
+    mut print: impl FnMut(Shown<'_>) -> io::Result<()>,
+) -> Result<(), Failure> {
+    let Some(found) = get(client, key).await? else { return Ok(()) };
+    let AnyEntry { kind, version, ttl_ms, .. } = found;
+    let Some(length) = found.length else { return Ok(print(Shown::whole(kind, &found.value, ttl_ms))?) };
+    let ask = async |action| {
+        let each = vec![Edits::of(kind, action)];
+        let mut tried = client.try_edits(key.clone(), Some(version), Edits::default(), each).await?;
+        tried.pop().and_then(|tried| tried.result.ok()).ok_or_else(|| {
+            Failure::other(format!(
+                "the large {} {} has changed meanwhile: use `backup`",
+                kind.name(),
+                named(key)
+            ))
+        })
+    };
+    let head = if kind == Kind::Stream { ask(Action::Head).await?.strings } else { Vec::new() };
+    let (head, mut skip) = (strings(&head).next().and_then(Head::decode), 0);
+    while skip < length {
+        // The most elements that `import` of release 0.1.1 adds at once, less one for a stream's head.
+        let limit = MAX_NAMED as u64 - 1;
+        let page = ask(Action::Range { span: Span::ALL, reverse: false, skip, limit }).await?.strings;
+        let next = skip + strings(&page).count().max(1) as u64;
+        let value = &if kind == Kind::Hash { strings(&page).flatten().copied().collect() } else { page };
+        let (head, ttl_ms) = (head.filter(|_| next >= length), ttl_ms.filter(|_| skip == 0));
+        print(Shown { kind, value, head, ttl_ms, continues: skip > 0 })?;
+        skip = next;
+    }
+    Ok(())
+}

@@ -1,0 +1,305 @@
+//! Reads keys from JSON, one at a time, however large the document is.
+//!
+//! The input is a row of objects, or of arrays of them, with any white space. An object is a key as `export`, Consul or
+//! etcd prints it, or etcd's answer with its keys in `kvs`. Those two programs write Base64 without saying so: their keys
+//! are recognised by members that they always have, and that ours may not have.
+
+use std::cell::Cell;
+use std::fmt;
+use std::io::{self, BufRead as _, BufReader, Read};
+
+use serde::de::{DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
+use serde_json::{Map, Value};
+
+use super::line::{self, MAX_LINE_BYTES};
+use super::other_stores::{OtherStores, string};
+use super::queue::{Sink, SourceItem};
+use super::record::{ImportWrite, Record};
+use super::writer::named;
+use roundtable_client::client::backup::MAGIC;
+use roundtable_core::state_machine::Key;
+use roundtable_core::state_machine::logged::Kind;
+use roundtable_core::text::Reader;
+
+const REDIS_DUMP: &str = "this is a dump of Redis. Let a Redis load it: `redis-server --port 6390 --dir DIRECTORY \
+                          --dbfilename FILE`. Then run `roundtable import redis://127.0.0.1:6390`";
+const BACKUP: &str =
+    "this is a backup: run `roundtable export --from FILE | roundtable import -`, or `restore` it";
+/// The first bytes of other files with keys, and what to do with them.
+const NO_JSON: [(&[u8], &str); 3] = [(b"REDIS0", REDIS_DUMP), (b"VALKEY0", REDIS_DUMP), (MAGIC, BACKUP)];
+
+/// Gives all keys of an input to `sink`. An error has this name of the input, and the line.
+pub(super) fn read(name: &str, input: impl Read + Send, sink: Sink<'_>) -> Result<(), String> {
+    let unreadable = |error: io::Error| format!("{name}: {error}");
+    let mut text = BufReader::new(Reader::new(input).map_err(unreadable)?);
+    let first = text.fill_buf().map_err(unreadable)?;
+    if let Some((_, advice)) = NO_JSON.iter().find(|(mark, _)| first.starts_with(mark)) {
+        return Err(format!("{name}: {advice}"));
+    }
+    let position = &TextPosition { line: Cell::new(1), bytes: Cell::new(0) };
+    let mut json = serde_json::Deserializer::from_reader(CountedText { text, position });
+    let mut keys = JsonKeys {
+        sink,
+        position,
+        object_line: None,
+        expiring: None,
+        is_etcd: false,
+        others: OtherStores::default(),
+    };
+    loop {
+        let result = match json.end() {
+            Ok(()) => return keys.others.end_etcd(keys.sink),
+            Err(error) if error.is_io() => Err(error),
+            Err(_) => (&mut keys).deserialize(&mut json),
+        };
+        if let Err(error) = result {
+            let line = keys.object_line.unwrap_or(position.line.get());
+            return Err(format!("{name}, line {line}: {}", explained(&error)));
+        }
+    }
+}
+
+fn explained(error: &serde_json::Error) -> String {
+    let text = error.to_string();
+    match text.rsplit_once(" at line ") {
+        Some(("invalid unicode code point", _)) => {
+            "this is neither UTF-8 nor UTF-16: save it as UTF-8".to_owned()
+        }
+        Some((cause, _)) if error.is_data() || error.is_io() => cause.to_owned(),
+        Some(_) => format!(r#"{text}; expected JSON such as {{"key":"greeting","value":"hello"}}"#),
+        None => text,
+    }
+}
+
+/// How far the text is read.
+struct TextPosition {
+    line: Cell<u64>,
+    /// Since the last object began.
+    bytes: Cell<usize>,
+}
+
+/// Counts lines, and ends an object before it takes too much memory.
+struct CountedText<'a, R> {
+    text: R,
+    position: &'a TextPosition,
+}
+
+impl<R: Read> Read for CountedText<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let TextPosition { line, bytes } = self.position;
+        let Some(byte) = buffer.get_mut(..1) else { return Ok(0) };
+        if bytes.replace(bytes.get() + 1) > MAX_LINE_BYTES {
+            return Err(io::Error::other(format!(
+                "too long: one object has more than {MAX_LINE_BYTES} bytes"
+            )));
+        }
+        let count = self.text.read(byte)?;
+        line.set(line.get() + u64::from(count == 1 && byte[0] == b'\n'));
+        Ok(count)
+    }
+}
+
+/// Visits arrays and objects, and passes their keys on.
+struct JsonKeys<'a> {
+    sink: Sink<'a>,
+    position: &'a TextPosition,
+    /// Where the object begins that is being read.
+    object_line: Option<u64>,
+    /// The last collection, if it has a time to live: only its first line says so.
+    expiring: Option<Key>,
+    /// Whether this is within `kvs`.
+    is_etcd: bool,
+    others: OtherStores,
+}
+
+impl<'de> DeserializeSeed<'de> for &mut JsonKeys<'_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
+        json.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for &mut JsonKeys<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(r#"an object such as {"key":"greeting","value":"hello"}"#)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut array: A) -> Result<(), A::Error> {
+        while array.next_element_seed(&mut *self)?.is_some() {}
+        Ok(())
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
+        self.object_line = Some(self.position.line.get());
+        self.position.bytes.set(0);
+        let mut object = Map::new();
+        while let Some(name) = members.next_key::<String>()? {
+            if object.contains_key(&name) {
+                return Err(A::Error::custom(format!("duplicate field `{name}`")));
+            }
+            let value = if name == "kvs" && !self.is_etcd {
+                self.is_etcd = true;
+                members.next_value_seed(&mut *self)?;
+                self.is_etcd = false;
+                Value::Bool(true)
+            } else {
+                members.next_value()?
+            };
+            object.insert(name, value);
+        }
+        self.object(object).map_err(A::Error::custom)?;
+        self.object_line = None;
+        Ok(())
+    }
+}
+
+impl JsonKeys<'_> {
+    fn object(&mut self, object: Map<String, Value>) -> Result<(), String> {
+        let has = |name| object.contains_key(name);
+        if self.is_etcd || has("create_revision") || has("mod_revision") {
+            self.others.etcd_key(line::from_object(object)?, self.sink)
+        } else if has("flags") {
+            self.others.consul_key(line::from_object(object)?, self.sink)
+        } else if !has("key")
+            && (has("kvs") || object.get("header").is_some_and(|it| it.get("revision").is_some()))
+        {
+            self.others.etcd_answer(&line::from_object(object)?, self.sink)
+        } else {
+            match line::parse(object)? {
+                record if record.kind == Kind::String && record.key.check().is_ok() => {
+                    string(record, self.sink)
+                }
+                record => self.record(record),
+            }
+        }
+    }
+
+    fn record(&mut self, record: Record) -> Result<(), String> {
+        let key = record.key.clone();
+        if !record.continues {
+            self.expiring = (record.is_open && record.ttl_ms.is_some()).then(|| key.clone());
+        }
+        let expires = self.expiring.as_ref() == Some(&key);
+        let writes = record.into_writes().map_err(|why| format!("{}: {why}", named(&key)))?;
+        writes
+            .into_iter()
+            .try_for_each(|write| (self.sink)(SourceItem::Write(ImportWrite { expires, ..write })))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use roundtable_core::state_machine::logged::Change;
+
+    fn found(input: impl Read + Send) -> Result<Vec<String>, String> {
+        let mut all = Vec::new();
+        read("file", input, &mut |found| {
+            all.push(match found {
+                SourceItem::Write(ImportWrite {
+                    key, change: Change::Put { value, .. }, if_absent, ..
+                }) => {
+                    let sign = if if_absent { "?=" } else { "=" };
+                    format!("{}{sign}{}", key.name.escape_ascii(), value.escape_ascii())
+                }
+                SourceItem::Write(write) => panic!("{write:?}"),
+                SourceItem::LeftOut(key, _) => format!("without {}", named(&key)),
+                SourceItem::Lacking(why) => format!("lacking: {why}"),
+                SourceItem::Note(text) => text,
+            });
+            Ok(())
+        })?;
+        Ok(all)
+    }
+
+    #[test]
+    fn lines_arrays_and_indented_objects_are_read_alike_and_not_as_base64() {
+        let lines = "{\"key\":\"a\",\"value\":\"aGk=\"}\n\n{\"key\":\"b\",\"value\":\"\"}";
+        let array = format!("[{}]\n[]", lines.replace("\n\n", ","));
+        for text in [lines, &array, &lines.replace(',', ",\r\n  "), &array.replace(',', ",\n\t")] {
+            assert_eq!(found(text.as_bytes()).unwrap(), ["a=aGk=", "b="], "{text}");
+        }
+    }
+
+    #[test]
+    fn what_consul_and_etcd_have_printed_is_decoded() {
+        let keys = ["app/binary=\\xff\\x00\\n", "app/empty=", "app/greeting=hello"];
+        let consul = found(&include_bytes!("../../../testdata/consul.json")[..]).unwrap();
+        assert_eq!(
+            consul,
+            [&keys[..], &["`app/marked` is imported without its flags, 42", "app/marked=x"]].concat()
+        );
+        let printed = include_bytes!("../../../testdata/etcd.json");
+        let empty = "`app/empty` has no value: it is imported as empty, unless it exists";
+        let expected = [keys[0], empty, "app/empty?=", keys[2], "without `app/leased`"];
+        let parsed: Value = serde_json::from_slice(printed).unwrap();
+        for text in [&printed[..], format!("{parsed:#}").as_bytes(), parsed["kvs"].to_string().as_bytes()] {
+            assert_eq!(found(text).unwrap(), expected);
+        }
+        assert_eq!(found(&br#"{"header":{"revision":2}}"#[..]).unwrap(), [""; 0]);
+    }
+
+    #[test]
+    fn what_an_export_lacks_is_named_and_overwrites_nothing() {
+        let long = data_encoding::BASE64.encode(&vec![0; (1 << 20) + 1]);
+        let oversized =
+            format!(r#"{{"kvs":[{{"key":"YQ==","value":"{long}"}},{{"key":"Yg==","value":"aGk="}}]}}"#);
+        let namespaced =
+            |name| format!(r#"{{"key":"a","flags":0,"value":"aGk=","namespace":"{name}","partition":"p"}}"#);
+        for (text, expected) in [
+            (
+                r#"{"kvs":[{"key":"YQ==","value":"aGk="}]} {"kvs":[{"key":"Yg=="}]}"#,
+                &["a=hi", "without `b`"][..],
+            ),
+            (r#"[{"key":"YQ==","mod_revision":2}]"#, &["without `a`"]),
+            (
+                r#"{"kvs":[{"key":"YQ=="},{"key":"Yg==","value":"aGk="}]}"#,
+                &["`a` has no value", "a?=", "b=hi"],
+            ),
+            (r#"{"kvs":[{"key":"YQ==","value":"aGk="}],"more":true,"count":2}"#, &["a=hi", "lacking"]),
+            (r#"{"header":{"revision":2},"count":2}"#, &["lacking"]),
+            (r#"{"key":"a","flags":0,"value":null}"#, &["`a` has no value", "a?="]),
+            (&oversized, &["without `a`", "b=hi"]),
+            (&["one", "one", "two"].map(namespaced).concat(), &["a=hi", "a=hi", "without `a`"]),
+        ] {
+            let all = found(text.as_bytes()).unwrap();
+            let fits = all.iter().zip(expected).all(|(item, start)| item.starts_with(start));
+            assert!(fits && all.len() == expected.len(), "{all:?}, not {expected:?}");
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_line_and_the_cause() {
+        for (text, cause) in [
+            (
+                &b"[\n{\"key\":\"a\",\"value\":\"\"},\n{\n\"key\":\"b\"\n}]"[..],
+                "line 3: a string needs `value`",
+            ),
+            (b"\n{\"key\":\"k\",\"value\":\"v\"\n{}", "line 2: expected `,` or `}`"),
+            (b"[{\"key\":\"k\",\"value\":\"v\"},", "line 1: EOF"),
+            (b"{\"key\":\"k\",\"value\":\"a\",\"value\":\"b\"}", "duplicate field `value`"),
+            (b"{\"key\":\"k\",\"flags\":0,\"value\":\"hello\"}", "from Consul is not Base64"),
+            (b"[{\"Key\":\"k\",\"Flags\":0,\"Value\":\"aGk=\"}]", "unknown field"),
+            (b"{\"key\":\"k\",\"ttl_ms\":\"5\",\"value\":\"v\"}", "`ttl_ms`: invalid type"),
+            (b"{\"key\":\"k\",\"flags\":\"0\",\"value\":\"\"}", "`flags`: invalid type"),
+            (b"{\"header\":\"Welcome\"}", "unknown field `header`"),
+            (b"[\"k\",\"v\"]", "expected an object such as"),
+            (b"{\"key\":\"\xe9\"}", "save it as UTF-8"),
+            (b"key,value\n", "expected JSON such as"),
+            (b"REDIS0010\xfa\x09redis-ver", "redis-server --port"),
+            (MAGIC, "export --from"),
+        ] {
+            let error = found(text).unwrap_err();
+            assert!(error.contains(cause), "{}: {error}", text.escape_ascii());
+        }
+    }
+
+    #[test]
+    #[ignore = "slow"]
+    fn an_endless_object_is_refused() {
+        assert!(found(b"{\"key\":\"".chain(io::repeat(b'a'))).unwrap_err().contains("line 1: too long"));
+    }
+}

@@ -1,0 +1,18 @@
+//! `export` and `import`: keys for people, other programs and swarms that have data.
+//!
+//! `line` is the JSON of one key. An import has a source, `json` or `redis`, on a thread of its own. That cuts each
+//! `record` into short writes, and puts them in a `queue`, from which `writer` takes them.
+
+mod export;
+mod import;
+mod json;
+mod line;
+mod other_stores;
+mod queue;
+mod record;
+mod redis;
+mod saved;
+mod writer;
+
+pub(crate) use export::Export;
+pub(crate) use import::Import;

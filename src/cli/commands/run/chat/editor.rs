@@ -1,0 +1,147 @@
+//! Reads lines from a terminal, with history and completion, or from a pipe.
+//!
+//! Both block, so each reads on its own thread. It reads a line only when the chat asks for one: the answer to a command
+//! comes before the next prompt, and the terminal is as it was whenever the chat ends.
+
+use std::collections::VecDeque;
+use std::path::PathBuf;
+use std::{io, thread};
+
+use rustyline::completion::{Completer, Pair};
+use rustyline::error::ReadlineError;
+use rustyline::history::DefaultHistory;
+use rustyline::{Context, Editor, Helper, Highlighter, Hinter, Validator};
+use tokio::sync::mpsc;
+
+use super::line::COMMANDS;
+use super::screen::Screen;
+use roundtable_core::text::Reader;
+
+/// Longest line from a pipe, in bytes; more than the largest value.
+const MAX_LINE_BYTES: usize = 2 * 1024 * 1024;
+
+/// The lines that the user types.
+#[derive(Debug)]
+pub(super) struct Input {
+    ask: mpsc::Sender<()>,
+    is_asked: bool,
+    lines: mpsc::Receiver<io::Result<String>>,
+}
+
+impl Input {
+    fn spawn(mut read: impl FnMut() -> io::Result<Option<String>> + Send + 'static) -> io::Result<Self> {
+        let (ask, mut asked) = mpsc::channel(1);
+        let (sender, lines) = mpsc::channel(1);
+        thread::Builder::new().name("lines".to_owned()).spawn(move || {
+            while asked.blocking_recv().is_some()
+                && read().transpose().is_some_and(|line| sender.blocking_send(line).is_ok())
+            {}
+        })?;
+        Ok(Self { ask, is_asked: false, lines })
+    }
+
+    /// The next line; `None` at the end. Cancelling it loses nothing.
+    pub(super) async fn next(&mut self) -> Option<io::Result<String>> {
+        if !std::mem::replace(&mut self.is_asked, true) {
+            self.ask.try_send(()).ok()?;
+        }
+        let line = self.lines.recv().await;
+        self.is_asked = false;
+        line
+    }
+}
+
+/// Reads standard input to its end.
+pub(super) fn from_pipe() -> io::Result<Input> {
+    // Creating the reader waits for the first bytes.
+    let mut reader: Option<Reader<'static>> = None;
+    Input::spawn(move || match &mut reader {
+        Some(reader) => reader.line(MAX_LINE_BYTES),
+        None => reader.insert(Reader::new(io::stdin())?).line(MAX_LINE_BYTES),
+    })
+}
+
+/// Reads from the terminal. Ends at Ctrl-D, or Ctrl-C.
+pub(super) fn from_terminal() -> Result<(Input, Screen), ReadlineError> {
+    let mut editor: Editor<Commands, DefaultHistory> = Editor::new()?;
+    editor.set_helper(Some(Commands));
+    let history = history_file();
+    if let Some(file) = &history {
+        // There is no history file before the first use.
+        let _ = editor.load_history(file);
+    }
+    let screen = Screen::above(editor.create_external_printer()?)?;
+    // A terminal that marks what is pasted gives all its lines as one entry.
+    let mut entered = VecDeque::new();
+    let input = Input::spawn(move || {
+        if entered.is_empty() {
+            match editor.readline("> ") {
+                Ok(entry) => entered.extend(entry.split('\n').map(str::to_owned)),
+                Err(ReadlineError::Eof | ReadlineError::Interrupted) => return Ok(None),
+                Err(error) => return Err(io::Error::other(error)),
+            }
+            // The chat works without a history.
+            for line in &entered {
+                let _ = editor.add_history_entry(line.as_str());
+            }
+            let _ = history.as_ref().map(|file| editor.save_history(file));
+        }
+        Ok(entered.pop_front())
+    })?;
+    Ok((input, screen))
+}
+
+/// The history file in the user's state directory; `None` if that directory is unknown or cannot be created.
+fn history_file() -> Option<PathBuf> {
+    let directory = crate::machine::state::directory()?;
+    std::fs::create_dir_all(&directory).ok()?;
+    Some(directory.join("chat_history"))
+}
+
+/// Completes commands.
+#[derive(Debug, Helper, Highlighter, Hinter, Validator)]
+struct Commands;
+
+impl Completer for Commands {
+    type Candidate = Pair;
+
+    fn complete(&self, line: &str, cursor: usize, _: &Context<'_>) -> rustyline::Result<(usize, Vec<Pair>)> {
+        Ok((0, completions(line.get(..cursor).unwrap_or(line))))
+    }
+}
+
+/// The commands that begin with what was typed.
+fn completions(typed: &str) -> Vec<Pair> {
+    if !typed.starts_with('/') || typed.contains(' ') {
+        return Vec::new();
+    }
+    let fitting = COMMANDS.iter().filter_map(|(usage, _)| {
+        let (name, takes_words) = match usage.split_once(' ') {
+            Some((name, _)) => (name, true),
+            None => (*usage, false),
+        };
+        name.starts_with(typed).then(|| Pair {
+            display: (*usage).to_owned(),
+            replacement: if takes_words { format!("{name} ") } else { name.to_owned() },
+        })
+    });
+    fitting.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn replacements(typed: &str) -> Vec<String> {
+        completions(typed).into_iter().map(|pair| pair.replacement).collect()
+    }
+
+    #[test]
+    fn commands_are_completed_and_messages_are_not() {
+        assert_eq!(replacements("/ge"), ["/get "]);
+        assert_eq!(replacements("/wh"), ["/where ", "/who"]);
+        assert_eq!(replacements("/").len(), COMMANDS.len());
+        assert!(replacements("hello").is_empty());
+        assert!(replacements("/get k").is_empty());
+    }
+}

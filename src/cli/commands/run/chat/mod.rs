@@ -1,0 +1,585 @@
+//! `chat`: talks to others in a room, and uses the store meanwhile.
+//!
+//! A client like every other command: messages are keys in the store ([`room`]). There is no chat server, and nodes
+//! know nothing of the chat. The screen shows answers to commands, messages of others, people who come and go, and
+//! changes of the membership.
+
+mod clock;
+mod editor;
+mod held;
+mod line;
+mod people;
+mod room;
+mod screen;
+mod watches;
+mod words;
+
+use std::io::{self, IsTerminal as _};
+use std::time::Duration;
+
+use clap::Args;
+use futures::{StreamExt as _, TryStreamExt as _};
+use rand::RngExt as _;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::commands::Command;
+use crate::commands::locks;
+use crate::commands::look::members::members_text;
+use crate::commands::look::ring::ring_text;
+use crate::commands::look::r#where::{self, locate};
+use crate::connect::{Client, Session, Target, connect};
+use crate::may_stop::statuses;
+use crate::output::entry::{not_found, readable};
+use crate::output::exit::{Code, Failure};
+use crate::output::render::{Output, note, visible, write_line};
+use crate::units;
+use crate::view::{alive, name, standing};
+use editor::Input;
+use held::Held;
+use line::{COMMANDS, ChatInput, WriteCondition, check_name};
+use people::People;
+use room::{Listener, PRESENCE_EVERY, Room};
+use roundtable_client::client::Error;
+use roundtable_client::report::layout::Layout;
+use roundtable_client::report::names::named_view;
+use roundtable_client::report::plural::counted;
+use roundtable_core::future::boxed;
+use roundtable_core::id::{NodeId, Version};
+use roundtable_core::vec_map::VecMap;
+use roundtable_core::wire::SwarmView;
+use screen::Screen;
+use watches::Watches;
+
+/// Interval between checks of the membership.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Delay before a listener retries after an error.
+const RETRY_AFTER: Duration = Duration::from_millis(500);
+/// Maximum number of keys or locks in one answer.
+const MAX_SHOWN: usize = 100;
+
+/// Chat with other users of the swarm
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Plain text is a message to the room; /help lists the commands. From a pipe, each line is a message or a command:
+  printf 'hello\\n/put greeting hello\\n' | roundtable chat bot
+
+From a pipe, /lock waits up to --timeout. The chat goes on after a line fails, and ends with the exit code of the \
+first line that failed.")]
+pub(crate) struct Chat {
+    /// Your name; by default your login name
+    #[arg(env = "ROUNDTABLE_NICK", hide_env_values = true, value_parser = check_name)]
+    nick: Option<String>,
+    /// The room
+    #[arg(long, default_value = "lobby", value_parser = check_name)]
+    room: String,
+}
+
+impl Command for Chat {
+    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        let nick = self.nick.unwrap_or_else(user_name);
+        let from = rand::rng().random();
+        let session = connect(target).await?;
+        let (mut input, screen) = if io::stdin().is_terminal() && output.terminal {
+            editor::from_terminal().map_err(|error| Failure::other(format!("the terminal: {error}")))?
+        } else {
+            (editor::from_pipe()?, Screen::plain())
+        };
+        let setting = Setting { target: target.clone(), output, screen, room: self.room, nick, from };
+        let mut talk = Talk::enter(setting, session).await?;
+        let ended = talk.follow(&mut input).await;
+        talk.end().await;
+        ended
+    }
+}
+
+/// Settings that stay the same when the user connects to another node.
+#[derive(Debug, Clone)]
+struct Setting {
+    target: Target,
+    output: Output,
+    screen: Screen,
+    room: String,
+    nick: String,
+    /// Random; distinguishes this chat from others with the same name.
+    from: u64,
+}
+
+/// A user in a room of one swarm.
+struct Talk {
+    setting: Setting,
+    session: Session,
+    visit: Visit,
+    held: Held,
+    watches: Watches,
+}
+
+/// A user's stay in one room.
+struct Visit {
+    room: Room,
+    /// Number of the last message shown.
+    shown: watch::Receiver<u64>,
+    /// Number of the last message sent.
+    said: u64,
+    nick: watch::Sender<String>,
+    /// Aborted on drop.
+    tasks: JoinSet<()>,
+}
+
+impl Visit {
+    /// Enters the room: shows the last messages, then new ones and changes of the members.
+    async fn begin(setting: &Setting, session: &Session) -> Result<Self, Failure> {
+        let room = Room::new(session.client.clone(), &setting.room);
+        let view = named_view(&session.client).await?;
+        let mut listener = room.listen().await?;
+        room.be_present(&setting.nick, setting.from).await?;
+        let people = People::new(room.presence_key(setting.from), room.people().await?);
+        write_line(&format!(
+            "you are {} in the room {} of the swarm `{}`, {} alive; /help lists the commands",
+            setting.nick,
+            setting.room,
+            visible(view.name.as_bytes()),
+            alive(&view)
+        ))?;
+        for (_, line) in listener.take_waiting() {
+            write_line(&timed(&line, &setting.screen))?;
+        }
+
+        let (shown_sender, shown) = watch::channel(0);
+        let (nick, nick_receiver) = watch::channel(setting.nick.clone());
+        let mut tasks = JoinSet::new();
+        tasks.spawn(boxed(hear(listener, setting.screen.clone(), setting.from, shown_sender)));
+        tasks.spawn(boxed(greet(room.clone(), people, setting.screen.clone())));
+        tasks.spawn(boxed(look(session.client.clone(), view, setting.screen.clone())));
+        tasks.spawn(boxed(stay(room.clone(), nick_receiver, setting.from)));
+        Ok(Self { room, shown, said: 0, nick, tasks })
+    }
+
+    /// Without a terminal, waits until the last message is shown.
+    async fn catch_up(&mut self, setting: &Setting) {
+        let said = self.said;
+        if !setting.screen.is_typed_at() {
+            let all_shown = self.shown.wait_for(|shown| *shown >= said);
+            if tokio::time::timeout(setting.target.timeout, all_shown).await.is_err() {
+                note("roundtable: the last message was sent, but did not come back in time");
+            }
+        }
+    }
+
+    async fn end(mut self, setting: &Setting) {
+        self.tasks.shutdown().await;
+        // If no node answers, the presence expires by itself.
+        let _ = self.room.be_gone(setting.from).await;
+    }
+}
+
+impl Talk {
+    async fn enter(setting: Setting, session: Session) -> Result<Self, Failure> {
+        let (visit, held) = (Visit::begin(&setting, &session).await?, Held::new(setting.screen.clone()));
+        Ok(Self { setting, session, visit, held, watches: Watches::default() })
+    }
+
+    /// Executes lines until the user leaves. A script fails at its end if one of its lines has.
+    async fn follow(&mut self, input: &mut Input) -> Result<(), Failure> {
+        let (mut first_failure, mut failures, mut changes) = (None, 0_u64, false);
+        let parse = if self.setting.screen.is_typed_at() { line::parse_typed } else { line::parse };
+        for number in 1_u64.. {
+            let text = tokio::select! {
+                text = input.next() => text,
+                never = self.held.receive() => match never {},
+            };
+            let (line, is_last) = match text {
+                None => break,
+                Some(Ok(text)) => (parse(&text).map_err(|why| Failure::new(Code::Usage, why)), false),
+                Some(Err(error)) if self.setting.screen.is_typed_at() => return Err(error.into()),
+                Some(Err(error)) => (Err(Failure::other(format!("not read from here on: {error}"))), true),
+            };
+            let is_change = matches!(
+                line,
+                Ok(ChatInput::Say(_)
+                    | ChatInput::Put { .. }
+                    | ChatInput::Incr { .. }
+                    | ChatInput::Del { .. })
+            );
+            let answer = match line {
+                Ok(ChatInput::Quit) => break,
+                Ok(line) => self.answer(line).await,
+                Err(failure) => Err(failure),
+            };
+            match answer {
+                Ok(answer) => {
+                    changes |= is_change;
+                    answer.as_deref().map_or(Ok(()), write_line)?;
+                }
+                Err(failure) => {
+                    write_line(&failure.text())?;
+                    failures += 1;
+                    first_failure.get_or_insert((number, failure));
+                }
+            }
+            if is_last {
+                break;
+            }
+        }
+        let Some((number, first)) = first_failure.filter(|_| !self.setting.screen.is_typed_at()) else {
+            return Ok(());
+        };
+        let message = format!("{} failed, first line {number}: {}", counted(failures, "line"), first.message);
+        let failure = Failure::new(first.code, message);
+        Err(if changes { failure.partly() } else { failure })
+    }
+
+    async fn answer(&mut self, line: ChatInput) -> Result<Option<String>, Failure> {
+        let client = &self.session.client;
+        let output = self.setting.output;
+        Ok(Some(match line {
+            ChatInput::Empty | ChatInput::Quit => return Ok(None),
+            ChatInput::Say(text) => {
+                let (nick, from) = (self.setting.nick.clone(), self.setting.from);
+                self.visit.said =
+                    self.visit.room.say(&room::ChatMessage { nick, text, from, age_ms: None }).await?;
+                return Ok(None);
+            }
+            ChatInput::Help => help(),
+            ChatInput::Put { key, value, condition, ttl } => {
+                let expected = condition.map(|condition| match condition {
+                    WriteCondition::Absent => None,
+                    WriteCondition::Version(version) => Some(Version(version)),
+                });
+                let version = match (expected, ttl) {
+                    (None, None) => client.put(key, value).await,
+                    (None, Some(ttl)) => client.put_with_ttl(key, value, ttl).await,
+                    (Some(expected), None) => client.compare_and_swap(key, expected, value).await,
+                    (Some(expected), Some(ttl)) => {
+                        client.compare_and_swap_with_ttl(key, expected, value, ttl).await
+                    }
+                };
+                format!("version {}", version?)
+            }
+            ChatInput::Incr { key, by } => client.increment(key, by).await?.to_string(),
+            ChatInput::Get { key } => {
+                let entry = client.get_any(key.as_bytes()).await?.ok_or_else(|| not_found(key.as_bytes()))?;
+                let left =
+                    entry.ttl_ms.map(|ms| format!(", {} left", units::duration(Duration::from_millis(ms))));
+                format!(
+                    "{}   (version {}{})",
+                    visible(&readable(&entry)),
+                    entry.version,
+                    left.unwrap_or_default()
+                )
+            }
+            ChatInput::Del { key, if_version } => {
+                let existed = match if_version {
+                    None => client.delete(key.as_str()).await?,
+                    Some(version) => {
+                        client.compare_and_delete(key.as_str(), Version(version)).await?;
+                        true
+                    }
+                };
+                existed.then(|| "deleted".to_owned()).ok_or_else(|| not_found(key.as_bytes()))?
+            }
+            ChatInput::Scan { prefix } => scan(client, prefix).await?,
+            ChatInput::Watch { prefix } => {
+                self.watches.begin(client, prefix, self.setting.screen.clone()).await?
+            }
+            ChatInput::Unwatch { prefix } => self.watches.end(prefix.as_deref())?,
+            ChatInput::Room { name } => return self.go_to(name).await,
+            ChatInput::Where { key } => {
+                let view = client.view().await?;
+                r#where::text(&locate(key.as_bytes(), &view, &Layout::look(client, &view).await)?, &view)
+            }
+            ChatInput::Lock { name } => {
+                self.held.lock(client, name, &self.setting.nick, self.setting.target.timeout).await?
+            }
+            ChatInput::Unlock { name } => self.held.unlock(&name).await?,
+            ChatInput::Locks => list_locks(client).await?,
+            ChatInput::Members => {
+                let view = client.view().await?;
+                members_text(&view, &statuses(client, &view).await, output)
+            }
+            ChatInput::Ring => {
+                let view = client.view().await?;
+                ring_text(&view, &Layout::look(client, &view).await, output)
+            }
+            ChatInput::Who => visible(self.visit.room.who().await?.join(", ").as_bytes()),
+            ChatInput::Nick { nick } => {
+                self.setting.nick.clone_from(&nick);
+                self.visit.nick.send_replace(nick.clone());
+                self.visit.room.be_present(&nick, self.setting.from).await?;
+                format!("you are {nick}")
+            }
+            ChatInput::Server { address } => {
+                self.connect_to(address).await?;
+                return Ok(None);
+            }
+        }))
+    }
+
+    /// Enters another room. The user keeps all locks and watches.
+    async fn go_to(&mut self, room: Option<String>) -> Result<Option<String>, Failure> {
+        let Some(room) = room.filter(|room| *room != self.setting.room) else {
+            return Ok(Some(format!("you are in the room {}", self.setting.room)));
+        };
+        let setting = Setting { room, ..self.setting.clone() };
+        self.visit.catch_up(&self.setting).await;
+        let visit = Visit::begin(&setting, &self.session).await?;
+        std::mem::replace(&mut self.visit, visit).end(&self.setting).await;
+        self.setting = setting;
+        Ok(None)
+    }
+
+    /// Connects to another node; keeps the current connection if that node does not answer.
+    async fn connect_to(&mut self, address: String) -> Result<(), Failure> {
+        let mut setting = self.setting.clone();
+        setting.target.server = vec![address.into()];
+        let session = connect(&setting.target).await?;
+        let there = Self::enter(setting, session).await?;
+        let mut before = std::mem::replace(self, there);
+        for name in before.held.unlock_all().await {
+            write_line(&format!("you have given up the lock `{name}`"))?;
+        }
+        if !before.watches.is_empty() {
+            write_line("your watches have ended; /watch begins one here")?;
+        }
+        Ok(())
+    }
+
+    async fn end(mut self) {
+        self.visit.catch_up(&self.setting).await;
+        self.held.unlock_all().await;
+        self.visit.end(&self.setting).await;
+    }
+}
+
+/// Shows messages, except the user's own if the terminal shows them already.
+async fn hear(mut listener: Listener, screen: Screen, from: u64, shown: watch::Sender<u64>) {
+    loop {
+        match listener.next().await {
+            Ok((number, line)) => {
+                let typed_here = screen.is_typed_at() && line.from == from;
+                if !typed_here && screen.show(&timed(&line, &screen)).await.is_err() {
+                    return;
+                }
+                shown.send_replace(number);
+            }
+            Err(_) => tokio::time::sleep(RETRY_AFTER).await,
+        }
+    }
+}
+
+/// Shows people who come and go.
+async fn greet(room: Room, mut people: People, screen: Screen) {
+    loop {
+        people.begin_watch();
+        let mut changes = room.watch_people();
+        while let Some(Ok(change)) = changes.next().await {
+            for line in people.learn(change) {
+                if screen.show(&line).await.is_err() {
+                    return;
+                }
+            }
+        }
+        tokio::time::sleep(RETRY_AFTER).await;
+    }
+}
+
+/// Shows nodes that join and leave the swarm.
+async fn look(client: Client, mut before: SwarmView, screen: Screen) {
+    let mut answered = true;
+    let mut ticks = tokio::time::interval(POLL_INTERVAL);
+    loop {
+        ticks.tick().await;
+        let lines = match named_view(&client).await {
+            Ok(now) => {
+                let mut lines = changes(&before, &now);
+                if !answered {
+                    lines.insert(0, "the swarm answers again".to_owned());
+                }
+                answered = true;
+                before = now;
+                lines
+            }
+            Err(error) if answered => {
+                answered = false;
+                vec![format!("the swarm does not answer: {error}")]
+            }
+            Err(_) => Vec::new(),
+        };
+        for line in lines {
+            if screen.show(&line).await.is_err() {
+                return;
+            }
+        }
+    }
+}
+
+/// Renews the user's presence in the room.
+async fn stay(room: Room, nick: watch::Receiver<String>, from: u64) {
+    let mut ticks = tokio::time::interval(PRESENCE_EVERY);
+    loop {
+        ticks.tick().await;
+        let nick = nick.borrow().clone();
+        // The next tick tries again.
+        let _ = room.be_present(&nick, from).await;
+    }
+}
+
+/// Lists keys; those of the chat only if they are asked for.
+async fn scan(client: &Client, prefix: String) -> Result<String, Error> {
+    let own = room::PREFIX.as_bytes();
+    let mut skips_own = !prefix.starts_with(room::PREFIX);
+    let mut entries = client.scan_any(prefix.as_bytes(), &[]);
+    let mut lines = Vec::new();
+    while lines.len() <= MAX_SHOWN
+        && let Some((key, entry)) = entries.try_next().await?
+    {
+        if skips_own && key.starts_with(own) {
+            // Rooms have names in UTF-8, which never has this byte.
+            entries = client.scan_any(prefix.as_bytes(), &[own, b"\xff"].concat());
+            skips_own = false;
+        } else {
+            lines.push(format!("{}\t{}\t{}", visible(&key), entry.version, visible(&readable(&entry))));
+        }
+    }
+    if lines.len() > MAX_SHOWN {
+        lines.truncate(MAX_SHOWN);
+        lines.push("... and more; `roundtable scan` lists all".to_owned());
+    }
+    if lines.is_empty() {
+        lines.push("no keys".to_owned());
+    }
+    Ok(lines.join("\n"))
+}
+
+async fn list_locks(client: &Client) -> Result<String, Error> {
+    let mut locks = std::pin::pin!(client.locks().take(MAX_SHOWN));
+    let mut lines = Vec::new();
+    while let Some(lock) = locks.next().await {
+        let (name, lock) = lock?;
+        lines.push(locks::list::text(&name, &lock));
+    }
+    if lines.is_empty() {
+        lines.push("no locks".to_owned());
+    }
+    Ok(lines.join("\n"))
+}
+
+/// A message, after its time if a person reads it.
+fn timed(line: &room::ChatMessage, screen: &Screen) -> String {
+    let time = line.age_ms.filter(|_| screen.is_typed_at()).and_then(clock::ago);
+    time.map_or_else(|| message(line), |time| format!("{time} {}", message(line)))
+}
+
+/// A message as one printable line.
+fn message(line: &room::ChatMessage) -> String {
+    format!("{}: {}", visible(line.nick.as_bytes()), visible(line.text.as_bytes()))
+}
+
+fn help() -> String {
+    let commands = COMMANDS.iter().map(|(usage, what)| format!("{usage:<27} {what}"));
+    let mut lines: Vec<String> = commands.collect();
+    lines.push(
+        "Anything else is a message to the room. Quote a key with spaces: /put 'a key' a value".to_owned(),
+    );
+    lines.join("\n")
+}
+
+/// A line for each member whose state changed between two views.
+fn changes(before: &SwarmView, now: &SwarmView) -> Vec<String> {
+    let standings = |view: &SwarmView| -> VecMap<NodeId, &'static str> {
+        view.members.iter().map(|member| (member.node, standing(member))).collect()
+    };
+    let (old, new) = (standings(before), standings(now));
+    let alive = alive(now);
+    let changed = new.iter().filter(|(node, standing)| {
+        let was = old.get(node).copied();
+        // A member that was absent and still is needs no line.
+        was != Some(**standing) && !(was.is_none() && matches!(**standing, "dead" | "left"))
+    });
+    let mut lines: Vec<String> = changed
+        .map(|(node, standing)| {
+            let sign = match *standing {
+                "alive" => '+',
+                "suspect" => '?',
+                "leaving" => '~',
+                _ => '-',
+            };
+            let words = if *standing == "alive" { String::new() } else { format!(" {standing}") };
+            format!("members: {alive} alive ({sign} {}{words})", name(*node))
+        })
+        .collect();
+    let gone = old
+        .iter()
+        .filter(|(node, standing)| !new.contains_key(node) && !matches!(**standing, "dead" | "left"));
+    lines.extend(gone.map(|(node, _)| format!("members: {alive} alive (- {})", name(*node))));
+    lines
+}
+
+/// The user's login name if the chat allows it, otherwise `guest`.
+fn user_name() -> String {
+    let name = std::env::var("USER").or_else(|_| std::env::var("USERNAME")).unwrap_or_default();
+    check_name(&name).unwrap_or_else(|_| "guest".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use roundtable_core::gossip::MemberState;
+    use roundtable_core::id::SwarmId;
+    use roundtable_core::wire::MemberView;
+
+    fn view(members: &[(u8, MemberState)]) -> SwarmView {
+        let member = |&(number, state): &(u8, MemberState)| MemberView {
+            node: NodeId::from_public_key([number; 32]),
+            addresses: Vec::new(),
+            weight: 1,
+            state,
+            since_ms: Some(1_000),
+            draining: false,
+            on_ring: true,
+        };
+        SwarmView {
+            swarm: SwarmId(1),
+            name: "default".to_owned(),
+            partitions: 1,
+            node: NodeId::from_public_key([1; 32]),
+            members: members.iter().map(member).collect(),
+            leaders: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn changes_of_membership_are_reported_once_each() {
+        use MemberState::{Alive, Dead, Left, Suspect};
+        let one = view(&[(1, Alive)]);
+        let two = view(&[(1, Alive), (2, Alive)]);
+        let short = name(NodeId::from_public_key([2; 32]));
+        assert_eq!(changes(&one, &two), [format!("members: 2 alive (+ {short})")]);
+        assert!(changes(&two, &two).is_empty());
+        let suspect = view(&[(1, Alive), (2, Suspect)]);
+        assert_eq!(changes(&two, &suspect), [format!("members: 2 alive (? {short} suspect)")]);
+        let dead = view(&[(1, Alive), (2, Dead)]);
+        assert_eq!(changes(&suspect, &dead), [format!("members: 1 alive (- {short} dead)")]);
+        assert!(changes(&dead, &one).is_empty());
+        assert!(changes(&one, &view(&[(1, Alive), (2, Left)])).is_empty());
+        assert_eq!(changes(&two, &one), [format!("members: 1 alive (- {short})")]);
+    }
+
+    #[test]
+    fn a_message_cannot_move_the_cursor() {
+        let line = room::ChatMessage {
+            nick: "eve\x1b[2J".to_owned(),
+            text: "a\nb".to_owned(),
+            from: 0,
+            age_ms: None,
+        };
+        assert_eq!(message(&line), "eve\\u{1b}[2J: a\\nb");
+    }
+
+    #[test]
+    fn help_names_every_command() {
+        for (usage, _) in COMMANDS {
+            assert!(help().contains(usage));
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! `leave`: moves a node's data to other nodes, then stops it.
+
+use std::time::Duration;
+
+use clap::Args;
+
+use crate::commands::Command;
+use crate::connect::select::{chosen, failure_of, no_answer};
+use crate::connect::{Session, Target, connect};
+use crate::may_stop::statuses;
+use crate::output::event::EventJson;
+use crate::output::exit::{Code, Failure};
+use crate::output::render::Output;
+use crate::units;
+use crate::view::{missing_text, name};
+use roundtable_client::client::Error;
+use roundtable_client::report::layout::Layout;
+use roundtable_client::report::missing::{self, QuorumLoss};
+use roundtable_client::report::plural::counted;
+use roundtable_client::report::rivals::diagnose;
+use roundtable_core::gossip::MemberState;
+use roundtable_core::id::NodeId;
+use roundtable_core::wire::{MemberView, NodeStatus};
+
+/// Interval between checks of the node.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Time limit of one check: a node that has stopped does not answer.
+const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+
+/// Move a node's data to other nodes, then stop it
+#[derive(Debug, Args)]
+#[command(after_help = "\
+To keep a node's data for a restart, use `stop` instead, or Ctrl-C in its terminal. A node that runs with --in-memory \
+leaves on Ctrl-C. For a node that no longer runs, use `remove`.
+
+A node does not leave while it has the only copy of something: it says what would be lost, and keeps \
+running.")]
+pub(crate) struct Leave {
+    /// The node's name, or the end of its id; by default the only node on this machine
+    node: Option<String>,
+    /// Leave even if no other node can take over some of the data; that data is deleted and lost
+    #[arg(long)]
+    discard_data: bool,
+}
+
+impl Command for Leave {
+    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+        let session = connect(target).await?;
+        let client = &session.client;
+        let node = chosen(&session, self.node.as_deref(), "leave").await?;
+        let mut was_confirmed = self.ask(&session, node).await?;
+        let soon = client.with_deadline(ANSWER_LIMIT);
+        let mut before = None;
+        loop {
+            // The other members know at once when the node has left; after the last one of a swarm, no node is linked.
+            match soon.view().await {
+                Ok(view) => match view.members.iter().find(|member| member.node == node) {
+                    Some(member) if member.state == MemberState::Dead => {
+                        return Err(Failure::other(
+                            "the node crashed before all its data was moved: start it again; if it ran \
+                             --in-memory, data that only it had is lost",
+                        ));
+                    }
+                    Some(member) if member.state != MemberState::Left => {}
+                    _ => break,
+                },
+                Err(Error::Unreachable | Error::TimedOut | Error::NotServing | Error::Overloaded) => {
+                    if session.linked_node().is_none() {
+                        break;
+                    }
+                }
+                Err(error) => return Err(error.into()),
+            }
+            if let Ok(status) = soon.status(node).await {
+                let remaining = status.replicas.len();
+                if !status.leaving {
+                    // The node gave up, and the next answer says why; or the request was lost.
+                    let is_confirmed = self.ask(&session, node).await?;
+                    if !is_confirmed && !was_confirmed {
+                        return Err(no_answer());
+                    }
+                    was_confirmed = is_confirmed;
+                } else if before != Some(remaining) {
+                    before = Some(remaining);
+                    output.answer(
+                        || format!("{} is leaving: {} to move", name(node), counted(remaining, "replica")),
+                        || EventJson::Draining { remaining }.json_about(node),
+                    )?;
+                }
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        output.answer(|| format!("{} has left", name(node)), || EventJson::Left.json_about(node))?;
+        if session.local_nodes().contains(&node) {
+            super::service::note_restart(&target.swarm);
+        }
+        Ok(())
+    }
+}
+
+impl Leave {
+    /// Tells the node to leave; returns whether it confirmed.
+    async fn ask(&self, session: &Session, node: NodeId) -> Result<bool, Failure> {
+        let client = &session.client;
+        let asked =
+            if self.discard_data { client.leave_and_discard(node).await } else { client.leave(node).await };
+        match asked {
+            Ok(()) => Ok(true),
+            Err(Error::Unknown) => Ok(false),
+            Err(Error::Refused(why)) => Err(Failure::other(format!(
+                "not left: {why}; start another node that can take it over, or delete it with --discard-data"
+            ))),
+            Err(Error::NoQuorum) => {
+                let (status, view) = (client.status(node).await?, client.view_of(node).await?);
+                let (statuses, layout, diagnosis) = &tokio::join!(
+                    statuses(client, &view),
+                    Layout::look(client, &view),
+                    diagnose(client, node)
+                );
+                let advice = QuorumLoss { members: &view.members, statuses, layout, diagnosis }.advice();
+                Err(Failure::new(Code::NoQuorum, without_quorum(&status, &view.members, &advice)))
+            }
+            Err(error) => Err(failure_of(session, node, error)),
+        }
+    }
+}
+
+/// Explains why a node does not leave while its partitions have no quorum.
+fn without_quorum(status: &NodeStatus, members: &[MemberView], advice: &str) -> String {
+    let stuck = status.replicas.iter().filter(|replica| !replica.has_quorum);
+    let keys: u64 = stuck.clone().map(|replica| replica.keys).sum();
+    let keys = match keys {
+        0 => String::new(),
+        1 => " with 1 key".to_owned(),
+        keys => format!(" with {} keys", units::count(keys)),
+    };
+    let missing = missing::voters(status);
+    let missing: Vec<String> = missing.iter().map(|node| missing_text(*node, members)).collect();
+    let missing =
+        if missing.is_empty() { String::new() } else { format!(", missing {}", missing.join(", ")) };
+    format!(
+        "not left: no quorum in {}{missing}; this node has a copy of them{keys}: {advice}; \
+         --discard-data deletes this copy",
+        units::partitions(stuck.count()),
+    )
+}

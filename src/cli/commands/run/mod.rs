@@ -1,0 +1,10 @@
+//! Commands that start and end a node, or run beside one.
+
+pub(crate) mod chat;
+pub(crate) mod demo;
+pub(crate) mod leave;
+pub(crate) mod offer;
+pub(crate) mod serve;
+pub(crate) mod service;
+pub(crate) mod stop;
+pub(crate) mod up;

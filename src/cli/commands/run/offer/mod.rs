@@ -1,0 +1,145 @@
+//! `up --program`: commands that the owner of a machine offers to jobs.
+//!
+//! An offer is split into words once, when the node starts. From then on, a job decides nothing but the record.
+
+#[cfg(unix)]
+mod process;
+#[cfg(unix)]
+mod watchdog;
+
+use std::num::NonZeroU32;
+use std::path::Path;
+
+use clap::Args;
+#[cfg(unix)]
+pub(crate) use watchdog::run_helper;
+
+use crate::options::words;
+use crate::output::exit::{Code, Failure};
+use roundtable_client::jobs::{MAX_SLOTS, Offer, Offers};
+use roundtable_core::compute::ProgramName;
+use roundtable_core::wire::Callers;
+
+/// The word of a command that stands for the record.
+const RECORD: &str = "{}";
+const SHELLS: [&str; 7] = ["sh", "bash", "dash", "ash", "ksh", "zsh", "fish"];
+const SHELL_OPERATORS: [&str; 6] = ["|", "||", "&&", ">", ">>", "<"];
+const USE_A_SCRIPT: &str = "offer a script that takes the record as \"$1\", as in './script.sh {}'";
+
+// No doc comment: clap would show it as the command's description.
+#[derive(Debug, Args)]
+pub(crate) struct OfferOptions {
+    /// Let admins run a command here with `job run NAME`, outside any sandbox (repeatable). It gets a record on
+    /// standard input, or in place of a word {}. With NAME,write=COMMAND, write rights suffice
+    #[arg(long, value_name = "NAME=COMMAND", env = "ROUNDTABLE_PROGRAM", hide_env_values = true, value_delimiter = '\n', value_parser = parse)]
+    program: Vec<TypedOffer>,
+    /// How many of these commands run at once; by default one for each processor
+    #[arg(long, value_name = "N", env = "ROUNDTABLE_PROGRAM_SLOTS", hide_env_values = true, value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_SLOTS)))]
+    program_slots: Option<u32>,
+}
+
+/// An offer as its owner typed it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct TypedOffer {
+    name: String,
+    callers: Callers,
+    executable: String,
+    arguments: Vec<String>,
+}
+
+impl OfferOptions {
+    /// Finds the commands.
+    ///
+    /// # Errors
+    /// If one of them is not on this machine.
+    pub(crate) fn offers(&self) -> Result<Offers, Failure> {
+        let all = self.program.iter().map(|typed| {
+            #[cfg(unix)]
+            let launcher = process::Processes::find(&typed.executable, &typed.arguments);
+            #[cfg(not(unix))]
+            let launcher = Err("only Unix can run commands for jobs");
+            let failure =
+                |why| Failure::new(Code::Usage, format!("--program {}: {why}: not started", typed.name));
+            Ok(Offer {
+                name: typed.name.clone(),
+                callers: typed.callers,
+                launcher: launcher.map_err(failure)?,
+            })
+        });
+        Ok(Offers {
+            all: all.collect::<Result<_, Failure>>()?,
+            slots: self.program_slots.and_then(NonZeroU32::new),
+        })
+    }
+}
+
+fn parse(text: &str) -> Result<TypedOffer, String> {
+    let (name, command) = text.split_once('=').ok_or("write NAME=COMMAND, such as thumb=./thumb.sh")?;
+    let (name, callers) = match name.split_once(',') {
+        None => (name, Callers::Admins),
+        Some((name, "write")) => (name, Callers::Writers),
+        Some(_) => return Err("only `write` may follow the name and a comma".to_owned()),
+    };
+    // `job run` takes a name with .wasm for a file.
+    let is_file = Path::new(name).extension().is_some_and(|ending| ending == "wasm");
+    if is_file || !(ProgramName { name: name.to_owned(), version: None }).is_sound() {
+        return Err(format!("`{}` is not a valid program name", name.escape_debug()));
+    }
+    let words = words::split(command)?;
+    let (executable, arguments) = words.split_first().ok_or("the command is empty")?;
+    if let Some(operator) = arguments.iter().find(|word| SHELL_OPERATORS.contains(&word.as_str())) {
+        return Err(format!(
+            "no shell reads the command, so `{operator}` would be an argument: {USE_A_SCRIPT}"
+        ));
+    }
+    if executable.contains(RECORD) || arguments.iter().any(|word| word != RECORD && word.contains(RECORD)) {
+        return Err(format!("{RECORD} must be an argument by itself: {USE_A_SCRIPT}"));
+    }
+    if shell_reads_record(&words) {
+        return Err(format!("a shell would run the record: {USE_A_SCRIPT}"));
+    }
+    Ok(TypedOffer {
+        name: name.to_owned(),
+        callers,
+        executable: executable.clone(),
+        arguments: arguments.to_vec(),
+    })
+}
+
+/// Whether a shell would take the record for its script, as in `sh`, `sh {}` and `env bash -c {}`.
+fn shell_reads_record(words: &[String]) -> bool {
+    let is_shell = |word: &String| SHELLS.contains(&word.rsplit('/').next().unwrap_or_default());
+    let Some(shell) = words.iter().position(is_shell) else { return false };
+    words[shell + 1..].iter().find(|word| !word.starts_with('-')).is_none_or(|script| script == RECORD)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_offer_is_for_admins_unless_it_says_otherwise() {
+        assert_eq!(parse("thumb=./thumb.sh").unwrap().callers, Callers::Admins);
+        let offer = parse(r#"size,write=sh -c 'wc -c < "$1"' a=b {}"#).unwrap();
+        assert_eq!((&*offer.name, offer.callers, &*offer.executable), ("size", Callers::Writers, "sh"));
+        assert_eq!(offer.arguments, ["-c", r#"wc -c < "$1""#, "a=b", "{}"]);
+    }
+
+    #[test]
+    fn an_offer_never_lets_a_record_be_the_command() {
+        for (offer, cause) in [
+            ("./thumb.sh", "NAME=COMMAND"),
+            ("a=", "empty"),
+            ("a b=cat", "not a valid"),
+            ("a.wasm=cat", "not a valid"),
+            ("a,read=cat", "only `write`"),
+            ("a=cat {} | wc", "no shell"),
+            ("a={}", "by itself"),
+            ("a=sh -c 'cat {}'", "by itself"),
+            ("a=env /bin/bash -ec {}", "a shell would"),
+            ("a=sh", "a shell would"),
+        ] {
+            assert!(parse(offer).unwrap_err().contains(cause), "{offer}");
+        }
+    }
+}

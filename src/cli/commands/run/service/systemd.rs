@@ -1,0 +1,87 @@
+//! Asks systemd: the manager of the machine for root, otherwise that of the user.
+
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use rustix::process::getuid;
+
+use crate::output::exit::Failure;
+
+const WITHOUT_SYSTEMD: &str = "to start a node at boot, run `roundtable up --background` with your options once, then add \
+     the line `@reboot PROGRAM up --background` with `crontab -e`; repeat your options there, except --join and --new";
+
+/// The manager that runs the services of this user.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Manager {
+    pub(super) is_of_machine: bool,
+}
+
+impl Manager {
+    pub(super) fn of_this_user() -> Self {
+        Self { is_of_machine: getuid().is_root() }
+    }
+
+    /// Fails with advice if systemd doesn't run this machine.
+    pub(super) fn check_systemd() -> Result<(), Failure> {
+        let program = std::env::current_exe().unwrap_or_else(|_| "roundtable".into());
+        run(Command::new("systemctl").args(["show", "--property=Version"])).map(drop).map_err(|why| {
+            let advice = WITHOUT_SYSTEMD.replace("PROGRAM", &program.to_string_lossy());
+            Failure::other(format!("nothing was changed: systemd doesn't run this machine ({why})\n{advice}"))
+        })
+    }
+
+    /// Where it looks for the units of its administrator.
+    pub(super) fn units(self) -> Option<PathBuf> {
+        if self.is_of_machine {
+            return Some("/etc/systemd/system".into());
+        }
+        let absolute = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
+        let config = absolute("XDG_CONFIG_HOME").or_else(|| Some(absolute("HOME")?.join(".config")))?;
+        Some(config.join("systemd/user"))
+    }
+
+    /// What `systemctl` and `journalctl` need to mean this manager, with a space.
+    pub(super) fn flag(self) -> &'static str {
+        if self.is_of_machine { "" } else { " --user" }
+    }
+
+    /// Runs `systemctl`. The error says what it printed.
+    pub(super) fn control(self, arguments: &[&str]) -> Result<(), String> {
+        let mut command = Command::new("systemctl");
+        if !self.is_of_machine {
+            // After `su` and `sudo -u`, the variable is missing or that of another user.
+            command.arg("--user").env("XDG_RUNTIME_DIR", format!("/run/user/{}", getuid().as_raw()));
+        }
+        run(command.args(arguments)).map(drop)
+    }
+
+    /// Lets the user's manager run from the boot on, without a login.
+    pub(super) fn linger(self) -> Result<(), String> {
+        let user = getuid().as_raw().to_string();
+        let loginctl = |arguments: &[&str]| run(Command::new("loginctl").args(arguments).arg(&user));
+        if self.is_of_machine
+            || loginctl(&["show-user", "--property=Linger"]).is_ok_and(|it| it.trim() == "Linger=yes")
+        {
+            return Ok(());
+        }
+        let enabled = loginctl(&["enable-linger"]).map(drop);
+        enabled.map_err(|why| {
+            format!("{why}; run `sudo loginctl enable-linger {user}`, then this command again")
+        })
+    }
+}
+
+/// The output of a command, or why it failed.
+fn run(command: &mut Command) -> Result<String, String> {
+    let program = command.get_program().display().to_string();
+    // It may ask for a password.
+    let output = command.stdin(Stdio::inherit()).output().map_err(|error| format!("{program}: {error}"))?;
+    if output.status.success() {
+        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+    }
+    let said = String::from_utf8_lossy(&output.stderr);
+    Err(format!(
+        "{program}: {}",
+        said.lines().next().map_or_else(|| output.status.to_string(), str::to_owned)
+    ))
+}

@@ -1,0 +1,129 @@
+//! `up --background`: starts the node as a process of its own, and returns when it is ready.
+//!
+//! This process does what needs a terminal, such as redeeming a code. The node's process gets a socket as its standard
+//! input, and writes a byte to it when it is ready. Until then, this process shows the node's log.
+
+use std::fs::{File, TryLockError};
+use std::io::{self, BufRead as _, BufReader, Seek as _, SeekFrom};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::io::AsyncReadExt as _;
+
+use super::Up;
+use crate::connect::Target;
+use crate::machine::signals::Signals;
+use crate::machine::state;
+use crate::output::event::EventJson;
+use crate::output::exit::{Code, Failure};
+use crate::output::render::{Output, note};
+use roundtable_core::hidden::Hidden;
+use roundtable_core::private;
+use roundtable_node::Node;
+
+/// Set for the node's process.
+const VARIABLE: &str = "ROUNDTABLE_STARTED_IN_BACKGROUND";
+/// Pause between two looks at the log.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A longer log is emptied at the next start.
+const MAX_KEPT_LOG_BYTES: u64 = 1 << 20;
+/// The most nodes of a user in the background.
+const MAX_LOGS: u32 = 1000;
+
+pub(crate) async fn start(mut up: Up, target: &Target, output: Output) -> Result<(), Failure> {
+    let failure = |error: io::Error| Failure::other(format!("not started: {error}"));
+    let (log, path) = open_log().map_err(failure)?;
+    let mut lines = BufReader::new(File::open(&path).map_err(failure)?);
+    lines.seek(SeekFrom::End(0))?;
+    let join = up.prepare(target, output).await?;
+    let join: Vec<&str> = join.iter().map(|Hidden(text)| text.as_str()).collect();
+    let (ours, theirs) = UnixStream::pair()?;
+    ours.set_nonblocking(true)?;
+    let (mut ours, mut signals) = (tokio::net::UnixStream::from_std(ours)?, Signals::new()?);
+    // Other users could read a ticket among the arguments.
+    let mut node = Command::new(std::env::current_exe().map_err(failure)?)
+        .args(up.line(up.data_dir.as_deref())?)
+        .args(up.new.then_some("--new"))
+        .envs([("ROUNDTABLE_JOIN", join.join(",").as_str()), (VARIABLE, "1")])
+        .stdin(OwnedFd::from(theirs))
+        .stdout(log.try_clone()?)
+        .stderr(log)
+        .spawn()
+        .map_err(failure)?;
+    let is_ready = loop {
+        tokio::select! {
+            byte = ours.read_u8() => break byte.is_ok(),
+            () = tokio::time::sleep(POLL_INTERVAL) => show(&mut lines)?,
+            _ = signals.next() => {
+                kill_process(Pid::from_child(&node), Signal::TERM).map_err(io::Error::from)?;
+                return Err(Failure::new(Code::Interrupted, "not started: the node was not ready yet, and stops"));
+            }
+        }
+    };
+    let ended = if is_ready { None } else { Some(node.wait()?) };
+    show(&mut lines)?;
+    if let Some(status) = ended {
+        let code =
+            if status.code() == Some(Code::Usage.number().into()) { Code::Usage } else { Code::Failed };
+        return Err(Failure::new(
+            code,
+            format!("not started: the node has ended ({status}); its log is {}", path.display()),
+        ));
+    }
+    let end = if up.in_memory && up.data_dir.is_none() { "leave" } else { "stop" };
+    Ok(output.answer(
+        || {
+            format!(
+                "the node runs in the background, and logs to {}; `roundtable {end}` ends it",
+                path.display()
+            )
+        },
+        || EventJson::Background { pid: node.id(), log: &path }.json(),
+    )?)
+}
+
+/// The first log that no node has. The node's output keeps it locked.
+fn open_log() -> io::Result<(File, PathBuf)> {
+    let directory =
+        state::directory().ok_or_else(|| io::Error::other("XDG_STATE_HOME and HOME are not set"))?;
+    let directory = directory.join("logs");
+    let at = |error: io::Error| io::Error::other(format!("{}: {error}", directory.display()));
+    private::make_directory(&directory).map_err(at)?;
+    for number in 1..=MAX_LOGS {
+        let path = directory.join(format!("{number}.log"));
+        let log = private::file().create(true).append(true).open(&path).map_err(at)?;
+        match log.try_lock() {
+            Ok(()) if log.metadata()?.len() > MAX_KEPT_LOG_BYTES => log.set_len(0)?,
+            Ok(()) => {}
+            Err(TryLockError::WouldBlock) => continue,
+            Err(TryLockError::Error(error)) => return Err(at(error)),
+        }
+        return Ok((log, path));
+    }
+    Err(at(io::Error::other("all logs are in use")))
+}
+
+/// Shows the new lines of the log.
+fn show(lines: &mut BufReader<File>) -> io::Result<()> {
+    lines.split(b'\n').try_for_each(|line| line.map(|line| note(&String::from_utf8_lossy(&line))))
+}
+
+/// In the node's process: leaves the session, so that the end of the terminal doesn't end the node.
+pub(crate) fn leave_terminal() -> io::Result<()> {
+    if std::env::var_os(VARIABLE).is_some() {
+        rustix::process::setsid()?;
+    }
+    Ok(())
+}
+
+/// In the node's process: tells `up --background` when the node is ready.
+pub(crate) async fn report_ready(node: &Node) {
+    if std::env::var_os(VARIABLE).is_some() && node.ready().await.is_some() {
+        // It may have been killed meanwhile.
+        let _ = rustix::io::write(io::stdin(), b"\n");
+    }
+}

@@ -1,0 +1,270 @@
+//! A node's events, as text and as JSON.
+
+use std::io;
+
+use serde_json::Value;
+
+use crate::output::event::EventJson;
+use crate::output::exit::unlisted;
+use crate::output::render::Output;
+use crate::units;
+use crate::view::{name, plain_address};
+use roundtable_client::report::json::ids;
+use roundtable_client::report::plural::counted;
+use roundtable_node::{DEFAULT_SWARM, MemberChange, NodeEvent};
+
+/// Prints events; knows what they do not say.
+#[derive(Debug)]
+pub(crate) struct EventPrinter {
+    pub(crate) swarm: String,
+    /// Whether other machines can join.
+    pub(crate) is_on_network: bool,
+}
+
+impl EventPrinter {
+    /// Prints an event.
+    pub(crate) fn print(&self, event: &NodeEvent, output: Output) -> io::Result<()> {
+        output.answer(|| self.text(event), || self.json(event))
+    }
+
+    #[deny(clippy::wildcard_enum_match_arm)]
+    fn text(&self, event: &NodeEvent) -> String {
+        match event {
+            NodeEvent::Listening(address) => format!("listening on {}", plain_address(address)),
+            NodeEvent::Looking => format!("looking for nodes of the swarm `{}`", self.swarm),
+            NodeEvent::Expecting { met, expected } => {
+                format!("{met} of {expected} new nodes have met: with {expected} they create the swarm")
+            }
+            NodeEvent::Unannounced { node, host } => format!(
+                "{} is linked from {host}, but its addresses lead elsewhere: if it is behind a forwarded port, start it \
+                 with --announce and the address at which others reach it",
+                name(*node)
+            ),
+            NodeEvent::Created(swarm) => {
+                format!("created the swarm `{}` {swarm}{}", self.swarm, self.invitation())
+            }
+            NodeEvent::Joined(swarm) => {
+                format!("joined the swarm `{}` {swarm}{}", self.swarm, self.invitation())
+            }
+            NodeEvent::Member { node, change, address, alive } => {
+                let (sign, what) = words(*change);
+                let at = match (change, address) {
+                    (MemberChange::Joined | MemberChange::Recovered, Some(address)) => {
+                        format!(" at {}", plain_address(address))
+                    }
+                    _ => String::new(),
+                };
+                format!("members: {alive} alive ({sign} {}{what}{at})", name(*node))
+            }
+            NodeEvent::DialFailed { address, reason } => {
+                format!("cannot reach {}: {reason}; still trying", plain_address(address))
+            }
+            NodeEvent::Busy { address, reason } => format!(
+                "found the swarm `{}` at {}, but it does not let this node in yet: {reason}; still trying",
+                self.swarm,
+                plain_address(address)
+            ),
+            NodeEvent::Refused { address, reason } => format!("refused {}: {reason}", plain_address(address)),
+            NodeEvent::Apart { ours, theirs } => format!(
+                "another swarm is also called `{}`: this one is {ours}, the other {theirs}; both hold keys, so they stay separate",
+                self.swarm
+            ),
+            NodeEvent::Rival { warning, .. } => format!("WARNING: {warning}"),
+            NodeEvent::Dissolved { from, into } => {
+                format!("this swarm ({from}) was empty and dissolved into {into}")
+            }
+            NodeEvent::Resumed(swarm) => {
+                format!("back in the swarm `{}` {swarm}{}", self.swarm, self.invitation())
+            }
+            NodeEvent::Damaged { partitions } => format!(
+                "the disk lost data of partitions {}: they are rebuilt from the other replicas if those are a majority; \
+                 if not, `get --stale` reads what is left, and `recover` shows what is lost",
+                units::ranges(partitions)
+            ),
+            NodeEvent::StorageFinding { finding } => format!("disk: {finding}"),
+            NodeEvent::StorageFull => {
+                "disk full: other nodes accept writes if they are a majority; reads continue".to_owned()
+            }
+            NodeEvent::StorageNotFull => "disk no longer full: writes continue".to_owned(),
+            NodeEvent::StorageHangs => {
+                "the disk hangs: other nodes accept writes if they are a majority; reads continue".to_owned()
+            }
+            NodeEvent::StorageAnswers => "the disk answers again".to_owned(),
+            NodeEvent::MemoryFull => {
+                "memory full: refuses writes that need more; reads, deletes and locks continue (see --memory-limit)"
+                    .to_owned()
+            }
+            NodeEvent::MemoryNotFull => "memory no longer full: writes continue".to_owned(),
+            NodeEvent::TooLarge { partition, node, bytes } => format!(
+                "no room on {} for a replica of partition {partition} ({}); `roundtable members` says whether another \
+                 node has taken it, or a higher --memory-limit is needed",
+                name(*node),
+                units::bytes(*bytes)
+            ),
+            NodeEvent::WithoutData => {
+                "this node holds no data, and may end at any time; with --weight 1 or more it takes a share".to_owned()
+            }
+            NodeEvent::DependsOnMemory { nodes } => format!(
+                "WARNING: the data here has a quorum only with {}, in memory: if such a node ends without leaving, the \
+                 swarm stops; start more nodes with disks, or let those leave and join again",
+                units::first_few(nodes.iter().map(|node| name(*node))).join(", ")
+            ),
+            NodeEvent::OnOneDisk { until } => {
+                format!("{} has stopped: this node goes on alone, and writes are on one disk until it is back", name(*until))
+            }
+            NodeEvent::StorageFailed { reason } => format!("the disk failed: {reason}"),
+            NodeEvent::SecretChanged => "the swarm has a new secret".to_owned(),
+            NodeEvent::Expelled => "the other members have shut this node out".to_owned(),
+            NodeEvent::Removed => "this node was removed while it was away, and holds nothing now".to_owned(),
+            NodeEvent::Stopping => "stopping: asked by a client".to_owned(),
+            NodeEvent::Draining { remaining } => format!("leaving: {} to move", counted(*remaining, "replica")),
+            NodeEvent::NotLeft { reason } => format!("not left: {reason}"),
+            NodeEvent::Lost { what } => format!("lost: no other node could take over {what}"),
+            NodeEvent::Left => "left".to_owned(),
+_ => unlisted(),
+        }
+    }
+
+    /// How another machine joins.
+    fn invitation(&self) -> String {
+        let swarm =
+            if self.swarm == DEFAULT_SWARM { String::new() } else { format!(" --swarm {}", self.swarm) };
+        if self.is_on_network {
+            format!("\nto let another machine in, run `roundtable invite{swarm}` here")
+        } else {
+            String::new()
+        }
+    }
+
+    #[deny(clippy::wildcard_enum_match_arm)]
+    fn json(&self, event: &NodeEvent) -> Value {
+        let event = match event {
+            NodeEvent::Listening(address) => EventJson::Listening { address },
+            NodeEvent::Looking => EventJson::Looking { name: &self.swarm },
+            NodeEvent::Expecting { met, expected } => EventJson::Expecting { met: *met, expected: *expected },
+            NodeEvent::Unannounced { node, host } => EventJson::Unannounced { node: node.to_string(), host },
+            NodeEvent::Created(swarm) => EventJson::Created { swarm: swarm.to_string() },
+            NodeEvent::Joined(swarm) => EventJson::Joined { swarm: swarm.to_string() },
+            NodeEvent::Member { node, change, address, alive } => EventJson::Member {
+                node: node.to_string(),
+                change: change_name(*change),
+                address: address.as_deref(),
+                alive: *alive,
+            },
+            NodeEvent::DialFailed { address, reason } => EventJson::DialFailed { address, reason },
+            NodeEvent::Busy { address, reason } => EventJson::Busy { address, reason },
+            NodeEvent::Refused { address, reason } => EventJson::Refused { address, reason },
+            NodeEvent::Apart { ours, theirs } => {
+                EventJson::Apart { ours: ours.to_string(), theirs: theirs.to_string() }
+            }
+            NodeEvent::Rival { warning, prevails } => EventJson::Rival { warning, prevails: *prevails },
+            NodeEvent::Dissolved { from, into } => {
+                EventJson::Dissolved { from: from.to_string(), into: into.to_string() }
+            }
+            NodeEvent::Resumed(swarm) => EventJson::Resumed { swarm: swarm.to_string() },
+            NodeEvent::Damaged { partitions } => EventJson::Damaged { partitions },
+            NodeEvent::StorageFinding { finding } => EventJson::StorageFinding { finding },
+            NodeEvent::StorageFull => EventJson::StorageFull,
+            NodeEvent::StorageNotFull => EventJson::StorageRoom,
+            NodeEvent::StorageHangs => EventJson::StorageHangs,
+            NodeEvent::StorageAnswers => EventJson::StorageAnswers,
+            NodeEvent::MemoryFull => EventJson::MemoryFull,
+            NodeEvent::MemoryNotFull => EventJson::MemoryRoom,
+            NodeEvent::TooLarge { partition, node, bytes } => {
+                EventJson::TooLarge { partition: partition.0, node: node.to_string(), bytes: *bytes }
+            }
+            NodeEvent::WithoutData => EventJson::WithoutData,
+            NodeEvent::DependsOnMemory { nodes } => EventJson::DependsOnMemory { nodes: ids(nodes) },
+            NodeEvent::OnOneDisk { until } => EventJson::OneDisk { until: until.to_string() },
+            NodeEvent::StorageFailed { reason } => EventJson::StorageFailed { reason },
+            NodeEvent::SecretChanged => EventJson::SecretChanged,
+            NodeEvent::Expelled => EventJson::Expelled,
+            NodeEvent::Removed => EventJson::Removed,
+            NodeEvent::Stopping => EventJson::Stopping,
+            NodeEvent::Draining { remaining } => EventJson::Draining { remaining: *remaining },
+            NodeEvent::NotLeft { reason } => EventJson::NotLeft { reason },
+            NodeEvent::Lost { what } => EventJson::Lost { what },
+            NodeEvent::Left => EventJson::Left,
+            _ => unlisted(),
+        };
+        event.json()
+    }
+}
+
+/// A sign, and the words after the node's name.
+#[deny(clippy::wildcard_enum_match_arm)]
+fn words(change: MemberChange) -> (char, &'static str) {
+    match change {
+        MemberChange::Joined => ('+', ""),
+        MemberChange::Recovered => ('+', " is back"),
+        MemberChange::Suspected => ('?', " does not answer"),
+        MemberChange::Draining => ('~', " is leaving"),
+        MemberChange::Died => ('-', " is dead"),
+        MemberChange::Left => ('-', " left"),
+        _ => unlisted(),
+    }
+}
+
+#[deny(clippy::wildcard_enum_match_arm)]
+fn change_name(change: MemberChange) -> &'static str {
+    match change {
+        MemberChange::Joined => "joined",
+        MemberChange::Recovered => "recovered",
+        MemberChange::Suspected => "suspected",
+        MemberChange::Draining => "draining",
+        MemberChange::Died => "died",
+        MemberChange::Left => "left",
+        _ => unlisted(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use roundtable_core::id::{NodeId, SwarmId};
+
+    fn printer(is_on_network: bool) -> EventPrinter {
+        EventPrinter { swarm: "default".to_owned(), is_on_network }
+    }
+
+    fn member(change: MemberChange, alive: usize) -> NodeEvent {
+        NodeEvent::Member {
+            node: NodeId::from_public_key([7; 32]),
+            change,
+            address: Some("/ip4/192.168.1.7/tcp/7400".to_owned()),
+            alive,
+        }
+    }
+
+    #[test]
+    fn each_membership_change_is_one_line() {
+        let node = name(NodeId::from_public_key([7; 32]));
+        for (change, alive, line) in [
+            (MemberChange::Joined, 3, format!("members: 3 alive (+ {node} at 192.168.1.7:7400)")),
+            (MemberChange::Suspected, 3, format!("members: 3 alive (? {node} does not answer)")),
+            (MemberChange::Recovered, 3, format!("members: 3 alive (+ {node} is back at 192.168.1.7:7400)")),
+            (MemberChange::Draining, 3, format!("members: 3 alive (~ {node} is leaving)")),
+            (MemberChange::Died, 2, format!("members: 2 alive (- {node} is dead)")),
+            (MemberChange::Left, 2, format!("members: 2 alive (- {node} left)")),
+        ] {
+            assert_eq!(printer(false).text(&member(change, alive)), line);
+        }
+    }
+
+    #[test]
+    fn a_node_that_others_reach_says_how_to_join() {
+        let created = NodeEvent::Created(SwarmId(7));
+        assert!(!printer(false).text(&created).contains("invite"));
+        assert!(printer(true).text(&created).ends_with("run `roundtable invite` here"));
+        let printer = EventPrinter { swarm: "prod".to_owned(), is_on_network: true };
+        assert!(printer.text(&created).ends_with("run `roundtable invite --swarm prod` here"));
+    }
+
+    #[test]
+    fn events_are_json_lines_too() {
+        let json = printer(false).json(&member(MemberChange::Died, 2));
+        assert_eq!(json["event"], "member");
+        assert_eq!(json["change"], "died");
+        assert_eq!(json["alive"], 2);
+    }
+}

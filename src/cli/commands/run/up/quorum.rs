@@ -1,0 +1,134 @@
+//! How many more nodes the swarm needs, and whether it needs this one.
+
+use std::collections::BTreeSet;
+
+use crate::may_stop::statuses;
+use crate::units;
+use crate::view::is_small;
+use roundtable_client::report::layout::Layout;
+use roundtable_client::report::missing::QuorumLoss;
+use roundtable_client::report::names::named_view;
+use roundtable_client::report::replicas::Replicas;
+use roundtable_client::report::rivals::diagnose;
+use roundtable_core::id::NodeId;
+use roundtable_core::replication::Quorum;
+use roundtable_core::wire::NodeStatus;
+use roundtable_node::Node;
+
+/// What brings the quorum back.
+#[derive(Debug, Default)]
+pub(crate) struct Cure {
+    /// How many of the missing nodes to start, whichever they are. 0: the running ones are enough, or none can return.
+    pub(crate) to_start: usize,
+    /// Which nodes are missing, and what to do if they can't return.
+    pub(crate) text: Option<String>,
+    /// The node has heard of no other member since its start: its user may not want this swarm any more.
+    pub(crate) has_met_none: bool,
+}
+
+pub(crate) async fn cure(node: &Node) -> Cure {
+    let (client, statuses) = (node.client().erased(), ask(node).await);
+    let Ok(view) = named_view(&client).await else { return Cure::default() };
+    let layout = Layout::look(&client, &view).await;
+    let diagnosis = diagnose(&client, node.id()).await;
+    let loss =
+        QuorumLoss { members: &view.members, statuses: &statuses, layout: &layout, diagnosis: &diagnosis };
+    let absent = loss.missing();
+    let returning = absent.iter().filter(|node| loss.may_start(**node)).count();
+    Cure {
+        to_start: Some(missing(&statuses)).filter(|count| *count <= returning).unwrap_or(0),
+        text: (!absent.is_empty()).then(|| loss.advice()),
+        has_met_none: view.members.iter().all(|member| member.node == view.node || member.since_ms.is_none()),
+    }
+}
+
+/// What the other nodes can't do while this one is stopped; `None`: they have a quorum without it.
+pub(crate) async fn loss_without(node: &Node) -> Option<String> {
+    let lost = lost_without(node.id(), &ask(node).await);
+    (lost > 0).then(|| {
+        format!(
+            "until it is back, the other nodes have no quorum in {}: they refuse reads and writes there; to remove a \
+             node for good, let `roundtable leave` move its data while it runs",
+            units::partitions(lost)
+        )
+    })
+}
+
+/// The statuses of the members. In a large swarm, only as far as they concern this node's partitions: all nodes may ask
+/// at once.
+async fn ask(node: &Node) -> Vec<NodeStatus> {
+    let client = node.client().erased();
+    // The node may have no swarm yet.
+    let Ok(mut view) = client.view().await else { return Vec::new() };
+    if is_small(&view) {
+        return statuses(&client, &view).await;
+    }
+    let own = client.status(node.id()).await.map(|status| status.replicas).unwrap_or_default();
+    view.members.retain(|member| own.iter().any(|replica| replica.voters.contains(&member.node)));
+    let mut statuses = statuses(&client, &view).await;
+    for status in &mut statuses {
+        status.replicas.retain(|replica| own.iter().any(|ours| ours.partition == replica.partition));
+    }
+    statuses
+}
+
+fn missing(statuses: &[NodeStatus]) -> usize {
+    let is_present = |node: NodeId| statuses.iter().any(|status| status.node == node);
+    let quorums: Vec<Quorum> = Replicas::by_partition(statuses).values().map(Replicas::quorum).collect();
+    let absent: BTreeSet<NodeId> =
+        quorums.iter().flat_map(Quorum::voters).filter(|node| !is_present(*node)).collect();
+    let stuck = quorums.iter().filter(|quorum| !quorum.is_met_by(is_present));
+    stuck.map(|quorum| absent.len() - quorum.tolerated()).max().unwrap_or(0)
+}
+
+fn lost_without(node: NodeId, statuses: &[NodeStatus]) -> usize {
+    // A node that has a link is there, even if it is too busy to answer.
+    let linked = statuses.iter().filter(|status| status.node == node).flat_map(|status| &status.links);
+    let answered = statuses.iter().map(|status| &status.node);
+    let others: BTreeSet<NodeId> = linked.chain(answered).copied().filter(|other| *other != node).collect();
+    let partitions = Replicas::by_partition(statuses);
+    // Without other voters, there is nothing to warn about.
+    if !partitions.values().any(|replicas| replicas.quorum().voters().any(|voter| others.contains(&voter))) {
+        return 0;
+    }
+    let served = partitions.values().filter(|replicas| replicas.is_served());
+    served.filter(|replicas| !replicas.quorum().is_met_by(|voter| others.contains(&voter))).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{node, replica, status};
+    use roundtable_core::wire::PartitionStatus;
+
+    /// The statuses of running nodes. Each partition is given by its voters.
+    fn running(nodes: &[u8], partitions: &[&[u8]], has_quorum: bool) -> Vec<NodeStatus> {
+        let replicas = |number: u8| {
+            let held = (0..).zip(partitions).filter(|(_, voters)| voters.contains(&number));
+            held.map(|(partition, voters)| PartitionStatus {
+                has_quorum,
+                ..replica(partition, voters, (9, 1))
+            })
+            .collect()
+        };
+        nodes.iter().map(|number| status(*number, replicas(*number))).collect()
+    }
+
+    #[test]
+    fn any_nodes_of_the_advised_number_are_enough() {
+        assert_eq!(missing(&running(&[1], &[&[1, 2, 3]], false)), 1);
+        assert_eq!(missing(&running(&[1], &[&[1, 2]], false)), 1);
+        assert_eq!(missing(&running(&[1, 2], &[&[1, 2, 3]], false)), 0);
+        // If only nodes 2 and 3 start, the second partition still has no quorum.
+        assert_eq!(missing(&running(&[1], &[&[1, 2, 3], &[1, 4, 5]], false)), 3);
+        assert_eq!(missing(&[]), 0);
+    }
+
+    #[test]
+    fn a_node_is_needed_if_others_have_no_quorum_without_it() {
+        assert_eq!(lost_without(node(1), &running(&[1, 2, 3], &[&[1, 2, 3]], true)), 0);
+        assert_eq!(lost_without(node(1), &running(&[1, 2], &[&[1, 2, 3], &[1, 2]], true)), 2);
+        assert_eq!(lost_without(node(1), &running(&[1, 2], &[&[1, 2, 3]], false)), 0);
+        assert_eq!(lost_without(node(1), &running(&[1], &[&[1]], true)), 0);
+    }
+}

@@ -1,0 +1,94 @@
+//! The options of commands that answer over HTTP.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use crate::output::event::EventJson;
+use crate::output::exit::{Code, Failure};
+use crate::output::render::{Output, note};
+use roundtable_ports::http::{Access, Address, Listener, Server, Token};
+use roundtable_ports::tls::Certificate;
+
+// No doc comment: clap would show it as the program's description.
+#[derive(Debug, Args)]
+pub(crate) struct Http {
+    /// Answer over HTTP: a live page, metrics, health and keys; by default at 127.0.0.1:7480 or the next free port
+    #[arg(
+        long,
+        value_name = "ADDRESS",
+        env = "ROUNDTABLE_HTTP",
+        hide_env_values = true,
+        num_args = 0..=1,
+        default_missing_value = "127.0.0.1"
+    )]
+    http: Option<Address>,
+    #[command(flatten)]
+    pub(crate) guard: Guard,
+}
+
+// Who may use it. No doc comment, as above.
+#[derive(Debug, Args)]
+pub(crate) struct Guard {
+    /// File with the token that HTTP requests must bear; by default a new one at each start
+    #[arg(long, value_name = "FILE", env = "ROUNDTABLE_HTTP_TOKEN_FILE", hide_env_values = true)]
+    http_token_file: Option<PathBuf>,
+    /// Also answer HTTP requests for this host name, not only for this machine's addresses; repeatable
+    #[arg(
+        long,
+        value_name = "NAME",
+        env = "ROUNDTABLE_HTTP_HOST",
+        hide_env_values = true,
+        value_delimiter = ','
+    )]
+    http_host: Vec<String>,
+}
+
+impl Http {
+    /// Whether there is an address to listen at.
+    pub(crate) fn is_wanted(&self) -> bool {
+        self.http.is_some()
+    }
+
+    /// Opens the port, if one is wanted.
+    pub(crate) async fn listen(&self, tls: Option<Certificate>) -> Result<Option<Listener>, Failure> {
+        let Some(address) = self.http else { return Ok(None) };
+        let listener = self.guard.listen(address).await?;
+        Ok(Some(tls.into_iter().fold(listener, Listener::tls)))
+    }
+}
+
+impl Guard {
+    /// Whether the token is new at each start.
+    pub(crate) fn has_new_token(&self) -> bool {
+        self.http_token_file.is_none()
+    }
+
+    /// Opens a port.
+    pub(crate) async fn listen(&self, address: Address) -> Result<Listener, Failure> {
+        let token = match &self.http_token_file {
+            Some(file) => Token::from_file(file).map_err(|error| {
+                Failure::new(Code::Usage, format!("the token for HTTP: {}: {error}", file.display()))
+            })?,
+            None => Token::random(),
+        };
+        let access = Access { token, hosts: self.http_host.clone() };
+        Listener::bind(address, access).await.map_err(|error| Failure::other(error.to_string()))
+    }
+}
+
+/// Says where the page is. `token`: whether the link contains it; one that stays the same must not be in logs.
+pub(crate) fn introduce(server: &Server, token: bool, output: Output) -> Result<(), Failure> {
+    let link = if token { server.link() } else { server.page() };
+    let rest = if token { "" } else { "#TOKEN, with the token from the file" };
+    output.introduce(
+        || format!("see the swarm at {link}{rest}"),
+        || EventJson::Http { address: server.address().to_string(), link }.json(),
+    )?;
+    if link.starts_with("http:") && !server.address().ip().is_loopback() {
+        note(&output.warning(
+            "HTTP is not encrypted: others on the network can read the token; use `up --tls-cert`, or a proxy with TLS",
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,106 @@
+//! The options of commands that answer Redis clients.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+
+use crate::output::event::EventJson;
+use crate::output::exit::{Code, Failure};
+use crate::output::render::{Output, note};
+use crate::units::parse_positive_duration;
+use roundtable_ports::redis::{Address, BindError, DEFAULT_TIMEOUT, Listener, Password, Server};
+use roundtable_ports::tls::Certificate;
+
+// No doc comment: clap would show it as the program's description.
+#[derive(Debug, Args)]
+#[expect(clippy::struct_field_names, reason = "they are the names of the options")]
+pub(crate) struct Redis {
+    /// Answer Redis clients, by default at 127.0.0.1:6379 or the next free port
+    #[arg(
+        long,
+        value_name = "ADDRESS",
+        env = "ROUNDTABLE_REDIS",
+        hide_env_values = true,
+        num_args = 0..=1,
+        default_missing_value = "127.0.0.1"
+    )]
+    redis: Option<Address>,
+    /// File with the password that Redis clients must give; needed if other machines can reach the address
+    #[arg(long, value_name = "FILE", env = "ROUNDTABLE_REDIS_PASSWORD_FILE", hide_env_values = true)]
+    redis_password_file: Option<PathBuf>,
+    /// Time limit of a Redis command; by default 2500ms. Keep it below the timeout of your clients
+    #[arg(long, value_name = "TIME", env = "ROUNDTABLE_REDIS_TIMEOUT", hide_env_values = true, value_parser = parse_positive_duration)]
+    redis_timeout: Option<Duration>,
+}
+
+impl Redis {
+    /// Whether there is an address to listen at.
+    pub(crate) fn is_wanted(&self) -> bool {
+        self.redis.is_some()
+    }
+
+    /// Opens the port, if one is wanted.
+    pub(crate) async fn listen(&self, tls: Option<Certificate>) -> Result<Option<Listener>, Failure> {
+        let Some(address) = self.redis else { return Ok(None) };
+        let password = match &self.redis_password_file {
+            Some(file) => Some(Password::from_file(file).map_err(|error| {
+                Failure::new(
+                    Code::Usage,
+                    format!("the password of Redis clients: {}: {error}", file.display()),
+                )
+            })?),
+            None => None,
+        };
+        match Listener::bind(address, password).await {
+            Ok(listener) => {
+                let listener = listener.timeout(self.redis_timeout.unwrap_or(DEFAULT_TIMEOUT));
+                Ok(Some(tls.into_iter().fold(listener, Listener::tls)))
+            }
+            Err(error @ BindError::NoPassword(_)) => Err(Failure::new(
+                Code::Usage,
+                format!("{error}: write one into a file and give it with --redis-password-file"),
+            )),
+            Err(error) => Err(Failure::other(error.to_string())),
+        }
+    }
+}
+
+/// Says where Redis clients connect.
+pub(crate) fn introduce(server: &Server, has_tls: bool, output: Output) -> Result<(), Failure> {
+    let address = server.address();
+    let place = match address.ip() {
+        ip if ip.is_unspecified() => format!("port {} of this machine", address.port()),
+        _ => address.to_string(),
+    };
+    output.introduce(
+        || format!("Redis clients connect to {place}{}", if has_tls { ", with TLS" } else { "" }),
+        || EventJson::Redis { address: address.to_string(), tls: has_tls }.json(),
+    )?;
+    if !has_tls && !address.ip().is_loopback() {
+        note(&output.warning(
+            "the Redis protocol is not encrypted: others on the network can read the password and the data; give --tls-cert and --tls-key",
+        ));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::commands::parsed;
+    use crate::commands::run::serve::Serve;
+
+    #[test]
+    fn the_address_may_be_left_out_but_not_the_protocol() {
+        for (line, address) in [
+            ("--redis", "127.0.0.1"),
+            ("--redis 6380", "127.0.0.1:6380"),
+            ("--redis=0.0.0.0 --redis-password-file f", "0.0.0.0"),
+        ] {
+            let serve = parsed::<Serve>(line).expect(line);
+            assert_eq!(serve.redis.redis.map(|address| address.to_string()).as_deref(), Some(address));
+        }
+        assert!(parsed::<Serve>("").expect_err("no protocol").contains("--redis"));
+        assert!(parsed::<Serve>("--redis x").expect_err("no address").contains("127.0.0.1:6379"));
+    }
+}

@@ -1,0 +1,9 @@
+//! Answers, errors, progress and logs, as text or JSON.
+
+pub(super) mod entry;
+pub(super) mod event;
+pub(super) mod exit;
+pub(super) mod log;
+pub(super) mod outlet;
+pub(super) mod progress;
+pub(super) mod render;

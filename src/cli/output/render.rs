@@ -1,0 +1,238 @@
+//! Writes answers to standard output: text for people and pipes, JSON for programs.
+//!
+//! Text is coloured only on a terminal, and never under `NO_COLOR`. Unprintable bytes are escaped, so that a value
+//! cannot control the terminal; only `get` writes raw bytes. If the reader closes the pipe (`| head`), the command
+//! ends quietly.
+
+use std::fmt::Write as _;
+use std::io::{self, IsTerminal as _, Write};
+
+use clap::ValueEnum;
+use serde_json::Value;
+
+use super::outlet::{self, Stream};
+
+/// How answers are written.
+// No doc comments inside: clap would show them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
+pub(crate) enum Format {
+    // For people, and for line-oriented tools when piped.
+    #[default]
+    Text,
+    // One JSON value per answer, on one line.
+    Json,
+}
+
+/// Standard output and its properties.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Output {
+    /// How answers are written.
+    pub(crate) format: Format,
+    /// Whether it is a terminal.
+    pub(crate) terminal: bool,
+    colour: bool,
+}
+
+impl Output {
+    /// Standard output of this process.
+    pub(crate) fn stdout(format: Format) -> Self {
+        let terminal = io::stdout().is_terminal();
+        let no_colour = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
+        Self { format, terminal, colour: terminal && !no_colour }
+    }
+
+    /// An output that is no terminal.
+    #[cfg(test)]
+    pub(crate) fn plain(format: Format) -> Self {
+        Self { format, terminal: false, colour: false }
+    }
+
+    /// From now on, this process neither waits for its output nor ends because of it: see [`outlet`].
+    pub(crate) fn detach(self) -> io::Result<()> {
+        outlet::detach([self.format, super::log::format()])
+    }
+
+    /// Whether answers are JSON.
+    pub(crate) fn json(self) -> bool {
+        self.format == Format::Json
+    }
+
+    /// Writes raw bytes, followed by a line end only on a terminal.
+    pub(crate) fn raw(self, bytes: &[u8]) -> io::Result<()> {
+        let mut stdout = io::stdout().lock();
+        stdout.write_all(bytes)?;
+        if self.terminal {
+            stdout.write_all(b"\n")?;
+        }
+        stdout.flush()
+    }
+
+    /// Writes the answer in the chosen format, and creates only that one.
+    pub(crate) fn answer(
+        self,
+        text: impl FnOnce() -> String,
+        json: impl FnOnce() -> Value,
+    ) -> io::Result<()> {
+        match self.format {
+            Format::Text => write_line(&outlet::timed_text(Stream::Out, harmless(&text()))),
+            Format::Json => write_line(&outlet::timed_json(json()).to_string()),
+        }
+    }
+
+    /// [`Output::answer`] for where a server listens. Scripts read that text, so it gets no time.
+    pub(crate) fn introduce(
+        self,
+        text: impl FnOnce() -> String,
+        json: impl FnOnce() -> Value,
+    ) -> io::Result<()> {
+        if self.json() { self.answer(text, json) } else { write_line(&harmless(&text())) }
+    }
+
+    /// `text` in bold on a terminal with colours.
+    pub(crate) fn bold(self, text: &str) -> String {
+        self.paint("1", text)
+    }
+
+    /// `text` as a warning on a terminal with colours.
+    pub(crate) fn warning(self, text: &str) -> String {
+        self.paint("1;33", text)
+    }
+
+    fn paint(self, style: &str, text: &str) -> String {
+        if self.colour { format!("\x1b[{style}m{text}\x1b[0m") } else { text.to_owned() }
+    }
+}
+
+/// Writes one line to standard output.
+pub(crate) fn write_line(text: &str) -> io::Result<()> {
+    let line = format!("{text}\n");
+    if outlet::queue(Stream::Out, line.as_bytes()) {
+        return Ok(());
+    }
+    let mut stdout = io::stdout().lock();
+    stdout.write_all(line.as_bytes())?;
+    stdout.flush()
+}
+
+/// Tells people something on standard error.
+pub(crate) fn note(text: &str) {
+    write_error_line(&outlet::timed_text(Stream::Err, harmless(text)));
+}
+
+/// Writes one line to standard error; ignores a closed stream.
+pub(crate) fn write_error_line(text: &str) {
+    let line = format!("{text}\n");
+    if !outlet::queue(Stream::Err, line.as_bytes()) {
+        let _ = io::stderr().write_all(line.as_bytes());
+    }
+}
+
+/// Bytes as one printable line: UTF-8 text as it is, everything else escaped as in a Rust string.
+pub(crate) fn printable(bytes: &[u8]) -> String {
+    escaped(bytes, |c| c.is_control() || c == '\\')
+}
+
+/// [`printable`] for text that only people read: a backslash stays one.
+pub(crate) fn visible(bytes: &[u8]) -> String {
+    escaped(bytes, char::is_control)
+}
+
+/// Escapes all control characters but line ends, tabs and the styles of [`Output`]. Names in a text may come from a
+/// ticket, a backup or another node.
+pub(crate) fn harmless(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for (at, c) in text.char_indices() {
+        let is_ours = || {
+            ["\n", "\t", "\x1b[0m", "\x1b[1m", "\x1b[1;33m"].iter().any(|ours| text[at..].starts_with(ours))
+        };
+        if c.is_control() && !is_ours() {
+            shown.extend(c.escape_default());
+        } else {
+            shown.push(c);
+        }
+    }
+    shown
+}
+
+fn escaped(bytes: &[u8], is_escaped: fn(char) -> bool) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        for c in chunk.valid().chars() {
+            if is_escaped(c) {
+                text.extend(c.escape_default());
+            } else {
+                text.push(c);
+            }
+        }
+        for byte in chunk.invalid() {
+            // Writing to a `String` cannot fail.
+            let _ = write!(text, "\\x{byte:02x}");
+        }
+    }
+    text
+}
+
+/// A table: columns as wide as their widest cell, two spaces between, no lines.
+#[derive(Debug)]
+pub(crate) struct Table {
+    rows: Vec<Vec<String>>,
+}
+
+impl Table {
+    /// A table with these column titles.
+    pub(crate) fn new(titles: &[&str]) -> Self {
+        Self { rows: vec![titles.iter().map(|&title| title.to_owned()).collect()] }
+    }
+
+    /// Adds a row.
+    pub(crate) fn row(&mut self, cells: impl IntoIterator<Item = String>) {
+        self.rows.push(cells.into_iter().collect());
+    }
+
+    /// The table as text, its titles in bold where there are colours; no line end after the last row.
+    pub(crate) fn render(&self, output: Output) -> String {
+        let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
+        let width = |column: usize| {
+            let cells = self.rows.iter().filter_map(|row| row.get(column));
+            cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
+        };
+        let widths: Vec<usize> = (0..columns).map(width).collect();
+        let lines = self.rows.iter().enumerate().map(|(number, row)| {
+            let cells = row.iter().zip(&widths);
+            let line: Vec<String> = cells.map(|(cell, &width)| format!("{cell:width$}")).collect();
+            let line = line.join("  ").trim_end().to_owned();
+            if number == 0 { output.bold(&line) } else { line }
+        });
+        lines.collect::<Vec<_>>().join("\n")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PLAIN: Output = Output { format: Format::Text, terminal: false, colour: false };
+
+    #[test]
+    fn bytes_that_could_move_a_cursor_are_escaped() {
+        assert_eq!(printable(b"plain \xc3\xa9"), "plain é");
+        assert_eq!(printable(b"\x1b[2J\n\xff"), "\\u{1b}[2J\\n\\xff");
+        let bold = |text| Output { colour: true, ..PLAIN }.bold(text);
+        assert_eq!(harmless(&bold("a\t\x1b]0;x\x07\u{9b}\r\n")), bold("a\t\\u{1b}]0;x\\u{7}\\u{9b}\\r\n"));
+    }
+
+    #[test]
+    fn tables_align_and_are_plain_when_piped() {
+        let mut table = Table::new(&["NODE", "STATE"]);
+        table.row(["..9fK2aQ".to_owned(), "alive".to_owned()]);
+        table.row(["..b".to_owned(), "left".to_owned()]);
+        assert_eq!(table.render(PLAIN), "NODE      STATE\n..9fK2aQ  alive\n..b       left");
+    }
+
+    #[test]
+    fn colours_only_where_they_are_wanted() {
+        let colour = Output { colour: true, ..PLAIN };
+        assert_eq!(PLAIN.bold("x"), "x");
+        assert_eq!(colour.bold("x"), "\x1b[1mx\x1b[0m");
+    }
+}
