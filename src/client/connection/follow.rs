@@ -23,7 +23,7 @@ const MAX_ASKED: usize = 256;
 const ASKED_AT_ONCE: usize = 32;
 
 /// Whenever the client has no link, looks for its swarm on the local network.
-pub(super) async fn follow(net: Net, name: String, swarm: SwarmId) {
+pub(crate) async fn follow(net: Net, name: String, swarm: SwarmId) {
     loop {
         sleep(KNOWN_FIRST).await;
         if net.linked().is_empty() {
@@ -39,7 +39,7 @@ pub(super) async fn follow(net: Net, name: String, swarm: SwarmId) {
 }
 
 /// Whether a node of the ticket's swarm answers at one of these addresses within `limit`.
-pub(super) async fn is_at(ticket: &Ticket, addresses: Vec<String>, limit: Duration) -> bool {
+pub(crate) async fn is_at(ticket: &Ticket, addresses: Vec<String>, limit: Duration) -> bool {
     let Some(swarm) = ticket.swarm else { return false };
     let mut found = members(stream::iter(addresses), ticket.name.clone(), swarm).boxed();
     matches!(timeout(limit, found.next()).await, Ok(Some(_)))

@@ -1,9 +1,7 @@
 //! A client without a node: it is linked to the swarm, but stores nothing and is not a member.
 
-mod follow;
-mod places;
-pub mod rendezvous;
-mod start;
+pub(super) mod follow;
+pub(super) mod start;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::client::{Client, Erasable};
+pub use crate::net::rendezvous;
 use crate::net::{
     Identity, Inbound, LinkInfo, Net, NetConfig, NetError, NetEvent, Responder, Role, STRANGER, Secret,
     Ticket, Unhandled, canonical,

@@ -77,6 +77,12 @@ pub(super) fn prologue_with(swarm_name: &str, secret: Option<&[u8]>) -> Vec<u8> 
     hash.finalize().to_vec()
 }
 
+/// The node that has this peer id.
+pub(super) fn node(peer: libp2p::PeerId) -> std::io::Result<NodeId> {
+    NodeId::from_peer_id_bytes(&peer.to_bytes())
+        .ok_or_else(|| std::io::Error::other(super::transport::cause::NO_PEER))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

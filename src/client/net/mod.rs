@@ -13,39 +13,19 @@
 //! the Noise handshake over a hash of name and secret (`identity`), a mutual proof (`admission`), and one link per node
 //! (`registry`). Which node to dial and when is a pure function of time (`book`): libp2p doesn't reconnect by itself.
 
-mod access;
 mod address;
 mod admission;
-mod announce;
-mod arrivals;
-mod batching;
-mod behaviour;
-mod book;
-mod budget;
-mod bulk;
-mod cause;
-mod connection;
-mod frame;
-mod guest;
+mod discovery;
 mod identity;
 mod interfaces;
 mod link;
-mod names;
-mod outbox;
-mod patch;
-#[doc(hidden)]
-pub mod protocol_6;
-mod refusals;
-mod registry;
-mod relay;
-mod spare;
 mod swarm;
 #[cfg(any(test, feature = "testing"))]
 #[doc(hidden)]
 pub mod testing;
 #[cfg(test)]
 mod tests;
-mod ticket;
+mod transport;
 
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
@@ -59,29 +39,31 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-pub use access::SecretSource;
 pub use address::{AddressError, DEFAULT_PORT};
 pub use address::{canonical, ip_in};
-pub use batching::{Batching, stand_back};
-pub use budget::LinkBudget;
-pub use cause::STRANGER;
-pub use guest::discovered;
-pub use guest::{GuestStream, Guests, nearby, visit};
+pub use admission::access::SecretSource;
+pub use admission::budget::LinkBudget;
+pub use admission::refusals::ClientPort;
+pub use admission::ticket::{Ticket, TicketError, is_loopback};
+pub use discovery::mdns::{discovered, nearby};
 pub use identity::Identity;
 pub use interfaces::Interfaces;
+pub use link::batching::{Batching, stand_back};
+pub use link::spare::UNUSED_AFTER;
 pub use link::{Heartbeat, Responder, Unhandled};
-pub use names::UnknownHost;
-pub use refusals::ClientPort;
 pub use roundtable_core::access::{Secret, SecretError};
-pub use spare::UNUSED_AFTER;
-pub use ticket::{Ticket, TicketError, is_loopback};
+pub use transport::cause::STRANGER;
+pub use transport::guest::{GuestStream, Guests, visit};
+pub use transport::names::UnknownHost;
+#[doc(hidden)]
+pub use {discovery::rendezvous, transport::protocol_6};
 
-use access::Access;
 use admission::LocalNode;
-use book::Book;
+use admission::access::Access;
+use discovery::book::Book;
 use link::Link;
-use outbox::QueueBudget;
-use registry::Registry;
+use link::outbox::QueueBudget;
+use link::registry::Registry;
 use roundtable_core::access::AccessList;
 use roundtable_core::codec::encode_into;
 use roundtable_core::id::{NodeId, PartitionId};
@@ -401,7 +383,7 @@ struct NetState {
     client_queues: Arc<QueueBudget>,
     book: Mutex<Book>,
     book_changed: Notify,
-    relays: Mutex<relay::Relays>,
+    relays: Mutex<link::relay::Relays>,
     /// The last address of another machine at which a dial has met the id of this process.
     own_id_at: Mutex<Option<String>>,
     /// Set by [`Net::allow_ipv6`].
@@ -409,7 +391,7 @@ struct NetState {
     /// A link is up, or a dial has failed.
     dial_ended: Notify,
     listening: RwLock<BTreeSet<Multiaddr>>,
-    announced: Mutex<announce::Announced>,
+    announced: Mutex<discovery::announce::Announced>,
     events: mpsc::Sender<NetEvent>,
     /// The last report about each address, so that it is not repeated.
     reported: Mutex<HashMap<String, String>>,

@@ -16,22 +16,24 @@ use libp2p::core::upgrade::Version;
 use libp2p::core::{ConnectedPoint, Transport};
 use libp2p::multiaddr::Protocol;
 use libp2p::swarm::dial_opts::{DialOpts, PeerCondition};
-use libp2p::swarm::{
-    ConnectionId, DialError, FromSwarm, ListenError, NetworkBehaviour as _, NewListenAddr, SwarmEvent,
-};
+use libp2p::swarm::{ConnectionId, DialError, ListenError, SwarmEvent};
 use libp2p::{Multiaddr, PeerId, Swarm, mdns, noise, tcp, yamux};
 use socket2::{Domain, Socket, Type};
 use tokio::time::Instant;
 
 use super::address::{ip_of, parse_listen, port_of, tcp as tcp_address, without_peer};
-use super::arrivals::{Arrivals, Guarded};
-use super::behaviour::{Behaviour, BehaviourEvent, ChannelsEvent, NotOpened};
-use super::book::{DialFailure, DialTarget};
-use super::cause::{Cause, NotConnected, STRANGER, cause_of, into_io, most_informative, other_node};
-use super::connection::{ADMISSION_LIMIT, Connection, host, serve};
-use super::guest::{Reception, WithGuests};
+use super::discovery::book::{DialFailure, DialTarget};
+use super::discovery::mdns::{by_ipv4, by_ipv6};
 use super::identity::{prologue, prologue_with};
-use super::{Interfaces, NetConfig, NetError, NetEvent, NetState, PortPolicy, Role, names, protocol_6};
+use super::link::connection::{ADMISSION_LIMIT, Connection, host, serve};
+use super::transport::arrivals::{Arrivals, Guarded};
+use super::transport::behaviour::{Behaviour, BehaviourEvent, ChannelsEvent, NotOpened};
+use super::transport::cause::{
+    Cause, NotConnected, STRANGER, cause_of, into_io, most_informative, other_node,
+};
+use super::transport::guest::{Reception, WithGuests};
+use super::transport::{names, protocol_6};
+use super::{Interfaces, NetConfig, NetError, NetEvent, NetState, PortPolicy, Role};
 use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
@@ -76,11 +78,7 @@ pub(super) async fn start(config: &NetConfig, shared: Arc<NetState>) -> Result<(
     let keypair = config.identity.keypair();
     let us = keypair.public().to_peer_id();
     // Also without an address of IPv4: it may come later.
-    let mdns = config
-        .mdns
-        .then(|| mdns::tokio::Behaviour::new(mdns::Config::default(), us))
-        .transpose()
-        .map_err(NetError::Mdns)?;
+    let mdns = config.mdns.then(|| by_ipv4(us)).transpose().map_err(NetError::Mdns)?;
     let tasks = shared.tasks.clone();
     let kill = shared.kill.clone();
     let settings = libp2p::swarm::Config::with_executor(move |task| {
@@ -463,15 +461,7 @@ impl SwarmTask {
 
     fn discover_by_ipv6(&mut self) -> io::Result<()> {
         self.network_check = None;
-        let config = mdns::Config { enable_ipv6: true, ..mdns::Config::default() };
-        let mut discovery = mdns::tokio::Behaviour::new(config, *self.swarm.local_peer_id())?;
-        // It announces only the addresses of which it has heard.
-        for addr in self.swarm.listeners() {
-            discovery.on_swarm_event(FromSwarm::NewListenAddr(NewListenAddr {
-                listener_id: ListenerId::next(),
-                addr,
-            }));
-        }
+        let discovery = by_ipv6(*self.swarm.local_peer_id(), self.swarm.listeners())?;
         self.swarm.behaviour_mut().mdns6 = Some(discovery).into();
         Ok(())
     }

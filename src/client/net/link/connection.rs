@@ -9,36 +9,37 @@ use libp2p::swarm::ConnectionId;
 use libp2p::{Multiaddr, PeerId, Stream};
 use tokio::time::Instant;
 
-use super::address::ip_of;
-use super::admission::{self, AdmissionError, LocalNode, Verdict, WITHOUT_LEVELS};
-use super::arrivals::{Arrival, REPLACED};
-use super::behaviour::Opened;
-use super::book::{DialFailure, DialTarget};
-use super::cause::NO_PEER;
-use super::link::{self, Link, Rhythm};
-use super::{BLOCKED, NetEvent, NetState, Role};
+use super::{Link, Rhythm};
+use crate::net::address::ip_of;
+use crate::net::admission::{self, AdmissionError, LocalNode, Verdict, WITHOUT_LEVELS};
+use crate::net::discovery::book::{DialFailure, DialTarget};
+use crate::net::link;
+use crate::net::transport::arrivals::{Arrival, REPLACED};
+use crate::net::transport::behaviour::Opened;
+use crate::net::transport::cause::NO_PEER;
+use crate::net::{BLOCKED, NetEvent, NetState, Role};
 use roundtable_core::access::{AccessList, Rights};
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 use roundtable_core::wire::{Rival, RivalKind};
 
 /// Time limit for opening the substreams of a new connection, and another one for its admission.
-pub(super) const ADMISSION_LIMIT: Duration = Duration::from_secs(10);
+pub(crate) const ADMISSION_LIMIT: Duration = Duration::from_secs(10);
 /// How long a refused connection stays open, so that the other end can read the reason.
 const LINGER: Duration = Duration::from_millis(250);
 
 /// A new connection before its admission.
-pub(super) struct Connection {
-    pub(super) id: ConnectionId,
-    pub(super) peer: PeerId,
-    pub(super) address: Multiaddr,
+pub(crate) struct Connection {
+    pub(crate) id: ConnectionId,
+    pub(crate) peer: PeerId,
+    pub(crate) address: Multiaddr,
     /// The target that we dialled; `None` if the other end dialled.
-    pub(super) target: Option<DialTarget>,
-    pub(super) inbound: bool,
+    pub(crate) target: Option<DialTarget>,
+    pub(crate) inbound: bool,
 }
 
 /// Admits or refuses a connection, and runs its link.
-pub(super) async fn serve(shared: Arc<NetState>, connection: Connection, opened: Opened) {
+pub(crate) async fn serve(shared: Arc<NetState>, connection: Connection, opened: Opened) {
     let Opened { mut requests, messages, has_levels, mut arrival } = opened;
     let Some(node) = NodeId::from_peer_id_bytes(&connection.peer.to_bytes()) else {
         shared.refuse(&connection, NO_PEER);
@@ -188,7 +189,7 @@ impl NetState {
         }
     }
 
-    pub(super) fn dial_failed(&self, address: &Multiaddr, failure: DialFailure, reason: &str) {
+    pub(crate) fn dial_failed(&self, address: &Multiaddr, failure: DialFailure, reason: &str) {
         let typed = lock(&self.book).typed(address).to_string();
         match failure {
             DialFailure::Stranger => self.refused(&typed, reason),
@@ -200,7 +201,7 @@ impl NetState {
     }
 
     /// A dial did not lead to a link. The book will retry.
-    pub(super) fn failed(&self, target: &DialTarget, failure: DialFailure) {
+    pub(crate) fn failed(&self, target: &DialTarget, failure: DialFailure) {
         lock(&self.book).failed(target, failure, Instant::now());
         self.book_changed.notify_one();
         self.dial_ended.notify_waiters();
@@ -208,7 +209,7 @@ impl NetState {
     }
 
     /// A dial led to this process itself.
-    pub(super) fn dialled_ourselves(&self, target: &DialTarget) {
+    pub(crate) fn dialled_ourselves(&self, target: &DialTarget) {
         lock(&self.book).reached_ourselves(target, Instant::now());
         self.report_end(target);
     }
@@ -229,7 +230,7 @@ impl NetState {
     }
 
     /// The other end has our swarm's name and secret, but didn't let us in, or we don't let it in.
-    pub(super) fn busy(&self, connection: &Connection, reason: &str) {
+    pub(crate) fn busy(&self, connection: &Connection, reason: &str) {
         let Some(target) = &connection.target else { return };
         if let Some(node) = NodeId::from_peer_id_bytes(&connection.peer.to_bytes()) {
             let (address, reason) = (connection.address.to_string(), reason.to_owned());
@@ -239,7 +240,7 @@ impl NetState {
     }
 
     /// Reports that the other end doesn't belong to our swarm.
-    pub(super) fn refuse(&self, connection: &Connection, reason: &str) {
+    pub(crate) fn refuse(&self, connection: &Connection, reason: &str) {
         self.not_linked(connection, DialFailure::Stranger, reason);
         match &connection.target {
             Some(DialTarget::Address(_)) => {}
@@ -301,7 +302,7 @@ impl NetState {
 }
 
 /// The host of an address, without the dialler's port.
-pub(super) fn host(address: &Multiaddr) -> String {
+pub(crate) fn host(address: &Multiaddr) -> String {
     let host: Multiaddr = address.iter().take_while(|part| !matches!(part, Protocol::Tcp(_))).collect();
     host.to_string()
 }

@@ -28,7 +28,7 @@ type Patch = Vec<(Step, u16)>;
 
 /// The messages that one end keeps of one direction. The id of a frame is the number of its slot plus 1, or 0.
 #[derive(Debug, Default)]
-pub(super) struct KeptMessages {
+pub(crate) struct KeptMessages {
     slots: [Vec<u8>; SLOTS],
     /// The slot for the next message of a new length.
     next: usize,
@@ -36,7 +36,7 @@ pub(super) struct KeptMessages {
 
 impl KeptMessages {
     /// Gives `push` the kind, id and body of the frame for a message. Keeps the message if that succeeds.
-    pub(super) fn send<E>(
+    pub(crate) fn send<E>(
         &mut self,
         message: &[u8],
         push: impl FnOnce(FrameKind, u64, &[u8]) -> Result<(), E>,
@@ -61,7 +61,7 @@ impl KeptMessages {
     }
 
     /// Turns a patch into its message, and keeps what the sender keeps. Other frames pass.
-    pub(super) fn receive(&mut self, frame: Frame) -> Result<Frame, FrameError> {
+    pub(crate) fn receive(&mut self, frame: Frame) -> Result<Frame, FrameError> {
         let slot = usize::try_from(frame.id).ok().and_then(|id| self.slots.get_mut(id.checked_sub(1)?));
         match (frame.kind, slot.filter(|_| frame.body.len() <= MAX_KEPT_BYTES)) {
             (FrameKind::Patch, kept) => {
@@ -78,7 +78,7 @@ impl KeptMessages {
 }
 
 /// Whether a frame repeats an earlier message without any change.
-pub(super) fn is_repetition(kind: FrameKind, body: &[u8]) -> bool {
+pub(crate) fn is_repetition(kind: FrameKind, body: &[u8]) -> bool {
     // The encoding of a patch without steps.
     kind == FrameKind::Patch && body == [0]
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use super::{Net, NetConfig, NetState};
+use crate::net::{Net, NetConfig, NetState};
 use roundtable_core::access::{AccessList, Secret};
 use roundtable_core::id::NodeId;
 
@@ -20,14 +20,14 @@ pub trait SecretSource: fmt::Debug + Send + Sync {
     fn secret_for(&self, node: NodeId) -> Option<Secret>;
 }
 
-pub(super) struct Access {
-    pub(super) list: watch::Sender<Arc<AccessList>>,
+pub(crate) struct Access {
+    pub(crate) list: watch::Sender<Arc<AccessList>>,
     is_open: bool,
     source: Option<Arc<dyn SecretSource>>,
 }
 
 impl Access {
-    pub(super) fn new(config: &NetConfig) -> Self {
+    pub(crate) fn new(config: &NetConfig) -> Self {
         let blank = || AccessList::new(config.secret.clone().unwrap_or(OPEN));
         Self {
             list: watch::Sender::new(Arc::new(config.access.clone().unwrap_or_else(blank))),
@@ -37,7 +37,7 @@ impl Access {
     }
 
     /// The list by which to admit a node.
-    pub(super) fn towards(&self, node: NodeId) -> Arc<AccessList> {
+    pub(crate) fn towards(&self, node: NodeId) -> Arc<AccessList> {
         match self.source.as_ref().and_then(|source| source.secret_for(node)) {
             Some(secret) => Arc::new(AccessList::new(secret)),
             None => Arc::clone(&self.list.borrow()),

@@ -57,7 +57,7 @@ const MAX_ADDRESSES: usize = 16;
 
 /// The target of a dial.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum DialTarget {
+pub(crate) enum DialTarget {
     /// A node with a known id.
     Node(NodeId),
     /// Any node that answers at an address from a user.
@@ -66,7 +66,7 @@ pub(super) enum DialTarget {
 
 /// Why a dial failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum DialFailure {
+pub(crate) enum DialFailure {
     /// There was no answer, or the connection broke: retry soon.
     Unreachable,
     /// The program that answered doesn't belong to our swarm. If the node is known only from discovery, it probably
@@ -114,7 +114,7 @@ impl DialRequest {
 
 /// The requests of this process.
 #[derive(Debug)]
-pub(super) struct Book {
+pub(crate) struct Book {
     us: NodeId,
     rng: StdRng,
     requests: BTreeMap<DialTarget, DialRequest>,
@@ -127,7 +127,7 @@ pub(super) struct Book {
 }
 
 impl Book {
-    pub(super) fn new(us: NodeId, seed: u64) -> Self {
+    pub(crate) fn new(us: NodeId, seed: u64) -> Self {
         Self {
             us,
             rng: StdRng::seed_from_u64(seed),
@@ -139,12 +139,12 @@ impl Book {
     }
 
     /// The book of a client: it dials addresses from a user only while no member is linked.
-    pub(super) fn of_client(us: NodeId, seed: u64) -> Self {
+    pub(crate) fn of_client(us: NodeId, seed: u64) -> Self {
         Self { one_is_enough: true, ..Self::new(us, seed) }
     }
 
     /// Keeps a link to `node`.
-    pub(super) fn keep(&mut self, node: NodeId, addresses: Vec<Multiaddr>, now: Instant) {
+    pub(crate) fn keep(&mut self, node: NodeId, addresses: Vec<Multiaddr>, now: Instant) {
         self.spare.remove(&node);
         let first = self.first_dial(node, now);
         if let Some(request) = self.request(DialTarget::Node(node)) {
@@ -158,7 +158,7 @@ impl Book {
     }
 
     /// Dials `node` only for [`request_link`](Self::request_link), until it is kept or forgotten.
-    pub(super) fn spare(&mut self, node: NodeId, addresses: Vec<Multiaddr>) {
+    pub(crate) fn spare(&mut self, node: NodeId, addresses: Vec<Multiaddr>) {
         if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
             (request.kept, request.is_forgotten) = (false, false);
             request.set_addresses(addresses.clone());
@@ -166,19 +166,19 @@ impl Book {
         self.spare.insert(node, addresses);
     }
 
-    pub(super) fn is_spare(&self, node: NodeId) -> bool {
+    pub(crate) fn is_spare(&self, node: NodeId) -> bool {
         self.spare.contains_key(&node)
     }
 
     /// Whether the last dial of `node` has failed, and the next one has not begun.
-    pub(super) fn has_failed(&self, node: NodeId, now: Instant) -> bool {
+    pub(crate) fn has_failed(&self, node: NodeId, now: Instant) -> bool {
         self.requests.get(&DialTarget::Node(node)).is_none_or(|request| {
             request.failures > 0 && request.dialling.is_none() && request.next_dial.is_none_or(|at| now < at)
         })
     }
 
     /// Whether a requested link with `node` is not to be expected soon.
-    pub(super) fn is_out_of_reach(&self, node: NodeId, now: Instant) -> bool {
+    pub(crate) fn is_out_of_reach(&self, node: NodeId, now: Instant) -> bool {
         self.requests.get(&DialTarget::Node(node)).is_some_and(|request| {
             let is_late = request.wanted_since.is_some_and(|since| since + SECOND_LINK <= now);
             request.failures > 0 || is_late && self.linked.len() == 1
@@ -186,7 +186,7 @@ impl Book {
     }
 
     /// Tries to link with `node` for a while.
-    pub(super) fn request_link(&mut self, node: NodeId, addresses: Vec<Multiaddr>, now: Instant) {
+    pub(crate) fn request_link(&mut self, node: NodeId, addresses: Vec<Multiaddr>, now: Instant) {
         let addresses = self.spare.get(&node).cloned().unwrap_or(addresses);
         if let Some(request) = self.request(DialTarget::Node(node)) {
             request.wanted_since.get_or_insert(now);
@@ -202,7 +202,7 @@ impl Book {
 
     /// Ends [`keep`](Self::keep) and [`want`](Self::want). Discovery reports each address only once, so those stay until
     /// a dial fails. A node that returns later finds this one by itself.
-    pub(super) fn forget(&mut self, node: NodeId) {
+    pub(crate) fn forget(&mut self, node: NodeId) {
         self.spare.remove(&node);
         if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
             (request.kept, request.is_forgotten) = (false, true);
@@ -212,7 +212,7 @@ impl Book {
     }
 
     /// Dials an address whenever the node there is not linked.
-    pub(super) fn dial(&mut self, address: Multiaddr, now: Instant) {
+    pub(crate) fn dial(&mut self, address: Multiaddr, now: Instant) {
         if let Some(request) = self.request(DialTarget::Address(address.clone())) {
             request.kept = true;
             request.name = None;
@@ -223,13 +223,13 @@ impl Book {
     }
 
     /// Ends [`dial`](Self::dial).
-    pub(super) fn undial(&mut self, address: &Multiaddr) {
+    pub(crate) fn undial(&mut self, address: &Multiaddr) {
         self.requests.remove(&DialTarget::Address(address.clone()));
         self.requests.retain(|_, request| request.name.as_ref() != Some(address));
     }
 
     /// The dial of a name has found these addresses.
-    pub(super) fn resolved(&mut self, name: &Multiaddr, found: &[Multiaddr], now: Instant) {
+    pub(crate) fn resolved(&mut self, name: &Multiaddr, found: &[Multiaddr], now: Instant) {
         let target = DialTarget::Address(name.clone());
         if !self.requests.contains_key(&target) {
             return;
@@ -250,13 +250,13 @@ impl Book {
     }
 
     /// What the user gave to reach this address.
-    pub(super) fn typed(&self, address: &Multiaddr) -> Multiaddr {
+    pub(crate) fn typed(&self, address: &Multiaddr) -> Multiaddr {
         let request = self.requests.get(&DialTarget::Address(address.clone()));
         request.and_then(|request| request.name.as_ref()).unwrap_or(address).clone()
     }
 
     /// Adds an address of `node` from discovery.
-    pub(super) fn hint(&mut self, node: NodeId, address: Multiaddr, now: Instant) {
+    pub(crate) fn hint(&mut self, node: NodeId, address: Multiaddr, now: Instant) {
         if node == self.us {
             return;
         }
@@ -279,14 +279,14 @@ impl Book {
     }
 
     /// Removes an address that discovery reports as expired.
-    pub(super) fn unhint(&mut self, node: NodeId, address: &Multiaddr) {
+    pub(crate) fn unhint(&mut self, node: NodeId, address: &Multiaddr) {
         if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
             request.hints.remove(address);
         }
     }
 
     /// Handles a new link: `node` needs no dial while it is up.
-    pub(super) fn link_up(&mut self, node: NodeId, is_member: bool, now: Instant) {
+    pub(crate) fn link_up(&mut self, node: NodeId, is_member: bool, now: Instant) {
         if is_member {
             self.linked.insert(node);
         }
@@ -314,7 +314,7 @@ impl Book {
     }
 
     /// Handles a broken link: dials again if there is a request for it.
-    pub(super) fn link_down(&mut self, node: NodeId, now: Instant) {
+    pub(crate) fn link_down(&mut self, node: NodeId, now: Instant) {
         self.linked.remove(&node);
         let first = self.first_dial(node, now);
         if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
@@ -330,7 +330,7 @@ impl Book {
     }
 
     /// A dial led to a link with `node`, a new or an existing one.
-    pub(super) fn succeeded(&mut self, target: &DialTarget, node: NodeId, now: Instant) {
+    pub(crate) fn succeeded(&mut self, target: &DialTarget, node: NodeId, now: Instant) {
         let is_linked = self.linked.contains(&node);
         if let Some(request) = self.requests.get_mut(target) {
             request.dialling = None;
@@ -345,7 +345,7 @@ impl Book {
     }
 
     /// A dial led to this process itself. If the target is an address, it is not dialled again.
-    pub(super) fn reached_ourselves(&mut self, target: &DialTarget, now: Instant) {
+    pub(crate) fn reached_ourselves(&mut self, target: &DialTarget, now: Instant) {
         match target {
             // The request stays, without a dial, so that the next lookup of a name doesn't add it again.
             DialTarget::Address(_) => {
@@ -359,7 +359,7 @@ impl Book {
 
     /// Whether the user should learn that an address doesn't answer. If it ever led to a link, it was correct, and there
     /// is nothing to fix. Of a name's addresses, the first speaks for all, once all have failed.
-    pub(super) fn is_worth_reporting(&self, address: &Multiaddr) -> bool {
+    pub(crate) fn is_worth_reporting(&self, address: &Multiaddr) -> bool {
         let typed = self.typed(address);
         let is_meant =
             |request: &&DialRequest| request.name.as_ref().or(request.addresses.first()) == Some(&typed);
@@ -371,7 +371,7 @@ impl Book {
     }
 
     /// A dial failed.
-    pub(super) fn failed(&mut self, target: &DialTarget, failure: DialFailure, now: Instant) {
+    pub(crate) fn failed(&mut self, target: &DialTarget, failure: DialFailure, now: Instant) {
         let jitter = self.rng.random_range(0.75..1.25);
         let is_isolated = self.is_isolated();
         if let Some(request) = self.requests.get_mut(target) {
@@ -396,7 +396,7 @@ impl Book {
     /// The dials that are due, while fewer than `most` are in progress; half of these for nodes known only from discovery,
     /// since any program on the network can announce them. Report the result of each with
     /// [`succeeded`](Self::succeeded) or [`failed`](Self::failed).
-    pub(super) fn due(&mut self, now: Instant, most: usize) -> Vec<(DialTarget, Vec<Multiaddr>)> {
+    pub(crate) fn due(&mut self, now: Instant, most: usize) -> Vec<(DialTarget, Vec<Multiaddr>)> {
         self.requests.retain(|_, request| {
             request.wanted_until.take_if(|until| *until <= now);
             request.dialling.is_some() || request.is_live(now)
@@ -445,7 +445,7 @@ impl Book {
     }
 
     /// When the next dial is due.
-    pub(super) fn next_deadline(&self) -> Option<Instant> {
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
         self.requests
             .iter()
             .filter(|(target, request)| {

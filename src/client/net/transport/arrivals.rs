@@ -33,11 +33,11 @@ use super::cause::{OtherNode, SlowHandshake};
 use roundtable_core::sync::lock;
 
 /// Why a connection ended without an error of its own.
-pub(super) const REPLACED: &str = "too many connections without a proof";
+pub(crate) const REPLACED: &str = "too many connections without a proof";
 
 /// The connections without a proof.
 #[derive(Debug)]
-pub(super) struct Arrivals {
+pub(crate) struct Arrivals {
     limit: usize,
     waiting: Mutex<Waiting>,
 }
@@ -52,7 +52,7 @@ struct Waiting {
 
 /// One connection. Dropping it ends its part of the budget: the other end has proved itself, or the connection is gone.
 #[derive(Debug)]
-pub(super) struct Arrival {
+pub(crate) struct Arrival {
     arrivals: Arc<Arrivals>,
     source: Option<IpAddr>,
     number: u64,
@@ -60,13 +60,13 @@ pub(super) struct Arrival {
 }
 
 impl Arrivals {
-    pub(super) fn new(limit: usize, seed: u64) -> Arc<Self> {
+    pub(crate) fn new(limit: usize, seed: u64) -> Arc<Self> {
         let waiting = Waiting { last: 0, rng: StdRng::seed_from_u64(seed), by_source: BTreeMap::new() };
         Arc::new(Self { limit: limit.max(1), waiting: Mutex::new(waiting) })
     }
 
     /// Adds a connection from this address.
-    pub(super) fn enter(self: &Arc<Self>, from: &Multiaddr) -> Arrival {
+    pub(crate) fn enter(self: &Arc<Self>, from: &Multiaddr) -> Arrival {
         let mut waiting = lock(&self.waiting);
         if waiting.by_source.values().map(Vec::len).sum::<usize>() >= self.limit {
             waiting.replace_one();
@@ -93,12 +93,12 @@ impl Waiting {
 
 impl Arrival {
     /// Ready once a newer connection has replaced this one.
-    pub(super) fn poll_replaced(&mut self, context: &mut Context<'_>) -> Poll<()> {
+    pub(crate) fn poll_replaced(&mut self, context: &mut Context<'_>) -> Poll<()> {
         self.replaced.as_mut().poll(context)
     }
 
     /// Waits until a newer connection replaces this one.
-    pub(super) async fn replaced(&mut self) {
+    pub(crate) async fn replaced(&mut self) {
         self.replaced.as_mut().await;
     }
 }
@@ -115,7 +115,7 @@ impl Drop for Arrival {
 }
 
 /// The host of an address. All IPv6 addresses of one network count as one, because a host can use any of them.
-pub(super) fn source(address: &Multiaddr) -> Option<IpAddr> {
+pub(crate) fn source(address: &Multiaddr) -> Option<IpAddr> {
     address.iter().find_map(|part| match part {
         Protocol::Ip4(ip) => Some(IpAddr::V4(ip)),
         Protocol::Ip6(ip) => Some(IpAddr::V6(Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64))),
@@ -126,12 +126,12 @@ pub(super) fn source(address: &Multiaddr) -> Option<IpAddr> {
 /// A transport whose handshakes have a time limit, and whose incoming connections count as [`Arrivals`] meanwhile. A
 /// dial that leads to another node fails here: libp2p would notice only after it has dropped the dials of all other
 /// addresses.
-pub(super) struct Guarded {
-    pub(super) transport: Boxed<(PeerId, StreamMuxerBox)>,
-    pub(super) arrivals: Arc<Arrivals>,
-    pub(super) limit: Duration,
+pub(crate) struct Guarded {
+    pub(crate) transport: Boxed<(PeerId, StreamMuxerBox)>,
+    pub(crate) arrivals: Arc<Arrivals>,
+    pub(crate) limit: Duration,
     /// The last event was an incoming connection.
-    pub(super) has_accepted: bool,
+    pub(crate) has_accepted: bool,
 }
 
 async fn in_time<T>(handshake: impl Future<Output = io::Result<T>>, limit: Duration) -> io::Result<T> {

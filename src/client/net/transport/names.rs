@@ -13,8 +13,8 @@ use libp2p::multiaddr::Protocol;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::{Semaphore, oneshot};
 
-use super::DIAL_LIMIT;
-use super::address::{ip_of, port_of};
+use crate::net::DIAL_LIMIT;
+use crate::net::address::{ip_of, port_of};
 
 /// Maximum number of lookups of this process at the same time.
 const MAX_LOOKUPS: usize = 16;
@@ -28,7 +28,7 @@ const MAX_PER_NAME: usize = 64;
 pub struct UnknownHost;
 
 /// The sockets that an address stands for, IPv4 first; at least one.
-pub(super) async fn resolve(address: &Multiaddr) -> io::Result<Vec<SocketAddr>> {
+pub(crate) async fn resolve(address: &Multiaddr) -> io::Result<Vec<SocketAddr>> {
     let port = port_of(address).ok_or(io::ErrorKind::InvalidInput)?;
     let (name, ipv4, ipv6) = match address.iter().next() {
         Some(Protocol::Dns(name)) => (name, true, true),
@@ -60,7 +60,7 @@ async fn look_up(name: String, port: u16) -> io::Result<Vec<SocketAddr>> {
 }
 
 /// Connects to the socket of an address that answers first.
-pub(super) async fn connect(address: &Multiaddr) -> io::Result<TcpStream> {
+pub(crate) async fn connect(address: &Multiaddr) -> io::Result<TcpStream> {
     let attempts = resolve(address).await?.into_iter().map(|to| {
         let attempt = async move {
             let socket = if to.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };

@@ -8,6 +8,16 @@
 //! A link is closed if it is silent for too long: TCP alone would take minutes to notice a broken connection. It is also
 //! closed if the other end sends heartbeats, but doesn't read what it gets.
 
+pub(super) mod batching;
+pub(super) mod bulk;
+pub(super) mod connection;
+pub(super) mod frame;
+pub(super) mod outbox;
+pub(super) mod patch;
+pub(super) mod registry;
+pub(super) mod relay;
+pub(super) mod spare;
+
 use std::fmt;
 use std::future::poll_fn;
 use std::io;
@@ -24,13 +34,13 @@ use tokio::time::{Instant, Interval, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use super::admission::Peer;
-use super::batching::stand_back;
-use super::behaviour::Channel;
-use super::bulk::Flow;
-use super::frame::{Frame, FrameKind, FrameReader, MAX_BODY_BYTES};
-use super::outbox::{Outbox, PushError, QueueBudget, Sink};
-use super::patch::{KeptMessages, is_repetition};
+use super::transport::behaviour::Channel;
 use super::{CallError, Inbound, LinkInfo, Role, SendError};
+use batching::stand_back;
+use bulk::Flow;
+use frame::{Frame, FrameKind, FrameReader, MAX_BODY_BYTES};
+use outbox::{Outbox, PushError, QueueBudget, Sink};
+use patch::{KeptMessages, is_repetition};
 use roundtable_core::access::{Rights, TicketId};
 use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
@@ -835,8 +845,8 @@ mod tests {
     use tokio::io::AsyncWriteExt as _;
     use tokio_util::compat::TokioAsyncReadCompatExt as _;
 
+    use super::frame;
     use super::*;
-    use crate::net::frame;
 
     /// Expects nothing.
     struct Nothing;

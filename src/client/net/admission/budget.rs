@@ -6,7 +6,7 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use super::Role;
+use crate::net::Role;
 
 /// Members that a process can be linked with. A swarm has no more.
 const MAX_MEMBERS: usize = 8192;
@@ -68,11 +68,11 @@ impl LinkBudget {
     }
 
     /// Links beyond `clients`, for commands on this machine. They take a few of the other files.
-    pub(super) fn reserve(&self) -> usize {
+    pub(crate) fn reserve(&self) -> usize {
         (self.clients / 8).min(MAX_RESERVE)
     }
 
-    pub(super) fn links_with(&self, role: Role) -> usize {
+    pub(crate) fn links_with(&self, role: Role) -> usize {
         match role {
             Role::Member => self.members,
             Role::Client => self.clients,

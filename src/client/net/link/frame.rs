@@ -15,13 +15,13 @@ const LENGTH_BYTES: usize = 4;
 /// Size of kind and correlation id, which `length` includes.
 const TAG_BYTES: usize = 9;
 /// Size of a frame with an empty body.
-pub(super) const FRAME_OVERHEAD_BYTES: usize = LENGTH_BYTES + TAG_BYTES;
+pub(crate) const FRAME_OVERHEAD_BYTES: usize = LENGTH_BYTES + TAG_BYTES;
 /// Maximum length of a body, in bytes.
-pub(super) const MAX_BODY_BYTES: usize = MAX_MESSAGE_BYTES;
+pub(crate) const MAX_BODY_BYTES: usize = MAX_MESSAGE_BYTES;
 
 /// What a frame carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum FrameKind {
+pub(crate) enum FrameKind {
     /// A request; answered by exactly one frame with the same correlation id.
     Request = 1,
     /// The response to a request.
@@ -68,14 +68,14 @@ impl FrameKind {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Frame {
-    pub(super) kind: FrameKind,
-    pub(super) id: u64,
-    pub(super) body: Bytes,
+pub(crate) struct Frame {
+    pub(crate) kind: FrameKind,
+    pub(crate) id: u64,
+    pub(crate) body: Bytes,
 }
 
 /// Appends a frame to `buffer`. The caller must check the body against [`MAX_BODY_BYTES`].
-pub(super) fn append(buffer: &mut Vec<u8>, kind: FrameKind, id: u64, body: &[u8]) {
+pub(crate) fn append(buffer: &mut Vec<u8>, kind: FrameKind, id: u64, body: &[u8]) {
     debug_assert!(body.len() <= MAX_BODY_BYTES);
     if kind == FrameKind::Patch {
         debug_assert!(u16::try_from(body.len()).is_ok() && u8::try_from(id).is_ok());
@@ -93,19 +93,19 @@ pub(super) fn append(buffer: &mut Vec<u8>, kind: FrameKind, id: u64, body: &[u8]
 
 /// Splits the received bytes into frames, and joins those that come in pieces. Other bodies are not copied.
 #[derive(Debug, Default)]
-pub(super) struct FrameReader {
+pub(crate) struct FrameReader {
     buffer: BytesMut,
     pieces: BytesMut,
 }
 
 impl FrameReader {
     /// Adds received bytes.
-    pub(super) fn feed(&mut self, bytes: &[u8]) {
+    pub(crate) fn feed(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
 
     /// The next complete frame, if there is one. It is no piece.
-    pub(super) fn next(&mut self) -> Result<Option<Frame>, FrameError> {
+    pub(crate) fn next(&mut self) -> Result<Option<Frame>, FrameError> {
         loop {
             match split_frame(&mut self.pieces)? {
                 Some(Frame { kind: FrameKind::Piece, .. }) => return Err(FrameError::Malformed),
@@ -151,7 +151,7 @@ fn split_frame(buffer: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
 
 /// Invalid bytes, after which the link is closed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum FrameError {
+pub(crate) enum FrameError {
     #[error("a frame of {bytes} bytes was announced, at most {} are allowed", TAG_BYTES + MAX_BODY_BYTES)]
     TooLong { bytes: usize },
     #[error("a malformed frame was received")]

@@ -33,7 +33,7 @@ pub(crate) type Flow = u32;
 /// The large frames that one end sends on a substream, in pieces. Its methods append the bytes that may be sent now to
 /// `out`.
 #[derive(Debug)]
-pub(super) struct Bulk {
+pub(crate) struct Bulk {
     pace: Pace,
     /// When more than half of the window was last in use, or it was halved.
     used_at: Timestamp,
@@ -71,7 +71,7 @@ struct Mark {
 }
 
 impl Bulk {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             pace: Pace::new(MAX_WINDOW_BYTES),
             used_at: Timestamp::ZERO,
@@ -86,17 +86,17 @@ impl Bulk {
         }
     }
 
-    pub(super) fn waiting_bytes(&self) -> usize {
+    pub(crate) fn waiting_bytes(&self) -> usize {
         self.waiting_bytes
     }
 
     /// A count that grows as long as the other end reads; `None`: nothing waits.
-    pub(super) fn progress(&self) -> Option<u64> {
+    pub(crate) fn progress(&self) -> Option<u64> {
         (!self.waiting.is_empty()).then_some(self.confirmations)
     }
 
     /// The bytes that would go at once now, whatever their flow.
-    pub(super) fn room(&mut self, now: Timestamp) -> usize {
+    pub(crate) fn room(&mut self, now: Timestamp) -> usize {
         if !self.waiting.is_empty() {
             return 0;
         }
@@ -109,7 +109,7 @@ impl Bulk {
     }
 
     /// Sends a frame, or lets it wait. `false`: it is refused, because `out` and the waiting frames would exceed `limit`.
-    pub(super) fn push(
+    pub(crate) fn push(
         &mut self,
         (kind, id, body): (FrameKind, u64, &[u8]),
         flow: Option<Flow>,
@@ -153,7 +153,7 @@ impl Bulk {
     }
 
     /// The other end has confirmed the oldest mark.
-    pub(super) fn confirm(&mut self, out: &mut Vec<u8>, now: Timestamp) {
+    pub(crate) fn confirm(&mut self, out: &mut Vec<u8>, now: Timestamp) {
         let Some(Mark { bytes, sent_at, is_probing }) = self.marks.pop_front() else { return };
         self.unconfirmed -= bytes;
         self.confirmations += 1;
@@ -162,12 +162,12 @@ impl Bulk {
     }
 
     /// Whether a part of this request still waits.
-    pub(super) fn holds(&self, request: u64) -> bool {
+    pub(crate) fn holds(&self, request: u64) -> bool {
         self.waiting.iter().any(|frame| frame.request == Some(request))
     }
 
     /// Drops a request, unless a part of it has left.
-    pub(super) fn withdraw(&mut self, request: u64) {
+    pub(crate) fn withdraw(&mut self, request: u64) {
         let at = self.waiting.iter().position(|frame| frame.request == Some(request) && !frame.is_begun);
         if let Some(frame) = at.and_then(|at| self.waiting.remove(at)) {
             self.waiting_bytes -= frame.rest.len();
@@ -175,7 +175,7 @@ impl Bulk {
     }
 
     /// Sends all that waits, at once.
-    pub(super) fn flush(mut self, out: &mut Vec<u8>) {
+    pub(crate) fn flush(mut self, out: &mut Vec<u8>) {
         while self.send_piece(PIECE_BYTES, out).is_some() {}
     }
 

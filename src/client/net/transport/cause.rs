@@ -7,18 +7,18 @@ use libp2p::core::transport::TransportError;
 use libp2p::core::upgrade::NegotiationError;
 use libp2p::{Multiaddr, noise};
 
-use super::DIAL_LIMIT;
-use super::book::DialFailure;
+use crate::net::DIAL_LIMIT;
+use crate::net::discovery::book::DialFailure;
 
 #[doc(hidden)]
 pub const STRANGER: &str = "it has another secret or swarm name, or is not Roundtable";
-pub(super) const HUNG_UP: &str = "it closed the connection in the handshake";
-pub(super) const SLOW: &str = "it accepted the connection, but is too busy or hangs";
-pub(super) const NO_PEER: &str = "the program there is not Roundtable";
+pub(crate) const HUNG_UP: &str = "it closed the connection in the handshake";
+pub(crate) const SLOW: &str = "it accepted the connection, but is too busy or hangs";
+pub(crate) const NO_PEER: &str = "the program there is not Roundtable";
 
 /// The cause of a failed connection.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Cause {
+pub(crate) enum Cause {
     /// The other end uses Noise, but with another name or secret.
     Stranger,
     /// The other end closed the connection during the Noise handshake. A dialer does that if the names or secrets
@@ -35,20 +35,20 @@ pub(super) enum Cause {
 /// A handshake took too long.
 #[derive(Debug, thiserror::Error)]
 #[error("{SLOW}")]
-pub(super) struct SlowHandshake;
+pub(crate) struct SlowHandshake;
 
 /// A connection was not made. libp2p's wrappers hide the error that they wrap, but show its source.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(super) struct NotConnected(#[source] pub(super) io::Error);
+pub(crate) struct NotConnected(#[source] pub(crate) io::Error);
 
 /// An address led to another node than the one that was dialled.
 #[derive(Debug, thiserror::Error)]
 #[error("another node answers there: {0}")]
-pub(super) struct OtherNode(pub(super) libp2p::PeerId);
+pub(crate) struct OtherNode(pub(crate) libp2p::PeerId);
 
 /// The node that answered instead, if that is why a dial failed.
-pub(super) fn other_node(mut error: &io::Error) -> Option<libp2p::PeerId> {
+pub(crate) fn other_node(mut error: &io::Error) -> Option<libp2p::PeerId> {
     loop {
         let inner = error.get_ref()?;
         match inner.downcast_ref() {
@@ -59,7 +59,7 @@ pub(super) fn other_node(mut error: &io::Error) -> Option<libp2p::PeerId> {
 }
 
 impl Cause {
-    pub(super) fn failure(&self) -> DialFailure {
+    pub(crate) fn failure(&self) -> DialFailure {
         match self {
             Self::Stranger | Self::NotRoundtable => DialFailure::Stranger,
             Self::HungUp | Self::Cut | Self::Slow | Self::Unreachable(_) => DialFailure::Unreachable,
@@ -68,7 +68,7 @@ impl Cause {
 
     /// Whether a dialled node may be busy: an overloaded member closes connections without a proof, or doesn't finish
     /// the handshake.
-    pub(super) fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         matches!(self, Self::HungUp | Self::Cut | Self::Slow)
     }
 }
@@ -87,7 +87,7 @@ impl std::fmt::Display for Cause {
 
 /// The most informative of several failed addresses. A busy node at one of them may belong to our swarm, whatever the
 /// others lead to.
-pub(super) fn most_informative(
+pub(crate) fn most_informative(
     errors: &[(Multiaddr, TransportError<io::Error>)],
 ) -> Option<(&Multiaddr, Cause)> {
     let causes = errors.iter().map(|(address, error)| {
@@ -103,7 +103,7 @@ pub(super) fn most_informative(
 }
 
 /// Finds the cause in nested errors, some of which are visible only in their text.
-pub(super) fn cause_of(error: &io::Error) -> Cause {
+pub(crate) fn cause_of(error: &io::Error) -> Cause {
     let mut kind = None;
     let mut texts = Vec::new();
     let mut is_noise = false;
@@ -159,7 +159,7 @@ pub(super) fn cause_of(error: &io::Error) -> Cause {
     }
 }
 
-pub(super) fn into_io(error: TransportError<io::Error>) -> io::Error {
+pub(crate) fn into_io(error: TransportError<io::Error>) -> io::Error {
     match error {
         TransportError::MultiaddrNotSupported(address) => {
             io::Error::new(io::ErrorKind::Unsupported, format!("{address} is not supported"))

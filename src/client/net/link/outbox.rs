@@ -31,11 +31,11 @@ const MAX_QUEUED_BYTES: usize = 2 * MAX_BODY_BYTES;
 const MAX_QUEUED_CONTROL_BYTES: usize = 256 * 1024;
 
 /// The writing half of a substream. The writer's task owns it.
-pub(super) type Sink = Mutex<Box<dyn AsyncWrite + Send + Unpin>>;
+pub(crate) type Sink = Mutex<Box<dyn AsyncWrite + Send + Unpin>>;
 
 /// Frames to be written, as one buffer.
 #[derive(Debug)]
-pub(super) struct Outbox {
+pub(crate) struct Outbox {
     queue: Mutex<Queue>,
     filled: Notify,
     /// Bytes that are queued or being written.
@@ -93,13 +93,13 @@ impl Queue {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum PushError {
+pub(crate) enum PushError {
     Full,
     Closed,
 }
 
 impl PushError {
-    pub(super) fn reason(&self) -> &'static str {
+    pub(crate) fn reason(&self) -> &'static str {
         match self {
             Self::Full => "the send queue is full",
             Self::Closed => "the link is down",
@@ -109,7 +109,7 @@ impl PushError {
 
 impl Outbox {
     /// `budget` is the common one of several, if any. `is_paced`: the other end knows pieces and marks.
-    pub(super) fn new(budget: Option<Arc<QueueBudget>>, is_paced: bool) -> Self {
+    pub(crate) fn new(budget: Option<Arc<QueueBudget>>, is_paced: bool) -> Self {
         let bulk = is_paced.then(|| Box::new(Bulk::new()));
         Self {
             queue: Mutex::new(Queue {
@@ -128,7 +128,7 @@ impl Outbox {
     }
 
     /// Queues a frame. Large requests and responses are bulk.
-    pub(super) fn push(&self, kind: FrameKind, id: u64, body: &[u8]) -> Result<(), PushError> {
+    pub(crate) fn push(&self, kind: FrameKind, id: u64, body: &[u8]) -> Result<(), PushError> {
         let has_share = |budget: &QueueBudget| {
             let bytes = self.waiting.load(Ordering::Relaxed) + body.len();
             bytes <= budget.limit.saturating_sub(budget.used.load(Ordering::Relaxed))
@@ -143,7 +143,7 @@ impl Outbox {
     }
 
     /// Queues a short frame, and leaves it to the writer, which sends it with those that follow at once.
-    pub(super) fn push_for_writer(&self, kind: FrameKind, id: u64, body: &[u8]) -> Result<(), PushError> {
+    pub(crate) fn push_for_writer(&self, kind: FrameKind, id: u64, body: &[u8]) -> Result<(), PushError> {
         self.change(|queue| {
             queue.lent = Weak::new();
             queue.append(MAX_QUEUED_BYTES, kind, id, body)
@@ -151,7 +151,7 @@ impl Outbox {
     }
 
     /// Queues a frame as bulk.
-    pub(super) fn push_bulk(
+    pub(crate) fn push_bulk(
         &self,
         kind: FrameKind,
         id: u64,
@@ -169,17 +169,17 @@ impl Outbox {
     }
 
     /// Queues a short frame, even above the normal limits.
-    pub(super) fn push_control(&self, kind: FrameKind, id: u64, body: &[u8]) -> Result<(), PushError> {
+    pub(crate) fn push_control(&self, kind: FrameKind, id: u64, body: &[u8]) -> Result<(), PushError> {
         self.change(|queue| queue.append(MAX_QUEUED_BYTES + MAX_QUEUED_CONTROL_BYTES, kind, id, body))
     }
 
     /// Lets `work` use the bulk and the queued bytes. `None`: this substream has no bulk, or is closed.
-    pub(super) fn with_bulk<T>(&self, work: impl FnOnce(&mut Bulk, &mut Vec<u8>) -> T) -> Option<T> {
+    pub(crate) fn with_bulk<T>(&self, work: impl FnOnce(&mut Bulk, &mut Vec<u8>) -> T) -> Option<T> {
         self.change(|queue| Some(work(queue.bulk.as_mut().filter(|_| !queue.closed)?, &mut queue.bytes)))
     }
 
     /// Queues all bulk, and treats no later frame as bulk.
-    pub(super) fn flush_bulk(&self) {
+    pub(crate) fn flush_bulk(&self) {
         self.change(|queue| queue.bulk.take().map(|bulk| bulk.flush(&mut queue.bytes)));
     }
 
@@ -209,7 +209,7 @@ impl Outbox {
     }
 
     /// Waits for bytes, and lends `sink` to callers meanwhile. `false`: the queue is closed and empty.
-    pub(super) async fn wait(&self, sink: &Arc<Sink>) -> bool {
+    pub(crate) async fn wait(&self, sink: &Arc<Sink>) -> bool {
         loop {
             {
                 let mut queue = lock(&self.queue);
@@ -227,7 +227,7 @@ impl Outbox {
 
     /// Swaps the queued bytes with the empty `batch`. Report with [`note_written`](Self::note_written) when they are
     /// written.
-    pub(super) fn take(&self, batch: &mut Vec<u8>) {
+    pub(crate) fn take(&self, batch: &mut Vec<u8>) {
         let mut queue = lock(&self.queue);
         std::mem::swap(&mut queue.bytes, batch);
         queue.writes += 1;
@@ -235,12 +235,12 @@ impl Outbox {
     }
 
     /// Number of batches so far.
-    pub(super) fn writes(&self) -> u64 {
+    pub(crate) fn writes(&self) -> u64 {
         lock(&self.queue).writes
     }
 
     /// Some of the bytes are written.
-    pub(super) fn note_written(&self, bytes: usize) {
+    pub(crate) fn note_written(&self, bytes: usize) {
         self.written.fetch_add(bytes as u64, Ordering::Relaxed);
         self.free(bytes);
     }
@@ -253,14 +253,14 @@ impl Outbox {
     }
 
     /// A count that grows as long as the other end reads; `None`: there is nothing to write.
-    pub(super) fn progress(&self) -> Option<u64> {
+    pub(crate) fn progress(&self) -> Option<u64> {
         let confirmed = lock(&self.queue).bulk.as_ref().and_then(|bulk| bulk.progress());
         let is_waiting = self.waiting.load(Ordering::Relaxed) > 0;
         confirmed.or_else(|| is_waiting.then(|| self.written.load(Ordering::Relaxed)))
     }
 
     /// Adds no more frames. Queued ones are still written.
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         lock(&self.queue).closed = true;
         self.filled.notify_one();
     }
@@ -274,13 +274,13 @@ impl Drop for Outbox {
 
 /// The memory for frames that clients have not read yet.
 #[derive(Debug)]
-pub(super) struct QueueBudget {
+pub(crate) struct QueueBudget {
     limit: usize,
     used: AtomicUsize,
 }
 
 impl QueueBudget {
-    pub(super) fn new(limit: usize) -> Arc<Self> {
+    pub(crate) fn new(limit: usize) -> Arc<Self> {
         Arc::new(Self { limit, used: AtomicUsize::new(0) })
     }
 }
@@ -292,8 +292,8 @@ mod tests {
     use tokio_util::compat::TokioAsyncWriteCompatExt as _;
 
     use super::*;
-    use crate::net::batching::ROW;
-    use crate::net::frame::FRAME_OVERHEAD_BYTES;
+    use crate::net::link::batching::ROW;
+    use crate::net::link::frame::FRAME_OVERHEAD_BYTES;
 
     const KIB: usize = 1024;
 

@@ -6,15 +6,15 @@ use std::sync::PoisonError;
 
 use libp2p::Multiaddr;
 
-use super::address::{AddressError, DEFAULT_PORT, ip_of, parse_with_port, port_of, without_peer};
-use super::interfaces::Interfaces;
-use super::{Net, NetEvent, NetState};
+use crate::net::address::{AddressError, DEFAULT_PORT, ip_of, parse_with_port, port_of, without_peer};
+use crate::net::interfaces::Interfaces;
+use crate::net::{Net, NetEvent, NetState};
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 
 /// What decides the order of a node's addresses.
 #[derive(Debug, Default)]
-pub(super) struct Announced {
+pub(crate) struct Announced {
     /// From the user.
     given: Vec<Multiaddr>,
     /// Addresses that it listens on, and through which it has had a link with another machine.
@@ -53,7 +53,7 @@ impl Net {
     }
 
     /// Reports a linked node whose addresses don't lead to it.
-    pub(super) fn check_announced(&self, node: NodeId, announced: &[Multiaddr]) {
+    pub(crate) fn check_announced(&self, node: NodeId, announced: &[Multiaddr]) {
         let seen = self.link(node).and_then(|link| ip_of(&link.address.parse().ok()?));
         if let Some(seen) = seen.filter(|seen| !announced.iter().any(|it| ip_of(it) == Some(*seen)))
             && Interfaces::read().mislead(announced, seen)
@@ -70,7 +70,7 @@ impl NetState {
     }
 
     /// Notes which of our addresses serves the link with a member at this address.
-    pub(super) fn note_route(&self, to: &Multiaddr) {
+    pub(crate) fn note_route(&self, to: &Multiaddr) {
         let Some(ours) = ip_of(to).and_then(source_towards) else { return };
         let listening: BTreeSet<IpAddr> = self.listening().iter().filter_map(ip_of).collect();
         let mut announced = lock(&self.announced);

@@ -8,6 +8,11 @@
 //! hello begins with a mark and the version, so that two versions can report each other. The name of the substream says
 //! whether it is that of protocol 15, which has level 1, or one with levels.
 
+pub(super) mod access;
+pub(super) mod budget;
+pub(super) mod refusals;
+pub(super) mod ticket;
+
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use hmac::{Hmac, Mac};
 use sha2::Sha256;

@@ -11,7 +11,7 @@ use std::task::Poll;
 
 /// Batches of one item after which items go at once; then one item in this many waits. It is prime, so that it is not
 /// always the last of a burst that waits.
-pub(super) const ROW: u32 = 17;
+pub(crate) const ROW: u32 = 17;
 
 /// What a task knows about its latest batches.
 #[doc(hidden)]

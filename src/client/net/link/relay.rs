@@ -9,8 +9,8 @@ use std::time::Duration;
 use rand::seq::IteratorRandom;
 use tokio::time::Instant;
 
-use super::link::Link;
-use super::{Net, exchange};
+use super::Link;
+use crate::net::{Net, exchange};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::sync::lock;
@@ -24,11 +24,11 @@ const RELAY_TTL: Duration = Duration::from_secs(30);
 const NO_LINK: RpcError = RpcError::NotSent("no link");
 
 /// For each member out of reach: the node that relays to it, and since when.
-pub(super) type Relays = VecMap<NodeId, (NodeId, Instant)>;
+pub(crate) type Relays = VecMap<NodeId, (NodeId, Instant)>;
 
 impl Net {
     /// Sends an encoded request to a member without a link, if dialling it has not helped.
-    pub(super) async fn ask_by_relay(
+    pub(crate) async fn ask_by_relay(
         &self,
         to: NodeId,
         request: Vec<u8>,

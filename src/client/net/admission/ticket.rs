@@ -9,7 +9,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use super::address::{self, AddressError};
+use crate::net::address::{self, AddressError};
 use roundtable_core::access::{Rights, Secret};
 use roundtable_core::codec;
 use roundtable_core::id::SwarmId;

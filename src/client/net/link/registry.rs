@@ -21,10 +21,10 @@ use libp2p::Multiaddr;
 use libp2p::swarm::ConnectionId;
 use tokio::sync::Notify;
 
-use super::admission::{Peer, Verdict};
-use super::budget::LinkBudget;
-use super::link::{Heartbeat, Link};
-use super::{ClientPort, Interfaces, Role};
+use super::{Heartbeat, Link};
+use crate::net::admission::budget::LinkBudget;
+use crate::net::admission::{Peer, Verdict};
+use crate::net::{ClientPort, Interfaces, Role};
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 
@@ -35,7 +35,7 @@ const MAX_RESERVE_USERS: usize = 4096;
 
 /// The links of a process.
 #[derive(Debug)]
-pub(super) struct Registry {
+pub(crate) struct Registry {
     us: NodeId,
     heartbeat: Heartbeat,
     budget: LinkBudget,
@@ -57,7 +57,7 @@ struct Slot {
 
 /// The right of a connection to become the link with a node. Dropping it releases the right.
 #[derive(Debug)]
-pub(super) struct LinkClaim {
+pub(crate) struct LinkClaim {
     registry: Arc<Registry>,
     node: NodeId,
     connection: ConnectionId,
@@ -65,7 +65,7 @@ pub(super) struct LinkClaim {
 }
 
 impl Registry {
-    pub(super) fn new(us: NodeId, heartbeat: Heartbeat, budget: LinkBudget) -> Arc<Self> {
+    pub(crate) fn new(us: NodeId, heartbeat: Heartbeat, budget: LinkBudget) -> Arc<Self> {
         Arc::new(Self {
             us,
             heartbeat,
@@ -77,18 +77,18 @@ impl Registry {
         })
     }
 
-    pub(super) fn link(&self, node: NodeId) -> Option<Arc<Link>> {
+    pub(crate) fn link(&self, node: NodeId) -> Option<Arc<Link>> {
         let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
         links.get(&node).cloned()
     }
 
-    pub(super) fn links(&self) -> Vec<Arc<Link>> {
+    pub(crate) fn links(&self) -> Vec<Arc<Link>> {
         let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
         links.values().cloned().collect()
     }
 
     /// Waits until no link and no claim is left.
-    pub(super) async fn emptied(&self) {
+    pub(crate) async fn emptied(&self) {
         loop {
             let emptied = self.emptied.notified();
             if lock(&self.slots).is_empty() {
@@ -99,7 +99,7 @@ impl Registry {
     }
 
     /// Closes the links that a client has not used for `limit`, except some that it used last.
-    pub(super) fn close_unused(&self, limit: Duration) {
+    pub(crate) fn close_unused(&self, limit: Duration) {
         let mut links = self.links();
         links.sort_by_key(|link| Reverse(link.last_used()));
         for link in links.into_iter().skip(UNUSED_LINKS) {
@@ -108,14 +108,14 @@ impl Registry {
     }
 
     /// Closes a link unless this process has used it within `limit`.
-    pub(super) fn close_if_unused(&self, link: &Link, limit: Duration) {
+    pub(crate) fn close_if_unused(&self, link: &Link, limit: Duration) {
         if link.close_unused(limit) {
             self.withdraw(link);
         }
     }
 
     /// Decides whether a connection may become the link with `node`.
-    pub(super) async fn claim(
+    pub(crate) async fn claim(
         self: &Arc<Self>,
         node: NodeId,
         peer: Peer,
@@ -194,7 +194,7 @@ impl Registry {
 
 impl LinkClaim {
     /// Makes `link` the link with the node, after closing an older one.
-    pub(super) async fn activate(&self, link: &Arc<Link>) {
+    pub(crate) async fn activate(&self, link: &Arc<Link>) {
         loop {
             let old = {
                 let mut slots = lock(&self.registry.slots);
@@ -220,7 +220,7 @@ impl LinkClaim {
     }
 
     /// Hides the link from callers. No other link replaces it before it has ended.
-    pub(super) fn withdraw(&self, link: &Link) {
+    pub(crate) fn withdraw(&self, link: &Link) {
         self.registry.withdraw(link);
     }
 }

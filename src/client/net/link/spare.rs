@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::link::Link;
-use super::{Net, dialable};
+use super::Link;
+use crate::net::{Net, dialable};
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 
@@ -43,7 +43,7 @@ impl Net {
     }
 
     /// Dials a spare member, and waits for the link: until the dial fails, and for `limit` at most.
-    pub(super) async fn dial_spare(&self, node: NodeId, limit: Duration) -> Option<Arc<Link>> {
+    pub(crate) async fn dial_spare(&self, node: NodeId, limit: Duration) -> Option<Arc<Link>> {
         if !lock(&self.shared.book).is_spare(node) {
             return None;
         }

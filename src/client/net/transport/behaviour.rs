@@ -34,16 +34,16 @@ const SILENT: &str = "it sent nothing after the handshake";
 
 /// All behaviours of a node. The derive generates most of the code compiled here: keep the list short.
 #[derive(NetworkBehaviour)]
-pub(super) struct Behaviour {
+pub(crate) struct Behaviour {
     limits: connection_limits::Behaviour,
     /// libp2p discovers by one version of IP, so each has its own.
     mdns: Toggle<mdns::tokio::Behaviour>,
-    pub(super) mdns6: Toggle<mdns::tokio::Behaviour>,
+    pub(crate) mdns6: Toggle<mdns::tokio::Behaviour>,
     channels: SubstreamBehaviour,
 }
 
 impl Behaviour {
-    pub(super) fn new(
+    pub(crate) fn new(
         mdns: Option<mdns::tokio::Behaviour>,
         arrivals: Arc<Arrivals>,
         deadline: Duration,
@@ -64,7 +64,7 @@ impl Behaviour {
 /// One of the two substreams of a connection. There are two, so that bulk data on one does not use up the window of the
 /// other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Channel {
+pub(crate) enum Channel {
     /// Admission, then requests, responses and heartbeats.
     Requests,
     /// One-way messages.
@@ -73,7 +73,7 @@ pub(super) enum Channel {
 
 /// A name under which a substream is opened. Both ends send their hello at once, so the name says which one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Name {
+pub(crate) enum Name {
     /// Requests, after a hello with levels.
     Leveled,
     /// Requests, after the hello of protocol 15.
@@ -104,7 +104,7 @@ impl Channel {
 
 /// Reports for each connection, once, its two substreams or why they could not be opened.
 #[derive(Debug)]
-pub(super) struct SubstreamBehaviour {
+pub(crate) struct SubstreamBehaviour {
     arrivals: Arc<Arrivals>,
     deadline: Duration,
     /// Whether this program speaks a protocol with levels.
@@ -115,14 +115,14 @@ pub(super) struct SubstreamBehaviour {
 
 /// The two substreams of a connection, or the error.
 #[derive(Debug)]
-pub(super) struct ChannelsEvent {
-    pub(super) connection: ConnectionId,
-    pub(super) outcome: Result<Opened, NotOpened>,
+pub(crate) struct ChannelsEvent {
+    pub(crate) connection: ConnectionId,
+    pub(crate) outcome: Result<Opened, NotOpened>,
 }
 
 /// Why the substreams of a connection were not opened.
 #[derive(Debug)]
-pub(super) enum NotOpened {
+pub(crate) enum NotOpened {
     /// The other end speaks other protocols.
     Stranger,
     /// It was too slow, or the connection broke.
@@ -131,13 +131,13 @@ pub(super) enum NotOpened {
 
 /// The two substreams of a connection.
 #[derive(Debug)]
-pub(super) struct Opened {
-    pub(super) requests: Stream,
-    pub(super) messages: Stream,
+pub(crate) struct Opened {
+    pub(crate) requests: Stream,
+    pub(crate) messages: Stream,
     /// Whether both ends speak a protocol with levels.
-    pub(super) has_levels: bool,
+    pub(crate) has_levels: bool,
     /// The connection's part of the budget until the other end has proved itself; `None`: we dialled.
-    pub(super) arrival: Option<Arrival>,
+    pub(crate) arrival: Option<Arrival>,
 }
 
 impl NetworkBehaviour for SubstreamBehaviour {
@@ -186,7 +186,7 @@ impl NetworkBehaviour for SubstreamBehaviour {
 
 /// One per connection. It keeps the connection alive until the substreams are handed out. Then the connection lives as
 /// long as they do: dropping them closes it.
-pub(super) struct Handler {
+pub(crate) struct Handler {
     to_open: Vec<Channel>,
     has_levels: bool,
     /// With whether its hello has levels.
@@ -310,7 +310,7 @@ impl ConnectionHandler for Handler {
 
 /// The names that a substream may get.
 #[derive(Debug, Clone)]
-pub(super) struct Offer(Vec<Name>);
+pub(crate) struct Offer(Vec<Name>);
 
 impl UpgradeInfo for Offer {
     type Info = Name;

@@ -14,21 +14,19 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use futures::stream::{self, BoxStream};
-use futures::{AsyncReadExt, AsyncWriteExt, FutureExt as _, StreamExt as _};
-use libp2p::core::muxing::StreamMuxerBox;
-use libp2p::core::transport::dummy::DummyTransport;
+use futures::{AsyncReadExt, AsyncWriteExt, FutureExt as _};
 use libp2p::core::transport::{DialOpts, ListenerId, TransportError, TransportEvent};
 use libp2p::core::upgrade::{InboundConnectionUpgrade, OutboundConnectionUpgrade};
 use libp2p::core::{Multiaddr, Transport};
 use libp2p::identity::Keypair;
 use libp2p::multiaddr::Protocol;
-use libp2p::swarm::SwarmEvent;
+use libp2p::noise;
 use libp2p::tcp::tokio::{TcpStream, Transport as Tcp};
-use libp2p::{PeerId, Swarm, mdns, noise};
 
 use super::arrivals::source;
-use super::{DIAL_LIMIT, Identity, Interfaces, address, names};
+use super::names;
+use crate::net::identity::node;
+use crate::net::{DIAL_LIMIT, Identity, address};
 use roundtable_core::id::NodeId;
 
 /// First bytes of a guest's connection. Those of other connections begin with the length of multistream's name, 19.
@@ -37,9 +35,6 @@ const MARK: [u8; 4] = *b"RTG1";
 const PROLOGUE: &[u8] = b"roundtable guest 1";
 /// Longest message, in bytes: a ticket and a few more.
 const MAX_GUEST_MESSAGE_BYTES: usize = 8 * 1024;
-/// Time between two questions by multicast. By default, libp2p asks again only after five minutes, once any node has
-/// answered.
-const ASK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the end of a connection may take, so that the other end reads the last message.
 const GOODBYE_LIMIT: Duration = Duration::from_secs(1);
 
@@ -108,10 +103,6 @@ impl fmt::Debug for GuestStream {
     }
 }
 
-fn node(peer: PeerId) -> io::Result<NodeId> {
-    NodeId::from_peer_id_bytes(&peer.to_bytes()).ok_or_else(|| io::Error::other(super::cause::NO_PEER))
-}
-
 fn handshake_of(keypair: &Keypair) -> io::Result<noise::Config> {
     let noise = noise::Config::new(keypair).map_err(io::Error::other)?;
     Ok(noise.with_prologue(PROLOGUE.to_vec()))
@@ -144,50 +135,16 @@ fn host(address: &Multiaddr) -> String {
     }
 }
 
-/// The addresses of nodes on the local network, as multicast DNS finds them. Doesn't end.
-///
-/// # Errors
-/// If the system reports no network interfaces.
-pub fn nearby() -> io::Result<BoxStream<'static, String>> {
-    Ok(discovered(ASK_INTERVAL)?.map(|(_, address)| address).boxed())
-}
-
-/// As [`nearby`], with the id that each claims. It also hears the answers to the questions of others.
-#[doc(hidden)]
-pub fn discovered(query_interval: Duration) -> io::Result<BoxStream<'static, (Option<NodeId>, String)>> {
-    let by =
-        |enable_ipv6| discovered_by(mdns::Config { query_interval, enable_ipv6, ..mdns::Config::default() });
-    // An address of IPv4 may come later.
-    let by_ipv4 = by(false)?;
-    Ok(if Interfaces::read().is_ipv6_only() { stream::select(by_ipv4, by(true)?).boxed() } else { by_ipv4 })
-}
-
-fn discovered_by(config: mdns::Config) -> io::Result<BoxStream<'static, (Option<NodeId>, String)>> {
-    let us = Keypair::generate_ed25519().public().to_peer_id();
-    let discovery = mdns::tokio::Behaviour::new(config, us)?;
-    // It only listens, so it announces nothing.
-    let nowhere = DummyTransport::<(PeerId, StreamMuxerBox)>::new().boxed();
-    let swarm = Swarm::new(nowhere, discovery, us, libp2p::swarm::Config::with_tokio_executor());
-    let found = swarm.filter_map(async |event| match event {
-        SwarmEvent::Behaviour(mdns::Event::Discovered(found)) => Some(stream::iter(found)),
-        _ => None,
-    });
-    Ok(found
-        .flatten()
-        .map(|(peer, address)| (node(peer).ok(), address::without_peer(&address).to_string()))
-        .boxed())
-}
-
 /// What a node needs to talk to guests.
 #[derive(Clone)]
-pub(super) struct Reception {
+pub(crate) struct Reception {
     us: NodeId,
     handshake: noise::Config,
     guests: Arc<dyn Guests>,
 }
 
 impl Reception {
-    pub(super) fn new(us: &Identity, guests: &Arc<dyn Guests>) -> io::Result<Self> {
+    pub(crate) fn new(us: &Identity, guests: &Arc<dyn Guests>) -> io::Result<Self> {
         let handshake = handshake_of(&us.keypair())?;
         Ok(Self { us: us.node_id(), handshake, guests: Arc::clone(guests) })
     }
@@ -212,9 +169,9 @@ impl Reception {
 }
 
 /// TCP, with a reception: guests are served there, and all other connections pass. It dials names too.
-pub(super) struct WithGuests {
-    pub(super) transport: Tcp,
-    pub(super) reception: Option<Reception>,
+pub(crate) struct WithGuests {
+    pub(crate) transport: Tcp,
+    pub(crate) reception: Option<Reception>,
 }
 
 impl Transport for WithGuests {

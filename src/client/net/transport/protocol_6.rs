@@ -20,7 +20,7 @@ pub const REASON: &str = "the versions of the two programs differ: it speaks pro
 const LIMIT: Duration = Duration::from_secs(2);
 
 /// Whether the program at an address completes a handshake with this prologue.
-pub(super) async fn answers(address: Multiaddr, prologue: Vec<u8>) -> bool {
+pub(crate) async fn answers(address: Multiaddr, prologue: Vec<u8>) -> bool {
     let Ok(noise) = noise::Config::new(&Keypair::generate_ed25519()) else { return false };
     let tcp = tcp::tokio::Transport::new(tcp::Config::new().nodelay(true)).upgrade(Version::V1);
     let mut transport = tcp.authenticate(noise.with_prologue(prologue)).multiplex(yamux::Config::default());
