@@ -20,8 +20,6 @@
 #[cfg_attr(doc, doc(hidden))]
 pub mod blocks;
 #[cfg_attr(doc, doc(hidden))]
-pub mod client;
-#[cfg_attr(doc, doc(hidden))]
 pub mod invite;
 #[cfg_attr(doc, doc(hidden))]
 pub mod jobs;
@@ -33,6 +31,8 @@ pub mod wasm;
 
 // Only the crates of the workspace use these.
 #[doc(hidden)]
+pub mod backup;
+#[doc(hidden)]
 pub mod channels;
 #[doc(hidden)]
 pub mod connection;
@@ -41,7 +41,64 @@ pub mod recovery;
 #[doc(hidden)]
 pub mod report;
 
+mod admin;
+mod handle;
+mod kv;
 mod legacy;
+mod locks;
+mod routing;
+mod shards;
+mod transactions;
+
+/// The names of [`Client`] and its features, at their released paths.
+#[cfg_attr(doc, doc(hidden))]
+pub mod client {
+    pub use crate::admin::access::AccessChanged;
+    pub use crate::admin::access::Bearer;
+    pub use crate::admin::grow::GrowError;
+    pub use crate::admin::upgrade::{NodeProgram, UpgradeError, UpgradeStatus};
+    #[doc(hidden)]
+    pub use crate::backup;
+    pub use crate::backup::{
+        BackupError, BackupProgress, BackupSummary, FileError, RESTORE_LEAP, RestoreError, RestoreProgress,
+        RestoreSummary,
+    };
+    #[cfg(any(test, feature = "testing"))]
+    #[doc(hidden)]
+    pub use crate::handle::testing;
+    pub use crate::handle::{Client, Clock, DEFAULT_DEADLINE, DEFAULT_TIMEOUT, failure};
+    pub use crate::handle::{Error, Outcome};
+    pub use crate::handle::{KeyError, KeyErrorKind};
+    pub use crate::kv::Entries;
+    pub use crate::kv::any_kind::AnyChange;
+    pub use crate::kv::cache::CacheStats;
+    pub use crate::kv::change_feed::ChangeFeeds;
+    pub use crate::kv::collections::{Database, Hash, List, Set, SortedSet, Take};
+    pub use crate::kv::mirror::{Mirror, MirrorBuilder, MirrorChange};
+    pub use crate::kv::values::{Contents, Update, Values};
+    pub use crate::kv::watch::Watcher;
+    pub use crate::kv::watch::{Changes, KeyChange};
+    #[doc(hidden)]
+    pub use crate::legacy::*;
+    pub use crate::locks::{ClaimTerms, claim_of};
+    pub use crate::locks::{
+        DEFAULT_LEASE, Election, Leader, Leadership, Lock, LockError, LockGuard, Registration,
+        RegistrationBuilder, RwLock, Semaphore,
+    };
+    pub use crate::routing::any_rpc::{AnyRpc, Erasable};
+    pub use crate::routing::call::unexpected;
+    pub use crate::routing::map::{Map, PartitionRef};
+    pub use crate::shards::{
+        MAX_SHARD_BODY_BYTES, Owner, Serve, Shard, ShardError, ShardQueues, ShardRequest, ShardResult, Shards,
+    };
+    pub use crate::transactions::{Attempt, Committed, Transaction, TransactionError};
+    pub use crate::transactions::{Basis, Draft, Engine};
+    pub use crate::transactions::{Coordinator, Next, Parts};
+    pub use roundtable_core::access::Rights;
+    pub use roundtable_core::state_machine::{
+        Change, Claim, ClaimView, Condition, Entry, Kind, LimitError, LockMode, LockView, MAX_DEADLINE,
+    };
+}
 
 #[doc(inline)]
 pub use api::*;

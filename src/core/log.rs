@@ -9,6 +9,8 @@ pub use tracing;
 /// How the path of a module begins, and what its target has instead. The first match counts. A module that has moved
 /// keeps its released target by a line here.
 const CRATES: &[(&str, &str)] = &[
+    ("roundtable_client::locks", "roundtable::client::lock"),
+    ("roundtable_client::shards", "roundtable::client::shards"),
     ("roundtable_client::net::link::connection", "roundtable::net::connection"),
     ("roundtable_client::net::admission::refusals", "roundtable::net::refusals"),
     ("roundtable_client::net::transport::names", "roundtable::net::names"),

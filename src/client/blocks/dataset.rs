@@ -7,7 +7,8 @@ use std::time::Duration;
 use futures::Stream;
 
 use super::{DatasetReader, DatasetWriter};
-use crate::client::{AnyRpc, Client, Error, Via, failure, unexpected};
+use crate::client::{AnyRpc, Client, Error, failure, unexpected};
+use crate::handle::Via;
 use roundtable_core::dataset::{CutError, Format, Manifest};
 use roundtable_core::id::DatasetId;
 use roundtable_core::state_machine::{Answer, MAX_LISTED_DATASETS, Operation, Query, Reply, SealedDataset};

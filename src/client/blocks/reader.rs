@@ -8,7 +8,8 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 
 use super::{BlockTransfer, DatasetError};
-use crate::client::{AnyRpc, Client, Via};
+use crate::client::{AnyRpc, Client};
+use crate::handle::Via;
 use roundtable_core::dataset::{BlockId, DatasetSummary, Manifest};
 use roundtable_core::wire::Rpc;
 

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use tokio::task::JoinSet;
 
 use super::{BlockTransfer, DatasetError, give_up};
-use crate::client::{AnyRpc, Client, Error, Via, failure};
+use crate::client::{AnyRpc, Client, Error, failure};
+use crate::handle::Via;
 use roundtable_core::dataset::{
     Block, BlockId, BlockInfo, Cutter, DatasetSummary, Format, MAX_BLOCKS, MAX_RECORD_BYTES, Manifest,
 };

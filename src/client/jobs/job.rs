@@ -23,7 +23,8 @@ use super::plan::{GivenUp, Plan};
 use super::slices::records_per_task;
 use super::worker::MAX_COMMAND_TIME_MS;
 use crate::blocks::{BlockTransfer, DatasetError, give_up, seal};
-use crate::client::{AnyRpc, Client, Error, Via};
+use crate::client::{AnyRpc, Client, Error};
+use crate::handle::Via;
 use roundtable_core::compute::{
     Limits, MAX_ARGUMENT_BYTES, MAX_ARGUMENTS, MAX_MEMORY_BYTES, MAX_TIME_MS, ProgramError, ProgramName,
     ProgramNameError, Shape, ready,

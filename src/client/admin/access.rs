@@ -1,0 +1,209 @@
+//! Lets others in, and shuts them out.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use rand::seq::IteratorRandom;
+use tokio::sync::watch;
+
+use crate::handle::{Client, Error};
+use crate::net::Ticket;
+use crate::routing::call::unexpected;
+use roundtable_core::access::{AccessList, Grant, Need, Rights, TicketId};
+use roundtable_core::id::NodeId;
+use roundtable_core::wire::{
+    AccessChange, AccessRequest, AccessResponse, Refusal, Request, Response, Rpc, RpcError,
+};
+
+/// Pause before another node is asked.
+const PAUSE: Duration = Duration::from_millis(50);
+/// Longest ticket that a port takes for a password: strangers send them, and decoding takes quadratic time.
+const MAX_PASSWORD_CHARS: usize = 2048;
+
+/// A change of who may connect. It is in effect.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct AccessChanged {
+    /// The ticket that was issued; after other changes, that of members.
+    pub ticket: Ticket,
+    /// Members that have not confirmed it. They learn of it when they reach one that has.
+    pub unconfirmed: BTreeSet<NodeId>,
+}
+
+impl<R: Rpc> Client<R> {
+    /// Makes a ticket for clients. It is valid until it is [revoked](Self::revoke), also when the swarm's secret changes.
+    /// The note says who has it.
+    ///
+    /// # Errors
+    /// Without admin rights, or if the swarm is open or has too many tickets.
+    pub async fn issue_ticket(
+        &self,
+        rights: Rights,
+        note: impl Into<String>,
+    ) -> Result<AccessChanged, Error> {
+        let ours: Ticket = self.ticket().await?.parse().map_err(|_| unexpected())?;
+        let Some(secret) = ours.secret.map(|secret| secret.sibling(rand::random())) else {
+            return Err(Error::Refused("the swarm is open: everyone has all rights".to_owned()));
+        };
+        let grant = Grant { rights: rights.clone(), note: note.into() };
+        let mut changed =
+            self.erased().change_access(AccessChange::Issue(secret.id(), secret.check_key(), grant)).await?;
+        (changed.ticket.secret, changed.ticket.rights) = (Some(secret), rights);
+        Ok(changed)
+    }
+
+    /// The valid tickets of clients.
+    ///
+    /// # Errors
+    /// Without admin rights, or if the swarm is open.
+    pub async fn tickets(&self) -> Result<BTreeMap<TicketId, Grant>, Error> {
+        match self.erased().ask_access(None, |_| AccessRequest::Tickets).await {
+            Ok(AccessResponse::Tickets(tickets)) => Ok(tickets),
+            Ok(_) => Err(unexpected()),
+            Err(Error::Unknown) => Err(Error::TimedOut),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Makes a ticket void, and closes the connections that use it.
+    ///
+    /// # Errors
+    /// Without admin rights, or if the swarm has no such ticket.
+    pub async fn revoke(&self, ticket: TicketId) -> Result<AccessChanged, Error> {
+        self.erased().change_access(AccessChange::Revoke(ticket)).await
+    }
+
+    /// Changes the secret of the members. Clients that were given the old one are shut out, this one too: the answer has
+    /// the new ticket.
+    ///
+    /// # Errors
+    /// Without admin rights, or if the swarm is open.
+    pub async fn rotate_secret(&self) -> Result<AccessChanged, Error> {
+        self.erased().change_access(AccessChange::Rotate { expel: None }).await
+    }
+
+    /// Shuts a member out for good, and [changes the secret](Self::rotate_secret). For its partitions this is a crash:
+    /// check first that they keep a quorum.
+    ///
+    /// # Errors
+    /// Without admin rights, if the swarm is open, or if no other member answers.
+    pub async fn expel(&self, node: NodeId) -> Result<AccessChanged, Error> {
+        self.erased().change_access(AccessChange::Rotate { expel: Some(node) }).await
+    }
+}
+
+impl Client {
+    async fn change_access(&self, change: AccessChange) -> Result<AccessChanged, Error> {
+        let avoid = if let AccessChange::Rotate { expel } = change { expel } else { None };
+        let request = |left: Duration| {
+            let timeout_ms = u32::try_from(left.as_millis() / 2).unwrap_or(u32::MAX);
+            AccessRequest::Change { change: change.clone(), timeout_ms }
+        };
+        match self.ask_access(avoid, request).await? {
+            AccessResponse::Changed { ticket, unconfirmed } => {
+                Ok(AccessChanged { ticket: ticket.0.parse().map_err(|_| unexpected())?, unconfirmed })
+            }
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Asks any member but `avoid`. A request that may have arrived is not repeated: it may have shut this client out.
+    async fn ask_access(
+        &self,
+        avoid: Option<NodeId>,
+        request: impl Fn(Duration) -> AccessRequest,
+    ) -> Result<AccessResponse, Error> {
+        let (rpc, until) = (self.rpc(), self.now() + self.deadline());
+        self.known_view().await?;
+        let mut last = Error::Unreachable;
+        while self.now() + PAUSE < until {
+            let others = rpc.linked().into_iter().filter(|node| Some(*node) != avoid);
+            if let Some(node) = rpc.home().or_else(|| others.choose(&mut rand::rng())) {
+                let left = until.since(self.now());
+                last = match rpc.call(node, Request::Access(Box::new(request(left))), left).await {
+                    Ok(Response::Access(response)) => return Ok(response),
+                    Ok(Response::Refused(Refusal::Denied(rights))) => return Err(Error::Denied(rights)),
+                    Ok(Response::Refused(Refusal::BadRequest(why))) => return Err(Error::Refused(why)),
+                    Ok(Response::Refused(Refusal::Overloaded)) => Error::Overloaded,
+                    Ok(Response::Refused(_)) => Error::NotServing,
+                    Ok(_) => return Err(unexpected()),
+                    Err(RpcError::NotSent(_)) => Error::Unreachable,
+                    Err(RpcError::Lost(_)) => return Err(Error::Unknown),
+                };
+            }
+            self.shared.router.dial_members();
+            tokio::time::sleep(PAUSE).await;
+        }
+        Err(if last == Error::Unreachable { self.unreachable() } else { last })
+    }
+
+    /// A client that sends only what the bearer may request; `None`: all that this process may.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on_behalf_of(&self, bearer: Option<&Bearer>) -> Self {
+        self.with(|options| options.rights = bearer.map_or(Rights::Member, |bearer| bearer.rights.clone()))
+    }
+
+    #[doc(hidden)]
+    pub fn rights(&self) -> &Rights {
+        &self.options.rights
+    }
+
+    #[doc(hidden)]
+    pub fn only_reads(&self) -> bool {
+        matches!(self.options.rights, Rights::Read(_))
+    }
+
+    /// Why no node could be asked.
+    pub(crate) fn unreachable(&self) -> Error {
+        if self.rpc().is_revoked() { Error::Revoked } else { Error::Unreachable }
+    }
+
+    pub(crate) fn check_rights(&self, request: &Request) -> Result<(), Error> {
+        self.options.check_rights(request)
+    }
+}
+
+/// A Redis or HTTP client that has given a ticket as its password.
+#[derive(Debug, Clone)]
+#[doc(hidden)]
+pub struct Bearer {
+    pub id: TicketId,
+    rights: Rights,
+    list: watch::Receiver<Arc<AccessList>>,
+}
+
+impl Bearer {
+    /// Checks a password as a client's ticket; `None`: it is not valid. The members' ticket is refused, because these
+    /// ports may lack TLS.
+    pub fn of(password: &[u8], list: watch::Receiver<Arc<AccessList>>) -> Option<Self> {
+        let text = str::from_utf8(password).ok().filter(|text| text.len() <= MAX_PASSWORD_CHARS)?;
+        let id = text.parse::<Ticket>().ok()?.secret?.id();
+        let rights = list.borrow().grant(id)?.rights.clone();
+        Some(Self { id, rights, list })
+    }
+
+    /// Checks the bearer's rights, for requests that a port answers without asking the swarm.
+    #[doc(hidden)]
+    pub fn check(&self, need: Need<'_>) -> Result<(), Error> {
+        if self.rights.cover(need) { Ok(()) } else { Err(Error::Denied(self.rights.clone())) }
+    }
+
+    /// Describes the ticket, for the log.
+    pub fn describe(&self) -> String {
+        self.list.borrow().describe(self.id)
+    }
+
+    pub fn is_revoked(&self) -> bool {
+        self.list.borrow().grant(self.id).is_none()
+    }
+
+    /// Waits until the ticket is revoked; without one, for ever.
+    pub async fn revoked(bearer: Option<Self>) {
+        match bearer {
+            Some(Self { id, mut list, .. }) => drop(list.wait_for(|list| list.grant(id).is_none()).await),
+            None => std::future::pending().await,
+        }
+    }
+}

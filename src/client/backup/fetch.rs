@@ -1,0 +1,528 @@
+//! Reads all partitions of a swarm for a backup.
+//!
+//! The leader of each partition creates an export, a consistent snapshot, and keeps it for a while. The client fetches
+//! it in pieces, verifies that each can be restored, and writes it at once. If the export expires or its node stops
+//! before the last piece, that partition starts again.
+//!
+//! Meanwhile the client follows the log of each partition that it has begun, and writes that too. In the end, a short
+//! key lease on all partitions gives an index in each log, such that the swarm had exactly that state at one moment.
+//! Older programs have no key leases: see `cut`.
+//!
+//! The two halves of a partition that is split start again. The file names partitions by their ids, as their logs do.
+
+use std::io;
+use std::time::Duration;
+
+use rand::RngExt as _;
+use tokio::io::AsyncWrite;
+
+use super::cut::{Cutter, LogEnds};
+use super::file::{
+    BackupContents, BackupMethod, FORMAT, FORMAT_WITHOUT_CONTENTS, FORMAT_WITHOUT_SECTIONS, Header, Section,
+    Writer,
+};
+use crate::handle::{Client, Error};
+use crate::routing::call::{Action, Call, CallOutcome, unexpected};
+use crate::routing::map::PartitionRef;
+use roundtable_core::future::{join_all, try_join_all};
+use roundtable_core::id::{NodeId, PartitionId, SwarmId, Version};
+use roundtable_core::level::Level;
+use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::state_machine::{Answer, LogPage, Operation, Query, Verified, Verifying};
+use roundtable_core::sync::lock;
+use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
+use roundtable_core::wire::{Refusal, Request, Response, Rpc, RpcError};
+
+/// Exports of one partition to try before the backup fails.
+const MAX_TRIES: u32 = 5;
+/// Pause before a request for a piece is retried.
+const PIECE_PAUSE: Duration = Duration::from_millis(50);
+/// Pause between two readings of all logs, unless a reading takes longer.
+const LOG_PAUSE: Duration = Duration::from_millis(250);
+/// Logs that are read at the same time.
+const CONCURRENT_LOGS: usize = 8;
+/// Tries to find a moment, and the pause in which writers catch up after each. The first usually succeeds.
+const MAX_MOMENTS: u32 = 20;
+const MOMENT_PAUSE: Duration = Duration::from_millis(200);
+/// The key lease for which writers wait if the client dies. A leader ends it at its next tick, up to 50 ms later.
+const KEY_LEASE_MS: u32 = 45;
+/// Tries with [`KEY_LEASE_MS`]. After them the leaders count as distant, and the lease is 1.5 times the fastest try.
+const SHORT_MOMENTS: u32 = 3;
+/// Rounds in search of a cut before the backup fails. It usually takes three.
+const MAX_ROUNDS: u32 = 100;
+/// Time to tell a leader that its log is no longer needed. It would find out by itself.
+const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The progress of a backup.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct BackupProgress {
+    /// Partitions written.
+    pub partitions: u32,
+    /// Partitions of the swarm.
+    pub of: u32,
+    /// Keys of these partitions.
+    pub keys: u64,
+    /// Bytes written.
+    pub bytes: u64,
+}
+
+/// The contents of a backup.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BackupSummary {
+    /// The swarm that was backed up.
+    pub swarm: SwarmId,
+    /// Its name.
+    pub name: String,
+    /// Number of partitions.
+    pub partitions: u32,
+    /// Number of keys, when each partition was copied.
+    pub keys: u64,
+    /// Length of the file in bytes.
+    pub bytes: u64,
+    /// The highest version or fencing token issued before the backup.
+    pub highest: Version,
+    /// Whether the backup has each transaction whole or not at all. `false`: it is stale, or the swarm has level 1. The
+    /// file then has the format of that level, which holds no datasets and scripts either.
+    pub whole_transactions: bool,
+    /// Number of datasets, without scripts.
+    pub datasets: u64,
+    /// Number of scripts of Redis clients.
+    pub scripts: u64,
+    /// Number of datasets and scripts that the swarm has, and the backup doesn't.
+    pub left_out: u64,
+    /// Whether all keys are of one moment. `false`: the backup is stale, a node runs an older program, or the leaders
+    /// could not be reached within the time for which writers may wait.
+    pub one_moment: bool,
+    /// The partitions of which a stale backup has found no copy.
+    pub missing: Vec<PartitionId>,
+}
+
+impl BackupSummary {
+    /// Summarizes the header and the partitions, but not the later sections.
+    pub(super) fn of(header: Header, contents: &BackupContents, snapshots: &[Verified]) -> Self {
+        Self {
+            swarm: header.swarm,
+            name: header.name,
+            partitions: u32::try_from(snapshots.len()).unwrap_or(u32::MAX),
+            keys: snapshots.iter().map(|snapshot| snapshot.keys).sum(),
+            bytes: 0,
+            highest: snapshots.iter().map(|snapshot| snapshot.highest).max().unwrap_or(Version(0)),
+            whole_transactions: contents.method.has_logs(),
+            datasets: 0,
+            scripts: 0,
+            left_out: 0,
+            one_moment: contents.method == BackupMethod::Moment,
+            missing: contents.missing.clone(),
+        }
+    }
+}
+
+/// Why a backup failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum BackupError {
+    /// A partition could not be read.
+    #[error("partition {partition} could not be read: {error}")]
+    Partition {
+        /// The partition.
+        partition: PartitionId,
+        /// The cause.
+        #[source]
+        error: Error,
+    },
+    /// No partition could be read.
+    #[error(transparent)]
+    Store(#[from] Error),
+    /// The file could not be written.
+    #[error("the backup cannot be written: {0}")]
+    Io(#[from] io::Error),
+    /// A dataset could not be read.
+    #[error("the dataset `{}` could not be read: {reason}", name.escape_ascii())]
+    Dataset {
+        /// Its name.
+        name: Vec<u8>,
+        /// The cause.
+        reason: String,
+    },
+}
+
+/// Writes the header and all partitions of a backup. The summary doesn't count the sections that follow them.
+pub(crate) async fn fetch_keys<'a, W: AsyncWrite + Unpin + Send>(
+    client: &Client,
+    file: &'a mut W,
+    progress: impl FnMut(BackupProgress) + Send,
+) -> Result<(Writer<'a, W>, BackupSummary), BackupError> {
+    let view = client.map().await?;
+    let header = Header::of(&view);
+    let logs = Logs { client: client.clone(), reader: lock(&client.shared.router.rng).random() };
+    let (places, level) = survey(client, view.places().collect()).await?;
+    let is_split = places.len() > view.partitions as usize;
+    let format = match level {
+        // The older formats have no place for a partition that is split.
+        Level::ONE if is_split => return Err(Error::Split.into()),
+        Level::ONE => FORMAT_WITHOUT_SECTIONS,
+        Level::TWO if !is_split => FORMAT_WITHOUT_CONTENTS,
+        _ => FORMAT,
+    };
+    let mut fetch = BackupFetch {
+        writer: Writer::begin(file, &header, format).await?,
+        logs,
+        has_logs: level > Level::ONE,
+        partitions: places.into_iter().map(|place| (place, Partition::default())).collect(),
+        logs_due: client.now() + LOG_PAUSE,
+        progress,
+    };
+    if let depth @ 1.. = view.division().depth() {
+        fetch.writer.section(&Section::Depth(depth)).await?;
+    }
+    let fetched = loop {
+        match fetch.all().await {
+            Err(BackupError::Partition { error: Error::Split, .. } | BackupError::Store(Error::Split))
+                if format == FORMAT =>
+            {
+                fetch.follow_splits().await?;
+            }
+            fetched => break fetched,
+        }
+    };
+    if fetch.has_logs {
+        fetch.logs.release(fetch.places()).await;
+    }
+    let BackupFetch { mut writer, partitions, .. } = fetch;
+    let contents = BackupContents {
+        order: partitions.keys().map(|place| place.span.id()).collect(),
+        ..BackupContents::new(fetched?)
+    };
+    let snapshots: Vec<_> = partitions.into_values().filter_map(|partition| partition.snapshot).collect();
+    let summary = BackupSummary::of(header, &contents, &snapshots);
+    if format == FORMAT {
+        writer.section(&Section::Contents(contents)).await?;
+    }
+    Ok((writer, summary))
+}
+
+/// Replaces each partition that has been split by its parts. Also returns the lowest level among them.
+async fn survey(
+    client: &Client,
+    places: Vec<PartitionRef>,
+) -> Result<(Vec<PartitionRef>, Level), BackupError> {
+    let client = &client.clone().telling_unfinished();
+    let level = move |part| async move {
+        match client.read_at(part, Query::Sizes).await {
+            Ok(Answer::Sizes { level, .. }) => Ok((part, level)),
+            Err(Error::Unfinished) => Ok((part, Level::ONE)),
+            other => Err(other.err().unwrap_or_else(unexpected)),
+        }
+    };
+    let parts =
+        move |place: PartitionRef| async move { place.in_parts(level).await.map_err(failed_at(place)) };
+    let mut parts = try_join_all(CONCURRENT_LOGS, places.into_iter().map(parts)).await?;
+    if planted(Mutation::BackupIgnoresSplit) {
+        for halves in &mut parts {
+            halves.truncate(1);
+        }
+    }
+    let (places, levels): (Vec<_>, Vec<_>) = parts.into_iter().flatten().unzip();
+    Ok((places, levels.into_iter().min().unwrap_or_default()))
+}
+
+fn failed_at(place: PartitionRef) -> impl Fn(Error) -> BackupError + Copy {
+    move |error| BackupError::Partition { partition: place.span.number(), error }
+}
+
+/// The partitions of a swarm on their way into a file.
+struct BackupFetch<'a, W, P> {
+    writer: Writer<'a, W>,
+    logs: Logs,
+    has_logs: bool,
+    partitions: VecMap<PartitionRef, Partition>,
+    logs_due: Timestamp,
+    progress: P,
+}
+
+/// What the file has of a partition.
+#[derive(Default)]
+struct Partition {
+    snapshot: Option<Verified>,
+    /// The last page of its log, without the commands. `None`: the log is not followed, or has a gap.
+    log: Option<LogPage>,
+    tries: u32,
+}
+
+impl<W: AsyncWrite + Unpin + Send, P: FnMut(BackupProgress) + Send> BackupFetch<'_, W, P> {
+    async fn all(&mut self) -> Result<BackupMethod, BackupError> {
+        self.report();
+        loop {
+            while let Some(place) = self.incomplete() {
+                self.copy(place).await?;
+            }
+            if !self.has_logs {
+                return Ok(BackupMethod::Snapshots);
+            }
+            if let Some((method, cut)) = self.cut().await? {
+                for (place, index) in self.places().into_iter().zip(cut) {
+                    self.writer.section(&Section::Cut(place.span.id(), index)).await?;
+                }
+                return Ok(method);
+            }
+        }
+    }
+
+    fn places(&self) -> Vec<PartitionRef> {
+        self.partitions.keys().copied().collect()
+    }
+
+    /// Replaces the partitions that were split by their parts.
+    async fn follow_splits(&mut self) -> Result<(), BackupError> {
+        let places = self.places();
+        let (parts, _) = survey(&self.logs.client, places.clone()).await?;
+        if parts == places {
+            return Err(Error::Split.into());
+        }
+        let mut before = std::mem::take(&mut self.partitions);
+        self.partitions =
+            parts.into_iter().map(|place| (place, before.remove(&place).unwrap_or_default())).collect();
+        for place in before.into_keys() {
+            self.writer.begin_again(place.span.id()).await?;
+        }
+        Ok(())
+    }
+
+    fn incomplete(&self) -> Option<PartitionRef> {
+        let lacks = |partition: &Partition| {
+            partition.snapshot.is_none() || (self.has_logs && partition.log.is_none())
+        };
+        self.partitions.iter().find(|(_, partition)| lacks(partition)).map(|(place, _)| *place)
+    }
+
+    /// One try to add the snapshot of a partition to the file.
+    async fn copy(&mut self, place: PartitionRef) -> Result<(), BackupError> {
+        let (client, failed, tries) =
+            (self.logs.client.clone(), failed_at(place), self.partitions[&place].tries);
+        if tries == MAX_TRIES {
+            return Err(failed(Error::TimedOut));
+        }
+        if tries > 0 {
+            self.writer.begin_again(place.span.id()).await?;
+        }
+        // Before the export, so that no command is missed.
+        let log = if self.has_logs { self.logs.read(place, None, true).await? } else { None };
+        self.partitions.insert(place, Partition { snapshot: None, log, tries: tries + 1 });
+        let Some(mut download) = export(&client, place, self.has_logs).await.map_err(failed)? else {
+            return Ok(());
+        };
+        while let Some(piece) = download.next(&client).await.map_err(failed)? {
+            self.writer.piece(place.span.id(), piece).await?;
+            self.report();
+            self.keep_up().await?;
+        }
+        // Only a snapshot that arrived whole ends with its checksum.
+        if let Ok(snapshot) = download.verifying.finish() {
+            self.writer.end_snapshot().await?;
+            self.partitions.entry(place).or_default().snapshot = Some(snapshot);
+            self.report();
+        }
+        Ok(())
+    }
+
+    fn report(&mut self) {
+        let mut done = BackupProgress { bytes: self.writer.bytes(), ..BackupProgress::default() };
+        for Partition { snapshot, .. } in self.partitions.values() {
+            done.of += 1;
+            done.partitions += u32::from(snapshot.is_some());
+            done.keys += snapshot.as_ref().map_or(0, |snapshot| snapshot.keys);
+        }
+        (self.progress)(done);
+    }
+
+    /// Reads on in the logs if that is due, so that the leaders need not keep much.
+    async fn keep_up(&mut self) -> Result<(), BackupError> {
+        let began = self.logs.client.now();
+        if began >= self.logs_due {
+            let has_more = self.read_logs(|_| true, None).await?;
+            let now = self.logs.client.now();
+            self.logs_due = if has_more { now } else { now + LOG_PAUSE.max(now.since(began)) };
+        }
+        Ok(())
+    }
+
+    /// Adds the next page of the followed logs whose last page is `wanted`. Returns whether any of them has more.
+    async fn read_logs(
+        &mut self,
+        wanted: fn(&LogPage) -> bool,
+        mut cutter: Option<&mut Cutter>,
+    ) -> Result<bool, BackupError> {
+        let mut reads = Vec::new();
+        for (place, Partition { log, .. }) in &self.partitions {
+            if let Some(log) = log.as_ref().filter(|log| wanted(log)) {
+                reads.push((*place, log.last));
+            }
+        }
+        let logs = &self.logs;
+        let read = move |(place, after): (PartitionRef, u64)| async move {
+            (place, logs.read(place, Some(after), true).await)
+        };
+        let mut has_more = false;
+        // In batches: the deadline of a request must not run out while the file is slow.
+        for batch in reads.chunks(CONCURRENT_LOGS) {
+            for (place, page) in join_all(CONCURRENT_LOGS, batch.iter().copied().map(read)).await {
+                let (partition, log) = (place.span.id(), &mut self.partitions.entry(place).or_default().log);
+                // A split counts as a gap, so that it doesn't interrupt the copy of another partition.
+                let page = page.or_else(|error| match error {
+                    BackupError::Partition { error: Error::Split, .. } => Ok(None),
+                    error => Err(error),
+                });
+                let generation = log.as_ref().map(|log| log.generation);
+                *log = page?.filter(|page| Some(page.generation) == generation);
+                let Some(log) = log.as_mut().filter(|log| !log.commands.is_empty()) else { continue };
+                has_more |= log.more;
+                let commands = std::mem::take(&mut log.commands);
+                if let Some(cutter) = &mut cutter {
+                    cutter.note(partition, &commands).map_err(|_| unexpected())?;
+                }
+                self.writer.section(&Section::Log(partition, commands)).await?;
+            }
+        }
+        Ok(has_more)
+    }
+
+    /// Reads each log to its end. Returns where they end; `None`: one has a gap.
+    async fn round(&mut self, mut cutter: Option<&mut Cutter>) -> Result<Option<LogEnds>, BackupError> {
+        let mut has_more = self.read_logs(|_| true, cutter.as_deref_mut()).await?;
+        while has_more {
+            has_more = self.read_logs(|log| log.more, cutter.as_deref_mut()).await?;
+        }
+        self.report();
+        Ok(self.partitions.iter().map(|(place, it)| Some((place.span.id(), it.log.as_ref()?.last))).collect())
+    }
+
+    /// Where the logs end, along the ring. `None`: a partition must be copied again first.
+    async fn cut(&mut self) -> Result<Option<(BackupMethod, Vec<u64>)>, BackupError> {
+        let places = self.places();
+        let (client, mut fastest) = (self.logs.client.clone(), Duration::MAX);
+        for tries in 0..MAX_MOMENTS {
+            let needed = u32::try_from(fastest.as_millis() * 3 / 2).ok().filter(|_| tries >= SHORT_MOMENTS);
+            let began = client.now();
+            let moment = client.common_moment(&places, needed.unwrap_or(0).max(KEY_LEASE_MS)).await;
+            fastest = fastest.min(client.now().since(began));
+            if self.round(None).await?.is_none() {
+                return Ok(None);
+            }
+            match moment {
+                // The logs were read before and after that moment without a gap, so these indexes are in the file.
+                Ok(Some(marks)) => {
+                    return Ok(Some((BackupMethod::Moment, marks.iter().map(|mark| mark.applied).collect())));
+                }
+                Ok(None) => tokio::time::sleep(MOMENT_PAUSE).await,
+                Err(Error::Unfinished) => break,
+                Err(error) => return Err(error.into()),
+            }
+        }
+        let mut cutter = Cutter::default();
+        for _ in 0..MAX_ROUNDS {
+            let Some(ends) = self.round(Some(&mut cutter)).await? else { return Ok(None) };
+            if let Some(cut) = cutter.end_round(ends) {
+                return Ok(Some((
+                    BackupMethod::Causes,
+                    places.iter().map(|place| cut[&place.span.id()]).collect(),
+                )));
+            }
+        }
+        Err(Error::TimedOut.into())
+    }
+}
+
+/// The logs of a swarm, as one backup reads them.
+struct Logs {
+    client: Client,
+    reader: u64,
+}
+
+impl Logs {
+    async fn read(
+        &self,
+        place: PartitionRef,
+        after: Option<u64>,
+        keep: bool,
+    ) -> Result<Option<LogPage>, BackupError> {
+        let query = Query::Log { reader: self.reader, after, keep };
+        match self.client.read_at(place, query).await.map_err(failed_at(place))? {
+            Answer::Log(page) => Ok(page),
+            _ => Err(unexpected().into()),
+        }
+    }
+
+    /// Lets the leaders forget this reader.
+    async fn release(&self, places: Vec<PartitionRef>) {
+        let logs = Self { client: self.client.with_deadline(RELEASE_TIMEOUT), ..*self };
+        drop(
+            try_join_all(CONCURRENT_LOGS, places.into_iter().map(|place| logs.read(place, None, false)))
+                .await,
+        );
+    }
+}
+
+/// An export that is being fetched.
+pub(super) struct Download {
+    node: NodeId,
+    export: u64,
+    offset: u64,
+    pub(super) verifying: Verifying,
+}
+
+impl Download {
+    pub(super) fn new(node: NodeId, export: u64) -> Self {
+        Self { node, export, offset: 0, verifying: Verifying::default() }
+    }
+
+    /// The next piece. `None`: the export has ended, is gone, or is not valid.
+    pub(super) async fn next(&mut self, client: &Client) -> Result<Option<Vec<u8>>, Error> {
+        let piece = piece(client, self.node, self.export, self.offset).await?.unwrap_or_default();
+        self.offset += piece.len() as u64;
+        Ok((!piece.is_empty() && self.verifying.push(&piece).is_ok()).then_some(piece))
+    }
+}
+
+/// Creates an export. `None`: other backups use the node's capacity for exports.
+async fn export(client: &Client, place: PartitionRef, is_whole: bool) -> Result<Option<Download>, Error> {
+    // Changes nothing, but advances the partition's time, which stands still without writes: the export counts the
+    // remaining times to live by it.
+    let operation = Operation::RaiseVersions { above: Version(0) };
+    Call::new(client, Action::WritePartition { place, operation }).run().await?;
+    match Call::new(client, Action::Export { place, is_whole }).run().await {
+        Ok(CallOutcome::Exported { node, export }) => Ok(Some(Download::new(node, export))),
+        Ok(_) => Err(unexpected()),
+        Err(Error::Overloaded) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// The next bytes of an export; `None` if it is gone.
+async fn piece(client: &Client, node: NodeId, export: u64, offset: u64) -> Result<Option<Vec<u8>>, Error> {
+    let router = &client.shared.router;
+    let deadline = client.now() + client.deadline();
+    let mut last = Error::Unreachable;
+    loop {
+        let remaining = deadline.since(client.now());
+        if remaining.is_zero() {
+            return Err(last);
+        }
+        if let Some(to) = router.towards(node) {
+            let request = Request::Piece { node, export, offset, forwarded: false };
+            match router.rpc.call(to, request, remaining).await {
+                Ok(Response::Piece(bytes)) => return Ok(Some(bytes)),
+                Ok(Response::Refused(Refusal::NoExport | Refusal::NotServing)) => return Ok(None),
+                Ok(Response::Refused(Refusal::Overloaded)) => last = Error::Overloaded,
+                Ok(Response::Refused(Refusal::BadRequest(reason))) => return Err(Error::Refused(reason)),
+                Ok(Response::Refused(_)) | Err(RpcError::NotSent(_)) => last = Error::Unreachable,
+                Ok(_) => return Err(unexpected()),
+                // The link broke: the node may be gone, and its export with it.
+                Err(RpcError::Lost(_)) if !router.rpc.linked().contains(&node) => return Ok(None),
+                Err(RpcError::Lost(_)) => last = Error::TimedOut,
+            }
+        }
+        tokio::time::sleep(PIECE_PAUSE.min(remaining)).await;
+    }
+}

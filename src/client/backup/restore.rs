@@ -1,0 +1,405 @@
+//! Restores a backup into a swarm.
+//!
+//! **Order.** First verify the whole file. Then check that the swarm is empty, so that one that is not is refused
+//! before anything changes. Then raise the version floor of every partition. Then send every partition part 0, which it
+//! accepts only if it is empty (it may have been written to since the check). Then send the other parts, in order for
+//! each partition. `state_machine::import` explains how a partition knows which parts it already has.
+//!
+//! **Parts are always cut the same way**: from the file's partitions in their order, and the end of each ends a part.
+//! They depend only on the file and the number of partitions of the swarm.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{StreamExt, TryStreamExt, stream};
+use tokio::io::{AsyncRead, AsyncSeek};
+
+use super::file::{BackupMethod, FileError};
+use super::reader::BackupReader;
+use crate::handle::{Client, Error};
+use crate::routing::call::{Action, Call, unexpected};
+use crate::routing::map::{Map, PartitionRef};
+use roundtable_core::future::try_join_all;
+use roundtable_core::id::{FencingToken, PartitionId, SwarmId, Version};
+use roundtable_core::state_machine::{
+    Answer, ImportState, Imported, MAX_IMPORTED, MAX_IMPORTED_BYTES, MAX_VERSION_FLOOR, Operation, Query,
+    Reply,
+};
+use roundtable_core::vec_map::VecMap;
+
+/// A partition is not split for some seconds after a part of a restore, so each gets one this often.
+const REMIND_AFTER: Duration = Duration::from_secs(3);
+/// How far the versions and tokens of the new swarm begin above those in the backup: room for those that the other
+/// swarm may have issued since. A partition with 100,000 writes per second needs four months to use it up.
+pub const RESTORE_LEAP: u64 = 1 << 40;
+
+/// Partitions written to in parallel.
+const CONCURRENT_PARTITIONS: usize = 16;
+/// Bytes of keys and values to read ahead, so that several partitions can be written to in parallel.
+const AHEAD_BYTES: usize = 16 * 1024 * 1024;
+
+/// The progress of a restore.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct RestoreProgress {
+    /// Verified bytes of the file; nothing changes until all are.
+    pub verified: u64,
+    /// Restored keys, including those of an earlier, interrupted restore.
+    pub keys: u64,
+    /// Keys in the backup; 0 until the file is verified.
+    pub of: u64,
+}
+
+/// The result of a restore.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RestoreSummary {
+    /// The swarm that was backed up.
+    pub swarm: SwarmId,
+    /// Its name.
+    pub name: String,
+    /// Keys in the backup.
+    pub keys: u64,
+    /// Keys that an earlier, interrupted restore had restored.
+    pub before: u64,
+    /// Keys that were not restored, because another client had written them meanwhile.
+    pub kept: u64,
+    /// Every new version and token is higher than this.
+    pub above: Version,
+    /// Datasets that were restored, without scripts.
+    pub datasets: u64,
+    /// Scripts of Redis clients in the backup.
+    pub scripts: u64,
+    /// Datasets that were not restored, because their names exist: an earlier restore or another client wrote them.
+    pub datasets_kept: u64,
+    /// Whether the backup was made without a quorum: it may lack writes, and hold half of a transaction.
+    pub stale: bool,
+    /// The partitions of which such a backup has found no copy.
+    pub missing: Vec<PartitionId>,
+}
+
+/// Why a restore failed, and what the swarm holds.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RestoreError {
+    /// The file is not a backup, or damaged. Nothing was restored.
+    #[error("{0}")]
+    File(#[from] FileError),
+    /// The swarm is not empty. Nothing was restored.
+    #[error("the swarm already holds keys or locks")]
+    NotEmpty,
+    /// The versions in the backup are too high to continue above them. Nothing was restored.
+    #[error("the versions in the backup are too high to continue above them")]
+    Exhausted,
+    /// A request to the swarm failed. Nothing was restored.
+    #[error(transparent)]
+    Store(#[from] Error),
+    /// The swarm holds a part of the backup. Restore the same file again to continue.
+    #[error("interrupted after key {keys} of {of}: {error}")]
+    Interrupted {
+        /// Keys that are known to be restored.
+        keys: u64,
+        /// Keys in the backup.
+        of: u64,
+        /// The cause. Ignore what it says about the contents of the swarm.
+        #[source]
+        error: Box<RestoreError>,
+    },
+    /// A dataset could not be written. Only as the cause of [`RestoreError::Interrupted`].
+    #[error("the dataset `{}` could not be written: {reason}", name.escape_ascii())]
+    Dataset {
+        /// Its name.
+        name: Vec<u8>,
+        /// The cause.
+        reason: String,
+    },
+}
+
+/// What the verified file contains.
+struct Verified {
+    /// Identifies the backup.
+    backup: u128,
+    keys: u64,
+    above: Version,
+    /// The highest token of deleted keys that the swarm no longer remembered.
+    forgotten: FencingToken,
+}
+
+impl Verified {
+    /// Part 0, which starts the restore of each partition.
+    fn first_part(&self) -> Vec<Imported> {
+        let token = self.forgotten;
+        if token > FencingToken(0) { vec![Imported::Forgotten { token }] } else { Vec::new() }
+    }
+
+    /// Whether to restore an item. A token that no lock can have issued would lock the new holders out.
+    fn includes(&self, item: &Imported) -> bool {
+        !matches!(item, Imported::Fence { token, .. } if token.0 > self.above.0)
+    }
+}
+
+/// Verifies a backup, and restores its partitions. The summary lacks what follows them.
+pub(crate) async fn restore_keys<F: AsyncRead + AsyncSeek + Unpin + Send>(
+    client: &Client,
+    reader: &mut BackupReader<'_, F>,
+    mut progress: impl FnMut(RestoreProgress) + Send,
+) -> Result<RestoreSummary, RestoreError> {
+    let mut done = RestoreProgress::default();
+    // Fail early if there is no swarm.
+    client.known_view().await?;
+    let verified = verify(reader, |bytes| {
+        done.verified = bytes;
+        progress(done);
+    })
+    .await?;
+    done.of = verified.keys;
+    let view = client.map().await?;
+    if view.is_growing() {
+        return Err(Error::Split.into());
+    }
+    let target = RestoreTarget { client: client.clone(), backup: verified.backup };
+
+    let (partitions, above) = (&*view, verified.above);
+    let contents = target.all(partitions, RestoreTarget::contents).await?;
+    if contents
+        .iter()
+        .any(|(empty, import)| !empty && import.is_none_or(|import| import.backup != verified.backup))
+    {
+        return Err(RestoreError::NotEmpty);
+    }
+    target.all(partitions, move |target, place| target.raise(place, above)).await?;
+    let begun =
+        target.all(partitions, |target, place| target.import(place, 0, verified.first_part())).await?;
+
+    let mut parts = ImportParts::new(Arc::clone(&view), &begun);
+    let mut report = |parts: &ImportParts| {
+        done.keys = parts.skipped + parts.put_back;
+        progress(done);
+    };
+    let restored = async {
+        while let Some(state) = reader.next().await? {
+            for item in state.imports() {
+                if verified.includes(&item) {
+                    parts.push(item);
+                }
+                if parts.bytes >= AHEAD_BYTES {
+                    target.send(&mut parts).await?;
+                    report(&parts);
+                }
+            }
+            parts.end_partition();
+        }
+        target.send(&mut parts).await
+    };
+    let holds_off_splits = async {
+        loop {
+            tokio::time::sleep(REMIND_AFTER).await;
+            // A repeated part has no effect. If a partition fails, the restore finds that out.
+            drop(
+                target.all(partitions, |target, place| target.import(place, 0, verified.first_part())).await,
+            );
+        }
+    };
+    let restored = tokio::select! {
+        restored = restored => restored,
+        never = holds_off_splits => never,
+    };
+    report(&parts);
+    restored.map_err(|error| interrupted(error, done))?;
+    Ok(RestoreSummary {
+        swarm: reader.header().swarm,
+        name: reader.header().name.clone(),
+        keys: verified.keys,
+        before: parts.skipped,
+        kept: parts.kept.values().sum(),
+        above: verified.above,
+        datasets: 0,
+        scripts: 0,
+        datasets_kept: 0,
+        stale: reader.contents().method == BackupMethod::Stale,
+        missing: reader.contents().missing.clone(),
+    })
+}
+
+/// An error after the first part was restored, or may have been.
+fn interrupted(error: RestoreError, done: RestoreProgress) -> RestoreError {
+    RestoreError::Interrupted { keys: done.keys, of: done.of, error: Box::new(error) }
+}
+
+/// Reads the whole file.
+async fn verify<F: AsyncRead + AsyncSeek + Unpin + Send>(
+    reader: &mut BackupReader<'_, F>,
+    progress: impl FnMut(u64) + Send,
+) -> Result<Verified, RestoreError> {
+    let mut keys = 0;
+    let mut highest = Version(0);
+    let mut forgotten = FencingToken(0);
+    let checksum = reader.verify(progress).await?;
+    while let Some(state) = reader.next().await? {
+        keys += state.len().saturating_sub(state.registered()) as u64;
+        highest = highest.max(state.highest());
+        forgotten = forgotten.max(state.forgotten_token());
+    }
+    reader.rewind();
+    let above = highest.0.checked_add(RESTORE_LEAP).filter(|above| *above <= MAX_VERSION_FLOOR);
+    let above = Version(above.ok_or(RestoreError::Exhausted)?);
+    let (name, _) = checksum.split_first_chunk().unwrap_or((&[0; 16], &[]));
+    let forgotten = forgotten.min(FencingToken(above.0));
+    Ok(Verified { backup: u128::from_le_bytes(*name), keys, above, forgotten })
+}
+
+/// Parts of a backup, by their target partition.
+struct ImportParts {
+    view: Arc<Map>,
+    /// The next part that each partition expects.
+    begun: Vec<u64>,
+    /// The number of each partition's open part, or of its next one.
+    numbers: Vec<u64>,
+    /// The open parts, with their size in bytes.
+    open: VecMap<PartitionRef, (usize, Vec<Imported>)>,
+    closed: VecMap<PartitionRef, Vec<(u64, Vec<Imported>)>>,
+    /// Total bytes of `closed`.
+    bytes: usize,
+    /// Keys of the parts that were sent.
+    put_back: u64,
+    /// Keys that each partition did not restore because they had been written, as last reported.
+    kept: VecMap<PartitionId, u64>,
+    /// Keys that an earlier restore has restored.
+    skipped: u64,
+}
+
+impl ImportParts {
+    fn new(view: Arc<Map>, begun: &[ImportState]) -> Self {
+        let kept = (0..).map(PartitionId).zip(begun.iter().map(|state| state.kept)).collect();
+        Self {
+            begun: begun.iter().map(|state| state.next).collect(),
+            // Part 0 is the empty part that begins the import.
+            numbers: vec![1; view.partitions as usize],
+            view,
+            open: VecMap::new(),
+            closed: VecMap::new(),
+            bytes: 0,
+            put_back: 0,
+            kept,
+            skipped: 0,
+        }
+    }
+
+    fn push(&mut self, item: Imported) {
+        let Some(partition) = item.key().map(|key| self.view.place_of(key)) else { return };
+        let bytes = item.bytes();
+        let (open_bytes, open) = self.open.entry(partition).or_default();
+        let is_full = open.len() >= MAX_IMPORTED || *open_bytes + bytes > MAX_IMPORTED_BYTES;
+        if is_full && !open.is_empty() {
+            let items = std::mem::take(open);
+            self.close(partition, items);
+        }
+        let (open_bytes, open) = self.open.entry(partition).or_default();
+        *open_bytes = if open.is_empty() { bytes } else { *open_bytes + bytes };
+        open.push(item);
+    }
+
+    /// Closes all parts.
+    fn end_partition(&mut self) {
+        for (partition, (_, items)) in std::mem::take(&mut self.open) {
+            self.close(partition, items);
+        }
+    }
+
+    fn close(&mut self, partition: PartitionRef, items: Vec<Imported>) {
+        let at = partition.span.number().0 as usize;
+        let number = self.numbers[at];
+        self.numbers[at] += 1;
+        if number < self.begun[at] {
+            self.skipped += keys(&items);
+        } else {
+            self.bytes += size_of_val(items.as_slice()) + items.iter().map(Imported::bytes).sum::<usize>();
+            self.closed.entry(partition).or_default().push((number, items));
+        }
+    }
+}
+
+fn keys(items: &[Imported]) -> u64 {
+    items.iter().filter(|item| item.has_value()).count() as u64
+}
+
+/// The swarm to restore into, and the backup.
+struct RestoreTarget {
+    client: Client,
+    backup: u128,
+}
+
+impl Clone for RestoreTarget {
+    fn clone(&self) -> Self {
+        Self { client: self.client.clone(), ..*self }
+    }
+}
+
+impl RestoreTarget {
+    /// Sends a request to all partitions, several at a time; the results are in order.
+    async fn all<T: Send, Asking>(
+        &self,
+        partitions: &Map,
+        ask: impl Fn(Self, PartitionRef) -> Asking,
+    ) -> Result<Vec<T>, RestoreError>
+    where
+        Asking: Future<Output = Result<T, RestoreError>> + Send,
+    {
+        try_join_all(CONCURRENT_PARTITIONS, partitions.places().map(|place| ask(self.clone(), place))).await
+    }
+
+    async fn contents(self, place: PartitionRef) -> Result<(bool, Option<ImportState>), RestoreError> {
+        match self.client.read_at(place, Query::Contents).await? {
+            Answer::Contents { empty, import, .. } => Ok((empty, import)),
+            _ => Err(unexpected().into()),
+        }
+    }
+
+    async fn raise(self, place: PartitionRef, above: Version) -> Result<(), RestoreError> {
+        match self.write(place, Operation::RaiseVersions { above }).await? {
+            Reply::VersionsRaised { highest } if highest >= above => Ok(()),
+            Reply::VersionsRaised { .. } => Err(RestoreError::Exhausted),
+            _ => Err(unexpected().into()),
+        }
+    }
+
+    async fn import(
+        self,
+        place: PartitionRef,
+        number: u64,
+        items: Vec<Imported>,
+    ) -> Result<ImportState, RestoreError> {
+        let backup = self.backup;
+        match self.write(place, Operation::Import { backup, number, items }).await? {
+            Reply::Imported { state } if state.backup == backup && state.next > number => Ok(state),
+            Reply::NotEmpty => Err(RestoreError::NotEmpty),
+            _ => Err(unexpected().into()),
+        }
+    }
+
+    async fn write(&self, place: PartitionRef, operation: Operation) -> Result<Reply, Error> {
+        Call::new(&self.client, Action::WritePartition { place, operation }).run().await?.reply()
+    }
+
+    /// Sends all closed parts; those of one partition one after the other.
+    async fn send(&self, parts: &mut ImportParts) -> Result<(), RestoreError> {
+        parts.bytes = 0;
+        let queues = std::mem::take(&mut parts.closed).into_iter().map(|(place, queue)| {
+            let (target, partition) = (self.clone(), place.span.number());
+            let send = move |(number, items): (u64, Vec<Imported>)| {
+                let target = target.clone();
+                async move {
+                    let sent = keys(&items);
+                    let state = target.import(place, number, items).await?;
+                    Ok::<_, RestoreError>((partition, sent, state.kept))
+                }
+            };
+            stream::iter(queue).then(send).boxed()
+        });
+        let mut sent = stream::iter(queues).flatten_unordered(CONCURRENT_PARTITIONS);
+        while let Some((partition, keys, kept)) = sent.try_next().await? {
+            parts.put_back += keys;
+            parts.kept.insert(partition, kept);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,369 @@
+//! The typed API: every operation on the store, the same for a member and an outside client.
+//!
+//! **Guarantee.** Operations on a key are linearizable. A write that succeeds was applied exactly once, however often
+//! it was sent. One that fails says whether it may have been applied ([`Error::outcome`]).
+//!
+//! **Method.** A [`Client`] sends each operation directly to the leader of the key's partition, follows redirects, and
+//! retries until the operation's deadline. Writes carry a session and a sequence number, by which a partition
+//! recognises a retry.
+
+pub(super) mod background;
+pub(super) mod error;
+pub(super) mod key_error;
+#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)]
+pub mod testing;
+#[cfg(test)]
+mod tests;
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::marker::PhantomData;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use rand::RngExt;
+use rand::rngs::StdRng;
+
+pub use error::{Error, Outcome};
+pub use key_error::{KeyError, KeyErrorKind};
+
+use crate::kv::cache;
+use crate::routing::any_rpc::AnyRpc;
+use crate::routing::map::{Map, PartitionRef};
+use crate::{locks, shards, transactions};
+use roundtable_core::access::Rights;
+use roundtable_core::id::{NodeId, SessionId, SwarmId, Version};
+use roundtable_core::level::UNFINISHED;
+use roundtable_core::ring::Growth;
+use roundtable_core::state_machine::{Answer, MAX_DEADLINE, Operation, Query, Reply};
+
+use crate::routing::call::{Action, Call, ask, unexpected};
+use crate::routing::router::Router;
+use crate::routing::session::Session;
+use background::Background;
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{Consistency, Listed, Names, Request, Routes, Rpc, SwarmView, View};
+
+/// Default deadline of an operation.
+pub const DEFAULT_DEADLINE: Duration = Duration::from_secs(5);
+/// Default of [`Client::with_quorum_wait`]: well above the duration of a failover, so that the crash of one node is
+/// only a pause, and well below [`DEFAULT_DEADLINE`].
+pub const DEFAULT_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// Reads the time. The clock must go on while the machine is suspended, see [`MAX_DEADLINE`].
+pub type Clock = Arc<dyn Fn() -> Timestamp + Send + Sync>;
+
+/// A client of a swarm. Cheap to clone; clones share the session and the cached view of the swarm.
+///
+/// `R` says how it reaches the swarm. A plain `Client` may be of either kind, so keep that in your structs:
+///
+/// ```no_run
+/// # use roundtable_client::{Client, ConnectError};
+/// # async fn example() -> Result<(), ConnectError> {
+/// // The same works for `node.client()`.
+/// let client: Client = Client::connect("192.168.1.7:7400").await?.into();
+/// # Ok(())
+/// # }
+/// ```
+pub struct Client<R = AnyRpc> {
+    pub(crate) shared: Arc<ClientState>,
+    pub(crate) options: CallOptions,
+    pub(crate) rpc: Via<R>,
+}
+
+/// Marks a public type with the network of its client. The client itself has that network as an [`AnyRpc`].
+pub(crate) type Via<R> = PhantomData<fn() -> R>;
+
+/// The subscriptions of all clones. Only `channels`, a layer above, knows their type.
+type SubscribersSlot = Mutex<Option<Arc<dyn Any + Send + Sync>>>;
+
+/// What the clones of a client share.
+pub(crate) struct ClientState {
+    pub(crate) router: Router,
+    pub(crate) session: Arc<Session>,
+    pub(crate) clock: Clock,
+    pub(crate) background: Background,
+    pub(crate) keeper: locks::Keeper,
+    pub(crate) subscribers: SubscribersSlot,
+    pub(crate) home_clocks: Mutex<transactions::HomeClocks>,
+    pub(crate) contended: transactions::ContendedKeys,
+    pub(crate) pools: shards::KnownPools,
+}
+
+impl ClientState {
+    pub(crate) fn new(rpc: AnyRpc, clock: Clock, mut rng: StdRng) -> Arc<Self> {
+        Arc::new(Self {
+            session: Arc::new(Session::new(SessionId(rng.random()))),
+            background: Background::new(&rpc),
+            router: Router::new(rpc, Arc::clone(&clock), rng),
+            clock,
+            keeper: locks::Keeper::default(),
+            subscribers: Mutex::default(),
+            home_clocks: Mutex::default(),
+            contended: transactions::ContendedKeys::default(),
+            pools: shards::KnownPools::default(),
+        })
+    }
+
+    pub(crate) fn now(&self) -> Timestamp {
+        (self.clock)()
+    }
+}
+
+/// What each clone of a client has for itself.
+#[derive(Clone)]
+pub(crate) struct CallOptions {
+    pub(crate) deadline: Duration,
+    pub(crate) timeout: Duration,
+    pub(crate) consistency: Consistency,
+    /// The client's number as the holder of key leases; 0: it doesn't recompute a refused write.
+    pub(crate) turn: u32,
+    /// The rights of the Redis or HTTP client that this client works for.
+    pub(crate) rights: Rights,
+    /// The caller can handle entries that are envelopes of collections.
+    pub(crate) takes_envelopes: bool,
+    /// The caller gets [`Error::Unfinished`].
+    pub(crate) tells_unfinished: bool,
+    pub(crate) cache: Option<cache::SharedCache>,
+}
+
+impl CallOptions {
+    pub(crate) const DEFAULT: Self = Self {
+        deadline: DEFAULT_DEADLINE,
+        timeout: DEFAULT_TIMEOUT,
+        consistency: Consistency::Linearizable,
+        turn: 0,
+        rights: Rights::Member,
+        takes_envelopes: false,
+        tells_unfinished: false,
+        cache: None,
+    };
+
+    pub(crate) fn unfinished(&self) -> Error {
+        if self.tells_unfinished { Error::Unfinished } else { Error::Refused(UNFINISHED.to_owned()) }
+    }
+
+    pub(crate) fn check_rights(&self, request: &Request) -> Result<(), Error> {
+        if self.rights.allow(request) { Ok(()) } else { Err(Error::Denied(self.rights.clone())) }
+    }
+}
+
+impl<R: Rpc> Client<R> {
+    /// Creates a client over a network. `rng` draws the session id, which must be unique in the life of a swarm: seed
+    /// it from the system, except in tests.
+    #[doc(hidden)]
+    pub fn new(rpc: R, clock: Clock, rng: StdRng) -> Self {
+        let shared = ClientState::new(AnyRpc::new(rpc), clock, rng);
+        Self { shared, options: CallOptions::DEFAULT, rpc: PhantomData }
+    }
+
+    /// A clone whose type doesn't name the network. Unlike `into`, this also works for an [`Rpc`] of your own.
+    #[must_use]
+    pub fn erased(&self) -> Client {
+        Client { shared: Arc::clone(&self.shared), options: self.options.clone(), rpc: PhantomData }
+    }
+
+    /// A clone with other options.
+    pub(crate) fn with(&self, change: impl FnOnce(&mut CallOptions)) -> Self {
+        let mut client = self.clone();
+        change(&mut client.options);
+        client
+    }
+
+    /// A clone whose operations take at most `deadline`, capped at [`MAX_DEADLINE`].
+    #[must_use]
+    pub fn with_deadline(&self, deadline: Duration) -> Self {
+        self.with(|options| options.deadline = deadline.min(MAX_DEADLINE))
+    }
+
+    /// A clone that waits for `wait` while a partition has no quorum, before it returns [`Error::NoQuorum`]. With
+    /// less than a failover takes (about half a second), every crash of a node causes errors; more than the deadline
+    /// has no effect.
+    #[must_use]
+    pub fn with_quorum_wait(&self, wait: Duration) -> Self {
+        self.with(|options| options.timeout = wait)
+    }
+
+    /// A clone that waits for a quorum until its deadline.
+    pub(crate) fn patient(&self) -> Self {
+        self.with_quorum_wait(self.deadline())
+    }
+
+    /// A clone whose reads any replica may answer from its own copy, even without a quorum. They may return old data.
+    /// Writes are not affected.
+    #[must_use]
+    pub fn stale(&self) -> Self {
+        self.with(|options| options.consistency = Consistency::Stale)
+    }
+
+    /// The swarm as a linked node sees it.
+    ///
+    /// # Errors
+    /// If no node answered before the deadline.
+    pub async fn view(&self) -> Result<SwarmView, Error> {
+        Ok(self.map().await?.view.clone())
+    }
+
+    /// [`Client::view`], with what else the client needs to route by it.
+    #[doc(hidden)]
+    pub async fn map(&self) -> Result<Arc<Map>, Error> {
+        let (view, growth) = match ask(self, None, Routes).await {
+            // The node runs a program of level 1.
+            Err(Error::Unfinished | Error::Refused(_)) => (ask(self, None, View).await?, Growth::default()),
+            answer => answer?,
+        };
+        Ok(self.shared.router.note(Map::new(view, growth).ok_or_else(unexpected)?))
+    }
+
+    /// The swarm as `node` sees it.
+    ///
+    /// # Errors
+    /// If the node did not answer before the deadline.
+    pub async fn view_of(&self, node: NodeId) -> Result<SwarmView, Error> {
+        self.ask(node, View).await
+    }
+
+    /// The names of the members that have one, as a linked node knows them.
+    ///
+    /// # Errors
+    /// If no node answered before the deadline. [`Error::Refused`] if the node runs a program without names.
+    pub async fn node_names(&self) -> Result<BTreeMap<NodeId, String>, Error> {
+        let names = ask(self, None, Names).await?.0;
+        Ok(names.into_iter().map(|(node, name)| (node, name.into())).collect())
+    }
+
+    /// Sends a request to one node.
+    ///
+    /// # Errors
+    /// If the node refused, or did not answer before the deadline. [`Error::Unknown`]: a change may have been made.
+    #[doc(hidden)]
+    pub async fn ask<A: Listed>(&self, node: NodeId, request: A) -> Result<A::Answer, Error> {
+        ask(self, Some(node), request).await
+    }
+
+    /// Writes to the partition of the operation's key.
+    #[doc(hidden)]
+    pub async fn write(&self, mut operation: Operation) -> Result<Reply, Error> {
+        operation.check()?;
+        let put = self.options.cache.as_ref().and_then(|cache| cache::OwnPut::begin(cache, &mut operation));
+        let reply = Call::new(self, Action::Write(operation)).run().await?.reply()?;
+        if let (Some(put), Reply::Written { version }) = (put, &reply) {
+            put.finish(*version);
+        }
+        Ok(reply)
+    }
+
+    /// Sends a write of several keys or locks to their partition. After [`Error::Split`], the caller must group them by
+    /// partition again.
+    #[doc(hidden)]
+    pub async fn write_within(&self, place: PartitionRef, operation: Operation) -> Result<Reply, Error> {
+        operation.check()?;
+        Call::new(self, Action::Write(operation)).within(place).run().await?.reply()
+    }
+
+    /// Queries the partition of the query's key.
+    #[doc(hidden)]
+    pub async fn read(&self, query: Query) -> Result<Answer, Error> {
+        query.check()?;
+        Call::new(self, Action::Ask { query }).run().await?.answer()
+    }
+
+    /// Queries the given partition.
+    #[doc(hidden)]
+    pub async fn read_at(&self, place: PartitionRef, query: Query) -> Result<Answer, Error> {
+        Call::new(self, Action::Scan { place, query }).run().await?.answer()
+    }
+
+    /// Tells all linked nodes something about the swarm. Waits for each at most `limit`.
+    pub(crate) async fn tell_linked(&self, limit: Duration, request: impl FnOnce(SwarmId) -> Request) {
+        self.shared.router.tell_linked(limit, request).await;
+    }
+
+    /// Lets this client fail with [`Error::Unfinished`], for a caller that has a way for older levels.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn telling_unfinished(mut self) -> Self {
+        self.options.tells_unfinished = true;
+        self
+    }
+
+    /// The network.
+    #[doc(hidden)]
+    pub fn rpc(&self) -> &AnyRpc {
+        &self.shared.router.rpc
+    }
+
+    /// The deadline of an operation.
+    #[doc(hidden)]
+    pub fn deadline(&self) -> Duration {
+        self.options.deadline
+    }
+
+    /// The view by which the client routes operations.
+    #[doc(hidden)]
+    pub async fn known_view(&self) -> Result<Arc<Map>, Error> {
+        match self.shared.router.cached() {
+            Some(view) => Ok(view),
+            None => self.map().await,
+        }
+    }
+
+    pub(crate) fn subscribers(&self) -> &SubscribersSlot {
+        &self.shared.subscribers
+    }
+
+    /// The client's clock.
+    pub(crate) fn clock(&self) -> Clock {
+        Arc::clone(&self.shared.clock)
+    }
+
+    /// The time, by the client's clock.
+    #[doc(hidden)]
+    pub fn now(&self) -> Timestamp {
+        self.shared.now()
+    }
+}
+
+impl<R> Clone for Client<R> {
+    fn clone(&self) -> Self {
+        Self { shared: Arc::clone(&self.shared), options: self.options.clone(), rpc: PhantomData }
+    }
+}
+
+impl<R> fmt::Debug for Client<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Client")
+            .field("session", &self.shared.session)
+            .field("deadline", &self.options.deadline)
+            .field("timeout", &self.options.timeout)
+            .field("consistency", &self.options.consistency)
+            .finish_non_exhaustive()
+    }
+}
+
+pub(crate) fn version(reply: Reply) -> Result<Version, Error> {
+    match reply {
+        Reply::Written { version } => Ok(version),
+        other => Err(failure(&other)),
+    }
+}
+
+/// Converts a reply that reports a failure.
+#[doc(hidden)]
+pub fn failure(reply: &Reply) -> Error {
+    match reply {
+        Reply::Conflict { version } => Error::Conflict { version: *version },
+        Reply::NotFound => Error::NotFound,
+        Reply::NotAnInteger => Error::NotAnInteger,
+        Reply::Fenced { current } => Error::Fenced { current: *current },
+        Reply::TokenTooOld { oldest } => Error::TokenTooOld { oldest: *oldest },
+        _ => unexpected(),
+    }
+}
+
+/// Rounds up, to at least 1 ms: a key that is to expire at once still has to expire.
+pub(crate) fn ttl_ms(ttl: Duration) -> u64 {
+    u64::try_from(ttl.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX).max(1)
+}

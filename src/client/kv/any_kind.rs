@@ -1,0 +1,62 @@
+//! Reads keys of any kind. The methods that return an [`Entry`] refuse, or pass over, what that cannot hold.
+
+use futures::TryStreamExt;
+use futures::stream::{BoxStream, StreamExt};
+
+use super::watch::KeyChange;
+use crate::handle::{Client, Error};
+use roundtable_core::id::Version;
+use roundtable_core::state_machine::Entry;
+use roundtable_core::state_machine::collection::AnyEntry;
+
+/// A [`KeyChange`] of a key of any kind.
+#[doc(hidden)]
+#[derive(Debug)]
+pub enum AnyChange {
+    Put { key: Vec<u8>, entry: AnyEntry },
+    Deleted { key: Vec<u8>, version: Version },
+    Listed,
+}
+
+impl From<KeyChange> for AnyChange {
+    fn from(change: KeyChange) -> Self {
+        match change {
+            KeyChange::Put { key, entry } => Self::Put { key, entry: entry.into() },
+            KeyChange::Deleted { key, version } => Self::Deleted { key, version },
+            KeyChange::Listed => Self::Listed,
+        }
+    }
+}
+
+impl Client {
+    /// A clone that passes on envelopes. Its caller must convert each entry to an [`AnyEntry`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_all_kinds(&self) -> Self {
+        self.with(|options| options.takes_envelopes = true)
+    }
+
+    pub(crate) fn can_show(&self, entry: &Entry) -> bool {
+        self.options.takes_envelopes || !entry.is_envelope()
+    }
+
+    #[doc(hidden)]
+    pub async fn get_any(&self, key: &[u8]) -> Result<Option<AnyEntry>, Error> {
+        Ok(self.of_all_kinds().get(key).await?.map(AnyEntry::from))
+    }
+
+    #[doc(hidden)]
+    pub fn scan_any(
+        &self,
+        prefix: &[u8],
+        after: &[u8],
+    ) -> BoxStream<'static, Result<(Vec<u8>, AnyEntry), Error>> {
+        self.of_all_kinds().scan_after(prefix, after).map_ok(|(key, entry)| (key, entry.into())).boxed()
+    }
+
+    /// Watches the keys with a prefix, or only the key that `is_key`.
+    #[doc(hidden)]
+    pub fn watch_any(&self, prefix: Vec<u8>, is_key: bool) -> BoxStream<'static, Result<AnyChange, Error>> {
+        super::watch::changes(self.of_all_kinds(), prefix, is_key).map_ok(AnyChange::from).boxed()
+    }
+}

@@ -1,0 +1,67 @@
+//! The elements of collections, for the Redis port and the command line.
+
+use rand::RngExt as _;
+
+use crate::handle::{Client, Error, failure};
+use crate::routing::call::unexpected;
+use crate::routing::call::{Action, Call, CallOutcome};
+use roundtable_core::id::Version;
+use roundtable_core::state_machine::Entry;
+use roundtable_core::state_machine::{Answer, Edited, Edits, Key, Operation, Query, Reply, Want, Watch};
+use roundtable_core::sync::lock;
+
+impl Client {
+    /// Reads a key of any database that may be read far more often than it is written.
+    #[doc(hidden)]
+    pub async fn get_hot(&self, key: &Key) -> Result<Option<Entry>, Error> {
+        if let Some(cache) = self.cache_for(&key.name) {
+            return self.get_through(cache, key, |key| Query::GetIn { key }).await;
+        }
+        let query = Query::GetIn { key: key.clone() };
+        query.check()?;
+        Call::new(self, Action::Ask { query }).run().await?.entry()
+    }
+
+    /// Changes a collection, exactly once.
+    #[doc(hidden)]
+    pub async fn edit(&self, key: Key, edits: Edits) -> Result<Edited, Error> {
+        match self.write(Operation::Edit { key, edits }).await? {
+            Reply::Edited(edited) => Ok(edited),
+            other => Err(failure(&other)),
+        }
+    }
+
+    /// Asks [`Query::Try`].
+    #[doc(hidden)]
+    pub async fn try_edits(
+        &self,
+        key: Key,
+        version: Option<Version>,
+        before: Edits,
+        each: Vec<Edits>,
+    ) -> Result<Vec<Edited>, Error> {
+        match self.read(Query::Try { key, version, before, each }).await? {
+            Answer::Tried(tried) => Ok(tried),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// A place for [`Client::wait_for_elements`].
+    #[doc(hidden)]
+    pub fn place_since(&self, unix_us: u64) -> (u64, u32) {
+        (unix_us, lock(&self.shared.router.rng).random())
+    }
+
+    /// Waits for [`Watch::Elements`]. `false`: the deadline came first.
+    #[doc(hidden)]
+    pub async fn wait_for_elements(
+        &self,
+        key: Key,
+        want: Option<Want>,
+        place: (u64, u32),
+    ) -> Result<bool, Error> {
+        let watch = Watch::Elements { key, want, place };
+        watch.check()?;
+        Ok(!matches!(Call::new(self, Action::Wait(watch)).run().await?, CallOutcome::Unchanged))
+    }
+}

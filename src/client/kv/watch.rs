@@ -1,0 +1,384 @@
+//! Watches all keys with a prefix.
+//!
+//! **Guarantee.** The watcher learns the latest state of each key, also after its leader has changed or its partition
+//! has moved. It may miss states in between.
+//!
+//! **Method.** *List, then watch.* In each partition, the watcher first asks the leader to record changes, then lists
+//! the keys, and from then on gets what changed. When the record breaks off, it lists the keys again, and compares them
+//! with those that it knows. So the servers keep no history; the watcher knows the version of every key instead.
+//! When a partition is split, so are its watcher and the keys that it knows.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use futures::future::OptionFuture;
+use futures::stream::{self, BoxStream};
+use futures::{StreamExt, TryStreamExt};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::JoinSet;
+
+use super::change_feed::{FeedReader, SharedWatch};
+use crate::handle::{Client, Error};
+use crate::routing::call::{Action, Call, CallOutcome, unexpected};
+use crate::routing::map::Page;
+use crate::routing::map::PartitionRef;
+use roundtable_core::id::Version;
+use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::state_machine::Entry;
+use roundtable_core::state_machine::{Answer, Key, KeyEvent, MAX_SCAN_ENTRIES, Position, Query, Watch};
+use roundtable_core::vec_map::VecMap;
+use roundtable_core::wire::{Consistency, Rpc};
+
+/// Most keys that one watch knows in one partition.
+const MAX_KNOWN: usize = 100_000;
+
+/// What a watch of a prefix tells.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum KeyChange {
+    /// The key has a new value, or exists at the begin of the watch.
+    Put {
+        /// The key.
+        key: Vec<u8>,
+        /// Its value and version.
+        entry: Entry,
+    },
+    /// The key is gone: deleted, expired, or replaced by a collection.
+    Deleted {
+        /// The key.
+        key: Vec<u8>,
+        /// The last version that the watch has told.
+        version: Version,
+    },
+    /// All keys that existed at the begin have been told.
+    Listed,
+}
+
+/// The changes of a [`Client::watch`].
+pub type Changes = BoxStream<'static, Result<KeyChange, Error>>;
+
+impl<R: Rpc> Client<R> {
+    /// Streams all keys that begin with `prefix` (empty: all), then [`KeyChange::Listed`], then each change.
+    ///
+    /// Changes in quick succession may appear as one. Changes of one key are in order, those of different keys need not
+    /// be. A key that [`Client::get`] would refuse counts as absent.
+    ///
+    /// The watch survives a failover. After an outage longer than the client's deadline, it ends with an error: begin
+    /// again and compare, or use a [mirror](Client::mirror). Cancelling a wait for the next change loses none.
+    pub fn watch(&self, prefix: impl Into<Vec<u8>>) -> Changes {
+        changes(self.erased(), prefix.into(), false)
+    }
+
+    /// [`Client::watch`] for one key.
+    pub fn watch_key(&self, key: impl Into<Vec<u8>>) -> Changes {
+        changes(self.erased(), key.into(), true)
+    }
+}
+
+impl Client {
+    /// Waits for the answer to a watch, however long that takes. Only an outage has the client's deadline.
+    pub(crate) async fn wait_until(&self, watch: &Watch) -> Result<Answer, Error> {
+        watch.check()?;
+        let client = self.patient();
+        let call = || Call::new(&client, Action::Wait(watch.clone()));
+        loop {
+            let heard = call().listen().await;
+            let outcome =
+                if heard.as_ref().is_err_and(Error::is_outage) { call().resume().await } else { heard };
+            match outcome? {
+                CallOutcome::Unchanged => {}
+                outcome => return outcome.answer(),
+            }
+        }
+    }
+
+    /// Waits for what happens next to the keys of a partition, after this position; `None`: from now on. Returns where to
+    /// continue. `watch` makes [`Watch::Events`] or [`Watch::AllEvents`]. Some events are lost if the partition gets another leader, or too much happens at once.
+    #[doc(hidden)]
+    pub async fn events_at(
+        &self,
+        place: PartitionRef,
+        after: Option<Position>,
+        watch: fn(Option<Position>) -> Watch,
+    ) -> Result<(Option<Position>, Vec<(Key, KeyEvent)>), Error> {
+        let action = Action::WaitAt { place, watch: watch(after) };
+        match Call::new(self, action).run().await? {
+            CallOutcome::Unchanged => Ok((after, Vec::new())),
+            CallOutcome::Answer(Answer::Events { position, events }) => Ok((Some(position), events)),
+            _ => Err(unexpected()),
+        }
+    }
+}
+
+/// Watches the keys with a prefix, or only the key that `is_key`.
+pub(crate) fn changes(client: Client, prefix: Vec<u8>, is_key: bool) -> Changes {
+    Watcher::new(client, prefix, is_key).into_changes()
+}
+
+/// The keys and versions that the caller has been told.
+type Known = BTreeMap<Vec<u8>, Version>;
+
+/// The watch of all partitions.
+#[doc(hidden)]
+#[expect(missing_debug_implementations, reason = "only the other crates of the workspace use it")]
+pub struct Watcher {
+    client: Client,
+    prefix: Vec<u8>,
+    /// Only the key that is the prefix.
+    is_key: bool,
+    /// Empty until the client has a view of the swarm.
+    parts: VecMap<PartitionRef, PartitionWatch>,
+    /// What is known from a swarm that another one has replaced.
+    inherited: Known,
+    /// The partitions that may have changes of which the watcher would not hear at once.
+    behind: BTreeSet<PartitionRef>,
+    /// The partitions whose first list is not complete. A busy one may be behind again before the last one is listed.
+    new: BTreeSet<PartitionRef>,
+    /// One request for each partition. They are tasks, so that a slow caller holds up none in the middle of a retry.
+    requests: JoinSet<(PartitionRef, Result<PartitionNews, Error>, Option<OwnedSemaphorePermit>)>,
+    is_listed: bool,
+    /// `None`: it waits at the leaders itself.
+    shared: Option<SharedWatch>,
+}
+
+/// The watch of one partition.
+#[derive(Default)]
+struct PartitionWatch {
+    known: Known,
+    /// The position in the partition's changes that `known` reflects.
+    position: Option<Position>,
+    /// The keys after this one have yet to be listed.
+    unlisted: Option<Vec<u8>>,
+    /// The last request has failed.
+    is_interrupted: bool,
+    reader: Option<Arc<FeedReader>>,
+}
+
+/// What a request to a partition brings.
+enum PartitionNews {
+    Page(Page<Entry>),
+    Waited(CallOutcome),
+    /// What [`FeedReader::read`] returns.
+    Read(Option<Vec<KeyState>>),
+    /// An outage has begun.
+    Interrupted,
+}
+
+impl Watcher {
+    pub fn new(mut client: Client, prefix: Vec<u8>, is_key: bool) -> Self {
+        // A stale listing could miss a change from before the leader began to record changes.
+        client.options.consistency = Consistency::Linearizable;
+        Self {
+            client: client.patient(),
+            prefix,
+            is_key,
+            parts: VecMap::new(),
+            inherited: Known::new(),
+            behind: BTreeSet::new(),
+            new: BTreeSet::new(),
+            requests: JoinSet::new(),
+            is_listed: false,
+            shared: None,
+        }
+    }
+
+    /// Learns of changes from feeds. It must not go on after an error then.
+    pub(crate) fn sharing(self, shared: SharedWatch) -> Self {
+        Self { shared: Some(shared), ..self }
+    }
+
+    pub(crate) fn into_changes(self) -> Changes {
+        // The first error ends the watch, which would otherwise silently miss the changes of one partition.
+        let steps = stream::try_unfold(self, async |mut watcher| {
+            let changes = watcher.step().await?;
+            Ok::<_, Error>(Some((stream::iter(changes).map(Ok), watcher)))
+        });
+        steps.try_flatten().boxed()
+    }
+
+    /// Whether the caller has been told all keys, and every partition's leader answers.
+    pub fn is_current(&self) -> bool {
+        !self.parts.is_empty() && self.behind.is_empty()
+    }
+
+    /// Whether the watcher can go on after this error, and still report the final state of every key.
+    pub fn survives(error: &Error) -> bool {
+        error.is_outage() || *error == Error::Dissolved
+    }
+
+    /// Waits for the next answer of any partition, and returns its changes, if there are any.
+    #[doc(hidden)]
+    pub async fn step(&mut self) -> Result<Vec<KeyChange>, Error> {
+        if self.parts.is_empty() {
+            if self.is_key {
+                Query::Get { key: self.prefix.clone() }.check()?;
+            }
+            Watch::Prefix { prefix: self.prefix.clone(), after: None }.check()?;
+            let view = self.client.known_view().await?;
+            let known = mem::take(&mut self.inherited);
+            self.begin(view.places(), known);
+        }
+        let (place, news, _) =
+            self.requests.join_next().await.and_then(Result::ok).ok_or(Error::Unreachable)?;
+        let mut part = self.parts.remove(&place).ok_or_else(unexpected)?;
+        self.behind.remove(&place);
+        if matches!(news, Ok(PartitionNews::Page((_, false))) | Err(Error::Split)) {
+            self.new.remove(&place);
+        }
+        part.is_interrupted = matches!(news, Err(_) | Ok(PartitionNews::Interrupted));
+        let changes = match news {
+            Err(Error::Split) => {
+                self.begin(place.halves()?, part.known);
+                return Ok(Vec::new());
+            }
+            Err(Error::Dissolved) => {
+                // The next swarm counts versions anew.
+                let keys = mem::take(&mut self.parts).into_values().chain([part]).flat_map(|part| part.known);
+                self.inherited = keys.map(|(key, _)| (key, Version(0))).collect();
+                (self.behind, self.new, self.requests) = Default::default();
+                return Err(Error::Dissolved);
+            }
+            news => news.and_then(|news| self.learn(&mut part, news)),
+        };
+        self.ask(place, part);
+        let mut changes = changes?;
+        if self.new.is_empty() && !mem::replace(&mut self.is_listed, true) {
+            changes.push(KeyChange::Listed);
+        }
+        Ok(changes)
+    }
+
+    /// Begins to watch these partitions, each with its share of the known keys.
+    fn begin(&mut self, places: impl IntoIterator<Item = PartitionRef>, mut known: Known) {
+        for place in places {
+            if !self.is_key || place.holds(&self.prefix) {
+                let is_here =
+                    |key: &Vec<u8>, _: &mut _| place.holds(key) || planted(Mutation::WatchNotDivided);
+                let known = known.extract_if(.., is_here).collect();
+                self.new.insert(place);
+                let reader = self.shared.as_ref().map(|shared| shared.reader(place, self.prefix.clone()));
+                self.ask(place, PartitionWatch { known, reader, ..PartitionWatch::default() });
+            }
+        }
+    }
+
+    /// Sends the next request to a partition.
+    fn ask(&mut self, place: PartitionRef, part: PartitionWatch) {
+        let (client, prefix, is_key) = (self.client.of_all_kinds(), self.prefix.clone(), self.is_key);
+        let (after, unlisted, is_interrupted) = (part.position, part.unlisted.clone(), part.is_interrupted);
+        if after.is_none() || unlisted.is_some() || is_interrupted {
+            self.behind.insert(place);
+        }
+        let (reader, is_listing) = (part.reader.clone(), unlisted.is_some());
+        let turn = OptionFuture::from(reader.clone().map(|it| async move { it.turn(is_listing).await }));
+        self.parts.insert(place, part);
+        let request = async move {
+            if let Some(after) = unlisted {
+                // If the one key exists, it is the first with that prefix.
+                let limit = if is_key { 1 } else { MAX_SCAN_ENTRIES };
+                let (entries, more) = client.page_of(place, &prefix, &after, limit).await?;
+                return Ok(PartitionNews::Page((entries, more && !is_key)));
+            }
+            if let Some(reader) = reader {
+                return reader.read(&client).await.map(PartitionNews::Read);
+            }
+            let mut call =
+                Call::new(&client, Action::WaitAt { place, watch: Watch::Prefix { prefix, after } });
+            match if is_interrupted { call.resume().await } else { call.listen().await } {
+                Err(error) if error.is_outage() && !is_interrupted => Ok(PartitionNews::Interrupted),
+                outcome => outcome.map(PartitionNews::Waited),
+            }
+        };
+        self.client.spawn_in(&mut self.requests, async move {
+            let turn = turn.await.flatten();
+            (place, request.await, turn)
+        });
+    }
+
+    /// Returns what the caller doesn't know yet.
+    fn learn(&self, part: &mut PartitionWatch, news: PartitionNews) -> Result<Vec<KeyChange>, Error> {
+        let states = part.states(news)?.into_iter().filter(|(key, _)| !self.is_key || *key == self.prefix);
+        let changes = states.filter_map(|(key, entry)| match entry.filter(|it| self.client.can_show(it)) {
+            Some(entry) => {
+                let before = part.known.insert(key.clone(), entry.version);
+                (before != Some(entry.version)).then_some(KeyChange::Put { key, entry })
+            }
+            None => part.known.remove(&key).map(|version| KeyChange::Deleted { key, version }),
+        });
+        let changes = changes.collect();
+        if part.known.len() > MAX_KNOWN {
+            return Err(Error::Refused(format!(
+                "more than {MAX_KNOWN} keys of a partition begin with this prefix: watch a longer one"
+            )));
+        }
+        Ok(changes)
+    }
+}
+
+/// A key with its present entry; `None`: it is absent.
+pub(crate) type KeyState = (Vec<u8>, Option<Entry>);
+
+impl PartitionWatch {
+    /// Advances the watch by a partition's answer, and returns the present state of the keys that it covers.
+    fn states(&mut self, news: PartitionNews) -> Result<Vec<KeyState>, Error> {
+        match news {
+            PartitionNews::Interrupted | PartitionNews::Waited(CallOutcome::Unchanged) => Ok(Vec::new()),
+            PartitionNews::Waited(CallOutcome::Answer(Answer::Changes { position, changes })) => {
+                // A long answer lacks the elements of collections, but a list has them.
+                let changes = changes.filter(|all| !all.iter().flat_map(|(_, it)| it).any(Entry::is_brief));
+                (self.position, self.unlisted) = (Some(position), changes.is_none().then(Vec::new));
+                Ok(changes.into_iter().flatten().map(|(key, entry)| (key.into_vec(), entry)).collect())
+            }
+            PartitionNews::Waited(_) => Err(unexpected()),
+            PartitionNews::Read(states) => {
+                self.unlisted = states.is_none().then(Vec::new);
+                Ok(states.unwrap_or_default())
+            }
+            PartitionNews::Page((entries, more)) => {
+                let last = entries.last().filter(|_| more).map(|(key, _)| key.clone());
+                let after = mem::replace(&mut self.unlisted, last).unwrap_or_default();
+                let later = self.known.range((Bound::Excluded(after), Bound::Unbounded)).map(|(key, _)| key);
+                let mut states: Vec<_> = later
+                    .take_while(|key| self.unlisted.as_ref().is_none_or(|last| *key <= last))
+                    .filter(|key| entries.binary_search_by(|(listed, _)| listed.cmp(key)).is_err())
+                    .filter(|_| !planted(Mutation::ListingMissesDeletes))
+                    .map(|key| (key.clone(), None))
+                    .collect();
+                states.extend(entries.into_iter().map(|(key, entry)| (key, Some(entry))));
+                Ok(states)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use roundtable_core::state_machine::KeyBytes;
+    use roundtable_core::state_machine::collection::AnyEntry;
+    use roundtable_core::state_machine::logged::Kind;
+
+    #[test]
+    fn a_hash_without_its_fields_is_listed_again_and_each_page_deletes_only_within_its_range() {
+        let hash = |length| {
+            Entry::from(AnyEntry {
+                kind: Kind::Hash,
+                value: Vec::new(),
+                length,
+                version: Version(2),
+                ttl_ms: None,
+            })
+        };
+        let known = ["a", "b", "c", "d"].map(|key| (Vec::from(key), Version(1))).into();
+        let mut part = PartitionWatch { known, ..PartitionWatch::default() };
+        let changes = Some(vec![(KeyBytes::from("b"), Some(hash(Some(900))))]);
+        let answer = Answer::Changes { position: Position { term: 1, index: 2 }, changes };
+        assert_eq!(part.states(PartitionNews::Waited(CallOutcome::Answer(answer))), Ok(Vec::new()));
+        assert_eq!(part.unlisted, Some(Vec::new()));
+        for (listed, more, gone) in [("b", true, "a"), ("c", false, "d")] {
+            let states = part.states(PartitionNews::Page((vec![(listed.into(), hash(None))], more)));
+            assert_eq!(states, Ok(vec![(Vec::from(gone), None), (Vec::from(listed), Some(hash(None)))]));
+        }
+    }
+}

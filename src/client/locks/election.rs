@@ -1,0 +1,174 @@
+//! Elections: the holder of a lock is the leader, and its note is what observers see.
+
+use std::fmt;
+use std::time::Duration;
+
+use futures::{Stream, stream};
+
+use super::{AnyRpc, Client, Error, LockError, LockGuard, LockTerms, take_another, unexpected};
+use roundtable_core::id::{FencingToken, Version};
+use roundtable_core::state_machine::{Answer, LockMode, LockView, Operation, Query, Reply, Watch};
+use roundtable_core::wire::Rpc;
+
+/// An election, created by [`Client::election`], which has an example.
+pub struct Election<R: Rpc = AnyRpc> {
+    client: Client<R>,
+    terms: LockTerms,
+}
+
+/// The current leader.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Leader {
+    /// What the leader proclaims.
+    pub proclaims: Vec<u8>,
+    /// The token of its leadership: higher than that of every earlier leader.
+    pub token: FencingToken,
+}
+
+impl<R: Rpc> Election<R> {
+    /// As [`Lock::lease`](super::Lock::lease): after the leader crashes, there is no leader for this long.
+    #[must_use]
+    pub fn lease(mut self, lease: Duration) -> Self {
+        self.terms.lease = lease;
+        self
+    }
+
+    /// As [`Lock::wait`](super::Lock::wait).
+    #[must_use]
+    pub fn wait(mut self, wait: Duration) -> Self {
+        self.terms.wait = Some(wait);
+        self
+    }
+
+    /// Waits until this candidate leads, and shows `proclaims` to observers.
+    ///
+    /// # Errors
+    /// [`LockError::NotAcquired`] when the wait is over.
+    pub async fn campaign(&self, proclaims: impl Into<Vec<u8>>) -> Result<Leadership<R>, LockError> {
+        let terms = LockTerms { note: proclaims.into(), ..self.terms.clone() };
+        let guard = take_another(&self.client, &terms, true).await?;
+        Ok(Leadership { guard })
+    }
+
+    /// The current leader.
+    ///
+    /// # Errors
+    /// If no answer came before the deadline.
+    pub async fn leader(&self) -> Result<Option<Leader>, Error> {
+        Ok(leader(self.client.lock_state(self.terms.name.clone()).await?))
+    }
+
+    /// Streams the leader, now and after each change. Changes in quick succession may be seen as one. The stream
+    /// survives a failover, and ends with an error after an outage longer than the client's deadline.
+    pub fn observe(&self) -> impl Stream<Item = Result<Option<Leader>, Error>> + Send + 'static {
+        let from = (self.client.erased().patient(), self.terms.name.clone(), SeenVersion::Nothing);
+        stream::try_unfold(from, |(client, name, seen)| async move {
+            let answer = match seen {
+                SeenVersion::Nothing => client.read(Query::Lock { name: name.clone() }).await,
+                SeenVersion::Version(seen) => {
+                    client.wait_until(&Watch::Lock { name: name.clone(), seen }).await
+                }
+            };
+            let Answer::Lock(view) = answer? else { return Err(unexpected()) };
+            let seen = SeenVersion::Version(view.as_ref().map(|view| view.version));
+            Ok(Some((leader(view), (client, name, seen))))
+        })
+    }
+}
+
+enum SeenVersion {
+    Nothing,
+    Version(Option<Version>),
+}
+
+fn leader(view: Option<LockView>) -> Option<Leader> {
+    let holder = view?.holders.into_iter().next()?;
+    Some(Leader { proclaims: holder.note, token: holder.token? })
+}
+
+impl<R: Rpc> fmt::Debug for Election<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Election").field("terms", &self.terms).finish_non_exhaustive()
+    }
+}
+
+impl<R: Rpc> LockGuard<R> {
+    /// Changes the note that others see.
+    pub(crate) async fn set_note(&self, note: Vec<u8>) -> Result<(), LockError> {
+        let session = &self.session;
+        let operation = Operation::SetNote { name: session.name.clone(), claim: session.claim, note };
+        match session.client.write(operation).await? {
+            Reply::Granted { .. } => Ok(()),
+            Reply::NotHeld => Err(LockError::Lost),
+            _ => Err(unexpected().into()),
+        }
+    }
+}
+
+/// The leadership of an election. Dropping it resigns in the background.
+pub struct Leadership<R: Rpc = AnyRpc> {
+    guard: LockGuard<R>,
+}
+
+impl<R: Rpc> Leadership<R> {
+    /// Higher than that of every earlier leader: for [`Client::put_fenced`].
+    pub fn token(&self) -> FencingToken {
+        self.guard.token()
+    }
+
+    /// Changes what observers see.
+    ///
+    /// # Errors
+    /// [`LockError::Lost`] if this leadership is over.
+    pub async fn proclaim(&self, proclaims: impl Into<Vec<u8>>) -> Result<(), LockError> {
+        self.guard.set_note(proclaims.into()).await
+    }
+
+    /// As [`LockGuard::lost`].
+    pub async fn lost(&self) {
+        self.guard.lost().await;
+    }
+
+    /// As [`LockGuard::is_held`].
+    pub fn is_held(&self) -> bool {
+        self.guard.is_held()
+    }
+
+    /// Resigns, so that the next candidate leads.
+    ///
+    /// # Errors
+    /// As [`LockGuard::release`].
+    pub async fn resign(self) -> Result<(), LockError> {
+        self.guard.release().await
+    }
+}
+
+impl<R: Rpc> fmt::Debug for Leadership<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Leadership").field("guard", &self.guard).finish()
+    }
+}
+
+impl<R: Rpc> Client<R> {
+    /// The election of this name. Its leader is the holder of the lock of the same name.
+    ///
+    /// ```
+    /// # async fn example<R: roundtable_client::Rpc>(client: roundtable_client::Client<R>)
+    /// # -> Result<(), roundtable_client::LockError> {
+    /// let election = client.election("scheduler");
+    /// let leadership = election.campaign("node-7 at 10.0.0.7:80").await?;
+    /// assert_eq!(election.leader().await?.unwrap().token, leadership.token());
+    /// leadership.proclaim("node-7 at 10.0.0.7:81").await?;
+    /// client.put_fenced("schedule", "nightly", leadership.token()).await?;
+    /// tokio::select! {
+    ///     () = leadership.lost() => {}
+    ///     // () = lead() => {}
+    /// }
+    /// leadership.resign().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn election(&self, name: impl Into<Vec<u8>>) -> Election<R> {
+        Election { client: self.clone(), terms: LockTerms::new(name.into(), LockMode::Exclusive) }
+    }
+}

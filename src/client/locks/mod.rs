@@ -1,0 +1,575 @@
+//! Locks across the whole swarm: exclusive, shared, counted, and elections.
+//!
+//! **Guarantee.** The partition that owns an exclusive lock's name never grants it to two holders, and serves waiters
+//! in the order in which they came. A holder learns of the loss ([`LockGuard::lost`]) *before* its lease can have run
+//! out at the partition, by its own clock, which counts suspend. But a process can be paused between checking and
+//! acting. So the protected resource should refuse the [`token`](LockGuard::token) of an earlier holder, as
+//! [`Client::put_fenced`] does.
+//!
+//! **Method.** A grant is a write to the partition. A waiter asks its partition to report a change of its position, and
+//! gets a message as soon as that change is applied. One task of the client renews all locks and queue positions, with
+//! one message to each node that leads any of them ([`keeper`]). A lease counts from the moment *before* the last
+//! acknowledged request was sent, so no delay on the way can make it too long.
+
+mod claim;
+mod election;
+mod keeper;
+mod registration;
+mod semaphore;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+use std::marker::PhantomData;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use futures::Stream;
+use tokio::sync::watch;
+
+pub use claim::{ClaimTerms, claim_of};
+pub use election::{Election, Leader, Leadership};
+pub use registration::{Registration, RegistrationBuilder};
+pub use semaphore::{RwLock, Semaphore};
+
+use crate::handle::{Client, Error, Via, ttl_ms, version};
+use crate::routing::any_rpc::AnyRpc;
+use crate::routing::call::{Action, Call, CallOutcome, unexpected};
+pub(super) use keeper::Keeper;
+use keeper::LeaseView;
+use roundtable_core::id::{FencingToken, Version};
+use roundtable_core::state_machine::{
+    Answer, Claim, ClaimState, LockMode, LockView, MAX_CLAIMS, MAX_DEADLINE, MAX_LISTED, MAX_WAITERS,
+    Operation, Query, Reply, Watch,
+};
+use roundtable_core::sync::lock;
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::Rpc;
+
+/// The default lease of a lock: how long others wait after its holder has crashed.
+pub const DEFAULT_LEASE: Duration = Duration::from_secs(10);
+
+/// Pause before a failed watch is retried.
+const WATCH_PAUSE: Duration = Duration::from_millis(50);
+/// Time between two checks of the clock: the runtime's timers stand still while the machine sleeps, leases do not.
+const CLOCK_SLICE: Duration = Duration::from_millis(250);
+
+/// The parameters of a lock request.
+#[derive(Debug, Clone)]
+struct LockTerms {
+    name: Vec<u8>,
+    mode: LockMode,
+    lease: Duration,
+    wait: Option<Duration>,
+    note: Vec<u8>,
+}
+
+impl LockTerms {
+    fn new(name: Vec<u8>, mode: LockMode) -> Self {
+        Self { name, mode, lease: DEFAULT_LEASE, wait: None, note: Vec::new() }
+    }
+}
+
+/// A lock of the swarm, created by [`Client::lock`], which has an example.
+///
+/// Each `Lock` holds the lock at most once. Two of the same name exclude each other, also within one process.
+pub struct Lock<R: Rpc = AnyRpc> {
+    client: Client<R>,
+    terms: LockTerms,
+    reentrant: bool,
+    /// The session that holds the lock or waits for it.
+    current: Mutex<Weak<LockSession>>,
+}
+
+impl<R: Rpc> Lock<R> {
+    /// Sets how long the lock stays taken after its holder falls silent; a waiter keeps its position for as long. The
+    /// client renews the lease after a third of it. A shorter lease frees the lock sooner after a crash; a longer one
+    /// survives longer pauses of the holder or the network. From 100 ms to an hour; default [`DEFAULT_LEASE`].
+    #[must_use]
+    pub fn lease(mut self, lease: Duration) -> Self {
+        self.terms.lease = lease;
+        self
+    }
+
+    /// Sets how long to wait for the lock; by default without limit.
+    #[must_use]
+    pub fn wait(mut self, wait: Duration) -> Self {
+        self.terms.wait = Some(wait);
+        self
+    }
+
+    /// Sets a note of at most 1 KiB that others see while this client holds the lock or waits for it.
+    #[must_use]
+    pub fn note(mut self, note: impl Into<Vec<u8>>) -> Self {
+        self.terms.note = note.into();
+        self
+    }
+
+    /// Lets [`Lock::acquire`] succeed while this same `Lock` is held. Dropping the last guard releases the lock.
+    #[must_use]
+    pub fn reentrant(mut self) -> Self {
+        self.reentrant = true;
+        self
+    }
+
+    /// Takes the lock after all earlier waiters have had it.
+    ///
+    /// Dropping the future gives up the position in the queue.
+    ///
+    /// # Errors
+    /// [`LockError::NotAcquired`] when the wait is over; [`LockError::Reentrant`] if this `Lock` is already held.
+    pub async fn acquire(&self) -> Result<LockGuard<R>, LockError> {
+        self.take(true).await
+    }
+
+    /// Takes the lock if it is free.
+    ///
+    /// # Errors
+    /// [`LockError::NotAcquired`] if the lock is taken; otherwise as [`Lock::acquire`].
+    pub async fn try_acquire(&self) -> Result<LockGuard<R>, LockError> {
+        self.take(false).await
+    }
+
+    async fn take(&self, wait: bool) -> Result<LockGuard<R>, LockError> {
+        let client = self.client.erased();
+        let begin = || {
+            // Check and begin under one lock: two concurrent calls must not both find no session.
+            let mut current = lock(&self.current);
+            match current.upgrade().filter(|session| session.is_alive()) {
+                Some(session) if self.reentrant && session.token().is_some() => Ok(Begun::Held(session)),
+                Some(_) => Err(LockError::Reentrant),
+                None => {
+                    let session = Arc::new(LockSession::begin(client.clone(), &self.terms));
+                    *current = Arc::downgrade(&session);
+                    Ok(Begun::New(session))
+                }
+            }
+        };
+        take(&client, &self.terms, wait, &begin).await.map(LockGuard::new)
+    }
+}
+
+impl<R: Rpc> fmt::Debug for Lock<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Lock").field("terms", &self.terms).finish_non_exhaustive()
+    }
+}
+
+/// The session that an acquire starts with.
+enum Begun {
+    New(Arc<LockSession>),
+    /// The lock is already held, and reentrant.
+    Held(Arc<LockSession>),
+}
+
+/// Takes a lock on these terms; each call is a separate holder.
+async fn take_another<R: Rpc>(
+    client: &Client<R>,
+    terms: &LockTerms,
+    wait: bool,
+) -> Result<LockGuard<R>, LockError> {
+    let client = client.erased();
+    let begin = || Ok(Begun::New(Arc::new(LockSession::begin(client.clone(), terms))));
+    take(&client, terms, wait, &begin).await.map(LockGuard::new)
+}
+
+/// Takes a lock on these terms. `begin` creates a session for each attempt.
+async fn take(
+    client: &Client,
+    terms: &LockTerms,
+    wait: bool,
+    begin: &(dyn Fn() -> Result<Begun, LockError> + Sync),
+) -> Result<Arc<LockSession>, LockError> {
+    let until = terms.wait.map_or(Timestamp::NEVER, |wait| client.now() + wait);
+    loop {
+        let session = match begin()? {
+            Begun::New(session) => session,
+            Begun::Held(session) => return Ok(session),
+        };
+        if let Some(ahead) = session.ask(terms, wait).await?
+            && wait
+            && let ClaimState::Waiting { .. } = session.wait(until).await
+        {
+            // Leave the queue, so that later waiters move up. If this fails, the lease still ends.
+            drop(session.release().await);
+            return Err(LockError::NotAcquired { ahead });
+        }
+        if session.token().is_some() && session.is_alive() {
+            return Ok(session);
+        }
+        // The position was lost during the wait, or the answer came too late to be of use: try again.
+        if !wait || client.now() >= until {
+            return Err(LockError::Lost);
+        }
+    }
+}
+
+/// What a claim is for.
+#[derive(Debug, Clone, Copy)]
+enum Subject {
+    Lock,
+    /// A registered key.
+    Key,
+}
+
+/// One claim, from request to release. Dropping it releases it in the background.
+struct LockSession {
+    client: Client,
+    subject: Subject,
+    name: Vec<u8>,
+    claim: Claim,
+    lease: Duration,
+    trust: watch::Receiver<LeaseView>,
+    /// The partition does not have the claim, or has dropped it.
+    over: Mutex<bool>,
+}
+
+impl LockSession {
+    fn begin(client: Client, terms: &LockTerms) -> Self {
+        Self::of(client, Subject::Lock, terms.name.clone(), terms.lease)
+    }
+
+    fn of(client: Client, subject: Subject, name: Vec<u8>, lease: Duration) -> Self {
+        let shared = &client.shared;
+        let (number, trust) = shared.keeper.begin();
+        let claim = Claim { session: shared.session.of_claims(), number };
+        Self { subject, name, claim, lease, trust, over: Mutex::new(true), client }
+    }
+
+    /// Whether the claim holds the lock or waits for it, as far as is known.
+    fn is_alive(&self) -> bool {
+        let trust = *self.trust.borrow();
+        trust.is_alive(self.client.now())
+    }
+
+    fn token(&self) -> Option<FencingToken> {
+        self.trust.borrow().token
+    }
+
+    /// Waits until the claim is lost or forgotten.
+    fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut trust = self.trust.clone();
+        let clock = Arc::clone(&self.client.shared.clock);
+        async move {
+            loop {
+                let LeaseView { until, lost, .. } = *trust.borrow_and_update();
+                let left = until.since(clock());
+                if lost || left.is_zero() {
+                    return;
+                }
+                tokio::select! {
+                    biased;
+                    changed = trust.changed() => if changed.is_err() { return },
+                    () = tokio::time::sleep(left.min(CLOCK_SLICE)) => {}
+                }
+            }
+        }
+    }
+
+    /// The operation that ends the claim.
+    fn ending(&self) -> Operation {
+        let (name, claim) = (self.name.clone(), self.claim);
+        match self.subject {
+            Subject::Lock => Operation::Release { name, claim },
+            Subject::Key => Operation::Unregister { key: name, claim },
+        }
+    }
+
+    /// Requests the lock. `None`: granted; otherwise the number of holders and waiters ahead.
+    async fn ask(&self, terms: &LockTerms, wait: bool) -> Result<Option<u32>, LockError> {
+        let operation = Operation::Acquire {
+            name: self.name.clone(),
+            claim: self.claim,
+            mode: terms.mode,
+            lease_ms: ttl_ms(self.lease),
+            wait,
+            note: terms.note.clone(),
+        };
+        operation.check().map_err(Error::from)?;
+        *lock(&self.over) = false;
+        let sent = self.client.now();
+        let reply = self.client.write(operation).await;
+        let keeper = &self.client.shared.keeper;
+        match reply {
+            Ok(Reply::Granted { token } | Reply::AlreadyHeld { token }) => {
+                let trusted = keeper.keep(self, sent, Some(token), self.client.now());
+                Ok((!trusted).then_some(0))
+            }
+            Ok(Reply::Queued { ahead }) => {
+                keeper.keep(self, sent, None, self.client.now());
+                Ok(Some(ahead))
+            }
+            Ok(Reply::NotAcquired { ahead }) => {
+                *lock(&self.over) = true;
+                Err(LockError::NotAcquired { ahead })
+            }
+            Ok(Reply::TooManyLocks) => {
+                *lock(&self.over) = true;
+                Err(LockError::Full)
+            }
+            Ok(_) => Err(unexpected().into()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Waits until the claim holds the lock or has lost its position, at most until `until`.
+    async fn wait(&self, until: Timestamp) -> ClaimState {
+        let mut trust = self.trust.clone();
+        loop {
+            let remaining = until.since(self.client.now());
+            if remaining.is_zero() {
+                return ClaimState::Waiting { ahead: 0 };
+            }
+            let client = self.client.with_deadline(remaining.min(MAX_DEADLINE));
+            let watch = Watch::Claim { name: self.name.clone(), claim: self.claim };
+            let told = tokio::select! {
+                // In a fixed order, so that a simulated run can be repeated.
+                biased;
+                told = async { Call::new(&client, Action::Wait(watch)).run().await } => told,
+                // The renewals report the grant and the loss as well.
+                state = changed(&mut trust) => return state,
+            };
+            match told {
+                Ok(CallOutcome::Answer(Answer::Claim(state @ ClaimState::Held { token }))) => {
+                    if self.client.shared.keeper.granted(self.claim.number, token, self.client.now()) {
+                        return state;
+                    }
+                    // The client was out of touch for too long. A renewal is under way, and will tell whether the claim
+                    // still holds.
+                    let told = tokio::time::timeout(remaining, changed(&mut trust)).await;
+                    return told.unwrap_or(ClaimState::Waiting { ahead: 0 });
+                }
+                Ok(CallOutcome::Answer(Answer::Claim(ClaimState::Gone))) => return ClaimState::Gone,
+                // The partition replicates the queue, so a new leader knows the position while it is renewed.
+                Ok(_) => {}
+                Err(_) => tokio::time::sleep(WATCH_PAUSE.min(remaining)).await,
+            }
+        }
+    }
+
+    async fn release(&self) -> Result<(), LockError> {
+        if !self.is_alive() {
+            // `drop` tells the partition in the background: a caller that lost its lock must not wait for an
+            // unreachable partition.
+            return Err(LockError::Lost);
+        }
+        self.client.shared.keeper.forget(self.claim.number);
+        let reply = self.client.write(self.ending()).await?;
+        *lock(&self.over) = true;
+        match reply {
+            Reply::Released { held: true } => Ok(()),
+            Reply::Released { .. } | Reply::NotHeld => Err(LockError::Lost),
+            _ => Err(unexpected().into()),
+        }
+    }
+}
+
+/// Waits until a waiting claim is granted or gone.
+async fn changed(trust: &mut watch::Receiver<LeaseView>) -> ClaimState {
+    match trust.wait_for(|trust| trust.lost || trust.token.is_some()).await.map(|trust| *trust) {
+        Ok(LeaseView { lost: false, token: Some(token), .. }) => ClaimState::Held { token },
+        _ => ClaimState::Gone,
+    }
+}
+
+impl Drop for LockSession {
+    fn drop(&mut self) {
+        let keeper = &self.client.shared.keeper;
+        keeper.forget(self.claim.number);
+        if !*lock(&self.over) {
+            self.client.write_later(self.ending());
+        }
+    }
+}
+
+/// A held lock. Dropping it releases the lock in the background, on a best-effort basis; [`LockGuard::release`] reports
+/// the result.
+pub struct LockGuard<R: Rpc = AnyRpc> {
+    session: Arc<LockSession>,
+    rpc: Via<R>,
+}
+
+impl<R: Rpc> LockGuard<R> {
+    fn new(session: Arc<LockSession>) -> Self {
+        Self { session, rpc: PhantomData }
+    }
+
+    /// The fencing token of this grant: higher than that of every earlier grant of the lock.
+    pub fn token(&self) -> FencingToken {
+        self.session.token().unwrap_or_default()
+    }
+
+    /// The lock's name.
+    pub fn name(&self) -> &[u8] {
+        &self.session.name
+    }
+
+    /// Whether the lock is still held. That can change between this check and the next action: see
+    /// [`Client::put_fenced`].
+    pub fn is_held(&self) -> bool {
+        self.session.is_alive()
+    }
+
+    /// How long the lock remains held without another renewal.
+    pub fn remaining(&self) -> Duration {
+        let trust = *self.session.trust.borrow();
+        if trust.lost { Duration::ZERO } else { trust.until.since(self.session.client.now()) }
+    }
+
+    /// Waits until the lock is lost: renewals were not acknowledged for most of a lease, the machine slept or the
+    /// process was paused for that long, or the partition reports that the lease is over. Resolves before another
+    /// client can hold the lock, if this process runs at that time; otherwise as soon as it runs. Also resolves after a
+    /// release. The future does not keep the lock.
+    pub fn lost(&self) -> impl Future<Output = ()> + Send + use<R> {
+        self.session.lost()
+    }
+
+    /// Releases the lock to the next waiter; a reentrant lock only with its last guard.
+    ///
+    /// # Errors
+    /// [`LockError::Lost`], at once, if the lock was already lost: another holder may have acted at the same time.
+    pub async fn release(self) -> Result<(), LockError> {
+        match Arc::try_unwrap(self.session) {
+            Ok(session) => session.release().await,
+            Err(_) => Ok(()),
+        }
+    }
+}
+
+impl<R: Rpc> fmt::Debug for LockGuard<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LockGuard")
+            .field("name", &String::from_utf8_lossy(self.name()))
+            .field("token", &self.token())
+            .field("remaining", &self.remaining())
+            .finish()
+    }
+}
+
+/// Why a lock is not held.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum LockError {
+    /// Others held the lock or were ahead until the end of the wait. The position in the queue is given up.
+    #[error("not acquired: others hold it or wait for it, {ahead} ahead")]
+    NotAcquired {
+        /// Holders and waiters ahead at the time of the request.
+        ahead: u32,
+    },
+    /// This [`Lock`] is already held or waiting.
+    #[error(
+        "not acquired: the same `Lock` already holds it or waits for it; create another, or make it reentrant"
+    )]
+    Reentrant,
+    /// The lease ended. Another holder may have acted at the same time.
+    #[error("lost: the lease was over")]
+    Lost,
+    /// The lock, or its partition, has reached its limit of holders and waiters. Nothing changed.
+    #[error(
+        "not acquired: a lock has at most {MAX_WAITERS} waiters, and a partition {MAX_CLAIMS} holders and waiters"
+    )]
+    Full,
+    /// The request to the store failed. A lock that may have been acquired is released.
+    #[error(transparent)]
+    Store(#[from] Error),
+}
+
+impl<R: Rpc> Client<R> {
+    /// The lock of this name. Locks and keys have separate namespaces: a lock may have the name of a key.
+    ///
+    /// ```
+    /// # use roundtable_client::LockError;
+    /// # async fn example<R: roundtable_client::Rpc>(client: roundtable_client::Client<R>)
+    /// # -> Result<(), LockError> {
+    /// use std::time::Duration;
+    ///
+    /// let lock = client.lock("invoices").lease(Duration::from_secs(5)).wait(Duration::from_secs(30));
+    /// let guard = lock.acquire().await?;
+    /// tokio::select! {
+    ///     done = client.put_fenced("invoices/last", "1204", guard.token()) => drop(done?),
+    ///     () = guard.lost() => return Err(LockError::Lost),
+    /// }
+    /// guard.release().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn lock(&self, name: impl Into<Vec<u8>>) -> Lock<R> {
+        let terms = LockTerms::new(name.into(), LockMode::Exclusive);
+        Lock { client: self.clone(), terms, reentrant: false, current: Mutex::new(Weak::new()) }
+    }
+
+    /// [`Client::put`], refused if the key was ever written with a higher token, that is, by a later holder of the
+    /// lock. Writes without a token are not refused.
+    ///
+    /// # Errors
+    /// [`Error::Fenced`] if the key was written with a higher token. [`Error::TokenTooOld`] if the key does not exist
+    /// and may have been. [`Error::UnknownToken`] if no lock has issued the token. Otherwise as [`Client::put`].
+    pub async fn put_fenced(
+        &self,
+        key: impl Into<Vec<u8>>,
+        value: impl Into<Vec<u8>>,
+        token: FencingToken,
+    ) -> Result<Version, Error> {
+        self.set_fenced(key.into(), value.into(), None, token).await
+    }
+
+    /// [`Client::put_fenced`] of a value that expires after `ttl`. The token is remembered after the key is gone.
+    ///
+    /// # Errors
+    /// As [`Client::put_fenced`].
+    pub async fn put_fenced_with_ttl(
+        &self,
+        key: impl Into<Vec<u8>>,
+        value: impl Into<Vec<u8>>,
+        ttl: Duration,
+        token: FencingToken,
+    ) -> Result<Version, Error> {
+        self.set_fenced(key.into(), value.into(), Some(ttl), token).await
+    }
+
+    async fn set_fenced(
+        &self,
+        key: Vec<u8>,
+        value: Vec<u8>,
+        ttl: Option<Duration>,
+        token: FencingToken,
+    ) -> Result<Version, Error> {
+        let operation = Operation::PutFenced { key, value, ttl_ms: ttl.map(ttl_ms), token };
+        self.write(operation).await.and_then(version)
+    }
+
+    /// [`Client::delete`], refused like [`Client::put_fenced`]. The token is remembered after the key is gone.
+    ///
+    /// # Errors
+    /// As [`Client::put_fenced`].
+    pub async fn delete_fenced(&self, key: impl Into<Vec<u8>>, token: FencingToken) -> Result<bool, Error> {
+        match self.write(Operation::DeleteFenced { key: key.into(), token }).await? {
+            Reply::Deleted { existed } => Ok(existed),
+            other => Err(crate::handle::failure(&other)),
+        }
+    }
+
+    /// The holders and waiters of a lock; `None` if it is free.
+    ///
+    /// # Errors
+    /// If no answer came before the deadline.
+    pub async fn lock_state(&self, name: impl Into<Vec<u8>>) -> Result<Option<LockView>, Error> {
+        let query = Query::Lock { name: name.into() };
+        match self.read(query).await? {
+            Answer::Lock(view) => Ok(view),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Streams all held locks, partition by partition, in byte order of their names within each. This is not a
+    /// snapshot. The stream ends after its first error.
+    pub fn locks(&self) -> impl Stream<Item = Result<(Vec<u8>, LockView), Error>> + Send + 'static {
+        self.erased().list_named(
+            |after| Query::Locks { after, limit: MAX_LISTED },
+            |answer| match answer {
+                Answer::Locks { locks, more } => Some((locks, more)),
+                _ => None,
+            },
+        )
+    }
+}

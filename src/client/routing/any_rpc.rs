@@ -1,0 +1,132 @@
+//! Hides the type of an [`Rpc`], so that the client and the layers above it are compiled once for all networks.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+
+use crate::handle::Client;
+use roundtable_core::access::AccessList;
+use roundtable_core::future::{Boxed, boxed};
+use roundtable_core::id::NodeId;
+use roundtable_core::wire::{Request, Response, Rpc, RpcError};
+
+/// Any network: the default type parameter of [`Client`] and of what a client creates.
+#[derive(Clone)]
+pub struct AnyRpc(Arc<dyn DynRpc>);
+
+/// A network whose [`Client`] converts into a plain one with `into`. The orphan rule keeps another crate from
+/// implementing `From` itself.
+pub trait Erasable: Rpc {}
+
+impl<R: Erasable> From<Client<R>> for Client {
+    fn from(client: Client<R>) -> Self {
+        client.erased()
+    }
+}
+
+type Answered = Result<Response, RpcError>;
+
+/// [`Rpc`] with boxed futures.
+trait DynRpc: Send + Sync {
+    fn call(&self, to: NodeId, request: Request, timeout: Duration) -> Boxed<'_, Answered>;
+    fn call_patiently(
+        &self,
+        to: NodeId,
+        request: Request,
+        patience: Duration,
+        limit: Duration,
+    ) -> Boxed<'_, Answered>;
+    fn linked(&self) -> Vec<NodeId>;
+    fn is_linked(&self, node: NodeId) -> bool;
+    fn home(&self) -> Option<NodeId>;
+    fn access(&self) -> Option<watch::Receiver<Arc<AccessList>>>;
+    fn is_revoked(&self) -> bool;
+    fn runtime(&self) -> Option<Handle>;
+    fn request_link(&self, node: NodeId, addresses: &[String]);
+}
+
+/// Writes the methods that return no future: each calls its namesake on field 0.
+macro_rules! delegate {
+    () => {
+        fn linked(&self) -> Vec<NodeId> {
+            self.0.linked()
+        }
+
+        fn is_linked(&self, node: NodeId) -> bool {
+            self.0.is_linked(node)
+        }
+
+        fn home(&self) -> Option<NodeId> {
+            self.0.home()
+        }
+
+        fn access(&self) -> Option<watch::Receiver<Arc<AccessList>>> {
+            self.0.access()
+        }
+
+        fn is_revoked(&self) -> bool {
+            self.0.is_revoked()
+        }
+
+        fn runtime(&self) -> Option<Handle> {
+            self.0.runtime()
+        }
+
+        fn request_link(&self, node: NodeId, addresses: &[String]) {
+            self.0.request_link(node, addresses);
+        }
+    };
+}
+
+struct Boxing<R>(R);
+
+impl<R: Rpc> DynRpc for Boxing<R> {
+    fn call(&self, to: NodeId, request: Request, timeout: Duration) -> Boxed<'_, Answered> {
+        boxed(self.0.call(to, request, timeout))
+    }
+
+    fn call_patiently(
+        &self,
+        to: NodeId,
+        request: Request,
+        patience: Duration,
+        limit: Duration,
+    ) -> Boxed<'_, Answered> {
+        boxed(self.0.call_patiently(to, request, patience, limit))
+    }
+
+    delegate!();
+}
+
+impl AnyRpc {
+    pub(crate) fn new(rpc: impl Rpc) -> Self {
+        Self(Arc::new(Boxing(rpc)))
+    }
+}
+
+impl Rpc for AnyRpc {
+    fn call(&self, to: NodeId, request: Request, timeout: Duration) -> impl Future<Output = Answered> {
+        self.0.call(to, request, timeout)
+    }
+
+    fn call_patiently(
+        &self,
+        to: NodeId,
+        request: Request,
+        patience: Duration,
+        limit: Duration,
+    ) -> impl Future<Output = Answered> {
+        self.0.call_patiently(to, request, patience, limit)
+    }
+
+    delegate!();
+}
+
+impl fmt::Debug for AnyRpc {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AnyRpc").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,758 @@
+//! Runs one operation, from its first attempt to its answer or its deadline.
+//!
+//! **Rules.** A refused request is retried, at another node at once or after a pause. So is a request without an
+//! answer; a write keeps its sequence number, so it is applied once. Only the deadline ends the retries, or a partition
+//! without quorum for longer than a failover takes. The error then says whether the write may have been applied: once
+//! the answer to one attempt is lost, no later refusal can rule that out.
+//!
+//! Every attempt names its swarm, and nodes of other swarms refuse it. If the swarm has dissolved, a write that may
+//! have been applied there ends as unknown; any other goes to the next swarm.
+//!
+//! A retry goes where the first attempt went, even after a split: only that partition knows its number. If it refuses
+//! with [`Refusal::Split`], the write was not applied, and gets a new number in the half that has its key.
+
+use std::time::Duration;
+
+use futures::future::Either;
+use rand::RngExt;
+
+use super::map::{Map, PartitionRef};
+use super::renewal_outbox::RenewalOutbox;
+use super::router::{Asked, NextNode};
+use super::session::InFlight;
+use crate::handle::error::Error;
+use crate::handle::{CallOptions, Client, ClientState};
+use roundtable_core::future::{Boxed, boxed};
+use roundtable_core::id::{NodeId, PartitionId, SessionId, SwarmId};
+use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::state_machine::Entry;
+use roundtable_core::state_machine::{Answer, Operation, Origin, Query, Reply, Transacted, Watch};
+use roundtable_core::sync::lock;
+use roundtable_core::time::Timestamp;
+use roundtable_core::wire::{Listed, MAX_WAIT_MS, Refusal, Request, Response, Rpc, RpcError};
+
+/// Timeout of the first attempt: a silent node must not use up the whole deadline. Doubles with each lost attempt.
+/// Large values get more: see [`Rpc::call_patiently`].
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Longest single wait for a change: a leader that fell silent costs no more.
+const WAIT_SLICE: Duration = Duration::from_secs(5);
+/// Longest wait for a change that only has to show that a leader answers again.
+const RESUME_SLICE: Duration = Duration::from_millis(250);
+/// First pause before a retry; doubles up to [`MAX_PAUSE`], less a random part.
+const MIN_PAUSE: Duration = Duration::from_millis(5);
+/// Longest pause before a retry.
+const MAX_PAUSE: Duration = Duration::from_millis(200);
+/// Nodes tried in one round, without a pause in between.
+const MAX_HOPS: u32 = 4;
+
+const _: () = assert!(WAIT_SLICE.as_millis() <= MAX_WAIT_MS as u128);
+
+/// The origin of changes that need no session, because they can safely be repeated.
+const NO_SESSION: Origin = Origin { session: SessionId(0), sequence: 0, settled_below: 0 };
+
+/// The operation to run.
+pub(crate) enum Action {
+    Write(Operation),
+    /// A query about one key or lock.
+    Ask {
+        query: Query,
+    },
+    /// A query to a given partition.
+    Scan {
+        place: PartitionRef,
+        query: Query,
+    },
+    /// A change of a whole partition, which can safely be repeated. So the caller is told why it failed, not whether it
+    /// may have been applied.
+    WritePartition {
+        place: PartitionRef,
+        operation: Operation,
+    },
+    /// The commit of a transaction over several partitions, by its home. It can safely be repeated, but the caller must
+    /// know whether it may have arrived.
+    Commit {
+        place: PartitionRef,
+        operation: Operation,
+    },
+    Export {
+        place: PartitionRef,
+        /// With all databases, which only nodes of level 2 know.
+        is_whole: bool,
+    },
+    Wait(Watch),
+    /// Waits for a change in a given partition.
+    WaitAt {
+        place: PartitionRef,
+        watch: Watch,
+    },
+    /// A request about a node, see [`ask`].
+    AskNode {
+        to: Option<NodeId>,
+        request: Box<Request>,
+        changes: bool,
+        attempts: usize,
+    },
+}
+
+impl Action {
+    fn is_write(&self) -> bool {
+        matches!(self, Self::Write(_) | Self::WritePartition { .. } | Self::Commit { .. })
+    }
+}
+
+/// The result of an operation.
+pub(crate) enum CallOutcome {
+    Reply(Reply),
+    Answer(Answer),
+    Exported { node: NodeId, export: u64 },
+    Response(Box<Response>),
+    Unchanged,
+}
+
+impl CallOutcome {
+    pub(crate) fn answer(self) -> Result<Answer, Error> {
+        match self {
+            Self::Answer(answer) => Ok(answer),
+            _ => Err(unexpected()),
+        }
+    }
+
+    pub(crate) fn reply(self) -> Result<Reply, Error> {
+        match self {
+            Self::Reply(reply) => Ok(reply),
+            _ => Err(unexpected()),
+        }
+    }
+
+    pub(crate) fn entry(self) -> Result<Option<Entry>, Error> {
+        match self {
+            Self::Answer(Answer::Entry(entry)) => Ok(entry),
+            Self::Unchanged => Ok(None),
+            _ => Err(unexpected()),
+        }
+    }
+}
+
+/// A response that doesn't match the request: the node does not speak our protocol.
+#[doc(hidden)]
+pub fn unexpected() -> Error {
+    Error::Refused("the node sent an unexpected answer".to_owned())
+}
+
+/// The next step after an attempt.
+enum NextStep {
+    Done(CallOutcome),
+    Fail(Error),
+    /// Ask another node at once.
+    Hop,
+    /// Retry at once, with another partition or another form of the request.
+    Move,
+    /// Retry after a pause.
+    Pause,
+}
+
+/// The state of one operation.
+pub(crate) struct Call<'a> {
+    client: &'a ClientState,
+    options: &'a CallOptions,
+    action: Action,
+    deadline: Timestamp,
+    /// The partition that a write of several keys or claims is bound to. If it is split, the write fails.
+    whole: Option<PartitionRef>,
+    /// The swarm of the last attempt.
+    swarm: Option<SwarmId>,
+    asked: Asked,
+    attempt_timeout: Duration,
+    pause: Duration,
+    /// The cached view may have caused the failure.
+    refresh_view: bool,
+    /// Since when nodes have reported that there is no quorum.
+    no_quorum_since: Option<Timestamp>,
+    /// Since when no node could name a leader within reach.
+    no_leader_since: Option<Timestamp>,
+    /// When the call began, or last found its key held.
+    held_at: Timestamp,
+    /// The last definite failure, reported at the deadline.
+    last: Error,
+    in_flight: Option<InFlight>,
+    /// A write was sent and not answered.
+    maybe_applied: bool,
+    /// A leader answered that nothing changed yet.
+    was_answered: bool,
+    /// A wait ends after one slice of this length. `None`: at the deadline.
+    only_slice: Option<Duration>,
+    /// Sends the first attempt together with others; `None`: alone.
+    outbox: Option<&'a RenewalOutbox>,
+}
+
+impl<'a> Call<'a> {
+    pub(crate) fn new<R>(client: &'a Client<R>, action: Action) -> Self {
+        let Client { shared: client, options, .. } = client;
+        let now = client.now();
+        Self {
+            client,
+            options,
+            action,
+            deadline: now + options.deadline,
+            whole: None,
+            swarm: None,
+            asked: Asked::default(),
+            attempt_timeout: ATTEMPT_TIMEOUT,
+            pause: MIN_PAUSE,
+            refresh_view: false,
+            no_quorum_since: None,
+            no_leader_since: None,
+            held_at: now,
+            last: Error::Unreachable,
+            in_flight: None,
+            maybe_applied: false,
+            was_answered: false,
+            only_slice: None,
+            outbox: None,
+        }
+    }
+
+    /// Sends the first attempt together with others, and waits for its answer for at most `attempt_timeout`.
+    pub(crate) fn through(self, outbox: &'a RenewalOutbox, attempt_timeout: Duration) -> Self {
+        Self { outbox: Some(outbox), attempt_timeout, ..self }
+    }
+
+    /// For a write that is about more than one name of this partition: fails with [`Error::Split`] if that is split.
+    pub(crate) fn within(self, place: PartitionRef) -> Self {
+        Self { whole: Some(place), ..self }
+    }
+
+    /// By reference, because the future would otherwise hold the call twice.
+    pub(crate) async fn run(&mut self) -> Result<CallOutcome, Error> {
+        loop {
+            let mut hops = 0;
+            // One round: several nodes without a pause.
+            loop {
+                match self.attempt().await {
+                    NextStep::Done(outcome) => return Ok(outcome),
+                    NextStep::Fail(_) if self.maybe_applied => return Err(Error::Unknown),
+                    NextStep::Fail(error) => return Err(error),
+                    NextStep::Pause => break,
+                    NextStep::Hop | NextStep::Move => hops += 1,
+                }
+                if hops >= MAX_HOPS || self.remaining().is_zero() {
+                    break;
+                }
+            }
+            if self.client.router.rpc.is_revoked() {
+                return Err(if self.maybe_applied { Error::Unknown } else { Error::Revoked });
+            }
+            if self.is_without_quorum() || self.is_too_late() {
+                return self.give_up();
+            }
+            self.rest().await;
+        }
+    }
+
+    /// Runs one attempt of a wait. So a failure marks the start of an outage, and [`Call::resume`] has a whole deadline.
+    pub(crate) async fn listen(&mut self) -> Result<CallOutcome, Error> {
+        self.only_slice = Some(WAIT_SLICE);
+        match self.attempt().await {
+            NextStep::Done(outcome) => Ok(outcome),
+            NextStep::Fail(error) => Err(error),
+            NextStep::Hop | NextStep::Move | NextStep::Pause => Err(self.last.clone()),
+        }
+    }
+
+    /// Repeats a wait that has failed, until a leader answers.
+    pub(crate) async fn resume(&mut self) -> Result<CallOutcome, Error> {
+        if planted(Mutation::OutageCountedFromWait) {
+            return Err(Error::TimedOut);
+        }
+        (self.only_slice, self.refresh_view) = (Some(RESUME_SLICE), true);
+        self.run().await
+    }
+
+    /// [`Call::run`] for operations that are not on the hot path.
+    fn run_boxed(mut self) -> Boxed<'a, Result<CallOutcome, Error>> {
+        boxed(async move { self.run().await })
+    }
+
+    fn remaining(&self) -> Duration {
+        self.deadline.since(self.client.now())
+    }
+
+    fn is_too_late(&self) -> bool {
+        match self.action {
+            // A change sent too late to be answered would turn a definite refusal into an unknown outcome.
+            Action::AskNode { changes: true, .. } => self.remaining() < self.pause + MAX_PAUSE,
+            _ => self.remaining().is_zero(),
+        }
+    }
+
+    /// Whether the partition has been without quorum for longer than a failover takes. A node that knows no leader may
+    /// only be late, so it gets twice the time of one that knows that there is no quorum.
+    fn is_without_quorum(&self) -> bool {
+        let now = self.client.now();
+        let timeout = self.options.timeout;
+        let is_over = |since: Option<Timestamp>, limit| since.is_some_and(|since| now.since(since) >= limit);
+        !self.maybe_applied
+            && (is_over(self.no_quorum_since, timeout) || is_over(self.no_leader_since, timeout * 2))
+    }
+
+    /// A node that may serve the partition was reached.
+    fn reset_no_quorum(&mut self) {
+        self.no_quorum_since = None;
+        self.no_leader_since = None;
+    }
+
+    fn give_up(&self) -> Result<CallOutcome, Error> {
+        match self.action {
+            _ if self.maybe_applied => Err(Error::Unknown),
+            // The deadline is the expected end of a wait.
+            Action::Wait(_) | Action::WaitAt { .. } if self.was_answered => Ok(CallOutcome::Unchanged),
+            _ => Err(self.last.clone()),
+        }
+    }
+
+    async fn rest(&mut self) {
+        if self.no_quorum_since.or(self.no_leader_since).is_some() {
+            self.client.router.dial_more();
+        }
+        let jitter = lock(&self.client.router.rng).random_range(0.5..1.0);
+        let pause = self.pause.mul_f64(jitter).min(self.remaining());
+        tokio::time::sleep(pause).await;
+        self.pause = (self.pause * 2).min(MAX_PAUSE);
+        self.asked.tried.clear();
+    }
+
+    /// Rare waits are boxed: every operation would otherwise copy their space.
+    async fn attempt(&mut self) -> NextStep {
+        let router = &self.client.router;
+        if let Action::AskNode { to, request, changes, attempts } = &mut self.action {
+            *attempts += 1;
+            let (to, request, changes, attempts) = (*to, request.clone(), *changes, *attempts);
+            return self.attempt_at_node(to, request, changes, attempts).await;
+        }
+        let known = match router.trusted() {
+            Some(view) if !self.refresh_view => Some(view),
+            // Bounded by the deadline, however many calls request a view.
+            _ => Box::pin(tokio::time::timeout(self.remaining(), router.refresh())).await.ok().flatten(),
+        };
+        self.refresh_view = false;
+        let Some(view) = known else { return NextStep::Pause };
+        let place = match self.place_in(&view) {
+            Ok(place) => place,
+            Err(error) => return NextStep::Fail(error),
+        };
+        if self.swarm.replace(view.swarm).is_some_and(|before| before != view.swarm) {
+            // Earlier answers were about another swarm.
+            self.asked = Asked::default();
+            self.reset_no_quorum();
+        }
+        if let Err(next) = self.number(place).await {
+            return next;
+        }
+        let node = match router.target(&view, place.span.id(), &self.asked) {
+            NextNode::Node(node) => node,
+            NextNode::AllTried => return NextStep::Pause,
+            NextNode::NoLink => {
+                self.last = Error::Unreachable;
+                return NextStep::Pause;
+            }
+        };
+        let remaining = self.remaining();
+        if remaining.is_zero() {
+            return NextStep::Pause;
+        }
+        let answer = match self.send(node, place, remaining) {
+            Ok(answer) => answer,
+            Err(error) => return NextStep::Fail(error),
+        };
+        let answer = answer.await;
+        let next = self.judge(node, place, answer);
+        if matches!(next, NextStep::Hop) {
+            self.asked.tried.insert(node);
+        }
+        next
+    }
+
+    /// The partition to ask.
+    fn place_in(&self, view: &Map) -> Result<PartitionRef, Error> {
+        Ok(match &self.action {
+            Action::AskNode { .. } => unreachable!("a node is no partition"),
+            Action::Write(operation) => {
+                let Some(key) = operation.key() else {
+                    return Err(Error::Refused("not a client's operation".to_owned()));
+                };
+                let before = self.in_flight.as_ref().map(InFlight::place).or(self.whole);
+                before.filter(|place| place.swarm == view.swarm).unwrap_or_else(|| view.place_of(key))
+            }
+            Action::Ask { query } => view.place_of(query.key().unwrap_or_default()),
+            Action::Wait(watch) => view.place_of(watch.key().unwrap_or_default()),
+            Action::Scan { place, .. }
+            | Action::WritePartition { place, .. }
+            | Action::Commit { place, .. }
+            | Action::Export { place, .. }
+            | Action::WaitAt { place, .. } => {
+                if place.swarm != view.swarm {
+                    return Err(Error::Dissolved);
+                }
+                if !self.action.is_write() && view.is_split(place.span) {
+                    return Err(Error::Split);
+                }
+                *place
+            }
+        })
+    }
+
+    fn attempt_at_node(
+        &mut self,
+        to: Option<NodeId>,
+        request: Box<Request>,
+        changes: bool,
+        attempts: usize,
+    ) -> Boxed<'_, NextStep> {
+        boxed(async move {
+            if let Err(denied) = self.options.check_rights(&request) {
+                return NextStep::Fail(denied);
+            }
+            let Some(node) = self.client.router.reach(to, attempts - 1).await else { return NextStep::Pause };
+            let timeout = self.remaining().min(self.attempt_timeout);
+            self.last = match self.client.router.rpc.call(node, *request, timeout).await {
+                Ok(Response::Refused(Refusal::Overloaded)) => Error::Overloaded,
+                Ok(Response::Refused(Refusal::NoQuorum)) => Error::NoQuorum,
+                Ok(Response::Refused(Refusal::Denied(rights))) => {
+                    return NextStep::Fail(Error::Denied(rights));
+                }
+                Ok(Response::Refused(Refusal::BadRequest(why))) => {
+                    return NextStep::Fail(Error::Refused(why));
+                }
+                Ok(Response::Refused(Refusal::Unfinished)) => {
+                    return NextStep::Fail(self.options.unfinished());
+                }
+                Ok(Response::Refused(_)) => Error::NotServing,
+                Ok(response) => return NextStep::Done(CallOutcome::Response(Box::new(response))),
+                Err(RpcError::NotSent(_)) => Error::Unreachable,
+                Err(RpcError::Lost(_)) => {
+                    self.maybe_applied |= changes;
+                    if to.is_some() {
+                        // No other node can answer, and this one may only be slow.
+                        self.attempt_timeout = self.attempt_timeout.max(2 * timeout);
+                    }
+                    Error::TimedOut
+                }
+            };
+            NextStep::Pause
+        })
+    }
+
+    /// Not `async`, so that the request takes no space while the call waits.
+    fn send(
+        &mut self,
+        node: NodeId,
+        place: PartitionRef,
+        remaining: Duration,
+    ) -> Result<impl Future<Output = Result<Response, RpcError>> + use<'a>, Error> {
+        let (request, timeout) = self.request(place, remaining);
+        self.options.check_rights(&request)?;
+        // Only the first attempt is shared: a stuck one holds up the others' answers.
+        Ok(match self.outbox.take() {
+            Some(outbox) => Either::Left(Box::pin(outbox.call(node, request, timeout))),
+            None => Either::Right(self.client.router.rpc.call_patiently(
+                node,
+                request,
+                timeout,
+                remaining.max(timeout),
+            )),
+        })
+    }
+
+    /// Gives a write its sequence number for a partition.
+    async fn number(&mut self, place: PartitionRef) -> Result<(), NextStep> {
+        if !matches!(self.action, Action::Write(_)) {
+            return Ok(());
+        }
+        match &self.in_flight {
+            Some(in_flight) if in_flight.place() == place => return Ok(()),
+            // The swarm that would recognise the retry is gone.
+            Some(_) if self.maybe_applied => return Err(NextStep::Fail(Error::Unknown)),
+            _ => {}
+        }
+        // Settle the old number first, or `begin` could wait for it.
+        self.in_flight = None;
+        let session = &self.client.session;
+        self.in_flight = match session.try_begin(place) {
+            None => Box::pin(session.begin(place, self.remaining())).await,
+            begun => begun,
+        };
+        if self.in_flight.is_none() {
+            self.last = Error::Overloaded;
+            return Err(NextStep::Pause);
+        }
+        Ok(())
+    }
+
+    fn request(&self, place: PartitionRef, remaining: Duration) -> (Request, Duration) {
+        let (swarm, partition) = place.named();
+        let timeout = remaining.min(self.attempt_timeout);
+        let forwarded = false;
+        let consistency = self.options.consistency;
+        // If an earlier attempt was applied, the leader knows the answer, even during the turn of another client.
+        let turn = if self.maybe_applied { 0 } else { self.options.turn };
+        let read = |query| Request::Read { swarm, partition, consistency, query, forwarded };
+        match (&self.action, &self.in_flight) {
+            (Action::Write(operation), Some(in_flight)) => {
+                let request = Request::Write {
+                    swarm,
+                    partition,
+                    origin: in_flight.origin(),
+                    turn,
+                    operation: operation.clone(),
+                    forwarded,
+                };
+                (request, timeout)
+            }
+            (Action::Write(_), None) => unreachable!("a write has a number before it is sent"),
+            (Action::AskNode { request, .. }, _) => (Request::clone(request), timeout),
+            (Action::WritePartition { operation, .. } | Action::Commit { operation, .. }, _) => {
+                let (origin, operation) = (NO_SESSION, operation.clone());
+                (Request::Write { swarm, partition, origin, turn, operation, forwarded }, timeout)
+            }
+            (Action::Ask { query } | Action::Scan { query, .. }, _) => (read(query.clone()), timeout),
+            (Action::Export { is_whole: true, .. }, _) => {
+                (Request::ExportAll { swarm, partition, forwarded }, timeout)
+            }
+            (Action::Export { .. }, _) => (Request::Export { swarm, partition, forwarded }, timeout),
+            (Action::Wait(watch) | Action::WaitAt { watch, .. }, _) => {
+                let slice = remaining.min(self.only_slice.unwrap_or(WAIT_SLICE));
+                let request = Request::Wait {
+                    swarm,
+                    partition,
+                    watch: watch.clone(),
+                    timeout_ms: u32::try_from(slice.as_millis()).unwrap_or(MAX_WAIT_MS),
+                    forwarded,
+                };
+                (request, slice + ATTEMPT_TIMEOUT)
+            }
+        }
+    }
+
+    fn judge(&mut self, node: NodeId, place: PartitionRef, answer: Result<Response, RpcError>) -> NextStep {
+        let partition = place.span.id();
+        let write = self.action.is_write();
+        let export = matches!(self.action, Action::Export { .. });
+        match answer {
+            Ok(Response::Reply(reply)) if write => self.judge_reply(reply),
+            Ok(Response::Exported { node, export: name }) if export => {
+                NextStep::Done(CallOutcome::Exported { node, export: name })
+            }
+            Ok(Response::Answer { answer, .. }) if !write && !export => {
+                match answer.unreadable().filter(|_| !self.options.takes_envelopes) {
+                    Some(why) => NextStep::Fail(Error::Refused(why)),
+                    None => NextStep::Done(CallOutcome::Answer(answer)),
+                }
+            }
+            Ok(Response::Unchanged) if self.only_slice.is_some() => NextStep::Done(CallOutcome::Unchanged),
+            Ok(Response::Unchanged) if matches!(self.action, Action::Wait(_) | Action::WaitAt { .. }) => {
+                // The leader works; ask again until the deadline.
+                self.was_answered = true;
+                self.asked = Asked::default();
+                self.reset_no_quorum();
+                self.pause = MIN_PAUSE;
+                NextStep::Pause
+            }
+            Ok(Response::Unknown) if write => {
+                self.lost(node, partition);
+                NextStep::Pause
+            }
+            Ok(Response::Refused(refusal)) => self.judge_refusal(node, place, refusal),
+            Ok(_) => NextStep::Fail(unexpected()),
+            Err(RpcError::NotSent(_)) => {
+                self.last = Error::Unreachable;
+                self.silence(node, partition);
+                NextStep::Hop
+            }
+            Err(RpcError::Lost(_)) => {
+                self.asked.silent.insert(node);
+                self.attempt_timeout *= 2;
+                self.lost(node, partition);
+                NextStep::Hop
+            }
+        }
+    }
+
+    fn judge_reply(&mut self, reply: Reply) -> NextStep {
+        match reply {
+            Reply::Sealed { .. } | Reply::Dissolved { .. } => {
+                self.last = Error::NotServing;
+                self.refresh_view = true;
+                NextStep::Pause
+            }
+            Reply::TooManySessions => {
+                self.last = Error::Overloaded;
+                self.reset_no_quorum();
+                NextStep::Pause
+            }
+            Reply::Locked => self.held(),
+            // An earlier attempt may have committed it.
+            Reply::Transaction(Transacted::Forgotten) if self.maybe_applied => NextStep::Fail(Error::Unknown),
+            // We settle a number only after its last attempt, so this should not happen; the write may have been
+            // applied.
+            Reply::Settled => {
+                self.maybe_applied = true;
+                NextStep::Fail(Error::Unknown)
+            }
+            reply => NextStep::Done(CallOutcome::Reply(reply)),
+        }
+    }
+
+    fn judge_refusal(&mut self, node: NodeId, place: PartitionRef, refusal: Refusal) -> NextStep {
+        let (router, swarm, partition) = (&self.client.router, place.swarm, place.span.id());
+        match refusal {
+            Refusal::Split => {
+                router.note_split(place);
+                (self.in_flight, self.maybe_applied, self.asked) = (None, false, Asked::default());
+                self.last = Error::NotServing;
+                self.reset_no_quorum();
+                let follows_key =
+                    matches!(self.action, Action::Write(_) | Action::Ask { .. } | Action::Wait(_));
+                if follows_key && self.whole.is_none() {
+                    NextStep::Move
+                } else {
+                    NextStep::Fail(Error::Split)
+                }
+            }
+            Refusal::NotLeader { leader: Some(leader) } if leader != node => {
+                self.last = Error::NoQuorum;
+                router.set_leader(partition, leader);
+                if router.rpc.is_linked(leader) {
+                    self.no_leader_since = None;
+                } else {
+                    self.no_leader_since.get_or_insert(self.client.now());
+                }
+                NextStep::Hop
+            }
+            Refusal::NotLeader { .. } => {
+                self.last = Error::NoQuorum;
+                self.no_leader_since.get_or_insert(self.client.now());
+                router.forget_leader(partition, node);
+                self.refresh_view = true;
+                NextStep::Pause
+            }
+            Refusal::NoQuorum => {
+                self.last = Error::NoQuorum;
+                self.no_quorum_since.get_or_insert(self.client.now());
+                router.forget_leader(partition, node);
+                self.refresh_view = true;
+                NextStep::Hop
+            }
+            Refusal::Overloaded => {
+                self.last = Error::Overloaded;
+                self.reset_no_quorum();
+                NextStep::Pause
+            }
+            // This attempt was not applied, and there was no other.
+            Refusal::OthersTurn if !self.maybe_applied => NextStep::Fail(Error::Locked),
+            Refusal::Locked | Refusal::OthersTurn => {
+                self.asked = Asked::default();
+                self.held()
+            }
+            Refusal::UnknownToken => {
+                self.last = Error::UnknownToken;
+                self.reset_no_quorum();
+                NextStep::Pause
+            }
+            Refusal::Denied(rights) => NextStep::Fail(Error::Denied(rights)),
+            Refusal::StorageFull => NextStep::Fail(Error::StorageFull),
+            Refusal::MemoryFull => NextStep::Fail(Error::MemoryFull),
+            Refusal::NotServing => {
+                self.last = Error::NotServing;
+                self.silence(node, partition);
+                NextStep::Hop
+            }
+            Refusal::OtherSwarm => {
+                self.last = Error::NotServing;
+                router.distrust(swarm);
+                NextStep::Hop
+            }
+            // Only a request for a piece of an export gets this answer.
+            Refusal::NoExport => NextStep::Fail(unexpected()),
+            Refusal::Unfinished => {
+                // The write keeps its sequence number: a newer leader may have applied an earlier attempt.
+                if let Action::Write(operation) = &mut self.action
+                    && operation.make_plain_put()
+                {
+                    return NextStep::Move;
+                }
+                router.distrust(swarm);
+                NextStep::Fail(self.options.unfinished())
+            }
+            Refusal::BadRequest(reason) => {
+                // The view may be the cause, so the next call requests a new one.
+                router.distrust(swarm);
+                NextStep::Fail(Error::Refused(reason))
+            }
+        }
+    }
+
+    /// Another client holds the key. A write gives up if one more round would end after the deadline: that would turn
+    /// this definite refusal into an unknown outcome.
+    fn held(&mut self) -> NextStep {
+        let now = self.client.now();
+        let round = now.since(std::mem::replace(&mut self.held_at, now)).min(ATTEMPT_TIMEOUT) + self.pause;
+        self.last = Error::Locked;
+        self.reset_no_quorum();
+        let is_too_late = self.action.is_write() && !self.maybe_applied && self.remaining() < round;
+        if is_too_late { NextStep::Fail(Error::Locked) } else { NextStep::Pause }
+    }
+
+    /// An attempt was sent, and its outcome is not known.
+    fn lost(&mut self, node: NodeId, partition: PartitionId) {
+        self.last = Error::TimedOut;
+        self.reset_no_quorum();
+        self.maybe_applied |= matches!(self.action, Action::Write(_) | Action::Commit { .. });
+        self.client.router.forget_leader(partition, node);
+        self.refresh_view = true;
+    }
+
+    /// Notes that a node cannot serve the request: the call prefers other nodes, and requests a new view.
+    fn silence(&mut self, node: NodeId, partition: PartitionId) {
+        self.asked.silent.insert(node);
+        self.client.router.forget_leader(partition, node);
+        self.refresh_view = true;
+    }
+}
+
+/// For the simulator, which scripts the steps of transactions and backups.
+#[cfg(any(test, feature = "testing"))]
+#[doc(hidden)]
+impl Client {
+    /// Writes to the given partition, as the lease holder with the number `turn`.
+    pub async fn write_at(
+        &self,
+        place: PartitionRef,
+        turn: u32,
+        operation: Operation,
+    ) -> Result<Reply, Error> {
+        let client = self.with(|options| options.turn = turn);
+        if !operation.is_idempotent() {
+            return client.write_within(place, operation).await;
+        }
+        Call::new(&client, Action::Commit { place, operation }).run().await?.reply()
+    }
+
+    /// Waits for a change in the given partition. `None`: there was none until the deadline.
+    pub async fn wait_at(&self, place: PartitionRef, watch: Watch) -> Result<Option<Answer>, Error> {
+        Ok(Call::new(self, Action::WaitAt { place, watch }).run().await?.answer().ok())
+    }
+}
+
+/// Sends one node, which need not be linked yet, a request that can safely be repeated. `to` is `None`: the client's
+/// own node, or any linked one.
+pub(crate) async fn ask<R, A: Listed>(
+    client: &Client<R>,
+    to: Option<NodeId>,
+    request: A,
+) -> Result<A::Answer, Error> {
+    let action = Action::AskNode { to, request: Box::new(request.into()), changes: A::CHANGES, attempts: 0 };
+    match Call::new(client, action).run_boxed().await? {
+        CallOutcome::Response(response) => A::answer_in(*response).ok_or_else(unexpected),
+        _ => Err(unexpected()),
+    }
+}

@@ -1,0 +1,163 @@
+//! Which partition has which keys, as far as a client knows.
+//!
+//! A view has the partitions at the depth that all have reached. While the swarm grows, the client learns of each split
+//! from a refusal. So it may be behind, and a partition refuses what was meant for it before a split.
+
+use std::collections::BTreeSet;
+use std::ops::Deref;
+
+use super::call::unexpected;
+use crate::handle::{Client, Error};
+use roundtable_core::id::{PartitionId, SwarmId};
+use roundtable_core::mutation::{Mutation, planted};
+use roundtable_core::ring::{Division, Growth, RingPosition, Span};
+use roundtable_core::state_machine::{Answer, KeyBytes, Query};
+use roundtable_core::wire::SwarmView;
+
+/// A partition of a given swarm, at one depth.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[doc(hidden)]
+pub struct PartitionRef {
+    pub swarm: SwarmId,
+    pub span: Span,
+}
+
+impl PartitionRef {
+    /// How a request names the swarm and the partition.
+    pub(crate) fn named(self) -> (SwarmId, PartitionId) {
+        (self.swarm.at_depth(self.span.depth()), self.span.id())
+    }
+
+    /// What has become of it, after [`Error::Split`].
+    #[doc(hidden)]
+    pub fn halves(self) -> Result<[Self; 2], Error> {
+        Ok(self.span.halves().ok_or_else(unexpected)?.map(|span| Self { span, ..self }))
+    }
+
+    pub(crate) fn holds(self, key: &[u8]) -> bool {
+        self.span.holds(RingPosition::of_key(self.swarm.placed_by(key)))
+    }
+}
+
+/// A view by which requests can be routed.
+#[derive(Debug, Clone)]
+#[doc(hidden)]
+pub struct Map {
+    pub(crate) view: SwarmView,
+    pub growth: Growth,
+    division: Division,
+    /// The partitions of that depth, or a later one, that are known to be split.
+    pub(crate) split: BTreeSet<Span>,
+}
+
+impl Deref for Map {
+    type Target = SwarmView;
+
+    fn deref(&self) -> &SwarmView {
+        &self.view
+    }
+}
+
+impl Map {
+    /// `None`: the view is not sound.
+    pub(crate) fn new(view: SwarmView, growth: Growth) -> Option<Self> {
+        let division = Division::of(view.partitions, growth.depth())?;
+        (view.leaders.len() == view.partitions as usize).then_some(Self {
+            view,
+            growth,
+            division,
+            split: BTreeSet::new(),
+        })
+    }
+
+    /// The partitions at the depth that all have reached.
+    pub fn division(&self) -> Division {
+        self.division
+    }
+
+    /// All partitions, in the order of their numbers.
+    pub fn places(&self) -> impl Iterator<Item = PartitionRef> + use<> {
+        let swarm = self.swarm;
+        self.division.spans().map(move |span| PartitionRef { swarm, span })
+    }
+
+    pub fn numbered(&self, depth: u8, number: PartitionId) -> Option<PartitionRef> {
+        Some(PartitionRef { swarm: self.swarm, span: self.division.at(depth)?.numbered(number)? })
+    }
+
+    pub fn is_growing(&self) -> bool {
+        self.growth.is_under_way() || !self.split.is_empty()
+    }
+
+    pub(crate) fn is_split(&self, span: Span) -> bool {
+        span.depth() < self.division.depth() || self.split.contains(&span)
+    }
+
+    /// The partition of a key.
+    pub fn place_of(&self, key: &[u8]) -> PartitionRef {
+        let position = RingPosition::of_key(self.swarm.placed_by(key));
+        let mut span = self.division.holding(position);
+        while self.split.contains(&span)
+            && let Some(next) = self.division.at(span.depth() + 1)
+        {
+            span = next.holding(position);
+        }
+        PartitionRef { swarm: self.swarm, span }
+    }
+}
+
+/// The entries of a page, in the order of their names, and whether more follow.
+pub(crate) type Page<T> = (Vec<(Vec<u8>, T)>, bool);
+
+/// Takes a page from an answer.
+pub(crate) type ReadPage<T> = fn(Answer) -> Option<(Vec<(KeyBytes, T)>, bool)>;
+
+impl PartitionRef {
+    /// Runs `work` for the partition or, if that finds it split, for each of its parts.
+    #[doc(hidden)]
+    pub async fn in_parts<T, F>(self, mut work: impl FnMut(Self) -> F) -> Result<Vec<T>, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let (mut open, mut done) = (vec![self], Vec::new());
+        while let Some(place) = open.pop() {
+            match work(place).await {
+                Err(Error::Split) if planted(Mutation::UpperHalfSkipped) => open.push(place.halves()?[0]),
+                Err(Error::Split) => open.extend(place.halves()?.into_iter().rev()),
+                result => done.push(result?),
+            }
+        }
+        Ok(done)
+    }
+}
+
+impl Client {
+    /// Reads a page of a partition, even if that has been split. `query` asks for the names after `after`.
+    pub(crate) async fn read_page<T>(
+        &self,
+        place: PartitionRef,
+        after: &[u8],
+        query: &Query,
+        read: ReadPage<T>,
+    ) -> Result<Page<T>, Error> {
+        let answers = place.in_parts(|part| self.read_at(part, query.clone())).await?;
+        let (mut all, mut end, parts) = (Vec::new(), None, answers.len());
+        for answer in answers {
+            let (entries, more) = read(answer).ok_or_else(unexpected)?;
+            // A page that makes no progress would be requested forever.
+            if entries.first().map_or(more, |(first, _)| first[..] <= *after) {
+                return Err(unexpected());
+            }
+            if more {
+                end = entries.last().map(|(last, _)| last.to_vec()).into_iter().chain(end).min();
+            }
+            all.extend(entries.into_iter().map(|(name, entry)| (name.into_vec(), entry)));
+        }
+        if parts > 1 {
+            // Cut at the earliest end of a page that has more: beyond it, the names of that part would be missing.
+            all.retain(|(name, _)| end.as_ref().is_none_or(|end| name <= end));
+            all.sort_by(|(one, _), (other, _)| one.cmp(other));
+        }
+        Ok((all, end.is_some()))
+    }
+}

@@ -1,0 +1,12 @@
+//! Sends each request to the owner of its key, and repeats it until it has an answer.
+//!
+//! The `map` says which node leads each partition, the `router` keeps it current, a `call` follows redirects, and the
+//! `session` numbers writes, so that a partition applies each once.
+
+pub(super) mod any_rpc;
+pub(super) mod call;
+pub(super) mod list;
+pub(super) mod map;
+pub(super) mod renewal_outbox;
+pub(super) mod router;
+pub(super) mod session;

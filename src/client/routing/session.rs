@@ -1,0 +1,174 @@
+//! The client's half of exactly-once writes: their sequence numbers.
+//!
+//! Writes are numbered per partition, because a partition remembers only [`MAX_REMEMBERED`] unsettled answers: with one
+//! sequence for all, a partition without quorum would block the writes to every other. A partition's sequence continues
+//! when its swarm dissolves into another. If it restarted, a node that isn't told which of the two swarms is meant
+//! could take a write for the retry of an older one.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+use super::map::PartitionRef;
+use roundtable_core::id::{PartitionId, SessionId};
+use roundtable_core::state_machine::{MAX_REMEMBERED, Origin};
+use roundtable_core::sync::lock;
+use roundtable_core::vec_map::VecMap;
+
+/// The sequence numbers of one session.
+#[derive(Debug)]
+pub(crate) struct Session {
+    id: SessionId,
+    windows: Mutex<VecMap<PartitionId, Window>>,
+    /// Notified when a partition has a free number again.
+    settled: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Window {
+    next: u64,
+    // Invariant: ascending; all numbers are in `next - MAX_REMEMBERED..next`.
+    unsettled: VecDeque<u64>,
+}
+
+impl Window {
+    fn settled_below(&self) -> u64 {
+        self.unsettled.front().copied().unwrap_or(self.next)
+    }
+
+    fn is_full(&self) -> bool {
+        self.next - self.settled_below() >= MAX_REMEMBERED as u64
+    }
+
+    fn begin(&mut self) -> Option<u64> {
+        if self.is_full() {
+            return None;
+        }
+        let sequence = self.next;
+        self.next += 1;
+        self.unsettled.push_back(sequence);
+        Some(sequence)
+    }
+}
+
+impl Session {
+    pub(crate) fn new(id: SessionId) -> Self {
+        Self { id, windows: Mutex::default(), settled: Notify::new() }
+    }
+
+    pub(crate) fn of_claims(&self) -> SessionId {
+        self.id.of_claims()
+    }
+
+    /// Assigns a number to a new write. While too many are unsettled, waits for at most `timeout`.
+    pub(crate) async fn begin(self: &Arc<Self>, place: PartitionRef, timeout: Duration) -> Option<InFlight> {
+        let wait = async {
+            loop {
+                // Register before checking, or a write settled in between would wake no task.
+                let mut settled = std::pin::pin!(self.settled.notified());
+                settled.as_mut().enable();
+                if let Some(in_flight) = self.try_begin(place) {
+                    return in_flight;
+                }
+                settled.await;
+            }
+        };
+        tokio::time::timeout(timeout, wait).await.ok()
+    }
+
+    pub(crate) fn try_begin(self: &Arc<Self>, place: PartitionRef) -> Option<InFlight> {
+        let mut windows = lock(&self.windows);
+        let window = windows.entry(place.span.id()).or_default();
+        window.next = window.next.max(place.span.first_sequence());
+        let sequence = window.begin()?;
+        Some(InFlight { session: Arc::clone(self), place, sequence })
+    }
+}
+
+/// A write that is not settled. Dropping it settles it: answered, failed or cancelled, it is not sent again.
+#[derive(Debug)]
+pub(crate) struct InFlight {
+    session: Arc<Session>,
+    place: PartitionRef,
+    sequence: u64,
+}
+
+impl InFlight {
+    /// The partition for which the number was assigned.
+    pub(crate) fn place(&self) -> PartitionRef {
+        self.place
+    }
+
+    /// The origin to send with the next attempt.
+    pub(crate) fn origin(&self) -> Origin {
+        let settled_below =
+            lock(&self.session.windows).get(&self.place.span.id()).map_or(0, Window::settled_below);
+        Origin { session: self.session.id, sequence: self.sequence, settled_below }
+    }
+}
+
+impl Drop for InFlight {
+    fn drop(&mut self) {
+        let frees = lock(&self.session.windows).get_mut(&self.place.span.id()).is_some_and(|window| {
+            let was_full = window.is_full();
+            if let Ok(at) = window.unsettled.binary_search(&self.sequence) {
+                window.unsettled.remove(at);
+            }
+            was_full && !window.is_full()
+        });
+        if frees {
+            self.session.settled.notify_waiters();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use roundtable_core::id::SwarmId;
+    use roundtable_core::ring::Division;
+
+    const TIMEOUT: Duration = Duration::from_millis(1);
+
+    fn place(swarm: u128, number: u32) -> PartitionRef {
+        let span = Division::of(8, 0).and_then(|all| all.numbered(PartitionId(number))).unwrap();
+        PartitionRef { swarm: SwarmId(swarm), span }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn settled_below_follows_the_oldest_unsettled_write() {
+        let session = Arc::new(Session::new(SessionId(1)));
+        let begin = || async { session.begin(place(1, 0), TIMEOUT).await.unwrap() };
+        let (a, b) = (begin().await, begin().await);
+        drop(b);
+        assert_eq!(begin().await.origin().settled_below, 0);
+        drop(a);
+        let last = begin().await.origin();
+        assert_eq!((last.sequence, last.settled_below), (3, 3));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn numbers_go_on_in_the_next_swarm() {
+        let session = Arc::new(Session::new(SessionId(1)));
+        let first = session.begin(place(1, 0), TIMEOUT).await.unwrap();
+        let next = session.begin(place(2, 0), TIMEOUT).await.unwrap();
+        assert_eq!((first.place(), first.origin().sequence), (place(1, 0), 0));
+        assert_eq!((next.place(), next.origin().sequence), (place(2, 0), 1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stuck_write_blocks_only_its_own_partition() {
+        let session = Arc::new(Session::new(SessionId(1)));
+        let begin = |partition| session.begin(place(1, partition), TIMEOUT);
+        let stuck = begin(0).await.unwrap();
+        for _ in 1..MAX_REMEMBERED {
+            begin(0).await.unwrap();
+        }
+        assert!(begin(0).await.is_none());
+        assert!(begin(1).await.is_some());
+        let (waiting, ()) = tokio::join!(begin(0), async { drop(stuck) });
+        assert!(waiting.is_some());
+    }
+}

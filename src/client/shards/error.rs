@@ -1,0 +1,74 @@
+//! Errors of a pool, and whether the failed request may have been handled.
+
+use crate::handle::{Error, Outcome};
+use roundtable_core::ring::MAX_PARTITIONS;
+
+/// Why a request to a shard failed, or a process cannot serve a pool. [`ShardError::outcome`] says whether the request may
+/// have been handled.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ShardError {
+    /// No process has served a pool of this name. Not handled.
+    #[error("there is no such pool: check its name, or start a member")]
+    NoPool,
+    /// Until the deadline, no owner of the shard could be reached. Not handled.
+    #[error(
+        "not handled: no owner of shard {0} could be reached in time; check that a member runs, and try again"
+    )]
+    NoOwner(u32),
+    /// Until the deadline, the owner was busy with other requests. Not handled.
+    #[error("not handled: the owner of shard {0} is busy; try again later")]
+    Busy(u32),
+    /// The owner is a command of `roundtable shards`, or reaches only nodes that are older than pools. Not handled.
+    #[error(
+        "not handled: the owner of shard {0} takes no requests; it is a command of `roundtable shards`, or its nodes \
+         need an upgrade"
+    )]
+    NoRequests(u32),
+    /// The request has no JSON, or is not the JSON that the owner takes. Not handled.
+    #[error("not handled: {}", .0.replace(char::is_control, " "))]
+    Invalid(String),
+    /// The request was sent, and there is no answer, for this reason. It may have been handled.
+    #[error("unknown: the request may have been handled, but {}", .0.replace(char::is_control, " "))]
+    Unanswered(String),
+    /// The owner has handled the request, but its answer is not the JSON of the expected type.
+    #[error("the request was handled, but the answer is not the JSON of its type: {}", .0.replace(char::is_control, " "))]
+    BadAnswer(String),
+    /// The pool has another number of shards than this member has named.
+    #[error("not joined: the pool has {pool} shards, not {named}; name that number, or use another pool")]
+    #[non_exhaustive]
+    OtherCount {
+        /// The number that the pool has.
+        pool: u32,
+        /// The number that this member has named.
+        named: u32,
+    },
+    /// The number of shards that was named, or that the pool's key holds, is out of range.
+    #[error("a pool has 1 to {MAX_PARTITIONS} shards, not `{}`", .0.escape_debug())]
+    BadCount(String),
+    /// A request to the swarm failed. Not handled.
+    #[error(transparent)]
+    Store(#[from] Error),
+}
+
+impl ShardError {
+    /// Whether the request may have been handled.
+    pub fn outcome(&self) -> Outcome {
+        match self {
+            Self::Unanswered(_) | Self::BadAnswer(_) => Outcome::MayBeApplied,
+            Self::NoPool
+            | Self::NoOwner(_)
+            | Self::Busy(_)
+            | Self::NoRequests(_)
+            | Self::Invalid(_)
+            | Self::OtherCount { .. }
+            | Self::BadCount(_)
+            | Self::Store(_) => Outcome::NotApplied,
+        }
+    }
+}
+
+/// Whether waiting cannot mend this error, as with a revoked ticket.
+pub(super) fn is_final(error: &Error) -> bool {
+    matches!(error, Error::Denied(_) | Error::Revoked | Error::Limit(_) | Error::Refused(_))
+}

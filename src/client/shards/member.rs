@@ -1,0 +1,349 @@
+//! A member of a pool: it joins, follows the other members, and leaves in order.
+
+use std::convert::Infallible;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, join, try_join};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio_util::sync::CancellationToken;
+
+use super::error::is_final;
+use super::inbox::Inbox;
+use super::link::Link;
+use super::owner::tend;
+use super::pool::{Note, Pool, member_of, notes};
+use super::watched::Watched;
+use super::{DEFAULT_SHARDS, RETRY_PAUSE, Shard, ShardError, ShardResult};
+use crate::handle::{Error, ttl_ms};
+use crate::locks::{DEFAULT_LEASE, LockError, LockGuard};
+use crate::routing::call::unexpected;
+use roundtable_core::future::{Boxed, boxed};
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::log::warn;
+use roundtable_core::ring::{PartitionCount, Ring};
+use roundtable_core::state_machine::{Answer, MAX_HOLDERS, MAX_LEASE_MS, MIN_LEASE_MS, Watch};
+use roundtable_core::state_machine::{LimitError, LockView};
+
+/// The default of [`Serve::handover`].
+const DEFAULT_HANDOVER: Duration = Duration::from_secs(10);
+/// The longest name of a member. With it, a note still fits a lock.
+pub(super) const MAX_MEMBER_NAME_BYTES: usize = 900;
+/// The ring changes once the members have not changed for this long. So members that start together move a shard once.
+const SETTLE: Duration = Duration::from_millis(300);
+/// The ring changes after this time, also if members keep coming and going.
+const MAX_SETTLE: Duration = Duration::from_secs(2);
+/// How long a leaving member serves a shard that no other member asks for.
+const SUCCESSOR_WAIT: Duration = Duration::from_secs(3);
+/// How long a leaving member tries to send its last results.
+const LAST_RESULTS: Duration = Duration::from_secs(3);
+
+type Function = Arc<dyn Fn(Shard) -> Boxed<'static, ShardResult> + Send + Sync>;
+type Report = Box<dyn Fn(u32, &(dyn std::error::Error + 'static)) + Send + Sync>;
+
+/// The options of [`Shards::serve`](super::Shards::serve). Await it to serve; it returns when the member has left, or if
+/// it cannot go on, as with a revoked ticket. It fails if it cannot join, and rides out all later outages.
+///
+/// Dropping the future cancels the functions, and frees their shards. To let them save first, use [`Serve::until`].
+#[must_use = "nothing is served until this is awaited"]
+pub struct Serve {
+    pool: Pool,
+    terms: Terms,
+    count: Option<u32>,
+    name: Option<String>,
+    takes_requests: bool,
+    until: Boxed<'static, ()>,
+}
+
+/// How a member runs its shards.
+pub(super) struct Terms {
+    pub(super) function: Function,
+    pub(super) lease: Duration,
+    pub(super) handover: Duration,
+    pub(super) report: Report,
+}
+
+impl Serve {
+    pub(super) fn new(pool: Pool, function: Function) -> Self {
+        let name = String::from_utf8_lossy(&pool.prefix).into_owned();
+        let report: Report =
+            Box::new(move |shard, error| warn!(pool = name, shard, %error, "a shard was given up"));
+        let terms = Terms { function, lease: DEFAULT_LEASE, handover: DEFAULT_HANDOVER, report };
+        Self {
+            pool,
+            terms,
+            count: None,
+            name: None,
+            takes_requests: true,
+            until: boxed(std::future::pending()),
+        }
+    }
+
+    /// Sets the number of shards, from 1 to 4,096. The first member decides it for good, by default 64. A later member that
+    /// names another number is refused.
+    pub fn count(mut self, shards: u32) -> Self {
+        self.count = Some(shards);
+        self
+    }
+
+    /// Sets how long the shards of this member have no owner after it has crashed. As [`Lock::lease`](crate::Lock::lease).
+    pub fn lease(mut self, lease: Duration) -> Self {
+        self.terms.lease = lease;
+        self
+    }
+
+    /// Sets how long a function may take to return once its shard moves; default 10 s. Then it is cancelled.
+    pub fn handover(mut self, limit: Duration) -> Self {
+        self.terms.handover = limit;
+        self
+    }
+
+    /// Sets what [`Owner::name`](super::Owner::name) shows of this member, up to 900 bytes; by default a random number.
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.name = Some(name.into());
+        self
+    }
+
+    /// Calls `report` with the number of a shard whose function has failed, panicked or was cancelled, and the reason. By
+    /// default these are logged as warnings.
+    pub fn on_error(
+        mut self,
+        report: impl Fn(u32, &(dyn std::error::Error + 'static)) + Send + Sync + 'static,
+    ) -> Self {
+        self.terms.report = Box::new(report);
+        self
+    }
+
+    /// Leaves the pool in order when `signal` resolves, such as `tokio::signal::ctrl_c()`: each function may save before its
+    /// shard moves, and no request fails.
+    pub fn until(mut self, signal: impl Future + Send + 'static) -> Self {
+        self.until = boxed(signal.map(drop));
+        self
+    }
+
+    /// Tells callers at once that the functions read no requests.
+    #[doc(hidden)]
+    pub fn without_requests(mut self) -> Self {
+        self.takes_requests = false;
+        self
+    }
+
+    async fn run(self) -> Result<(), ShardError> {
+        let Self { pool, terms, count: named, name, takes_requests, until } = self;
+        let wanted = named.unwrap_or(DEFAULT_SHARDS);
+        let wanted = PartitionCount::new(wanted).map_err(|_| ShardError::BadCount(wanted.to_string()))?;
+        let secret = pool.random();
+        let number = member_of(secret);
+        let name = name.unwrap_or_else(|| format!("{:08x}", number >> 96));
+        check(&name, terms.lease)?;
+        let count = pool.create(wanted).await?;
+        if let Some(named) = named.filter(|named| *named != count.get()) {
+            return Err(ShardError::OtherCount { pool: count.get(), named });
+        }
+        let (inbox, results) = Inbox::new(count);
+        let inbox = Arc::new(inbox);
+        let link = Link { pool: pool.clone(), secret, node: Arc::new(Watched::new(None)) };
+        if takes_requests {
+            // If no node takes the queue now, the link goes on searching.
+            link.open(&inbox).await;
+        }
+        let member = Arc::new(Member {
+            pool,
+            terms,
+            note: Note { member: number, count, node: None, name },
+            node: Arc::clone(&link.node),
+            plan: Watched::new(Plan { ring: Ring::new([], count, 1), phase: Phase::Serving }),
+            inbox: Arc::clone(&inbox),
+        });
+        // A task of its own, since every request passes through it.
+        let (mut traffic, closing) = (JoinSet::new(), CancellationToken::new());
+        if takes_requests {
+            let closing = closing.clone();
+            traffic.spawn(boxed(async move {
+                let link = &link;
+                join(async move { link.receive(&inbox, &closing).await }, link.answer(results)).await;
+            }));
+        }
+        let served = member.serve(until).await;
+        closing.cancel();
+        drop(timeout(LAST_RESULTS, traffic.join_next()).await);
+        served
+    }
+}
+
+/// Checks the limits of a member before it writes anything.
+fn check(name: &str, lease: Duration) -> Result<(), Error> {
+    if name.len() > MAX_MEMBER_NAME_BYTES {
+        let (size, limit) = (name.len(), MAX_MEMBER_NAME_BYTES);
+        return Err(LimitError::TooLarge { what: "member's name", size, limit }.into());
+    }
+    if (MIN_LEASE_MS..=MAX_LEASE_MS).contains(&ttl_ms(lease)) {
+        Ok(())
+    } else {
+        Err(LimitError::Lease.into())
+    }
+}
+
+impl IntoFuture for Serve {
+    type Output = Result<(), ShardError>;
+    type IntoFuture = BoxFuture<'static, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.run())
+    }
+}
+
+impl fmt::Debug for Serve {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Serve").field("pool", &self.pool).field("count", &self.count).finish_non_exhaustive()
+    }
+}
+
+/// What the tasks of a member share.
+pub(super) struct Member {
+    pub(super) pool: Pool,
+    pub(super) terms: Terms,
+    /// Without its node, which may change.
+    pub(super) note: Note,
+    pub(super) node: Arc<Watched<Option<NodeId>>>,
+    pub(super) plan: Watched<Plan>,
+    pub(super) inbox: Arc<Inbox>,
+}
+
+/// Which member should own which shard, as far as this one knows.
+pub(super) struct Plan {
+    ring: Ring,
+    pub(super) phase: Phase,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Phase {
+    Serving,
+    /// The member takes no more shards, and keeps each until its successor asks for it.
+    Leaving,
+    /// The member gives up its shards, with or without a successor.
+    Ending,
+}
+
+impl Plan {
+    /// Whether the ring gives the shard to the member with this note.
+    pub(super) fn gives(&self, shard: u32, to: &Note) -> bool {
+        self.ring.owner(PartitionId(shard)) == Some(place_of(to))
+    }
+}
+
+/// A member as the ring knows it.
+fn place_of(note: &Note) -> NodeId {
+    NodeId::from_public_key(std::array::from_fn(|at| note.member.to_be_bytes()[at % 16]))
+}
+
+impl Member {
+    async fn serve(self: Arc<Self>, until: Boxed<'static, ()>) -> Result<(), ShardError> {
+        let seat = self.join().await?;
+        let mut shards = JoinSet::new();
+        for shard in 0..self.note.count.get() {
+            shards.spawn(boxed(tend(Arc::clone(&self), shard)));
+        }
+        let tending = async {
+            while let Some(ended) = shards.join_next().await {
+                ended.unwrap_or_else(|error| Err(Error::Refused(error.to_string())))?;
+            }
+            Ok(())
+        };
+        let served = tokio::select! {
+            biased;
+            ended = try_join(tending, self.stay(seat, until)) => ended.map(drop).map_err(ShardError::Store),
+            error = self.follow() => Err(error),
+            never = self.end_without_successors() => match never {},
+        };
+        shards.shutdown().await;
+        served
+    }
+
+    async fn join(&self) -> Result<LockGuard, Error> {
+        let lock = self.pool.client.patient().rw_lock(self.pool.members_lock());
+        let lock = lock.lease(self.terms.lease).note(self.note.to_string()).wait(self.pool.client.deadline());
+        lock.read().await.map_err(|error| match error {
+            LockError::Store(error) => error,
+            LockError::Lost => Error::TimedOut,
+            LockError::Full | LockError::NotAcquired { .. } | LockError::Reentrant => {
+                Error::Refused(format!(
+                    "the pool has its {MAX_HOLDERS} members, or another program holds its lock `members`"
+                ))
+            }
+        })
+    }
+
+    /// Stays a member until the signal comes, and then leaves.
+    async fn stay(&self, mut seat: LockGuard, until: Boxed<'static, ()>) -> Result<(), Error> {
+        let keeping = async {
+            loop {
+                seat.lost().await;
+                // The lost claim is released only after that, so others may see no gap.
+                match self.join().await {
+                    Ok(again) => seat = again,
+                    Err(error @ (Error::Denied(_) | Error::Revoked)) => return error,
+                    Err(_) => sleep(RETRY_PAUSE).await,
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            () = until => {}
+            error = keeping => return Err(error),
+        }
+        self.plan.change(|plan| plan.phase = Phase::Leaving);
+        // If the release fails, the lease ends the membership.
+        drop(timeout(SUCCESSOR_WAIT, seat.release()).await);
+        Ok(())
+    }
+
+    /// Lets a leaving member end when no other is left, or none has asked for its shards in time.
+    async fn end_without_successors(&self) -> Infallible {
+        self.plan.until(|plan| plan.phase == Phase::Leaving).await;
+        drop(timeout(SUCCESSOR_WAIT, self.plan.until(|plan| plan.ring.is_empty())).await);
+        self.plan.change(|plan| plan.phase = Phase::Ending);
+        std::future::pending().await
+    }
+
+    /// Keeps the ring equal to the members. Returns only if it cannot go on.
+    async fn follow(&self) -> ShardError {
+        let (seen, mut members) = watch::channel(None::<LockView>);
+        let watching = async {
+            loop {
+                let version = seen.borrow().as_ref().map(|lock| lock.version);
+                let change = Watch::Lock { name: self.pool.members_lock(), seen: version };
+                match self.pool.client.wait_until(&change).await {
+                    Ok(Answer::Lock(lock)) => drop(seen.send_replace(lock)),
+                    Ok(_) => return unexpected().into(),
+                    Err(error) if is_final(&error) => return error.into(),
+                    Err(_) => sleep(RETRY_PAUSE).await,
+                }
+            }
+        };
+        let settling = async {
+            loop {
+                // The sender lives as long as this loop.
+                drop(members.changed().await);
+                let until = Instant::now() + MAX_SETTLE;
+                while timeout_at(until.min(Instant::now() + SETTLE), members.changed()).await.is_ok() {}
+                let notes: Vec<_> = members.borrow_and_update().iter().flat_map(notes).collect();
+                let count = self.note.count;
+                if let Some(first) = notes.first().filter(|first| first.count != count) {
+                    return ShardError::OtherCount { pool: first.count.get(), named: count.get() };
+                }
+                let ring = Ring::new(notes.iter().map(|note| (place_of(note), 1)), count, 1);
+                self.plan.change(|plan| plan.ring = ring);
+            }
+        };
+        tokio::select! {
+            biased;
+            error = watching => error,
+            error = settling => error,
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! Shards for applications: each has one owner among the members of a pool, and requests reach it.
+//!
+//! **Guarantee.** A shard has at most one owner at any time, and each owner has a higher fencing token than all before
+//! it. A request is handled at most once.
+//!
+//! **Method.** *The ring proposes, locks decide.* A pool named `carts` has a key and locks that begin with
+//! `carts/.shards/`:
+//!
+//! - the key `count` holds the number of shards;
+//! - all members hold the lock `members` as readers. So one watch shows them all, and the same list to each. A mirror of
+//!   registered keys would keep a request open at every partition;
+//! - the owner of shard 7 holds the lock `7`. Its note says at which node the owner fetches its requests.
+//!
+//! Each member computes a [`Ring`](roundtable_core::ring::Ring) of the members ([`member`]), and queues for the locks that
+//! the ring gives it. An owner keeps a shard until the ring's choice is first in line for it ([`owner`]). Views that
+//! differ only delay that.
+//!
+//! A caller ([`caller`]) sends its request to the node in the note, which queues it ([`queues`]). The owner fetches it
+//! ([`link`]), and keeps it until the function asks for it ([`inbox`]). Each of these steps either refuses the request,
+//! and the caller tries again, or passes it on. A request whose fate is unknown is never sent again.
+
+mod caller;
+mod error;
+mod inbox;
+mod link;
+mod member;
+mod owner;
+mod pool;
+mod queues;
+mod shard;
+#[cfg(test)]
+mod tests;
+mod watched;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(super) use caller::KnownPools;
+pub use error::ShardError;
+pub use member::Serve;
+pub use pool::Owner;
+pub use queues::ShardQueues;
+pub use shard::{Shard, ShardRequest};
+
+use crate::handle::Client;
+use pool::Pool;
+use roundtable_core::future::{boxed, try_join_all};
+use roundtable_core::wire::Rpc;
+
+/// The number of shards of a new pool, unless its first member names another.
+const DEFAULT_SHARDS: u32 = 64;
+/// The longest body of a request, and the longest answer.
+pub const MAX_SHARD_BODY_BYTES: usize = 1024 * 1024;
+/// Locks that [`Shards::owners`] reads at a time.
+const READS_AT_ONCE: usize = 64;
+/// Pause before a member repeats what has failed.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// What the function of a shard returns. Any error converts into its error with `?`.
+pub type ShardResult = Result<(), Box<dyn std::error::Error + Send + Sync>>;
+
+impl<R: Rpc> Client<R> {
+    /// The pool of this name: processes that divide the shards of some work among themselves.
+    ///
+    /// ```no_run
+    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::ShardError> {
+    /// // Each server. The function runs once for each shard that this process owns.
+    /// let server = client.shards("carts").serve(|mut shard| async move {
+    ///     let mut requests = 0;
+    ///     while let Some(request) = shard.next().await {
+    ///         requests += 1;
+    ///         request.reply(format!("request {requests} of shard {}", shard.number()));
+    ///     }
+    ///     Ok(())
+    /// });
+    /// tokio::spawn(server.into_future());
+    ///
+    /// // Any client.
+    /// let answer = client.shards("carts").request("cart/42", "add soup").await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn shards(&self, name: impl AsRef<[u8]>) -> Shards {
+        Shards { pool: Pool::new(self.erased(), name.as_ref()) }
+    }
+}
+
+/// A pool of shards, from [`Client::shards`], which has an example. Cheap to clone.
+///
+/// A key belongs to the shard `⌊h × count / 2^64⌋`, where `h` is the first 64 bits of the SHA-1 of the key, big endian. If
+/// the key has a tag, as in `cart{42}/items`, only the tag counts.
+///
+/// The pool's own key and locks begin with `NAME/.shards/`, so write rights for the prefix `NAME/` cover all its uses.
+#[derive(Debug, Clone)]
+pub struct Shards {
+    pool: Pool,
+}
+
+impl Shards {
+    /// Makes this process a member of the pool, once the result is awaited. `function` runs as a task for each shard that
+    /// the process owns, and gets its requests from the [`Shard`].
+    ///
+    /// When a shard moves, [`Shard::next`] returns `None`; the next owner begins after the function has returned. If the
+    /// shard's lock is lost, the function is cancelled at once, and what it has not saved is lost. A function that fails,
+    /// panics or returns early gives up its shard, and starts again after a growing pause.
+    pub fn serve<F>(&self, function: impl Fn(Shard) -> F + Send + Sync + 'static) -> Serve
+    where
+        F: Future<Output = ShardResult> + Send + 'static,
+    {
+        Serve::new(self.pool.clone(), Arc::new(move |shard| boxed(function(shard))))
+    }
+
+    /// The owner of a key's shard; `None` while it has none.
+    ///
+    /// # Errors
+    /// [`ShardError::NoPool`] if no member has served the pool yet, or if no answer came before the deadline.
+    pub async fn owner(&self, key: impl AsRef<[u8]>) -> Result<Option<Owner>, ShardError> {
+        let count = self.pool.count().await?.ok_or(ShardError::NoPool)?;
+        Ok(self.pool.owner(pool::shard_of(key.as_ref(), count)).await?)
+    }
+
+    /// The owners of all shards, by their numbers. Each is read at its own moment.
+    ///
+    /// # Errors
+    /// As [`Shards::owner`].
+    pub async fn owners(&self) -> Result<Vec<Option<Owner>>, ShardError> {
+        let count = self.pool.count().await?.ok_or(ShardError::NoPool)?;
+        Ok(try_join_all(READS_AT_ONCE, (0..count.get()).map(|shard| self.pool.owner(shard))).await?)
+    }
+}
+
+/// A duration as the wire has it, rounded down.
+fn millis(duration: Duration) -> u32 {
+    u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
+}

@@ -1,0 +1,89 @@
+//! Confirms that what was read was true at one moment, without a lock or an entry in any log.
+//!
+//! **Method.** A key never has the same version twice. So if all keys still have their versions after the last one was
+//! read, they had them together. An absent key has no version: its partition counts how often it was created, and is
+//! asked twice.
+
+use std::collections::BTreeMap;
+
+use super::TransactionError;
+use crate::handle::{Client, Error};
+use crate::routing::call::unexpected;
+use crate::routing::map::PartitionRef;
+use roundtable_core::future::try_join_all;
+use roundtable_core::state_machine::{Answer, Condition, Key, Query, Stamp};
+
+/// Keys in one query: a megabyte at most.
+const PAGE_KEYS: usize = 256;
+/// Queries that are sent at the same time.
+const PARALLEL: usize = 64;
+
+/// A stamp, with the term of the leader that gave it.
+type TermStamp = (u64, Stamp);
+
+impl Client {
+    /// Confirms that keys were all at these versions, or absent, at one moment. They were read before this call.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] if a node runs a program of level 1.
+    pub(super) async fn confirm(&self, conditions: &[(Key, Condition)]) -> Result<(), TransactionError> {
+        let all = self.stamps(conditions).await?;
+        for (number, (_, stamp)) in &all {
+            let found = if let Stamp::At(version) = stamp { Some(*version) } else { None };
+            if conditions[*number].1 != found.map_or(Condition::Absent, Condition::Version) {
+                return Err(TransactionError::Condition { number: *number, found });
+            }
+        }
+        if conditions.iter().all(|(_, condition)| *condition != Condition::Absent) {
+            return Ok(());
+        }
+        // Absence is proved only by two equal stamps, and the other keys must stay unchanged between those, too.
+        if self.stamps(conditions).await? == all { Ok(()) } else { Err(TransactionError::Contended) }
+    }
+
+    async fn stamps(&self, conditions: &[(Key, Condition)]) -> Result<BTreeMap<usize, TermStamp>, Error> {
+        loop {
+            match self.stamps_by_partition(conditions).await {
+                Err(Error::Split) => {}
+                result => return result,
+            }
+        }
+    }
+
+    async fn stamps_by_partition(
+        &self,
+        conditions: &[(Key, Condition)],
+    ) -> Result<BTreeMap<usize, TermStamp>, Error> {
+        let view = self.known_view().await?;
+        let mut numbers = BTreeMap::<_, Vec<usize>>::new();
+        let mut seen = BTreeMap::new();
+        let keys: Vec<_> = conditions.iter().map(|(key, _)| key).collect();
+        for (number, answer) in self.read_batch(&keys, false).await.into_iter().enumerate() {
+            if let Some(Answer::Stamps { term, stamps }) = answer
+                && let [stamp] = stamps[..]
+            {
+                seen.insert(number, (term, stamp));
+            } else {
+                numbers.entry(view.place_of(&keys[number].name)).or_default().push(number);
+            }
+        }
+        let mut pages = Vec::new();
+        for (place, numbers) in numbers {
+            pages.extend(numbers.chunks(PAGE_KEYS).map(|page| (place, page.to_vec())));
+        }
+        let ask = |(place, page): (PartitionRef, Vec<usize>)| async move {
+            let keys = page.iter().map(|number| conditions[*number].0.clone()).collect();
+            match self.read_at(place, Query::Stamps { keys }).await? {
+                Answer::Stamps { term, stamps } if stamps.len() == page.len() => Ok(page
+                    .into_iter()
+                    .zip(stamps)
+                    .map(|(number, stamp)| (number, (term, stamp)))
+                    .collect::<Vec<_>>()),
+                _ => Err(unexpected()),
+            }
+        };
+        let pages = try_join_all(PARALLEL, pages.into_iter().map(ask)).await?;
+        seen.extend(pages.into_iter().flatten());
+        Ok(seen)
+    }
+}
