@@ -11,7 +11,7 @@
 //! # }
 //! ```
 //!
-//! This crate uses `roundtable-core`, and is the only one that uses libp2p. What its documentation shows keeps
+//! This crate uses `roundtable-core` and `roundtable-net`. What its documentation shows keeps
 //! compiling with every 0.1 release. What it hides is for the other crates of Roundtable, and is not promised.
 
 #![forbid(unsafe_code)]
@@ -23,11 +23,11 @@ pub mod blocks;
 pub mod invite;
 #[cfg_attr(doc, doc(hidden))]
 pub mod jobs;
-#[cfg_attr(doc, doc(hidden))]
-pub mod net;
 #[cfg(feature = "wasm")]
 #[cfg_attr(doc, doc(hidden))]
 pub mod wasm;
+#[doc(hidden)]
+pub use roundtable_net as net;
 
 // Only the crates of the workspace use these.
 #[doc(hidden)]

@@ -11,15 +11,16 @@ pub use tracing;
 const CRATES: &[(&str, &str)] = &[
     ("roundtable_client::locks", "roundtable::client::lock"),
     ("roundtable_client::shards", "roundtable::client::shards"),
-    ("roundtable_client::net::link::connection", "roundtable::net::connection"),
-    ("roundtable_client::net::admission::refusals", "roundtable::net::refusals"),
-    ("roundtable_client::net::transport::names", "roundtable::net::names"),
+    ("roundtable_net::link::connection", "roundtable::net::connection"),
+    ("roundtable_net::admission::refusals", "roundtable::net::refusals"),
+    ("roundtable_net::transport::names", "roundtable::net::names"),
     ("roundtable_cli::commands::run", "roundtable::cli"),
     ("roundtable_cli::commands::access::login", "roundtable::cli::login"),
     ("roundtable_core::gossip", "roundtable::membership"),
     ("roundtable_node::protocol::swarm::routing", "roundtable::node::core::swarm::requests"),
     ("roundtable_node::protocol", "roundtable::node::core"),
     ("roundtable_core", "roundtable"),
+    ("roundtable_net", "roundtable::net"),
     ("roundtable_client", "roundtable"),
     ("roundtable_ports", "roundtable"),
     ("roundtable_node", "roundtable::node"),
@@ -92,7 +93,7 @@ levels!($ log_error error ERROR, log_warn warn WARN, log_info info INFO, log_deb
 fn targets_are_the_paths_in_the_released_crate() {
     for (module, target) in [
         ("roundtable_core::storage::store", "roundtable::storage::store"),
-        ("roundtable_client::net::link", "roundtable::net::link"),
+        ("roundtable_net::link", "roundtable::net::link"),
         ("roundtable_ports::redis", "roundtable::redis"),
         ("roundtable_node::protocol::swarm", "roundtable::node::core::swarm"),
         ("roundtable_node", "roundtable::node"),

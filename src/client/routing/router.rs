@@ -15,7 +15,6 @@ use rand::seq::{IndexedRandom, SliceRandom};
 use super::any_rpc::AnyRpc;
 use super::map::{Map, PartitionRef};
 use crate::handle::Clock;
-use crate::net::CLIENT_LINKS;
 use roundtable_core::future::{ALL_AT_ONCE, Boxed, boxed, join_all};
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::ring::Growth;
@@ -23,6 +22,8 @@ use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{self, Listed, Refusal, Request, Response, Rpc, SwarmView, View};
 
+/// Links that a client has at most for keys and locks, unless it is busy. Nodes forward requests to other nodes.
+const CLIENT_LINKS: usize = 4;
 /// Nodes asked in parallel for their view.
 const VIEW_FANOUT: usize = 3;
 /// Timeout of a request for a view.

@@ -292,8 +292,8 @@ mod tests {
     use tokio_util::compat::TokioAsyncWriteCompatExt as _;
 
     use super::*;
-    use crate::net::link::batching::ROW;
-    use crate::net::link::frame::FRAME_OVERHEAD_BYTES;
+    use crate::link::batching::ROW;
+    use crate::link::frame::FRAME_OVERHEAD_BYTES;
 
     const KIB: usize = 1024;
 

@@ -74,7 +74,7 @@ const CONNECTION_EVENTS: usize = 64;
 const CONCURRENT_DIALS: NonZeroU8 = NonZeroU8::new(8).expect("8 is not 0");
 
 /// Starts listening, then the swarm task.
-pub(super) async fn start(config: &NetConfig, shared: Arc<NetState>) -> Result<(), NetError> {
+pub(crate) async fn start(config: &NetConfig, shared: Arc<NetState>) -> Result<(), NetError> {
     let keypair = config.identity.keypair();
     let us = keypair.public().to_peer_id();
     // Also without an address of IPv4: it may come later.

@@ -9,7 +9,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::net::address::{self, AddressError};
+use crate::address::{self, AddressError};
 use roundtable_core::access::{Rights, Secret};
 use roundtable_core::codec;
 use roundtable_core::id::SwarmId;
@@ -73,7 +73,8 @@ impl Ticket {
     }
 
     /// Whether it has an address that other machines can reach.
-    pub(crate) fn leads_to_network(&self) -> bool {
+    #[doc(hidden)]
+    pub fn leads_to_network(&self) -> bool {
         !self.addresses.iter().all(|address| is_loopback(address))
     }
 

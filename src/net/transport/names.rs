@@ -13,8 +13,8 @@ use libp2p::multiaddr::Protocol;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::{Semaphore, oneshot};
 
-use crate::net::DIAL_LIMIT;
-use crate::net::address::{ip_of, port_of};
+use crate::DIAL_LIMIT;
+use crate::address::{ip_of, port_of};
 
 /// Maximum number of lookups of this process at the same time.
 const MAX_LOOKUPS: usize = 16;

@@ -1,4 +1,4 @@
-//! The network: transports bytes between processes with the same swarm name and secret. Only this module uses libp2p.
+//! The network: transports bytes between processes with the same swarm name and secret. Only this crate uses libp2p.
 //! It knows nothing about creating swarms, about membership or about the meaning of the bytes.
 //!
 //! **Guarantees.** A process has at most one link with a node. For each node, calls of [`Inbound::link_up`] and
@@ -12,6 +12,11 @@
 //! with their own tasks (`link`), so no data passes through the swarm task. A connection is accepted in three steps:
 //! the Noise handshake over a hash of name and secret (`identity`), a mutual proof (`admission`), and one link per node
 //! (`registry`). Which node to dial and when is a pure function of time (`book`): libp2p doesn't reconnect by itself.
+//!
+//! **Don't depend on this crate.** It promises nothing. Use `roundtable` or `roundtable-client`.
+
+#![forbid(unsafe_code)]
+#![cfg_attr(doc, doc(hidden))]
 
 mod address;
 mod admission;
@@ -81,8 +86,6 @@ const MAX_REMEMBERED_REPORTS: usize = 1024;
 const DEFAULT_OPEN_FILES: u64 = 1024;
 /// The default of [`NetConfig::client_queues`].
 const DEFAULT_CLIENT_QUEUES: usize = 64 << 20;
-/// Links that a client has at most for keys and locks, unless it is busy. Nodes forward requests to other nodes.
-pub(crate) const CLIENT_LINKS: usize = 4;
 /// Time limit for the connection of a dial, before its handshake.
 const DIAL_LIMIT: Duration = Duration::from_secs(2);
 /// How long [`Net::cut_all`] waits for the links to end, which needs no I/O.

@@ -98,7 +98,7 @@ impl Interfaces {
     }
 
     /// Whether an address leads to this machine.
-    pub(super) fn is_own(&self, address: &Multiaddr) -> bool {
+    pub(crate) fn is_own(&self, address: &Multiaddr) -> bool {
         ip_of(address).and_then(|ip| self.kind(ip)).is_some()
     }
 
@@ -117,7 +117,7 @@ impl Interfaces {
     }
 
     /// Sorts addresses of this machine, the best first. `used`: links with other machines go through these.
-    pub(super) fn rank(&self, addresses: &mut [Multiaddr], used: &BTreeSet<IpAddr>) {
+    pub(crate) fn rank(&self, addresses: &mut [Multiaddr], used: &BTreeSet<IpAddr>) {
         addresses.sort_by_key(|address| {
             let ip = ip_of(address);
             let kind = ip.and_then(|ip| self.kind(ip)).unwrap_or(InterfaceKind::Network);
@@ -129,7 +129,7 @@ impl Interfaces {
 
     /// Divides the addresses of another node: those to dial first, and those of this machine, to dial if the others
     /// fail. One for each port is enough of these.
-    pub(super) fn waves(&self, addresses: Vec<Multiaddr>) -> (Vec<Multiaddr>, Vec<Multiaddr>) {
+    pub(crate) fn waves(&self, addresses: Vec<Multiaddr>) -> (Vec<Multiaddr>, Vec<Multiaddr>) {
         let (mut own, foreign): (Vec<_>, Vec<_>) = addresses.into_iter().partition(|it| self.is_own(it));
         let mut ports = BTreeSet::new();
         own.retain(|address| ports.insert(port_of(address)));
@@ -138,7 +138,8 @@ impl Interfaces {
 
     /// The addresses of a ticket without those that a bridge of this machine has too, unless there are no others. A
     /// ticket doesn't say which node should answer, so the node of another swarm here would count.
-    pub(crate) fn worth_dialling(&self, mut addresses: Vec<String>) -> Vec<String> {
+    #[doc(hidden)]
+    pub fn worth_dialling(&self, mut addresses: Vec<String>) -> Vec<String> {
         let is_bridge = |address: &String| {
             parse(address).ok().and_then(|address| self.kind(ip_of(&address)?)) == Some(InterfaceKind::Bridge)
         };
@@ -149,7 +150,7 @@ impl Interfaces {
     }
 
     /// Whether a node that is linked from the address `seen` announces only addresses that lead elsewhere from here.
-    pub(super) fn mislead(&self, announced: &[Multiaddr], seen: IpAddr) -> bool {
+    pub(crate) fn mislead(&self, announced: &[Multiaddr], seen: IpAddr) -> bool {
         let leads_elsewhere = |ip: IpAddr| {
             let is_other_network = |ours: &Interface| ours.contains(ip) && !ours.contains(seen);
             self.kind(ip).is_some() || self.0.iter().any(is_other_network)

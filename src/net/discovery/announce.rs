@@ -6,9 +6,9 @@ use std::sync::PoisonError;
 
 use libp2p::Multiaddr;
 
-use crate::net::address::{AddressError, DEFAULT_PORT, ip_of, parse_with_port, port_of, without_peer};
-use crate::net::interfaces::Interfaces;
-use crate::net::{Net, NetEvent, NetState};
+use crate::address::{AddressError, DEFAULT_PORT, ip_of, parse_with_port, port_of, without_peer};
+use crate::interfaces::Interfaces;
+use crate::{Net, NetEvent, NetState};
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 

@@ -8,10 +8,10 @@
 //! hello begins with a mark and the version, so that two versions can report each other. The name of the substream says
 //! whether it is that of protocol 15, which has level 1, or one with levels.
 
-pub(super) mod access;
-pub(super) mod budget;
-pub(super) mod refusals;
-pub(super) mod ticket;
+pub(crate) mod access;
+pub(crate) mod budget;
+pub(crate) mod refusals;
+pub(crate) mod ticket;
 
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use hmac::{Hmac, Mac};
@@ -32,24 +32,24 @@ const MAX_HELLO_BYTES: usize = 1024;
 /// lowest and the highest level.
 const HELLO_BYTES: usize = 1 + 32 + 16 + 32;
 /// The last protocol version without levels.
-pub(super) const WITHOUT_LEVELS: u8 = 15;
+pub(crate) const WITHOUT_LEVELS: u8 = 15;
 
 /// Random for each start: distinguishes a node's process from another one with a copy of its key.
-pub(super) type Instance = [u8; 16];
+pub(crate) type Instance = [u8; 16];
 
 /// This process, as it introduces itself.
 #[derive(Debug, Clone)]
-pub(super) struct LocalNode {
-    pub(super) node: NodeId,
-    pub(super) instance: Instance,
-    pub(super) role: Role,
-    pub(super) version: u8,
+pub(crate) struct LocalNode {
+    pub(crate) node: NodeId,
+    pub(crate) instance: Instance,
+    pub(crate) role: Role,
+    pub(crate) version: u8,
     /// The lowest level of a member that it links with. Clients may have any.
-    pub(super) lowest: Level,
+    pub(crate) lowest: Level,
 }
 
 impl LocalNode {
-    pub(super) fn has_levels(&self) -> bool {
+    pub(crate) fn has_levels(&self) -> bool {
         self.version > WITHOUT_LEVELS
     }
 
@@ -69,17 +69,17 @@ impl LocalNode {
 
 /// The other end, after its proof.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Peer {
-    pub(super) role: Role,
-    pub(super) instance: Instance,
-    pub(super) credentials: Credentials,
+pub(crate) struct Peer {
+    pub(crate) role: Role,
+    pub(crate) instance: Instance,
+    pub(crate) credentials: Credentials,
     /// The highest level that both ends know.
-    pub(super) level: Level,
+    pub(crate) level: Level,
 }
 
 impl Peer {
     /// What it may do, or why it is refused.
-    pub(super) fn rights(&self, list: &AccessList) -> Result<Rights, Verdict> {
+    pub(crate) fn rights(&self, list: &AccessList) -> Result<Rights, Verdict> {
         match (list.judge(&self.credentials), self.role) {
             (Ok(Rights::Member), Role::Client) => Ok(Rights::Admin),
             (Ok(rights @ Rights::Member), Role::Member) | (Ok(rights), Role::Client) => Ok(rights),
@@ -94,7 +94,7 @@ impl Peer {
 
 /// The decision of one end about the other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(crate) enum Verdict {
     /// Accepted.
     Welcome = 0,
     /// Another connection is the link, or is becoming it.
@@ -134,7 +134,7 @@ impl Verdict {
 
 /// Why admission failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum AdmissionError {
+pub(crate) enum AdmissionError {
     #[error("it speaks protocol version {theirs}, this program speaks version {ours}")]
     OtherVersion { ours: u8, theirs: u8 },
     #[error(
@@ -149,7 +149,7 @@ pub(super) enum AdmissionError {
 }
 
 /// Exchanges hellos and proofs. `Ok(Err(..))`: the other end's proof is wrong, and it should get this verdict.
-pub(super) async fn introduce<S>(
+pub(crate) async fn introduce<S>(
     stream: &mut S,
     us: &LocalNode,
     list: &AccessList,
@@ -241,7 +241,7 @@ async fn hear_hello(
 }
 
 /// Sends our verdict and reads the other end's.
-pub(super) async fn conclude<S>(stream: &mut S, ours: Verdict) -> Result<Verdict, AdmissionError>
+pub(crate) async fn conclude<S>(stream: &mut S, ours: Verdict) -> Result<Verdict, AdmissionError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {

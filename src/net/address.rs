@@ -13,12 +13,12 @@ const MAX_ADDRESS_BYTES: usize = 512;
 const MAX_LABEL_BYTES: usize = 63;
 
 /// Parses an address to dial into a TCP multiaddress, which may end with `/p2p/...`.
-pub(super) fn parse(text: &str) -> Result<Multiaddr, AddressError> {
+pub(crate) fn parse(text: &str) -> Result<Multiaddr, AddressError> {
     parse_with_port(text, DEFAULT_PORT)
 }
 
 /// As [`parse`], with this port if the text has none.
-pub(super) fn parse_with_port(text: &str, port: u16) -> Result<Multiaddr, AddressError> {
+pub(crate) fn parse_with_port(text: &str, port: u16) -> Result<Multiaddr, AddressError> {
     let error = |why| AddressError { address: shown(text), why };
     let address = parse_any(text, port).map_err(error)?;
     let mut parts = address.iter();
@@ -37,7 +37,7 @@ pub(super) fn parse_with_port(text: &str, port: u16) -> Result<Multiaddr, Addres
 }
 
 /// Parses an address to listen on: an IP address with an optional port.
-pub(super) fn parse_listen(text: &str) -> Result<(IpAddr, Option<u16>), AddressError> {
+pub(crate) fn parse_listen(text: &str) -> Result<(IpAddr, Option<u16>), AddressError> {
     let error = |why| AddressError { address: shown(text), why };
     let text = text.trim();
     if let Ok(ip) = text.trim_matches(['[', ']']).parse() {
@@ -68,12 +68,12 @@ fn shown(text: &str) -> String {
 }
 
 /// The multiaddress of a TCP port.
-pub(super) fn tcp(ip: IpAddr, port: u16) -> Multiaddr {
+pub(crate) fn tcp(ip: IpAddr, port: u16) -> Multiaddr {
     Multiaddr::from(ip).with(Protocol::Tcp(port))
 }
 
 /// The IP address in an address; `None`: it has a name.
-pub(super) fn ip_of(address: &Multiaddr) -> Option<IpAddr> {
+pub(crate) fn ip_of(address: &Multiaddr) -> Option<IpAddr> {
     match address.iter().next()? {
         Protocol::Ip4(ip) => Some(ip.into()),
         Protocol::Ip6(ip) => Some(ip.into()),
@@ -87,7 +87,7 @@ pub fn ip_in(address: &str) -> Option<IpAddr> {
     ip_of(&address.parse().ok()?)
 }
 
-pub(super) fn port_of(address: &Multiaddr) -> Option<u16> {
+pub(crate) fn port_of(address: &Multiaddr) -> Option<u16> {
     match address.iter().nth(1)? {
         Protocol::Tcp(port) => Some(port),
         _ => None,
@@ -101,7 +101,7 @@ pub fn canonical(text: &str) -> Result<String, AddressError> {
 }
 
 /// The address without the peer id.
-pub(super) fn without_peer(address: &Multiaddr) -> Multiaddr {
+pub(crate) fn without_peer(address: &Multiaddr) -> Multiaddr {
     address.iter().filter(|part| !matches!(part, Protocol::P2p(_))).collect()
 }
 
@@ -208,7 +208,7 @@ mod tests {
 
     #[test]
     fn a_mistyped_ticket_is_not_repeated() {
-        let ticket = crate::net::testing::ticket();
+        let ticket = crate::testing::ticket();
         let rest = &ticket[1..];
         for mistyped in
             [rest.to_owned(), format!("x{ticket}"), format!("ticket:{ticket}"), format!("{rest}!")]

@@ -6,7 +6,7 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::net::Role;
+use crate::Role;
 
 /// Members that a process can be linked with. A swarm has no more.
 const MAX_MEMBERS: usize = 8192;

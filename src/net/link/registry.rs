@@ -22,9 +22,9 @@ use libp2p::swarm::ConnectionId;
 use tokio::sync::Notify;
 
 use super::{Heartbeat, Link};
-use crate::net::admission::budget::LinkBudget;
-use crate::net::admission::{Peer, Verdict};
-use crate::net::{ClientPort, Interfaces, Role};
+use crate::admission::budget::LinkBudget;
+use crate::admission::{Peer, Verdict};
+use crate::{ClientPort, Interfaces, Role};
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 

@@ -25,8 +25,8 @@ use libp2p::tcp::tokio::{TcpStream, Transport as Tcp};
 
 use super::arrivals::source;
 use super::names;
-use crate::net::identity::node;
-use crate::net::{DIAL_LIMIT, Identity, address};
+use crate::identity::node;
+use crate::{DIAL_LIMIT, Identity, address};
 use roundtable_core::id::NodeId;
 
 /// First bytes of a guest's connection. Those of other connections begin with the length of multistream's name, 19.

@@ -18,7 +18,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::places::Places;
-use crate::net::{Secret, SecretSource};
+use crate::{Secret, SecretSource};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::private;
@@ -67,7 +67,7 @@ pub fn running_beside(directory: Option<&Path>, swarm: &str, node: NodeId) -> Ve
 ///
 /// # Errors
 /// If there is not exactly one such swarm. Has a node of each.
-pub(crate) fn meant(nodes: &[Registration]) -> Result<Vec<Registration>, Vec<Registration>> {
+pub fn meant(nodes: &[Registration]) -> Result<Vec<Registration>, Vec<Registration>> {
     // A node that only has an address to join may never find a swarm there.
     let counts = |node: &&Registration| node.is_member() || (node.is_invited && node.secret.is_some());
     let mut swarms: Vec<&Registration> = Vec::new();
@@ -166,18 +166,18 @@ impl Registration {
     }
 
     /// Whether the node has this secret, or an earlier or later one of the same swarm.
-    pub(crate) fn is_of(&self, secret: Option<&Secret>) -> bool {
+    pub fn is_of(&self, secret: Option<&Secret>) -> bool {
         self.secret().as_ref().map(Secret::common_half) == secret.map(Secret::common_half)
     }
 }
 
 /// The secret of a swarm, as its nodes on this machine have it now.
 #[derive(Debug)]
-pub(crate) struct LocalSecret {
-    pub(crate) rendezvous: Rendezvous,
-    pub(crate) swarm: String,
+pub struct LocalSecret {
+    pub rendezvous: Rendezvous,
+    pub swarm: String,
     /// What it was when the client connected.
-    pub(crate) first: Secret,
+    pub first: Secret,
 }
 
 impl SecretSource for LocalSecret {

@@ -7,8 +7,8 @@ use libp2p::core::transport::TransportError;
 use libp2p::core::upgrade::NegotiationError;
 use libp2p::{Multiaddr, noise};
 
-use crate::net::DIAL_LIMIT;
-use crate::net::discovery::book::DialFailure;
+use crate::DIAL_LIMIT;
+use crate::discovery::book::DialFailure;
 
 #[doc(hidden)]
 pub const STRANGER: &str = "it has another secret or swarm name, or is not Roundtable";

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use crate::net::{Net, NetConfig, NetState};
+use crate::{Net, NetConfig, NetState};
 use roundtable_core::access::{AccessList, Secret};
 use roundtable_core::id::NodeId;
 

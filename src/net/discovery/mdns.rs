@@ -13,8 +13,8 @@ use libp2p::identity::Keypair;
 use libp2p::swarm::{FromSwarm, NetworkBehaviour as _, NewListenAddr, SwarmEvent};
 use libp2p::{Multiaddr, PeerId, Swarm, mdns};
 
-use crate::net::identity::node;
-use crate::net::{Interfaces, address};
+use crate::identity::node;
+use crate::{Interfaces, address};
 use roundtable_core::id::NodeId;
 
 /// Time between two questions by multicast. By default, libp2p asks again only after five minutes, once any node has

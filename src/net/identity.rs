@@ -42,7 +42,7 @@ impl Identity {
         NodeId::from_public_key(self.pair.public().to_bytes())
     }
 
-    pub(super) fn keypair(&self) -> Keypair {
+    pub(crate) fn keypair(&self) -> Keypair {
         self.pair.clone().into()
     }
 }
@@ -57,12 +57,12 @@ impl fmt::Debug for Identity {
 /// both ends have the same.
 ///
 /// The protocol *version* is not included, so that a peer of another version gets a clear error.
-pub(super) fn prologue(swarm_name: &str, secret: Option<&Secret>) -> Vec<u8> {
+pub(crate) fn prologue(swarm_name: &str, secret: Option<&Secret>) -> Vec<u8> {
     prologue_with(swarm_name, secret.map(Secret::common_half).as_ref().map(AsRef::as_ref))
 }
 
 /// As [`prologue`], with any part of the secret.
-pub(super) fn prologue_with(swarm_name: &str, secret: Option<&[u8]>) -> Vec<u8> {
+pub(crate) fn prologue_with(swarm_name: &str, secret: Option<&[u8]>) -> Vec<u8> {
     let mut hash = Sha256::new();
     hash.update(b"roundtable prologue\0");
     hash.update((swarm_name.len() as u64).to_le_bytes());
@@ -78,7 +78,7 @@ pub(super) fn prologue_with(swarm_name: &str, secret: Option<&[u8]>) -> Vec<u8> 
 }
 
 /// The node that has this peer id.
-pub(super) fn node(peer: libp2p::PeerId) -> std::io::Result<NodeId> {
+pub(crate) fn node(peer: libp2p::PeerId) -> std::io::Result<NodeId> {
     NodeId::from_peer_id_bytes(&peer.to_bytes())
         .ok_or_else(|| std::io::Error::other(super::transport::cause::NO_PEER))
 }

@@ -8,15 +8,15 @@
 //! A link is closed if it is silent for too long: TCP alone would take minutes to notice a broken connection. It is also
 //! closed if the other end sends heartbeats, but doesn't read what it gets.
 
-pub(super) mod batching;
-pub(super) mod bulk;
-pub(super) mod connection;
-pub(super) mod frame;
-pub(super) mod outbox;
-pub(super) mod patch;
-pub(super) mod registry;
-pub(super) mod relay;
-pub(super) mod spare;
+pub(crate) mod batching;
+pub(crate) mod bulk;
+pub(crate) mod connection;
+pub(crate) mod frame;
+pub(crate) mod outbox;
+pub(crate) mod patch;
+pub(crate) mod registry;
+pub(crate) mod relay;
+pub(crate) mod spare;
 
 use std::fmt;
 use std::future::poll_fn;
@@ -105,7 +105,7 @@ impl Default for Heartbeat {
 /// A client must soon notice that its node is gone: it may wait for a lock. A node may have thousands of clients, and
 /// loses nothing if it notices late that one is gone.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Rhythm {
+pub(crate) struct Rhythm {
     /// Interval between two checks.
     tick: Duration,
     /// Ticks without a write after which a heartbeat is sent.
@@ -118,7 +118,7 @@ pub(super) struct Rhythm {
 }
 
 impl Rhythm {
-    pub(super) fn new(heartbeat: Heartbeat, us: Role, them: Role) -> Self {
+    pub(crate) fn new(heartbeat: Heartbeat, us: Role, them: Role) -> Self {
         let Heartbeat { interval, limit } = heartbeat;
         let interval = interval.max(Duration::from_millis(1));
         let (tick, quiet_ticks, silence) = match (us, them) {
@@ -131,14 +131,14 @@ impl Rhythm {
 }
 
 /// One link, shared by its callers, its responders and its task.
-pub(super) struct Link {
-    pub(super) node: NodeId,
-    pub(super) role: Role,
-    pub(super) peer: Peer,
+pub(crate) struct Link {
+    pub(crate) node: NodeId,
+    pub(crate) role: Role,
+    pub(crate) peer: Peer,
     rights: Rights,
-    pub(super) address: String,
-    pub(super) inbound: bool,
-    pub(super) since: Instant,
+    pub(crate) address: String,
+    pub(crate) inbound: bool,
+    pub(crate) since: Instant,
     requests: Outbox,
     messages: Outbox,
     /// The latest messages that were sent; `None`: the other end takes no patches.
@@ -152,7 +152,7 @@ pub(super) struct Link {
     stop: Mutex<Option<Stop>>,
     stopping: CancellationToken,
     /// The link has ended, and the handler knows.
-    pub(super) ended: CancellationToken,
+    pub(crate) ended: CancellationToken,
 }
 
 /// How to end a link.
@@ -188,7 +188,7 @@ struct Caller {
 
 impl Link {
     /// `budget` is that of all clients.
-    pub(super) fn new(
+    pub(crate) fn new(
         peer: Peer,
         rights: Rights,
         address: String,
@@ -220,7 +220,7 @@ impl Link {
         })
     }
 
-    pub(super) fn info(&self) -> LinkInfo {
+    pub(crate) fn info(&self) -> LinkInfo {
         LinkInfo {
             node: self.node,
             role: self.role,
@@ -232,19 +232,19 @@ impl Link {
     }
 
     /// Grows as long as the peer is alive.
-    pub(super) fn reads(&self) -> u64 {
+    pub(crate) fn reads(&self) -> u64 {
         self.reads.load(Ordering::Relaxed)
     }
 
     /// Number of calls that wait for a response.
     #[cfg(test)]
-    pub(super) fn pending_calls(&self) -> usize {
+    pub(crate) fn pending_calls(&self) -> usize {
         lock(&self.pending).callers.len()
     }
 
     /// Waits for `patience`, and longer for a large request or response; for `limit` at most. If the request `forwards`
     /// another one, its caller learns of a large response too.
-    pub(super) async fn call(
+    pub(crate) async fn call(
         &self,
         body: &[u8],
         patience: Duration,
@@ -310,22 +310,22 @@ impl Link {
     }
 
     /// When the link was last used or asked for.
-    pub(super) fn last_used(&self) -> Instant {
+    pub(crate) fn last_used(&self) -> Instant {
         lock(&self.pending).last_used.unwrap_or(self.since)
     }
 
     /// Notes that a caller needs this link.
-    pub(super) fn note_use(&self) {
+    pub(crate) fn note_use(&self) {
         lock(&self.pending).last_used = Some(Instant::now());
     }
 
     /// Whether this end has not used the link within `limit`.
-    pub(super) fn is_unused(&self, limit: Duration) -> bool {
+    pub(crate) fn is_unused(&self, limit: Duration) -> bool {
         lock(&self.pending).is_unused(self.since, limit)
     }
 
     /// Closes the link unless it was used within `limit`. Calls from now on are not sent, so none gets lost.
-    pub(super) fn close_unused(&self, limit: Duration) -> bool {
+    pub(crate) fn close_unused(&self, limit: Duration) -> bool {
         let mut pending = lock(&self.pending);
         if !pending.is_unused(self.since, limit) {
             return false;
@@ -336,7 +336,7 @@ impl Link {
         true
     }
 
-    pub(super) fn send(&self, body: &[u8]) -> Result<(), SendError> {
+    pub(crate) fn send(&self, body: &[u8]) -> Result<(), SendError> {
         sent(body, || match &self.sent {
             Some(kept) => lock(kept).send(body, |kind, id, body| {
                 // A member repeats several messages at a time, and nobody waits for them: they can share a packet.
@@ -347,33 +347,33 @@ impl Link {
         })
     }
 
-    pub(super) fn send_bulk(&self, body: &[u8], flow: Option<Flow>) -> Result<(), SendError> {
+    pub(crate) fn send_bulk(&self, body: &[u8], flow: Option<Flow>) -> Result<(), SendError> {
         sent(body, || self.messages.push_bulk(FrameKind::Message, 0, body, flow))
     }
 
     /// The bytes of bulk messages that would go at once now.
-    pub(super) fn room(&self) -> usize {
+    pub(crate) fn room(&self) -> usize {
         self.messages.with_bulk(|bulk, _| bulk.room(Clock.now())).unwrap_or(usize::MAX)
     }
 
     /// Closes the link after writing the queues. The peer gets the reason.
-    pub(super) fn close(&self, why: &str) {
+    pub(crate) fn close(&self, why: &str) {
         self.stop(Stop::Gracefully(clean(why)));
     }
 
     /// Closes the link immediately, without a goodbye.
-    pub(super) fn abort(&self, why: &str) {
+    pub(crate) fn abort(&self, why: &str) {
         self.stop(Stop::Immediately(why.to_owned()));
     }
 
     /// As [`abort`](Self::abort), and nothing that is sent from now on can reach the peer.
-    pub(super) fn cut(&self, why: &str) {
+    pub(crate) fn cut(&self, why: &str) {
         self.refuse_requests();
         self.abort(why);
         self.fail_all();
     }
 
-    pub(super) fn refuse_requests(&self) {
+    pub(crate) fn refuse_requests(&self) {
         self.refuses_requests.store(true, Ordering::Relaxed);
     }
 
@@ -541,7 +541,7 @@ impl Unhandled {
 }
 
 /// Runs a link until it ends, and returns the reason. The handler gets nothing more from this link afterwards.
-pub(super) async fn run<S>(
+pub(crate) async fn run<S>(
     link: &Arc<Link>,
     requests: S,
     messages: S,

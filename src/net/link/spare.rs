@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::Link;
-use crate::net::{Net, dialable};
+use crate::{Net, dialable};
 use roundtable_core::id::NodeId;
 use roundtable_core::sync::lock;
 

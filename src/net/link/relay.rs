@@ -10,7 +10,7 @@ use rand::seq::IteratorRandom;
 use tokio::time::Instant;
 
 use super::Link;
-use crate::net::{Net, exchange};
+use crate::{Net, exchange};
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::sync::lock;
