@@ -7,7 +7,7 @@ use clap::builder::styling::Style;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, Args, FromArgMatches as _};
 
-use super::connect::Target;
+use super::connect::{Global, Target};
 use super::legacy;
 use crate::commands::{Entry, Ready, command, guide};
 use crate::commands::{access, data, help, keys, locks, look, operate, run};
@@ -24,7 +24,7 @@ const COMMANDS: &[(&str, &[Entry])] = &[
             command::<run::stop::Stop>("stop"),
             command::<run::leave::Leave>("leave"),
             command::<access::invite::Invite>("invite"),
-            command::<run::chat::Chat>("chat"),
+            guide::<run::chat::Chat>("chat"),
         ],
     ),
     (
@@ -144,42 +144,6 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 conflict, 5 no quorum,
 /// Columns of the overview of all commands.
 const WIDTH: usize = 80;
 
-// No doc comment: clap would show it as the program's description.
-#[derive(Debug, Args)]
-#[command(next_help_heading = "Options for every command")]
-struct Global {
-    #[command(flatten)]
-    target: Target,
-
-    /// Print answers as text or as JSON
-    #[arg(
-        long,
-        global = true,
-        value_name = "FORMAT",
-        env = "ROUNDTABLE_FORMAT",
-        hide_env_values = true,
-        value_enum,
-        default_value_t
-    )]
-    format: Format,
-
-    /// Write log messages to standard error as text or as JSON
-    #[arg(
-        long,
-        global = true,
-        value_name = "FORMAT",
-        env = "ROUNDTABLE_LOG_FORMAT",
-        hide_env_values = true,
-        value_enum,
-        default_value_t
-    )]
-    log_format: Format,
-
-    /// Threads of this process; by default one for every two processors
-    #[arg(long, global = true, value_name = "N", env = "ROUNDTABLE_THREADS", hide_env_values = true, value_parser = clap::value_parser!(u16).range(1..=1024))]
-    threads: Option<u16>,
-}
-
 /// A parsed command line.
 pub(super) struct Invocation {
     pub(super) target: Target,
@@ -252,10 +216,6 @@ fn entries() -> impl Iterator<Item = &'static Entry> {
 
 fn entry(name: &str) -> Option<&'static Entry> {
     entries().find(|entry| entry.name == name)
-}
-
-pub(super) fn is_command(name: &str) -> bool {
-    entry(name).is_some()
 }
 
 pub(super) fn definition() -> clap::Command {

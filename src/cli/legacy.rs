@@ -1,15 +1,14 @@
-//! Command lines, variables and JSON keys of release 898ac0d. Help, completion and the manual show none of them.
+//! Command lines and variables of release 898ac0d. Help, completion and the manual show none of them.
 //!
 //! An old line is rewritten into today's words, and only if it is not valid as it is: no valid line changes its meaning.
 
 use std::ffi::OsString;
 
 use clap::ArgMatches;
-use serde_json::Value;
 
 use super::connect::Target;
-use crate::commands::access::login;
 use crate::connect::code::has_code;
+use crate::connect::logins;
 use crate::output::render::note;
 use roundtable_client::connection::rendezvous::running_here;
 use roundtable_core::hidden::Hidden;
@@ -124,7 +123,7 @@ pub(super) fn apply_join_variable(target: &mut Target) {
         "--server or ROUNDTABLE_SERVER"
     } else if !running_here(target.runtime_dir.as_deref(), &target.swarm).is_empty() {
         "the node on this machine; set ROUNDTABLE_SERVER for another"
-    } else if !matches!(login::fallback(&target.swarm), Ok(None)) {
+    } else if !matches!(logins::fallback(&target.swarm), Ok(None)) {
         "the swarm of `roundtable login`; set ROUNDTABLE_SERVER for another"
     } else {
         target.server = addresses;
@@ -133,21 +132,6 @@ pub(super) fn apply_join_variable(target: &mut Target) {
     if target.server != addresses {
         note(&format!("{JOIN_VARIABLE} is ignored: using {instead}"));
     }
-}
-
-/// Adds the old keys to the answer of `status`.
-pub(super) fn status_json(mut json: Value) -> Value {
-    json["stalled"] = json["without_quorum_groups"].clone();
-    if json["storage"].is_object() {
-        json["storage"]["state_bytes"] = json["storage"]["snapshot_bytes"].clone();
-    }
-    json
-}
-
-/// Adds the old key to the answer of `where`.
-pub(super) fn where_json(mut json: Value) -> Value {
-    json["token"] = json["hash"].clone();
-    json
 }
 
 #[cfg(test)]

@@ -26,11 +26,6 @@ use output::exit::{Code, Failure};
 pub use output::log::log;
 use output::render::Output;
 
-// The commands find them here.
-#[cfg(test)]
-use roundtable_client::report::testing;
-use roundtable_client::report::{may_stop, units, view};
-
 /// How long the tasks of a finished command may take to end: a blocked read of standard input never does.
 const SHUTDOWN: Duration = Duration::from_millis(200);
 

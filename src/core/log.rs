@@ -15,7 +15,7 @@ const CRATES: &[(&str, &str)] = &[
     ("roundtable_net::admission::refusals", "roundtable::net::refusals"),
     ("roundtable_net::transport::names", "roundtable::net::names"),
     ("roundtable_cli::commands::run", "roundtable::cli"),
-    ("roundtable_cli::commands::access::login", "roundtable::cli::login"),
+    ("roundtable_cli::connect::logins", "roundtable::cli::login"),
     ("roundtable_core::gossip", "roundtable::membership"),
     ("roundtable_node::protocol::swarm::routing", "roundtable::node::core::swarm::requests"),
     ("roundtable_node::protocol", "roundtable::node::core"),

@@ -8,22 +8,31 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
+use super::Client;
+use crate::machine::directories::kept_swarm;
 use crate::machine::state;
 use crate::options::given::write_private;
 use crate::output::exit::{Code, Failure};
 use roundtable_client::net::Ticket;
+use roundtable_core::gossip::MemberState;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::SwarmId;
 use roundtable_core::private;
+use roundtable_core::wire::SwarmView;
 use roundtable_node::DEFAULT_SWARM;
 
 const CURRENT: &str = "login";
 const OTHERS: &str = "logins";
 const CHOICE: &str = "logins/choice.json";
+/// Addresses in a login: enough for a swarm of which some nodes have gone.
+const MAX_ADDRESSES: usize = 16;
+/// How long a command waits for the list of members, to bring these addresses up to date.
+const REFRESH_LIMIT: Duration = Duration::from_millis(500);
 
 /// The logins in a state directory.
 #[derive(Debug, Default)]
@@ -203,9 +212,50 @@ fn remove(path: &Path) -> io::Result<()> {
         .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
+/// The login that a command for this swarm uses while no node runs on this machine.
+pub(crate) fn fallback(swarm: &str) -> Result<Option<Ticket>, Failure> {
+    Logins::read()?.fallback(swarm, || kept_swarm(swarm))
+}
+
+/// Adds the addresses of new members to the saved login, because all nodes that it knew at first may go. A failure is
+/// ignored.
+pub(crate) async fn refresh(ticket: &Ticket, client: &Client) {
+    let Ok(view) = client.with_deadline(REFRESH_LIMIT).view().await else { return };
+    let fresh = with_members(ticket.clone(), &view);
+    if fresh != *ticket
+        && let Some(Err(error)) = state::directory().map(|path| Logins::sound(path).replace(ticket, &fresh))
+    {
+        roundtable_core::log::debug!(%error, "the addresses of the login are not brought up to date");
+    }
+}
+
+/// A ticket with the addresses of all members with data: the inviter's node may leave. If there is no room, the last address goes
+/// that is no member's and no name.
+pub(crate) fn with_members(mut ticket: Ticket, view: &SwarmView) -> Ticket {
+    let alive = view.holders().filter(|member| member.state == MemberState::Alive);
+    let best = alive.filter_map(|member| {
+        let known = Ticket::of_node(&ticket.name, None, None, &member.addresses);
+        known.addresses.into_iter().next()
+    });
+    let best: Vec<String> = best.collect();
+    let may_go = |address: &String| !best.contains(address) && !address.starts_with("/dns");
+    for address in &best {
+        if ticket.addresses.contains(address) {
+            continue;
+        }
+        if ticket.addresses.len() >= MAX_ADDRESSES {
+            let Some(at) = ticket.addresses.iter().rposition(may_go) else { break };
+            ticket.addresses.remove(at);
+        }
+        ticket.addresses.push(address.clone());
+    }
+    ticket
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use roundtable_client::report::testing::view;
 
     fn ticket(name: &str, swarm: u128) -> Ticket {
         Ticket::of_node(name, Some(SwarmId(swarm << 120)), None, &[format!("/ip4/10.0.0.{swarm}/tcp/7400")])
@@ -274,5 +324,23 @@ mod tests {
         let left = Logins::sound(home.path().to_owned());
         assert_eq!(left.all().count(), 2);
         assert!(left.fallback("default", || None).is_err(), "no other login takes its place unasked");
+    }
+
+    #[test]
+    fn a_login_survives_the_end_of_one_node() {
+        let ticket = Ticket::of_node("default", None, None, &["/ip4/10.0.0.2/tcp/7400".to_owned()]);
+        let mut view = view(4);
+        view.members[3].state = MemberState::Dead;
+        let addresses = with_members(ticket, &view).addresses;
+        assert_eq!(addresses, [2, 1, 3].map(|host| format!("/ip4/10.0.0.{host}/tcp/7400")));
+    }
+
+    #[test]
+    fn addresses_of_former_members_make_room() {
+        let mut old: Vec<String> = (1..16).map(|host| format!("/ip4/10.9.0.{host}/tcp/7400")).collect();
+        old.push("/dns/db/tcp/7400".to_owned());
+        let ticket = with_members(Ticket::of_node("default", None, None, &old), &view(2));
+        assert_eq!(ticket.addresses[13..], [&old[15], "/ip4/10.0.0.1/tcp/7400", "/ip4/10.0.0.2/tcp/7400"]);
+        assert_eq!(with_members(ticket.clone(), &view(2)), ticket);
     }
 }

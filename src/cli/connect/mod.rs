@@ -9,18 +9,18 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::units::parse_positive_duration;
-use crate::commands::access::login::{self, Logins};
 use crate::machine::state;
 use crate::options::given::given;
 use crate::options::variables::bare;
 use crate::output::exit::{Code, Failure};
-use crate::output::render::note;
+use crate::output::render::{Format, note};
 use code::has_code;
+use logins::Logins;
 pub(super) use roundtable_client::client::Client;
 use roundtable_client::client::{Error, LockError};
 use roundtable_client::connection::rendezvous::{running_here, swarms_here};
 use roundtable_client::net::{Secret, Ticket, canonical};
+use roundtable_client::report::units::parse_positive_duration;
 use roundtable_core::access::Rights;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::NodeId;
@@ -30,6 +30,42 @@ use roundtable_node::{ConnectError, Connection, ConnectionBuilder, StartError};
 const SECRET_VARIABLE: &str = "ROUNDTABLE_SECRET";
 /// The longest file with a ticket, also in UTF-16.
 const MAX_TICKET_BYTES: usize = 16 << 10;
+
+// No doc comment: clap would show it as the program's description.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Options for every command")]
+pub(crate) struct Global {
+    #[command(flatten)]
+    pub(crate) target: Target,
+
+    /// Print answers as text or as JSON
+    #[arg(
+        long,
+        global = true,
+        value_name = "FORMAT",
+        env = "ROUNDTABLE_FORMAT",
+        hide_env_values = true,
+        value_enum,
+        default_value_t
+    )]
+    pub(crate) format: Format,
+
+    /// Write log messages to standard error as text or as JSON
+    #[arg(
+        long,
+        global = true,
+        value_name = "FORMAT",
+        env = "ROUNDTABLE_LOG_FORMAT",
+        hide_env_values = true,
+        value_enum,
+        default_value_t
+    )]
+    pub(crate) log_format: Format,
+
+    /// Threads of this process; by default one for every two processors
+    #[arg(long, global = true, value_name = "N", env = "ROUNDTABLE_THREADS", hide_env_values = true, value_parser = clap::value_parser!(u16).range(1..=1024))]
+    pub(crate) threads: Option<u16>,
+}
 
 // Which swarm to use, and how to reach it. No doc comment: clap would show it as the program's description.
 #[derive(Debug, Clone, Args)]
@@ -98,13 +134,13 @@ pub(super) async fn connect(target: &Target) -> Result<Session, Failure> {
     if let Some(ticket) = login.as_ref().filter(|_| state::has_node()) {
         note(&format!(
             "no node runs on this machine: using the swarm {} of `roundtable login`",
-            login::described(ticket)
+            logins::described(ticket)
         ));
     }
     let connection = connection.connect().await?;
     let client = connection.client().erased().with_deadline(target.timeout);
     if let Some(ticket) = login {
-        login::refresh(&ticket, &client).await;
+        logins::refresh(&ticket, &client).await;
     }
     Ok(Session { client, connection })
 }
@@ -123,7 +159,11 @@ fn choose(target: &Target) -> Result<(ConnectionBuilder, Option<Ticket>), Failur
     }
     let (directory, secret) = (target.runtime_dir.as_deref(), secret(target)?);
     let login = if servers.is_empty() {
-        if running_here(directory, &target.swarm).is_empty() { login::fallback(&target.swarm)? } else { None }
+        if running_here(directory, &target.swarm).is_empty() {
+            logins::fallback(&target.swarm)?
+        } else {
+            None
+        }
     } else if secret.is_none() && !servers.iter().any(|Hidden(server)| Ticket::looks_like(server)) {
         // A node of that swarm on this machine gives more rights. The server may need no login, even a damaged one.
         let runs_here = |login: &Ticket| {

@@ -2,9 +2,9 @@
 
 use super::{Client, Session};
 use crate::output::exit::{Code, Failure};
-use crate::view::name;
 use roundtable_client::client::Error;
 use roundtable_client::report::names;
+use roundtable_client::report::view::name;
 use roundtable_core::id::NodeId;
 
 /// The node that this process is linked with.
@@ -84,7 +84,7 @@ pub(crate) fn no_answer() -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::node;
+    use roundtable_client::report::testing::node;
 
     #[test]
     fn nodes_are_chosen_by_the_end_of_their_id() {

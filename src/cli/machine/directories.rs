@@ -10,87 +10,25 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::state;
-use crate::commands::run::up::quorum::Cure;
 use crate::output::exit::Failure;
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units::first_few;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::storage::OpenError;
-use roundtable_core::time::Clock;
 use roundtable_node::{DEFAULT_SWARM, DataError, KeptNode, NodeBuilder, REPLICAS, StartError, machine_id};
 
 /// Suffix of a directory that `up` no longer takes.
 const SET_ASIDE: &str = ".kept";
 /// The file in a data directory that its node locks.
-const LOCK_FILE: &str = "lock";
+pub(crate) const LOCK_FILE: &str = "lock";
 /// New directories to try. Only a node that starts at the same time can take one first.
 const MAX_TRIES: u32 = 1000;
 /// What to do if the data can't be written.
 const ELSEWHERE: &str = "; --data-dir keeps the data elsewhere, --in-memory keeps nothing";
-
-/// Where a node keeps its data.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Storage {
-    /// Nothing is kept.
-    Memory,
-    /// In the `--data-dir`.
-    Directory(PathBuf),
-    /// In its own directory below the user's state directory.
-    Default {
-        path: PathBuf,
-        /// The command that starts a node there.
-        up: String,
-    },
-}
-
-impl Storage {
-    pub(crate) fn path(&self) -> Option<&Path> {
-        match self {
-            Self::Memory => None,
-            Self::Directory(path) | Self::Default { path, .. } => Some(path),
-        }
-    }
-
-    pub(crate) fn how_to_continue(&self) -> String {
-        match self {
-            Self::Default { up, .. } => format!("`{up}` continues with it"),
-            _ => "start it again with the same --data-dir".to_owned(),
-        }
-    }
-
-    /// What to do without a quorum; `None` if no node is missing. The steps that lose nothing come first.
-    pub(crate) fn advice(&self, cure: &Cure) -> Option<String> {
-        let (to_start, which) = (cure.to_start, cure.text.as_ref()?);
-        if to_start == 0 || *self == Self::Memory {
-            return Some(format!("no quorum: {which}"));
-        }
-        let up = if let Self::Default { up, .. } = self { Some(up) } else { None };
-        let again = up.map(|up| format!(" (`{up}`)")).unwrap_or_default();
-        let anew = up.filter(|_| cure.has_met_none);
-        let anew =
-            anew.map(|up| format!("\nto begin with nothing instead, stop this node and run `{up} --new`"));
-        Some(format!(
-            "no quorum: start {} where they ran before{again}, and the data is back\n\
-             if they run already, this node is cut off from them\n{which}{}",
-            counted(to_start, "more node"),
-            anew.unwrap_or_default()
-        ))
-    }
-
-    /// Records that the node has stopped, so that the next one takes this directory first.
-    pub(crate) fn note_stop(&self) {
-        let now = UNIX_EPOCH + Duration::from_millis(Clock::unix_ms());
-        let lock = self.path().map(|path| File::options().write(true).open(path.join(LOCK_FILE)));
-        if let Some(Ok(lock)) = lock {
-            // If this fails, the time of the last write counts.
-            drop(lock.set_modified(now));
-        }
-    }
-}
 
 /// The options of a node that decide which directory it may use.
 #[derive(Debug, Clone, Default)]

@@ -5,3 +5,16 @@ pub(super) mod paced;
 pub(super) mod partial;
 pub(super) mod signals;
 pub(super) mod state;
+
+use roundtable_core::wire::NodeName;
+
+pub(crate) fn parse_name(text: &str) -> Result<String, String> {
+    NodeName::try_from(text.to_owned()).map(String::from)
+}
+
+/// The host's name without its domain, if a node may have it.
+pub(crate) fn host_name() -> Option<String> {
+    let asked = || String::from_utf8(std::process::Command::new("hostname").output().ok()?.stdout).ok();
+    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").ok().or_else(asked)?;
+    parse_name(host.trim().split('.').next()?).ok()
+}

@@ -8,7 +8,7 @@ use clap::Args;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
-use crate::units::parse_positive_duration;
+use roundtable_client::report::units::parse_positive_duration;
 use roundtable_ports::redis::{Address, BindError, DEFAULT_TIMEOUT, Listener, Password, Server};
 use roundtable_ports::tls::Certificate;
 

@@ -13,10 +13,10 @@ use crate::connect::select::choose;
 use crate::connect::{Client, Target, connect};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::Output;
-use crate::units;
-use crate::view::name;
 use roundtable_client::report::missing::count_without_majority;
 use roundtable_client::report::names::named_view;
+use roundtable_client::report::units;
+use roundtable_client::report::view::name;
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
 

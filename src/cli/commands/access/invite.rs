@@ -10,17 +10,17 @@ use clap::{ArgMatches, Args};
 use super::Terms;
 use crate::commands::Command;
 use crate::connect::{Target, connect};
-use crate::may_stop::statuses;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
-use crate::units;
-use crate::view::{missing_text, plain_address};
 use roundtable_client::client::Error;
 use roundtable_client::invite::{Invitation, MAX_INVITATIONS};
 use roundtable_client::net::{Ticket, is_loopback};
 use roundtable_client::report::layout::Layout;
+use roundtable_client::report::may_stop::statuses;
 use roundtable_client::report::missing::{advice, without_majority};
+use roundtable_client::report::units;
+use roundtable_client::report::view::{missing_text, plain_address};
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
@@ -252,8 +252,8 @@ fn remote_addresses(ticket: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{node, replica, status, view};
-    use crate::view::name;
+    use roundtable_client::report::testing::{node, replica, status, view};
+    use roundtable_client::report::view::name;
     use roundtable_core::wire::PartitionStatus;
 
     #[test]

@@ -2,36 +2,26 @@
 //! can read.
 
 use std::io;
-use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
 
 use crate::commands::Command;
 use crate::commands::access;
-use crate::commands::run::up;
+use crate::connect::Target;
 use crate::connect::code::{mistyped, redeemed};
-use crate::connect::logins::{Choice, id};
-pub(crate) use crate::connect::logins::{Logins, described};
-use crate::connect::{Client, Target};
+use crate::connect::logins::{Choice, Logins, described, id, with_members};
 use crate::machine::state;
 use crate::options::given::given;
 use crate::output::event::EventJson;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, Table, note};
-use crate::view::plain_address;
 use roundtable_client::connection::rendezvous::{running_here, swarms_here};
 use roundtable_client::net::{Ticket, canonical};
+use roundtable_client::report::view::plain_address;
 use roundtable_core::access::{MAX_NOTE_BYTES, Rights};
-use roundtable_core::gossip::MemberState;
 use roundtable_core::hidden::Hidden;
-use roundtable_core::wire::SwarmView;
 use roundtable_node::{Connection, DEFAULT_SWARM, StartError};
-
-/// Addresses in a login: enough for a swarm of which some nodes have gone.
-const MAX_ADDRESSES: usize = 16;
-/// How long a command waits for the list of members, to bring these addresses up to date.
-const REFRESH_LIMIT: Duration = Duration::from_millis(500);
 
 /// Use a swarm elsewhere from now on, without --server
 #[derive(Debug, Args)]
@@ -152,23 +142,6 @@ async fn log_in(code: Hidden<String>, target: &Target) -> Result<Ticket, Failure
     Ok(with_members(Ticket { swarm: Some(view.swarm), ..ticket }, &view))
 }
 
-/// The login that a command for this swarm uses while no node runs on this machine.
-pub(crate) fn fallback(swarm: &str) -> Result<Option<Ticket>, Failure> {
-    Logins::read()?.fallback(swarm, || up::kept_swarm(swarm))
-}
-
-/// Adds the addresses of new members to the saved login, because all nodes that it knew at first may go. A failure is
-/// ignored.
-pub(crate) async fn refresh(ticket: &Ticket, client: &Client) {
-    let Ok(view) = client.with_deadline(REFRESH_LIMIT).view().await else { return };
-    let fresh = with_members(ticket.clone(), &view);
-    if fresh != *ticket
-        && let Some(Err(error)) = state::directory().map(|path| Logins::sound(path).replace(ticket, &fresh))
-    {
-        roundtable_core::log::debug!(%error, "the addresses of the login are not brought up to date");
-    }
-}
-
 /// Who logs in, for `ticket --list`.
 fn login_note() -> String {
     let user = std::env::var("USER").map(|user| format!(" of {user}"));
@@ -178,51 +151,4 @@ fn login_note() -> String {
         note.pop();
     }
     note
-}
-
-/// A ticket with the addresses of all members with data: the inviter's node may leave. If there is no room, the last address goes
-/// that is no member's and no name.
-pub(crate) fn with_members(mut ticket: Ticket, view: &SwarmView) -> Ticket {
-    let alive = view.holders().filter(|member| member.state == MemberState::Alive);
-    let best = alive.filter_map(|member| {
-        let known = Ticket::of_node(&ticket.name, None, None, &member.addresses);
-        known.addresses.into_iter().next()
-    });
-    let best: Vec<String> = best.collect();
-    let may_go = |address: &String| !best.contains(address) && !address.starts_with("/dns");
-    for address in &best {
-        if ticket.addresses.contains(address) {
-            continue;
-        }
-        if ticket.addresses.len() >= MAX_ADDRESSES {
-            let Some(at) = ticket.addresses.iter().rposition(may_go) else { break };
-            ticket.addresses.remove(at);
-        }
-        ticket.addresses.push(address.clone());
-    }
-    ticket
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::view;
-
-    #[test]
-    fn a_login_survives_the_end_of_one_node() {
-        let ticket = Ticket::of_node("default", None, None, &["/ip4/10.0.0.2/tcp/7400".to_owned()]);
-        let mut view = view(4);
-        view.members[3].state = MemberState::Dead;
-        let addresses = with_members(ticket, &view).addresses;
-        assert_eq!(addresses, [2, 1, 3].map(|host| format!("/ip4/10.0.0.{host}/tcp/7400")));
-    }
-
-    #[test]
-    fn addresses_of_former_members_make_room() {
-        let mut old: Vec<String> = (1..16).map(|host| format!("/ip4/10.9.0.{host}/tcp/7400")).collect();
-        old.push("/dns/db/tcp/7400".to_owned());
-        let ticket = with_members(Ticket::of_node("default", None, None, &old), &view(2));
-        assert_eq!(ticket.addresses[13..], [&old[15], "/ip4/10.0.0.1/tcp/7400", "/ip4/10.0.0.2/tcp/7400"]);
-        assert_eq!(with_members(ticket.clone(), &view(2)), ticket);
-    }
 }

@@ -18,13 +18,13 @@ pub(crate) use secret::Secret;
 pub(crate) use ticket::Ticket;
 
 use crate::connect::Client;
+use crate::connect::logins::with_members;
 use crate::options::given::write_private;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
-use crate::view::name;
-use login::with_members;
 use roundtable_client::client::{AccessChanged, Error, Rights};
 use roundtable_client::net;
+use roundtable_client::report::view::name;
 use roundtable_core::hidden::Hidden;
 
 // Which ticket to make. No doc comment: clap would show it as the command's description.

@@ -10,8 +10,8 @@ use crate::options::input::Key;
 use crate::output::entry::{not_found, written};
 use crate::output::exit::Failure;
 use crate::output::render::Output;
-use crate::units::parse_positive_duration;
 use roundtable_client::client::Error;
+use roundtable_client::report::units::parse_positive_duration;
 
 /// Set or clear a key's time to live
 #[derive(Debug, Args)]

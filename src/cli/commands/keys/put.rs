@@ -10,7 +10,7 @@ use crate::options::input::{Key, Source};
 use crate::output::entry::written;
 use crate::output::exit::Failure;
 use crate::output::render::Output;
-use crate::units::parse_positive_duration;
+use roundtable_client::report::units::parse_positive_duration;
 use roundtable_core::id::{FencingToken, Version};
 
 /// Set a key

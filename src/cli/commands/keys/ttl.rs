@@ -11,7 +11,7 @@ use crate::options::input::Key;
 use crate::output::entry::not_found;
 use crate::output::exit::Failure;
 use crate::output::render::Output;
-use crate::units;
+use roundtable_client::report::units;
 
 /// Print a key's time to live
 #[derive(Debug, Args)]

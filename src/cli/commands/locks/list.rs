@@ -10,9 +10,9 @@ use crate::connect::{Target, connect};
 use crate::options::input::Key;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, printable};
-use crate::units;
 use roundtable_client::client::{ClaimView, LockView};
 use roundtable_client::report::json::{lock_json, mode};
+use roundtable_client::report::units;
 
 /// Show holders and waiters of locks
 #[derive(Debug, Args)]

@@ -15,8 +15,8 @@ use crate::options::input::{Key, Source};
 use crate::output::entry::written;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable};
-use crate::units::parse_positive_duration;
 use roundtable_client::client::Registration;
+use roundtable_client::report::units::parse_positive_duration;
 
 /// Keep a key for as long as this process or a command runs
 #[derive(Debug, Args)]

@@ -17,8 +17,8 @@ use crate::machine::signals::Signals;
 use crate::options::input::Key;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, Table, note, printable, visible};
-use crate::units::{parse_duration, parse_positive_duration};
 use roundtable_client::client::{self, Owner, Serve, Shard, ShardError, ShardResult};
+use roundtable_client::report::units::{parse_duration, parse_positive_duration};
 use roundtable_core::ring::MAX_PARTITIONS;
 
 /// Divide work among machines: run a command per shard
@@ -92,7 +92,7 @@ impl Shards {
             failure: OnceLock::new(),
         });
         let name = self.note.unwrap_or_else(|| {
-            format!("{} ({})", crate::commands::run::up::host_name().unwrap_or_default(), std::process::id())
+            format!("{} ({})", crate::machine::host_name().unwrap_or_default(), std::process::id())
         });
         let mut member = member(pool, &commands).name(name).lease(self.lease).handover(self.handover);
         if let Some(count) = self.count {

@@ -9,17 +9,19 @@ use serde_json::{Value, json};
 use crate::commands::Command;
 use crate::commands::operate::upgrade::{level_text, program_json, program_text};
 use crate::connect::{Target, connect};
-use crate::may_stop::statuses;
 use crate::output::exit::Failure;
 use crate::output::render::{Output, Table};
-use crate::view::{alive, confirm_leaders, leads, memory_text, name, needs_link, plain_address, standing};
 use roundtable_client::client::UpgradeStatus;
 use roundtable_client::report::health::Health;
 use roundtable_client::report::json::ids;
 use roundtable_client::report::layout::Layout;
+use roundtable_client::report::may_stop::statuses;
 use roundtable_client::report::names::{self, named_view};
 use roundtable_client::report::plural::some_of;
 use roundtable_client::report::rivals;
+use roundtable_client::report::view::{
+    alive, confirm_leaders, leads, memory_text, name, needs_link, plain_address, standing,
+};
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;

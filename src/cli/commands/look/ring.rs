@@ -8,10 +8,10 @@ use crate::commands::Command;
 use crate::connect::{Target, connect};
 use crate::output::exit::Failure;
 use crate::output::render::{Output, Table};
-use crate::view::{leads, name};
 use roundtable_client::report::layout::Layout;
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::plural::counted;
+use roundtable_client::report::view::{leads, name};
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::{MemberView, SwarmView};
 
@@ -137,7 +137,7 @@ mod tests {
     use super::*;
     use crate::commands::look::members::members_text;
     use crate::output::render::Format;
-    use crate::testing::view;
+    use roundtable_client::report::testing::view;
     use roundtable_core::gossip::MemberState;
 
     fn plain() -> Output {

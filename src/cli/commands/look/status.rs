@@ -9,16 +9,16 @@ use serde_json::{Value, json};
 use crate::commands::Command;
 use crate::connect::select::{failure_of, member_named, nearest};
 use crate::connect::{Target, connect};
-use crate::may_stop::{MayStop, Obstacle, statuses};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::Output;
-use crate::units;
-use crate::view::{memory_text, missing_json, missing_text, name};
 use roundtable_client::report::health::Health;
 use roundtable_client::report::json::ids;
 use roundtable_client::report::layout::Layout;
+use roundtable_client::report::may_stop::{MayStop, Obstacle, statuses};
 use roundtable_client::report::missing::QuorumLoss;
 use roundtable_client::report::plural::{counted, some_of};
+use roundtable_client::report::units;
+use roundtable_client::report::view::{memory_text, missing_json, missing_text, name};
 use roundtable_client::report::{names, rivals};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::vec_map::VecMap;
@@ -339,7 +339,7 @@ fn status_json(status: &NodeStatus, serves: bool, members: &[MemberView], disk_h
         })
         .collect();
     let groups: Vec<Value> = without_quorum(status).iter().map(|group| group.json(members)).collect();
-    crate::legacy::status_json(json!(StatusJson {
+    crate::output::legacy::status_json(json!(StatusJson {
         node: status.node.to_string(),
         node_name: names::of(status.node),
         version: &status.version,
@@ -378,7 +378,7 @@ fn verdict(status: &NodeStatus) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{member, node, replica, status};
+    use roundtable_client::report::testing::{member, node, replica, status};
     use roundtable_core::gossip::MemberState;
     use roundtable_core::id::SwarmId;
     use roundtable_core::wire::{MemoryStatus, PartitionStatus};

@@ -7,10 +7,10 @@ use crate::connect::{Target, connect};
 use crate::options::input::Key;
 use crate::output::exit::Failure;
 use crate::output::render::{Output, printable};
-use crate::view::{name, plain_address};
 use roundtable_client::report::layout::Layout;
 use roundtable_client::report::location::KeyLocation;
 use roundtable_client::report::names::named_view;
+use roundtable_client::report::view::{name, plain_address};
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::SwarmView;
 
@@ -26,7 +26,7 @@ impl Command for Where {
         let session = connect(target).await?;
         let view = named_view(&session.client).await?;
         let location = locate(&self.key.0, &view, &Layout::look(&session.client, &view).await)?;
-        output.answer(|| text(&location, &view), || crate::legacy::where_json(location.json()))?;
+        output.answer(|| text(&location, &view), || crate::output::legacy::where_json(location.json()))?;
         Ok(())
     }
 }
@@ -78,7 +78,7 @@ fn hashed(location: &KeyLocation) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::view;
+    use roundtable_client::report::testing::view;
 
     #[test]
     fn where_names_the_leader_and_the_path() {

@@ -8,9 +8,9 @@ use crate::commands::Command;
 use crate::connect::{Client, Target, connect};
 use crate::output::exit::{Code, Failure, unlisted};
 use crate::output::render::{Output, note};
-use crate::units;
-use crate::view::name;
 use roundtable_client::client::GrowError;
+use roundtable_client::report::units;
+use roundtable_client::report::view::name;
 use roundtable_core::id::NodeId;
 use roundtable_core::ring::MAX_PARTITIONS;
 

@@ -12,11 +12,11 @@ use crate::commands::Command;
 use crate::connect::{Target, connect};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note};
-use crate::units;
-use crate::view::name;
 use roundtable_client::client::Error;
 use roundtable_client::recovery::{Action, Findings, Outage, Progress, Recovery, RecoveryError, WATCHED};
 use roundtable_client::report::plural::some_of;
+use roundtable_client::report::units;
+use roundtable_client::report::view::name;
 use roundtable_core::id::PartitionId;
 
 /// Recover partitions that lost their majority for good

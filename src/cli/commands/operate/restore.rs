@@ -13,9 +13,9 @@ use crate::connect::{Target, connect};
 use crate::output::exit::{Code, Failure};
 use crate::output::progress::bar;
 use crate::output::render::Output;
-use crate::units;
 use roundtable_client::client::{Error, RestoreError, RestoreSummary};
 use roundtable_client::report::plural::counted;
+use roundtable_client::report::units;
 
 /// Put a backup into an empty swarm
 #[derive(Debug, Args)]

@@ -10,8 +10,8 @@ use crate::connect::{Target, connect};
 use crate::output::event::EventJson;
 use crate::output::exit::Failure;
 use crate::output::render::Output;
-use crate::view::name;
 use roundtable_client::client::Error;
+use roundtable_client::report::view::name;
 
 /// Interval between checks of the node.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -11,8 +11,8 @@ use crate::connect::{Target, connect};
 use crate::options::input::Key;
 use crate::output::exit::Failure;
 use crate::output::render::Output;
-use crate::units;
 use roundtable_client::report::plural::counted;
+use roundtable_client::report::units;
 
 /// Read a dataset
 #[derive(Debug, Args)]

@@ -9,8 +9,8 @@ use crate::commands::data::copy::summary_json;
 use crate::connect::{Target, connect};
 use crate::output::exit::Failure;
 use crate::output::render::{Output, Table, printable};
-use crate::units;
 use roundtable_client::report::json::with_bytes;
+use roundtable_client::report::units;
 use roundtable_core::dataset::DatasetSummary;
 
 /// List all datasets

@@ -8,9 +8,9 @@ use futures::{Stream, TryStreamExt as _};
 use super::MAX_CANDIDATES;
 use super::line_end::Live;
 use crate::connect::{self, Client, Target};
-use crate::view::{name, plain_address, standing};
 use roundtable_client::client::Error;
 use roundtable_client::report::names::named_view;
+use roundtable_client::report::view::{name, plain_address, standing};
 
 /// Names of that kind that begin with `typed`, with their meanings: those that came in time.
 pub(super) async fn names(

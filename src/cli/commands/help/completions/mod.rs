@@ -16,8 +16,8 @@ use crate::commands::Guide;
 use crate::connect::Target;
 use crate::output::exit::Failure;
 use crate::output::render::{Output, write_line};
-use crate::units::parse_duration;
 use line_end::LineEnd;
+use roundtable_client::report::units::parse_duration;
 
 /// Most candidates that are shown.
 const MAX_CANDIDATES: usize = 50;

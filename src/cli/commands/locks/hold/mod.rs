@@ -35,8 +35,8 @@ use crate::connect::{Client, Target, connect};
 use crate::machine::signals::Signals;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, printable};
-use crate::units::{parse_duration, parse_positive_duration};
 use roundtable_client::client::{LockError, LockGuard};
+use roundtable_client::report::units::{parse_duration, parse_positive_duration};
 
 /// Time to send the last message when the wait is interrupted.
 const SEND_TIME: Duration = Duration::from_millis(100);

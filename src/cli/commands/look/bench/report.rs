@@ -9,8 +9,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::plan::{Mix, Plan};
-use crate::units;
 use roundtable_client::report::plural::counted;
+use roundtable_client::report::units;
 
 /// The reported percentiles.
 const PERCENTILES: [(&str, f64); 4] = [("p50", 50.0), ("p90", 90.0), ("p99", 99.0), ("p99.9", 99.9)];

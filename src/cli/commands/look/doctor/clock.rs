@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::process::Command;
 
 use super::Finding;
-use crate::units;
+use roundtable_client::report::units;
 use roundtable_core::time::{Clock, Timestamp};
 
 /// The beginning of 2025 in Unix time: no clock that was ever set is before it.

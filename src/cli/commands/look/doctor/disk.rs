@@ -12,8 +12,8 @@ use tokio::time::timeout;
 use super::Finding;
 use crate::connect::{Target, connection};
 use crate::machine::state;
-use crate::may_stop::statuses;
-use crate::units;
+use roundtable_client::report::may_stop::statuses;
+use roundtable_client::report::units;
 use roundtable_core::future::{ALL_AT_ONCE, join_all, spawn_blocking};
 use roundtable_core::time::Clock;
 

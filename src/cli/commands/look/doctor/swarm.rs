@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use super::Finding;
 use crate::connect::{Target, connection};
-use crate::may_stop::{MayStop, Obstacle, statuses};
-use crate::view::{name, plain_address};
 use roundtable_client::client::{Client, Error};
 use roundtable_client::net::{Interfaces, Ticket, is_loopback};
 use roundtable_client::report::health::Health;
 use roundtable_client::report::layout::Layout;
+use roundtable_client::report::may_stop::{MayStop, Obstacle, statuses};
 use roundtable_client::report::missing::QuorumLoss;
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::rivals;
 use roundtable_client::report::units::first_few;
 use roundtable_client::report::view::needs_link;
+use roundtable_client::report::view::{name, plain_address};
 use roundtable_core::future::join_all;
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::{Diagnosis, MemberView, NodeStatus, SwarmView};
@@ -249,7 +249,7 @@ fn named(troubles: &[String]) -> String {
 mod tests {
     use super::super::Severity;
     use super::*;
-    use crate::testing::{node, status, view};
+    use roundtable_client::report::testing::{node, status, view};
 
     /// Three members, of which the first runs here, with these links.
     fn reading(links: [&[u8]; 3]) -> SwarmReading {

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use crate::units::first_few;
-use crate::view::{is_small, name};
+use roundtable_client::report::units::first_few;
+use roundtable_client::report::view::{is_small, name};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::ring::PolicyChange;
 use roundtable_core::wire::{NodeStatus, SwarmView};
@@ -92,7 +92,7 @@ impl fmt::Display for Holdup {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{node, replica, status, view};
+    use roundtable_client::report::testing::{node, replica, status, view};
     use roundtable_core::wire::{PartitionStatus, StorageStatus};
 
     #[test]

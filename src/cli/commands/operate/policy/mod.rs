@@ -14,8 +14,8 @@ pub(crate) use replicas::{Replicas, note_other_count, parse_count};
 use crate::connect::Client;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::note;
-use crate::units;
 use holdup::Holdup;
+use roundtable_client::report::units;
 use roundtable_core::ring::PolicyChange;
 use roundtable_core::wire::{ChangePolicy, NodeStatus, PartitionStatus, SwarmView};
 
@@ -84,8 +84,8 @@ async fn apply(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{client_of, node, replica, status, view};
-    use crate::view::name;
+    use roundtable_client::report::testing::{client_of, node, replica, status, view};
+    use roundtable_client::report::view::name;
 
     /// Removes node 4 from a partition that node 1 leads. `edit` changes the statuses, by the time since the start.
     /// Returns the failure, if there is one, and the time taken.

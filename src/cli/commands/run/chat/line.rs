@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::words::{Word, words};
-use crate::units::parse_positive_duration;
+use roundtable_client::report::units::parse_positive_duration;
 
 /// A parsed line.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -203,7 +203,8 @@ pub(super) fn parse(line: &str) -> Result<ChatInput, String> {
 }
 
 /// [`parse`] for a person. It holds back a command without its slash: the room would keep it, perhaps with a password.
-pub(super) fn parse_typed(line: &str) -> Result<ChatInput, String> {
+/// `commands` are those of the shell.
+pub(super) fn parse_typed(line: &str, commands: &[&str]) -> Result<ChatInput, String> {
     let line = line.trim();
     let command = line.strip_prefix("roundtable ").unwrap_or(line).trim_start();
     let words: Vec<&str> = command.split_whitespace().take(3).collect();
@@ -222,7 +223,7 @@ pub(super) fn parse_typed(line: &str) -> Result<ChatInput, String> {
         ));
     }
     // It may have a ticket or a code.
-    if command != line && words.first().is_some_and(|name| crate::args::is_command(name)) {
+    if command != line && words.first().is_some_and(|name| commands.contains(name)) {
         return Err(
             "not sent: it looks like a command for a shell; `/say` before it sends it to the room".to_owned()
         );
@@ -375,6 +376,7 @@ mod tests {
 
     #[test]
     fn a_command_without_its_slash_is_held_back_from_a_person() {
+        let parse_typed = |line: &str| parse_typed(line, &["get", "up"]);
         let of_shell = ["roundtable get k --stale", "roundtable up --join rt1secret"];
         for line in
             ["put password x", "put k v --tll 1m", "help", " exit ", "get k"].into_iter().chain(of_shell)

@@ -23,18 +23,15 @@ use rand::RngExt as _;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::commands::Command;
+use crate::commands::Guide;
 use crate::commands::locks;
 use crate::commands::look::members::members_text;
 use crate::commands::look::ring::ring_text;
 use crate::commands::look::r#where::{self, locate};
 use crate::connect::{Client, Session, Target, connect};
-use crate::may_stop::statuses;
 use crate::output::entry::{not_found, readable};
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, note, visible, write_line};
-use crate::units;
-use crate::view::{alive, name, standing};
 use editor::Input;
 use held::Held;
 use line::{COMMANDS, ChatInput, WriteCondition, check_name};
@@ -42,8 +39,11 @@ use people::People;
 use room::{Listener, PRESENCE_EVERY, Room};
 use roundtable_client::client::Error;
 use roundtable_client::report::layout::Layout;
+use roundtable_client::report::may_stop::statuses;
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::plural::counted;
+use roundtable_client::report::units;
+use roundtable_client::report::view::{alive, name, standing};
 use roundtable_core::future::boxed;
 use roundtable_core::id::{NodeId, Version};
 use roundtable_core::vec_map::VecMap;
@@ -75,8 +75,8 @@ pub(crate) struct Chat {
     room: String,
 }
 
-impl Command for Chat {
-    async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
+impl Guide for Chat {
+    async fn run(self, definition: clap::Command, target: &Target, output: Output) -> Result<(), Failure> {
         let nick = self.nick.unwrap_or_else(user_name);
         let from = rand::rng().random();
         let session = connect(target).await?;
@@ -87,7 +87,8 @@ impl Command for Chat {
         };
         let setting = Setting { target: target.clone(), output, screen, room: self.room, nick, from };
         let mut talk = Talk::enter(setting, session).await?;
-        let ended = talk.follow(&mut input).await;
+        let commands: Vec<&str> = definition.get_subcommands().map(clap::Command::get_name).collect();
+        let ended = talk.follow(&mut input, &commands).await;
         talk.end().await;
         ended
     }
@@ -180,9 +181,10 @@ impl Talk {
     }
 
     /// Executes lines until the user leaves. A script fails at its end if one of its lines has.
-    async fn follow(&mut self, input: &mut Input) -> Result<(), Failure> {
+    async fn follow(&mut self, input: &mut Input, commands: &[&str]) -> Result<(), Failure> {
         let (mut first_failure, mut failures, mut changes) = (None, 0_u64, false);
-        let parse = if self.setting.screen.is_typed_at() { line::parse_typed } else { line::parse };
+        let is_typed = self.setting.screen.is_typed_at();
+        let parse = |text: &str| if is_typed { line::parse_typed(text, commands) } else { line::parse(text) };
         for number in 1_u64.. {
             let text = tokio::select! {
                 text = input.next() => text,

@@ -16,15 +16,15 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::commands::Command;
 use crate::connect::{Client, Session, Target, connect};
 use crate::machine::signals::Signals;
-use crate::may_stop::MayStop;
 use crate::output::exit::Failure;
 use crate::output::render::{Output, note, write_line};
-use crate::units::duration;
-use crate::view::leads;
 use member::Member;
 use roundtable_client::client::{Lock, LockError, MAX_DEADLINE};
 use roundtable_client::connection::rendezvous::running_here;
 use roundtable_client::report::layout::Layout;
+use roundtable_client::report::may_stop::MayStop;
+use roundtable_client::report::units::duration;
+use roundtable_client::report::view::leads;
 use roundtable_core::future::{ALL_AT_ONCE, join_all};
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::SwarmView;
@@ -279,7 +279,7 @@ fn lost(key: &str) -> Failure {
 mod tests {
     use super::*;
     use crate::commands::parsed;
-    use crate::testing::view;
+    use roundtable_client::report::testing::view;
 
     #[test]
     fn the_demo_touches_no_other_swarm() {

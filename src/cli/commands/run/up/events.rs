@@ -7,10 +7,10 @@ use serde_json::Value;
 use crate::output::event::EventJson;
 use crate::output::exit::unlisted;
 use crate::output::render::Output;
-use crate::units;
-use crate::view::{name, plain_address};
 use roundtable_client::report::json::ids;
 use roundtable_client::report::plural::counted;
+use roundtable_client::report::units;
+use roundtable_client::report::view::{name, plain_address};
 use roundtable_node::{DEFAULT_SWARM, MemberChange, NodeEvent};
 
 /// Prints events; knows what they do not say.

@@ -9,6 +9,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches};
 
 use super::Up;
+use crate::connect::Global;
 use roundtable_core::hidden::Hidden;
 
 /// Options that are not passed on as they were given.
@@ -71,9 +72,8 @@ impl Up {
     /// The arguments of `up` for this node once it is [settled](Up::settle), without `--join` and `--new`.
     pub(crate) fn line(&self, data_dir: Option<&Path>) -> io::Result<Vec<OsString>> {
         let mut line = vec![OsString::from("up")];
-        let root = crate::args::definition();
-        let options =
-            root.find_subcommand("up").into_iter().chain([&root]).flat_map(clap::Command::get_arguments);
+        let definition = Global::augment_args(Self::augment_args(clap::Command::new("up")));
+        let options = definition.get_arguments();
         for option in options.filter(|option| !SETTLED.contains(&option.get_id().as_str())) {
             line.extend(self.given.words(option)?);
         }

@@ -8,7 +8,8 @@ pub(crate) mod events;
 pub(crate) mod line;
 pub(crate) mod nearby;
 pub(crate) mod quorum;
-pub(crate) mod screen;
+mod screen;
+mod storage;
 
 use std::io;
 use std::num::{NonZeroU32, NonZeroUsize};
@@ -28,10 +29,9 @@ use crate::commands::Command;
 use crate::commands::operate::policy::{note_other_count, parse_count};
 use crate::connect::code::{has_code, mistyped, redeemed};
 use crate::connect::{Target, secret};
-pub(crate) use crate::machine::directories::kept_swarm;
-use crate::machine::directories::{Candidates, DirectoryRequest, Storage};
+use crate::machine::directories::{Candidates, DirectoryRequest};
 use crate::machine::signals::Signals;
-use crate::may_stop::{MayStop, Obstacle};
+use crate::machine::{host_name, parse_name};
 use crate::options::cache::PortCache;
 use crate::options::given::given;
 use crate::options::http::{Http, introduce as introduce_http};
@@ -42,23 +42,24 @@ use crate::output::exit::{Code, Failure};
 use crate::output::outlet::{Stream, draw};
 use crate::output::progress::bar;
 use crate::output::render::{Output, note};
-use crate::units::{parse_bytes, parse_duration};
-use crate::view::{name, plain_address};
 use events::EventPrinter;
 pub(crate) use line::word;
 use nearby::OtherSwarms;
 use roundtable_client::connection::rendezvous::{running_beside, running_here, swarms_here};
 use roundtable_client::net::{AddressError, Interfaces, Ticket, canonical, is_loopback};
 use roundtable_client::report::json::merged;
+use roundtable_client::report::may_stop::{MayStop, Obstacle};
+use roundtable_client::report::units::{parse_bytes, parse_duration};
+use roundtable_client::report::view::{name, plain_address};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::ring::{DomainName, ReplicaCount, ZoneError};
 use roundtable_core::storage::DataDir;
-use roundtable_core::wire::NodeName;
 use roundtable_node::{
     DataError, KeptNode, MIN_JOB_MEMORY, MIN_MEMORY_LIMIT, Node, NodeBuilder, NodeEvent, Reach, StartError,
     machine_id,
 };
 use screen::Screen;
+use storage::Storage;
 
 /// How long to wait for another node that is starting or stopping.
 const CHANGING_LIMIT: Duration = Duration::from_secs(15);
@@ -196,17 +197,6 @@ pub(crate) struct Up {
 
 fn parse_announced(text: &str) -> Result<String, AddressError> {
     canonical(text).map(|_| text.to_owned())
-}
-
-fn parse_name(text: &str) -> Result<String, String> {
-    NodeName::try_from(text.to_owned()).map(String::from)
-}
-
-/// The host's name without its domain, if a node may have it.
-pub(crate) fn host_name() -> Option<String> {
-    let asked = || String::from_utf8(std::process::Command::new("hostname").output().ok()?.stdout).ok();
-    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").ok().or_else(asked)?;
-    parse_name(host.trim().split('.').next()?).ok()
 }
 
 fn parse_memory_limit(text: &str) -> Result<u64, String> {

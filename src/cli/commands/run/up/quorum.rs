@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use crate::may_stop::statuses;
-use crate::units;
-use crate::view::is_small;
 use roundtable_client::report::layout::Layout;
+use roundtable_client::report::may_stop::statuses;
 use roundtable_client::report::missing::QuorumLoss;
 use roundtable_client::report::names::named_view;
 use roundtable_client::report::replicas::Replicas;
 use roundtable_client::report::rivals::diagnose;
+use roundtable_client::report::units;
+use roundtable_client::report::view::is_small;
 use roundtable_core::id::NodeId;
 use roundtable_core::replication::Quorum;
 use roundtable_core::wire::NodeStatus;
@@ -98,7 +98,7 @@ fn lost_without(node: NodeId, statuses: &[NodeStatus]) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{node, replica, status};
+    use roundtable_client::report::testing::{node, replica, status};
     use roundtable_core::wire::PartitionStatus;
 
     /// The statuses of running nodes. Each partition is given by its voters.

@@ -6,12 +6,12 @@ use std::time::Duration;
 use indicatif::ProgressDrawTarget;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-use crate::may_stop::{MayStop, MayStopWatch, Obstacle};
 use crate::output::progress::Live;
 use crate::output::render::Output;
-use crate::view::{alive, name, plain_address, standing};
 use roundtable_client::client::Client;
+use roundtable_client::report::may_stop::{MayStop, MayStopWatch, Obstacle};
 use roundtable_client::report::names::named_view;
+use roundtable_client::report::view::{alive, name, plain_address, standing};
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::{MemberView, SwarmView};
 use roundtable_node::DEFAULT_SWARM;
@@ -134,7 +134,7 @@ fn text(view: &SwarmView, may_stop: &str, output: Output) -> String {
 mod tests {
     use super::*;
     use crate::output::render::Format;
-    use crate::testing::{node, view};
+    use roundtable_client::report::testing::{node, view};
     use roundtable_core::gossip::MemberState;
 
     #[test]

@@ -1,0 +1,70 @@
+//! Where a running node keeps its data, and the advice that follows from that.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+
+use super::quorum::Cure;
+use crate::machine::directories::LOCK_FILE;
+use roundtable_client::report::plural::counted;
+use roundtable_core::time::Clock;
+
+/// Where a node keeps its data.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Storage {
+    /// Nothing is kept.
+    Memory,
+    /// In the `--data-dir`.
+    Directory(PathBuf),
+    /// In its own directory below the user's state directory.
+    Default {
+        path: PathBuf,
+        /// The command that starts a node there.
+        up: String,
+    },
+}
+
+impl Storage {
+    pub(super) fn path(&self) -> Option<&Path> {
+        match self {
+            Self::Memory => None,
+            Self::Directory(path) | Self::Default { path, .. } => Some(path),
+        }
+    }
+
+    pub(super) fn how_to_continue(&self) -> String {
+        match self {
+            Self::Default { up, .. } => format!("`{up}` continues with it"),
+            _ => "start it again with the same --data-dir".to_owned(),
+        }
+    }
+
+    /// What to do without a quorum; `None` if no node is missing. The steps that lose nothing come first.
+    pub(super) fn advice(&self, cure: &Cure) -> Option<String> {
+        let (to_start, which) = (cure.to_start, cure.text.as_ref()?);
+        if to_start == 0 || *self == Self::Memory {
+            return Some(format!("no quorum: {which}"));
+        }
+        let up = if let Self::Default { up, .. } = self { Some(up) } else { None };
+        let again = up.map(|up| format!(" (`{up}`)")).unwrap_or_default();
+        let anew = up.filter(|_| cure.has_met_none);
+        let anew =
+            anew.map(|up| format!("\nto begin with nothing instead, stop this node and run `{up} --new`"));
+        Some(format!(
+            "no quorum: start {} where they ran before{again}, and the data is back\n\
+             if they run already, this node is cut off from them\n{which}{}",
+            counted(to_start, "more node"),
+            anew.unwrap_or_default()
+        ))
+    }
+
+    /// Records that the node has stopped, so that the next one takes this directory first.
+    pub(super) fn note_stop(&self) {
+        let now = UNIX_EPOCH + Duration::from_millis(Clock::unix_ms());
+        let lock = self.path().map(|path| File::options().write(true).open(path.join(LOCK_FILE)));
+        if let Some(Ok(lock)) = lock {
+            // If this fails, the time of the last write counts.
+            drop(lock.set_modified(now));
+        }
+    }
+}
