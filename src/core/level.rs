@@ -30,8 +30,10 @@ impl Level {
     pub const THREE: Self = Self(3);
     /// What came with version 0.1.3.
     pub const FOUR: Self = Self(4);
+    /// What came with version 0.1.4.
+    pub const FIVE: Self = Self(5);
     /// The level of this program.
-    pub const LATEST: Self = Self::FOUR;
+    pub const LATEST: Self = Self::FIVE;
 
     /// The level as a number.
     pub const fn get(self) -> u8 {
