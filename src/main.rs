@@ -2,13 +2,13 @@
 
 use std::process::ExitCode;
 
-#[cfg(all(feature = "jemalloc", not(target_env = "msvc")))]
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Makes jemalloc return freed blocks of 2 MiB or more at once. If it kept them for 10 s, as it does with others, a
 /// sort would exceed `--job-memory`. It is not in `.cargo/config.toml`, which `cargo install --git` does not read.
-#[cfg(all(feature = "jemalloc", not(target_env = "msvc")))]
+#[cfg(feature = "jemalloc")]
 #[expect(
     unsafe_code,
     reason = "jemalloc declares this symbol weak, for programs to define as a pointer to a C string"

@@ -36,7 +36,6 @@ const SHUTDOWN: Duration = Duration::from_millis(200);
 /// records of a job failed, 130 ended by Ctrl-C. `lock` and `elect` otherwise pass on the exit code of their command.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let args: Vec<OsString> = args.into_iter().collect();
-    #[cfg(unix)]
     if let Some(code) =
         commands::locks::hold::run_helper(&args).or_else(|| commands::run::offer::run_helper(&args))
     {

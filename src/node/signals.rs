@@ -40,14 +40,8 @@ impl Node {
 }
 
 /// Catches the signals from now on.
-#[cfg(unix)]
 fn catch() -> io::Result<impl Stream<Item = ()> + Unpin> {
     use tokio::signal::unix::{SignalKind, signal};
     let stream = |kind| signal(kind).map(|mut caught| stream::poll_fn(move |cx| caught.poll_recv(cx)));
     Ok(stream::select(stream(SignalKind::interrupt())?, stream(SignalKind::terminate())?))
-}
-
-#[cfg(windows)]
-fn catch() -> io::Result<impl Stream<Item = ()> + Unpin> {
-    tokio::signal::windows::ctrl_c().map(|mut caught| stream::poll_fn(move |cx| caught.poll_recv(cx)))
 }

@@ -16,7 +16,6 @@ const PARTIAL: &str = ".partial";
 const MAX_LINKS: usize = 40;
 
 /// The mode of a file that only its owner reads and writes.
-#[cfg(unix)]
 const PRIVATE: u32 = 0o600;
 
 /// An incomplete file; removed on drop.
@@ -167,18 +166,11 @@ fn followed(path: &Path) -> Option<PathBuf> {
     Some(path)
 }
 
-#[cfg(unix)]
 fn names(file: &Metadata) -> u64 {
     std::os::unix::fs::MetadataExt::nlink(file)
 }
 
-#[cfg(not(unix))]
-fn names(_file: &Metadata) -> u64 {
-    1
-}
-
 /// Gives a file the owner, group and mode of another, as far as this user and the file system can.
-#[cfg(unix)]
 fn take_rights(file: &File, of: &Metadata) {
     use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
     let owned = fchown(file, Some(of.uid()), Some(of.gid())).or_else(|_| fchown(file, None, Some(of.gid())));
@@ -187,9 +179,6 @@ fn take_rights(file: &File, of: &Metadata) {
     // FAT has no modes. The file stays private if this fails.
     drop(file.set_permissions(std::fs::Permissions::from_mode(mode)));
 }
-
-#[cfg(not(unix))]
-fn take_rights(_file: &File, _of: &Metadata) {}
 
 /// Opens an empty file that no other process writes to, or takes over the file of a process that ended.
 fn lock(path: &Path, is_private: bool) -> io::Result<File> {
@@ -215,7 +204,6 @@ fn lock(path: &Path, is_private: bool) -> io::Result<File> {
 }
 
 /// Lets only its owner read a regular file, if its file system has such rights.
-#[cfg(unix)]
 pub(crate) fn make_private(file: &impl std::os::fd::AsFd) {
     use std::os::unix::fs::PermissionsExt as _;
     if let Ok(file) = file.as_fd().try_clone_to_owned().map(File::from)
@@ -225,10 +213,6 @@ pub(crate) fn make_private(file: &impl std::os::fd::AsFd) {
     }
 }
 
-#[cfg(not(unix))]
-pub(crate) fn make_private<F>(_: &F) {}
-
-#[cfg(unix)]
 fn is_still_at(file: &File, path: &Path) -> io::Result<bool> {
     use std::os::unix::fs::MetadataExt as _;
     let ours = file.metadata()?;
@@ -239,16 +223,10 @@ fn is_still_at(file: &File, path: &Path) -> io::Result<bool> {
     }
 }
 
-#[cfg(not(unix))]
-fn is_still_at(_file: &File, path: &Path) -> io::Result<bool> {
-    path.try_exists()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[cfg(unix)]
     #[tokio::test]
     async fn a_private_file_is_so_even_if_it_takes_over_one_that_was_not() {
         use std::os::unix::fs::PermissionsExt as _;
@@ -286,7 +264,6 @@ mod tests {
         assert_eq!((names(), std::fs::read(&whole).expect("read")), (1, b"whole".to_vec()));
     }
 
-    #[cfg(unix)]
     #[tokio::test]
     async fn modes_links_and_pipes_stay_what_they_are() {
         use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _, symlink};

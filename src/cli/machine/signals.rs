@@ -3,23 +3,17 @@
 use std::io;
 
 /// A signal.
-#[cfg(unix)]
 pub(crate) type Signal = rustix::process::Signal;
-#[cfg(not(unix))]
-pub(crate) type Signal = ();
 
 /// Ctrl-C, SIGTERM and SIGHUP, caught. Under `nohup`, SIGHUP stays ignored, also for children.
 #[derive(Debug)]
 pub(crate) struct Signals {
-    #[cfg(unix)]
     streams: [tokio::signal::unix::Signal; 2],
-    #[cfg(unix)]
     hangup: Option<tokio::signal::unix::Signal>,
 }
 
 impl Signals {
     /// Catches them from now on.
-    #[cfg(unix)]
     pub(crate) fn new() -> io::Result<Self> {
         use tokio::signal::unix::{SignalKind, signal};
         let hangup = (!ignores_hangup()).then(|| signal(SignalKind::hangup())).transpose()?;
@@ -27,7 +21,6 @@ impl Signals {
     }
 
     /// Waits for the next one.
-    #[cfg(unix)]
     pub(crate) async fn next(&mut self) -> Signal {
         let [interrupt, terminate] = &mut self.streams;
         tokio::select! {
@@ -36,23 +29,9 @@ impl Signals {
             Some(()) = async { self.hangup.as_mut()?.recv().await } => Signal::HUP,
         }
     }
-
-    #[cfg(not(unix))]
-    #[expect(clippy::unnecessary_wraps, reason = "as on Unix, where it can fail")]
-    pub(crate) fn new() -> io::Result<Self> {
-        Ok(Self {})
-    }
-
-    #[cfg(not(unix))]
-    pub(crate) async fn next(&mut self) -> Signal {
-        if tokio::signal::ctrl_c().await.is_err() {
-            std::future::pending().await
-        }
-    }
 }
 
 /// Whether this process ignores SIGHUP. Asking the kernel directly would need unsafe code.
-#[cfg(unix)]
 fn ignores_hangup() -> bool {
     let Ok(status) = std::fs::read_to_string("/proc/self/status") else {
         // A child inherits what is ignored.

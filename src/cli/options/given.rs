@@ -93,6 +93,8 @@ fn create_private(path: &Path, secret: &Hidden<String>) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
     use super::*;
 
     fn texts(typed: &[&str]) -> Result<Vec<String>, Failure> {
@@ -110,12 +112,8 @@ mod tests {
         write_private(&path, &Hidden("rt1abc".to_owned())).expect("written");
         assert!(beside.exists());
         assert_eq!(std::fs::read_dir(directory.path()).expect("a directory").count(), 2);
-        #[cfg(unix)]
-        {
-            use std::os::unix::fs::PermissionsExt as _;
-            let mode = std::fs::metadata(&path).expect("a file").permissions().mode();
-            assert_eq!(mode & 0o777, 0o600);
-        }
+        let mode = std::fs::metadata(&path).expect("a file").permissions().mode();
+        assert_eq!(mode & 0o777, 0o600);
         let file = format!("@{}", path.display());
         assert_eq!(texts(&[&file, "", "db1:7400"]).expect("read"), ["rt1abc", "db1:7400"]);
     }

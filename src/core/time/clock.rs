@@ -23,7 +23,6 @@ impl Clock {
         u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
     }
 
-    #[cfg(unix)]
     pub fn now(self) -> Timestamp {
         // Linux's monotonic clock stands still in suspend; macOS's and the BSDs' does not.
         #[cfg(any(target_os = "linux", target_os = "android"))]
@@ -33,14 +32,5 @@ impl Clock {
         let time = rustix::time::clock_gettime(COUNTS_SUSPEND);
         let micros = time.tv_sec.unsigned_abs() * 1_000_000 + time.tv_nsec.unsigned_abs() / 1000;
         Timestamp::from_micros(micros)
-    }
-
-    #[cfg(not(unix))]
-    #[expect(clippy::disallowed_methods, reason = "the one clock reader")]
-    pub fn now(self) -> Timestamp {
-        use std::sync::OnceLock;
-        use std::time::Instant;
-        static START: OnceLock<Instant> = OnceLock::new();
-        Timestamp::ZERO + START.get_or_init(Instant::now).elapsed()
     }
 }

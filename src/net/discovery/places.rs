@@ -27,7 +27,6 @@ impl Places {
         Self { own: vec![directory], others: Vec::new() }
     }
 
-    #[cfg(unix)]
     pub(super) fn of_this_process() -> Self {
         use std::os::unix::fs::MetadataExt as _;
 
@@ -36,11 +35,6 @@ impl Places {
         let is_foreign =
             |path: &Path| path.metadata().is_ok_and(|it| it.uid() != user && it.mode() & 0o022 == 0);
         Self::of(user, given.as_deref(), given.as_deref().is_some_and(is_foreign), &std::env::temp_dir())
-    }
-
-    #[cfg(not(unix))]
-    pub(super) fn of_this_process() -> Self {
-        Self::only(std::env::temp_dir().join("roundtable"))
     }
 
     /// `given` is `XDG_RUNTIME_DIR`; `is_foreign`: it belongs to another user.

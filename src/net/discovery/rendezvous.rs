@@ -355,16 +355,10 @@ fn read_live(mut file: File, path: &Path) -> Option<Registration> {
 }
 
 /// Whether this is still the file at `path`.
-#[cfg(unix)]
 fn is_at(file: &File, path: &Path) -> bool {
     use std::os::unix::fs::MetadataExt;
     let (Ok(ours), Ok(there)) = (file.metadata(), fs::symlink_metadata(path)) else { return false };
     (ours.dev(), ours.ino()) == (there.dev(), there.ino())
-}
-
-#[cfg(not(unix))]
-fn is_at(_file: &File, path: &Path) -> bool {
-    path.exists()
 }
 
 /// Turns a name into a file name without characters that are special to the file system.
@@ -382,7 +376,6 @@ fn make_private_directory(directory: &Path) -> io::Result<()> {
     check_private(directory)
 }
 
-#[cfg(unix)]
 fn check_private(directory: &Path) -> io::Result<()> {
     use std::os::unix::fs::MetadataExt;
 
@@ -393,11 +386,6 @@ fn check_private(directory: &Path) -> io::Result<()> {
         return Err(io::Error::new(io::ErrorKind::PermissionDenied, message));
     }
     Ok(())
-}
-
-#[cfg(not(unix))]
-fn check_private(directory: &Path) -> io::Result<()> {
-    fs::metadata(directory).map(drop)
 }
 
 #[cfg(test)]
@@ -529,7 +517,6 @@ mod tests {
         assert!(rendezvous.lock("default", wait).await.unwrap().is_some());
     }
 
-    #[cfg(unix)]
     #[test]
     fn a_directory_open_to_others_is_refused() {
         use std::os::unix::fs::PermissionsExt;
@@ -549,7 +536,6 @@ mod tests {
         assert_eq!(meant(&old).unwrap(), old);
     }
 
-    #[cfg(unix)]
     #[tokio::test]
     async fn a_session_and_cron_meet_also_after_the_user_has_logged_out() {
         let root = tempfile::tempdir().unwrap();

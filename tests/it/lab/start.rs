@@ -1,6 +1,7 @@
 //! Nodes find each other: on one machine, on a network, or by a ticket; and they refuse strangers.
 
 use std::io::Write as _;
+use std::os::unix::fs::PermissionsExt as _;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -212,10 +213,6 @@ fn five_nodes_started_at_once_make_one_swarm() {
 pub(super) fn secret_file(lab: &Lab, name: &str) -> String {
     let file = lab.file(name);
     std::fs::write(&file, Secret::random().to_text()).expect("a secret file");
-    #[cfg(unix)]
-    {
-        use std::os::unix::fs::PermissionsExt as _;
-        std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600)).expect("private");
-    }
+    std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600)).expect("private");
     file.to_str().expect("a name").to_owned()
 }

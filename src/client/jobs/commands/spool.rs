@@ -21,7 +21,6 @@ impl Spool {
     pub(in crate::jobs) async fn create(max_bytes: u64) -> io::Result<Self> {
         let path = std::env::temp_dir().join(format!("roundtable-{:032x}", rand::random::<u128>()));
         let mut options = File::options();
-        #[cfg(unix)]
         options.mode(0o600);
         let file = options.read(true).write(true).create_new(true).open(&path).await?;
         fs::remove_file(path).await?;

@@ -5,15 +5,10 @@
 //! lends the terminal to the command, which then reads the input and gets Ctrl-C (`terminal`). Otherwise this process
 //! forwards termination signals.
 
-#[cfg(unix)]
 mod family;
-#[cfg(unix)]
 mod group;
-#[cfg(unix)]
 mod shard;
-#[cfg(unix)]
 mod terminal;
-#[cfg(unix)]
 mod watchdog;
 
 use std::ffi::{OsStr, OsString};
@@ -23,7 +18,6 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use clap::Args;
-#[cfg(unix)]
 pub(crate) use {
     family::Family,
     shard::{ShardCommand, cannot_start},
@@ -132,7 +126,6 @@ impl Hold {
     }
 
     /// Runs the command until it ends; ends it if the lock is lost.
-    #[cfg(unix)]
     async fn supervise(
         &self,
         guard: &LockGuard,
@@ -153,24 +146,6 @@ impl Hold {
             }
         }
         group.end().await;
-        Err(ended())
-    }
-
-    #[cfg(not(unix))]
-    async fn supervise(&self, guard: &LockGuard, signals: &mut Signals, _: Output) -> Result<(), Failure> {
-        let mut command = tokio::process::Command::new(self.program());
-        command.args(self.command.iter().skip(1)).kill_on_drop(true);
-        command.env("ROUNDTABLE_LOCK_TOKEN", guard.token().to_string());
-        command.env("ROUNDTABLE_LOCK_NAME", String::from_utf8_lossy(guard.name()).as_ref());
-        let mut child = command.spawn().map_err(|error| cannot_run(self.program(), &error))?;
-        loop {
-            tokio::select! {
-                status = child.wait() => return passed_on(status?),
-                () = guard.lost() => break,
-                () = signals.next() => drop(child.start_kill()),
-            }
-        }
-        drop(child.kill().await);
         Err(ended())
     }
 }
@@ -210,22 +185,15 @@ pub(crate) fn passed_on(status: ExitStatus) -> Result<(), Failure> {
     Err(Failure::new(Code::Command(code), ""))
 }
 
-#[cfg(unix)]
 fn signal_of(status: ExitStatus) -> u8 {
     use std::os::unix::process::ExitStatusExt as _;
     status.signal().and_then(|signal| u8::try_from(signal).ok()).unwrap_or(0)
-}
-
-#[cfg(not(unix))]
-fn signal_of(_: ExitStatus) -> u8 {
-    0
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[cfg(unix)]
     #[test]
     fn the_exit_code_is_passed_on() {
         use std::os::unix::process::ExitStatusExt as _;

@@ -74,7 +74,6 @@ mod tests {
         );
     }
 
-    #[cfg(unix)]
     #[test]
     fn a_shell_finds_the_program_at_any_path() {
         use std::os::unix::fs::PermissionsExt as _;

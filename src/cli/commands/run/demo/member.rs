@@ -39,7 +39,6 @@ impl Member {
             command.arg("--runtime-dir").arg(directory);
         }
         // In a process group of its own, the node doesn't get the demo's Ctrl-C.
-        #[cfg(unix)]
         command.process_group(0);
         let mut child = command.spawn()?;
         let mut said = String::new();

@@ -2,16 +2,13 @@
 //!
 //! An offer is split into words once, when the node starts. From then on, a job decides nothing but the record.
 
-#[cfg(unix)]
 mod process;
-#[cfg(unix)]
 mod watchdog;
 
 use std::num::NonZeroU32;
 use std::path::Path;
 
 use clap::Args;
-#[cfg(unix)]
 pub(crate) use watchdog::run_helper;
 
 use crate::options::words;
@@ -54,10 +51,7 @@ impl OfferOptions {
     /// If one of them is not on this machine.
     pub(crate) fn offers(&self) -> Result<Offers, Failure> {
         let all = self.program.iter().map(|typed| {
-            #[cfg(unix)]
             let launcher = process::Processes::find(&typed.executable, &typed.arguments);
-            #[cfg(not(unix))]
-            let launcher = Err("only Unix can run commands for jobs");
             let failure =
                 |why| Failure::new(Code::Usage, format!("--program {}: {why}: not started", typed.name));
             Ok(Offer {
