@@ -34,7 +34,7 @@ impl Group {
     /// Ends the probing of a replica that has accepted an append up to `index`. The Raft core does that by itself only
     /// if the index is higher than the one it knew.
     pub(super) fn end_probing(&mut self, from: ReplicaId, index: u64) {
-        let (lacks, is_full) = (index < self.last_index(), self.has_full_disk(from));
+        let (lacks, is_full) = (index < self.last_index(), self.followers().has_full_disk(from));
         let Some(progress) = self.raw.raft.mut_prs().get_mut(from.0) else { return };
         if progress.state != ProgressState::Probe || progress.next_idx != index + 1 || !lacks || is_full {
             return;
@@ -52,12 +52,12 @@ impl Group {
 
     /// Sets the windows of the replicas that were sent a snapshot.
     pub(super) fn pace_backlogs(&mut self) {
-        let Some(lead) = self.lead.as_mut().filter(|lead| !lead.paced.is_empty()) else { return };
+        let Some(lead) = self.lead.as_mut().filter(|lead| lead.followers.any_paced()) else { return };
         let (log, committed) = (self.raw.store(), self.raw.raft.raft_log.committed);
         let entry_bytes = log.bytes().checked_div(log.len()).unwrap_or(1) as u64;
         let window = (WINDOW_BYTES / entry_bytes).clamp(1, WINDOW_ENTRIES);
         let appends = usize::try_from(window * entry_bytes / MAX_APPEND_BYTES).unwrap_or(1).max(1);
-        lead.paced.retain(|id, least| {
+        lead.followers.pace(|id, least| {
             let Some(progress) = self.raw.raft.mut_prs().get_mut(id.0) else { return false };
             let backlog = committed.saturating_sub(progress.matched);
             let is_sending = self.snapshots.is_sending(*id);

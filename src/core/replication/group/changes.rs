@@ -203,12 +203,7 @@ impl Group {
         for (id, node) in removed {
             self.roster.replicas.remove(&id);
             if let Some(lead) = &mut self.lead {
-                lead.heard.remove(&id);
-                lead.lost.remove(&id);
-                lead.disks.remove(&id);
-                lead.memory_full.remove(&id);
-                lead.catching_up.remove(&id);
-                lead.too_large_for.remove(&id);
+                lead.followers.forget(id);
             }
             self.snapshots.drop_outgoing(id, cx);
             if id == self.id {
@@ -229,7 +224,7 @@ impl Group {
         let Some(id) = self.roster.replica_on(to) else {
             return false;
         };
-        self.may_lead(id, cx) && self.start_transfer(id, cx)
+        self.followers().may_lead(id, cx.now) && self.start_transfer(id, cx)
     }
 
     /// Transfers leadership to a voter that has caught up. Returns whether the transfer started.
@@ -279,7 +274,7 @@ impl Group {
             .filter(|(id, node)| self.voting.voters.contains(&id.0) && !stopping.contains(node))
             .filter_map(|(id, _)| {
                 let matched = self.raw.raft.prs().get(id.0)?.matched;
-                Some((self.has_full_disk(*id), Reverse(matched), *id))
+                Some((self.followers().has_full_disk(*id), Reverse(matched), *id))
             })
             .collect();
         candidates.sort_unstable();

@@ -104,10 +104,10 @@ impl Group {
     /// The latest time since which a quorum has responded, but at most `until`; only on a leader.
     fn heard_by_quorum(&self, until: Timestamp) -> Option<Timestamp> {
         let lead = self.lead.as_ref()?;
-        let heard = |id: u64| match lead.heard.get(&ReplicaId(id)) {
+        let heard = |id: u64| match lead.followers.heard_at(ReplicaId(id)) {
             _ if id == self.id.0 => Timestamp::NEVER,
             // No response yet, but it voted for this leader.
-            heard => heard.copied().unwrap_or(lead.since),
+            heard => heard.unwrap_or(lead.since),
         };
         if self.voting.has_quorum(|id| heard(id) >= until) {
             return Some(until);

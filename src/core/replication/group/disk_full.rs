@@ -23,8 +23,6 @@ use crate::id::ReplicaId;
 use crate::replication::message::Body;
 use crate::time::Timestamp;
 
-/// A replica that was full receives no leadership before its disk has had free space for this long.
-const SPACE_SETTLED: Duration = Duration::from_secs(10);
 /// For this long after its disk became full, a leader tells proposers to ask again while it looks for a successor;
 /// after that it reports the full disk. Shorter than the timeout of a client.
 const SUCCESSOR_WITHIN: Duration = Duration::from_secs(1);
@@ -60,71 +58,27 @@ impl FullDisk {
     }
 }
 
-/// The disk status that a follower reports.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct FollowerDisk {
-    /// Whether it was full at the last heartbeat.
-    full: bool,
-    /// When it was last full.
-    full_at: Option<Timestamp>,
-}
-
-impl FollowerDisk {
-    fn was_full(self, now: Timestamp) -> bool {
-        self.full || self.full_at.is_some_and(|at| now.since(at) < SPACE_SETTLED)
-    }
-}
-
 impl Group {
-    /// Records the disk status of a follower's heartbeat response.
-    pub(super) fn note_disk(&mut self, id: ReplicaId, full: bool, cx: &GroupContext) {
-        if let Some(lead) = &mut self.lead {
-            let before = lead.disks.get(&id).and_then(|disk| disk.full_at);
-            let full_at = if full { Some(cx.now) } else { before };
-            lead.disks.insert(id, FollowerDisk { full, full_at });
-        }
-    }
-
-    fn disk(&self, id: ReplicaId) -> Option<FollowerDisk> {
-        self.lead.as_ref()?.disks.get(&id).copied()
-    }
-
-    /// Whether a follower reports a full disk.
-    pub(super) fn has_full_disk(&self, id: ReplicaId) -> bool {
-        self.disk(id).is_some_and(|disk| disk.full)
-    }
-
-    /// Whether a follower's disk is full, or was recently.
-    pub(super) fn had_full_disk(&self, id: ReplicaId, cx: &GroupContext) -> bool {
-        self.disk(id).is_some_and(|disk| disk.was_full(cx.now))
-    }
-
-    /// Whether a follower's disk allows it to lead; false before its first response.
-    pub(super) fn may_lead(&self, id: ReplicaId, cx: &GroupContext) -> bool {
-        self.disk(id).is_some_and(|disk| !disk.was_full(cx.now))
-    }
-
     /// Whether a majority, without this replica, is live and has free space.
     fn others_have_space(&self, cx: &GroupContext) -> bool {
         self.voting.has_quorum(|id| {
             let id = ReplicaId(id);
-            id != self.id && self.is_live(id, cx) && !self.has_full_disk(id)
+            id != self.id && self.is_live(id, cx) && !self.followers().has_full_disk(id)
         })
     }
 
     /// Whether any replica of the group is on a node at its memory limit; only on a leader.
     pub(super) fn lacks_memory(&self, cx: &GroupContext) -> bool {
-        let mut others = self.lead.iter().flat_map(|lead| &lead.memory_full);
-        cx.memory.is_full() || others.any(|id| self.is_linked(*id, cx))
+        cx.memory.is_full() || self.followers().with_full_memory().any(|id| self.is_linked(id, cx))
     }
 
     /// Whether a new proposal could not reach a majority of disks, because those of other replicas are full.
     fn others_lack_space(&self, cx: &GroupContext) -> bool {
         // A quick check first: this runs for every proposal, and disks are rarely full.
-        self.lead.as_ref().is_some_and(|lead| lead.disks.values().any(|disk| disk.full))
+        self.followers().any_full_disk()
             && !self.voting.has_quorum(|id| {
                 let id = ReplicaId(id);
-                id == self.id || (self.is_linked(id, cx) && !self.has_full_disk(id))
+                id == self.id || (self.is_linked(id, cx) && !self.followers().has_full_disk(id))
             })
     }
 
@@ -154,7 +108,7 @@ impl Group {
         }
         let Some(lead) = &self.lead else { return };
         let candidates = self.voting.voters.iter().map(|id| ReplicaId(*id));
-        let candidates = candidates.filter(|id| *id != self.id && self.may_lead(*id, cx));
+        let candidates = candidates.filter(|id| *id != self.id && self.followers().may_lead(*id, cx.now));
         let (offered, mut left): (Vec<_>, Vec<_>) = candidates.partition(|id| lead.offered.contains(id));
         // The replica with the longest matching log takes over soonest.
         left.sort_by_key(|id| std::cmp::Reverse(self.raw.raft.prs().get(id.0).map_or(0, |has| has.matched)));

@@ -80,8 +80,7 @@ impl Group {
             return;
         }
         if let Some(lead) = &mut self.lead {
-            // The replica may return with lost data.
-            lead.heard.remove(&id);
+            lead.followers.note_link_change(id);
         }
         if self.is_leader() {
             self.raw.report_unreachable(id.0);

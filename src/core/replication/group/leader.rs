@@ -8,13 +8,12 @@ use std::time::Duration;
 use super::blocked_clients::BlockedClients;
 use super::clock::LeaderClock;
 use super::dates::EpochTracker;
-use super::disk_full::FollowerDisk;
+use super::followers::Followers;
 use super::leases::{ClientWrite, LeaseTable};
 use super::log_readers::LogReaders;
 use super::reads::{PendingRead, ReadRound};
 use super::recent::{ChangeWait, RecentChanges};
 use super::split::SplitProgress;
-use super::transfers::CatchingUp;
 use super::watchers::KeyWatchers;
 use super::{Group, GroupContext};
 use crate::id::{NodeId, ReplicaId};
@@ -62,20 +61,7 @@ pub(super) struct LeaderState {
     pub(super) joint_since: Option<Timestamp>,
     /// Removed replicas, each with its node and the time until which the leader tells it so.
     pub(super) retired: VecMap<ReplicaId, (NodeId, Timestamp)>,
-    /// Replicas whose nodes report that they have lost persisted data.
-    pub(super) lost: BTreeSet<ReplicaId>,
-    /// When each follower last responded.
-    pub(super) heard: VecMap<ReplicaId, Timestamp>,
-    /// The disk status in each follower's last heartbeat response.
-    pub(super) disks: VecMap<ReplicaId, FollowerDisk>,
-    /// Followers whose last response reported full memory.
-    pub(super) memory_full: BTreeSet<ReplicaId>,
-    /// Replicas that have received a snapshot and lack the entries after it.
-    pub(super) catching_up: VecMap<ReplicaId, CatchingUp>,
-    /// Replicas that get the entries after a snapshot a part at a time, each with its smallest lag: see `backlog`.
-    pub(super) paced: VecMap<ReplicaId, u64>,
-    /// Replicas whose nodes can never hold the state, each with the time when its node last reported that.
-    pub(super) too_large_for: VecMap<ReplicaId, Timestamp>,
+    pub(super) followers: Followers,
     /// Replicas that were offered the leadership in this round, because this node's disk is full.
     pub(super) offered: BTreeSet<ReplicaId>,
     /// When the next round of offers starts.
@@ -149,6 +135,10 @@ impl WaitingRequests {
 }
 
 impl Group {
+    pub(super) fn followers(&self) -> &Followers {
+        self.lead.as_ref().map_or(Followers::NONE, |lead| &lead.followers)
+    }
+
     pub(super) fn lead_tick(&mut self, cx: &mut GroupContext) {
         let now = cx.now;
         self.follow_role(cx);

@@ -79,9 +79,7 @@ impl Group {
             Body::Retired => self.must_delete = !self.is_leader() || from.0 > self.roster.last_replica,
             Body::Lost => {
                 if let Some(lead) = &mut self.lead {
-                    lead.lost.insert(from);
-                    // It will not report free memory any more.
-                    lead.memory_full.remove(&from);
+                    lead.followers.note_lost(from);
                 }
             }
             Body::Grown(growth) => {
@@ -209,14 +207,9 @@ impl Group {
                     && lead.term == message.term
                     && self.raw.raft.prs().get(from.0).is_some()
                 {
-                    lead.heard.insert(from, cx.now);
-                    match message.take_memory_full() {
-                        Some(true) => drop(lead.memory_full.insert(from)),
-                        Some(false) => drop(lead.memory_full.remove(&from)),
-                        None => {}
-                    }
+                    lead.followers.note_response(from, message.take_memory_full(), cx.now);
                     if message.kind == RaftKind::HeartbeatResponse {
-                        self.note_disk(from, std::mem::take(&mut message.reject), cx);
+                        lead.followers.note_disk(from, std::mem::take(&mut message.reject), cx.now);
                     } else if !message.reject && self.is_leader() && self.raw.raft.term == message.term {
                         self.end_probing(from, message.index);
                     }

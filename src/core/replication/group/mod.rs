@@ -35,6 +35,7 @@ mod committed;
 mod dates;
 mod disk_full;
 mod elections;
+mod followers;
 mod invariants;
 mod leader;
 mod leases;

@@ -256,10 +256,10 @@ impl Group {
                 continue;
             };
             match raft.kind {
-                RaftKind::Append if !self.has_full_disk(to) && self.is_large_probe(to, &raft) => {
+                RaftKind::Append if !self.followers().has_full_disk(to) && self.is_large_probe(to, &raft) => {
                     raft.strip_data();
                 }
-                RaftKind::Append if !self.has_full_disk(to) => {}
+                RaftKind::Append if !self.followers().has_full_disk(to) => {}
                 RaftKind::Append if self.takes_over_on_full_disks(cx) => raft.mark_takeover(),
                 // The follower would refuse the entries. Tell it only how far its log matches, and the commit index.
                 RaftKind::Append => raft.strip_data(),
@@ -352,7 +352,7 @@ impl Group {
             let needed = progress
                 // A follower may be alive although the core has not heard from it since its last check.
                 .filter(|(id, progress)| progress.recent_active || self.is_linked(ReplicaId(**id), cx))
-                .filter(|(id, _)| **id != self.id.0 && !self.is_too_large_for(ReplicaId(**id)))
+                .filter(|(id, _)| **id != self.id.0 && !self.followers().is_too_large_for(ReplicaId(**id)))
                 .map(|(_, progress)| progress.matched.max(progress.pending_snapshot))
                 .min();
             needed.unwrap_or(applied).min(applied)

@@ -140,6 +140,26 @@ impl Readability {
 }
 
 impl Group {
+    /// Proposes a client's operation, or holds it back.
+    pub(in crate::replication) fn propose(
+        &mut self,
+        request: u64,
+        origin: Option<Origin>,
+        holder: u32,
+        operation: Operation,
+        cx: &mut GroupContext,
+    ) {
+        let write = ClientWrite { request, origin, holder, operation };
+        let Some(lead) = self.lead.as_mut().filter(|lead| !lead.waits.leases.is_empty()) else {
+            return self.propose_now(write, cx);
+        };
+        // A write that has met the lock of a transaction goes first.
+        let is_urgent = write.operation.written_key().is_some_and(|key| lead.priority_keys.contains_key(key));
+        if let Some(write) = lead.waits.leases.hold(write, is_urgent, cx.now) {
+            self.propose_now(write, cx);
+        }
+    }
+
     pub(super) fn propose_now(&mut self, write: ClientWrite, cx: &mut GroupContext) {
         let request = write.request;
         if let Some(refusal) = self.refusal(cx) {

@@ -156,7 +156,8 @@ impl Group {
         }
         // A learner that is away or has no room is not being filled, and may stay so for days. An overdue split waits for
         // no learner.
-        let is_waiting = |id: ReplicaId| is_overdue || !self.is_linked(id, cx) || self.is_too_large_for(id);
+        let is_waiting =
+            |id: ReplicaId| is_overdue || !self.is_linked(id, cx) || self.followers().is_too_large_for(id);
         let is_filled = |id: &u64| self.machine.level() < Level::THREE || !is_waiting(ReplicaId(*id));
         let is_idle =
             !self.is_changing() && !self.voting.learners.iter().any(is_filled) && !self.is_splitting();
@@ -193,7 +194,7 @@ impl Group {
     pub(in crate::replication) fn forget_half(&mut self, voters: &[ReplicaId], cx: &mut GroupContext) {
         let depth = self.machine.depth();
         let needs_it = |group: &Self, id, _: &GroupContext| {
-            voters.contains(&id) && group.lead.as_ref().is_some_and(|lead| !lead.lost.contains(&id))
+            voters.contains(&id) && group.lead.as_ref().is_some_and(|lead| !lead.followers.is_lost(id))
         };
         if self.agree(Growth::at(depth), needs_it, cx)
             && self.lead.as_ref().is_some_and(|lead| lead.splitting.forgets_at <= self.applied())

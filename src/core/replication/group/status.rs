@@ -71,9 +71,9 @@ impl Group {
                     lag: self.last_index().saturating_sub(matched),
                     live: self.is_live(*id, cx),
                     caught_up: self.is_caught_up(*id, cx),
-                    lost: self.lead.as_ref().is_some_and(|lead| lead.lost.contains(id)),
-                    full: self.had_full_disk(*id, cx),
-                    too_large: self.lead.as_ref().is_some_and(|lead| lead.too_large_for.contains_key(id)),
+                    lost: self.followers().is_lost(*id),
+                    full: self.followers().had_full_disk(*id, cx.now),
+                    too_large: self.followers().is_too_large_for(*id),
                 })
             })
             .collect()
@@ -84,8 +84,8 @@ impl Group {
     }
 
     pub(super) fn is_live(&self, id: ReplicaId, cx: &GroupContext) -> bool {
-        let heard = self.lead.as_ref().and_then(|lead| lead.heard.get(&id));
-        heard.is_some_and(|at| cx.now.since(*at) < cx.config.election_min) && self.is_linked(id, cx)
+        let heard = self.followers().heard_at(id);
+        heard.is_some_and(|at| cx.now.since(at) < cx.config.election_min) && self.is_linked(id, cx)
     }
 
     pub(super) fn is_caught_up(&self, id: ReplicaId, cx: &GroupContext) -> bool {

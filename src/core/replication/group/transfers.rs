@@ -12,8 +12,6 @@
 //! (see `pass`): otherwise, a replica of a large partition that is written to would need one snapshot after the other.
 //! A state is refused, and that is reported, only if the receiving node has no room for it (see `memory`).
 
-use std::time::Duration;
-
 use raft::SnapshotStatus;
 
 use super::messages::MAX_NUMBER;
@@ -23,15 +21,10 @@ use crate::id::{NodeId, ReplicaId};
 use crate::pace::PIECE_BYTES;
 use crate::replication::message::{Body, SnapshotAck, SnapshotChunk, SnapshotState};
 use crate::replication::snapshot::{
-    self, ABANDON_AFTER, ArrivedSnapshot, IncomingSnapshot, OutgoingSnapshot, SnapshotHeader, TimedOut,
-    TransferTotals,
+    self, ArrivedSnapshot, IncomingSnapshot, OutgoingSnapshot, SnapshotHeader, TimedOut, TransferTotals,
 };
 use crate::replication::{MAX_REPLICAS, Output, convert};
-use crate::time::Timestamp;
 use crate::vec_map::VecMap;
-
-/// A node that had not enough memory for a state is asked again after this time.
-const ASK_AGAIN: Duration = Duration::from_secs(10);
 
 /// Whether a transfer was accepted.
 enum TransferStart {
@@ -42,13 +35,6 @@ enum TransferStart {
     TooLarge,
     /// No correct replica sends such a first chunk.
     Invalid,
-}
-
-/// The progress of a replica that has received a snapshot and now receives the entries after it.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct CatchingUp {
-    matched: u64,
-    progress_at: Timestamp,
 }
 
 /// The snapshots that a replica sends and receives.
@@ -110,7 +96,7 @@ impl Group {
             // This replica no longer leads, and must not send snapshots as if it led in the new term.
             return self.end_outgoing(to, SnapshotStatus::Failure, cx);
         }
-        if self.has_full_disk(to) || self.refused_lately(to, cx.now) {
+        if self.followers().refuses_snapshot(to, cx.now) {
             // Do not even create the snapshot: the core asks again with every heartbeat.
             return self.end_outgoing(to, SnapshotStatus::Failure, cx);
         }
@@ -141,7 +127,7 @@ impl Group {
         }
         self.snapshots.outgoing.insert(to, outgoing);
         if let Some(lead) = &mut self.lead {
-            lead.paced.insert(to, u64::MAX);
+            lead.followers.note_snapshot_begun(to);
         }
     }
 
@@ -155,51 +141,29 @@ impl Group {
     fn end_outgoing(&mut self, to: ReplicaId, status: SnapshotStatus, cx: &mut GroupContext) {
         self.snapshots.drop_outgoing(to, cx);
         if let Some(lead) = self.lead.as_mut().filter(|_| status == SnapshotStatus::Finish) {
-            lead.too_large_for.remove(&to);
-            lead.catching_up.insert(to, CatchingUp { matched: 0, progress_at: cx.now });
+            lead.followers.note_snapshot_finished(to, cx.now);
         }
         self.raw.report_snapshot(to.0, status);
     }
 
     /// Whether a replica receives a snapshot, or the entries after one.
     pub(super) fn is_filling(&self) -> bool {
-        !self.snapshots.outgoing.is_empty()
-            || self.lead.as_ref().is_some_and(|lead| !lead.catching_up.is_empty())
+        !self.snapshots.outgoing.is_empty() || self.followers().catching_up().next().is_some()
     }
 
     /// Forgets the replicas that have caught up after a snapshot, and those that make no progress.
     pub(super) fn watch_catching_up(&mut self, cx: &GroupContext) {
-        let Some(mut catching_up) = self.lead.as_mut().map(|lead| std::mem::take(&mut lead.catching_up))
-        else {
-            return;
-        };
-        catching_up.retain(|id, progress| {
-            let matched = self.raw.raft.prs().get(id.0).map_or(0, |known| known.matched);
-            if matched > progress.matched {
-                *progress = CatchingUp { matched, progress_at: cx.now };
-            }
-            !self.is_caught_up(*id, cx) && cx.now.since(progress.progress_at) < ABANDON_AFTER
-        });
+        let caught_up: Vec<_> =
+            self.followers().catching_up().filter(|id| self.is_caught_up(*id, cx)).collect();
         if let Some(lead) = &mut self.lead {
-            lead.catching_up = catching_up;
+            lead.followers.watch_catching_up(&caught_up, self.raw.raft.prs(), cx.now);
         }
-    }
-
-    /// Whether the replica's node cannot hold this state: no log brings it up to date.
-    pub(super) fn is_too_large_for(&self, id: ReplicaId) -> bool {
-        self.lead.as_ref().is_some_and(|lead| lead.too_large_for.contains_key(&id))
-    }
-
-    /// Whether the replica's node has lately reported that it has no room for this state.
-    fn refused_lately(&self, id: ReplicaId, now: Timestamp) -> bool {
-        let refused = self.lead.as_ref().and_then(|lead| lead.too_large_for.get(&id));
-        refused.is_some_and(|at| now.since(*at) < ASK_AGAIN)
     }
 
     /// The replica's node has no room for this state. Reports it once per leadership.
     fn note_too_large(&mut self, id: ReplicaId, node: NodeId, cx: &mut GroupContext) {
         let Some(lead) = &mut self.lead else { return };
-        if lead.too_large_for.insert(id, cx.now).is_none() {
+        if lead.followers.note_too_large(id, cx.now) {
             let (partition, bytes) = (self.partition, self.machine.bytes());
             cx.outputs.push_back(Output::TooLarge { partition, node, bytes });
         }

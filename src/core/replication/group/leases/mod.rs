@@ -22,7 +22,7 @@ pub use table::{ClientWrite, LeaseTable, TableFull};
 
 use super::{Group, GroupContext};
 use crate::replication::Refusal;
-use crate::state_machine::{Answer, Operation, Origin, PartitionMark, Step, Target, Watch};
+use crate::state_machine::{Answer, Operation, PartitionMark, Step, Target, Watch};
 
 impl Group {
     /// Begins or ends a key lease or a turn.
@@ -56,26 +56,6 @@ impl Group {
     fn mark(&self) -> PartitionMark {
         let (term, changed) = self.lead.as_ref().map_or((0, 0), |lead| (lead.term, lead.changed));
         self.machine.mark(term, self.applied(), changed)
-    }
-
-    /// Proposes a client's operation, or holds it back.
-    pub(in crate::replication) fn propose(
-        &mut self,
-        request: u64,
-        origin: Option<Origin>,
-        holder: u32,
-        operation: Operation,
-        cx: &mut GroupContext,
-    ) {
-        let write = ClientWrite { request, origin, holder, operation };
-        let Some(lead) = self.lead.as_mut().filter(|lead| !lead.waits.leases.is_empty()) else {
-            return self.propose_now(write, cx);
-        };
-        // A write that has met the lock of a transaction goes first.
-        let is_urgent = write.operation.written_key().is_some_and(|key| lead.priority_keys.contains_key(key));
-        if let Some(write) = lead.waits.leases.hold(write, is_urgent, cx.now) {
-            self.propose_now(write, cx);
-        }
     }
 
     /// Proposes the writes that need wait no longer, and grants the key leases that are next.

@@ -1,0 +1,178 @@
+//! What a leader knows about the other replicas, beside their progress in the Raft core.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::id::ReplicaId;
+use crate::replication::snapshot::ABANDON_AFTER;
+use crate::time::Timestamp;
+use crate::vec_map::VecMap;
+
+/// A replica that was full receives no leadership before its disk has had free space for this long.
+const SPACE_SETTLED: Duration = Duration::from_secs(10);
+/// A node that had not enough memory for a state is asked again after this time.
+const ASK_AGAIN: Duration = Duration::from_secs(10);
+
+/// The reports of the followers to one leader, in one term.
+#[derive(Debug, Default)]
+pub(super) struct Followers {
+    /// When each last responded.
+    heard: VecMap<ReplicaId, Timestamp>,
+    /// Replicas whose nodes report that they have lost persisted data.
+    lost: BTreeSet<ReplicaId>,
+    /// The disk status in the last heartbeat response of each.
+    disks: VecMap<ReplicaId, FollowerDisk>,
+    /// Replicas whose last response reported full memory.
+    memory_full: BTreeSet<ReplicaId>,
+    /// Replicas that have received a snapshot and lack the entries after it, each with its matched index and the time
+    /// when that last rose.
+    catching_up: VecMap<ReplicaId, (u64, Timestamp)>,
+    /// Replicas that get the entries after a snapshot a part at a time, each with its smallest lag: see `backlog`.
+    paced: VecMap<ReplicaId, u64>,
+    /// Replicas whose nodes can never hold the state, each with the time when its node last reported that.
+    too_large_for: VecMap<ReplicaId, Timestamp>,
+}
+
+#[derive(Debug, Default)]
+struct FollowerDisk {
+    /// Whether it was full at the last heartbeat.
+    full: bool,
+    /// When it was last full.
+    full_at: Option<Timestamp>,
+}
+
+impl Followers {
+    /// What a replica knows while it doesn't lead.
+    pub(super) const NONE: &Self = &Self {
+        heard: VecMap::new(),
+        lost: BTreeSet::new(),
+        disks: VecMap::new(),
+        memory_full: BTreeSet::new(),
+        catching_up: VecMap::new(),
+        paced: VecMap::new(),
+        too_large_for: VecMap::new(),
+    };
+
+    /// Forgets a replica that has left the group.
+    pub(super) fn forget(&mut self, id: ReplicaId) {
+        let Self { heard, lost, disks, memory_full, catching_up, paced, too_large_for } = self;
+        heard.remove(&id);
+        lost.remove(&id);
+        disks.remove(&id);
+        memory_full.remove(&id);
+        catching_up.remove(&id);
+        paced.remove(&id);
+        too_large_for.remove(&id);
+    }
+
+    /// Records a response, and what it says about the follower's memory.
+    pub(super) fn note_response(&mut self, id: ReplicaId, is_memory_full: Option<bool>, now: Timestamp) {
+        self.heard.insert(id, now);
+        match is_memory_full {
+            Some(true) => drop(self.memory_full.insert(id)),
+            Some(false) => drop(self.memory_full.remove(&id)),
+            None => {}
+        }
+    }
+
+    /// The replica may return with lost data, so its earlier responses no longer count.
+    pub(super) fn note_link_change(&mut self, id: ReplicaId) {
+        self.heard.remove(&id);
+    }
+
+    pub(super) fn heard_at(&self, id: ReplicaId) -> Option<Timestamp> {
+        self.heard.get(&id).copied()
+    }
+
+    pub(super) fn with_full_memory(&self) -> impl Iterator<Item = ReplicaId> {
+        self.memory_full.iter().copied()
+    }
+
+    pub(super) fn note_lost(&mut self, id: ReplicaId) {
+        self.lost.insert(id);
+        // It will not report free memory any more.
+        self.memory_full.remove(&id);
+    }
+
+    pub(super) fn is_lost(&self, id: ReplicaId) -> bool {
+        self.lost.contains(&id)
+    }
+
+    /// Records the disk status of a heartbeat response.
+    pub(super) fn note_disk(&mut self, id: ReplicaId, full: bool, now: Timestamp) {
+        let disk = self.disks.entry(id).or_default();
+        *disk = FollowerDisk { full, full_at: full.then_some(now).or(disk.full_at) };
+    }
+
+    pub(super) fn any_full_disk(&self) -> bool {
+        self.disks.values().any(|disk| disk.full)
+    }
+
+    pub(super) fn has_full_disk(&self, id: ReplicaId) -> bool {
+        self.disks.get(&id).is_some_and(|disk| disk.full)
+    }
+
+    /// Whether a follower's disk is full, or was recently.
+    pub(super) fn had_full_disk(&self, id: ReplicaId, now: Timestamp) -> bool {
+        let is_recent = |at| now.since(at) < SPACE_SETTLED;
+        self.disks.get(&id).is_some_and(|disk| disk.full || disk.full_at.is_some_and(is_recent))
+    }
+
+    /// Whether a follower's disk allows it to lead; false before its first response.
+    pub(super) fn may_lead(&self, id: ReplicaId, now: Timestamp) -> bool {
+        self.disks.contains_key(&id) && !self.had_full_disk(id, now)
+    }
+
+    pub(super) fn note_snapshot_begun(&mut self, id: ReplicaId) {
+        self.paced.insert(id, u64::MAX);
+    }
+
+    pub(super) fn note_snapshot_finished(&mut self, id: ReplicaId, now: Timestamp) {
+        self.too_large_for.remove(&id);
+        self.catching_up.insert(id, (0, now));
+    }
+
+    pub(super) fn any_paced(&self) -> bool {
+        !self.paced.is_empty()
+    }
+
+    /// Passes each paced replica and its smallest lag to `pace`, which returns whether it stays paced.
+    pub(super) fn pace(&mut self, pace: impl FnMut(&ReplicaId, &mut u64) -> bool) {
+        self.paced.retain(pace);
+    }
+
+    pub(super) fn catching_up(&self) -> impl Iterator<Item = ReplicaId> {
+        self.catching_up.keys().copied()
+    }
+
+    /// Stops waiting for the replicas that have caught up after a snapshot, and for those that make no progress.
+    pub(super) fn watch_catching_up(
+        &mut self,
+        caught_up: &[ReplicaId],
+        progress: &raft::ProgressTracker,
+        now: Timestamp,
+    ) {
+        self.catching_up.retain(|id, (before, rose_at)| {
+            let matched = progress.get(id.0).map_or(0, |known| known.matched);
+            if matched > *before {
+                (*before, *rose_at) = (matched, now);
+            }
+            !caught_up.contains(id) && now.since(*rose_at) < ABANDON_AFTER
+        });
+    }
+
+    /// The replica's node has no room for the state. Returns whether that is news.
+    pub(super) fn note_too_large(&mut self, id: ReplicaId, now: Timestamp) -> bool {
+        self.too_large_for.insert(id, now).is_none()
+    }
+
+    /// Whether the replica's node cannot hold the state: no log brings it up to date.
+    pub(super) fn is_too_large_for(&self, id: ReplicaId) -> bool {
+        self.too_large_for.contains_key(&id)
+    }
+
+    /// Whether the replica's node has a full disk, or has lately reported that it has no room for the state.
+    pub(super) fn refuses_snapshot(&self, id: ReplicaId, now: Timestamp) -> bool {
+        self.has_full_disk(id) || self.too_large_for.get(&id).is_some_and(|at| now.since(*at) < ASK_AGAIN)
+    }
+}
