@@ -16,6 +16,7 @@ mod leaders;
 mod leaving;
 mod links;
 mod news;
+mod notices;
 mod older;
 mod placement;
 mod policy;

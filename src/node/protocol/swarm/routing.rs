@@ -433,7 +433,8 @@ impl JoinedSwarm {
 
     pub(super) fn outcome(&mut self, request_id: u64, outcome: Outcome, now: Timestamp) {
         if Transactions::owns(request_id) {
-            return self.own_outcome(request_id, outcome, now);
+            let notices = self.transactions.outcome(request_id, outcome);
+            return self.send_notices(notices, false, now);
         }
         self.waits.remove(request_id);
         let exported = self.exports.forget(request_id);

@@ -10,15 +10,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use rand::seq::IteratorRandom;
-
-use super::JoinedSwarm;
 use roundtable_core::id::{NodeId, PartitionId, Version};
-use roundtable_core::replication::Outcome;
+use roundtable_core::replication::{Driver, Outcome};
 use roundtable_core::state_machine::{Decision, Operation, Reply, Transacted, TransactionId, Verdict};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{MAX_NOTICES, Message, TransactionNotice};
+use roundtable_core::wire::{MAX_NOTICES, TransactionNotice};
 
 /// Interval at which a leader repeats decisions, and asks for those that it has not heard.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
@@ -73,7 +70,7 @@ enum Proposed {
 }
 
 impl Transactions {
-    fn is_idle(&self) -> bool {
+    pub(super) fn is_idle(&self) -> bool {
         self.open.is_empty()
             && self.changed.is_empty()
             && self.decided.is_empty()
@@ -95,78 +92,61 @@ impl Transactions {
         let repeats = self.open.values().map(|progress| progress.repeat_at);
         repeats.chain(self.settle_at).min().unwrap_or(Timestamp::NEVER)
     }
-}
 
-impl JoinedSwarm {
-    /// Notices from another member. Those for another leader are passed on, once.
-    pub(crate) fn transaction_notices(
-        &mut self,
-        notices: Vec<TransactionNotice>,
-        forwarded: bool,
-        now: Timestamp,
-    ) {
-        let (ours, others): (Vec<_>, Vec<_>) =
-            notices.into_iter().partition(|notice| self.leads(notice.to()));
-        for notice in ours {
-            self.note_transaction(notice, now);
-        }
-        if !forwarded {
-            self.send_notices(others, true, now);
-        }
+    /// The number of own proposals so far.
+    pub(super) fn proposals(&self) -> u64 {
+        self.next_request_id
     }
 
-    fn note_transaction(&mut self, notice: TransactionNotice, now: Timestamp) {
-        if !self.leads(notice.to()) {
-            return;
-        }
-        let transactions = &mut self.transactions;
+    /// Takes a notice for a partition that this node leads.
+    pub(super) fn note(&mut self, notice: TransactionNotice, now: Timestamp) {
         match notice {
             TransactionNotice::Decided { to, decision } => {
-                transactions.decided.entry(to).or_default().push(decision);
+                self.decided.entry(to).or_default().push(decision);
             }
             TransactionNotice::Confirmed { id, from } => {
-                transactions.confirmed.entry(id.home).or_default().push((id, from));
-                transactions.settle_at.get_or_insert(now + SETTLE_DELAY);
+                self.confirmed.entry(id.home).or_default().push((id, from));
+                self.settle_at.get_or_insert(now + SETTLE_DELAY);
             }
-            TransactionNotice::Undecided { id, from } => transactions.asked.push((id, from)),
+            TransactionNotice::Undecided { id, from } => self.asked.push((id, from)),
         }
     }
 
-    fn leads(&self, partition: PartitionId) -> bool {
-        self.driver.leader(partition) == Some(self.me)
-    }
-
-    /// Does what is due. Returns whether it proposed anything.
-    pub(super) fn advance_transactions(&mut self, now: Timestamp) -> bool {
-        if self.transactions.is_idle() {
-            return false;
-        }
-        let before = self.transactions.next_request_id;
+    /// The notices that are new, or due for a repetition.
+    pub(super) fn due_notices(
+        &mut self,
+        driver: &mut Driver,
+        me: NodeId,
+        now: Timestamp,
+    ) -> Vec<TransactionNotice> {
         let mut notices = Vec::new();
-        for partition in std::mem::take(&mut self.transactions.changed) {
-            self.tell_decisions(partition, now, &mut notices);
+        for partition in std::mem::take(&mut self.changed) {
+            self.tell_decisions(driver, partition, now, &mut notices);
         }
         let due = |progress: &TransactionProgress| progress.repeat_at <= now;
-        let open = self.transactions.open.iter();
+        let open = self.open.iter();
         let due: Vec<_> =
             open.filter(|(_, progress)| due(progress)).map(|(partition, _)| *partition).collect();
         for partition in due {
-            self.repeat(partition, now, &mut notices);
+            if driver.leader(partition) == Some(me) {
+                self.repeat(driver, partition, now, &mut notices);
+            } else {
+                self.open.remove(&partition);
+            }
         }
-        self.send_notices(notices, false, now);
-        self.propose_about_transactions(now);
-        self.transactions.next_request_id > before
+        notices
     }
 
     /// Tells the participants of new commits.
     fn tell_decisions(
         &mut self,
+        driver: &Driver,
         partition: PartitionId,
         now: Timestamp,
         notices: &mut Vec<TransactionNotice>,
     ) {
-        let Some(state) = self.driver.state(partition) else { return };
-        let progress = self.transactions.open.entry(partition).or_insert_with(|| TransactionProgress {
+        let Some(state) = driver.state(partition) else { return };
+        let progress = self.open.entry(partition).or_insert_with(|| TransactionProgress {
             told: Version(0),
             waiting_since: Version(0),
             repeat_at: now + REPEAT_INTERVAL,
@@ -178,14 +158,18 @@ impl JoinedSwarm {
     }
 
     /// Repeats what has waited for long, and asks for decisions.
-    fn repeat(&mut self, partition: PartitionId, now: Timestamp, notices: &mut Vec<TransactionNotice>) {
-        let leads = self.leads(partition);
-        let state = self.driver.state(partition).filter(|_| leads);
-        let open = state.filter(|state| {
+    fn repeat(
+        &mut self,
+        driver: &mut Driver,
+        partition: PartitionId,
+        now: Timestamp,
+        notices: &mut Vec<TransactionNotice>,
+    ) {
+        let open = driver.state(partition).filter(|state| {
             state.undecided().next().is_some() || state.unconfirmed(Version(0)).next().is_some()
         });
-        let (Some(state), Some(progress)) = (open, self.transactions.open.get_mut(&partition)) else {
-            self.transactions.open.remove(&partition);
+        let (Some(state), Some(progress)) = (open, self.open.get_mut(&partition)) else {
+            self.open.remove(&partition);
             return;
         };
         let since = progress.waiting_since;
@@ -200,44 +184,15 @@ impl JoinedSwarm {
         progress.repeat_at = now + REPEAT_INTERVAL;
         if state.has_prepared_ttl(since) {
             let operation = Operation::AgePrepared { up_to: since, by_ms: REPEAT_INTERVAL.as_secs() * 1000 };
-            self.propose_own(partition, operation, Proposed::Settlement, now);
+            self.propose_own(driver, partition, operation, Proposed::Settlement, now);
         }
     }
 
-    /// Sends each notice to the leader of its partition, as far as that is known. Without a link to it, another member
-    /// passes the notice on. What gets lost is repeated.
-    fn send_notices(&mut self, notices: Vec<TransactionNotice>, forwarded: bool, now: Timestamp) {
-        let mut by_node: VecMap<NodeId, Vec<TransactionNotice>> = VecMap::new();
-        for notice in notices {
-            let known = self.leaders.of(notice.to());
-            let Some(leader) = self.driver.leader(notice.to()).or(known) else { continue };
-            if leader == self.me {
-                self.note_transaction(notice, now);
-                continue;
-            }
-            if self.reaches(leader) {
-                by_node.entry(leader).or_default().push(notice);
-            }
-            let is_stuck = !self.reaches(leader) || self.has_unsent(leader);
-            if is_stuck
-                && !forwarded
-                && let Some(between) = self.linked.iter().choose(&mut self.rng)
-            {
-                by_node.entry(*between).or_default().push(notice);
-            }
-        }
-        for (to, notices) in by_node {
-            for notices in notices.chunks(MAX_NOTICES) {
-                let message = Message::Transactions { swarm: self.id, notices: notices.to_vec(), forwarded };
-                self.send_or_dial(to, message);
-            }
-        }
-    }
-
-    fn propose_about_transactions(&mut self, now: Timestamp) {
-        for (partition, decisions) in std::mem::take(&mut self.transactions.decided) {
+    /// Proposes what the notices so far ask for.
+    pub(super) fn propose_noted(&mut self, driver: &mut Driver, now: Timestamp) {
+        for (partition, decisions) in std::mem::take(&mut self.decided) {
             let mut rest = &decisions[..];
-            while let Some(state) = self.driver.state(partition)
+            while let Some(state) = driver.state(partition)
                 && let count = state.decisions_per_entry(&rest[..rest.len().min(MAX_NOTICES)])
                 && let Some(decisions) = rest.split_off(..count)
             {
@@ -245,19 +200,19 @@ impl JoinedSwarm {
                 let commits = decisions.iter().filter(is_commit).map(|decision| decision.id).collect();
                 let proposed = Proposed::Decisions { participant: partition, commits };
                 let operation = Operation::Decide { decisions: decisions.to_vec() };
-                self.propose_own(partition, operation, proposed, now);
+                self.propose_own(driver, partition, operation, proposed, now);
             }
         }
-        for (id, from) in std::mem::take(&mut self.transactions.asked) {
+        for (id, from) in std::mem::take(&mut self.asked) {
             let proposed = Proposed::Inquiry { id, from };
-            self.propose_own(id.home, Operation::Inquire { id, from }, proposed, now);
+            self.propose_own(driver, id.home, Operation::Inquire { id, from }, proposed, now);
         }
-        if self.transactions.settle_at.is_some_and(|due| due <= now) {
-            self.transactions.settle_at = None;
-            for (partition, confirmed) in std::mem::take(&mut self.transactions.confirmed) {
+        if self.settle_at.is_some_and(|due| due <= now) {
+            self.settle_at = None;
+            for (partition, confirmed) in std::mem::take(&mut self.confirmed) {
                 for confirmed in confirmed.chunks(MAX_NOTICES) {
                     let operation = Operation::Settle { confirmed: confirmed.to_vec() };
-                    self.propose_own(partition, operation, Proposed::Settlement, now);
+                    self.propose_own(driver, partition, operation, Proposed::Settlement, now);
                 }
             }
         }
@@ -265,25 +220,27 @@ impl JoinedSwarm {
 
     fn propose_own(
         &mut self,
+        driver: &mut Driver,
         partition: PartitionId,
         operation: Operation,
         proposed: Proposed,
         now: Timestamp,
     ) {
-        if self.transactions.proposed.len() >= MAX_PROPOSED {
+        if self.proposed.len() >= MAX_PROPOSED {
             return;
         }
-        let request_id = OWN_TAG | self.transactions.next_request_id;
-        self.transactions.next_request_id += 1;
-        self.transactions.proposed.insert(request_id, proposed);
-        self.driver.propose(partition, request_id, None, operation, now);
+        let request_id = OWN_TAG | self.next_request_id;
+        self.next_request_id += 1;
+        self.proposed.insert(request_id, proposed);
+        driver.propose(partition, request_id, None, operation, now);
     }
 
-    /// The outcome of an own proposal. After anything but a reply, the sender of the notice repeats it.
-    pub(super) fn own_outcome(&mut self, request_id: u64, outcome: Outcome, now: Timestamp) {
-        let Some(proposed) = self.transactions.proposed.remove(&request_id) else { return };
-        let Outcome::Reply(reply) = outcome else { return };
-        let notices = match (proposed, reply) {
+    /// The notices that follow from an own proposal. After anything but a reply, the sender of its notice repeats that.
+    pub(super) fn outcome(&mut self, request_id: u64, outcome: Outcome) -> Vec<TransactionNotice> {
+        let (Some(proposed), Outcome::Reply(reply)) = (self.proposed.remove(&request_id), outcome) else {
+            return Vec::new();
+        };
+        match (proposed, reply) {
             (Proposed::Decisions { participant, commits }, Reply::Transaction(Transacted::Done)) => {
                 let confirm = |id| TransactionNotice::Confirmed { id, from: participant };
                 commits.into_iter().map(confirm).collect()
@@ -296,9 +253,8 @@ impl JoinedSwarm {
                     Verdict::Later => Vec::new(),
                 }
             }
-            _ => return,
-        };
-        self.send_notices(notices, false, now);
+            _ => Vec::new(),
+        }
     }
 }
 
