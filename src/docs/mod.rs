@@ -73,12 +73,15 @@ pub mod comparison {}
 pub mod performance {}
 
 #[cfg(test)]
+mod layout;
+
+#[cfg(test)]
 mod tests {
     use std::fs;
     use std::path::{Path, PathBuf};
 
-    /// The crates that consist of several layers.
-    const LAYERED: [&str; 3] = ["core", "client", "ports"];
+    /// The crates that define limits.
+    const WITH_LIMITS: [&str; 4] = ["core", "client", "ports", "net"];
 
     /// rustdoc checks the links of `links.md`; these are the web page's.
     #[test]
@@ -147,43 +150,6 @@ mod tests {
         expression.split('*').map(|factor| factor.parse::<u64>().expect(&expression)).product()
     }
 
-    /// The compiler keeps the order of the crates. This checks the modules within `core`, `client` and `ports`.
-    #[test]
-    fn modules_use_only_the_layers_below_them() {
-        for member in LAYERED {
-            let rows = table(include_str!("architecture.md"), &format!("| modules of `{member}` |"));
-            let layers: Vec<Vec<&str>> =
-                rows.iter().map(|row| row[0].split('`').skip(1).step_by(2).collect()).collect();
-            for entry in fs::read_dir(src().join(member)).unwrap() {
-                let path = entry.unwrap().path();
-                let name = path.file_stem().unwrap().to_str().unwrap();
-                if ["Cargo", "legacy", "lib"].contains(&name) {
-                    continue;
-                }
-                let layer = layers.iter().position(|layer| layer.contains(&name));
-                let layer = layer.unwrap_or_else(|| panic!("architecture.md lacks the module `{name}`"));
-                let above = layers[..layer].concat();
-                for file in files(&path).into_iter().filter(|file| !is_for_tests(file)) {
-                    let text = fs::read_to_string(&file).unwrap();
-                    let code =
-                        text.lines().take_while(|line| !(line.contains("mod test") && line.ends_with('{')));
-                    let lines = code.filter(|line| !line.trim_start().starts_with("//"));
-                    for path in lines.flat_map(|line| line.split("crate::").skip(1)) {
-                        let used = path.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap();
-                        assert!(
-                            !above.contains(&used),
-                            "{} uses `{used}`, which is above it",
-                            file.display()
-                        );
-                    }
-                }
-            }
-            for name in layers.concat() {
-                assert!(module(name).starts_with(src().join(member)), "`{name}` is not in `{member}`");
-            }
-        }
-    }
-
     #[test]
     fn the_redis_port_reads_top_down() {
         let rows = include_str!("../ports/redis/mod.rs").lines().filter(|line| line.starts_with("//! | `"));
@@ -207,7 +173,7 @@ mod tests {
     }
 
     /// Tests may use any module.
-    fn is_for_tests(file: &Path) -> bool {
+    pub(super) fn is_for_tests(file: &Path) -> bool {
         let path = file.strip_prefix(src()).unwrap().to_str().unwrap();
         ["tests", "testing", "fuzz"].iter().any(|word| path.contains(word))
     }
@@ -233,19 +199,19 @@ mod tests {
     }
 
     /// The cells of the table whose first line begins with `head`.
-    fn table<'a>(text: &'a str, head: &str) -> Vec<Vec<&'a str>> {
+    pub(super) fn table<'a>(text: &'a str, head: &str) -> Vec<Vec<&'a str>> {
         let rows = text.lines().skip_while(|line| !line.starts_with(head)).skip(2);
         let rows = rows.map_while(|line| line.strip_prefix('|'));
         rows.map(|row| row.split('|').map(str::trim).collect()).collect()
     }
 
-    fn src() -> PathBuf {
+    pub(super) fn src() -> PathBuf {
         Path::new(env!("CARGO_MANIFEST_DIR")).join("src")
     }
 
-    /// The folder or file of a module of one of the [`LAYERED`] crates.
+    /// The folder or file of a module of one of the [`WITH_LIMITS`] crates.
     fn module(path: &str) -> PathBuf {
-        let folders = LAYERED.map(|member| src().join(member).join(path.replace("::", "/")));
+        let folders = WITH_LIMITS.map(|member| src().join(member).join(path.replace("::", "/")));
         let mut places = folders.into_iter().flat_map(|folder| [folder.with_extension("rs"), folder]);
         places.find(|place| place.exists()).unwrap_or_else(|| panic!("there is no module `{path}`"))
     }
@@ -255,7 +221,7 @@ mod tests {
     }
 
     /// This Rust file, or those below this folder.
-    fn files(path: &Path) -> Vec<PathBuf> {
+    pub(super) fn files(path: &Path) -> Vec<PathBuf> {
         if path.is_dir() {
             fs::read_dir(path).unwrap().flat_map(|entry| files(&entry.unwrap().path())).collect()
         } else {

@@ -1,0 +1,133 @@
+//! The tree is as `architecture.md` describes it, and moves within it keep the released log targets.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use super::tests::{files, is_for_tests, src, table};
+use roundtable_core::log::LogTarget;
+
+const CRATES: [&str; 6] = ["core", "net", "client", "ports", "node", "cli"];
+
+/// The path of a file's module, from the folder of its crate on.
+fn module_of(file: &Path) -> Vec<String> {
+    let path = file.strip_prefix(src()).unwrap().with_extension("");
+    let names = path.iter().map(|name| name.to_str().unwrap());
+    names.filter(|name| !["mod", "lib"].contains(name)).map(String::from).collect()
+}
+
+/// The text of a file without its comments and its module of tests.
+fn code_of(file: &Path) -> String {
+    let text = fs::read_to_string(file).unwrap();
+    let code = text.lines().take_while(|line| !(line.contains("mod test") && line.ends_with('{')));
+    code.filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n")
+}
+
+/// What the code of a module names through `crate::` and `super::`, as paths from the folder of its crate on.
+fn used_by(module: &[String], mut code: &str) -> Vec<Vec<String>> {
+    let mut used = Vec::new();
+    while let Some(at) = ["crate::", "super::"].iter().filter_map(|root| code.find(root)).min() {
+        code = read_path(&code[at..], module.to_vec(), &mut used);
+    }
+    used
+}
+
+/// Reads one path, or all those of a list in braces. Returns the code after it.
+fn read_path<'a>(code: &'a str, mut path: Vec<String>, used: &mut Vec<Vec<String>>) -> &'a str {
+    if code.starts_with('{') {
+        let mut rest = code;
+        while !rest.starts_with('}') {
+            rest = read_path(rest[1..].trim_start(), path.clone(), used);
+            rest = &rest[rest.find([',', '}']).unwrap()..];
+        }
+        return &rest[1..];
+    }
+    let (name, rest) = code.split_at(code.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap());
+    match name {
+        "crate" => path.truncate(1),
+        "super" => drop(path.pop()),
+        _ => path.push(name.to_owned()),
+    }
+    if let Some(rest) = rest.strip_prefix("::") {
+        return read_path(rest, path, used);
+    }
+    used.push(path);
+    rest
+}
+
+#[test]
+fn imports_are_read_in_all_their_forms() {
+    let module = ["cli", "output", "log"].map(String::from);
+    let used = used_by(&module, "use crate::{a as _, b::{c, d}}; super::super::e::f(); super::g;");
+    let used: Vec<_> = used.iter().map(|path| path.join("/")).collect();
+    assert_eq!(used, ["cli/a", "cli/b/c", "cli/b/d", "cli/e/f", "cli/output/g"]);
+}
+
+fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path())
+}
+
+/// The compiler keeps the order of the crates. This checks the modules within them.
+#[test]
+fn modules_use_only_the_layers_below_them() {
+    let mut faults = Vec::new();
+    for folder in CRATES.into_iter().chain(["cli/commands"]) {
+        let rows = table(include_str!("architecture.md"), &format!("| modules of `{folder}` |"));
+        let layers: Vec<Vec<&str>> =
+            rows.iter().map(|row| row[0].split('`').skip(1).step_by(2).collect()).collect();
+        let layer_of = |name: &str| layers.iter().position(|layer| layer.contains(&name));
+        let (root, mut unseen) = (module_of(&src().join(folder)), layers.concat());
+        for file in files(&src().join(folder)).into_iter().filter(|file| !is_for_tests(file)) {
+            let module = module_of(&file);
+            let Some(name) = module.get(root.len()).filter(|name| *name != "legacy") else { continue };
+            let own =
+                layer_of(name).unwrap_or_else(|| panic!("architecture.md lacks `{name}` of `{folder}`"));
+            unseen.retain(|listed| listed != name);
+            for path in used_by(&module, &code_of(&file)) {
+                let used = path.strip_prefix(&root[..]).and_then(<[_]>::first);
+                // Modules of the command line don't use those in their own row either, so they form no circle.
+                let is_above = |layer| layer < own || (layer == own && root[0] == "cli");
+                if used.filter(|used| *used != name).and_then(|used| layer_of(used)).is_some_and(is_above) {
+                    faults.push(format!("{} uses {}", module.join("/"), path.join("/")));
+                }
+            }
+        }
+        assert!(unseen.is_empty(), "`{folder}` has no modules {unseen:?}");
+    }
+    assert!(faults.is_empty(), "{faults:#?}");
+}
+
+#[test]
+fn no_folder_is_named_as_its_parent_or_as_a_crate() {
+    let mut parents = CRATES.map(|member| src().join(member)).to_vec();
+    while let Some(parent) = parents.pop() {
+        for folder in entries(&parent).filter(|path| path.is_dir()) {
+            let is_taken =
+                folder.file_name() == parent.file_name() || CRATES.iter().any(|it| folder.ends_with(it));
+            assert!(!is_taken, "{}", folder.display());
+            parents.push(folder);
+        }
+    }
+}
+
+#[test]
+fn only_net_depends_on_libp2p() {
+    for member in CRATES {
+        let manifest = fs::read_to_string(src().join(member).join("Cargo.toml")).unwrap();
+        assert_eq!(manifest.contains("\nlibp2p"), member == "net", "{member}");
+    }
+}
+
+/// Users filter by these. A filter also takes the targets below it.
+#[test]
+fn each_released_log_target_still_has_messages() {
+    let logs = |code: String| {
+        ["error!(", "warn!(", "info!(", "debug!(", "trace!("].iter().any(|it| code.contains(it))
+    };
+    let sources = CRATES.iter().flat_map(|member| files(&src().join(member)));
+    let modules = sources.filter(|file| logs(code_of(file))).map(|file| module_of(&file).join("::"));
+    let targets: Vec<_> = modules.map(|module| LogTarget::of(&format!("roundtable_{module}"))).collect();
+    for released in include_str!("../../tests/released/afd3fe5c/log-targets.txt").lines() {
+        let is_kept = targets.iter().any(|target| target.as_str().starts_with(released));
+        assert!(is_kept, "nothing logs to {released}: add the moved module to `CRATES` in core/log.rs");
+    }
+}
