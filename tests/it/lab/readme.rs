@@ -4,7 +4,7 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 
-use roundtable::{Client, Connection, MAX_DEADLINE, ShardError};
+use roundtable::MAX_DEADLINE;
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -104,6 +104,7 @@ impl Reader {
         let demo = self.opens(0, &demo.replace("cargo run", "roundtable"), "Ctrl-C ends the demo");
         self.presses_ctrl_c(demo);
         assert_eq!(test, "cargo test");
+        self.text.block("text");
     }
 
     fn quick_start(&mut self) {
@@ -179,7 +180,7 @@ impl Reader {
 
     fn rust(&mut self) {
         let mut copy = include_str!("readme.rs").lines().map(str::trim);
-        for line in [self.text.block("rust"), self.text.block("rust")].into_iter().flat_map(str::lines) {
+        for line in self.text.block("rust").lines() {
             assert!(copy.any(|copied| copied == line.trim()), "copy this below: {line}");
         }
         self.waits_until_any_node_may_stop(1);
@@ -237,18 +238,11 @@ fn readme_works_from_top_to_bottom() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_rust_snippets() {
     if setting(SNIPPET).is_some() {
-        let client = Client::from(Connection::builder().connect().await.unwrap().client());
-        let client = client.with_deadline(MAX_DEADLINE);
-        tokio::select! {
-            ended = shard_server(&client) => panic!("{ended:?}"),
-            answer = shard_caller(&client) => assert!(answer.unwrap().ends_with(b" has your cart")),
-        }
         Box::pin(node()).await.unwrap();
     }
 }
 
-// The functions below have README's lines, word for word and in its order.
-
+/// README's lines, word for word and in its order.
 async fn node() -> Result<(), Box<dyn std::error::Error>> {
     let node = roundtable::Node::builder().start().await?;
     node.ready().await;
@@ -263,22 +257,4 @@ async fn node() -> Result<(), Box<dyn std::error::Error>> {
 
     node.leave_on_signal().await?; // waits for Ctrl-C or SIGTERM, then hands over to the other nodes
     Ok(())
-}
-
-#[rustfmt::skip]
-async fn shard_server(client: &Client) -> Result<(), ShardError> {
-    // On each server. The function runs once for each shard that this process owns.
-    client.shards("carts").serve(async |mut shard| {
-        while let Some(request) = shard.next().await {
-            request.reply(format!("shard {} has your cart", shard.number()));
-        }
-        Ok(())
-    }).await?;
-    Ok(())
-}
-
-async fn shard_caller(client: &Client) -> Result<Vec<u8>, ShardError> {
-    // In any program. The request reaches the owner of the key "ann".
-    let answer = client.shards("carts").request("ann", "add soup").await?;
-    Ok(answer)
 }
