@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use roundtable::storage::OpenError;
 use roundtable::{Client, DataError, MAX_DEADLINE, Node, StartError, TestSwarm};
+use tempfile::TempDir;
 use tokio::time::Instant;
 
 use super::durable::{durable, port};
@@ -13,26 +14,30 @@ use super::swarm::{client_of, machine, on, private_swarm, start, within};
 /// How long `ready` waits for replicas.
 const SHARE_LIMIT: Duration = Duration::from_secs(2);
 
+/// Three nodes that were ready in time. On a busy machine, `ready` may reach its limit, and then promises nothing.
+async fn three_ready_nodes() -> (TempDir, Vec<Node>) {
+    'swarms: for _ in 0..10 {
+        let (machine, mut nodes) = (machine(), Vec::new());
+        for _ in 0..3 {
+            let began = Instant::now();
+            let node = on(&machine).partitions(8).start().await.unwrap();
+            within("the node is ready", node.ready()).await.unwrap();
+            if began.elapsed() >= SHARE_LIMIT {
+                continue 'swarms;
+            }
+            nodes.push(node);
+        }
+        return (machine, nodes);
+    }
+    panic!("`ready` reached its limit in each of ten swarms");
+}
+
 #[tokio::test]
 async fn keys_written_after_three_nodes_are_ready_survive_a_crash_of_the_first() {
-    let machine = machine();
-    let mut nodes = Vec::new();
-    let mut gave_up = false;
-    for _ in 0..3 {
-        let began = Instant::now();
-        let node = on(&machine).partitions(8).start().await.unwrap();
-        within("the node is ready", node.ready()).await.unwrap();
-        gave_up |= began.elapsed() >= SHARE_LIMIT;
-        nodes.push(node);
-    }
+    let (_machine, mut nodes) = three_ready_nodes().await;
     let client = client_of(&nodes[2]);
-    if gave_up {
-        // On a busy machine, `ready` may reach its limit, and then promises nothing.
-        assert!(within("the swarm is healthy", nodes[0].healthy()).await);
-    } else {
-        let status = client.status(nodes[2].id()).await.unwrap();
-        assert_eq!(status.replicas.iter().filter(|replica| replica.voters.len() == 3).count(), 8);
-    }
+    let status = client.status(nodes[2].id()).await.unwrap();
+    assert_eq!(status.replicas.iter().filter(|replica| replica.voters.len() == 3).count(), 8);
     try_join_all((0..64).map(|key| client.put(format!("k{key}"), "v"))).await.unwrap();
     drop(nodes.remove(0));
     let read = try_join_all((0..64).map(|key| client.get(format!("k{key}")))).await.unwrap();

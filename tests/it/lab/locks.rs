@@ -627,7 +627,7 @@ fn a_killed_holder_is_followed_within_its_lease_and_a_second() {
 #[ignore = "slow"]
 fn waiters_keep_their_order_when_the_leader_is_killed() {
     // A claim ends if the failover outlasts its lease. That is a time limit, so only the strict lab sets it.
-    let lease = if setting("ROUNDTABLE_LAB_STRICT").is_some() { LEASE } else { LIMIT / 10 };
+    let lease = if super::is_strict() { LEASE } else { LIMIT / 10 };
     let Some(mut lab) = Lab::bridge(NODES) else { return };
     for node in 0..NODES {
         lab.up(node, &FLAGS);

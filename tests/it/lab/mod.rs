@@ -5,8 +5,8 @@
 //! they see; [`judge`] decides whether it was correct. Without network namespaces, the tests that need them are
 //! skipped, with a line that says so.
 //!
-//! Correctness is always asserted. Times are always printed, and asserted against their limits only with
-//! `ROUNDTABLE_LAB_STRICT=1`, which `benches/lab.sh` sets.
+//! Correctness is always asserted. Times are asserted with a generous margin, and against their limits themselves with
+//! `ROUNDTABLE_LAB_STRICT=1`, which `.ci/long` sets through `benches/lab.sh`.
 //! `ROUNDTABLE_LAB_ROUNDS` sets how often tests repeat their rounds.
 
 mod access;
@@ -138,10 +138,12 @@ fn rounds(default: usize) -> usize {
     setting("ROUNDTABLE_LAB_ROUNDS").map_or(default, |rounds| rounds.parse().expect("a number of rounds"))
 }
 
-/// Prints a measured time, and, if the lab is strict, asserts its limit.
+/// Prints a measured time, and asserts its limit. Unless the lab is strict, the program may be unoptimised and the
+/// machine busy, so it gets twenty times as long, and at least 20 s.
 fn measured(what: &str, took: Duration, limit: Duration) {
     say(&format!("{what}: {:.3} s (limit {:.1} s)", took.as_secs_f64(), limit.as_secs_f64()));
-    assert!(!is_strict() || took <= limit, "{what} took {took:?}, the limit is {limit:?}");
+    let limit = if is_strict() { limit } else { limit.max(Duration::from_secs(1)) * 20 };
+    assert!(took <= limit, "{what} took {took:?}, the limit is {limit:?}");
 }
 
 /// The result of a command.
