@@ -8,6 +8,8 @@ use sha2::{Digest, Sha256};
 use roundtable_core::access::Secret;
 use roundtable_core::id::NodeId;
 
+pub(crate) const NO_PEER: &str = "the program there is not Roundtable";
+
 /// A node's Ed25519 key pair. Any process that has it can act as the node.
 #[derive(Clone)]
 pub struct Identity {
@@ -79,8 +81,7 @@ pub(crate) fn prologue_with(swarm_name: &str, secret: Option<&[u8]>) -> Vec<u8> 
 
 /// The node that has this peer id.
 pub(crate) fn node(peer: libp2p::PeerId) -> std::io::Result<NodeId> {
-    NodeId::from_peer_id_bytes(&peer.to_bytes())
-        .ok_or_else(|| std::io::Error::other(super::transport::cause::NO_PEER))
+    NodeId::from_peer_id_bytes(&peer.to_bytes()).ok_or_else(|| std::io::Error::other(NO_PEER))
 }
 
 #[cfg(test)]

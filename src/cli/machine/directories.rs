@@ -14,7 +14,6 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::state;
 use crate::output::exit::Failure;
-use roundtable_client::report::plural::counted;
 use roundtable_client::report::units::first_few;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, SwarmId};

@@ -14,7 +14,7 @@ use crate::discovery::book::DialFailure;
 pub const STRANGER: &str = "it has another secret or swarm name, or is not Roundtable";
 pub(crate) const HUNG_UP: &str = "it closed the connection in the handshake";
 pub(crate) const SLOW: &str = "it accepted the connection, but is too busy or hangs";
-pub(crate) const NO_PEER: &str = "the program there is not Roundtable";
+use crate::identity::NO_PEER;
 
 /// The cause of a failed connection.
 #[derive(Debug, PartialEq, Eq)]
