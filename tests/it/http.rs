@@ -10,6 +10,8 @@ use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
+use super::openapi::assert_described;
+use super::redis::{self, Redis};
 use super::shards;
 use super::swarm::{Process, client_of, machine, on, private_swarm, settled, start, within};
 
@@ -55,22 +57,6 @@ fn token(server: &Server) -> String {
     format!("Authorization: Bearer {}", server.link().split_once('#').unwrap().1)
 }
 
-/// Checks that `openapi.json` has this status for a request, if it has the request.
-fn assert_described(request: &str, status: u16) {
-    let description: Value = serde_json::from_str(include_str!("../../src/ports/http/openapi.json")).unwrap();
-    let (method, target) = request.split_once(' ').unwrap();
-    let path = target.split('?').next().unwrap();
-    for (pattern, methods) in description["paths"].as_object().unwrap() {
-        let fits = pattern.split_once('{').map_or(pattern == path, |(start, _)| path.starts_with(start));
-        if let Some(operation) = methods.get(method.to_lowercase()).filter(|_| fits) {
-            assert!(
-                operation["responses"].get(status.to_string()).is_some(),
-                "{request}: {status} is not described"
-            );
-        }
-    }
-}
-
 /// A request without the token.
 async fn bare(server: &Server, request: &str, headers: &[&str], body: &str) -> Answer {
     let mut text = String::new();
@@ -78,13 +64,29 @@ async fn bare(server: &Server, request: &str, headers: &[&str], body: &str) -> A
     within(request, stream.read_to_string(&mut text)).await.unwrap();
     let (head, body) = text.split_once("\r\n\r\n").unwrap();
     let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-    assert_described(request, status);
-    Answer { status, head: head.to_owned(), body: body.to_owned() }
+    let answer = Answer { status, head: head.to_owned(), body: body.to_owned() };
+    assert_described(request, status, answer.header("content-type"), body);
+    answer
 }
 
 async fn ask(server: &Server, request: &str, headers: &[&str], body: &str) -> Answer {
     let token = token(server);
     bare(server, request, &[headers, &[&token]].concat(), body).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_of_all_kinds_are_answered_as_described() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(1)).await;
+    let (server, port) = (serve(&node).await, redis::serve(&node).await);
+    let mut writer = Redis::connect(&port.address().to_string()).await;
+    for command in ["set a 1", "hset b f 1", "rpush c 1", "sadd d 1", "zadd e 1 m", "xadd f * f 1"] {
+        let words: Vec<&str> = command.split(' ').collect();
+        writer.ask(&words).await.unwrap();
+        for route in ["kv/", "kv?prefix=", "where/"] {
+            assert_eq!(ask(&server, &format!("GET /v1/{route}{}", words[1]), &[], "").await.status, 200);
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -28,6 +28,7 @@ mod locks;
 mod machine;
 mod memory;
 mod old_programs;
+mod openapi;
 mod redis;
 mod redis_bank;
 mod redis_databases;

@@ -28,7 +28,10 @@ pub(super) fn assert_described(request: &str, status: u16, content_type: Option<
         let schema = &response["content"][kind]["schema"];
         assert!(schema.is_object(), "{request}: {status} with {kind} is not described");
         if kind == "application/json" {
-            assert!(is_valid(&serde_json::from_str(body).unwrap(), schema), "{request}: {body} is no {schema}");
+            assert!(
+                is_valid(&serde_json::from_str(body).unwrap(), schema),
+                "{request}: {body} is no {schema}"
+            );
         }
     }
 }
@@ -67,7 +70,10 @@ fn each_operation_has_a_name_of_its_own() {
     let mut names = BTreeSet::new();
     for (path, methods) in DESCRIPTION["paths"].as_object().unwrap() {
         for (method, operation) in methods.as_object().unwrap() {
-            assert!(operation["operationId"].as_str().is_some_and(|name| names.insert(name)), "{method} {path}");
+            assert!(
+                operation["operationId"].as_str().is_some_and(|name| names.insert(name)),
+                "{method} {path}"
+            );
         }
     }
 }
