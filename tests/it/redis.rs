@@ -1,6 +1,5 @@
 //! Redis clients talk to real nodes: to all members of a swarm while one crashes, and to the commands that users type.
 
-use std::cell::Cell;
 use std::fmt::Write as _;
 use std::process::Stdio;
 use std::time::Duration;
@@ -172,9 +171,35 @@ async fn event(listener: &mut Redis) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_new_leader_or_a_split_ends_the_connections_that_listen_to_keys() {
+    let machine = machine();
+    let first = start(on(&machine).partitions(8)).await;
+    let server = serve(&first).await;
+    let subscribe = async |pattern| {
+        let mut listener = Redis::connect(&server.address().to_string()).await;
+        listener.ask(&["CONFIG", "SET", "notify-keyspace-events", "KEA"]).await.unwrap();
+        listener.ask(&["PSUBSCRIBE", pattern]).await.unwrap();
+        while listener.line().await.unwrap() != ":1" {}
+        listener
+    };
+    let (mut of_keys, mut of_news) = (subscribe("*").await, subscribe("news.*").await);
+    client_of(&first).grow().await.unwrap();
+    assert_eq!(of_keys.line().await, None);
+
+    // This port has not seen the split.
+    let later = serve(&first).await;
+    let mut of_keys = Redis::connect(&later.address().to_string()).await;
+    of_keys.ask(&["SUBSCRIBE", "__keyevent@0__:set"]).await.unwrap();
+    while of_keys.line().await.unwrap() != ":1" {}
+    let _others = [start(on(&machine)).await, start(on(&machine)).await];
+    assert_eq!(of_keys.line().await, None);
+    assert_eq!(of_news.ask(&["PING"]).await.as_deref(), Some("*2"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn who_listens_is_told_what_happens_to_a_key_whoever_does_it() {
     let machine = machine();
-    // The second node takes no partition: a change of leader may lose events.
+    // The second node takes no partition: a change of leader would end the subscription.
     let nodes = [start(on(&machine)).await, start(on(&machine).weight(0)).await];
     let servers = [serve(&nodes[1]).await, serve(&nodes[0]).await];
     let mut listener = Redis::connect(&servers[0].address().to_string()).await;
@@ -182,22 +207,6 @@ async fn who_listens_is_told_what_happens_to_a_key_whoever_does_it() {
     while listener.line().await.unwrap() != ":1" {}
 
     let mut client = Redis::connect(&servers[1].address().to_string()).await;
-    // On a slow machine, the answer may come before all partitions tell what happens.
-    let told = Cell::new(false);
-    let wait = async {
-        event(&mut listener).await;
-        told.set(true);
-    };
-    let probe = async {
-        while !told.get() {
-            client.ask(&["SET", "k", "v"]).await;
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::join!(wait, probe);
-    assert!(client_of(&nodes[0]).delete("k").await.unwrap());
-    while event(&mut listener).await != "del k" {}
-
     assert_eq!(client.ask(&["HSET", "k", "field", "value"]).await.as_deref(), Some(":1"));
     assert!(client_of(&nodes[0]).delete("k").await.unwrap());
     assert_eq!(client.ask(&["SET", "k", "v"]).await.as_deref(), Some("+OK"));

@@ -94,7 +94,8 @@ impl Client {
     }
 
     /// Waits for what happens next to the keys of a partition, after this position; `None`: from now on. Returns where to
-    /// continue. `watch` makes [`Watch::Events`] or [`Watch::AllEvents`]. Some events are lost if the partition gets another leader, or too much happens at once.
+    /// continue. `watch` makes [`Watch::Events`] or [`Watch::AllEvents`]. A new position without events means that the
+    /// leader doesn't know what happened before it.
     #[doc(hidden)]
     pub async fn events_at(
         &self,

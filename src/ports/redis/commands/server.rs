@@ -92,7 +92,7 @@ fn set_config(session: &mut Session, mut arguments: Arguments) -> Planned {
     }
     let Some(selection) = Selection::read(&value) else {
         return Err(Reply::error(format!(
-            "CONFIG SET failed (possibly related to argument '{NOTIFY}') - Invalid event class character. Use 'Ag$lshzxeKEtmdn'."
+            "CONFIG SET failed (possibly related to argument '{NOTIFY}') - Invalid event class character. Use 'Ag$lshzxeKEtd'."
         )));
     };
     let channels = &session.shared.channels;

@@ -64,7 +64,7 @@ impl PipelineStore<'_> {
                 Reply::count(self.client()?.release_claim(name.clone(), *claim).await?)
             }
             Plan::Subscribed { events, reply } => {
-                self.shared.channels.ready(*events).await?;
+                self.shared.channels.ready(events.then(|| self.client.deadline())).await?;
                 reply.clone()
             }
         };

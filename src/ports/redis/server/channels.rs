@@ -100,20 +100,16 @@ impl Channels {
         Self { budget, ..Self::default() }
     }
 
-    /// Waits until messages from all members arrive here, also about keys if `events`, but not for long. Fails if a
-    /// member has reached a limit.
-    pub(in crate::redis) async fn ready(&self, events: bool) -> Result<(), Error> {
-        let mut of_keys = self.has_events.subscribe();
-        let ready = async {
-            if let Err(limit @ Error::Refused(_)) = self.topics.told().await {
-                return Err(limit);
-            }
-            if events && *self.wants_events.borrow() {
-                drop(of_keys.wait_for(|ready| *ready).await);
-            }
-            Ok(())
-        };
-        timeout(READY_TIMEOUT, ready).await.unwrap_or(Ok(()))
+    /// Waits briefly until messages from all members arrive here, and for at most `events` until those about keys do.
+    /// Fails if a member has reached a limit.
+    pub(in crate::redis) async fn ready(&self, events: Option<Duration>) -> Result<(), Error> {
+        if let Ok(Err(limit @ Error::Refused(_))) = timeout(READY_TIMEOUT, self.topics.told()).await {
+            return Err(limit);
+        }
+        if let Some(limit) = events.filter(|_| *self.wants_events.borrow()) {
+            drop(timeout(limit, self.has_events.subscribe().wait_for(|ready| *ready)).await);
+        }
+        Ok(())
     }
 
     /// The events that `CONFIG SET` has selected.
@@ -149,6 +145,19 @@ impl Channels {
         for message in notifications::messages(key, event, selected.as_ref()) {
             // Unless the events are configured, only subscriptions that name their channels get them.
             self.deliver(&message, |name, _| selected.is_some() || notifications::is_named(name));
+        }
+    }
+
+    /// Ends the connections of the clients that may have missed an event. Redis has no other way to tell them.
+    fn cut_off_event_listeners(&self) {
+        let mut listeners = lock(&self.listeners);
+        let affected: Vec<u64> = listeners.of_events().collect();
+        for id in affected {
+            roundtable_core::log::info!(
+                client = id,
+                "cut off a Redis client that may have missed keyspace events"
+            );
+            self.remove(&mut listeners, id);
         }
     }
 
@@ -256,7 +265,8 @@ impl Channels {
     /// Tells clients what happens to keys, while any of them listens to it.
     pub(super) async fn receive_events(&self, client: &Client) {
         let tell = |key: &Key, event| self.tell(key, event);
-        let listen = || notifications::listen(client, &self.has_events, &tell);
+        let gap = || self.cut_off_event_listeners();
+        let listen = || notifications::listen(client, &self.has_events, &tell, &gap);
         while_wanted(self.wants_events.subscribe(), Some(&self.has_events), listen).await;
     }
 }
@@ -270,6 +280,20 @@ impl Listeners {
         let patterns = self.by_name[TopicKind::Pattern as usize].iter();
         let fitting = patterns.filter(move |(pattern, _)| !sharded && glob::matches(pattern, channel));
         exact.into_iter().chain(fitting.map(|(pattern, clients)| (Some(pattern), clients)))
+    }
+
+    /// The clients with a channel or pattern that events may fit.
+    fn of_events(&self) -> impl Iterator<Item = u64> {
+        let listens = |client: &ChannelListener| {
+            let any = |kind: TopicKind, fits: fn(&[u8]) -> bool| {
+                client.names[kind as usize].iter().any(|it| fits(it))
+            };
+            let fits =
+                if self.selected.is_some() { notifications::may_match } else { notifications::is_named };
+            self.want_events()
+                && (any(TopicKind::Channel, notifications::is_named) || any(TopicKind::Pattern, fits))
+        };
+        self.clients.iter().filter(move |(_, client)| listens(client)).map(|(id, _)| *id)
     }
 
     /// Whether anybody listens to what happens to keys.

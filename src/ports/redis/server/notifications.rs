@@ -4,8 +4,10 @@
 //! happens there, and turns it into messages for its own clients. So they learn every change, whoever made it, and what
 //! has expired. A swarm in which nobody listens does nothing for it.
 //!
-//! **Guarantee.** At most once, as in Redis. Events of one key are in order. Some are lost when a partition gets another
-//! leader or is split, or when more happens at once than a leader remembers.
+//! **Guarantee.** As in Redis, a subscriber gets each event once, or its connection ends. Events of one key are in order.
+//! A leader keeps them only in memory, so they have a *gap* when a partition gets another leader, is split or flushed, or
+//! changes faster than the server reads. The gap is reported once events flow again, so a client that reconnects and
+//! reads its keys misses nothing.
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,6 +22,7 @@ use tokio::time::sleep;
 use roundtable_client::client::{Client, Error, PartitionRef};
 use roundtable_core::state_machine::logged::Kind;
 use roundtable_core::state_machine::{Key, KeyEvent, Verb, Watch};
+use roundtable_core::time::Timestamp;
 use roundtable_core::wire::ChannelMessage;
 
 /// The names of all channels for events begin so.
@@ -28,12 +31,18 @@ pub(super) const PREFIX: &[u8] = b"__key";
 const PAUSE: Duration = Duration::from_millis(200);
 /// For this long, a partition whose leader runs a program of level 1 is asked only about the first database.
 const OLDER_PAUSE: Duration = Duration::from_secs(1);
-/// The classes of events, as Redis writes them; `A` stands for all but the last one.
-const CLASSES: &str = "g$lshzxetdn";
+/// The classes of events, as Redis writes them; `A` stands for all. Redis also has `n` and `m`, for new and missed
+/// keys, which leaders don't record.
+const CLASSES: &str = "g$lshzxetd";
 
 /// Whether a channel or pattern can only be about events.
 pub(super) fn is_named(name: &[u8]) -> bool {
     name.starts_with(PREFIX)
+}
+
+/// Whether a pattern may match a channel for events, judged by its text up to the first wildcard.
+pub(super) fn may_match(pattern: &[u8]) -> bool {
+    pattern.iter().take_while(|byte| !b"*?[\\".contains(byte)).zip(PREFIX).all(|(a, b)| a == b)
 }
 
 /// Which events clients are told, as `CONFIG SET notify-keyspace-events` selects them: classes, and `K` and `E` for the
@@ -45,9 +54,8 @@ impl Selection {
     /// Reads flags in any order. `None`: one is unknown.
     pub(in crate::redis) fn read(flags: &[u8]) -> Option<Self> {
         let flags = std::str::from_utf8(flags).ok()?;
-        let all = CLASSES.trim_end_matches('n');
-        let given = flags.replace('A', all);
-        let known = || CLASSES.chars().chain("KEm".chars());
+        let given = flags.replace('A', CLASSES);
+        let known = || CLASSES.chars().chain("KE".chars());
         let is_known = given.chars().all(|flag| known().any(|known| known == flag));
         is_known.then(|| Self(known().filter(|flag| given.contains(*flag)).collect()))
     }
@@ -60,7 +68,7 @@ impl Selection {
 
 impl fmt::Display for Selection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0.replace(CLASSES.trim_end_matches('n'), "A"))
+        f.write_str(&self.0.replace(CLASSES, "A"))
     }
 }
 
@@ -111,25 +119,40 @@ pub(super) fn messages(
 }
 
 /// Listens to all partitions, until the swarm is another one. It is `ready` when all have begun.
-pub(super) async fn listen(client: &Client, ready: &watch::Sender<bool>, tell: &impl Fn(&Key, KeyEvent)) {
+pub(super) async fn listen(
+    client: &Client,
+    ready: &watch::Sender<bool>,
+    tell: &impl Fn(&Key, KeyEvent),
+    gap: &impl Fn(),
+) {
     // A wait outlives every failover.
     let client = &client.with_attempt_timeout(client.deadline()).telling_unfinished();
-    let Ok(view) = client.known_view().await else { return sleep(PAUSE).await };
+    // By then, the first subscribers have stopped waiting for `ready`.
+    let due = client.now() + client.deadline();
+    let view = loop {
+        match client.known_view().await {
+            Ok(view) => break view,
+            Err(_) => sleep(PAUSE).await,
+        }
+    };
     let missing = AtomicUsize::new(view.partitions as usize);
-    let follow = |place| follow(client, place, (&missing, ready), tell);
-    let mut partitions: FuturesUnordered<_> = view.places().map(follow).collect();
+    let follow = |place, due| follow(client, (place, due), (&missing, ready), tell, gap);
+    let mut partitions: FuturesUnordered<_> = view.places().map(|place| follow(place, due)).collect();
     while let Some(Some(halves)) = partitions.next().await {
-        partitions.extend(halves.map(follow));
+        partitions.extend(halves.map(|half| follow(half, client.now())));
     }
+    ready.send_replace(false);
+    gap();
 }
 
-/// Tells what happens in one partition. `missing`: how many partitions have not begun. Returns its halves when it is
-/// split.
+/// Tells what happens in one partition, whose events subscribers rely on from `due` on. `missing`: how many partitions
+/// have not begun. Returns its halves when it is split.
 async fn follow(
     client: &Client,
-    place: PartitionRef,
+    (place, due): (PartitionRef, Timestamp),
     (missing, ready): (&AtomicUsize, &watch::Sender<bool>),
     tell: &impl Fn(&Key, KeyEvent),
+    gap: &impl Fn(),
 ) -> Option<[PartitionRef; 2]> {
     let (mut position, mut older_until) = (None, client.now());
     loop {
@@ -138,6 +161,10 @@ async fn follow(
             if is_older { |after| Watch::Events { after } } else { |after| Watch::AllEvents { after } };
         match client.events_at(place, position, watch).await {
             Ok((next, events)) => {
+                let starts_over = next != position && events.is_empty();
+                if starts_over && (position.is_some() || client.now() >= due) {
+                    gap();
+                }
                 if position.is_none() && next.is_some() && missing.fetch_sub(1, Ordering::Relaxed) == 1 {
                     ready.send_replace(true);
                 }
@@ -163,10 +190,10 @@ mod tests {
 
     #[test]
     fn flags_are_those_of_redis() {
-        for (given, shown) in [("KEA", "AKE"), ("xE", "xE"), ("EK$gg", "g$KE"), ("", ""), ("nA", "An")] {
+        for (given, shown) in [("KEA", "AKE"), ("xE", "xE"), ("EK$gg", "g$KE"), ("", "")] {
             assert_eq!(Selection::read(given.as_bytes()).unwrap().to_string(), shown, "{given}");
         }
-        assert_eq!(Selection::read(b"KEy"), None);
+        assert_eq!([b"KEy", b"KEn", b"KEm"].map(|flags| Selection::read(flags)), [None, None, None]);
         for (flags, is_empty) in [("KEA", false), ("A", true), ("KE", true), ("Kx", false)] {
             assert_eq!(Selection::read(flags.as_bytes()).unwrap().is_empty(), is_empty, "{flags}");
         }
