@@ -340,6 +340,8 @@ fn last_used(path: &Path, depth: u32) -> Option<SystemTime> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     fn node(number: u8) -> NodeId {
