@@ -166,6 +166,16 @@ pub enum Mutation {
     RefusalRenews,
     /// A transaction whose future is dropped leaves its key leases to run out.
     CancelKeepsLeases,
+    /// The lead goes to the owner whenever that is linked.
+    OwnerAlwaysLeads,
+    /// A leader that is unsteady or far keeps the lead.
+    PoorLeaderStays,
+    /// An unsteady leader gives the lead to a voter that has stalled almost as often.
+    LoadMovesLeaders,
+    /// An unsteady owner gives the lead to an older program, which gives it back.
+    OlderVoterGetsLead,
+    /// A client goes on asking a former leader for as long as that forwards its requests.
+    ClientKeepsDetour,
 }
 
 /// Whether this fault is planted on this thread.

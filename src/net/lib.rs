@@ -619,7 +619,7 @@ impl Net {
             if message.has_appends() {
                 link.send_bulk(encoded, flow.map(|it| it.0))
             } else {
-                link.send(encoded)
+                link.send_message(encoded, matches!(message, Message::Ping { .. }))
             }
         };
         if !message.has_appends() || message.weight() <= link.room() {

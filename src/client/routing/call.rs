@@ -319,6 +319,7 @@ impl<'a> Call<'a> {
         tokio::time::sleep(pause).await;
         self.pause = (self.pause * 2).min(MAX_PAUSE);
         self.asked.tried.clear();
+        self.asked.has_rested = true;
     }
 
     /// Rare waits are boxed: every operation would otherwise copy their space.
@@ -365,6 +366,9 @@ impl<'a> Call<'a> {
             Err(error) => return NextStep::Fail(error),
         };
         let answer = answer.await;
+        if !matches!(self.action, Action::Wait(_) | Action::WaitAt { .. }) {
+            router.note_answer(remaining.saturating_sub(self.remaining()));
+        }
         let next = self.judge(node, place, answer);
         if matches!(next, NextStep::Hop) {
             self.asked.tried.insert(node);

@@ -17,6 +17,7 @@ use super::map::{Map, PartitionRef};
 use crate::handle::Clock;
 use roundtable_core::future::{ALL_AT_ONCE, Boxed, boxed, join_all};
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
+use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::ring::Growth;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
@@ -38,6 +39,11 @@ const BUSY_DETOURS: u32 = 16;
 const BUSY_LINKS: usize = 16;
 /// While the swarm grows, a view is used for this long: it tells when all partitions are split.
 const GROWING_VIEW: Duration = Duration::from_secs(1);
+/// An answer is *slow* if it takes this much longer than three requests for a view.
+const SLOW_ANSWER: Duration = Duration::from_millis(20);
+/// Slow answers lead to a new view at most this often. A client within a node gets one for less.
+const SLOW_VIEW_INTERVAL: Duration = Duration::from_secs(2);
+const SLOW_VIEW_INTERVAL_AT_HOME: Duration = Duration::from_millis(250);
 
 pub(crate) struct Router {
     pub(crate) rpc: AnyRpc,
@@ -57,6 +63,10 @@ struct RouteCache {
     distrusted: bool,
     /// When the last view was requested.
     asked: Option<Timestamp>,
+    /// The shortest time that such a request has taken.
+    view_took: Option<Duration>,
+    /// An answer was slow: the next call requests a new view, while the others go on with this one.
+    is_doubted: bool,
     /// Requests that nodes have had to forward, and since when they are counted.
     detours: (u32, Option<Timestamp>),
 }
@@ -86,6 +96,8 @@ pub(crate) struct Asked {
     pub(crate) tried: BTreeSet<NodeId>,
     /// Did not answer at all: asked again only if no other node is left.
     pub(crate) silent: BTreeSet<NodeId>,
+    /// The call has backed off before.
+    pub(crate) has_rested: bool,
 }
 
 /// The node to ask next.
@@ -114,9 +126,23 @@ impl Router {
 
     /// The view, unless a node contradicted it.
     pub(crate) fn trusted(&self) -> Option<Arc<Map>> {
-        let routes = lock(&self.routes);
+        let mut routes = lock(&self.routes);
+        if std::mem::take(&mut routes.is_doubted) {
+            return None;
+        }
         let is_old = || routes.asked.is_none_or(|asked| (self.clock)().since(asked) >= GROWING_VIEW);
         routes.view.clone().filter(|view| !routes.distrusted && (view.split.is_empty() || !is_old()))
+    }
+
+    /// A request took this long. An unsteady or far node that has given the lead away forwards requests without saying so:
+    /// only its slow answers show the detour.
+    pub(crate) fn note_answer(&self, took: Duration) {
+        if took > SLOW_ANSWER && !planted(Mutation::ClientKeepsDetour) {
+            let interval = self.rpc.home().map_or(SLOW_VIEW_INTERVAL, |_| SLOW_VIEW_INTERVAL_AT_HOME);
+            let mut routes = lock(&self.routes);
+            let is_old = routes.asked.is_none_or(|asked| (self.clock)().since(asked) >= interval);
+            routes.is_doubted |= is_old && took > SLOW_ANSWER + 3 * routes.view_took.unwrap_or_default();
+        }
     }
 
     /// Marks the view of `swarm` as contradicted: every call requests a new one before it goes on. The old view is kept
@@ -138,7 +164,10 @@ impl Router {
             }
             routes.asked = Some(now);
         }
-        self.fetch().await.or_else(|| self.cached())
+        let Some(view) = self.fetch().await else { return self.cached() };
+        let mut routes = lock(&self.routes);
+        routes.view_took = routes.view_took.into_iter().chain([(self.clock)().since(arrived)]).min();
+        Some(view)
     }
 
     /// Asks several linked nodes for their view and takes the first answer.
@@ -296,6 +325,10 @@ impl Router {
         let mut pool: Vec<NodeId> = linked.into_iter().filter(|node| !asked.tried.contains(node)).collect();
         narrow(&mut pool, |node| is_member(view, node));
         narrow(&mut pool, |node| !asked.silent.contains(&node));
+        if !asked.has_rested {
+            // The swarm keeps the lead away from unsteady and far nodes.
+            narrow(&mut pool, |node| view.leaders.contains(&Some(node)) || self.rpc.home() == Some(node));
+        }
         match pool.choose(&mut lock(&self.rng)) {
             Some(node) => NextNode::Node(*node),
             None => NextNode::AllTried,

@@ -48,16 +48,21 @@ impl GroupMessage {
 
     /// Approximate encoded size of the message, in bytes; bounds the frames.
     pub(crate) fn weight(&self) -> usize {
+        MIN_WEIGHT + self.payload_bytes()
+    }
+
+    /// Approximate size of the entries or the piece of a snapshot that it carries.
+    #[doc(hidden)]
+    pub fn payload_bytes(&self) -> usize {
         const PER_ENTRY: usize = 24;
-        MIN_WEIGHT
-            + match &self.body {
-                Body::Raft(message) => {
-                    message.context.len()
-                        + message.entries.iter().map(|entry| PER_ENTRY + entry.data_bytes()).sum::<usize>()
-                }
-                Body::SnapshotChunk(chunk) => chunk.data.len() + chunk.header.len(),
-                Body::SnapshotAck(_) | Body::Inquiry | Body::Retired | Body::Lost | Body::Grown(_) => 0,
+        match &self.body {
+            Body::Raft(message) => {
+                message.context.len()
+                    + message.entries.iter().map(|entry| PER_ENTRY + entry.data_bytes()).sum::<usize>()
             }
+            Body::SnapshotChunk(chunk) => chunk.data.len() + chunk.header.len(),
+            Body::SnapshotAck(_) | Body::Inquiry | Body::Retired | Body::Lost | Body::Grown(_) => 0,
+        }
     }
 
     /// Bytes that the message takes in memory, without those that it shares with the frame that it arrived in.

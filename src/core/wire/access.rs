@@ -85,6 +85,7 @@ impl Rights {
                 | NodeRequest::GetPolicy(_)
                 | NodeRequest::Status(_)
                 | NodeRequest::Metrics(_)
+                | NodeRequest::ListPeers(_)
                 | NodeRequest::Names(_)
                 | NodeRequest::Diagnose(_)
                 | NodeRequest::Describe(_),

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::access::{AccessRequest, AccessResponse};
-use super::asks::{Facts, MAX_SHOWN_MEMBERS, MemberView, NodeName, NodeRequest, NodeResponse};
+use super::asks::{Facts, MAX_SHOWN_MEMBERS, MemberView, NodeName, NodeRequest, NodeResponse, Ping};
 use super::blocks::{BlockRequest, BlockResponse};
 use super::channels::{ChannelRequest, ChannelResponse};
 use super::invite::{InvitationView, InviteRequest};
@@ -657,6 +657,13 @@ pub enum Message {
         /// The policy as far as the sender knows it.
         policy: PlacementPolicy,
     },
+    /// Measures the link.
+    Ping {
+        /// Members of other swarms ignore the message.
+        swarm: SwarmId,
+        /// The question or its answer.
+        ping: Ping,
+    },
 }
 
 /// Checksums of the leaders and hosts that a member knows. Two members compare them to find out whether they differ.
@@ -782,6 +789,7 @@ impl Message {
             | Self::Spare { .. }
             | Self::CallBack { .. } => Level::TWO,
             Self::OtherSwarm { .. } | Self::GoesOn { .. } | Self::Policy { .. } => Level::THREE,
+            Self::Ping { .. } => Level::FIVE,
         }
     }
 
@@ -791,6 +799,7 @@ impl Message {
         match self {
             Self::Groups { messages, .. } => messages.iter().map(GroupMessage::held_bytes).sum(),
             Self::Leading { leads, .. } => size_of_val(leads.as_slice()),
+            Self::Ping { ping, .. } => size_of_val(ping.poor_links.as_slice()),
             Self::Leaders { leaders, .. } => size_of_val(leaders.as_slice()),
             Self::Hosts { hosts, .. } => size_of_val(hosts.as_slice()),
             Self::Transactions { notices, .. } => size_of_val(notices.as_slice()),

@@ -32,7 +32,7 @@ pub(crate) enum FrameKind {
     Overloaded = 4,
     /// A one-way message.
     Message = 5,
-    /// Shows that the sender is alive.
+    /// Shows that the sender is alive. The id says whether it watches the link, see `heartbeat`.
     Heartbeat = 6,
     /// The sender closes the link. The body has the reason.
     Goodbye = 7,

@@ -12,6 +12,7 @@ pub(crate) mod batching;
 pub(crate) mod bulk;
 pub(crate) mod connection;
 pub(crate) mod frame;
+pub(crate) mod heartbeat;
 pub(crate) mod outbox;
 pub(crate) mod patch;
 pub(crate) mod registry;
@@ -39,6 +40,8 @@ use super::{CallError, Inbound, LinkInfo, Role, SendError};
 use batching::stand_back;
 use bulk::Flow;
 use frame::{Frame, FrameKind, FrameReader, MAX_BODY_BYTES};
+pub use heartbeat::Heartbeat;
+use heartbeat::{Pulse, Rhythm, StallTimer, UNWATCHED};
 use outbox::{Outbox, PushError, QueueBudget, Sink};
 use patch::{KeptMessages, is_repetition};
 use roundtable_core::access::{Rights, TicketId};
@@ -84,52 +87,6 @@ const MAX_REASON_CHARS: usize = 200;
 /// The reason for the end of a link if no other is known.
 const CLOSED: &str = "connection closed";
 
-/// Detection of silent links.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Heartbeat {
-    /// Interval at which each end sends a heartbeat, unless it sends something else. Well below `limit`.
-    pub interval: Duration,
-    /// A link is closed if nothing arrives for this time. At least twice the longest round trip, and longer than a busy
-    /// machine delays a task.
-    pub limit: Duration,
-}
-
-impl Default for Heartbeat {
-    fn default() -> Self {
-        Self { interval: Duration::from_millis(500), limit: Duration::from_secs(2) }
-    }
-}
-
-/// When one end of a link shows that it is alive, and when it gives up the other end.
-///
-/// A client must soon notice that its node is gone: it may wait for a lock. A node may have thousands of clients, and
-/// loses nothing if it notices late that one is gone.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Rhythm {
-    /// Interval between two checks.
-    tick: Duration,
-    /// Ticks without a write after which a heartbeat is sent.
-    quiet_ticks: u32,
-    /// A link is closed if nothing arrives for this time.
-    limit: Duration,
-    /// A link is closed if the other end reads nothing for this time, though something waits for it. Longer than a busy
-    /// node makes others wait.
-    unread_limit: Duration,
-}
-
-impl Rhythm {
-    pub(crate) fn new(heartbeat: Heartbeat, us: Role, them: Role) -> Self {
-        let Heartbeat { interval, limit } = heartbeat;
-        let interval = interval.max(Duration::from_millis(1));
-        let (tick, quiet_ticks, silence) = match (us, them) {
-            (Role::Member, Role::Member) => (interval, 1, limit),
-            (Role::Member, Role::Client) => (interval * 2, 1, limit * 10),
-            (Role::Client, _) => (interval * 2, 5, limit * 3 / 2),
-        };
-        Self { tick, quiet_ticks, limit: silence, unread_limit: limit * 10 }
-    }
-}
-
 /// One link, shared by its callers, its responders and its task.
 pub(crate) struct Link {
     pub(crate) node: NodeId,
@@ -149,6 +106,10 @@ pub(crate) struct Link {
     unhandled: Arc<Semaphore>,
     /// Number of successful reads on both substreams. It grows as long as the peer is alive.
     reads: AtomicU64,
+    /// Whether this end watches the link even while it doesn't use it: see `heartbeat`.
+    always_watches: AtomicBool,
+    /// Whether the other end watches it.
+    is_watched: AtomicBool,
     stop: Mutex<Option<Stop>>,
     stopping: CancellationToken,
     /// The link has ended, and the handler knows.
@@ -214,6 +175,8 @@ impl Link {
             unanswered: AtomicUsize::new(0),
             unhandled: Arc::new(Semaphore::new(MAX_UNHANDLED)),
             reads: AtomicU64::new(0),
+            always_watches: AtomicBool::new(true),
+            is_watched: AtomicBool::new(true),
             stop: Mutex::new(None),
             stopping: CancellationToken::new(),
             ended: CancellationToken::new(),
@@ -324,6 +287,10 @@ impl Link {
         lock(&self.pending).is_unused(self.since, limit)
     }
 
+    fn watches(&self) -> bool {
+        self.always_watches.load(Ordering::Relaxed) || !self.is_unused(spare::UNUSED_AFTER)
+    }
+
     /// Closes the link unless it was used within `limit`. Calls from now on are not sent, so none gets lost.
     pub(crate) fn close_unused(&self, limit: Duration) -> bool {
         let mut pending = lock(&self.pending);
@@ -337,10 +304,16 @@ impl Link {
     }
 
     pub(crate) fn send(&self, body: &[u8]) -> Result<(), SendError> {
+        self.send_message(body, false)
+    }
+
+    /// If the message `is_followed` by others at once, it waits to share their packet.
+    pub(crate) fn send_message(&self, body: &[u8], is_followed: bool) -> Result<(), SendError> {
         sent(body, || match &self.sent {
             Some(kept) => lock(kept).send(body, |kind, id, body| {
                 // A member repeats several messages at a time, and nobody waits for them: they can share a packet.
-                let push = if is_repetition(kind, body) { Outbox::push_for_writer } else { Outbox::push };
+                let shares = is_followed || is_repetition(kind, body);
+                let push = if shares { Outbox::push_for_writer } else { Outbox::push };
                 push(&self.messages, kind, id, body)
             }),
             None => self.messages.push(FrameKind::Message, 0, body),
@@ -577,14 +550,11 @@ enum End {
 type Tasks = JoinSet<(Channel, End)>;
 
 async fn supervise(link: &Link, tasks: &mut Tasks, rhythm: Rhythm) -> String {
-    let Rhythm { tick, quiet_ticks, limit, unread_limit } = rhythm;
+    let Rhythm { tick, unread_limit, .. } = rhythm;
     let mut ticks = common_ticks(tick);
     let mut last_tick = Instant::now();
-    let mut reads = StallTimer::default();
+    let mut pulse = Pulse::new(rhythm);
     let mut unread = [StallTimer::default(); 2];
-    let mut writes = 0;
-    // Ticks since the last write.
-    let mut quiet = 0;
     // When the other end closes gracefully, its goodbye is on one substream and its last messages are on the other. So
     // when the first of the two ends, wait a moment for the second.
     let mut goodbye = None;
@@ -608,7 +578,7 @@ async fn supervise(link: &Link, tasks: &mut Tasks, rhythm: Rhythm) -> String {
                 // If this process itself was delayed, the peer was not silent: count at most two ticks.
                 let passed = last_tick.elapsed().min(tick * 2);
                 last_tick = Instant::now();
-                if reads.pause(Some(link.reads()), passed) >= limit {
+                if let Some(limit) = pulse.exceeded_silence(link.reads(), passed) {
                     return format!("no heartbeat for {limit:?}");
                 }
                 for (outbox, unread) in [&link.requests, &link.messages].into_iter().zip(&mut unread) {
@@ -618,13 +588,8 @@ async fn supervise(link: &Link, tasks: &mut Tasks, rhythm: Rhythm) -> String {
                     }
                 }
                 let written = link.requests.writes() + link.messages.writes();
-                // Anything written shows the peer that we are alive.
-                quiet = if written == writes { quiet + 1 } else { 0 };
-                writes = written;
-                if quiet >= quiet_ticks {
-                    link.push_control(FrameKind::Heartbeat, 0);
-                    // The heartbeat itself is one write.
-                    (writes, quiet) = (written + 1, 0);
+                if let Some(id) = pulse.tick(written, link.watches(), link.is_watched.load(Ordering::Relaxed)) {
+                    link.push_control(FrameKind::Heartbeat, id);
                 }
             }
             () = tokio::time::sleep_until(grace.unwrap_or(last_tick)), if grace.is_some() => {
@@ -637,23 +602,6 @@ async fn supervise(link: &Link, tasks: &mut Tasks, rhythm: Rhythm) -> String {
         if goodbye.is_some() || messages_finished {
             grace.get_or_insert(Instant::now() + GOODBYE_LIMIT);
         }
-    }
-}
-
-/// How long a count has not changed.
-#[derive(Debug, Clone, Copy, Default)]
-struct StallTimer {
-    count: Option<u64>,
-    pause: Duration,
-}
-
-impl StallTimer {
-    /// Notes the count after some time, and returns since when it has been the same. `None`: it need not change.
-    fn pause(&mut self, count: Option<u64>, passed: Duration) -> Duration {
-        let is_same = count.is_some() && count == self.count;
-        self.pause = if is_same { self.pause + passed } else { Duration::ZERO };
-        self.count = count;
-        self.pause
     }
 }
 
@@ -817,8 +765,15 @@ fn handle(
             link.outbox(channel).with_bulk(|bulk, out| bulk.confirm(out, Clock.now()));
         }
         FrameKind::Coming => link.note_coming(id),
+        FrameKind::Heartbeat => {
+            if !link.is_watched.swap(id != UNWATCHED, Ordering::Relaxed) && id != UNWATCHED {
+                // The other end begins to watch, and may have heard nothing for seconds. An empty piece shows life without
+                // saying whether this end watches.
+                link.push_control(FrameKind::Piece, 0);
+            }
+        }
         // The reader has joined the pieces, and applied the patches.
-        FrameKind::Heartbeat | FrameKind::Piece | FrameKind::Patch => {}
+        FrameKind::Piece | FrameKind::Patch => {}
         FrameKind::Goodbye => return Some(clean(&String::from_utf8_lossy(&body))),
     }
     None
@@ -908,6 +863,37 @@ mod tests {
             end = run(&link, requests.compat(), messages.compat(), &inbound, rhythm) => end,
             () = heartbeats => panic!("the link ends first"),
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_link_that_nobody_watches_is_quiet_until_it_is_used() {
+        let (ours, theirs) = (link_with(Role::Member), link_with(Role::Member));
+        let (requests, messages) = (tokio::io::duplex(1024), tokio::io::duplex(1024));
+        let inbound: Arc<dyn Inbound> = Arc::new(Nothing);
+        let rhythm = Rhythm::new(Heartbeat::default(), Role::Member, Role::Member);
+        let mut our_end = Box::pin(run(&ours, requests.0.compat(), messages.0.compat(), &inbound, rhythm));
+        let mut their_end =
+            Box::pin(run(&theirs, requests.1.compat(), messages.1.compat(), &inbound, rhythm));
+        let mut heard_within = async |seconds| {
+            let (before, either) = (ours.reads(), futures::future::select(&mut our_end, &mut their_end));
+            assert!(
+                tokio::time::timeout(Duration::from_secs(seconds), either).await.is_err(),
+                "it has ended"
+            );
+            ours.reads() - before
+        };
+        theirs.always_watches.store(false, Ordering::Relaxed);
+        assert!(heard_within(60).await >= 119);
+        ours.always_watches.store(false, Ordering::Relaxed);
+        assert!(heard_within(60).await <= 12);
+        ours.note_use();
+        assert!(heard_within(5).await >= 9);
+        heard_within(60).await;
+
+        // From here on, the other end sends no heartbeats.
+        ours.note_use();
+        let end = tokio::time::timeout(Duration::from_millis(3_100), our_end).await;
+        assert_eq!(end.as_deref(), Ok("no heartbeat for 2s"));
     }
 
     #[test]

@@ -126,6 +126,10 @@ impl Registry {
         loop {
             let old = {
                 let mut slots = lock(&self.slots);
+                if let Some(Slot { link: Some(old), .. }) = slots.get(&node) {
+                    // The old link may be dead. Only one that is in use is sure to be watched.
+                    old.note_use();
+                }
                 match slots.get(&node) {
                     None if !self.make_room(&slots, node, peer.role, from) => {
                         ClientPort::Swarm.note_refusal();

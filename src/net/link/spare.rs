@@ -1,6 +1,7 @@
 //! Links on need. In a large swarm, most members are *spare*: a call dials them, and the link closes when it is unused.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -39,6 +40,14 @@ impl Net {
     pub fn close_if_unused(&self, node: NodeId) {
         if let Some(link) = self.link(node) {
             self.shared.registry.close_if_unused(&link, UNUSED_AFTER);
+        }
+    }
+
+    /// Sets whether the present link with a member needs heartbeats even while this process doesn't use it.
+    #[doc(hidden)]
+    pub fn watch_link(&self, node: NodeId, is_watched: bool) {
+        if let Some(link) = self.link(node) {
+            link.always_watches.store(is_watched, Ordering::Relaxed);
         }
     }
 

@@ -10,7 +10,7 @@ use roundtable_core::ring::{Growth, PlacementPolicy, PolicyChange};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{
     Description, Diagnosis, ExportCopy, MAX_SHOWN_MEMBERS, Member, MemoryStatus, NodeMetrics, NodeName,
-    NodeStatus, Refusal, ReplicaCopies, StorageStatus, SwarmState, SwarmView,
+    NodeStatus, PeerView, Refusal, ReplicaCopies, StorageStatus, SwarmState, SwarmView,
 };
 
 impl Member for Core {
@@ -146,6 +146,13 @@ impl Member for Core {
     fn diagnose(&self, now: Timestamp) -> Diagnosis {
         let expelled = self.expelled.iter().copied().take(MAX_SHOWN_MEMBERS).collect();
         Diagnosis { rivals: self.rivals.current(now), expelled }
+    }
+
+    fn peers(&self, now: Timestamp) -> Vec<PeerView> {
+        match &self.stage {
+            Stage::Serving(swarm) => swarm.peer_report(now),
+            Stage::Searching(_) | Stage::Left => Vec::new(),
+        }
     }
 
     fn names(&self) -> Vec<(NodeId, NodeName)> {

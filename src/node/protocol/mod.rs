@@ -169,6 +169,8 @@ pub(super) enum Output {
     SendIfUnused { to: NodeId, message: Message },
     /// Close the link if no request has used it lately.
     CloseIfUnused { node: NodeId },
+    /// Whether the link must soon end if the peer falls silent, even while no request uses it. A new link is watched.
+    Watch { node: NodeId, is_watched: bool },
     /// Keep no links to this node.
     Forget { node: NodeId },
     /// Report an event to the program that runs the node.
@@ -387,6 +389,7 @@ impl Core {
             Message::Groups { swarm: id, messages } if id == swarm.id() => {
                 swarm.receive_groups(from, messages, now);
             }
+            Message::Ping { swarm: id, ping } if id == swarm.id() => swarm.ping(from, ping, now),
             Message::Leading { swarm: id, leads } if id == swarm.id() => swarm.leading(from, &leads),
             Message::Transactions { swarm: id, notices, forwarded } if id == swarm.id() => {
                 swarm.transaction_notices(notices, forwarded, now);

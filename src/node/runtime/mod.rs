@@ -504,6 +504,7 @@ impl Runtime {
                 Output::Spare { node, addresses } => self.net.spare(node, &addresses),
                 Output::Dial { node } => self.net.request_link(node, Vec::new()),
                 Output::CloseIfUnused { node } => self.net.close_if_unused(node),
+                Output::Watch { node, is_watched } => self.net.watch_link(node, is_watched),
                 Output::Forget { node } => self.net.forget(node),
                 Output::Event(event) => self.event(event),
                 Output::Seal { from, partitions, into, attempt, purpose } => {

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use rand::RngExt as _;
+
 use super::machine::{Forwarded, Machine};
 use super::network::{Lane, SILENCE_MS};
 use super::world::{Event, World};
@@ -21,6 +23,7 @@ impl World {
         }
         if let Some(machine) = self.machines.get_mut(&at) {
             machine.links.insert(peer, epoch);
+            machine.watches.remove(&peer);
             machine.used.insert(peer, self.now);
         }
         let level = self.level_between(at, peer);
@@ -69,13 +72,17 @@ impl World {
     /// `at` gives up the link with `peer`, if it still hears nothing.
     pub(super) fn silence(&mut self, at: NodeId, peer: NodeId, epoch: u64) {
         let is_paused = |node| self.machines.get(&node).is_some_and(|machine: &Machine| machine.is_paused);
-        if self.network.link(at, peer) != Some(epoch)
-            || !(self.network.is_blocked(peer, at) || is_paused(peer))
-        {
+        let is_held_up = self.network.is_blocked(peer, at) || self.network.is_stalled(peer, at, self.now);
+        if self.network.link(at, peer) != Some(epoch) || !(is_held_up || is_paused(peer)) {
             return;
         }
         if is_paused(at) {
             return self.schedule(Duration::from_millis(500), Event::Silence { at, peer, epoch });
+        }
+        // A link that is not watched outlasts about ten such silences.
+        let is_unwatched = self.machines[&at].watches.get(&peer) == Some(&false) && self.is_unused(at, peer);
+        if is_unwatched && self.machines[&at].program >= Level::FIVE && self.rng.random_bool(0.9) {
+            return self.watch_silence(at, peer);
         }
         // The other end is told at once, if it can be reached.
         let told = !self.network.is_blocked(at, peer);

@@ -76,6 +76,8 @@ pub(crate) struct Machine {
     pub(crate) links: BTreeMap<NodeId, u64>,
     /// What it has said about its links with members: `true`: keep it; `false`: the member is spare.
     pub(super) keeps: BTreeMap<NodeId, bool>,
+    /// What it has said about watching its links.
+    pub(super) watches: BTreeMap<NodeId, bool>,
     /// When it last used each link for a request.
     pub(super) used: BTreeMap<NodeId, Timestamp>,
     /// The only node that it finds by itself; `None`: it finds all.
@@ -109,6 +111,7 @@ impl Machine {
             forwarded: BTreeMap::new(),
             links: BTreeMap::new(),
             keeps: BTreeMap::new(),
+            watches: BTreeMap::new(),
             used: BTreeMap::new(),
             joins: None,
             is_behind_firewall: false,

@@ -21,6 +21,7 @@
 //! - `policy`: five replicas, and an operator who removes nodes;
 //! - `outages`: whole machines and zones stop, whenever the health report allows it; `unequal`: small machines beside large
 //!   ones; `visitors`: members without data come and go; `recoveries`: nodes return after a forced recovery;
+//! - `half_there`: members lose packets, stutter or are far, and the others must serve as fast as without them;
 //! - `accidents`: nodes are destroyed in the middle of a change; `operator` runs the real `recover`;
 //! - `library` runs the real client, over the links of `rpc`. Its programs are `clients` (keys), `contenders` (locks),
 //!   `registry` (registrations and mirrors), `pool` (shards), `caches` and `engine` (transactions);
@@ -42,6 +43,7 @@ pub(super) mod disk;
 mod engine;
 mod features;
 mod growth;
+mod half_there;
 mod idle;
 pub(super) mod invariants;
 pub(super) mod library;

@@ -9,6 +9,9 @@
 //! A node may be behind a *slow* link: all that is sent to it waits in one queue, which drains at the link's bandwidth.
 //! Appends are bulk there, as in `net::bulk`: they have a third lane, and take the bandwidth that is left.
 //!
+//! A node may also have a *poor* link, which is long or loses packets. As with TCP, a lost packet holds up all lanes of
+//! its direction until a repetition gets through.
+//!
 //! An *unruly* network also duplicates and reorders the groups' messages. No real link does that, but consensus must
 //! not depend on it.
 
@@ -25,6 +28,8 @@ use roundtable_core::wire::{Message, Request, Response};
 
 /// How long a node hears nothing before it gives up a link: least and most, in milliseconds.
 pub(crate) const SILENCE_MS: (u64, u64) = (2_000, 2_300);
+/// When TCP first repeats a lost packet. The pause doubles with each further loss.
+const REPEAT_AFTER: Duration = Duration::from_millis(200);
 
 /// One of the lanes of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -124,11 +129,22 @@ impl SlowLink {
     }
 }
 
+/// What a node's link does to all that the node sends and receives.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct PoorLink {
+    /// Share of packets that are lost.
+    pub(super) loss: f64,
+    pub(super) delay: Duration,
+}
+
 #[derive(Debug)]
 pub(crate) struct Network {
     pub(crate) conditions: LinkConditions,
     /// The nodes that are behind a slow link.
     pub(crate) slow: BTreeMap<NodeId, SlowLink>,
+    pub(super) poor: BTreeMap<NodeId, PoorLink>,
+    /// Directed: when the latest packet over a poor link gets through.
+    stalled_until: BTreeMap<(NodeId, NodeId), Timestamp>,
     /// Directed: nothing gets from the first to the second.
     blocked: BTreeSet<(NodeId, NodeId)>,
     /// Existing links, by their smaller and larger end, each with a unique number.
@@ -142,6 +158,8 @@ impl Network {
         Self {
             conditions: LinkConditions::fair(),
             slow: BTreeMap::new(),
+            poor: BTreeMap::new(),
+            stalled_until: BTreeMap::new(),
             blocked: BTreeSet::new(),
             links: BTreeMap::new(),
             epochs: 0,
@@ -198,6 +216,7 @@ impl Network {
     pub(crate) fn disconnect(&mut self, a: NodeId, b: NodeId) -> Option<u64> {
         let epoch = self.links.remove(&Self::pair(a, b))?;
         for (from, to) in [(a, b), (b, a)] {
+            self.stalled_until.remove(&(from, to));
             for lane in Lane::ALL {
                 self.streams.remove(&(from, to, lane));
             }
@@ -241,7 +260,7 @@ impl Network {
             latency *= rng.random_range(2..100);
         }
         let through = self.slow.get_mut(&to).map_or(now, |link| link.carry(&transmission, lane, now));
-        let due = through + Duration::from_micros(latency);
+        let due = self.cross_poor_link(from, to, through, rng) + Duration::from_micros(latency);
         let stream = self.streams.entry((from, to, lane)).or_default();
         let overtakes =
             conditions.unruly && matches!(transmission, Transmission::Message(Message::Groups { .. }));
@@ -260,6 +279,22 @@ impl Network {
             }
         }
         Some((lane, due))
+    }
+
+    /// When a packet is through the poor link of either node, if there is one.
+    fn cross_poor_link(&mut self, from: NodeId, to: NodeId, now: Timestamp, rng: &mut StdRng) -> Timestamp {
+        let Some(link) = self.poor.get(&from).or(self.poor.get(&to)) else { return now };
+        let until = self.stalled_until.entry((from, to)).or_default();
+        if *until < now {
+            let losses = (0..8).take_while(|_| rng.random_bool(link.loss)).count();
+            *until = now + REPEAT_AFTER * ((1 << losses) - 1);
+        }
+        *until + link.delay
+    }
+
+    /// Whether a lost packet holds up this direction at that time.
+    pub(super) fn is_stalled(&self, from: NodeId, to: NodeId, at: Timestamp) -> bool {
+        self.stalled_until.get(&(from, to)).is_some_and(|until| at < *until)
     }
 
     /// The next transmission of a lane, if it is due and gets through. Otherwise when to check again, if that is

@@ -250,6 +250,7 @@ impl Simulation {
         if !is_searching() {
             self.apart("caches", Self::caches_at_handovers)?;
             self.apart("contention", Self::contention)?;
+            self.apart("half there", Self::half_there)?;
             self.apart("accidents", Self::accident)?;
         }
         self.apart("unequal machines", Self::unequal_machines)

@@ -394,7 +394,8 @@ impl World {
         machine.is_paused = true;
         machine.due = Timestamp::NEVER;
         self.schedule(pause, Event::Wake { node });
-        for peer in self.network.peers(node) {
+        let is_long = pause >= Duration::from_millis(SILENCE_MS.0);
+        for peer in self.network.peers(node).into_iter().filter(|_| is_long) {
             self.watch_silence(peer, node);
         }
     }
@@ -406,7 +407,7 @@ impl World {
         }
     }
 
-    fn watch_silence(&mut self, at: NodeId, peer: NodeId) {
+    pub(super) fn watch_silence(&mut self, at: NodeId, peer: NodeId) {
         if let Some(epoch) = self.network.link(at, peer) {
             let after = self.ms(SILENCE_MS.0, SILENCE_MS.1);
             self.schedule(after, Event::Silence { at, peer, epoch });
@@ -744,6 +745,9 @@ impl World {
         if let Some((lane, due)) = self.network.send(from, to, transmission, self.now, &mut self.rng) {
             self.schedule(due.since(self.now), Event::Look { from, to, lane });
         }
+        if self.network.is_stalled(from, to, self.now + Duration::from_millis(SILENCE_MS.1)) {
+            self.watch_silence(to, from);
+        }
     }
 
     fn forward(&mut self, node: NodeId, request_id: u64, to: NodeId, request: Request) {
@@ -811,6 +815,7 @@ impl World {
                 Output::Keep { node: peer, .. } => self.keep_link(node, peer, Some(true)),
                 Output::Spare { node: peer, .. } => self.keep_link(node, peer, Some(false)),
                 Output::Forget { node: peer } => self.keep_link(node, peer, None),
+                Output::Watch { node: peer, is_watched } => drop(machine.watches.insert(peer, is_watched)),
                 Output::Dial { node: to } => self.dial(node, to),
                 Output::SendIfUnused { to, message } => {
                     if self.is_unused(node, to) {

@@ -56,6 +56,8 @@ pub struct Driver {
     ticking: PartitionSet,
     next_tick: Timestamp,
     ticks: usize,
+    /// See [`Driver::take_beat`].
+    beat_due: Option<Timestamp>,
     /// Groups that had a pass since [`Driver::check_invariants`].
     unchecked: PartitionSet,
     check_budget: CheckBudget,
@@ -78,6 +80,7 @@ impl Driver {
             ticking: PartitionSet::default(),
             next_tick,
             ticks: 0,
+            beat_due: None,
             unchecked: PartitionSet::default(),
             check_budget: CheckBudget::default(),
         }
@@ -721,6 +724,7 @@ impl Driver {
             passed += 1;
         }
         let beat = passed == self.ticks_to_beat();
+        self.beat_due = beat.then(|| self.next_tick + tick * (passed - 1));
         self.next_tick = self.next_tick + tick * passed;
         if self.next_tick <= now {
             self.next_tick = now + tick;
@@ -745,6 +749,12 @@ impl Driver {
                 }
             }
         }
+    }
+
+    /// If [`Driver::handle_deadline`] has just sent the heartbeats: when they were due.
+    #[doc(hidden)]
+    pub fn take_beat(&mut self) -> Option<Timestamp> {
+        self.beat_due.take()
     }
 
     /// The next output. First handles the marked groups, each once.

@@ -9,6 +9,7 @@ mod grow;
 mod leave;
 mod metrics;
 mod names;
+mod peers;
 mod policy;
 mod recover;
 mod redis;
@@ -28,6 +29,7 @@ pub use metrics::{
     JobMetrics, LATENCY_BOUNDS_US, Latency, NodeMetrics, RequestKind, RequestMetrics, RequestOutcome,
 };
 pub use names::{MemberNames, NodeName};
+pub use peers::{Handicap, LinkQuality, MAX_POOR_LINKS, PeerReport, PeerView, Ping};
 pub use redis::RedisPorts;
 pub use status::{MemoryStatus, NodeStatus, PartitionStatus, StorageStatus};
 pub use upgrade::{Description, Facts};
@@ -127,6 +129,11 @@ pub trait Member {
     /// What the node knows to be wrong.
     fn diagnose(&self, _now: Timestamp) -> Diagnosis {
         Diagnosis::default()
+    }
+
+    /// What the node has seen of other members.
+    fn peers(&self, _now: Timestamp) -> Vec<PeerView> {
+        Vec::new()
     }
 
     /// The members that have a name.
@@ -286,4 +293,6 @@ requests! {
     policy::GetPolicy,
     /// Change the number of replicas, or remove a node.
     policy::ChangePolicy,
+    /// What the node has seen of other members.
+    peers::ListPeers,
 }

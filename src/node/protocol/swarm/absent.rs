@@ -93,7 +93,7 @@ impl JoinedSwarm {
     /// Whether a node cannot be reached now, and may return.
     pub(super) fn is_away(&self, node: NodeId) -> bool {
         node != self.me
-            && !self.linked.contains(&node)
+            && !self.peers.is_linked(node)
             && !self.is_given_up(node)
             && self.membership.member(node).is_none_or(|member| member.state != MemberState::Left)
     }

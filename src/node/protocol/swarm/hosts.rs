@@ -74,7 +74,7 @@ impl JoinedSwarm {
             // Names are not kept on the disk.
             let is_newer = |(known, known_name): (&Host, Option<&NodeName>)| {
                 (known.start, known_name.is_some()) < (host.start, name.is_some())
-                    && !self.linked.contains(&node)
+                    && !self.peers.is_linked(node)
             };
             if self.host_of(node).is_none_or(is_newer) {
                 self.note_host(node, host, name);
@@ -101,12 +101,13 @@ impl JoinedSwarm {
     /// Forgets the hosts of nodes that are no members, and compares the rest with the next linked member in turn.
     pub(crate) fn repeat_hosts(&mut self) {
         let members: BTreeSet<NodeId> = self.staying().collect();
-        self.hosts.of.retain(|node, _| members.contains(node) || self.linked.contains(node));
+        self.hosts.of.retain(|node, _| members.contains(node) || self.peers.is_linked(*node));
         self.hosts
             .names
             .retain(|node, _| self.hosts.of.contains_key(node) || self.membership.member(*node).is_some());
-        let mut later = self.linked.iter().skip_while(|node| **node <= self.hosts.told_to.unwrap_or(self.me));
-        if let Some(to) = later.next().or(self.linked.first()).copied() {
+        let later = self.peers.linked().find(|node| *node > self.hosts.told_to.unwrap_or(self.me));
+        let next = later.or(self.peers.linked().next());
+        if let Some(to) = next {
             self.hosts.told_to = Some(to);
             self.compare_hosts(to);
         }
@@ -123,7 +124,7 @@ impl JoinedSwarm {
     fn is_here(&self, node: NodeId) -> bool {
         match self.membership.member(node) {
             Some(member) if self.is_sparse() => member.state.is_present(),
-            _ => node == self.me || self.linked.contains(&node),
+            _ => node == self.me || self.peers.is_linked(node),
         }
     }
 

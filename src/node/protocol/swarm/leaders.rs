@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::JoinedSwarm;
+use super::peers::Peers;
 use super::placement::STEP_INTERVAL;
 use crate::protocol::Output;
 use roundtable_core::id::{NodeId, PartitionId};
@@ -51,8 +52,8 @@ impl KnownLeaders {
         self.announced.retain(|_, leader| *leader != node);
     }
 
-    pub(super) fn check_invariants(&self, linked: &BTreeSet<NodeId>) -> Checked {
-        ensure!(self.announced.values().all(|leader| linked.contains(leader)));
+    pub(super) fn check_invariants(&self, peers: &Peers) -> Checked {
+        ensure!(self.announced.values().all(|leader| peers.is_linked(*leader)));
         Ok(())
     }
 }
@@ -62,7 +63,7 @@ impl JoinedSwarm {
     pub(crate) fn leading(&mut self, from: NodeId, leads: &[(PartitionId, u64)]) {
         for (partition, term) in leads {
             self.heard_leader(*partition, *term, from);
-            if self.leaders.get(*partition) == Some((*term, from)) && self.linked.contains(&from) {
+            if self.leaders.get(*partition) == Some((*term, from)) && self.peers.is_linked(from) {
                 self.leaders.announced.insert(*partition, from);
             }
         }
@@ -104,9 +105,9 @@ impl JoinedSwarm {
         }
         let told = std::mem::take(&mut self.leaders.unannounced);
         let leads: Vec<_> = self.my_leads().filter(|(partition, _)| told.contains(partition)).collect();
-        for node in &self.linked {
+        for node in self.peers.linked() {
             let message = Message::Leading { swarm: self.id, leads: leads.clone() };
-            self.outputs.push_back(Output::Send { to: *node, message });
+            self.outputs.push_back(Output::Send { to: node, message });
         }
     }
 

@@ -143,7 +143,7 @@ impl JoinedSwarm {
             member.weight > 0
                 && member.state.is_present()
                 && !member.draining
-                && self.linked.contains(&member.node)
+                && self.peers.is_linked(member.node)
         })
     }
 

@@ -14,7 +14,7 @@ use rand::seq::IteratorRandom;
 
 use super::JoinedSwarm;
 use crate::protocol::Output;
-use roundtable_core::gossip::{MemberState, neighbours};
+use roundtable_core::gossip::{Member, MemberState, neighbours};
 use roundtable_core::id::NodeId;
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
@@ -60,7 +60,7 @@ impl JoinedSwarm {
 
     /// Whether a member is linked, or will be for a request.
     pub(super) fn reaches(&self, node: NodeId) -> bool {
-        self.linked.contains(&node) || self.is_spare(node)
+        self.peers.is_linked(node) || self.is_spare(node)
     }
 
     /// Says whether to keep a link with a member, and where it is.
@@ -98,6 +98,7 @@ impl JoinedSwarm {
             self.links.beside = neighbours(self.me, self.staying());
         }
         self.choose_links();
+        self.watch_links();
     }
 
     /// The ring or a group may have changed.
@@ -114,6 +115,15 @@ impl JoinedSwarm {
         for node in changed {
             self.tell_link(node);
         }
+    }
+
+    /// Says which links need heartbeats. In a large swarm, gossip itself relies on them; and a member without data has no
+    /// fellows that would notice its death.
+    pub(super) fn watch_links(&mut self) {
+        let is_small = !self.is_sparse();
+        let is_well = |member: &Member| is_small && member.state == MemberState::Alive && member.weight > 0;
+        let changes = self.peers.watch(|node| self.membership.member(node).is_some_and(is_well));
+        self.outputs.extend(changes.map(|(node, is_watched)| Output::Watch { node, is_watched }));
     }
 
     /// The nodes that hold the partitions of this one, or should.
@@ -134,7 +144,7 @@ impl JoinedSwarm {
     /// Whether gossip goes on without the spare links.
     fn has_neighbours(&self) -> bool {
         let near = self.membership.neighbours().into_iter().flatten();
-        let (linked, unlinked): (Vec<_>, Vec<_>) = near.partition(|node| self.linked.contains(node));
+        let (linked, unlinked): (Vec<_>, Vec<_>) = near.partition(|node| self.peers.is_linked(*node));
         linked.len() > unlinked.len()
     }
 
@@ -143,7 +153,7 @@ impl JoinedSwarm {
         self.links.calling.retain(|_, until| now < *until);
         self.links.unsent.clear();
         if self.has_neighbours() {
-            let spare: Vec<_> = self.linked.iter().copied().filter(|node| self.is_spare(*node)).collect();
+            let spare: Vec<_> = self.peers.linked().filter(|node| self.is_spare(*node)).collect();
             let offer = |to| Output::SendIfUnused { to, message: Message::Spare { swarm: self.id } };
             self.outputs.extend(spare.into_iter().map(offer));
         }
@@ -161,7 +171,7 @@ impl JoinedSwarm {
         if self.is_spare(to) {
             self.outputs.push_back(Output::Dial { node: to });
         }
-        if self.linked.contains(&to) {
+        if self.peers.is_linked(to) {
             self.outputs.push_back(Output::Send { to, message });
         } else if self.links.unsent.values().map(Vec::len).sum::<usize>() < MAX_UNSENT {
             self.links.unsent.entry(to).or_default().push(message);
@@ -205,7 +215,7 @@ impl JoinedSwarm {
         if called == self.me && self.is_spare(caller) {
             self.links.calling.insert(caller, now + DIALLING);
             self.outputs.push_back(Output::Dial { node: caller });
-        } else if from == caller && self.linked.contains(&called) {
+        } else if from == caller && self.peers.is_linked(called) {
             let message = Message::CallBack { swarm: self.id, caller, called };
             self.outputs.push_back(Output::Send { to: called, message });
         }

@@ -6,6 +6,7 @@
 //! over what the node holds. `weight` decides whether it holds any data, and `room` what happens if a member has no room.
 //! In a large swarm, `links` chooses the few links to keep, and `news` travel over those. `growth` doubles the partitions.
 //! `policy` follows what operators decide: the number of replicas, and removals. `successors` replaces members in memory.
+//! `peers` records how well each link works, and keeps the lead away from unsteady and far members.
 
 mod absent;
 mod disk;
@@ -18,6 +19,7 @@ mod links;
 mod news;
 mod notices;
 mod older;
+mod peers;
 mod placement;
 mod policy;
 mod reconcile;
@@ -29,7 +31,7 @@ mod transactions;
 mod upgrade;
 mod weight;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use rand::rngs::StdRng;
@@ -49,6 +51,7 @@ use leaders::KnownLeaders;
 use leaving::Leaving;
 use links::NeededLinks;
 use news::PendingNews;
+use peers::Peers;
 use placement::{ReplicaPlacement, SETTLE, STEP_INTERVAL};
 use roundtable_core::gossip::{Me, MemberState, Membership, MembershipConfig};
 use roundtable_core::id::{NodeId, PartitionId, SwarmId, Version};
@@ -60,7 +63,7 @@ use roundtable_core::replication::{
 use roundtable_core::ring::{Division, DomainName, Growth, Host, PartitionCount, PlacementPolicy};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::{Facts, MemoryStatus, Message, Response};
+use roundtable_core::wire::{Facts, MemoryStatus, Message, Ping, Response};
 use routing::WaitDeadlines;
 use stopping::Stops;
 use successors::Successors;
@@ -100,8 +103,7 @@ pub(crate) struct JoinedSwarm {
     durable: bool,
     disk: DiskState,
     driver: Driver,
-    /// Linked members of this swarm.
-    linked: BTreeSet<NodeId>,
+    peers: Peers,
     links: NeededLinks,
     news: PendingNews,
     rng: StdRng,
@@ -190,7 +192,7 @@ impl JoinedSwarm {
             durable: config.durable,
             disk: DiskState::default(),
             driver,
-            linked: BTreeSet::new(),
+            peers: Peers::new(me),
             links: NeededLinks::default(),
             news: PendingNews::default(),
             rng: StdRng::seed_from_u64(!seed),
@@ -284,7 +286,7 @@ impl JoinedSwarm {
     }
 
     pub(crate) fn link_up(&mut self, node: NodeId, now: Timestamp) {
-        self.linked.insert(node);
+        self.peers.link_up(node, now);
         self.membership.link_up(node);
         self.driver.link_up(node, now);
         self.tell_facts(node);
@@ -300,11 +302,16 @@ impl JoinedSwarm {
     }
 
     pub(crate) fn link_down(&mut self, node: NodeId, now: Timestamp) {
-        self.linked.remove(&node);
+        self.peers.link_down(node, self.stops.others.contains(&node), now);
+        self.watch_links();
         self.leaders.link_down(node);
         self.stops_link_down(node, now);
         self.membership.link_down(node, now);
         self.driver.link_down(node, now);
+    }
+
+    pub(crate) fn ping(&mut self, from: NodeId, ping: Ping, now: Timestamp) {
+        self.peers.receive(from, ping, now);
     }
 
     pub(crate) fn gossip(&mut self, from: NodeId, bytes: &[u8], now: Timestamp) {
@@ -320,6 +327,7 @@ impl JoinedSwarm {
             // A leader may know this node by the weight of an earlier start.
             return;
         }
+        self.peers.note_load(&messages, now);
         let odd = self.driver.dropped();
         self.driver.receive(from, messages, now);
         if self.driver.dropped() > odd
@@ -337,6 +345,9 @@ impl JoinedSwarm {
     pub(crate) fn handle_deadline(&mut self, now: Timestamp) {
         self.membership.handle_deadline(now);
         self.driver.handle_deadline(now);
+        if let Some(due) = self.driver.take_beat() {
+            self.peers.beat(due, now);
+        }
         while let Some(request_id) = self.waits.pop_due(now) {
             self.driver.cancel(request_id);
             self.respond(request_id, Response::Unchanged);
@@ -345,8 +356,10 @@ impl JoinedSwarm {
         if self.placement.reconcile_at <= now {
             self.forget_replaced();
             self.place_again(now);
+            self.peers.set_groups(self.driver.replicas().filter_map(|id| self.driver.group(id)));
             self.reconcile(now);
             self.choose_links();
+            self.watch_links();
         }
     }
 
@@ -375,6 +388,8 @@ impl JoinedSwarm {
     pub(crate) fn poll(&mut self, outputs: &mut VecDeque<Output>, now: Timestamp) -> LeaveProgress {
         self.drain_membership(now);
         self.stop_listening(now);
+        // Pings go first, so that they share a packet with the heartbeats.
+        self.drain_peers(now);
         self.drain_driver(now);
         while self.advance_transactions(now) {
             self.drain_driver(now);
@@ -389,8 +404,8 @@ impl JoinedSwarm {
     }
 
     fn check_invariants(&self) -> Checked {
-        self.leaders.check_invariants(&self.linked)?;
-        self.stops.check_invariants(&self.linked)?;
+        self.leaders.check_invariants(&self.peers)?;
+        self.stops.check_invariants(&self.peers)?;
         self.exports.check_invariants()?;
         self.placement.check_invariants()?;
         self.absent.check_invariants()
@@ -467,10 +482,20 @@ impl JoinedSwarm {
         false
     }
 
+    fn drain_peers(&mut self, now: Timestamp) {
+        for (to, ping) in self.peers.take_pings() {
+            self.outputs.push_back(Output::Send { to, message: Message::Ping { swarm: self.id, ping } });
+        }
+        if self.peers.take_change() {
+            self.reconcile_soon(now + STEP_INTERVAL);
+        }
+    }
+
     fn drain_driver(&mut self, now: Timestamp) {
         while let Some(output) = self.driver.poll_output() {
             match output {
                 replication::Output::Frame { to, mut messages } => {
+                    self.peers.note_load(&messages, now);
                     while !messages.is_empty() {
                         // Pieces that travel together are confirmed together, and the link is idle meanwhile.
                         let piece = messages.iter().position(GroupMessage::is_followed_by_piece);

@@ -57,9 +57,9 @@ impl JoinedSwarm {
             let is_stuck = !self.reaches(leader) || self.has_unsent(leader);
             if is_stuck
                 && !forwarded
-                && let Some(between) = self.linked.iter().choose(&mut self.rng)
+                && let Some(between) = self.peers.linked().choose(&mut self.rng)
             {
-                by_node.entry(*between).or_default().push(notice);
+                by_node.entry(between).or_default().push(notice);
             }
         }
         for (to, notices) in by_node {

@@ -12,11 +12,12 @@ use crate::protocol::{CoreConfig, MemberChange, NodeEvent, Output};
 use roundtable_core::gossip::{self, Change, MemberState};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::invariant::{Checked, ensure};
+use roundtable_core::level::Level;
 use roundtable_core::replication::{self, GroupStatus, Role};
 use roundtable_core::ring::{Hosts, PartitionCount, ReplicaCount, Ring};
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
-use roundtable_core::wire::Message;
+use roundtable_core::wire::{Message, PeerView};
 
 /// How long the groups wait for another change of the ring before they move.
 pub(super) const SETTLE: Duration = Duration::from_millis(200);
@@ -291,16 +292,27 @@ impl JoinedSwarm {
         if Self::is_displaced(&wanted, group) {
             kept.extend(without_room(group).filter(|node| self.placement.ring.members().contains(node)));
         }
-        let targets = self.with_room(wanted, group);
+        let mut targets = self.with_room(wanted, group);
         let stays = |node| {
-            self.linked.contains(&node)
+            self.peers.is_linked(node)
                 && !self.stops.others.contains(&node)
                 // A node with a full disk can store nothing, and must not lead.
                 && progress(node).is_none_or(|replica| !replica.full && !replica.too_large)
                 && self.has_level(node)
         };
+        // The simulator also runs this code as an older program, which always prefers the owner.
+        if self.program >= Level::FIVE {
+            targets.retain(|node| progress(*node).is_none_or(|replica| !replica.lost));
+            self.peers.put_leader_first(&mut targets, &group.voters, stays);
+        }
         let is_filling = group.learners.iter().any(|node| stays(*node));
         (next_step(self.me, &self.group_view(group, kept), &targets, stays), is_filling)
+    }
+
+    /// What this node has seen of its peers, and why it leads partitions of theirs.
+    pub(crate) fn peer_report(&self, now: Timestamp) -> Vec<PeerView> {
+        let led = |(id, _)| Some((*self.placed_for(id).first()?, self.driver.group(id)?.voters));
+        self.peers.report(&self.my_leads().filter_map(led).collect::<Vec<_>>(), now)
     }
 
     fn change(&mut self, partition: PartitionId, change: &replication::Change, base: u64, now: Timestamp) {

@@ -60,6 +60,6 @@ impl JoinedSwarm {
 
     /// Whether views and the disk list a member. They list a removed one only while it hands over.
     pub(super) fn is_listed(&self, node: NodeId) -> bool {
-        !self.policy.has_removed(node) || node == self.me || self.linked.contains(&node)
+        !self.policy.has_removed(node) || node == self.me || self.peers.is_linked(node)
     }
 }

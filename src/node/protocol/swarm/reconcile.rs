@@ -50,8 +50,8 @@ pub(super) enum PlacementStep {
     Transfer(NodeId),
 }
 
-/// The step that brings the group led by `me` closer to `targets` (the ring's replica set, owner first). `None`:
-/// there is nothing to do, or no safe step now.
+/// The step that brings the group led by `me` closer to `targets` (the ring's replica set, the wanted leader
+/// first). `None`: there is nothing to do, or no safe step now.
 pub(super) fn next_step(
     me: NodeId,
     group: &GroupView,

@@ -208,7 +208,7 @@ impl JoinedSwarm {
     /// Whether a partition without a replica on this node has a leader. One that is linked must say so itself: it may have
     /// come back without its replica.
     fn is_led_elsewhere(&self, id: PartitionId) -> bool {
-        let is_unlinked_spare = |node: NodeId| !self.linked.contains(&node) && self.is_spare(node);
+        let is_unlinked_spare = |node: NodeId| !self.peers.is_linked(node) && self.is_spare(node);
         self.leaders.is_announced(id) || self.leaders.of(id).is_some_and(is_unlinked_spare)
     }
 
@@ -427,7 +427,7 @@ impl JoinedSwarm {
             });
         }
         let replicas = self.placed_for(partition).iter().copied().filter(|node| self.reaches(*node));
-        let replica = replicas.min_by_key(|node| !self.linked.contains(node));
+        let replica = replicas.min_by_key(|node| !self.peers.is_linked(*node));
         replica.map_or(Route::Nowhere(Refusal::NoQuorum), Route::There)
     }
 
@@ -494,7 +494,7 @@ impl JoinedSwarm {
         // The driver knows best what this node leads.
         let may_lead = |node: &NodeId| {
             let is_present = || self.membership.member(*node).is_some_and(|member| member.state.is_present());
-            *node != self.me && (self.linked.contains(node) || is_present())
+            *node != self.me && (self.peers.is_linked(*node) || is_present())
         };
         let leaders = self
             .division

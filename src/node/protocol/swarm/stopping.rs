@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::JoinedSwarm;
+use super::peers::Peers;
 use super::placement::STEP_INTERVAL;
 use crate::protocol::{NodeEvent, Output};
 use roundtable_core::gossip::MemberState;
@@ -44,9 +45,9 @@ pub(super) struct Stops {
 }
 
 impl Stops {
-    pub(super) fn check_invariants(&self, linked: &BTreeSet<NodeId>) -> Checked {
-        ensure!(self.others.is_subset(linked), self.released_by.is_subset(linked));
-        ensure!(self.partner.is_none_or(|partner| !linked.contains(&partner)));
+    pub(super) fn check_invariants(&self, peers: &Peers) -> Checked {
+        ensure!(self.others.iter().chain(&self.released_by).all(|node| peers.is_linked(*node)));
+        ensure!(self.partner.is_none_or(|partner| !peers.is_linked(partner)));
         Ok(())
     }
 }
@@ -55,7 +56,7 @@ impl JoinedSwarm {
     /// Hands over leaderships, because this node is about to stop.
     pub(crate) fn hand_over(&mut self, now: Timestamp) {
         if self.stops.since.is_none() {
-            for node in self.linked.clone() {
+            for node in self.peers.linked().collect::<Vec<_>>() {
                 self.tell_stopping(node);
             }
         }
@@ -73,7 +74,7 @@ impl JoinedSwarm {
                 && !self.stops.others.contains(&replica.node)
         };
         let goes_on = |node: NodeId| {
-            self.linked.contains(&node) && !self.stops.others.contains(&node) && self.may_go_on(node, self.me)
+            self.peers.is_linked(node) && !self.stops.others.contains(&node) && self.may_go_on(node, self.me)
         };
         let is_held_up = |group: GroupStatus| match group.voters[..] {
             _ if group.role == Role::Leader && group.progress.iter().any(could_lead) => true,
@@ -91,7 +92,7 @@ impl JoinedSwarm {
 
     /// A linked member is about to stop.
     pub(crate) fn other_stopping(&mut self, node: NodeId, now: Timestamp) {
-        if self.linked.contains(&node) {
+        if self.peers.is_linked(node) {
             self.stops.others.insert(node);
             self.reconcile_soon(now + STEP_INTERVAL);
         }
@@ -99,7 +100,7 @@ impl JoinedSwarm {
 
     /// A linked member goes on without this node's vote.
     pub(crate) fn released_by(&mut self, node: NodeId) {
-        if self.linked.contains(&node) {
+        if self.peers.is_linked(node) {
             self.stops.released_by.insert(node);
         }
     }
@@ -172,7 +173,7 @@ impl JoinedSwarm {
             }
         }
         let mut awaited = groups.iter().flat_map(|group| self.awaited_learners(group));
-        let partner = awaited.find(|node| !self.linked.contains(node));
+        let partner = awaited.find(|node| !self.peers.is_linked(*node));
         if std::mem::replace(&mut self.stops.partner, partner) != partner {
             self.placement.is_stale = true;
             self.outputs.extend(partner.map(|node| Output::Event(NodeEvent::OnOneDisk { until: node })));

@@ -55,8 +55,8 @@ impl JoinedSwarm {
 
     /// Tells all linked members this node's facts, and forgets those of nodes that are no members any more.
     pub(crate) fn repeat_facts(&mut self) {
-        self.told.retain(|node, _| self.linked.contains(node) || self.membership.member(*node).is_some());
-        for node in self.linked.clone() {
+        self.told.retain(|node, _| self.peers.is_linked(*node) || self.membership.member(*node).is_some());
+        for node in self.peers.linked().collect::<Vec<_>>() {
             self.tell_facts(node);
         }
     }
@@ -66,7 +66,7 @@ impl JoinedSwarm {
         if self.facts.redis.replace(own) != Some(own) {
             self.repeat_facts();
         }
-        self.linked.iter().filter_map(|node| Some((*node, self.told.get(node)?.redis?))).collect()
+        self.peers.linked().filter_map(|node| Some((node, self.told.get(&node)?.redis?))).collect()
     }
 
     pub(super) fn tell_facts(&mut self, to: NodeId) {

@@ -129,7 +129,7 @@ impl JoinedSwarm {
                 Some(false) => in_memory += 1,
                 None if member.state.is_present() => {
                     awaited += 1;
-                    if self.linked.contains(&member.node)
+                    if self.peers.is_linked(member.node)
                         && undecided.asked.insert(member.node, None).is_none()
                     {
                         self.outputs.push_back(Output::AskForDisk { node: member.node });

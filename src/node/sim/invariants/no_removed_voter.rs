@@ -41,7 +41,6 @@ pub(crate) fn check(world: &mut World) -> Result<(), Violation> {
 }
 
 /// Whether every group is led by its owner, the ring's first replica.
-#[cfg(test)]
 pub(crate) fn owners_lead(world: &mut World) -> bool {
     let (ring, division) = (world.ring(), world.division());
     world.machines.values_mut().all(|machine| {

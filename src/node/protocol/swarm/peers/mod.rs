@@ -1,0 +1,303 @@
+//! One first-hand record for each peer: whether it is linked, how far away it is, and how often its link has stalled or
+//! broken. `choice` chooses leaders by these records.
+//!
+//! **Method.** Nodes that share a partition are *fellows*. With each of Raft's heartbeats, one of two fellows pings the
+//! other: a leader in the packet that it sends anyway, and of two followers the one with the lower id. A late answer is a
+//! *stall*. Each ping also names its sender's poor links, so a leader knows the links between its followers too.
+
+mod choice;
+mod record;
+
+use std::time::Duration;
+
+use record::{FaultHistory, RoundTrips, SAMPLES};
+use roundtable_core::id::NodeId;
+use roundtable_core::pace::{SMALL_BYTES, allowance};
+use roundtable_core::replication::{GroupMessage, GroupStatus};
+use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
+use roundtable_core::wire::{LinkQuality, MAX_POOR_LINKS, PeerView, Ping};
+
+/// A delay of this length is a stall. TCP takes at least 200 ms to repeat a lost packet.
+const STALL: Duration = Duration::from_millis(180);
+/// The same for a busy node: well above the queue that bulk may build on a slow link.
+const BUSY_STALL: Duration = Duration::from_millis(750);
+/// A node is busy for this long after it has replicated more than a slow link carries.
+const BUSY_FOR: Duration = Duration::from_secs(2);
+/// Shorter round trips count as no distance.
+const NEAR: Duration = Duration::from_millis(10);
+/// Up to this round trip, no voter is far.
+const FAR_MS: u16 = 20;
+/// Interval between the pings of a link that are only for reports.
+const RARE_PINGS: Duration = Duration::from_secs(60);
+
+/// See [`Ping::poor_links`].
+type PoorLinks = Vec<(NodeId, LinkQuality)>;
+
+/// The members that this node is linked with, or has lately lost.
+#[derive(Debug)]
+pub(super) struct Peers {
+    me: NodeId,
+    records: VecMap<NodeId, Peer>,
+    /// The fellows, each with whether this node is the one that pings.
+    fellows: VecMap<NodeId, bool>,
+    /// The sum of the configurations of this node's groups, and the heartbeats since it has changed.
+    configs: u64,
+    settled_beats: usize,
+    /// What this node tells its fellows. It judges by this too, so that all judge alike.
+    poor_links: PoorLinks,
+    /// Whether a link has become unsteady or steady since [`Peers::take_change`].
+    has_changed: bool,
+    /// When a slow link would have carried all that this node has replicated.
+    drained_at: Timestamp,
+    busy_until: Timestamp,
+    unsent: Vec<(NodeId, Ping)>,
+}
+
+#[derive(Debug, Default)]
+struct Peer {
+    history: FaultHistory,
+    link: Option<PeerLink>,
+}
+
+/// What ends with a link.
+#[derive(Debug, Default)]
+struct PeerLink {
+    round_trips: RoundTrips,
+    pinged_at: Timestamp,
+    /// What the peer has told of its own links.
+    poor_links: PoorLinks,
+    /// What the network was last told: see [`Peers::watch`].
+    is_watched: Option<bool>,
+}
+
+impl Peers {
+    pub(super) fn new(me: NodeId) -> Self {
+        Self {
+            me,
+            records: VecMap::new(),
+            fellows: VecMap::new(),
+            configs: 0,
+            settled_beats: 0,
+            poor_links: Vec::new(),
+            has_changed: false,
+            drained_at: Timestamp::ZERO,
+            busy_until: Timestamp::ZERO,
+            unsent: Vec::new(),
+        }
+    }
+
+    pub(super) fn is_linked(&self, node: NodeId) -> bool {
+        self.link(node).is_some()
+    }
+
+    /// The linked members, by id.
+    pub(super) fn linked(&self) -> impl Iterator<Item = NodeId> {
+        self.records.iter().filter(|(_, peer)| peer.link.is_some()).map(|(node, _)| *node)
+    }
+
+    /// Whether the link with a fellow is down, or either end finds it unsteady.
+    fn is_unsteady(&self, node: NodeId) -> bool {
+        self.between(self.me, node).is_unsteady
+    }
+
+    fn link(&self, node: NodeId) -> Option<&PeerLink> {
+        self.records.get(&node)?.link.as_ref()
+    }
+
+    /// The number of round trips that this node knows of a link.
+    fn samples(&self, node: NodeId) -> usize {
+        self.link(node).map_or(0, |link| link.round_trips.count())
+    }
+
+    /// The link between two fellows: in each respect, the worse of what its ends have told.
+    fn between(&self, one: NodeId, other: NodeId) -> LinkQuality {
+        let told = |by: NodeId, of: NodeId| {
+            let links = if by == self.me { &self.poor_links } else { &self.link(by)?.poor_links };
+            links.iter().find(|(node, _)| *node == of).map(|(_, quality)| *quality)
+        };
+        let [one, other] = [told(one, other), told(other, one)].map(Option::unwrap_or_default);
+        LinkQuality {
+            is_unsteady: one.is_unsteady || other.is_unsteady,
+            faults: one.faults.max(other.faults),
+            distance_ms: one.distance_ms.max(other.distance_ms),
+        }
+    }
+
+    pub(super) fn link_up(&mut self, node: NodeId, now: Timestamp) {
+        let peer = self.records.entry(node).or_default();
+        peer.history.note_return(now);
+        peer.link = Some(PeerLink::default());
+        self.review(now);
+        self.ping(node, now);
+    }
+
+    /// The end of a link is a break, unless the peer has announced a stop or is no fellow.
+    pub(super) fn link_down(&mut self, node: NodeId, was_announced: bool, now: Timestamp) {
+        if let Some(peer) = self.records.get_mut(&node)
+            && peer.link.take().is_some()
+            && !was_announced
+            && self.fellows.contains_key(&node)
+        {
+            peer.history.note_break(now);
+        }
+        self.review(now);
+    }
+
+    /// These are the replicas of this node now.
+    pub(super) fn set_groups(&mut self, groups: impl Iterator<Item = GroupStatus>) {
+        let mut roles: VecMap<NodeId, (bool, bool)> = VecMap::new();
+        let before = std::mem::take(&mut self.configs);
+        for group in groups {
+            self.configs = self.configs.wrapping_add(group.config);
+            for node in group.voters.iter().chain(&group.outgoing).chain(&group.learners) {
+                let (follows, leads) = roles.entry(*node).or_default();
+                *follows |= group.leader == Some(self.me);
+                *leads |= group.leader == Some(*node);
+            }
+        }
+        if self.configs != before {
+            self.settled_beats = 0;
+        }
+        roles.remove(&self.me);
+        let duty = |(node, (follows, leads)): (_, (_, bool))| (node, follows || !leads && self.me < node);
+        self.fellows = roles.into_iter().map(duty).collect();
+    }
+
+    /// This node has sent or received these messages.
+    pub(super) fn note_load(&mut self, messages: &[GroupMessage], now: Timestamp) {
+        let bytes = messages.iter().map(GroupMessage::payload_bytes).sum();
+        self.drained_at = (self.drained_at.max(now) + allowance(bytes)).min(now + BUSY_FOR);
+        if self.drained_at.since(now) > allowance(SMALL_BYTES) {
+            self.busy_until = self.drained_at + BUSY_FOR;
+        }
+    }
+
+    /// Raft's heartbeats go out now, and were `due` then. If this node is late itself, all its links have stalled.
+    pub(super) fn beat(&mut self, due: Timestamp, now: Timestamp) {
+        self.settled_beats += 1;
+        self.records.retain(|_, peer| peer.link.is_some() || !peer.history.is_forgotten(now));
+        if is_stall(now.since(due), now < self.busy_until) {
+            for (_, peer) in self.records.iter_mut().filter(|(node, _)| self.fellows.contains_key(node)) {
+                peer.history.note_stall(due, now);
+            }
+        }
+        self.review(now);
+        let is_due = |node: &NodeId| {
+            // Both ends measure a link that may cost one of them the lead, so that neither judges by old samples.
+            let link = self.between(self.me, *node);
+            let is_in_doubt = self.samples(*node) < SAMPLES || link.is_unsteady || link.distance_ms > FAR_MS;
+            self.fellows.get(node).is_some_and(|pings| *pings || is_in_doubt)
+                || self.link(*node).is_some_and(|link| now.since(link.pinged_at) >= RARE_PINGS)
+        };
+        for node in self.linked().filter(is_due).collect::<Vec<_>>() {
+            self.ping(node, now);
+        }
+    }
+
+    pub(super) fn receive(&mut self, from: NodeId, ping: Ping, now: Timestamp) {
+        let Some(Peer { history, link: Some(link) }) = self.records.get_mut(&from) else { return };
+        self.has_changed |= !unsteady(&link.poor_links).eq(unsteady(&ping.poor_links));
+        link.poor_links = ping.poor_links;
+        let sent = Timestamp::from_micros(ping.sent_us);
+        if !ping.is_answer {
+            return self.send(from, sent, true, now);
+        }
+        let (took, is_busy) = (now.since(sent), ping.is_busy || now < self.busy_until);
+        let delay = took.saturating_sub(link.round_trips.shortest().unwrap_or(took));
+        link.round_trips.note(took, is_busy);
+        if is_stall(delay, is_busy) && self.fellows.contains_key(&from) && history.note_stall(sent, now) {
+            if !history.is_unsteady(now) {
+                // A lossy link soon shows its next stall.
+                self.ping(from, now);
+            }
+            self.review(now);
+        }
+    }
+
+    /// Judges the links with all fellows.
+    fn review(&mut self, now: Timestamp) {
+        let unknown = Peer::default();
+        let judge = |node: &NodeId| (*node, self.records.get(node).unwrap_or(&unknown).quality(now));
+        let poor = self.fellows.keys().map(judge).filter(|(_, quality)| *quality != LinkQuality::default());
+        let poor: PoorLinks = poor.take(MAX_POOR_LINKS).collect();
+        self.has_changed |= !unsteady(&poor).eq(unsteady(&self.poor_links));
+        self.poor_links = poor;
+    }
+
+    fn ping(&mut self, to: NodeId, now: Timestamp) {
+        if let Some(Peer { link: Some(link), .. }) = self.records.get_mut(&to) {
+            link.pinged_at = now;
+            self.send(to, now, false, now);
+        }
+    }
+
+    fn send(&mut self, to: NodeId, sent: Timestamp, is_answer: bool, now: Timestamp) {
+        let (sent_us, is_busy) = (sent.as_micros(), now < self.busy_until);
+        let poor_links = self.poor_links.clone();
+        self.unsent.push((to, Ping { sent_us, is_answer, is_busy, poor_links }));
+    }
+
+    /// The pings to send, each with its receiver.
+    pub(super) fn take_pings(&mut self) -> impl Iterator<Item = (NodeId, Ping)> {
+        self.unsent.drain(..)
+    }
+
+    /// Whether leaders should be chosen again.
+    pub(super) fn take_change(&mut self) -> bool {
+        std::mem::take(&mut self.has_changed)
+    }
+
+    /// Decides which links need heartbeats, and returns those for which that has changed. A link with a member that is no
+    /// fellow needs none if gossip `vouches` for it, unless this node has lost a fellow, and so may be cut off itself.
+    pub(super) fn watch(&mut self, vouches: impl Fn(NodeId) -> bool) -> impl Iterator<Item = (NodeId, bool)> {
+        let is_calm = !self.fellows.is_empty() && self.fellows.keys().all(|node| self.is_linked(*node));
+        let fellows = &self.fellows;
+        self.records.iter_mut().filter_map(move |(node, peer)| {
+            let is_watched = !is_calm || fellows.contains_key(node) || !vouches(*node);
+            let before = peer.link.as_mut()?.is_watched.replace(is_watched);
+            (before != Some(is_watched)).then_some((*node, is_watched))
+        })
+    }
+
+    /// All records. `led` has the owner and the voters of each partition that this node leads.
+    pub(super) fn report(&self, led: &[(NodeId, Vec<NodeId>)], now: Timestamp) -> Vec<PeerView> {
+        let view = |(&node, peer): (_, &Peer)| {
+            let is_linked = peer.link.is_some();
+            let is_unsteady = if is_linked { self.is_unsteady(node) } else { peer.history.is_unsteady(now) };
+            let mut owned = led.iter().filter(|(owner, voters)| *owner == node && voters.contains(owner));
+            PeerView {
+                node,
+                round_trip_us: peer.round_trip().map(|it| it.as_micros().try_into().unwrap_or(u32::MAX)),
+                is_unsteady: self.fellows.contains_key(&node).then_some(is_unsteady),
+                passed_over: owned
+                    .find_map(|(_, voters)| self.handicap(node, voters))
+                    .filter(|_| is_linked || is_unsteady),
+            }
+        };
+        self.records.iter().map(view).collect()
+    }
+}
+
+impl Peer {
+    fn round_trip(&self) -> Option<Duration> {
+        self.link.as_ref()?.round_trips.shortest()
+    }
+
+    fn quality(&self, now: Timestamp) -> LinkQuality {
+        let distance = self.round_trip().filter(|took| *took >= NEAR).unwrap_or_default();
+        LinkQuality {
+            is_unsteady: self.link.is_none() || self.history.is_unsteady(now),
+            faults: self.history.recent(now).try_into().unwrap_or(u8::MAX),
+            distance_ms: distance.as_millis().try_into().unwrap_or(u16::MAX),
+        }
+    }
+}
+
+fn unsteady(links: &PoorLinks) -> impl Iterator<Item = NodeId> {
+    links.iter().filter(|(_, link)| link.is_unsteady).map(|(node, _)| *node)
+}
+
+fn is_stall(delay: Duration, is_busy: bool) -> bool {
+    delay >= if is_busy { BUSY_STALL } else { STALL }
+}

@@ -1,0 +1,168 @@
+//! What a node has seen of one peer: the faults of their link, and its round trips.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use roundtable_core::time::Timestamp;
+
+/// A link becomes unsteady with this many stalls within [`STALL_WINDOW`]. Breaks count too, the first as two.
+const STALLS: usize = 4;
+const STALL_WINDOW: Duration = Duration::from_secs(10);
+/// It also becomes unsteady with this many breaks within [`RECENT`]. So a restart or two cost nothing.
+const BREAKS: usize = 3;
+/// How long a fault counts.
+const RECENT: Duration = Duration::from_secs(40);
+/// The most faults that are kept, per peer.
+const MAX_FAULTS: usize = 64;
+/// How long an unsteady link must work to be steady again. Doubles with each relapse, up to [`MAX_PROBATION`].
+const PROBATION: Duration = Duration::from_secs(8);
+const MAX_PROBATION: Duration = Duration::from_secs(256);
+/// After this time without a fault, a relapse counts as the first.
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
+/// The round trips that are kept, per link: those of about 6 s.
+pub(super) const SAMPLES: usize = 16;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Fault {
+    Stall,
+    Break,
+}
+
+/// The stalls and breaks of the links with one peer.
+#[derive(Debug, Default)]
+pub(super) struct FaultHistory {
+    /// Each with its end, the oldest first.
+    faults: VecDeque<(Timestamp, Fault)>,
+    probation: Duration,
+    unsteady_until: Timestamp,
+}
+
+impl FaultHistory {
+    /// Something was held up from `began` until now. One pause delays several pings, and counts once: returns whether
+    /// this stall is a new one.
+    pub(super) fn note_stall(&mut self, began: Timestamp, now: Timestamp) -> bool {
+        let is_new = self.faults.back().is_none_or(|(ended, _)| *ended <= began);
+        if is_new {
+            self.note(Fault::Stall, now);
+        }
+        is_new
+    }
+
+    pub(super) fn note_break(&mut self, now: Timestamp) {
+        self.note(Fault::Break, now);
+    }
+
+    /// The link is up again. The time without one has proved nothing, so a probation that it interrupted starts anew.
+    pub(super) fn note_return(&mut self, now: Timestamp) {
+        if self.within(RECENT, now).next().is_some_and(|(broke, _)| self.is_unsteady(broke)) {
+            self.unsteady_until = now + self.probation;
+        }
+    }
+
+    fn note(&mut self, fault: Fault, now: Timestamp) {
+        if self.is_forgotten(now) {
+            *self = Self::default();
+        }
+        if self.faults.len() == MAX_FAULTS {
+            self.faults.pop_front();
+        }
+        self.faults.push_back((now, fault));
+        let breaks = |window| self.within(window, now).filter(|(_, it)| *it == Fault::Break).count();
+        let stalls = self.within(STALL_WINDOW, now).count() + breaks(STALL_WINDOW).min(1);
+        if stalls >= STALLS || fault == Fault::Break && breaks(RECENT) >= BREAKS {
+            if !self.is_unsteady(now) {
+                self.probation = (self.probation * 2).clamp(PROBATION, MAX_PROBATION);
+            }
+            self.unsteady_until = now + self.probation;
+        }
+    }
+
+    /// The latest first.
+    fn within(&self, window: Duration, now: Timestamp) -> impl Iterator<Item = (Timestamp, Fault)> {
+        self.faults.iter().rev().copied().take_while(move |(at, _)| now.since(*at) < window)
+    }
+
+    pub(super) fn is_unsteady(&self, now: Timestamp) -> bool {
+        now < self.unsteady_until
+    }
+
+    pub(super) fn recent(&self, now: Timestamp) -> usize {
+        self.within(RECENT, now).count()
+    }
+
+    pub(super) fn is_forgotten(&self, now: Timestamp) -> bool {
+        self.within(FORGOTTEN_AFTER, now).next().is_none()
+    }
+}
+
+/// The latest round trips of a link. Load lengthens some of them, and distance all.
+#[derive(Debug, Default)]
+pub(super) struct RoundTrips(VecDeque<Duration>);
+
+impl RoundTrips {
+    /// A busy node's queues may never be empty, so its round trips don't raise the shortest.
+    pub(super) fn note(&mut self, took: Duration, is_busy: bool) {
+        let took = self.shortest().filter(|_| is_busy).map_or(took, |shortest| shortest.min(took));
+        if self.0.len() == SAMPLES {
+            self.0.pop_front();
+        }
+        self.0.push_back(took);
+    }
+
+    pub(super) fn shortest(&self) -> Option<Duration> {
+        self.0.iter().min().copied()
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.0.len()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: u64) -> Timestamp {
+        Timestamp::ZERO + Duration::from_secs(seconds)
+    }
+
+    #[test]
+    fn one_pause_and_two_restarts_leave_a_link_steady() {
+        let mut history = FaultHistory::default();
+        for began in 0..5 {
+            history.note_stall(at(began), at(5));
+        }
+        assert_eq!(history.recent(at(5)), 1);
+        for second in [20, 22] {
+            history.note_break(at(second));
+            history.note_return(at(second + 1));
+            assert!(!history.is_unsteady(at(second + 1)));
+        }
+        history.note_break(at(30));
+        history.note_return(at(50));
+        assert!(history.is_unsteady(at(57)) && !history.is_unsteady(at(58)));
+    }
+
+    #[test]
+    fn each_relapse_doubles_the_probation_until_it_is_forgotten() {
+        let mut history = FaultHistory::default();
+        let probations = [0, 300, 600, 900, 1200, 1500, 1800, 3000].map(|start| {
+            for second in start..start + 6 {
+                history.note_stall(at(second), at(second + 1));
+            }
+            (start + 6..).take_while(|second| history.is_unsteady(at(*second))).count()
+        });
+        assert_eq!(probations, [8, 16, 32, 64, 128, 256, 256, 8]);
+    }
+
+    #[test]
+    fn only_a_row_of_long_round_trips_without_load_is_distance() {
+        let (mut trips, [near, far]) = (RoundTrips::default(), [1, 200].map(Duration::from_millis));
+        trips.note(near, false);
+        (0..100).for_each(|_| trips.note(far, true));
+        (1..SAMPLES).for_each(|_| trips.note(far, false));
+        assert_eq!(trips.shortest(), Some(near));
+        trips.note(far, false);
+        assert_eq!(trips.shortest(), Some(far));
+    }
+}

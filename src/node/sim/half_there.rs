@@ -1,0 +1,223 @@
+//! Members that are neither well nor dead, in a swarm of their own.
+//!
+//! **Properties.** Beside such a member, the healthy ones soon serve every request as fast as without it. Leaders change
+//! a bounded number of times, also if all members suffer or one runs an older program. No healthy member declares
+//! another one dead. When the trouble ends, the owners lead again.
+
+use std::time::Duration;
+
+use rand::RngExt as _;
+
+use super::calls::{Ask, Done};
+use super::invariants::{Violation, no_removed_voter};
+use super::network::PoorLink;
+use super::run::{CONVERGED, Failure, Simulation};
+use crate::protocol::{MemberChange, NodeEvent};
+use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::level::Level;
+use roundtable_core::state_machine::Operation;
+use roundtable_core::time::Timestamp;
+
+const PARTITIONS: u32 = 6;
+/// The most time until the swarm has adapted, and how long it is watched then.
+const ADAPTED: Duration = Duration::from_secs(25);
+const WATCHED: Duration = Duration::from_secs(15);
+/// The longest request from then on: less than a round trip to the far member.
+const FAST: Duration = Duration::from_millis(50);
+/// The most changes of a partition's leader, on average.
+const MAX_CHANGES: u64 = 3;
+/// Longer than any probation.
+const FORGIVEN: Duration = Duration::from_secs(300);
+
+/// What is wrong.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Trouble {
+    /// One member loses a third of its packets.
+    Lossy,
+    /// One member has a round trip of 80 ms.
+    Far,
+    /// One member pauses again and again, too briefly for an election.
+    Stutters,
+    /// The same, while another one runs the program of level 4.
+    StuttersBesideOlder,
+    /// Each member pauses now and then.
+    AllLoaded,
+}
+
+impl Simulation {
+    pub(super) fn half_there(&mut self) -> Result<(), Failure> {
+        use Trouble::{AllLoaded, Far, Lossy, Stutters, StuttersBesideOlder};
+        let troubles = [Lossy, Far, Stutters, StuttersBesideOlder, AllLoaded];
+        let trouble = troubles[self.world.rng.random_range(0..troubles.len())];
+        self.suffer(trouble).map_err(|it| Failure { what: format!("{trouble:?}: {}", it.what), ..it })
+    }
+
+    fn suffer(&mut self, trouble: Trouble) -> Result<(), Failure> {
+        let poor = self.create_around_poor(trouble)?;
+        let link = match trouble {
+            Trouble::Lossy => Some(PoorLink { loss: 0.3, delay: Duration::ZERO }),
+            Trouble::Far => Some(PoorLink { loss: 0.0, delay: Duration::from_millis(40) }),
+            _ => None,
+        };
+        self.world.network.poor.extend(link.map(|link| (poor, link)));
+        self.world.events.clear();
+        let before = self.elections();
+        self.write_for(ADAPTED, trouble, poor)?;
+        let adapted = self.elections();
+        let slowest = self.write_for(WATCHED, trouble, poor)?;
+        let (changes, late_changes) = (self.elections() - before, self.elections() - adapted);
+
+        if slowest > FAST && !matches!(trouble, Trouble::StuttersBesideOlder | Trouble::AllLoaded) {
+            let what = format!("a write beside {poor:?} took {slowest:?}\n{}", self.world.groups());
+            return Err(Violation::new("a healthy majority serves", what).into());
+        }
+        // A lead that has moved at first may still return.
+        if changes > MAX_CHANGES * u64::from(PARTITIONS) || late_changes > adapted - before {
+            let what = format!("{changes} changes, {late_changes} of them after {ADAPTED:?}");
+            return Err(Violation::new("leaders don't wander", what).into());
+        }
+        self.world.network.poor.clear();
+        self.await_owners(FORGIVEN)?;
+        self.check_deaths(poor)
+    }
+
+    /// Creates the swarm, and returns a member that leads.
+    fn create_around_poor(&mut self, trouble: Trouble) -> Result<NodeId, Failure> {
+        let (world, is_mixed) = (&mut self.world, trouble == Trouble::StuttersBesideOlder);
+        (world.setting.partitions, world.setting.replace_after) = (PARTITIONS, FORGIVEN);
+        world.program = if is_mixed { Level::FOUR } else { Level::LATEST };
+        for _ in 0..world.replicas.get() + world.rng.random_range(0..2) {
+            world.start(is_mixed, false);
+        }
+        self.await_owners(CONVERGED)?;
+        let replicas = self.world.ring().replicas(PartitionId(0)).to_vec();
+        for node in self.world.up().into_iter().filter(|node| is_mixed && *node != replicas[1]) {
+            self.world.replace(node, Level::LATEST);
+            self.run_for(Duration::from_secs(2))?;
+        }
+        self.await_owners(CONVERGED)?;
+        Ok(replicas[0])
+    }
+
+    fn await_owners(&mut self, limit: Duration) -> Result<(), Failure> {
+        self.settle(CONVERGED)?;
+        let until = self.world.now + limit;
+        while !no_removed_voter::owners_lead(&mut self.world) {
+            if self.world.now > until {
+                return Err(Violation::new("healthy owners lead", self.world.groups()).into());
+            }
+            self.run_for(Duration::from_millis(250))?;
+        }
+        Ok(())
+    }
+
+    /// Writes to each partition in turn, while members pause. Returns the longest time that a write took.
+    fn write_for(&mut self, duration: Duration, trouble: Trouble, poor: NodeId) -> Result<Duration, Failure> {
+        let (until, mut pause_at, mut slowest) = (self.world.now + duration, Timestamp::ZERO, Duration::ZERO);
+        for partition in (0..PARTITIONS).cycle().map(PartitionId) {
+            let began = self.world.now;
+            if began >= until {
+                break;
+            }
+            if began >= pause_at && !matches!(trouble, Trouble::Lossy | Trouble::Far) {
+                let node = if trouble == Trouble::AllLoaded { self.any_node() } else { poor };
+                self.world.pause(node, Duration::from_millis(450));
+                pause_at = began + self.world.ms(600, 800);
+            }
+            let put =
+                Operation::Put { key: self.world.key_in(partition, "half"), value: vec![], ttl_ms: None };
+            let done = self.ask_and_wait(vec![(partition, Ask::Write(put))])?;
+            let is_written = matches!(done[..], [Done::Reply(_)]);
+            slowest = slowest.max(if is_written { self.world.now.since(began) } else { Duration::MAX });
+            self.run_for(Duration::from_millis(150))?;
+        }
+        Ok(slowest)
+    }
+
+    fn elections(&mut self) -> u64 {
+        let cores = self.world.machines.values_mut().filter_map(|machine| machine.core.as_mut());
+        cores.filter_map(|core| Some(core.serving()?.elections())).sum()
+    }
+
+    fn check_deaths(&self, poor: NodeId) -> Result<(), Failure> {
+        let healthy = self.world.events.iter().filter(|(node, _)| **node != poor);
+        for event in healthy.flat_map(|(_, events)| events) {
+            if matches!(event, NodeEvent::Member { node, change: MemberChange::Died, .. } if *node != poor) {
+                return Err(Violation::new("no healthy member is declared dead", format!("{event:?}")).into());
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sim::{Feature, Options, Scenario};
+    use roundtable_core::mutation::{Mutation, finds, planted};
+    use roundtable_core::seeds::seeds;
+
+    fn holds(trouble: Trouble, seeds: std::ops::Range<u64>) {
+        for seed in seeds {
+            let result = Simulation::new(Scenario::of(seed), &Options::default()).suffer(trouble);
+            assert_eq!(result, Ok(()), "seed {seed} (ROUNDTABLE_SEED={seed})");
+        }
+    }
+
+    fn holds_unless(mutation: Mutation, trouble: Trouble) {
+        finds(mutation, || holds(trouble, if planted(mutation) { 0..20 } else { seeds(1) }));
+    }
+
+    #[test]
+    fn an_owner_leads_again_soon_after_one_crash() -> Result<(), Failure> {
+        let mut run = Simulation::new(Scenario::of(0).without(&Feature::ALL), &Options::default());
+        run.create_small()?;
+        run.await_owners(CONVERGED)?;
+        let owner = run.world.ring().replicas(PartitionId(0))[0];
+        run.world.crash(owner, true);
+        run.world.restart_in(owner, Duration::from_secs(3));
+        run.run_for(Duration::from_secs(5))?;
+        assert!(no_removed_voter::owners_lead(&mut run.world));
+        Ok(())
+    }
+
+    #[test]
+    fn members_that_share_no_partition_watch_their_link_only_after_a_suspicion() -> Result<(), Failure> {
+        let mut run = Simulation::new(Scenario::of(0).without(&Feature::ALL), &Options::default());
+        run.world.setting.partitions = 4;
+        let nodes: Vec<_> = (0..8).map(|_| run.world.start(false, false)).collect();
+        run.await_owners(CONVERGED)?;
+        run.run_for(Duration::from_secs(12))?;
+        let mut links = run.world.machines.values().flat_map(|machine| &machine.watches);
+        let (&silent, _) = links.find(|(_, is_watched)| !**is_watched).expect("a link is not watched");
+        run.world.pause(silent, Duration::from_secs(60));
+        run.run_for(Duration::from_secs(7))?;
+        assert!(nodes.iter().all(|node| !run.world.machines[node].links.contains_key(&silent)));
+        Ok(())
+    }
+
+    #[test]
+    fn a_lossy_owner_does_not_get_the_lead_back() {
+        holds_unless(Mutation::OwnerAlwaysLeads, Trouble::Lossy);
+    }
+
+    #[test]
+    fn a_leader_that_stutters_gives_the_lead_away() {
+        holds_unless(Mutation::PoorLeaderStays, Trouble::Stutters);
+    }
+
+    #[test]
+    fn leaders_and_clients_leave_a_far_member() {
+        holds_unless(Mutation::ClientKeepsDetour, Trouble::Far);
+    }
+
+    #[test]
+    fn old_and_new_programs_do_not_fight_over_the_lead() {
+        holds_unless(Mutation::OlderVoterGetsLead, Trouble::StuttersBesideOlder);
+    }
+
+    #[test]
+    fn load_on_all_members_does_not_make_leaders_wander() {
+        holds(Trouble::AllLoaded, seeds(1));
+    }
+}
