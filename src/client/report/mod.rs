@@ -7,6 +7,7 @@ pub mod location;
 pub mod may_stop;
 pub mod missing;
 pub mod names;
+pub mod peers;
 pub mod plural;
 pub mod replicas;
 pub mod rivals;

@@ -7,8 +7,10 @@ use std::fmt::{Display, Write as _};
 use roundtable_client::client::CacheStats;
 use roundtable_client::net::ClientPort;
 use roundtable_client::report::health::Health;
+use roundtable_client::report::view::standing;
 use roundtable_core::wire::{
-    LATENCY_BOUNDS_US, NodeMetrics, PartitionStatus, RequestMetrics, RequestOutcome,
+    Handicap, LATENCY_BOUNDS_US, MemberView, NodeMetrics, PartitionStatus, PeerView, RequestMetrics,
+    RequestOutcome,
 };
 
 /// The type of the body.
@@ -163,6 +165,37 @@ pub(super) fn of_node(metrics: &NodeMetrics, cache: CacheStats) -> String {
     page.0
 }
 
+/// What a node has seen of other members, and the states that gossip gives them.
+pub(super) fn of_peers(peers: &[PeerView], members: &[MemberView]) -> String {
+    let mut page = MetricsText::default();
+    let name = "roundtable_members";
+    page.describe(name, "gauge", "Members by their state, as this node sees them.");
+    for state in ["alive", "leaving", "suspect", "dead", "unknown", "left"] {
+        let count = members.iter().filter(|member| standing(member) == state).count();
+        page.sample(name, &format!("{{state=\"{state}\"}}"), count);
+    }
+    let name = "roundtable_peer_round_trip_seconds";
+    page.describe(name, "gauge", "The shortest recent round trip to a linked member.");
+    for (node, micros) in peers.iter().filter_map(|peer| Some((peer.node, peer.round_trip_us?))) {
+        page.sample(name, &format!("{{peer=\"{node}\"}}"), seconds(micros.into()));
+    }
+    let name = "roundtable_peer_unsteady";
+    page.describe(name, "gauge", "1 while the link with a member that shares a partition stalls or breaks.");
+    for (node, is_unsteady) in peers.iter().filter_map(|peer| Some((peer.node, peer.is_unsteady?))) {
+        page.sample(name, &format!("{{peer=\"{node}\"}}"), u8::from(is_unsteady));
+    }
+    let name = "roundtable_peer_passed_over";
+    page.describe(name, "gauge", "1 while this node leads in place of a member that is unsteady or far.");
+    for (node, handicap) in peers.iter().filter_map(|peer| Some((peer.node, peer.passed_over?))) {
+        let reason = match handicap {
+            Handicap::Unsteady => "unsteady",
+            Handicap::Far => "far",
+        };
+        page.sample(name, &format!("{{peer=\"{node}\",reason=\"{reason}\"}}"), 1);
+    }
+    page.0
+}
+
 /// The metric of a certificate that expires at this time, in seconds since 1970.
 pub(super) fn of_certificate(expiry: u64) -> String {
     let mut page = MetricsText::default();
@@ -205,6 +238,7 @@ mod tests {
     use std::process::{Command, Stdio};
 
     use super::*;
+    use roundtable_client::report::testing::{member, node};
 
     #[test]
     fn requests_are_counted_by_kind_and_outcome_and_timed() {
@@ -219,6 +253,25 @@ mod tests {
             "roundtable_partitions_without_quorum 1",
             "roundtable_replication_lag_entries 5",
             "roundtable_uptime_seconds 5",
+        ] {
+            assert!(text.lines().any(|written| written == line), "no `{line}` in\n{text}");
+        }
+    }
+
+    fn of_a_far_peer() -> String {
+        let (round_trip_us, passed_over) = (Some(80_500), Some(Handicap::Far));
+        let peer = PeerView { node: node(2), round_trip_us, is_unsteady: Some(false), passed_over };
+        of_peers(&[peer], &[member(1), member(2)])
+    }
+
+    #[test]
+    fn peers_have_their_round_trip_and_the_reason_why_they_do_not_lead() {
+        let text = of_a_far_peer().replace(&node(2).to_string(), "ID");
+        for line in [
+            "roundtable_members{state=\"alive\"} 2",
+            "roundtable_peer_round_trip_seconds{peer=\"ID\"} 0.0805",
+            "roundtable_peer_unsteady{peer=\"ID\"} 0",
+            "roundtable_peer_passed_over{peer=\"ID\",reason=\"far\"} 1",
         ] {
             assert!(text.lines().any(|written| written == line), "no `{line}` in\n{text}");
         }
@@ -241,7 +294,10 @@ mod tests {
         let Ok(check) = promtool(["check", "metrics", ""]) else {
             return crate::skip::skip("promtool is not installed");
         };
-        judged(check, &(text(&example(), CacheStats::default(), None) + &of_certificate(1)));
+        judged(
+            check,
+            &(text(&example(), CacheStats::default(), None) + &of_certificate(1) + &of_a_far_peer()),
+        );
         let config = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/monitoring/prometheus.yml");
         judged(promtool(["check", "config", config]).unwrap(), "");
     }

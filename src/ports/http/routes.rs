@@ -16,7 +16,7 @@ use roundtable_client::client::{Bearer, Error};
 use roundtable_client::report::health::Health;
 use roundtable_client::report::view::is_small;
 use roundtable_core::access::Need;
-use roundtable_core::wire::{Metrics, Rpc, SwarmState, SwarmView};
+use roundtable_core::wire::{ListPeers, Metrics, Rpc, SwarmState, SwarmView};
 
 /// The description of this interface.
 const DESCRIPTION: &str = include_str!("openapi.json");
@@ -221,12 +221,15 @@ async fn counted(site: &HttpState) -> Result<Answer, Problem> {
     })?;
     let cache = site.client.cache_stats();
     let text = match metrics.status.state {
-        SwarmState::Created { .. } => match site.client.view().await? {
-            view if reports_health(&view) => {
+        SwarmState::Created { .. } => {
+            let (view, peers) = (site.client.view().await?, site.client.ask(node, ListPeers).await?);
+            let own = if reports_health(&view) {
                 metrics::text(&metrics, cache, Some(&Health::look(&site.client, &view).await))
-            }
-            _ => metrics::of_node(&metrics, cache),
-        },
+            } else {
+                metrics::of_node(&metrics, cache)
+            };
+            own + &metrics::of_peers(&peers.0, &view.members)
+        }
         SwarmState::Searching { .. } | SwarmState::Client => metrics::text(&metrics, cache, None),
     };
     let certificate = site.certificate.as_ref().map(|it| metrics::of_certificate(it.expiry()));

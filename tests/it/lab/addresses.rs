@@ -312,6 +312,27 @@ fn a_copy_through_a_slow_link_starves_nobody() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_node_that_loses_packets_stops_leading_and_is_pointed_out() {
+    let Some(mut lab) = Lab::bridge(3) else { return };
+    for node in 0..3 {
+        lab.up(node, &["--lan", "--open"]);
+        lab.ready(node);
+    }
+    lab.settled();
+    let id = lab.id(2);
+    let third = || {
+        let listed = lab.json(0, &["members"])?;
+        listed["members"].as_array()?.iter().find(|member| member["node"] == id).cloned()
+    };
+    within(LIMIT, "it leads", || third().filter(|it| it["leads"] != 0 && it["round_trip_ms"].is_f64()));
+    lab.lose(&[2], 30);
+    within(LIMIT, "others lead in its place", || {
+        third().filter(|it| it["leads"] == 0 && it["unsteady"] == true && it["passed_over"] == "unsteady")
+    });
+}
+
+#[test]
 #[ignore = "long"]
 fn five_nodes_under_load_stay_calm_at_any_distance() {
     let seconds = super::setting("ROUNDTABLE_LAB_SECONDS").map_or(120, |it| it.parse().expect("a number"));

@@ -17,6 +17,7 @@ use roundtable_client::report::json::ids;
 use roundtable_client::report::layout::Layout;
 use roundtable_client::report::may_stop::statuses;
 use roundtable_client::report::names::{self, named_view};
+use roundtable_client::report::peers::{MemberHealth, PeerHealth};
 use roundtable_client::report::plural::some_of;
 use roundtable_client::report::rivals;
 use roundtable_client::report::view::{
@@ -40,16 +41,26 @@ impl Command for Members {
             tokio::join!(statuses(&session.client, &view), Layout::look(&session.client, &view));
         confirm_leaders(&mut view, &statuses);
         let health = Health::judge(&view, &statuses, &layout);
-        let upgrade = session.client.upgrade_of(&view, &statuses).await;
+        let (upgrade, peers) = tokio::join!(
+            session.client.upgrade_of(&view, &statuses),
+            PeerHealth::look(&session.client, &view, &statuses)
+        );
         let diagnosis = rivals::diagnose(&session.client, view.node).await;
         output.answer(
             || {
-                let listing = listing(&view, &statuses, Some(&upgrade), output);
-                let notes =
-                    unlinked_text(&view, &statuses) + &crowded_text(&view) + &rivals::lines(&diagnosis, true);
+                let listing = listing(&view, &statuses, Some((&upgrade, &peers)), output);
+                let notes = unlinked_text(&view, &statuses)
+                    + &peers.lines(&view)
+                    + &crowded_text(&view)
+                    + &rivals::lines(&diagnosis, true);
                 format!("{listing}{notes}\n{}", health.text())
             },
-            || rivals::beside(&diagnosis, health.beside(members_json(&view, &statuses, &upgrade, &layout))),
+            || {
+                rivals::beside(
+                    &diagnosis,
+                    health.beside(members_json(&view, &statuses, &upgrade, &layout, &peers)),
+                )
+            },
         )?;
         Ok(())
     }
@@ -60,16 +71,16 @@ pub(crate) fn members_text(view: &SwarmView, statuses: &[NodeStatus], output: Ou
     listing(view, statuses, None, output)
 }
 
-/// The table of members, with programs and the level if they are known.
+/// The table of members, with round trips, programs and the level if they are known.
 fn listing(
     view: &SwarmView,
     statuses: &[NodeStatus],
-    upgrade: Option<&UpgradeStatus>,
+    details: Option<(&UpgradeStatus, &PeerHealth)>,
     output: Output,
 ) -> String {
     let leads = leads(view);
     let columns = ["NODE", "STATE", "ADDRESS", "WEIGHT", "LEADS", "MEMORY"];
-    let mut table = Table::new(&[&columns[..], upgrade.map_or(&[], |_| &["PROGRAM"])].concat());
+    let mut table = Table::new(&[&columns[..], details.map_or(&[], |_| &["PING", "PROGRAM"])].concat());
     for member in &view.members {
         let memory = memory_of(member.node, statuses);
         let here = if member.node == view.node { " *" } else { "" };
@@ -81,11 +92,14 @@ fn listing(
             leads.get(&member.node).copied().unwrap_or(0).to_string(),
             memory.map_or_else(|| if member.holds_data() { "-" } else { "no data" }.to_owned(), memory_text),
         ];
-        table.row(cells.into_iter().chain(upgrade.map(|upgrade| program_text(upgrade, member.node))));
+        let more = details.map(|(upgrade, peers)| {
+            [peers.of(member.node).round_trip_text(), program_text(upgrade, member.node)]
+        });
+        table.row(cells.into_iter().chain(more.into_iter().flatten()));
     }
     let alive = alive(view);
     let led = view.leaders.iter().flatten().count();
-    let level = upgrade.map_or_else(String::new, |upgrade| format!("\n{}", level_text(upgrade)));
+    let level = details.map_or_else(String::new, |(upgrade, _)| format!("\n{}", level_text(upgrade)));
     format!(
         "{}\n\nswarm `{}` {}: {alive} alive, {} a leader; * answered{level}",
         table.render(output),
@@ -176,6 +190,8 @@ struct MemberJson<'a> {
     leads: usize,
     memory: Option<&'a MemoryStatus>,
     program: Value,
+    #[serde(flatten)]
+    health: MemberHealth,
 }
 
 fn members_json(
@@ -183,6 +199,7 @@ fn members_json(
     statuses: &[NodeStatus],
     upgrade: &UpgradeStatus,
     layout: &Layout,
+    peers: &PeerHealth,
 ) -> Value {
     let leads = leads(view);
     let members = view
@@ -200,6 +217,7 @@ fn members_json(
             leads: leads.get(&member.node).copied().unwrap_or(0),
             memory: memory_of(member.node, statuses),
             program: program_json(upgrade, member.node),
+            health: peers.of(member.node),
         })
         .collect();
     json!(MembersJson {

@@ -1,0 +1,109 @@
+//! How well each member is linked with the others, and why an owner doesn't lead.
+
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::view::name;
+use crate::client::Client;
+use roundtable_core::future::{ALL_AT_ONCE, join_all};
+use roundtable_core::id::NodeId;
+use roundtable_core::vec_map::VecMap;
+use roundtable_core::wire::{Handicap, ListPeers, NodeStatus, PeerReport, SwarmView};
+
+/// How long a node has to answer.
+const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+
+/// What the nodes have seen of each other.
+#[derive(Debug, Default)]
+pub struct PeerHealth(VecMap<NodeId, MemberHealth>);
+
+/// What the nodes have seen of one member.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
+pub struct MemberHealth {
+    /// From the node whose view it is.
+    pub round_trip_ms: Option<f64>,
+    /// Whether most nodes that share a partition with it find their link unsteady.
+    pub unsteady: bool,
+    /// Why others lead partitions that it owns.
+    pub passed_over: Option<Handicap>,
+}
+
+impl PeerHealth {
+    /// Asks the node whose view this is, and those with replicas. One that runs an older program knows nothing.
+    pub async fn look(client: &Client, view: &SwarmView, statuses: &[NodeStatus]) -> Self {
+        let client = &client.with_deadline(ANSWER_LIMIT);
+        let others = statuses.iter().filter(|it| it.node != view.node && !it.replicas.is_empty());
+        let nodes: Vec<NodeId> = others.map(|status| status.node).chain([view.node]).collect();
+        let ask = |node| async move { (node, client.ask(node, ListPeers).await.unwrap_or_default()) };
+        Self::judge(view.node, join_all(ALL_AT_ONCE, nodes.into_iter().map(ask)).await)
+    }
+
+    fn judge(viewer: NodeId, reports: Vec<(NodeId, PeerReport)>) -> Self {
+        let mut members: VecMap<NodeId, (MemberHealth, i32)> = VecMap::new();
+        for (reporter, PeerReport(peers)) in reports {
+            for peer in peers {
+                let (health, votes) = members.entry(peer.node).or_default();
+                *votes += peer.is_unsteady.map_or(0, |is_unsteady| if is_unsteady { 1 } else { -1 });
+                health.unsteady = *votes > 0;
+                health.passed_over = health.passed_over.into_iter().chain(peer.passed_over).min();
+                if reporter == viewer {
+                    health.round_trip_ms = peer.round_trip_us.map(|us| f64::from(us) / 1000.0);
+                }
+            }
+        }
+        Self(members.into_iter().map(|(node, (health, _))| (node, health)).collect())
+    }
+
+    pub fn of(&self, node: NodeId) -> MemberHealth {
+        self.0.get(&node).copied().unwrap_or_default()
+    }
+
+    /// A line for each present member that is unsteady or far, each after a line break.
+    pub fn lines(&self, view: &SwarmView) -> String {
+        let line = |node| Some(format!("\n{} {}", name(node), self.of(node).trouble()?));
+        view.holders().filter_map(|member| line(member.node)).collect()
+    }
+}
+
+impl MemberHealth {
+    pub fn round_trip_text(&self) -> String {
+        self.round_trip_ms.map_or_else(|| "-".to_owned(), |ms| format!("{ms:.1} ms"))
+    }
+
+    fn trouble(&self) -> Option<&'static str> {
+        match self.passed_over {
+            Some(Handicap::Far) => Some("is far from a majority, so nearer nodes lead its partitions"),
+            Some(Handicap::Unsteady) => {
+                Some("is unsteady, so other nodes lead its partitions: check its network and its load")
+            }
+            None => self.unsteady.then_some("is unsteady: check its network and its load"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::testing::{member, node, view};
+    use roundtable_core::wire::PeerView;
+
+    #[test]
+    fn an_unsteady_node_that_is_asked_does_not_blame_the_others() {
+        let report = |by: u8| {
+            let peer = |of: u8| PeerView {
+                node: node(of),
+                round_trip_us: Some(u32::from(by) * 500),
+                is_unsteady: Some(by == 3 || of == 3),
+                passed_over: (by == 1 && of == 3).then_some(Handicap::Unsteady),
+            };
+            (node(by), PeerReport((1..=3).filter(|of| *of != by).map(peer).collect()))
+        };
+        let health = PeerHealth::judge(node(3), (1..=3).map(report).collect());
+        assert_eq!([1, 2, 3].map(|it| health.of(node(it)).unsteady), [false, false, true]);
+        assert_eq!([1, 3].map(|it| health.of(node(it)).round_trip_text()), ["1.5 ms", "-"]);
+        let lines = health.lines(&SwarmView { members: (1..=3).map(member).collect(), ..view(1) });
+        assert!(lines.starts_with(&format!("\n{} is unsteady, so other nodes lead", name(node(3)))));
+        assert_eq!(lines.matches('\n').count(), 1);
+    }
+}
