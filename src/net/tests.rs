@@ -565,6 +565,27 @@ async fn a_closed_link_is_restored_only_if_kept() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_connection_of_a_client_replaces_its_silent_link() {
+    // The node has the smaller id, so it decides. It would close the silent link after 9 s.
+    let (mut node, mut client) = two_configs();
+    node.heartbeat = Heartbeat { interval: Duration::from_millis(50), limit: Duration::from_millis(900) };
+    (client.role, client.heartbeat) = (Role::Client, Heartbeat { interval: SOON, limit: SOON });
+    let (mut node, client) = (start(node).await, start(client).await);
+    let address = node.address();
+    let dialling = async |address: &str| {
+        loop {
+            lock(&client.net.shared.book).undial(&address.parse().unwrap());
+            client.net.dial(address).unwrap();
+            tokio::time::sleep(Duration::from_millis(250)).await;
+        }
+    };
+    tokio::select! {
+        never = dialling(&address) => never,
+        reason = node.until_down(client.id()) => assert_eq!(reason, "replaced by a newer connection"),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_client_is_served_but_is_no_member() {
     let mut a = start(config()).await;
     let mut client = start(client_config()).await;

@@ -18,6 +18,7 @@ use super::topics::Changes;
 use crate::client::{Client, Error, MAX_DEADLINE, unexpected};
 use roundtable_core::future::boxed;
 use roundtable_core::id::NodeId;
+use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{
     ChannelMessage, ChannelRequest, ChannelResponse, MailboxFetch, Refusal, Request, Response, Rpc, RpcError,
     SwarmView, Topic,
@@ -33,6 +34,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// After this time without an answer, a mailbox has expired, unless it has got a request whose answer was lost.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(2 * MAILBOX_TTL.as_secs());
+/// No member of any release removes a mailbox sooner than this after a request.
+const LEAST_TTL: Duration = Duration::from_secs(10);
 
 /// What [`Topics::receive`] brings.
 #[derive(Debug)]
@@ -43,6 +46,8 @@ pub enum Delivery {
     Lost { topic: Option<Topic>, count: u64 },
     /// Until now, any number of messages may have been lost.
     Gap,
+    /// A [`Delivery::Gap`] after the client was out of touch for so long that it has lost a mailbox.
+    Expired,
 }
 
 impl Topics {
@@ -99,20 +104,22 @@ impl Drop for Receiving<'_> {
 /// Keeps the mailbox at one member.
 pub(super) struct Fetcher<'a> {
     pub(super) topics: &'a Topics,
-    client: &'a Client,
+    pub(super) client: &'a Client,
     pub(super) node: NodeId,
     pub(super) deliver: &'a (dyn Fn(Delivery) + Sync),
 }
 
 impl Fetcher<'_> {
     async fn run(self) {
+        let mut in_touch = None;
         loop {
             if self.topics.tell_anew(self.node) {
-                if self.keep_mailbox().await == Err(Error::Unfinished) {
-                    self.keep_older_mailbox().await;
+                if self.keep_mailbox(&mut in_touch).await == Err(Error::Unfinished) {
+                    self.keep_older_mailbox(&mut in_touch).await;
                 }
             } else {
                 // Without topics, no mailbox is the right one.
+                in_touch = None;
                 match self.topics.take_changes(self.node, true) {
                     Some(none) if none.is_complete => self.topics.note_told(self.node, &none),
                     Some(_) => continue,
@@ -123,15 +130,15 @@ impl Fetcher<'_> {
         }
     }
 
-    /// Opens a mailbox, and fetches from it until it is gone.
+    /// Opens a mailbox, and fetches from it until it is gone. `in_touch` is when the last answered request was sent.
     ///
     /// # Errors
     /// [`Error::Unfinished`] if the member runs a program before level 4.
-    async fn keep_mailbox(&self) -> Result<(), Error> {
+    async fn keep_mailbox(&self, in_touch: &mut Option<Timestamp>) -> Result<(), Error> {
         let (mut received, mut answered) = (0, Instant::now());
         let (mut is_new, mut is_full) = (true, false);
         while let Some(changes) = self.topics.take_changes(self.node, is_full) {
-            let number = self.topics.next_request();
+            let (number, sent) = (self.topics.next_request(), self.client.now());
             let Some(answer) = self.fetch(number, received, &changes).await else { continue };
             is_full = answer == Ok(ChannelResponse::TooManyTopics);
             let error = match answer {
@@ -143,8 +150,11 @@ impl Fetcher<'_> {
                     for (revision, message) in messages {
                         (self.deliver)(Delivery::Message { revision, message });
                     }
-                    if changes.is_complete && std::mem::take(&mut is_new) {
-                        (self.deliver)(Delivery::Gap);
+                    if changes.is_complete {
+                        if std::mem::take(&mut is_new) {
+                            self.report_gap(*in_touch);
+                        }
+                        *in_touch = Some(sent);
                     }
                     self.topics.note_told(self.node, &changes);
                     continue;
@@ -167,6 +177,12 @@ impl Fetcher<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Tells the subscribers that the mailbox is a new one.
+    pub(super) fn report_gap(&self, in_touch: Option<Timestamp>) {
+        let has_expired = in_touch.is_some_and(|last| self.client.now().since(last) >= LEAST_TTL);
+        (self.deliver)(if has_expired { Delivery::Expired } else { Delivery::Gap });
     }
 
     /// `None`: it was waiting for a message, and the topics have changed.

@@ -30,8 +30,9 @@ pub(super) const MAX_UNFILTERED: usize = 256;
 const MAX_MAILBOX_BYTES: usize = 16 * 1024 * 1024;
 /// Memory for the messages of all mailboxes, per node.
 const MAX_WAITING_BYTES: usize = 64 * 1024 * 1024;
-/// A mailbox is removed when its client has not asked for this long after its last request was due to end.
-pub(super) const MAILBOX_TTL: Duration = Duration::from_secs(10);
+/// A mailbox is removed when its client has not asked for this long after its last request was due to end. That covers an
+/// outage of 10 s, and the time to connect again.
+pub(super) const MAILBOX_TTL: Duration = Duration::from_secs(20);
 /// The subscribers of a mailbox are counted for this long after the begin of a request.
 const COUNTED_FOR: Duration = Duration::from_secs(5);
 /// Least time between two searches for expired mailboxes.

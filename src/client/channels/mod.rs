@@ -1,7 +1,8 @@
 //! Publish and subscribe: a message reaches those who listen to its channel now, wherever they are in the swarm.
 //!
-//! **Guarantee.** At most once, as in Redis. Those who listen get the messages of one publisher in order. A message is lost
-//! for them if its node crashes, if they can't reach it for long, or if they take too long.
+//! **Guarantee.** At most once, as in Redis. Those who listen get the messages of one publisher in order, as long as it
+//! reaches its member. A message is lost for them if that member crashes, if they can't reach it for long, or if they take
+//! too long.
 //!
 //! **Method.** A message stays at the member with data to which its publisher is connected. Each client that listens has
 //! one *mailbox* at every member ([`Mailboxes`]), which knows the client's [`Topics`]. A message goes only into the mailboxes
@@ -37,9 +38,11 @@ use bytes::Bytes;
 use rand::seq::IteratorRandom as _;
 
 use crate::client::{Client, Error, KeyError, unexpected};
+use roundtable_core::id::NodeId;
 use roundtable_core::state_machine::LimitError;
+use roundtable_core::sync::lock;
 use roundtable_core::wire::{
-    ChannelMessage, ChannelRequest, ChannelResponse, Refusal, Request, Response, Rpc, RpcError,
+    ChannelMessage, ChannelRequest, ChannelResponse, Refusal, Request, Response, Rpc, RpcError, SwarmView,
 };
 
 /// Longest name of a channel and its message together, in bytes.
@@ -48,6 +51,8 @@ pub const MAX_MESSAGE_BYTES: usize = 1024 * 1024;
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for a link with a member, before the client dials another one.
 const DIAL_PAUSE: Duration = Duration::from_millis(100);
+/// Pause before a member that took no message is asked again.
+const BUSY_PAUSE: Duration = Duration::from_millis(20);
 
 impl<R: Rpc> Client<R> {
     /// Sends a message to all current [subscribers](Client::subscribe) of a channel, Redis clients too. Each gets it at
@@ -105,28 +110,47 @@ impl Client {
         }
     }
 
-    /// Asks the member at which this client publishes.
-    async fn ask_about_channels(&self, request: ChannelRequest) -> Result<ChannelResponse, Error> {
-        let view = self.known_view().await?;
-        let rpc = self.rpc();
+    /// The member at which this client publishes. It stays the same while it is linked, because messages on two ways may
+    /// overtake each other.
+    fn publishing_member(&self, view: &SwarmView) -> Option<NodeId> {
+        let (rpc, mut chosen) = (self.rpc(), lock(&self.shared.publishes_at));
         let is_member =
             |node: &_| view.members.iter().any(|member| member.node == *node && member.holds_data());
-        // Always the same one, if possible: messages on two ways may overtake each other.
-        let mut nodes: Vec<_> = rpc.linked().into_iter().filter(is_member).collect();
-        nodes.sort_unstable_by_key(|node| (rpc.home() != Some(*node), *node));
-        for node in nodes {
-            let request = Request::Channels(request.clone());
-            self.check_rights(&request)?;
-            match rpc.call(node, request, PUBLISH_TIMEOUT).await {
+        if !chosen.is_some_and(|node| is_member(&node) && rpc.is_linked(node)) {
+            *chosen = rpc
+                .linked()
+                .into_iter()
+                .filter(is_member)
+                .min_by_key(|node| (rpc.home() != Some(*node), *node));
+        }
+        *chosen
+    }
+
+    /// Asks the member at which this client publishes. If that is busy, it waits rather than ask another.
+    async fn ask_about_channels(&self, request: ChannelRequest) -> Result<ChannelResponse, Error> {
+        let (request, until) = (Request::Channels(request), self.now() + self.deadline());
+        self.check_rights(&request)?;
+        loop {
+            let view = self.known_view().await?;
+            let node = self.publishing_member(&view).ok_or_else(|| self.unreachable())?;
+            let error = match self.rpc().call(node, request.clone(), PUBLISH_TIMEOUT).await {
                 Ok(Response::Channels(response)) => return Ok(response),
                 Ok(Response::Refused(Refusal::BadRequest(why))) => return Err(Error::Refused(why)),
                 Ok(Response::Refused(Refusal::Unfinished)) => return Err(Error::Unfinished),
-                Ok(Response::Refused(Refusal::Overloaded)) | Err(RpcError::NotSent(_)) => {}
                 Ok(Response::Refused(Refusal::Denied(rights))) => return Err(Error::Denied(rights)),
+                Ok(Response::Refused(Refusal::Overloaded)) => Error::Overloaded,
                 Ok(_) => return Err(unexpected()),
                 Err(RpcError::Lost(_)) => return Err(Error::Unknown),
+                Err(RpcError::NotSent(_)) => {
+                    // A member that is dialled on need counts as linked, also after that dial has failed.
+                    lock(&self.shared.publishes_at).take_if(|node| !self.rpc().linked().contains(node));
+                    self.unreachable()
+                }
+            };
+            if self.now() >= until {
+                return Err(error);
             }
+            tokio::time::sleep(BUSY_PAUSE).await;
         }
-        Err(self.unreachable())
     }
 }

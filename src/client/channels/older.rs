@@ -7,6 +7,7 @@ use tokio::time::timeout;
 use super::fetcher::{Delivery, Fetcher, WAIT, millis, too_many};
 use super::mailboxes::MAX_UNFILTERED;
 use crate::client::{Error, unexpected};
+use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{ChannelRequest, ChannelResponse};
 
 /// Such a member stops counting the subscribers unless it hears of them this often.
@@ -14,13 +15,14 @@ const LISTEN_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Fetcher<'_> {
     /// Fetches until a request fails: the member may be back with a newer program. Or until there are no topics.
-    pub(super) async fn keep_older_mailbox(&self) {
+    pub(super) async fn keep_older_mailbox(&self, in_touch: &mut Option<Timestamp>) {
         let kept = async {
             // The mailbox may be left from earlier: what it has is not for new subscribers.
             self.receive(Duration::ZERO, self.confirmed()).await?;
-            (self.deliver)(Delivery::Gap);
+            self.report_gap(*in_touch);
             let receive = async {
                 loop {
+                    *in_touch = Some(self.client.now());
                     self.receive(WAIT, u64::MAX).await?;
                 }
             };

@@ -44,7 +44,8 @@ struct Unread {
     // Invariant: the sum of length() over messages.
     bytes: usize,
     missed: u64,
-    wants_gaps: bool,
+    /// `None`: the subscription has not begun, so it can miss nothing yet.
+    wants_all_gaps: Option<bool>,
     has_gap: bool,
     /// Why no more will come, until the subscriber has read that.
     end: Option<Error>,
@@ -84,8 +85,11 @@ impl Subscriber {
         })
     }
 
-    pub(super) fn report_gaps(&self) {
-        lock(&self.all.table).queues.entry(self.revision).and_modify(|unread| unread.wants_gaps = true);
+    pub(super) fn begin(&self, wants_all_gaps: bool) {
+        lock(&self.all.table)
+            .queues
+            .entry(self.revision)
+            .and_modify(|unread| unread.wants_all_gaps = Some(wants_all_gaps));
     }
 
     pub(super) fn poll_next(
@@ -164,8 +168,10 @@ impl Subscribers {
                     unread.miss(count);
                 }
             }
-            Delivery::Gap => {
-                for unread in queues.values_mut().filter(|unread| unread.wants_gaps) {
+            Delivery::Gap | Delivery::Expired => {
+                let is_told = |wants_all| wants_all || matches!(delivery, Delivery::Expired);
+                for unread in queues.values_mut().filter(|unread| unread.wants_all_gaps.is_some_and(is_told))
+                {
                     unread.has_gap = true;
                     unread.wake();
                 }

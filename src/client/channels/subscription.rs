@@ -65,9 +65,8 @@ impl SubscriptionBuilder {
         self
     }
 
-    /// Also reports when messages may have been lost without a count: after an outage of more than about 10 s, and when a
-    /// member has come, gone or restarted. The report is [`Missed(0)`](crate::KeyErrorKind::Missed). It comes when the
-    /// subscription works again, so that is the time to reload what the messages were about.
+    /// Also reports [`Missed(0)`](crate::KeyErrorKind::Missed) when a member has come, gone or restarted, which may have
+    /// lost messages or none.
     pub fn report_gaps(mut self) -> Self {
         self.reports_gaps = true;
         self
@@ -87,9 +86,7 @@ impl SubscriptionBuilder {
         client.link_with_member().await.map_err(failed)?;
         let subscriber = Subscriber::join(&client, topics);
         subscriber.confirmed(client.deadline()).await.map_err(failed)?;
-        if reports_gaps {
-            subscriber.report_gaps();
-        }
+        subscriber.begin(reports_gaps);
         Ok(Subscription { name, subscriber })
     }
 }
@@ -118,8 +115,9 @@ pub struct Message {
 /// If messages come faster than they are fetched or read, it reports [`Missed`](crate::KeyErrorKind::Missed) and goes on.
 /// Up to 16,384 messages or 32 MiB may be unread. A message that fits several of its patterns may count for each.
 ///
-/// It goes on after any outage. Messages of that time may be lost, which it reports only
-/// [by option](SubscriptionBuilder::report_gaps). It ends with an error if the ticket is revoked.
+/// An outage of up to 10 s loses nothing. If a longer one may have, it reports `Missed(0)` once it works again: reload
+/// what the messages were about. See also [`SubscriptionBuilder::report_gaps`]. It ends with an error if the ticket is
+/// revoked.
 #[derive(Debug)]
 pub struct Subscription {
     name: Vec<u8>,

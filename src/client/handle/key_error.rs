@@ -37,8 +37,7 @@ pub enum KeyErrorKind {
     /// The keys need more than this many bytes. The mirror has stopped.
     #[error("the mirror has stopped at its limit of {0} bytes: raise `max_bytes`, or mirror a longer prefix")]
     MirrorFull(usize),
-    /// The subscriber has missed this many messages. 0, only [by option](crate::SubscriptionBuilder::report_gaps): it may
-    /// have missed any number. The subscription goes on.
+    /// The subscriber has missed this many messages. 0: it may have missed any number. The subscription goes on.
     #[error("{}", missed(*.0))]
     Missed(u64),
 }

@@ -81,6 +81,11 @@ impl Pulse {
         (self.reads.pause(Some(reads), passed) >= limit).then_some(limit)
     }
 
+    /// Whether the other end has been silent for a third of the limit, and so has missed a heartbeat.
+    pub(super) fn is_overdue(&self) -> bool {
+        self.reads.pause >= self.rhythm.limit / 3
+    }
+
     /// Notes the number of writes so far, and whether each end watches. Returns the id of a heartbeat, if one is due.
     pub(super) fn tick(&mut self, writes: u64, watches: bool, is_watched: bool) -> Option<u64> {
         self.quiet = if writes == self.writes { self.quiet + 1 } else { 0 };

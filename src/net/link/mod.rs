@@ -95,6 +95,8 @@ pub(crate) struct Link {
     rights: Rights,
     pub(crate) address: String,
     pub(crate) inbound: bool,
+    /// As [`Pulse::is_overdue`] at the last tick.
+    is_overdue: AtomicBool,
     pub(crate) since: Instant,
     requests: Outbox,
     messages: Outbox,
@@ -167,6 +169,7 @@ impl Link {
             rights,
             address,
             inbound,
+            is_overdue: AtomicBool::new(false),
             since: Instant::now(),
             requests: outbox(),
             messages: outbox(),
@@ -581,6 +584,7 @@ async fn supervise(link: &Link, tasks: &mut Tasks, rhythm: Rhythm) -> String {
                 if let Some(limit) = pulse.exceeded_silence(link.reads(), passed) {
                     return format!("no heartbeat for {limit:?}");
                 }
+                link.is_overdue.store(pulse.is_overdue(), Ordering::Relaxed);
                 for (outbox, unread) in [&link.requests, &link.messages].into_iter().zip(&mut unread) {
                     if unread.pause(outbox.progress(), passed) >= unread_limit {
                         link.stop_unread();

@@ -14,6 +14,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -53,6 +54,14 @@ struct Slot {
     connection: ConnectionId,
     peer: Peer,
     link: Option<Arc<Link>>,
+}
+
+impl Slot {
+    /// Whether a client has missed a heartbeat. It gives a link up long before its node does, and then dials again.
+    fn is_abandoned(&self) -> bool {
+        self.peer.role == Role::Client
+            && self.link.as_ref().is_some_and(|link| link.is_overdue.load(Ordering::Relaxed))
+    }
 }
 
 /// The right of a connection to become the link with a node. Dropping it releases the right.
@@ -141,6 +150,9 @@ impl Registry {
                         return Ok(claim());
                     }
                     Some(slot) if slot.peer.instance == peer.instance && node < self.us => return Ok(claim()),
+                    Some(slot) if slot.peer.instance == peer.instance && slot.is_abandoned() => {
+                        return Ok(claim());
+                    }
                     Some(slot) if slot.peer.instance == peer.instance => return Err(Verdict::Superfluous),
                     Some(Slot { link: Some(link), .. }) => Arc::clone(link),
                     // Two processes with the same id connect at the same time: admit one after the other.

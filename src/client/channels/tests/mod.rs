@@ -95,7 +95,7 @@ async fn a_full_mailbox_loses_its_oldest_messages_and_a_forgotten_one_all() {
     }
     assert_eq!((received, lost), (15, 5));
     publish(&mailboxes, b"a").await;
-    sleep(Duration::from_secs(11)).await;
+    sleep(mailboxes::MAILBOX_TTL + Duration::from_secs(1)).await;
     publish(&mailboxes, b"b").await;
     assert_eq!(receive(&mailboxes, 1, 0).await, (vec![], 0));
     let answer = mailboxes.ask(ChannelRequest::Publish(message(&vec![0; MAX_MESSAGE_BYTES]))).await;

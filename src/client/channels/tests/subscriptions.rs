@@ -111,22 +111,40 @@ async fn a_busy_channel_costs_a_quiet_one_nothing_and_reports_its_own_losses() -
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_short_outage_loses_nothing_and_a_long_one_is_reported_by_option() -> Result<(), KeyError> {
+async fn a_short_outage_loses_nothing_and_a_long_one_is_reported() -> Result<(), KeyError> {
     let swarm = Swarm::new();
     let client = swarm.client();
     let (mut plain, mut told) = (client.subscribe("a").await?, client.subscribe("a").report_gaps().await?);
-    for (number, links, seconds) in [(1, Links::LoseAnswers, 5), (2, Links::Cut, 5), (3, Links::Cut, 15)] {
+    for (number, links, seconds) in [(1, Links::LoseAnswers, 5), (2, Links::Cut, 15), (3, Links::Cut, 25)] {
         swarm.set(links);
         client.publish("a", [number]).await?;
         sleep(seconds * SECOND).await;
         swarm.set(Links::Sound);
         sleep(SECOND).await;
-        let expected = |lost: &[_]| if seconds < 10 { vec![Ok(number)] } else { lost.to_vec() };
-        assert_eq!((arrived(&mut plain), arrived(&mut told)), (expected(&[]), expected(&[Err(Missed(0))])));
+        let expected = vec![if seconds < 20 { Ok(number) } else { Err(Missed(0)) }];
+        assert_eq!((arrived(&mut plain), arrived(&mut told)), (expected.clone(), expected));
     }
     client.publish("a", [4]).await?;
     sleep(10 * MS).await;
     assert_eq!((arrived(&mut plain), arrived(&mut told)), (vec![Ok(4)], vec![Ok(4)]));
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_publisher_stays_with_its_member_when_it_gets_more_links() -> Result<(), KeyError> {
+    let swarm = Swarm::new();
+    let mut orders = swarm.client().subscribe("orders").await?;
+    let publisher = swarm.client();
+    publisher.view().await.unwrap();
+    swarm.set(Links::Cut);
+    for number in [3, 2, 1] {
+        swarm.net.world().linked = (number..=3).map(node).collect();
+        publisher.publish("orders", [number]).await?;
+    }
+    assert_eq!(swarm.members.each_ref().map(|member| member.size().1 > 0), [false, false, true]);
+    swarm.set(Links::Sound);
+    sleep(SECOND).await;
+    assert_eq!(arrived(&mut orders), [Ok(3), Ok(2), Ok(1)]);
     Ok(())
 }
 

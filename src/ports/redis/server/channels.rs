@@ -257,7 +257,7 @@ impl Channels {
                     "messages were published faster than this process could receive them"
                 );
             }
-            channels::Delivery::Gap => {}
+            channels::Delivery::Gap | channels::Delivery::Expired => {}
         };
         while_wanted(self.wants_messages.subscribe(), None, || self.topics.receive(client, &deliver)).await;
     }
