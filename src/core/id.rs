@@ -122,6 +122,12 @@ impl SwarmId {
         Self::new(random | 0xfff << (u128::BITS - 12))
     }
 
+    /// Whether it has the form of [`SwarmId::in_memory`]. So has 1 of 4,096 other ids.
+    #[doc(hidden)]
+    pub const fn seems_in_memory(self) -> bool {
+        self.0.leading_ones() >= 12
+    }
+
     /// The id with the date of its creation.
     #[doc(hidden)]
     #[must_use]

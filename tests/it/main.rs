@@ -38,6 +38,7 @@ mod redis_queues;
 #[cfg(feature = "lua")]
 mod redis_scripts;
 mod released;
+mod replaced;
 mod scratch;
 mod shards;
 mod signal;

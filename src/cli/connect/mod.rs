@@ -297,6 +297,7 @@ impl From<Error> for Failure {
                 Code::Unreachable,
                 "nothing was changed; try again in a moment, `roundtable status` shows why",
             ),
+            Error::OtherSwarm => (Code::Unreachable, "nothing was changed"),
             Error::TimedOut => (Code::Unreachable, "nothing was changed; try a longer --timeout"),
             Error::Denied(_) | Error::Revoked => (
                 Code::Failed,

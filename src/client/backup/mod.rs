@@ -22,5 +22,5 @@ pub(crate) use fetch::fetch_keys;
 pub use file::{BackupContents, BackupMethod, Header, MAGIC};
 pub(crate) use file::{Section, Writer};
 pub use reader::{BackupReader, Index};
-pub(crate) use restore::restore_keys;
+pub(crate) use restore::{end_restore, restore_keys};
 pub(crate) use stale::fetch_copies;

@@ -144,8 +144,6 @@ pub(crate) async fn restore_keys<F: AsyncRead + AsyncSeek + Unpin + Send>(
     mut progress: impl FnMut(RestoreProgress) + Send,
 ) -> Result<RestoreSummary, RestoreError> {
     let mut done = RestoreProgress::default();
-    // Fail early if there is no swarm.
-    client.known_view().await?;
     let verified = verify(reader, |bytes| {
         done.verified = bytes;
         progress(done);
@@ -218,6 +216,26 @@ pub(crate) async fn restore_keys<F: AsyncRead + AsyncSeek + Unpin + Send>(
         stale: reader.contents().method == BackupMethod::Stale,
         missing: reader.contents().missing.clone(),
     })
+}
+
+/// Records that the swarm has all of a backup of `from`. Clients of that swarm wait for this.
+pub(crate) async fn end_restore(client: &Client, from: SwarmId) -> Result<(), RestoreError> {
+    let first = client.map().await?.places().next().ok_or_else(unexpected)?;
+    let target = RestoreTarget { client: client.clone().telling_unfinished(), backup: 0 };
+    let ending = async {
+        if let (_, Some(state)) = target.clone().contents(first).await?
+            && !state.continues(from)
+        {
+            let target = RestoreTarget { backup: state.backup, ..target };
+            target.import(first, state.next, vec![Imported::End { from }]).await?;
+        }
+        Ok(())
+    };
+    match ending.await {
+        // The data is whole. A swarm below level 5, or one that has begun to grow, only can't record that.
+        Err(RestoreError::Store(Error::Unfinished | Error::Split)) => Ok(()),
+        ended => ended,
+    }
 }
 
 /// An error after the first part was restored, or may have been.

@@ -6,9 +6,11 @@ use futures::TryStreamExt as _;
 use tokio::io::{AsyncRead, AsyncSeek, AsyncWrite};
 
 use super::{Dataset, DatasetError};
-use crate::client::backup::{BackupReader, Section, Writer, fetch_copies, fetch_keys, restore_keys};
+use crate::client::backup::{
+    BackupReader, Section, Writer, end_restore, fetch_copies, fetch_keys, restore_keys,
+};
 use crate::client::{
-    BackupError, BackupProgress, BackupSummary, Client, FileError, RestoreError, RestoreProgress,
+    BackupError, BackupProgress, BackupSummary, Client, Error, FileError, RestoreError, RestoreProgress,
     RestoreSummary,
 };
 use roundtable_core::dataset::SCRIPT_PREFIX;
@@ -92,12 +94,18 @@ impl<R: Rpc> Client<R> {
         file: &mut F,
         progress: impl FnMut(RestoreProgress) + Send,
     ) -> Result<RestoreSummary, RestoreError> {
-        let (client, mut reader) = (&self.erased(), BackupReader::begin(file).await?);
+        let mut reader = BackupReader::begin(file).await?;
+        let client = &match self.map().await {
+            // This restore may be the one that the client waits for.
+            Err(Error::OtherSwarm) => self.for_any_swarm(),
+            map => map.map(|_| self.erased())?,
+        };
         let summary = restore_keys(client, &mut reader, progress).await?;
         let (keys, of) = (summary.keys, summary.keys);
         let interrupted = |error| RestoreError::Interrupted { keys, of, error: Box::new(error) };
         let Copied { datasets, scripts, left_out } =
             restore(client, &mut reader).await.map_err(interrupted)?;
+        end_restore(client, summary.swarm).await.map_err(interrupted)?;
         Ok(RestoreSummary { datasets, scripts, datasets_kept: left_out, ..summary })
     }
 }

@@ -22,6 +22,7 @@ use crate::net::{
     Ticket, Unhandled, canonical,
 };
 use crate::report::view::plain_address;
+use crate::routing::own_swarm::OwnSwarm;
 use follow::{follow, is_at};
 use rendezvous::{LocalSecret, RegisteredStage, Registration, Rendezvous, meant};
 use roundtable_core::future::boxed;
@@ -190,7 +191,7 @@ impl ConnectionBuilder {
             reasons.truncate(MAX_REASONS);
             return Err(ConnectError::Unreachable { swarm, reasons });
         }
-        Ok(Connection { net, local, _events: events, _following: following })
+        Ok(Connection { net, local, swarm: OwnSwarm::default(), _events: events, _following: following })
     }
 }
 
@@ -254,6 +255,7 @@ async fn first_link(linked: &Notify, events: &mut mpsc::Receiver<NetEvent>, reas
 #[derive(Debug)]
 pub struct Connection {
     net: Net,
+    swarm: OwnSwarm,
     local: Vec<NodeId>,
     _events: mpsc::Receiver<NetEvent>,
     _following: JoinSet<()>,
@@ -274,7 +276,7 @@ impl Connection {
 
     /// A client of the swarm. Cheap to create; its clones share one session.
     pub fn client(&self) -> Client<Net> {
-        new_client(self.net.clone())
+        Client::of_swarm(self.swarm.clone(), self.net.clone(), Arc::new(|| Clock.now()), rand::make_rng())
     }
 
     /// A node that the connection is currently linked with, if any.

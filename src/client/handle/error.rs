@@ -65,6 +65,12 @@ pub enum Error {
     /// Until the deadline, the swarm was dissolving into another or not yet created. Not applied.
     #[error("the swarm is not ready, or dissolving into another")]
     NotServing,
+    /// The client's swarm is gone, and another one answers at its addresses. The client goes on by itself once a backup of
+    /// its swarm is restored there. Not applied.
+    #[error(
+        "another swarm has replaced this client's: restore a backup into it, or restart this program to use it as it is"
+    )]
+    OtherSwarm,
     /// A write was sent, and no answer came before the deadline: it may have been applied, or may still be.
     #[error("unknown: no answer came in time, the change may have been applied")]
     Unknown,
@@ -112,6 +118,7 @@ impl Error {
                 | Self::Locked
                 | Self::Unreachable
                 | Self::NotServing
+                | Self::OtherSwarm
                 | Self::Unknown
                 | Self::TimedOut
         )
@@ -137,6 +144,7 @@ impl Error {
             | Self::NotServing
             | Self::TimedOut
             | Self::Dissolved
+            | Self::OtherSwarm
             | Self::Denied(_)
             | Self::Revoked
             | Self::Split

@@ -23,8 +23,8 @@ use std::marker::PhantomData;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use rand::RngExt;
 use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng as _};
 
 pub use error::{Error, Outcome};
 pub use key_error::{KeyError, KeyErrorKind};
@@ -34,15 +34,18 @@ use crate::routing::any_rpc::AnyRpc;
 use crate::routing::map::{Map, PartitionRef};
 use crate::{locks, shards, transactions};
 use roundtable_core::access::Rights;
+use roundtable_core::future::boxed;
 use roundtable_core::id::{NodeId, SessionId, SwarmId, Version};
 use roundtable_core::level::UNFINISHED;
 use roundtable_core::ring::Growth;
 use roundtable_core::state_machine::{Answer, MAX_DEADLINE, Operation, Query, Reply};
 
 use crate::routing::call::{Action, Call, ask, unexpected};
+use crate::routing::own_swarm::OwnSwarm;
 use crate::routing::router::Router;
 use crate::routing::session::Session;
 use background::Background;
+use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Consistency, Listed, Names, Request, Routes, Rpc, SwarmView, View};
 
@@ -85,7 +88,7 @@ pub(crate) struct ClientState {
     pub(crate) session: Arc<Session>,
     pub(crate) clock: Clock,
     pub(crate) background: Background,
-    pub(crate) keeper: locks::Keeper,
+    pub(crate) keeper: Arc<locks::Keeper>,
     pub(crate) subscribers: SubscribersSlot,
     pub(crate) publishes_at: Mutex<Option<NodeId>>,
     pub(crate) home_clocks: Mutex<transactions::HomeClocks>,
@@ -94,13 +97,14 @@ pub(crate) struct ClientState {
 }
 
 impl ClientState {
-    pub(crate) fn new(rpc: AnyRpc, clock: Clock, mut rng: StdRng) -> Arc<Self> {
+    pub(crate) fn new(rpc: AnyRpc, clock: Clock, mut rng: StdRng, own: OwnSwarm) -> Arc<Self> {
+        let keeper = Arc::default();
         Arc::new(Self {
             session: Arc::new(Session::new(SessionId(rng.random()))),
             background: Background::new(&rpc),
-            router: Router::new(rpc, Arc::clone(&clock), rng),
+            router: Router::new(rpc, Arc::clone(&clock), rng, own, Arc::clone(&keeper)),
             clock,
-            keeper: locks::Keeper::default(),
+            keeper,
             subscribers: Mutex::default(),
             publishes_at: Mutex::default(),
             home_clocks: Mutex::default(),
@@ -157,7 +161,12 @@ impl<R: Rpc> Client<R> {
     /// it from the system, except in tests.
     #[doc(hidden)]
     pub fn new(rpc: R, clock: Clock, rng: StdRng) -> Self {
-        let shared = ClientState::new(AnyRpc::new(rpc), clock, rng);
+        Self::of_swarm(OwnSwarm::default(), rpc, clock, rng)
+    }
+
+    /// Creates a client that belongs to the same swarm as others.
+    pub(crate) fn of_swarm(own: OwnSwarm, rpc: R, clock: Clock, rng: StdRng) -> Self {
+        let shared = ClientState::new(AnyRpc::new(rpc), clock, rng, own);
         Self { shared, options: CallOptions::DEFAULT, rpc: PhantomData }
     }
 
@@ -165,6 +174,12 @@ impl<R: Rpc> Client<R> {
     #[must_use]
     pub fn erased(&self) -> Client {
         Client { shared: Arc::clone(&self.shared), options: self.options.clone(), rpc: PhantomData }
+    }
+
+    /// A new client with these options, which takes whichever swarm answers.
+    pub(crate) fn for_any_swarm(&self) -> Client {
+        let rng = StdRng::from_rng(&mut *lock(&self.shared.router.rng));
+        Client { options: self.options.clone(), ..Client::new(self.rpc().clone(), self.clock(), rng) }
     }
 
     /// A clone with other options.
@@ -216,7 +231,12 @@ impl<R: Rpc> Client<R> {
             Err(Error::Unfinished | Error::Refused(_)) => (ask(self, None, View).await?, Growth::default()),
             answer => answer?,
         };
-        Ok(self.shared.router.note(Map::new(view, growth).ok_or_else(unexpected)?))
+        let router = &self.shared.router;
+        let map = router.note(Map::new(view, growth).ok_or_else(unexpected)?);
+        if router.cached().is_none_or(|known| known.swarm != map.swarm) {
+            boxed(router.refresh()).await;
+        }
+        if router.own.is_replaced() { Err(Error::OtherSwarm) } else { Ok(map) }
     }
 
     /// The swarm as `node` sees it.

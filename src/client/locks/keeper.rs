@@ -193,6 +193,14 @@ impl Keeper {
         }
     }
 
+    /// The swarm that knew the claims is gone. They count as lapsed, so registered keys come back.
+    pub(crate) fn lose_all(&self, now: Timestamp) {
+        let Claims { kept, trust, .. } = &mut *lock(&self.claims);
+        for trust in std::mem::take(kept).keys().filter_map(|number| trust.get(number)) {
+            trust.send_modify(|trust| (trust.lost, trust.lapses) = (true, now));
+        }
+    }
+
     /// Stops renewing a claim.
     pub(super) fn forget(&self, number: u64) {
         let mut claims = lock(&self.claims);

@@ -304,6 +304,7 @@ impl<'a> Call<'a> {
     fn give_up(&self) -> Result<CallOutcome, Error> {
         match self.action {
             _ if self.maybe_applied => Err(Error::Unknown),
+            _ if self.client.router.own.is_replaced() => Err(Error::OtherSwarm),
             // The deadline is the expected end of a wait.
             Action::Wait(_) | Action::WaitAt { .. } if self.was_answered => Ok(CallOutcome::Unchanged),
             _ => Err(self.last.clone()),

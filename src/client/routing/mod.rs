@@ -7,6 +7,7 @@ pub(super) mod any_rpc;
 pub(super) mod call;
 pub(super) mod list;
 pub(super) mod map;
+pub(super) mod own_swarm;
 pub(super) mod renewal_outbox;
 pub(super) mod router;
 pub(super) mod session;

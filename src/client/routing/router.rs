@@ -14,7 +14,9 @@ use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::any_rpc::AnyRpc;
 use super::map::{Map, PartitionRef};
+use super::own_swarm::OwnSwarm;
 use crate::handle::Clock;
+use crate::locks::Keeper;
 use roundtable_core::future::{ALL_AT_ONCE, Boxed, boxed, join_all};
 use roundtable_core::id::{NodeId, PartitionId, SwarmId};
 use roundtable_core::mutation::{Mutation, planted};
@@ -49,6 +51,9 @@ pub(crate) struct Router {
     pub(crate) rpc: AnyRpc,
     clock: Clock,
     pub(crate) rng: Mutex<StdRng>,
+    pub(crate) own: OwnSwarm,
+    /// Its claims end when the client follows another swarm.
+    keeper: Arc<Keeper>,
     routes: Mutex<RouteCache>,
     /// Held while a view is requested: one request at a time.
     refreshing: tokio::sync::Mutex<()>,
@@ -110,11 +115,13 @@ pub(crate) enum NextNode {
 }
 
 impl Router {
-    pub(crate) fn new(rpc: AnyRpc, clock: Clock, rng: StdRng) -> Self {
+    pub(crate) fn new(rpc: AnyRpc, clock: Clock, rng: StdRng, own: OwnSwarm, keeper: Arc<Keeper>) -> Self {
         Self {
             rpc,
             clock,
             rng: Mutex::new(rng),
+            own,
+            keeper,
             routes: Mutex::default(),
             refreshing: tokio::sync::Mutex::new(()),
         }
@@ -174,10 +181,10 @@ impl Router {
     ///
     /// Two swarms with the same name may both be linked. A client within a node only believes its own node. Any other
     /// client stays with the swarm it knows while a member of it is linked, unless that member has moved to another
-    /// swarm.
+    /// swarm. Then [`OwnSwarm`] decides.
     pub(crate) fn fetch(&self) -> Boxed<'_, Option<Arc<Map>>> {
         boxed(async move {
-            let known = self.cached();
+            let known = self.own.view();
             let is_known = |node| known.as_ref().is_some_and(|known| is_member(known, node));
             let mut nodes = match self.rpc.home() {
                 Some(local) => vec![local],
@@ -202,7 +209,8 @@ impl Router {
                     other = Some(view);
                 }
             }
-            other.map(|view| self.learn(view))
+            let other = other?;
+            self.own.may_follow(&other, &self.rpc).await.then(|| self.learn(other))
         })
     }
 
@@ -240,7 +248,7 @@ impl Router {
 
     /// Learns from a view that was requested for another purpose, if it is of the known swarm.
     pub(crate) fn note(&self, view: Map) -> Arc<Map> {
-        if self.cached().is_none_or(|known| known.swarm == view.swarm) {
+        if self.own.view().is_none_or(|known| known.swarm == view.swarm) {
             self.learn(view)
         } else {
             Arc::new(view)
@@ -248,6 +256,9 @@ impl Router {
     }
 
     fn learn(&self, mut view: Map) -> Arc<Map> {
+        if self.cached().is_some_and(|old| old.swarm.depth_in(view.swarm).is_none()) {
+            self.keeper.lose_all((self.clock)());
+        }
         let mut routes = lock(&self.routes);
         match routes.view.as_ref().filter(|old| old.swarm == view.swarm) {
             Some(old) => {
@@ -262,6 +273,7 @@ impl Router {
         let view = Arc::new(view);
         routes.view = Some(Arc::clone(&view));
         routes.distrusted = false;
+        self.own.set(Arc::clone(&view));
         view
     }
 

@@ -18,7 +18,7 @@ use super::kind::Kind;
 use super::kv::KeySlot;
 use super::{Key, MAX_PART_BYTES, StateMachine};
 use crate::dataset::SCRIPT_PREFIX;
-use crate::id::{FencingToken, Version};
+use crate::id::{FencingToken, SwarmId, Version};
 use crate::level::Level;
 
 /// Maximum number of keys and tokens in one part.
@@ -86,6 +86,11 @@ pub enum Imported {
         /// Milliseconds until it expires; `None`: never.
         ttl_ms: Option<u64>,
     },
+    /// The whole backup is restored, in all partitions. Only the first partition gets this.
+    End {
+        /// The swarm that was backed up.
+        from: SwarmId,
+    },
 }
 
 impl Imported {
@@ -96,6 +101,7 @@ impl Imported {
             Self::Fence { key, .. } => key.database.level(),
             Self::Key { .. } | Self::Forgotten { .. } => Level::ONE,
             Self::Piece { .. } | Self::Large { .. } => Level::TWO,
+            Self::End { .. } => Level::FIVE,
         }
     }
 
@@ -112,7 +118,7 @@ impl Imported {
             | Self::Fence { key, .. }
             | Self::Piece { key, .. }
             | Self::Large { key, .. } => Some(&key.name),
-            Self::Forgotten { .. } => None,
+            Self::Forgotten { .. } | Self::End { .. } => None,
         }
     }
 
@@ -124,7 +130,7 @@ impl Imported {
                 key.name.len() + value.len()
             }
             Self::Fence { key, .. } | Self::Large { key, .. } => key.name.len(),
-            Self::Forgotten { .. } => 0,
+            Self::Forgotten { .. } | Self::End { .. } => 0,
         }
     }
 
@@ -137,7 +143,7 @@ impl Imported {
             | Self::Fence { key, .. }
             | Self::Piece { key, .. }
             | Self::Large { key, .. } => Some(key.clone()),
-            Self::Forgotten { .. } => None,
+            Self::Forgotten { .. } | Self::End { .. } => None,
         }
     }
 }
@@ -147,10 +153,23 @@ impl Imported {
 pub struct ImportState {
     /// Identifies the backup.
     pub backup: u128,
-    /// The number of the next part.
+    /// The number of the next part. After [`Imported::End`], a number above all parts, which names the swarm of the backup.
     pub next: u64,
     /// Keys of the earlier parts that were not restored, because clients had written them in the meantime.
     pub kept: u64,
+}
+
+impl ImportState {
+    /// Whether a backup of this swarm is restored completely.
+    pub fn continues(&self, swarm: SwarmId) -> bool {
+        self.next == after_end(swarm)
+    }
+}
+
+/// [`ImportState::next`] at the end of a restore. It leaves out the low bits of the id, which may hold a depth.
+#[expect(clippy::cast_possible_truncation, reason = "it folds the id into 63 bits")]
+fn after_end(from: SwarmId) -> u64 {
+    ((from.0 >> 64) ^ (from.0 >> 40)) as u64 | 1 << 63
 }
 
 /// Checks that a part is within the limits.
@@ -170,7 +189,7 @@ pub(super) fn check_items(items: &[Imported]) -> Result<(), LimitError> {
             }
             Imported::Piece { flat, .. } => at_most("element", flat.len(), MAX_PART_BYTES + PIECE_BYTES),
             Imported::Large { ttl_ms, .. } => check_ttl(*ttl_ms),
-            Imported::Fence { .. } | Imported::Forgotten { .. } => Ok(()),
+            Imported::Fence { .. } | Imported::Forgotten { .. } | Imported::End { .. } => Ok(()),
         }
     })
 }
@@ -199,6 +218,7 @@ impl StateMachine {
             _ => return Reply::NotEmpty,
         };
         if number == state.next {
+            state.next = state.next.saturating_add(1);
             for item in items {
                 let exists = item.whole_key().is_some_and(|key| self.keys.get(&key).is_some());
                 match item {
@@ -225,9 +245,9 @@ impl StateMachine {
                     }
                     Imported::Fence { key, token } => self.restore_token(&key, token),
                     Imported::Forgotten { token } => self.fences.forget(token),
+                    Imported::End { from } => state.next = after_end(from),
                 }
             }
-            state.next = state.next.saturating_add(1);
         }
         self.import = Some(state);
         Reply::Imported { state }

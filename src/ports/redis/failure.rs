@@ -41,8 +41,11 @@ impl ExecFailure {
     /// Whether the swarm is unavailable or the outcome is unknown. A retry with fewer commands would then be useless or
     /// unsafe.
     pub(super) fn is_of_the_swarm(&self) -> bool {
-        use Error::{Dissolved, NoQuorum, NotServing, TimedOut, Unknown, Unreachable};
-        matches!(self.error(), Some(Unknown | NoQuorum | Unreachable | NotServing | TimedOut | Dissolved))
+        use Error::{Dissolved, NoQuorum, NotServing, OtherSwarm, TimedOut, Unknown, Unreachable};
+        matches!(
+            self.error(),
+            Some(Unknown | NoQuorum | Unreachable | NotServing | TimedOut | Dissolved | OtherSwarm)
+        )
     }
 
     /// Whether the keys may be too large or too many for one transaction, or for the memory or disk that is left.
@@ -67,7 +70,7 @@ impl ExecFailure {
 /// An error, with the code that tells clients what to do.
 pub(super) fn refusal(error: &Error) -> Reply {
     let code = match error {
-        Error::NoQuorum | Error::Unreachable | Error::NotServing => "CLUSTERDOWN",
+        Error::NoQuorum | Error::Unreachable | Error::NotServing | Error::OtherSwarm => "CLUSTERDOWN",
         Error::Overloaded | Error::Dissolved | Error::Locked => "TRYAGAIN",
         Error::StorageFull => "MISCONF",
         Error::Denied(_) | Error::Revoked => "NOPERM",

@@ -534,9 +534,10 @@ async fn an_outside_client_stays_with_its_swarm_while_a_member_is_linked() {
     net.cut(false);
     net.world().swarm = SwarmId(6);
     assert_eq!(swarm_of(&client).await, Some(SwarmId(6)));
-    // All members are gone.
+    // All members are gone, and the other swarm doesn't succeed theirs.
     net.world().linked = vec![node(9)];
-    assert_eq!(swarm_of(&client).await, Some(SwarmId(8)));
+    assert_eq!(swarm_of(&client).await, None);
+    assert_eq!(client.view().await, Err(Error::OtherSwarm));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,0 +1,71 @@
+//! Which swarm a client belongs to, when another one answers in its place.
+//!
+//! **Problem.** After the loss of a durable swarm, an empty one starts at the same addresses, to take a backup. A client
+//! that used it would find its keys absent, get lower fencing tokens, and make `restore` refuse the swarm.
+//!
+//! **Method.** A client follows only a swarm that *succeeds* its own:
+//!
+//! - a member with data has moved there, which it does only when its empty swarm dissolves;
+//! - or both swarms are in memory, so the loss of all keys is an ordinary restart;
+//! - or a backup of its own swarm has been restored there, to the end.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use super::any_rpc::AnyRpc;
+use super::map::Map;
+use roundtable_core::log::warn;
+use roundtable_core::state_machine::{Answer, Query};
+use roundtable_core::sync::lock;
+use roundtable_core::wire::{Consistency, Request, Response, Rpc as _};
+
+/// Timeout of the question whether a swarm is restored.
+const CONTENTS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The swarm of a client, or of all clients of one connection.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct OwnSwarm(Arc<Mutex<LastSeen>>);
+
+#[derive(Debug, Default)]
+struct LastSeen {
+    view: Option<Arc<Map>>,
+    is_replaced: bool,
+}
+
+impl OwnSwarm {
+    /// Its last view; `None`: any swarm will do.
+    pub(super) fn view(&self) -> Option<Arc<Map>> {
+        lock(&self.0).view.clone()
+    }
+
+    pub(super) fn set(&self, view: Arc<Map>) {
+        *lock(&self.0) = LastSeen { view: Some(view), is_replaced: false };
+    }
+
+    /// Whether only a swarm answers that doesn't succeed this one.
+    pub(crate) fn is_replaced(&self) -> bool {
+        lock(&self.0).is_replaced
+    }
+
+    /// Decides whether to follow the swarm that answers in the place of this one. A client within a node follows its node.
+    pub(super) async fn may_follow(&self, other: &Map, rpc: &AnyRpc) -> bool {
+        let Some(own) = self.view().filter(|_| rpc.home().is_none()) else { return true };
+        let succeeds = own.holders().any(|member| other.holders().any(|it| it.node == member.node))
+            || (own.swarm.seems_in_memory() && other.swarm.seems_in_memory())
+            || is_restored(other, &own, rpc).await;
+        if !succeeds && !std::mem::replace(&mut lock(&self.0).is_replaced, true) {
+            warn!(own = %own.swarm, other = %other.swarm, "another swarm answers: this client waits for a restore of its own");
+        }
+        succeeds
+    }
+}
+
+async fn is_restored(other: &Map, from: &Map, rpc: &AnyRpc) -> bool {
+    let Some(first) = other.places().next() else { return false };
+    let ((swarm, partition), consistency) = (first.named(), Consistency::Linearizable);
+    let request = Request::Read { swarm, partition, consistency, query: Query::Contents, forwarded: false };
+    matches!(
+        rpc.call(other.node, request, CONTENTS_TIMEOUT).await,
+        Ok(Response::Answer { answer: Answer::Contents { import: Some(import), .. }, .. }) if import.continues(from.swarm)
+    )
+}
