@@ -89,7 +89,8 @@ pub mod client {
     pub use crate::routing::call::unexpected;
     pub use crate::routing::map::{Map, PartitionRef};
     pub use crate::shards::{
-        MAX_SHARD_BODY_BYTES, Owner, Serve, Shard, ShardError, ShardQueues, ShardRequest, ShardResult, Shards,
+        MAX_SHARD_BODY_BYTES, Owner, PoolMember, Serve, Shard, ShardError, ShardQueues, ShardRequest,
+        ShardResult, Shards,
     };
     pub use crate::transactions::{Attempt, Committed, Transaction, TransactionError};
     pub use crate::transactions::{Basis, Draft, Engine};
@@ -118,7 +119,9 @@ pub mod api {
         RwLock, Semaphore, Set, SortedSet, Take, Transaction, TransactionError, Update, UpgradeError,
         UpgradeStatus, Values,
     };
-    pub use crate::client::{Erasable, Owner, Serve, Shard, ShardError, ShardRequest, ShardResult, Shards};
+    pub use crate::client::{
+        Erasable, Owner, PoolMember, Serve, Shard, ShardError, ShardRequest, ShardResult, Shards,
+    };
     pub use crate::connection::{ConnectError, Connection, ConnectionBuilder, StartError};
     pub use crate::invite::Invitation;
     pub use crate::jobs::{

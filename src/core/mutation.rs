@@ -140,6 +140,10 @@ pub enum Mutation {
     ShardRequestRepeated,
     /// A member doesn't queue again for a shard whose lock it has lost.
     ShardNotTakenAgain,
+    /// A member keeps a shard whose function always fails.
+    FailingShardKept,
+    /// A node stops without waiting for the answers of the shards that it passes requests to.
+    ShardQueuesNotDrained,
     /// A node accepts any replica that is smaller than its whole memory limit.
     ReplicaIgnoresRoom,
     /// A cache keeps a key whose grant arrives after its recall.

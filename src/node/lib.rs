@@ -63,6 +63,7 @@ use ending::Holder;
 use inbox::Input;
 use local_nodes::LocalNodes;
 use roundtable_client::blocks::{Fetcher, Repair, Scrub};
+use roundtable_client::connection::OwnSwarm;
 use roundtable_client::connection::new_client;
 use roundtable_client::jobs::{Assignments, Programs, Worker};
 use roundtable_core::future::boxed;
@@ -85,6 +86,8 @@ const SHARE_LIMIT: Duration = Duration::from_secs(2);
 /// lives on in the other replicas. The next node of this process can have its directory and port at once, even after
 /// a drop.
 ///
+/// Before an orderly end, the members of [pools](Client::shards) that use the node's clients hand their shards over.
+///
 /// In tests, use a [`TestSwarm`]: a node with the default options joins the user's own swarm.
 ///
 /// ```
@@ -105,6 +108,8 @@ const SHARE_LIMIT: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct Node {
     rpc: NodeRpc,
+    /// The swarm of its clients. A node without data may find itself in another one.
+    own_swarm: OwnSwarm,
     signals: Arc<NodeSignals>,
     swarm: String,
     reach: Reach,
@@ -181,6 +186,7 @@ impl Node {
         tasks.spawn(boxed(async { twins.await.unwrap_or_default() }));
         Self {
             rpc: parts.rpc,
+            own_swarm: OwnSwarm::default(),
             signals: parts.signals,
             swarm: parts.swarm,
             reach: parts.reach,
@@ -245,7 +251,7 @@ impl Node {
 
     /// A client of the node's swarm. Cheap to create; its clones share one session.
     pub fn client(&self) -> Client<NodeRpc> {
-        new_client(self.rpc.clone())
+        self.own_swarm.client(self.rpc.clone())
     }
 
     /// Events of the node and its swarm. The first listener receives all events since the start, others only new
@@ -295,6 +301,7 @@ impl Node {
     /// a node in memory loses it ([`NodeEvent::Lost`]). A node with a data directory keeps it and stops as with
     /// [`Node::stop`] ([`NodeEvent::NotLeft`]).
     pub async fn leave(&self) {
+        self.rpc.shards.drain().await;
         if self.rpc.inputs.send(Input::Leave).await.is_ok() {
             self.left().await;
         }
@@ -312,6 +319,7 @@ impl Node {
     #[doc(hidden)]
     pub async fn hand_over(&self) {
         self.unregister.cancel();
+        self.rpc.shards.drain().await;
         let (done, handed_over) = oneshot::channel();
         if self.rpc.inputs.send(Input::HandOver(done)).await.is_ok() {
             // After the limit, it is a crash for the other nodes.
@@ -328,6 +336,7 @@ impl Node {
         self.signals.stop.cancel();
         let tasks = std::mem::take(&mut *self.tasks());
         tasks.join_all().await;
+        self.rpc.shards.node_end.finish();
     }
 
     fn tasks(&self) -> std::sync::MutexGuard<'_, JoinSet<()>> {
@@ -340,5 +349,6 @@ impl Drop for Node {
     fn drop(&mut self) {
         self.signals.stop.cancel();
         self.rpc.net.abort();
+        self.rpc.shards.node_end.finish();
     }
 }

@@ -18,7 +18,7 @@ use roundtable_core::codec::encoded_bytes;
 use roundtable_core::id::NodeId;
 use roundtable_core::pace::allowance;
 use roundtable_core::time::Clock;
-use roundtable_core::wire::{Request, Response, Rpc, RpcError};
+use roundtable_core::wire::{NodeEnd, Request, Response, Rpc, RpcError};
 
 /// How a client inside a node reaches the swarm.
 #[derive(Debug, Clone)]
@@ -134,6 +134,10 @@ impl Rpc for NodeRpc {
 
     fn access(&self) -> Option<watch::Receiver<Arc<AccessList>>> {
         self.net.watch_access()
+    }
+
+    fn node_end(&self) -> Option<NodeEnd> {
+        Some(self.shards.node_end.clone())
     }
 
     fn runtime(&self) -> Option<tokio::runtime::Handle> {

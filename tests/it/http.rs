@@ -94,13 +94,23 @@ async fn a_request_reaches_the_owner_of_its_shard() {
     let machine = machine();
     let node = start(on(&machine)).await;
     let server = serve(&node).await;
-    let _member = shards::spawn(client_of(&node).shards("shop/carts").serve(shards::echo).count(2));
+    let _member =
+        shards::spawn(client_of(&node).shards("shop/carts").serve(shards::echo).count(2).name("\"a\"\n"));
     let route = "POST /v1/shards/shop%2Fcarts/cart/42";
     let answer = ask(&server, route, &[], "<soup>").await;
     assert_eq!((answer.status, answer.body.as_str()), (200, "<soup>"));
     assert_eq!(answer.header("content-type"), Some("application/octet-stream"));
     let failed = ask(&server, route, &[], "fail").await;
     assert_eq!((failed.status, &failed.json()["written"]), (504, &Value::Null));
+    let error = ask(&server, route, &[], "error").await;
+    assert_eq!((error.status, error.json()["error"].as_str()), (422, Some("no such cart")));
+    let is_counted = async {
+        let failures = r#"roundtable_pool_failures_total{pool="shop/carts",member="\"a\" ","#;
+        let has_one =
+            |text: String| text.lines().any(|line| line.starts_with(failures) && line.ends_with("} 1"));
+        while !has_one(ask(&server, "GET /metrics/pools/shop/carts", &[], "").await.body) {}
+    };
+    within("the metrics have the failure", is_counted).await;
     assert_eq!(ask(&server, "GET /v1/shards/shop%2Fcarts/cart/42", &[], "").await.status, 405);
     for (rights, status) in [(Rights::Read("shop/".into()), 403), (Rights::Write("shop/".into()), 200)] {
         let ticket = client_of(&node).issue_ticket(rights, "test").await.unwrap().ticket;

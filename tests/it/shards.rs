@@ -9,7 +9,7 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::swarm::{client_of, machine, on, start, within};
+use super::swarm::{client_of, machine, on, private_swarm, start, within};
 
 /// A lease that no busy machine lets lapse.
 pub(super) const LEASE: Duration = Duration::from_secs(600);
@@ -20,6 +20,7 @@ pub(super) async fn echo(mut shard: Shard) -> ShardResult {
     while let Some(request) = shard.next().await {
         match request.body().to_vec().as_slice() {
             b"fail" => return Err("as asked".into()),
+            b"error" => request.fail("no such cart"),
             b"panic" => panic!("as asked"),
             b"too much" => request.reply(vec![0; MIB + 1]),
             b"token" => request.reply(shard.token().to_string()),
@@ -119,6 +120,12 @@ async fn a_function_that_fails_is_reported_and_starts_again() {
         let next = String::from_utf8(carts.request("key", "token").await.unwrap()).unwrap().parse().unwrap();
         assert!(std::mem::replace(&mut token, next) < next);
     }
+    assert_eq!(carts.request("key", "error").await, Err(ShardError::Failed("no such cart".to_owned())));
+    assert_eq!(
+        carts.request("key", "token").await.unwrap(),
+        token.to_string().as_bytes(),
+        "the shard goes on"
+    );
     let too_much = carts.request("key", "too much").await.unwrap_err();
     assert!(too_much.outcome() == Outcome::MayBeApplied && too_much.to_string().contains("1048576"));
     assert!(matches!(carts.request_json::<u64>("key", &"text").await, Err(ShardError::BadAnswer(_))));
@@ -170,6 +177,58 @@ async fn a_stuck_function_gets_no_request_that_nobody_waits_for_and_is_cancelled
     assert_eq!(client.shards("slow").request("key", "").await.unwrap(), b"1");
 
     leaves.cancel();
-    assert_eq!(within("it leaves", member.join_next()).await.unwrap().unwrap(), Ok(()));
+    let left = within("it leaves", member.join_next()).await.unwrap().unwrap();
+    assert!(matches!(left, Err(ShardError::NotSaved { shard: 0, .. })), "{left:?}");
     assert_eq!(client.shards("slow").owners().await, Ok(vec![None]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_saves_before_its_own_node_ends() {
+    let swarm = private_swarm(3).await;
+    let outside = client_of(swarm.node(0));
+    for (node, pool) in [(swarm.node(1), "leaves"), (swarm.node(2), "stops")] {
+        let client: Client = client_of(node).into();
+        let member = client.shards(pool).serve(move |shard| {
+            let client = client.clone();
+            async move {
+                echo(shard).await?;
+                client.put(pool, "saved").await?;
+                Ok(())
+            }
+        });
+        let member = spawn(member.count(1).handover(LEASE));
+        outside.shards(pool).request("key", "").await.unwrap();
+        within("the node ends", async {
+            if pool == "leaves" { node.leave().await } else { node.stop().await }
+        })
+        .await;
+        assert!(outside.get(pool).await.unwrap().is_some(), "not saved when the node {pool}");
+        assert_eq!(within("the member ends", member.join_all()).await, [Ok(())]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_function_can_ask_other_shards_but_not_its_own() {
+    let machine = machine();
+    let node = start(on(&machine)).await;
+    let rooms = client_of(&node).shards("rooms");
+    let pool = rooms.clone();
+    let member = rooms.serve(move |mut shard| {
+        let pool = pool.clone();
+        async move {
+            while let Some(request) = shard.next().await {
+                let asked = if request.body().is_empty() {
+                    Ok(Vec::new())
+                } else {
+                    pool.request(request.body(), "").await
+                };
+                request.reply(format!("{:?}", asked.map(drop)));
+            }
+            Ok(())
+        }
+    });
+    let _member = spawn(member.count(2));
+    // The SHA-1 of `a` begins with 8, that of `b` with e, and that of `d` with 3.
+    assert_eq!(rooms.request("a", "d").await.unwrap(), b"Ok(())");
+    assert_eq!(rooms.request("a", "b").await.unwrap(), b"Err(OwnShard(1))");
 }

@@ -22,13 +22,12 @@ use crate::net::{
     Ticket, Unhandled, canonical,
 };
 use crate::report::view::plain_address;
-use crate::routing::own_swarm::OwnSwarm;
+pub use crate::routing::own_swarm::OwnSwarm;
 use follow::{follow, is_at};
 use rendezvous::{LocalSecret, RegisteredStage, Registration, Rendezvous, meant};
 use roundtable_core::future::boxed;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::NodeId;
-use roundtable_core::time::Clock;
 use roundtable_core::wire::Rpc;
 pub use start::{DEFAULT_SWARM, MAX_SWARM_NAME_BYTES, StartError, addresses_in, split};
 
@@ -276,7 +275,7 @@ impl Connection {
 
     /// A client of the swarm. Cheap to create; its clones share one session.
     pub fn client(&self) -> Client<Net> {
-        Client::of_swarm(self.swarm.clone(), self.net.clone(), Arc::new(|| Clock.now()), rand::make_rng())
+        self.swarm.client(self.net.clone())
     }
 
     /// A node that the connection is currently linked with, if any.
@@ -317,7 +316,7 @@ impl Erasable for Net {}
 
 /// A client with this machine's clock and a random session of its own.
 pub fn new_client<R: Rpc>(rpc: R) -> Client<R> {
-    Client::new(rpc, Arc::new(|| Clock.now()), rand::make_rng())
+    OwnSwarm::default().client(rpc)
 }
 
 impl Client<Net> {

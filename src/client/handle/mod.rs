@@ -122,6 +122,8 @@ impl ClientState {
 #[derive(Clone)]
 pub(crate) struct CallOptions {
     pub(crate) deadline: Duration,
+    /// The program has chosen the deadline, so no request may extend it.
+    pub(crate) is_deadline_firm: bool,
     pub(crate) timeout: Duration,
     pub(crate) consistency: Consistency,
     /// The client's number as the holder of key leases; 0: it doesn't recompute a refused write.
@@ -138,6 +140,7 @@ pub(crate) struct CallOptions {
 impl CallOptions {
     pub(crate) const DEFAULT: Self = Self {
         deadline: DEFAULT_DEADLINE,
+        is_deadline_firm: false,
         timeout: DEFAULT_TIMEOUT,
         consistency: Consistency::Linearizable,
         turn: 0,
@@ -192,7 +195,7 @@ impl<R: Rpc> Client<R> {
     /// A clone whose operations take at most `deadline`, capped at [`MAX_DEADLINE`].
     #[must_use]
     pub fn with_deadline(&self, deadline: Duration) -> Self {
-        self.with(|options| options.deadline = deadline.min(MAX_DEADLINE))
+        self.with(|options| (options.deadline, options.is_deadline_firm) = (deadline.min(MAX_DEADLINE), true))
     }
 
     /// A clone that waits for `wait` while a partition has no quorum, before it returns [`Error::NoQuorum`]. With

@@ -11,7 +11,7 @@ use crate::handle::Client;
 use roundtable_core::access::AccessList;
 use roundtable_core::future::{Boxed, boxed};
 use roundtable_core::id::NodeId;
-use roundtable_core::wire::{Request, Response, Rpc, RpcError};
+use roundtable_core::wire::{NodeEnd, Request, Response, Rpc, RpcError};
 
 /// Any network: the default type parameter of [`Client`] and of what a client creates.
 #[derive(Clone)]
@@ -43,6 +43,7 @@ trait DynRpc: Send + Sync {
     fn is_linked(&self, node: NodeId) -> bool;
     fn home(&self) -> Option<NodeId>;
     fn access(&self) -> Option<watch::Receiver<Arc<AccessList>>>;
+    fn node_end(&self) -> Option<NodeEnd>;
     fn is_revoked(&self) -> bool;
     fn runtime(&self) -> Option<Handle>;
     fn request_link(&self, node: NodeId, addresses: &[String]);
@@ -65,6 +66,10 @@ macro_rules! delegate {
 
         fn access(&self) -> Option<watch::Receiver<Arc<AccessList>>> {
             self.0.access()
+        }
+
+        fn node_end(&self) -> Option<NodeEnd> {
+            self.0.node_end()
         }
 
         fn is_revoked(&self) -> bool {

@@ -6,6 +6,7 @@
 //! **Method.** A client follows only a swarm that *succeeds* its own:
 //!
 //! - a member with data has moved there, which it does only when its empty swarm dissolves;
+//! - or the client's own node holds data there;
 //! - or both swarms are in memory, so the loss of all keys is an ordinary restart;
 //! - or a backup of its own swarm has been restored there, to the end.
 
@@ -14,17 +15,20 @@ use std::time::Duration;
 
 use super::any_rpc::AnyRpc;
 use super::map::Map;
+use crate::handle::Client;
 use roundtable_core::log::warn;
 use roundtable_core::state_machine::{Answer, Query};
 use roundtable_core::sync::lock;
-use roundtable_core::wire::{Consistency, Request, Response, Rpc as _};
+use roundtable_core::time::Clock;
+use roundtable_core::wire::{Consistency, Request, Response, Rpc};
 
 /// Timeout of the question whether a swarm is restored.
 const CONTENTS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The swarm of a client, or of all clients of one connection.
+/// The swarm of a client, or of all clients of one connection or node.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct OwnSwarm(Arc<Mutex<LastSeen>>);
+#[doc(hidden)]
+pub struct OwnSwarm(Arc<Mutex<LastSeen>>);
 
 #[derive(Debug, Default)]
 struct LastSeen {
@@ -33,6 +37,11 @@ struct LastSeen {
 }
 
 impl OwnSwarm {
+    /// A client of this swarm, with this machine's clock and a random session of its own.
+    pub fn client<R: Rpc>(&self, rpc: R) -> Client<R> {
+        Client::of_swarm(self.clone(), rpc, Arc::new(|| Clock.now()), rand::make_rng())
+    }
+
     /// Its last view; `None`: any swarm will do.
     pub(super) fn view(&self) -> Option<Arc<Map>> {
         lock(&self.0).view.clone()
@@ -47,10 +56,11 @@ impl OwnSwarm {
         lock(&self.0).is_replaced
     }
 
-    /// Decides whether to follow the swarm that answers in the place of this one. A client within a node follows its node.
+    /// Decides whether to follow the swarm that answers in the place of this one.
     pub(super) async fn may_follow(&self, other: &Map, rpc: &AnyRpc) -> bool {
-        let Some(own) = self.view().filter(|_| rpc.home().is_none()) else { return true };
-        let succeeds = own.holders().any(|member| other.holders().any(|it| it.node == member.node))
+        let Some(own) = self.view() else { return true };
+        let succeeds = own.holders().any(|member| other.members.iter().any(|it| it.node == member.node))
+            || other.holders().any(|member| rpc.home() == Some(member.node))
             || (own.swarm.seems_in_memory() && other.swarm.seems_in_memory())
             || is_restored(other, &own, rpc).await;
         if !succeeds && !std::mem::replace(&mut lock(&self.0).is_replaced, true) {

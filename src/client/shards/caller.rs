@@ -9,7 +9,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::error::is_final;
+use super::error::{FAILED, is_final};
+use super::member::DEFAULT_HANDOVER;
+use super::owner::RUNNING;
 use super::pool::{Owner, Pool, shard_of};
 use super::{MAX_SHARD_BODY_BYTES, ShardError, Shards, millis};
 use crate::handle::Error;
@@ -31,6 +33,9 @@ use roundtable_core::wire::{
 const MAX_KNOWN_OWNERS: usize = 65_536;
 /// The first and the longest pause before a refused request is sent again. A new owner ends the pause.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(500));
+/// A request that a busy owner has refused waits one more pause for each so many bytes. Large ones would otherwise fill the
+/// way to the member's other shards.
+const BYTES_PER_PAUSE: usize = 8 * 1024;
 /// The end of the deadline is left for a refusal to come back: a quarter, but at most this.
 const MAX_MARGIN: Duration = Duration::from_millis(250);
 /// While a request has no answer, its caller checks this often whether the owner still has the shard.
@@ -71,13 +76,21 @@ impl KnownPools {
             owners.remove(&shard);
         }
     }
+
+    /// Forgets the owners at a node that ends, so that no further request is on its way there when it does.
+    fn forget_node(&self, node: NodeId) {
+        for (_, owners) in lock(&self.0).pools.values_mut() {
+            owners.retain(|_, owner| owner.note.node != Some(node));
+        }
+    }
 }
 
 impl Shards {
     /// Sends at most 1 MiB to the owner of the key's shard, and returns its answer. The request is handled at most once.
     ///
-    /// While the shard moves or has no owner, the request waits, until the client's deadline. To wait out the crash of a
-    /// member, that must be longer than its lease. If you cancel the future, the request may still be handled.
+    /// While the shard moves or has no owner, the request waits, until the client's deadline. Unless you have set that, a
+    /// handover extends it by up to 10 s. To wait out the crash of a member, it must be longer than the member's lease. If
+    /// you cancel the future, the request may still be handled.
     ///
     /// # Errors
     /// [`ShardError::outcome`] says whether the request may have been handled.
@@ -110,9 +123,9 @@ struct Asking<'a> {
     pool: &'a Pool,
     key: Bytes,
     body: Bytes,
-    /// No owner begins to handle the request after this.
-    last_start: Timestamp,
     deadline: Timestamp,
+    /// A handover may move the deadline up to this time.
+    last_deadline: Timestamp,
     /// The shard and the version of its lock, if the last attempt has read them.
     seen: Option<(u32, Option<Version>)>,
 }
@@ -129,9 +142,10 @@ impl Pool {
         // A node lets its own client do everything, also on behalf of an HTTP client.
         self.client.check_rights(&self.request(ShardMessage::Close { secret: 0 }))?;
         let deadline = self.client.now() + self.client.deadline();
-        let last_start = deadline - (self.client.deadline() / 4).min(MAX_MARGIN);
+        let last_deadline =
+            if self.client.options.is_deadline_firm { deadline } else { deadline + DEFAULT_HANDOVER };
         let (key, body) = (Bytes::copy_from_slice(key), body.into());
-        Asking { pool: self, key, body, last_start, deadline, seen: None }.run().await
+        Asking { pool: self, key, body, deadline, last_deadline, seen: None }.run().await
     }
 }
 
@@ -142,7 +156,8 @@ impl Asking<'_> {
 
     /// The time in which the request may still begin.
     fn left(&self) -> Duration {
-        self.last_start.since(self.pool.client.now())
+        let client = &self.pool.client;
+        (self.deadline - (client.deadline() / 4).min(MAX_MARGIN)).since(client.now())
     }
 
     async fn run(mut self) -> Result<Bytes, ShardError> {
@@ -162,6 +177,10 @@ impl Asking<'_> {
                 ShardError::Store(ref cause) if !is_final(cause) => error,
                 _ => return Err(error),
             };
+            if matches!(error, ShardError::Busy(_)) {
+                let pauses = u32::try_from(self.body.len() / BYTES_PER_PAUSE).unwrap_or(u32::MAX);
+                boxed(sleep((pause * pauses).min(self.left() / 2))).await;
+            }
             let has_changed = boxed(self.wait(pause.min(self.left()))).await;
             pause = if has_changed { PAUSES.0 } else { (2 * pause).min(PAUSES.1) };
             if self.left() < PAUSES.0 {
@@ -191,13 +210,19 @@ impl Asking<'_> {
             known => boxed(self.look_up(known.map(|(count, _)| count))).await?,
         };
         let shard = owner.shard();
+        if RUNNING.try_with(|running| *running == (owner.note.member, shard)).unwrap_or(false) {
+            return Err(ShardError::OwnShard(shard));
+        }
         let node = owner.note.node.ok_or(ShardError::NoRequests(shard))?;
         let result = tokio::select! {
             biased;
             result = self.call(node, &owner) => result,
             () = self.replaced(&owner) => Err(ShardError::Unanswered("its owner is gone".to_owned())),
         };
-        if !matches!(result, Ok(_) | Err(ShardError::Busy(_) | ShardError::Invalid(_))) {
+        if !matches!(
+            result,
+            Ok(_) | Err(ShardError::Busy(_) | ShardError::Invalid(_) | ShardError::Failed(_))
+        ) {
             self.known().forget(&self.pool.prefix, shard);
         }
         result
@@ -215,6 +240,10 @@ impl Asking<'_> {
             let shard = shard_of(&self.key, count);
             let lock = pool.client.with_deadline(self.left()).lock_state(pool.shard_lock(shard)).await?;
             self.seen = Some((shard, lock.as_ref().map(|lock| lock.version)));
+            if lock.as_ref().is_some_and(|lock| !lock.waiters.is_empty()) {
+                // A successor waits, so the shard is being handed over.
+                self.deadline = self.last_deadline.min(pool.client.now() + self.pool.client.deadline());
+            }
             match lock.and_then(|lock| Owner::of(shard, &lock)).map(Arc::new) {
                 Some(owner) if owner.note.count == count => {
                     if owner.note.node.is_some() {
@@ -245,12 +274,18 @@ impl Asking<'_> {
                 CallResult::NotOwner => ShardError::NoOwner(shard),
                 CallResult::Busy => ShardError::Busy(shard),
                 CallResult::Invalid(why) => ShardError::Invalid(why),
-                CallResult::Unanswered(why) => ShardError::Unanswered(why),
+                CallResult::Unanswered(why) => match why.strip_prefix(FAILED) {
+                    Some(error) => ShardError::Failed(error.to_owned()),
+                    None => ShardError::Unanswered(why),
+                },
             },
             Ok(Response::Refused(Refusal::Overloaded)) => ShardError::Busy(shard),
             Ok(Response::Refused(Refusal::Denied(rights))) => Error::Denied(rights).into(),
             Ok(Response::Refused(Refusal::BadRequest(why))) => Error::Refused(why).into(),
-            Ok(Response::Refused(_)) => ShardError::NoOwner(shard),
+            Ok(Response::Refused(_)) => {
+                self.known().forget_node(node);
+                ShardError::NoOwner(shard)
+            }
             Ok(_) => ShardError::Unanswered("the node sent an unexpected answer".to_owned()),
             Err(RpcError::Lost(why)) => ShardError::Unanswered(format!("no answer came ({why})")),
             Err(RpcError::NotSent(_)) => {

@@ -3,6 +3,10 @@
 use crate::handle::{Error, Outcome};
 use roundtable_core::ring::MAX_PARTITIONS;
 
+/// How the reason of an unanswered call begins if the function has answered with an error. In that form the error passes
+/// nodes of level 4, and their callers show it. So this text never changes.
+pub(super) const FAILED: &str = "its owner has answered with an error: ";
+
 /// Why a request to a shard failed, or a process cannot serve a pool. [`ShardError::outcome`] says whether the request may
 /// have been handled.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -34,8 +38,33 @@ pub enum ShardError {
     /// The owner has handled the request, but its answer is not the JSON of the expected type.
     #[error("the request was handled, but the answer is not the JSON of its type: {}", .0.replace(char::is_control, " "))]
     BadAnswer(String),
+    /// The owner has answered with [this error](super::ShardRequest::fail). Only the application knows what it has changed.
+    #[error("{}", .0.replace(char::is_control, " "))]
+    Failed(String),
+    /// The function of this shard has sent a request to its own shard, and would wait for itself. Not handled.
+    #[error(
+        "not handled: the function of shard {0} would wait for itself, because the key is in its own shard; handle it there"
+    )]
+    OwnShard(u32),
+    /// The member has left, but a function has failed or was cancelled meanwhile. What it had not saved is lost.
+    #[error("left the pool, but shard {shard} may not be saved: {}", why.replace(char::is_control, " "))]
+    #[non_exhaustive]
+    NotSaved {
+        /// The first shard that has failed.
+        shard: u32,
+        /// Its error.
+        why: String,
+    },
+    /// The number of shards can't change while the pool has members or owners. Nothing changed.
+    #[error(
+        "not changed: the pool is in use; stop all its members first, and wait out the lease of any that has crashed"
+    )]
+    InUse,
     /// The pool has another number of shards than this member has named.
-    #[error("not joined: the pool has {pool} shards, not {named}; name that number, or use another pool")]
+    #[error(
+        "not joined: the pool has {pool} shards, not {named}; name that number, or stop all members and run \
+         `roundtable shards POOL --set-count {named}`"
+    )]
     #[non_exhaustive]
     OtherCount {
         /// The number that the pool has.
@@ -55,7 +84,9 @@ impl ShardError {
     /// Whether the request may have been handled.
     pub fn outcome(&self) -> Outcome {
         match self {
-            Self::Unanswered(_) | Self::BadAnswer(_) => Outcome::MayBeApplied,
+            Self::Unanswered(_) | Self::BadAnswer(_) | Self::Failed(_) | Self::NotSaved { .. } => {
+                Outcome::MayBeApplied
+            }
             Self::NoPool
             | Self::NoOwner(_)
             | Self::Busy(_)
@@ -63,6 +94,8 @@ impl ShardError {
             | Self::Invalid(_)
             | Self::OtherCount { .. }
             | Self::BadCount(_)
+            | Self::OwnShard(_)
+            | Self::InUse
             | Self::Store(_) => Outcome::NotApplied,
         }
     }

@@ -1,24 +1,26 @@
 //! What a member keeps of its calls: those that wait for the function of their shard, and the results to be sent.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::pool::shard_of;
-use super::queues::{CALL_BYTES, take_room};
+use super::queues::{CALL_BYTES, MAX_OPEN_CALLS, take_room};
 use roundtable_core::id::{FencingToken, NodeId};
 use roundtable_core::ring::PartitionCount;
 use roundtable_core::sync::lock;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{CallResult, ShardCall};
 
-/// The most requests that wait for the function of one shard. So a slow shard leaves room for the member's others.
+/// The most requests that wait for the function of one shard.
 pub(super) const MAX_WAITING_REQUESTS: usize = 1024;
 /// A member's memory for requests without an answer. It has as much again for results that it has not sent.
 const MAX_HELD_BYTES: usize = 64 * 1024 * 1024;
+/// A request counts with at least this much, so that a share of the memory is also a share of the node's open calls.
+const MIN_REQUEST_BYTES: usize = MAX_HELD_BYTES / MAX_OPEN_CALLS;
 
 /// The calls of one member.
 #[derive(Debug)]
@@ -35,6 +37,22 @@ struct OpenShard {
     token: FencingToken,
     waiting: VecDeque<Delivery>,
     news: Arc<Notify>,
+    traffic: Arc<Traffic>,
+}
+
+/// The requests of one run of a shard's function.
+#[derive(Debug, Default)]
+pub(super) struct Traffic {
+    /// The memory of those without an answer.
+    held_bytes: AtomicUsize,
+    has_answered: AtomicBool,
+}
+
+impl Traffic {
+    /// Whether the function has shown that it works.
+    pub(super) fn has_answered(&self) -> bool {
+        self.has_answered.load(Ordering::Relaxed)
+    }
 }
 
 #[derive(Debug)]
@@ -64,7 +82,7 @@ pub(super) struct Delivery {
     node: NodeId,
     id: u64,
     outbox: Arc<Outbox>,
-    room: Option<OwnedSemaphorePermit>,
+    room: Option<(OwnedSemaphorePermit, Arc<Traffic>)>,
 }
 
 /// The shard takes no more calls.
@@ -83,10 +101,10 @@ impl Inbox {
     }
 
     /// Lets a shard take calls with this token. Returns what is notified when one arrives.
-    pub(super) fn open(&self, shard: u32, token: FencingToken) -> Arc<Notify> {
+    pub(super) fn open(&self, shard: u32, token: FencingToken, traffic: Arc<Traffic>) -> Arc<Notify> {
         let news = Arc::new(Notify::new());
         lock(&self.shards)
-            .insert(shard, OpenShard { token, waiting: VecDeque::new(), news: Arc::clone(&news) });
+            .insert(shard, OpenShard { token, waiting: VecDeque::new(), news: Arc::clone(&news), traffic });
         news
     }
 
@@ -100,17 +118,36 @@ impl Inbox {
         let ShardCall { id, token, key, body, .. } = call;
         // By this member's number of shards, whichever the caller believes in.
         let shard = shard_of(&key, self.count);
-        let room = take_room(&self.room, CALL_BYTES + key.len() + body.len());
+        let bytes = (CALL_BYTES + key.len() + body.len()).max(MIN_REQUEST_BYTES);
         let outbox = Arc::clone(&self.outbox);
-        let call = Delivery { key, body, result: CallResult::NotOwner, deadline, node, id, outbox, room };
-        match lock(&self.shards).get_mut(&shard).filter(|open| open.token.0 == token) {
-            Some(open) if call.room.is_some() && open.waiting.len() < MAX_WAITING_REQUESTS => {
-                open.waiting.push_back(call);
-                open.news.notify_one();
-            }
-            Some(_) => call.end(CallResult::Busy),
-            None => call.end(CallResult::NotOwner),
-        }
+        let mut call =
+            Delivery { key, body, result: CallResult::NotOwner, deadline, node, id, outbox, room: None };
+        let mut shards = lock(&self.shards);
+        let Some(open) = shards.get_mut(&shard).filter(|open| open.token.0 == token) else {
+            return call.end(CallResult::NotOwner);
+        };
+        let Some(room) = self.room_for(open, bytes) else { return call.end(CallResult::Busy) };
+        open.traffic.held_bytes.fetch_add(bytes, Ordering::Relaxed);
+        call.room = Some((room, Arc::clone(&open.traffic)));
+        open.waiting.push_back(call);
+        open.news.notify_one();
+    }
+
+    /// A shard may hold half as much memory as is still free. So several slow shards, too, leave room for the others.
+    fn room_for(&self, open: &OpenShard, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let held = open.traffic.held_bytes.load(Ordering::Relaxed);
+        let is_fair = held <= self.room.available_permits() / 2 || self.count.get() == 1;
+        if is_fair && open.waiting.len() < MAX_WAITING_REQUESTS { take_room(&self.room, bytes) } else { None }
+    }
+
+    /// The number of calls that no function has taken yet.
+    pub(super) fn waiting(&self) -> usize {
+        lock(&self.shards).values().map(|open| open.waiting.len()).sum()
+    }
+
+    /// Whether the function of this shard runs, and has answered a request.
+    pub(super) fn is_served(&self, shard: u32) -> bool {
+        lock(&self.shards).get(&shard).is_some_and(|open| open.traffic.has_answered())
     }
 
     /// The next call for the owner with this token, if its caller still waits.
@@ -163,6 +200,10 @@ impl Delivery {
 impl Drop for Delivery {
     fn drop(&mut self) {
         let result = std::mem::replace(&mut self.result, CallResult::NotOwner);
+        if let Some((room, traffic)) = &self.room {
+            traffic.held_bytes.fetch_sub(room.num_permits(), Ordering::Relaxed);
+            traffic.has_answered.fetch_or(matches!(result, CallResult::Answered(_)), Ordering::Relaxed);
+        }
         let unsent = Unsent { node: self.node, id: self.id, result, outbox: Arc::clone(&self.outbox) };
         self.outbox.bytes.fetch_add(unsent.bytes(), Ordering::Relaxed);
         // The member may have ended.
@@ -172,7 +213,12 @@ impl Drop for Delivery {
 
 impl Unsent {
     pub(super) fn bytes(&self) -> usize {
-        CALL_BYTES + if let CallResult::Answered(answer) = &self.result { answer.len() } else { 0 }
+        CALL_BYTES
+            + match &self.result {
+                CallResult::Answered(answer) => answer.len(),
+                CallResult::Invalid(why) | CallResult::Unanswered(why) => why.len(),
+                CallResult::NotOwner | CallResult::Busy => 0,
+            }
     }
 }
 

@@ -86,6 +86,8 @@ impl Link {
                 return true;
             }
         }
+        // The only linked node may be about to end.
+        self.pool.client.shared.router.dial_members();
         false
     }
 

@@ -2,35 +2,39 @@
 
 use std::convert::Infallible;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::{BoxFuture, join, try_join};
+use futures::future::{BoxFuture, OptionFuture, join, try_join};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::error::is_final;
+use super::failures::Failures;
 use super::inbox::Inbox;
 use super::link::Link;
 use super::owner::tend;
-use super::pool::{Note, Pool, member_of, notes};
+use super::plan::{Plan, Seat};
+use super::pool::{Note, Pool, checked, member_of};
 use super::watched::Watched;
 use super::{DEFAULT_SHARDS, RETRY_PAUSE, Shard, ShardError, ShardResult};
 use crate::handle::{Error, ttl_ms};
 use crate::locks::{DEFAULT_LEASE, LockError, LockGuard};
 use crate::routing::call::unexpected;
 use roundtable_core::future::{Boxed, boxed};
-use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::id::NodeId;
 use roundtable_core::log::warn;
-use roundtable_core::ring::{PartitionCount, Ring};
 use roundtable_core::state_machine::{Answer, MAX_HOLDERS, MAX_LEASE_MS, MIN_LEASE_MS, Watch};
 use roundtable_core::state_machine::{LimitError, LockView};
+use roundtable_core::sync::lock;
+use roundtable_core::wire::Rpc as _;
 
 /// The default of [`Serve::handover`].
-const DEFAULT_HANDOVER: Duration = Duration::from_secs(10);
+pub(super) const DEFAULT_HANDOVER: Duration = Duration::from_secs(10);
 /// The longest name of a member. With it, a note still fits a lock.
 pub(super) const MAX_MEMBER_NAME_BYTES: usize = 900;
 /// The ring changes once the members have not changed for this long. So members that start together move a shard once.
@@ -41,6 +45,8 @@ const MAX_SETTLE: Duration = Duration::from_secs(2);
 const SUCCESSOR_WAIT: Duration = Duration::from_secs(3);
 /// How long a leaving member tries to send its last results.
 const LAST_RESULTS: Duration = Duration::from_secs(3);
+/// How often a member checks which shards it declines.
+const SEAT_INTERVAL: Duration = Duration::from_millis(500);
 
 type Function = Arc<dyn Fn(Shard) -> Boxed<'static, ShardResult> + Send + Sync>;
 type Report = Box<dyn Fn(u32, &(dyn std::error::Error + 'static)) + Send + Sync>;
@@ -48,14 +54,17 @@ type Report = Box<dyn Fn(u32, &(dyn std::error::Error + 'static)) + Send + Sync>
 /// The options of [`Shards::serve`](super::Shards::serve). Await it to serve; it returns when the member has left, or if
 /// it cannot go on, as with a revoked ticket. It fails if it cannot join, and rides out all later outages.
 ///
-/// Dropping the future cancels the functions, and frees their shards. To let them save first, use [`Serve::until`].
+/// Dropping the future cancels the functions, and frees their shards. To let them save first, use [`Serve::until`]. If
+/// one of them fails then, the result is [`ShardError::NotSaved`].
+///
+/// With the client of a node, the member also leaves in order when that node stops or leaves. The node waits for that, for
+/// up to a minute.
 #[must_use = "nothing is served until this is awaited"]
 pub struct Serve {
     pool: Pool,
     terms: Terms,
     count: Option<u32>,
     name: Option<String>,
-    takes_requests: bool,
     until: Boxed<'static, ()>,
 }
 
@@ -65,6 +74,7 @@ pub(super) struct Terms {
     pub(super) lease: Duration,
     pub(super) handover: Duration,
     pub(super) report: Report,
+    pub(super) takes_requests: bool,
 }
 
 impl Serve {
@@ -72,19 +82,18 @@ impl Serve {
         let name = String::from_utf8_lossy(&pool.prefix).into_owned();
         let report: Report =
             Box::new(move |shard, error| warn!(pool = name, shard, %error, "a shard was given up"));
-        let terms = Terms { function, lease: DEFAULT_LEASE, handover: DEFAULT_HANDOVER, report };
-        Self {
-            pool,
-            terms,
-            count: None,
-            name: None,
+        let terms = Terms {
+            function,
+            lease: DEFAULT_LEASE,
+            handover: DEFAULT_HANDOVER,
+            report,
             takes_requests: true,
-            until: boxed(std::future::pending()),
-        }
+        };
+        Self { pool, terms, count: None, name: None, until: boxed(std::future::pending()) }
     }
 
-    /// Sets the number of shards, from 1 to 4,096. The first member decides it for good, by default 64. A later member that
-    /// names another number is refused.
+    /// Sets the number of shards, from 1 to 4,096. The first member decides it, by default 64. A later member that names
+    /// another number is refused: see [`Shards::set_count`](super::Shards::set_count).
     pub fn count(mut self, shards: u32) -> Self {
         self.count = Some(shards);
         self
@@ -128,14 +137,33 @@ impl Serve {
     /// Tells callers at once that the functions read no requests.
     #[doc(hidden)]
     pub fn without_requests(mut self) -> Self {
-        self.takes_requests = false;
+        self.terms.takes_requests = false;
         self
     }
 
-    async fn run(self) -> Result<(), ShardError> {
-        let Self { pool, terms, count: named, name, takes_requests, until } = self;
-        let wanted = named.unwrap_or(DEFAULT_SHARDS);
-        let wanted = PartitionCount::new(wanted).map_err(|_| ShardError::BadCount(wanted.to_string()))?;
+    /// Serves until the program's signal, or until the client's own node ends.
+    async fn run(mut self) -> Result<(), ShardError> {
+        let Some(node) = self.pool.client.rpc().node_end() else { return boxed(self.serve()).await };
+        let ends_with_node = Arc::new(AtomicBool::new(false));
+        let (signal, watched, flag) = (self.until, node.clone(), Arc::clone(&ends_with_node));
+        self.until = boxed(async move {
+            tokio::select! {
+                biased;
+                () = signal => {}
+                () = watched.begun() => flag.store(true, Ordering::Relaxed),
+            }
+        });
+        let served = node.delay(boxed(self.serve())).await;
+        if ends_with_node.load(Ordering::Relaxed) {
+            // A program may end with the first of the two, and the node has yet to hand its data over.
+            node.finished().await;
+        }
+        served
+    }
+
+    async fn serve(self) -> Result<(), ShardError> {
+        let Self { pool, terms, count: named, name, until } = self;
+        let (wanted, takes_requests) = (checked(named.unwrap_or(DEFAULT_SHARDS))?, terms.takes_requests);
         let secret = pool.random();
         let number = member_of(secret);
         let name = name.unwrap_or_else(|| format!("{:08x}", number >> 96));
@@ -151,12 +179,20 @@ impl Serve {
             // If no node takes the queue now, the link goes on searching.
             link.open(&inbox).await;
         }
+        let note = Note { member: number, count, node: None, name };
         let member = Arc::new(Member {
             pool,
             terms,
-            note: Note { member: number, count, node: None, name },
             node: Arc::clone(&link.node),
-            plan: Watched::new(Plan { ring: Ring::new([], count, 1), phase: Phase::Serving }),
+            state: Watched::new(MemberState {
+                plan: Plan::new(&[], &note),
+                phase: Phase::Serving,
+                has_seat: true,
+            }),
+            note,
+            failures: Mutex::default(),
+            handovers: AtomicU64::new(0),
+            unsaved: OnceLock::new(),
             inbox: Arc::clone(&inbox),
         });
         // A task of its own, since every request passes through it.
@@ -210,14 +246,21 @@ pub(super) struct Member {
     /// Without its node, which may change.
     pub(super) note: Note,
     pub(super) node: Arc<Watched<Option<NodeId>>>,
-    pub(super) plan: Watched<Plan>,
+    pub(super) state: Watched<MemberState>,
     pub(super) inbox: Arc<Inbox>,
+    pub(super) failures: Mutex<Failures>,
+    /// How often it has taken a shard over.
+    pub(super) handovers: AtomicU64,
+    /// The first failure of a function while the member leaves.
+    pub(super) unsaved: OnceLock<ShardError>,
 }
 
-/// Which member should own which shard, as far as this one knows.
-pub(super) struct Plan {
-    ring: Ring,
+/// What decides which shards a member takes and keeps.
+pub(super) struct MemberState {
+    pub(super) plan: Plan,
     pub(super) phase: Phase,
+    /// Without its seat a member takes no shard, because their number may change.
+    pub(super) has_seat: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -227,18 +270,6 @@ pub(super) enum Phase {
     Leaving,
     /// The member gives up its shards, with or without a successor.
     Ending,
-}
-
-impl Plan {
-    /// Whether the ring gives the shard to the member with this note.
-    pub(super) fn gives(&self, shard: u32, to: &Note) -> bool {
-        self.ring.owner(PartitionId(shard)) == Some(place_of(to))
-    }
-}
-
-/// A member as the ring knows it.
-fn place_of(note: &Note) -> NodeId {
-    NodeId::from_public_key(std::array::from_fn(|at| note.member.to_be_bytes()[at % 16]))
 }
 
 impl Member {
@@ -256,17 +287,32 @@ impl Member {
         };
         let served = tokio::select! {
             biased;
-            ended = try_join(tending, self.stay(seat, until)) => ended.map(drop).map_err(ShardError::Store),
+            ended = try_join(tending, self.stay(seat, until)) => ended.map(drop),
             error = self.follow() => Err(error),
             never = self.end_without_successors() => match never {},
         };
         shards.shutdown().await;
-        served
+        served?;
+        self.unsaved.get().cloned().map_or(Ok(()), Err)
     }
 
-    async fn join(&self) -> Result<LockGuard, Error> {
-        let lock = self.pool.client.patient().rw_lock(self.pool.members_lock());
-        let lock = lock.lease(self.terms.lease).note(self.note.to_string()).wait(self.pool.client.deadline());
+    /// Takes a seat. The number of shards can't change while any member has one.
+    async fn join(&self) -> Result<LockGuard, ShardError> {
+        let seat = self.share(self.pool.members_lock(), self.seat()).await?;
+        match self.pool.count().await? {
+            Some(count) if count != self.note.count => {
+                // If the release fails, the lease ends.
+                drop(seat.release().await);
+                Err(ShardError::OtherCount { pool: count.get(), named: self.note.count.get() })
+            }
+            _ => Ok(seat),
+        }
+    }
+
+    /// Holds one of the pool's shared locks.
+    pub(super) async fn share(&self, name: Vec<u8>, note: String) -> Result<LockGuard, Error> {
+        let lock = self.pool.client.patient().rw_lock(name);
+        let lock = lock.lease(self.terms.lease).note(note).wait(self.pool.client.deadline());
         lock.read().await.map_err(|error| match error {
             LockError::Store(error) => error,
             LockError::Lost => Error::TimedOut,
@@ -278,15 +324,46 @@ impl Member {
         })
     }
 
+    /// The note that this member's seat should have now.
+    fn seat(&self) -> String {
+        let (now, mut failures) = (self.pool.client.now(), lock(&self.failures));
+        failures.forget(now, |shard| self.inbox.is_served(shard));
+        let declined = failures.declined(now);
+        let is_out = self.state.get().plan.steps_out(&declined);
+        Seat { note: self.note.clone(), declined: Some(declined), is_out }.to_string()
+    }
+
+    /// Keeps the note of the seat current. `told` is the note that it has, if that is known.
+    async fn keep_seat(&self, seat: &LockGuard, mut told: Option<String>) -> Infallible {
+        loop {
+            sleep(SEAT_INTERVAL).await;
+            let note = self.seat();
+            if told.as_ref() != Some(&note) {
+                told = boxed(seat.set_note(note.clone().into())).await.ok().map(|()| note);
+            }
+        }
+    }
+
     /// Stays a member until the signal comes, and then leaves.
-    async fn stay(&self, mut seat: LockGuard, until: Boxed<'static, ()>) -> Result<(), Error> {
+    async fn stay(&self, mut seat: LockGuard, until: Boxed<'static, ()>) -> Result<(), ShardError> {
+        let (mut told, mut report) = (Some(self.seat()), None);
         let keeping = async {
             loop {
-                seat.lost().await;
+                tokio::select! {
+                    biased;
+                    () = seat.lost() => self.state.change(|state| state.has_seat = false),
+                    never = self.keep_seat(&seat, told.take()) => match never {},
+                }
                 // The lost claim is released only after that, so others may see no gap.
-                match self.join().await {
-                    Ok(again) => seat = again,
-                    Err(error @ (Error::Denied(_) | Error::Revoked)) => return error,
+                match boxed(self.join()).await {
+                    Ok(again) => {
+                        seat = again;
+                        self.state.change(|state| state.has_seat = true);
+                    }
+                    Err(
+                        error @ (ShardError::Store(Error::Denied(_) | Error::Revoked)
+                        | ShardError::OtherCount { .. }),
+                    ) => return error,
                     Err(_) => sleep(RETRY_PAUSE).await,
                 }
             }
@@ -295,22 +372,24 @@ impl Member {
             biased;
             () = until => {}
             error = keeping => return Err(error),
+            never = self.keep_report(&mut report) => match never {},
         }
-        self.plan.change(|plan| plan.phase = Phase::Leaving);
-        // If the release fails, the lease ends the membership.
-        drop(timeout(SUCCESSOR_WAIT, seat.release()).await);
+        self.state.change(|state| state.phase = Phase::Leaving);
+        // If a release fails, the lease ends.
+        let released = join(seat.release(), OptionFuture::from(report.map(LockGuard::release)));
+        drop(timeout(SUCCESSOR_WAIT, boxed(released)).await);
         Ok(())
     }
 
     /// Lets a leaving member end when no other is left, or none has asked for its shards in time.
     async fn end_without_successors(&self) -> Infallible {
-        self.plan.until(|plan| plan.phase == Phase::Leaving).await;
-        drop(timeout(SUCCESSOR_WAIT, self.plan.until(|plan| plan.ring.is_empty())).await);
-        self.plan.change(|plan| plan.phase = Phase::Ending);
+        self.state.until(|state| state.phase == Phase::Leaving).await;
+        drop(timeout(SUCCESSOR_WAIT, self.state.until(|state| !state.plan.has_members())).await);
+        self.state.change(|state| state.phase = Phase::Ending);
         std::future::pending().await
     }
 
-    /// Keeps the ring equal to the members. Returns only if it cannot go on.
+    /// Keeps the plan in step with the seats. Returns only if it cannot go on.
     async fn follow(&self) -> ShardError {
         let (seen, mut members) = watch::channel(None::<LockView>);
         let watching = async {
@@ -331,13 +410,14 @@ impl Member {
                 drop(members.changed().await);
                 let until = Instant::now() + MAX_SETTLE;
                 while timeout_at(until.min(Instant::now() + SETTLE), members.changed()).await.is_ok() {}
-                let notes: Vec<_> = members.borrow_and_update().iter().flat_map(notes).collect();
+                let seats = Seat::all(members.borrow_and_update().as_ref());
                 let count = self.note.count;
-                if let Some(first) = notes.first().filter(|first| first.count != count) {
+                if let Some(first) = seats.first().map(|seat| &seat.note).filter(|first| first.count != count)
+                {
                     return ShardError::OtherCount { pool: first.count.get(), named: count.get() };
                 }
-                let ring = Ring::new(notes.iter().map(|note| (place_of(note), 1)), count, 1);
-                self.plan.change(|plan| plan.ring = ring);
+                let plan = Plan::new(&seats, &self.note);
+                self.state.change(|state| state.plan = plan);
             }
         };
         tokio::select! {

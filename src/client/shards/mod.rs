@@ -9,11 +9,12 @@
 //! - the key `count` holds the number of shards;
 //! - all members hold the lock `members` as readers. So one watch shows them all, and the same list to each. A mirror of
 //!   registered keys would keep a request open at every partition;
-//! - the owner of shard 7 holds the lock `7`. Its note says at which node the owner fetches its requests.
+//! - the owner of shard 7 holds the lock `7`. Its note says at which node the owner fetches its requests;
+//! - the notes on the shared lock `reports` have the members' metrics ([`status`]).
 //!
-//! Each member computes a [`Ring`](roundtable_core::ring::Ring) of the members ([`member`]), and queues for the locks that
-//! the ring gives it. An owner keeps a shard until the ring's choice is first in line for it ([`owner`]). Views that
-//! differ only delay that.
+//! Each member ([`member`]) computes the same [`plan`] from a ring of the members, and queues for the locks that the plan
+//! gives it. An owner keeps a shard until the plan's choice is first in line for it ([`owner`]). Views that differ only
+//! delay that. A member declines shards whose functions keep failing ([`failures`]).
 //!
 //! A caller ([`caller`]) sends its request to the node in the note, which queues it ([`queues`]). The owner fetches it
 //! ([`link`]), and keeps it until the function asks for it ([`inbox`]). Each of these steps either refuses the request,
@@ -21,13 +22,16 @@
 
 mod caller;
 mod error;
+mod failures;
 mod inbox;
 mod link;
 mod member;
 mod owner;
+mod plan;
 mod pool;
 mod queues;
 mod shard;
+mod status;
 #[cfg(test)]
 mod tests;
 mod watched;
@@ -41,8 +45,10 @@ pub use member::Serve;
 pub use pool::Owner;
 pub use queues::ShardQueues;
 pub use shard::{Shard, ShardRequest};
+pub use status::PoolMember;
 
 use crate::handle::Client;
+use crate::locks::LockError;
 use pool::Pool;
 use roundtable_core::future::{boxed, try_join_all};
 use roundtable_core::wire::Rpc;
@@ -102,7 +108,8 @@ impl Shards {
     ///
     /// When a shard moves, [`Shard::next`] returns `None`; the next owner begins after the function has returned. If the
     /// shard's lock is lost, the function is cancelled at once, and what it has not saved is lost. A function that fails,
-    /// panics or returns early gives up its shard, and starts again after a growing pause.
+    /// panics or returns early gives up its shard, and starts again after a growing pause. After three failures without
+    /// an answered request, another member gets the shard: first for 5 s, and then for up to 2 minutes at a time.
     pub fn serve<F>(&self, function: impl Fn(Shard) -> F + Send + Sync + 'static) -> Serve
     where
         F: Future<Output = ShardResult> + Send + 'static,
@@ -127,6 +134,38 @@ impl Shards {
         let count = self.pool.count().await?.ok_or(ShardError::NoPool)?;
         Ok(try_join_all(READS_AT_ONCE, (0..count.get()).map(|shard| self.pool.owner(shard))).await?)
     }
+
+    /// Changes the number of shards, while no member runs. Keys then belong to other shards, so state that is saved by the
+    /// number of a shard, or fenced with its token, no longer fits them.
+    ///
+    /// # Errors
+    /// [`ShardError::InUse`] if the pool has a member or an owner. Otherwise as [`Shards::owner`]; you may repeat the call.
+    pub async fn set_count(&self, shards: u32) -> Result<(), ShardError> {
+        let (count, client) = (pool::checked(shards)?, &self.pool.client);
+        // No member joins while this is held, and each reads the number again after it has joined.
+        let guard =
+            client.lock(self.pool.members_lock()).try_acquire().await.map_err(|error| match error {
+                LockError::Store(error) => error.into(),
+                _ => ShardError::InUse,
+            })?;
+        let changed = async {
+            // A leaving member gives up its seat before it saves.
+            if self.owners().await?.iter().any(Option::is_some) {
+                return Err(ShardError::InUse);
+            }
+            client.put(self.pool.count_key(), count.to_string()).await?;
+            Ok(())
+        };
+        let changed = changed.await;
+        // If the release fails, the lease ends.
+        drop(guard.release().await);
+        changed
+    }
+}
+
+/// The start of a text, up to so many bytes.
+fn shortened(text: &str, bytes: usize) -> &str {
+    &text[..text.floor_char_boundary(bytes)]
 }
 
 /// A duration as the wire has it, rounded down.

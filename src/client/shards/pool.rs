@@ -7,6 +7,7 @@ use rand::RngExt as _;
 use sha2::{Digest as _, Sha256};
 
 use super::ShardError;
+use super::plan::Seat;
 use crate::handle::{Client, Error};
 use roundtable_core::id::{FencingToken, KeyRule, NodeId};
 use roundtable_core::ring::{PartitionCount, RingPosition};
@@ -38,6 +39,14 @@ impl Pool {
         self.name("members")
     }
 
+    pub(super) fn reports_lock(&self) -> Vec<u8> {
+        self.name("reports")
+    }
+
+    pub(super) fn count_key(&self) -> Vec<u8> {
+        self.name("count")
+    }
+
     pub(super) fn shard_lock(&self, shard: u32) -> Vec<u8> {
         self.name(shard)
     }
@@ -53,10 +62,9 @@ impl Pool {
 
     /// The number of shards; `None`: there is no such pool.
     pub(super) async fn count(&self) -> Result<Option<PartitionCount>, ShardError> {
-        let Some(entry) = self.client.get(self.name("count")).await? else {
+        let Some(entry) = self.client.get(self.count_key()).await? else {
             // The key may have been deleted under running members, as by a `FLUSHALL`.
-            let members = self.client.lock_state(self.members_lock()).await?;
-            return Ok(members.and_then(|lock| notes(&lock).next()).map(|note| note.count));
+            return Ok(self.seats().await?.first().map(|seat| seat.note.count));
         };
         let text = String::from_utf8_lossy(&entry.value);
         let count = text.trim().parse().ok().and_then(|count| PartitionCount::new(count).ok());
@@ -69,12 +77,16 @@ impl Pool {
             if let Some(count) = self.count().await? {
                 return Ok(count);
             }
-            match self.client.compare_and_swap(self.name("count"), None, count.to_string()).await {
+            match self.client.compare_and_swap(self.count_key(), None, count.to_string()).await {
                 Ok(_) => return Ok(count),
                 Err(Error::Conflict { .. }) => {}
                 Err(error) => return Err(error.into()),
             }
         }
+    }
+
+    pub(super) async fn seats(&self) -> Result<Vec<Seat>, Error> {
+        Ok(Seat::all(self.client.lock_state(self.members_lock()).await?.as_ref()))
     }
 
     pub(super) async fn owner(&self, shard: u32) -> Result<Option<Owner>, Error> {
@@ -94,9 +106,9 @@ pub(super) fn member_of(secret: u128) -> u128 {
     u128::from_be_bytes(std::array::from_fn(|at| digest[at]))
 }
 
-/// The notes of the members that hold a lock, in the order of their grants.
-pub(super) fn notes(lock: &LockView) -> impl Iterator<Item = Note> {
-    lock.holders.iter().filter_map(Note::of)
+/// A number of shards that a program has named.
+pub(super) fn checked(count: u32) -> Result<PartitionCount, ShardError> {
+    PartitionCount::new(count).map_err(|_| ShardError::BadCount(count.to_string()))
 }
 
 /// What a member writes on its locks: one line of text, which `roundtable locks` shows.
@@ -112,7 +124,11 @@ pub(super) struct Note {
 impl Note {
     /// `None`: something else than a member has asked for the lock.
     pub(super) fn of(claim: &ClaimView) -> Option<Self> {
-        let mut words = str::from_utf8(&claim.note).ok()?.splitn(4, ' ');
+        Self::parse(str::from_utf8(&claim.note).ok()?)
+    }
+
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let mut words = text.splitn(4, ' ');
         Some(Self {
             member: u128::from_str_radix(words.next()?, 16).ok()?,
             count: PartitionCount::new(words.next()?.parse().ok()?).ok()?,

@@ -1,21 +1,25 @@
 //! What a node keeps for the members of pools: the calls that wait to be fetched, and those that wait for a result.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
-use tokio::time::{Instant, timeout_at};
+use tokio::sync::{Notify, OnceCell, OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::TaskTracker;
 
 use super::pool::member_of;
-use super::{MAX_SHARD_BODY_BYTES, millis};
+use super::{MAX_SHARD_BODY_BYTES, RETRY_PAUSE, millis};
+use crate::handle::DEFAULT_DEADLINE;
 use roundtable_core::future::{Boxed, boxed};
+use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::state_machine::{MAX_DEADLINE, MAX_KEY_BYTES};
 use roundtable_core::sync::lock;
 use roundtable_core::wire::{
-    CallResult, MAX_SHARD_CALLS, MAX_WAIT_MS, Refusal, Response, ShardCall, ShardMessage, ShardResponse,
+    CallResult, MAX_SHARD_CALLS, MAX_WAIT_MS, NodeEnd, Refusal, Response, ShardCall, ShardMessage,
+    ShardResponse,
 };
 
 /// The most members, of all pools, that fetch their requests at one node.
@@ -34,6 +38,8 @@ const FETCH_LIMIT: Duration = Duration::from_millis(500);
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
 /// A queue is removed when its member has not fetched for this long.
 const QUEUE_TTL: Duration = Duration::from_secs(10);
+/// A node that ends stays until no call has come for the first of these times, but at most for the second.
+const LINGER: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(1));
 
 /// The pool and the number of a member. The pool is part of it, because rights are for a pool.
 type Address = (Bytes, u128);
@@ -46,6 +52,13 @@ pub struct ShardQueues {
     room: Arc<Semaphore>,
     /// The queues bound the number of these tasks, and how long each waits.
     tasks: TaskTracker,
+    /// Tells the members within this node that it ends.
+    pub node_end: NodeEnd,
+    /// The node ends: it takes no calls, and opens no queues. Set under the lock of `queues`.
+    is_closed: AtomicBool,
+    /// Notified when a call is refused for that reason.
+    refused: Notify,
+    drained: OnceCell<()>,
 }
 
 #[derive(Debug)]
@@ -81,6 +94,10 @@ impl Default for ShardQueues {
             queues: Mutex::default(),
             room: Arc::new(Semaphore::new(MAX_QUEUED_BYTES)),
             tasks: TaskTracker::new(),
+            node_end: NodeEnd::default(),
+            is_closed: AtomicBool::new(false),
+            refused: Notify::new(),
+            drained: OnceCell::new(),
         }
     }
 }
@@ -112,6 +129,10 @@ impl ShardQueues {
         let at_once = |response| boxed(std::future::ready(response));
         let queue = |member| lock(&self.queues).get(&(pool.clone(), member)).cloned();
         match message {
+            ShardMessage::Call { .. } if self.is_closed.load(Ordering::Relaxed) => {
+                self.refused.notify_waiters();
+                at_once(Response::Refused(Refusal::NotServing))
+            }
             ShardMessage::Call { member, call } => {
                 match queue(member).ok_or(CallResult::NotOwner).and_then(|queue| self.call(queue, call)) {
                     Ok(result) => result,
@@ -120,7 +141,7 @@ impl ShardQueues {
             }
             ShardMessage::Fetch { secret, timeout_ms } => match self.open(pool, member_of(secret)) {
                 Ok(queue) => fetch(queue, Duration::from_millis(timeout_ms.min(MAX_WAIT_MS).into()), is_gone),
-                Err(why) => at_once(Response::Refused(Refusal::BadRequest(why))),
+                Err(refusal) => at_once(Response::Refused(refusal)),
             },
             ShardMessage::Answer { secret, results } => {
                 if let Some(queue) = queue(member_of(secret)) {
@@ -140,18 +161,55 @@ impl ShardQueues {
         }
     }
 
+    /// Prepares the end of the node, so that it fails no request. The members within it hand their shards over. The others
+    /// move their queues to other nodes, and answer what they have fetched here.
+    pub fn drain(&self) -> Boxed<'_, ()> {
+        let drain = || async {
+            // Members have limits of their own, but a program may no longer poll one.
+            drop(timeout(MAX_DEADLINE, self.node_end.begin()).await);
+            let queues = self.close();
+            if queues.is_empty() || planted(Mutation::ShardQueuesNotDrained) {
+                return;
+            }
+            let answered = async {
+                while queues.iter().any(|queue| !lock(queue).callers.is_empty()) {
+                    sleep(RETRY_PAUSE).await;
+                }
+            };
+            drop(timeout(DEFAULT_DEADLINE, answered).await);
+            // A call that meets the closing link has an unknown outcome, so callers must first learn of the move.
+            let quiet = async { while timeout(LINGER.0, self.refused.notified()).await.is_ok() {} };
+            drop(timeout(LINGER.1, quiet).await);
+        };
+        boxed(async move { *self.drained.get_or_init(drain).await })
+    }
+
+    /// Closes all queues for good, and returns them.
+    fn close(&self) -> Vec<Arc<Mutex<Queue>>> {
+        let queues = lock(&self.queues);
+        self.is_closed.store(true, Ordering::Relaxed);
+        for queue in queues.values() {
+            lock(queue).close();
+        }
+        queues.values().cloned().collect()
+    }
+
     /// The queue of a member, which may be a new one.
-    fn open(&self, pool: &[u8], member: u128) -> Result<Arc<Mutex<Queue>>, String> {
+    fn open(&self, pool: &[u8], member: u128) -> Result<Arc<Mutex<Queue>>, Refusal> {
         if pool.len() > MAX_KEY_BYTES {
-            return Err(format!("the name of a pool has at most {MAX_KEY_BYTES} bytes"));
+            return Err(Refusal::BadRequest(format!("the name of a pool has at most {MAX_KEY_BYTES} bytes")));
         }
         // A copy, which keeps no received frame alive.
         let (address, now) = ((Bytes::copy_from_slice(pool), member), Instant::now());
         let mut queues = lock(&self.queues);
+        if self.is_closed.load(Ordering::Relaxed) {
+            return Err(Refusal::NotServing);
+        }
         if !queues.contains_key(&address) {
             queues.retain(|_, queue| lock(queue).is_used(now));
             if queues.len() >= MAX_SHARD_QUEUES {
-                return Err(format!("a node takes requests for at most {MAX_SHARD_QUEUES} members of pools"));
+                let why = format!("a node takes requests for at most {MAX_SHARD_QUEUES} members of pools");
+                return Err(Refusal::BadRequest(why));
             }
         }
         Ok(Arc::clone(queues.entry(address).or_insert_with(|| Arc::new(Mutex::new(Queue::new(now))))))

@@ -8,14 +8,18 @@ use serde::de::DeserializeOwned;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use super::MAX_SHARD_BODY_BYTES;
+use super::error::FAILED;
 use super::inbox::{Delivery, Inbox};
+use super::{MAX_SHARD_BODY_BYTES, shortened};
 use crate::handle::Clock;
 use crate::kv::values::exact_json;
 use crate::locks::LockGuard;
 use roundtable_core::id::FencingToken;
 use roundtable_core::mutation::{Mutation, planted};
 use roundtable_core::wire::CallResult;
+
+/// The longest error that a caller gets.
+const MAX_ERROR_BYTES: usize = 4096;
 
 /// A shard that this process owns: the argument of the function of [`Shards::serve`](super::Shards::serve).
 pub struct Shard {
@@ -118,9 +122,7 @@ impl ShardRequest {
     /// then learns that the request may have been handled, as it does if the answer is too long.
     pub fn reply(self, answer: impl Into<Vec<u8>>) {
         let answer = answer.into();
-        self.call.end(if !is_held(&self.lock) {
-            CallResult::Unanswered("the owner lost the shard before it answered".to_owned())
-        } else if answer.len() > MAX_SHARD_BODY_BYTES {
+        self.end(if answer.len() > MAX_SHARD_BODY_BYTES {
             let size = answer.len();
             CallResult::Unanswered(format!(
                 "its answer has {size} bytes, at most {MAX_SHARD_BODY_BYTES} are allowed"
@@ -128,6 +130,17 @@ impl ShardRequest {
         } else {
             CallResult::Answered(answer.into())
         });
+    }
+
+    /// Answers with an error, which the caller gets as [`ShardError::Failed`](super::ShardError::Failed), cut to 4 KiB. The
+    /// shard goes on, whereas an error that the function returns ends it for all its keys.
+    pub fn fail(self, error: impl fmt::Display) {
+        self.end(CallResult::Unanswered([FAILED, shortened(&error.to_string(), MAX_ERROR_BYTES)].concat()));
+    }
+
+    fn end(self, result: CallResult) {
+        let lost = || CallResult::Unanswered("the owner lost the shard before it answered".to_owned());
+        self.call.end(if is_held(&self.lock) { result } else { lost() });
     }
 
     /// [`ShardRequest::reply`] with the JSON of a value. If it has none, the caller is told so.

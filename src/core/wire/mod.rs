@@ -13,6 +13,7 @@ mod fuzz;
 mod growth;
 mod invite;
 mod message;
+mod node_end;
 #[cfg(test)]
 mod recorded;
 mod shards;
@@ -39,6 +40,7 @@ pub use message::{
 };
 // A glob, so that only one list names each request.
 pub use asks::*;
+pub use node_end::NodeEnd;
 pub use shards::{CallResult, MAX_SHARD_CALLS, ShardCall, ShardMessage, ShardResponse};
 pub use work::{
     Callers, Capacity, Cut, Destination, InputRef, MAX_BLOCK_SAMPLES, MAX_PART_BYTES, MAX_RANGES, MAX_RUNS,
@@ -99,6 +101,12 @@ pub trait Rpc: Clone + Send + Sync + 'static {
     /// Who may use the swarm, if the calling node is a member and the swarm has a secret.
     #[doc(hidden)]
     fn access(&self) -> Option<watch::Receiver<Arc<AccessList>>> {
+        None
+    }
+
+    /// The end of the calling node, if the caller is a member.
+    #[doc(hidden)]
+    fn node_end(&self) -> Option<NodeEnd> {
         None
     }
 

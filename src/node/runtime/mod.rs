@@ -520,7 +520,7 @@ impl Runtime {
                         Err(error) => return Err(error.to_string()),
                     }
                 }
-                Output::Left => self.signals.left.cancel(),
+                Output::Left => self.report_left(),
                 Output::Begin { .. }
                 | Output::Abandon { .. }
                 | Output::Remember { .. }
@@ -558,6 +558,16 @@ impl Runtime {
             self.rpc.invitations.set_swarm(&self.name, swarm);
         }
         Ok(())
+    }
+
+    /// If a client has asked the node to end, its pools have not been drained yet.
+    fn report_left(&mut self) {
+        let (shards, left) = (Arc::clone(&self.rpc.shards), self.signals.left.clone());
+        self.forwards.spawn(boxed(async move {
+            shards.drain().await;
+            left.cancel();
+            shards.node_end.finish();
+        }));
     }
 
     fn event(&self, event: NodeEvent) {

@@ -86,6 +86,8 @@ pub(crate) struct Machine {
     pub(crate) is_behind_firewall: bool,
     /// It has agreed to leave.
     pub(crate) is_leaving: bool,
+    /// It is about to stop in order.
+    pub(crate) is_stopping: bool,
     /// It is down for good: it left, or lost all its data.
     pub(crate) is_gone: bool,
 }
@@ -116,6 +118,7 @@ impl Machine {
             joins: None,
             is_behind_firewall: false,
             is_leaving: false,
+            is_stopping: false,
             is_gone: false,
         }
     }

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use tokio::sync::oneshot;
@@ -39,6 +40,8 @@ struct ClientLinks {
     blocked: BTreeSet<(NodeId, NodeId)>,
     deposed: Option<(NodeId, &'static str)>,
     unsent: Vec<Outgoing>,
+    /// The nodes that have handed their leaderships over, and are about to stop.
+    stopping: Vec<NodeId>,
     /// The nodes whose program knows pools: how often each has started, and its queues since then.
     queues: BTreeMap<NodeId, (u64, Arc<ShardQueues>)>,
 }
@@ -117,6 +120,8 @@ impl SimulatedRpc {
         shared.nodes = world.up();
         shared.nodes.extend(world.visitors());
         shared.deposed = world.deposed;
+        shared.stopping =
+            world.machines.iter().filter(|(_, it)| it.is_stopping).map(|(node, _)| *node).collect();
         let life = |node: &NodeId| {
             let machine = world.machines.get(node)?;
             (machine.core.is_some() && machine.program >= Level::FOUR).then_some(machine.life)
@@ -128,6 +133,14 @@ impl SimulatedRpc {
         }
         if shared.blocked != *world.network.blocked() {
             shared.blocked.clone_from(world.network.blocked());
+        }
+    }
+
+    /// What a node does for pools before an orderly stop.
+    pub(super) async fn drain(self, node: NodeId) {
+        let queues = lock(&self.shared).queues.get(&node).map(|(_, queues)| Arc::clone(queues));
+        if let Some(queues) = queues {
+            queues.drain().await;
         }
     }
 
@@ -167,6 +180,10 @@ impl SimulatedRpc {
         }
         let Some(before) = queues() else { return Ok(Response::Refused(Refusal::Unfinished)) };
         self.send(to, Names.into(), limit).await?;
+        if lock(&self.shared).stopping.contains(&to) {
+            // The storm stops the node without waiting for the drain to end.
+            self.clone().drain(to).now_or_never();
+        }
         let response = before.ask(&pool, message, || false).await;
         self.send(to, Names.into(), limit).await?;
         queues().filter(|now| Arc::ptr_eq(now, &before)).map(|_| response).ok_or(RpcError::Lost("a restart"))

@@ -391,6 +391,7 @@ impl Storm {
         let machine = &world.machines[&node];
         if machine.is_durable() && !machine.is_leaving && !machine.is_paused {
             world.count("stops");
+            world.machines.entry(node).and_modify(|machine| machine.is_stopping = true);
             world.with(node, crate::protocol::Core::hand_over);
             self.last(world, Lasting::Stop(node), 20, 300);
         }

@@ -329,7 +329,7 @@ impl World {
         };
         let resume = machine.disk.as_mut().and_then(Disk::open);
         // A node that was told to leave and crashed returns as a normal member.
-        machine.is_leaving = false;
+        (machine.is_leaving, machine.is_stopping) = (false, false);
         machine.lowest = Level::ONE;
         machine.life += 1;
         let core = machine.core.insert(Core::new(me, config, resume, seed, machine.clock.show(now)));

@@ -4,7 +4,7 @@
 
 use std::fmt::{Display, Write as _};
 
-use roundtable_client::client::CacheStats;
+use roundtable_client::client::{CacheStats, Owner, PoolMember};
 use roundtable_client::net::ClientPort;
 use roundtable_client::report::health::Health;
 use roundtable_client::report::view::standing;
@@ -87,6 +87,39 @@ pub(super) fn text(metrics: &NodeMetrics, cache: CacheStats, health: Option<&Hea
             u8::from(zone.may_stop == Some(true)),
         );
     }
+    page.0
+}
+
+/// The metrics of a pool of shards.
+pub(super) fn of_pool(name: &[u8], owners: &[Option<Owner>], members: &[PoolMember]) -> String {
+    let escaped = |text: &str| text.replace('\\', r"\\").replace('"', "\\\"").replace(char::is_control, " ");
+    let (mut page, pool) = (MetricsText::default(), escaped(&String::from_utf8_lossy(name)));
+    let unowned = owners.iter().filter(|owner| owner.is_none()).count();
+    for (name, help, value) in [
+        ("roundtable_pool_shards", "Shards of the pool.", owners.len()),
+        ("roundtable_pool_shards_without_owner", "Shards that no member owns.", unowned),
+    ] {
+        page.describe(name, "gauge", help);
+        page.sample(name, &format!("{{pool=\"{pool}\"}}"), value);
+    }
+    let mut by_member = |name: &str, help: &str, value: fn(&PoolMember) -> u64| {
+        page.describe(name, if name.ends_with("_total") { "counter" } else { "gauge" }, help);
+        for member in members {
+            let (member_name, id) = (escaped(&member.name), member.id >> 96);
+            page.sample(
+                name,
+                &format!("{{pool=\"{pool}\",member=\"{member_name}\",id=\"{id:08x}\"}}"),
+                value(member),
+            );
+        }
+    };
+    by_member("roundtable_pool_handovers_total", "Shards that the member took over.", |it| it.handovers);
+    by_member("roundtable_pool_failures_total", "Functions that failed or were cancelled.", |it| it.failures);
+    by_member("roundtable_pool_shards_failing", "Shards that keep failing there.", |it| {
+        it.failing.len() as u64
+    });
+    by_member("roundtable_pool_requests_waiting", "Requests that wait for its functions.", |it| it.waiting);
+    by_member("roundtable_pool_member_out", "1 while the member has stepped out.", |it| it.is_out.into());
     page.0
 }
 

@@ -148,6 +148,11 @@ impl Problem {
         Self { written: None, ..Self::new(StatusCode::GATEWAY_TIMEOUT, why) }
     }
 
+    /// An application has answered with this error. Only that knows what it has written.
+    pub(super) fn of_application(why: String) -> Self {
+        Self { written: None, ..Self::new(StatusCode::UNPROCESSABLE_ENTITY, why) }
+    }
+
     pub(super) fn too_large(limit: usize) -> Self {
         Self::new(StatusCode::PAYLOAD_TOO_LARGE, format!("the body is longer than {limit} bytes"))
     }

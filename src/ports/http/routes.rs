@@ -40,6 +40,7 @@ pub(super) enum Resource {
     Locks,
     Lock(Vec<u8>),
     Shard { pool: Vec<u8>, key: Vec<u8> },
+    PoolMetrics(Vec<u8>),
 }
 
 impl Resource {
@@ -48,6 +49,7 @@ impl Resource {
         let named = [
             ("/v1/kv/", Self::Key as fn(Vec<u8>) -> Self),
             ("/v1/registrations/", Self::Registration),
+            ("/metrics/pools/", Self::PoolMetrics),
             ("/v1/where/", Self::Location),
             ("/v1/locks/", Self::Lock),
         ];
@@ -197,6 +199,7 @@ async fn routed(
         Resource::Transaction => transactions::run(client, parameters, body).await,
         Resource::Location(key) => keys::location(client, &key, parameters).await,
         Resource::Watch => watch::follow(site, connection, bearer, parameters),
+        Resource::PoolMetrics(pool) => shards::counted(client, &pool, parameters).await,
         Resource::Shard { pool, key } => shards::request(client, &pool, &key, parameters, body).await,
         Resource::Locks => locks::list(client, parameters).await,
         Resource::Lock(name) if method == Method::GET => locks::show(client, name, parameters).await,
@@ -252,10 +255,11 @@ mod tests {
     use super::*;
 
     /// All paths, as the description writes them.
-    const PATHS: [&str; 16] = [
+    const PATHS: [&str; 17] = [
         "/",
         "/livez",
         "/metrics",
+        "/metrics/pools/{pool}",
         "/readyz",
         "/v1/kv",
         "/v1/kv/{key}",

@@ -1,8 +1,9 @@
-//! Sends a request to the owner of a key's shard.
+//! Sends a request to the owner of a key's shard, and shows the metrics of a pool.
 
 use hyper::StatusCode;
 use hyper::body::Incoming;
 
+use super::metrics;
 use super::request::{Parameters, body};
 use super::response::{Answer, Problem, whole};
 use roundtable_client::client::{Client, MAX_SHARD_BODY_BYTES, Outcome, ShardError};
@@ -21,9 +22,18 @@ pub(super) async fn request(
     Ok(whole(StatusCode::OK, "application/octet-stream", answer))
 }
 
+/// Answers with the metrics of a pool.
+pub(super) async fn counted(client: &Client, name: &[u8], parameters: Parameters) -> Result<Answer, Problem> {
+    parameters.finish()?;
+    let pool = client.shards(name);
+    let (owners, members) = (pool.owners().await.map_err(problem)?, pool.members().await.map_err(problem)?);
+    Ok(whole(StatusCode::OK, metrics::CONTENT_TYPE, metrics::of_pool(name, &owners, &members)))
+}
+
 fn problem(error: ShardError) -> Problem {
     let status = match error {
         ShardError::Store(error) => return error.into(),
+        ShardError::Failed(why) => return Problem::of_application(why),
         _ if error.outcome() == Outcome::MayBeApplied => return Problem::unknown(error.to_string()),
         ShardError::NoPool => StatusCode::NOT_FOUND,
         ShardError::Invalid(_) => StatusCode::BAD_REQUEST,

@@ -61,6 +61,7 @@ fn a_command_runs_once_for_each_shard_and_saves_before_the_next_begins() {
     lab.shared_by(&["first", "second"]);
     let refused = lab.cli(0, &["shards", "carts", "--count", "5", "--", "true"]);
     assert!(refused.code == Some(4) && refused.err.contains("has 4 shards, not 5"), "{refused:?}");
+    assert_eq!(lab.cli(0, &["shards", "carts", "--set-count", "5"]).code, Some(4));
     first.signal(Signal::TERM);
     assert_eq!(first.ended(LIMIT).code(), Some(0));
     lab.shared_by(&["second"]);
@@ -70,6 +71,20 @@ fn a_command_runs_once_for_each_shard_and_saves_before_the_next_begins() {
     let log = std::fs::read_to_string(&log).unwrap();
     assert!(!log.contains("twice") && log.matches("began").count() == log.matches("saved").count(), "{log}");
     assert_eq!(lab.cli(0, &["shards", "carts"]).out.matches("none").count(), 4);
+    assert_eq!(lab.cli(0, &["shards", "carts", "--set-count", "5"]).code, Some(0));
+    assert_eq!(lab.cli(0, &["shards", "carts"]).out.matches("none").count(), 5);
+}
+
+#[test]
+fn a_command_that_fails_to_save_fails_its_member() {
+    let lab = one_node();
+    let worker = "trap 'exit 3' TERM; echo began; while :; do sleep 1; done";
+    let mut member =
+        lab.begin("member", &["shards", "carts", "--count", "1", "--lease", "10m", "--", "sh", "-c", worker]);
+    member.says("began", LIMIT);
+    member.signal(Signal::TERM);
+    assert_eq!(member.ended(LIMIT).code(), Some(1));
+    assert!(member.output().contains("shard 0 may not be saved"), "{}", member.output());
 }
 
 #[test]
@@ -79,6 +94,8 @@ fn a_command_that_ends_starts_again_and_one_that_cannot_run_ends_the_member() {
     assert!(missing.code == Some(127) && missing.err.contains("left the pool"), "{missing:?}");
     let member = lab.begin("member", &["shards", "carts", "--", "sh", "-c", "exit 3"]);
     within(LIMIT, "it ran twice", || (member.output().matches("exit status: 3").count() >= 2).then_some(()));
+    let shown = "keeps failing at shard 0; last error at shard 0: its command has ended (exit status: 3)";
+    within(LIMIT, "the failure is shown", || lab.cli(0, &["shards", "carts"]).out.find(shown));
 }
 
 /// Not a test by itself: a member or a caller of the counters, until its input ends.

@@ -10,14 +10,15 @@ use serde_json::json;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::hold::{ShardCommand, cannot_start};
+use super::hold::{ShardCommand, cannot_start, has_failed};
 use crate::commands::Command;
 use crate::connect::{Target, connect};
 use crate::machine::signals::Signals;
 use crate::options::input::Key;
 use crate::output::exit::{Code, Failure};
 use crate::output::render::{Output, Table, note, printable, visible};
-use roundtable_client::client::{self, Owner, Serve, Shard, ShardError, ShardResult};
+use roundtable_client::client::{self, Owner, PoolMember, Serve, Shard, ShardError, ShardResult};
+use roundtable_client::report::plural::counted;
 use roundtable_client::report::units::{parse_duration, parse_positive_duration};
 use roundtable_core::ring::MAX_PARTITIONS;
 
@@ -26,19 +27,24 @@ use roundtable_core::ring::MAX_PARTITIONS;
 #[command(after_help = "\
 Examples:
   roundtable shards carts --count 12 -- ./worker    on each machine
-  roundtable shards carts                           shows the owners
+  roundtable shards carts                           shows owners and failures
 
 Each shard's command runs on one machine at a time, with the shard's number, from 0, in ROUNDTABLE_SHARD, \
 and its fencing token in ROUNDTABLE_LOCK_TOKEN. When a shard moves, its command gets SIGTERM, and the next \
-one starts after it has ended. A command that ends by itself starts again after a pause. Ctrl-C and SIGTERM \
+one starts after it has ended. A command that ends by itself starts again after a pause; if it keeps \
+failing, another machine gets its shard for a while. Ctrl-C and SIGTERM \
 hand all shards over; a second signal ends their commands at once.")]
 pub(crate) struct Shards {
     /// The name of the pool of machines
     #[arg(value_name = "POOL")]
     name: Key,
-    /// The number of shards, 1 to 4096; the first machine decides it for good, by default 64
+    /// The number of shards, 1 to 4096; the first machine decides it, by default 64
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_PARTITIONS)))]
     count: Option<u32>,
+    /// Change the number of shards, while no member runs. Keys then belong to other shards
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(MAX_PARTITIONS)))]
+    #[arg(conflicts_with_all = ["count", "command"])]
+    set_count: Option<u32>,
     /// How long the shards have no owner after this process stops renewing them; 100ms to 1h
     #[arg(long, value_name = "TIME", value_parser = parse_positive_duration, default_value = "10s")]
     lease: Duration,
@@ -67,6 +73,11 @@ impl Command for Shards {
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
         let pool = session.client.shards(&self.name.0);
+        if let Some(count) = self.set_count {
+            pool.set_count(count).await?;
+            let text = || format!("the pool has {} now", counted(count, "shard"));
+            return Ok(output.answer(text, || json!({"count": count}))?);
+        }
         if self.command.is_empty() { show(&pool, output).await } else { self.serve(&pool, output).await }
     }
 }
@@ -110,12 +121,11 @@ impl Shards {
         };
         commands.running.close();
         commands.running.wait().await;
-        served?;
-        match commands.failure.get() {
-            Some(failure) => Err(failure.clone()),
-            None if first == Some(Signal::INT) => Err(Failure::new(Code::Interrupted, "")),
-            None => Ok(()),
+        if let Some(failure) = commands.failure.get() {
+            return Err(failure.clone());
         }
+        served?;
+        if first == Some(Signal::INT) { Err(Failure::new(Code::Interrupted, "")) } else { Ok(()) }
     }
 }
 
@@ -143,12 +153,16 @@ impl Commands {
             self.leaving.cancel();
             return Err("its command cannot be run".into());
         }
-        Err(format!("its command has ended ({status}), and starts again after a pause").into())
+        // A service manager may send its signal to the commands too.
+        if status.success() || (self.leaving.is_cancelled() && !has_failed(status)) {
+            return Ok(());
+        }
+        Err(format!("its command has ended ({status})").into())
     }
 }
 
 async fn show(pool: &client::Shards, output: Output) -> Result<(), Failure> {
-    let owners = pool.owners().await?;
+    let (owners, members) = (pool.owners().await?, pool.members().await?);
     let text = || {
         let mut table = Table::new(&["shard", "token", "owner"]);
         for (shard, owner) in owners.iter().enumerate() {
@@ -158,13 +172,36 @@ async fn show(pool: &client::Shards, output: Output) -> Result<(), Failure> {
             };
             table.row([shard.to_string(), token, name]);
         }
-        table.render(output)
+        let troubles = members.iter().filter_map(trouble);
+        std::iter::once(table.render(output)).chain(troubles).collect::<Vec<_>>().join("\n")
     };
     let one = |(shard, owner): (usize, &Option<Owner>)| {
         let (name, token) = owner.as_ref().map(|owner| (owner.name(), owner.token().0)).unzip();
         json!({"shard": shard, "owner": name, "token": token})
     };
-    Ok(output.answer(text, || json!({"shards": owners.iter().enumerate().map(one).collect::<Vec<_>>()}))?)
+    let member = |PoolMember { name, is_out, failing, error, handovers, failures, waiting, .. }: &_| {
+        json!({
+            "name": name, "out": is_out, "failing": failing, "error": error,
+            "handovers": handovers, "failures": failures, "waiting": waiting,
+        })
+    };
+    let shards: Vec<_> = owners.iter().enumerate().map(one).collect();
+    Ok(output.answer(
+        text,
+        || json!({"shards": shards, "members": members.iter().map(member).collect::<Vec<_>>()}),
+    )?)
+}
+
+/// A line about a member whose functions keep failing.
+fn trouble(member: &PoolMember) -> Option<String> {
+    let what = match &member.failing[..] {
+        _ if member.is_out => "has stepped out, and tries again later".to_owned(),
+        [] => return None,
+        [shard] => format!("keeps failing at shard {shard}"),
+        shards => format!("keeps failing at the shards {shards:?}"),
+    };
+    let (name, error) = (printable(member.name.as_bytes()), visible(member.error.as_ref()?.as_bytes()));
+    Some(format!("{name} {what}; last error at {error}"))
 }
 
 impl From<ShardError> for Failure {
@@ -172,7 +209,7 @@ impl From<ShardError> for Failure {
         match error {
             ShardError::Store(error) => error.into(),
             ShardError::NoPool => Self::new(Code::NotFound, error.to_string()),
-            ShardError::OtherCount { .. } => Self::new(Code::Conflict, error.to_string()),
+            ShardError::OtherCount { .. } | ShardError::InUse => Self::new(Code::Conflict, error.to_string()),
             _ => Self::other(error.to_string()),
         }
     }

@@ -1,7 +1,8 @@
-//! A pool in the middle of the storm: its members come, go and lose their locks, while callers send requests.
+//! A pool in the middle of the storm: its members come, go and lose their locks, while callers send requests. Functions
+//! fail and save slowly, and those of one member never start.
 //!
 //! **Properties.** The function of a shard never runs twice at once, and its tokens grow. No request is handled twice, and
-//! none whose error says that it wasn't. In the end, every shard has an owner again.
+//! none whose error says that it wasn't. In the end, every shard answers.
 
 #[cfg(test)]
 mod tests;
@@ -24,6 +25,7 @@ use super::rpc::SimulatedRpc;
 use roundtable_client::client::{Client, Outcome, Serve, Shard, ShardError, ShardResult};
 use roundtable_core::future::{ALL_AT_ONCE, boxed, join_all};
 use roundtable_core::id::FencingToken;
+use roundtable_core::ring::{PartitionCount, RingPosition};
 use roundtable_core::sync::lock;
 
 const POOL: &str = "carts";
@@ -35,6 +37,11 @@ const SAVE: Duration = Duration::from_millis(50);
 const SETTLED: Duration = Duration::from_secs(15);
 /// Requests whose number is a multiple of this are handled, but get no reply.
 const NO_REPLY: u64 = 20;
+/// Likewise, those that are answered with an error, and those at which the function fails during the storm.
+const ERROR: u64 = 7;
+const FATAL: u64 = 97;
+/// During the storm, each fifth function takes this long to save.
+const SLOW_SAVE: Duration = Duration::from_secs(3);
 
 /// What all members and callers have seen.
 #[derive(Default, Clone)]
@@ -47,6 +54,9 @@ struct Entries {
     /// How often a function has started.
     starts: u64,
     last_request: u64,
+    is_stormy: bool,
+    /// What every save takes beyond [`SAVE`].
+    save_delay: Duration,
     handled: BTreeSet<u64>,
     refused: BTreeSet<u64>,
     answered: u64,
@@ -70,41 +80,60 @@ impl Ledger {
     }
 
     fn member(&self, client: &Client) -> Serve {
-        let ledger = self.clone();
-        client.shards(POOL).serve(move |shard| ledger.clone().own(shard)).count(SHARDS).lease(LEASE)
+        self.member_failing_at(client, |_| false)
     }
 
-    async fn own(self, mut shard: Shard) -> ShardResult {
+    /// A member whose function can't start for some shards.
+    fn member_failing_at(&self, client: &Client, fails: fn(u32) -> bool) -> Serve {
+        let ledger = self.clone();
+        client.shards(POOL).serve(move |shard| ledger.clone().own(shard, fails)).count(SHARDS).lease(LEASE)
+    }
+
+    async fn own(self, mut shard: Shard, fails: fn(u32) -> bool) -> ShardResult {
         let (number, token) = (shard.number(), shard.token());
         let before = lock(&self.0).owners.insert(number, (token, true));
         lock(&self.0).starts += 1;
         let _running = Running(self.clone(), number);
         let is_alone = before.is_none_or(|(earlier, runs)| earlier < token && !runs);
         self.check(is_alone, "one owner", || format!("shard {number} has token {token} after {before:?}"));
+        if fails(number) {
+            return Err("no price list".into());
+        }
         while let Some((id, request)) = shard.next_json::<u64>().await {
             let is_first = lock(&self.0).handled.insert(id);
             self.check(is_first, "no request handled twice", || format!("request {id}"));
-            if !id.is_multiple_of(NO_REPLY) {
+            if id.is_multiple_of(FATAL) && lock(&self.0).is_stormy {
+                return Err("a fatal request".into());
+            } else if id.is_multiple_of(ERROR) {
+                request.fail(id);
+            } else if !id.is_multiple_of(NO_REPLY) {
                 request.reply_json(&id);
             }
         }
-        sleep(SAVE).await;
+        let Entries { is_stormy, starts, save_delay, .. } = *lock(&self.0);
+        sleep(if is_stormy && starts.is_multiple_of(5) { SLOW_SAVE } else { SAVE + save_delay }).await;
         Ok(())
     }
 
     /// Sends one request. `Ok`: it was answered, or is one of those without a reply.
     async fn request(&self, client: &Client) -> Result<(), ShardError> {
+        let key = lock(&self.0).last_request.to_string();
+        self.request_for(client, key).await
+    }
+
+    async fn request_for(&self, client: &Client, key: String) -> Result<(), ShardError> {
         let id = {
             let mut entries = lock(&self.0);
             entries.last_request += 1;
             entries.last_request
         };
-        match client.shards(POOL).request_json::<u64>(id.to_string(), &id).await {
+        match client.shards(POOL).request_json::<u64>(key, &id).await {
             Ok(answer) => {
                 self.check(answer == id, "an answer goes to its caller", || format!("{id} got {answer}"));
                 lock(&self.0).answered += 1;
                 Ok(())
             }
+            Err(ShardError::Failed(error)) if error == id.to_string() => Ok(()),
             Err(error) if error.outcome() == Outcome::NotApplied => {
                 lock(&self.0).refused.insert(id);
                 Err(error)
@@ -127,6 +156,13 @@ impl Ledger {
     }
 }
 
+/// A key that belongs to this shard.
+fn key_of(shard: u32) -> String {
+    let count = PartitionCount::new(SHARDS).expect("a valid number");
+    let fits = |key: &String| count.partition_of(RingPosition::of_key(key.as_bytes())).0 == shard;
+    (0..u32::MAX).map(|key| key.to_string()).find(fits).expect("every shard has keys")
+}
+
 /// One process of the program.
 struct Process {
     rpc: SimulatedRpc,
@@ -146,12 +182,12 @@ impl Process {
     }
 
     /// A member that stays until `end`. Until `closing`, it now and then renews nothing for longer than its lease.
-    async fn stay(mut self, end: CancellationToken) {
+    async fn stay(mut self, end: CancellationToken, fails: fn(u32) -> bool) {
         let (client, drops_renewals) = self.links().client(&mut self.rng);
         let ledger = self.ledger.clone();
         let serving = async {
             // It cannot join during an outage.
-            while ledger.member(&client).until(end.clone().cancelled_owned()).await.is_err()
+            while ledger.member_failing_at(&client, fails).until(end.clone().cancelled_owned()).await.is_err()
                 && !end.is_cancelled()
             {
                 sleep(SAVE).await;
@@ -197,17 +233,20 @@ pub(super) async fn run(rpc: SimulatedRpc, mut rng: StdRng, closing: Cancellatio
         ledger: ledger.clone(),
         closing: closing.clone(),
     };
-    let members = [process().stay(end.clone()), process().stay(end.clone())];
+    lock(&ledger.0).is_stormy = true;
+    let members = [
+        process().stay(end.clone(), |_| false),
+        process().stay(end.clone(), |_| false),
+        process().stay(end.clone(), |_| true),
+    ];
     let others = [boxed(process().visit()), boxed(process().call()), boxed(process().call())];
     let checking = async {
         join_all(ALL_AT_ONCE, others).await;
+        lock(&ledger.0).is_stormy = false;
         sleep(SETTLED).await;
-        let owners = lock(&ledger.0).owners.clone();
-        let is_whole = owners.values().filter(|(_, runs)| *runs).count() == SHARDS as usize;
-        ledger.check(is_whole, "every shard has an owner again", || format!("{owners:?}"));
-        let answers = join_all(ALL_AT_ONCE, (0..3 * SHARDS).map(|_| ledger.request(&client))).await;
-        let is_served = answers.iter().all(Result::is_ok);
-        ledger.check(is_served, "every shard has an owner again", || format!("{answers:?}"));
+        let requests = (0..SHARDS).map(|shard| ledger.request_for(&client, key_of(shard)));
+        let answers = join_all(ALL_AT_ONCE, requests).await;
+        ledger.check(answers.iter().all(Result::is_ok), "every shard is served", || format!("{answers:?}"));
         end.cancel();
     };
     join(join_all(ALL_AT_ONCE, members), checking).await;

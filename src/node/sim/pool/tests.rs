@@ -2,6 +2,7 @@
 
 use std::sync::atomic::AtomicU64;
 
+use futures::FutureExt as _;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
@@ -9,7 +10,7 @@ use super::*;
 use crate::sim::network::LinkConditions;
 use crate::sim::run::{Options, Simulation};
 use crate::sim::{Feature, Scenario};
-use roundtable_client::client::{DEFAULT_LEASE, MAX_DEADLINE};
+use roundtable_client::client::DEFAULT_LEASE;
 use roundtable_core::id::NodeId;
 use roundtable_core::mutation::{Mutation, finds, planted};
 use roundtable_core::wire::{Request, Response, Rpc, RpcError};
@@ -56,8 +57,8 @@ fn no_request_is_handled_twice() {
 
 #[test]
 #[ignore = "slow"]
-fn every_shard_has_an_owner_again() {
-    is_found_by(Mutation::ShardNotTakenAgain, "every shard has an owner again");
+fn every_shard_is_served_again() {
+    is_found_by(Mutation::ShardNotTakenAgain, "every shard is served");
 }
 
 /// The links of a member: they count its requests, and can fall silent.
@@ -101,11 +102,16 @@ struct Member {
 }
 
 impl Pool {
+    fn new(rpc: SimulatedRpc, shards: u32) -> Self {
+        let mut rng = StdRng::seed_from_u64(0);
+        let (client, _) = rpc.client(&mut rng);
+        Self { rpc, rng, ledger: Ledger::default(), shards, sent: Arc::default(), client }
+    }
+
     fn test<F: Future<Output = ()> + Send + 'static>(shards: u32, test: impl FnOnce(Self) -> F) {
         let mut run = small_swarm();
-        let (rpc, mut rng, ledger) = (run.library.rpc(), StdRng::seed_from_u64(0), Ledger::default());
-        let client = rpc.client(&mut rng).0.with_deadline(MAX_DEADLINE);
-        let test = test(Self { rpc, rng, ledger: ledger.clone(), shards, sent: Arc::default(), client });
+        let pool = Self::new(run.library.rpc(), shards);
+        let (ledger, test) = (pool.ledger.clone(), test(pool));
         let judged = async move {
             test.await;
             ledger.verdict()
@@ -113,12 +119,16 @@ impl Pool {
         run.run_task(boxed(judged)).unwrap();
     }
 
-    #[expect(clippy::disallowed_methods, reason = "the task ends with the simulation")]
     fn start(&mut self) -> Member {
+        self.start_failing_at(|_| false)
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "the task ends with the simulation")]
+    fn start_failing_at(&mut self, fails: fn(u32) -> bool) -> Member {
         let (leaves, killed) = (CancellationToken::new(), CancellationToken::new());
         let rpc = Watched { rpc: self.rpc.clone(), sent: Arc::clone(&self.sent), killed: killed.clone() };
         let client = Client::new(rpc, self.rpc.clock(0), StdRng::from_rng(&mut self.rng)).erased();
-        let member = self.ledger.member(&client).count(self.shards).lease(DEFAULT_LEASE);
+        let member = self.ledger.member_failing_at(&client, fails).count(self.shards).lease(DEFAULT_LEASE);
         let task = tokio::spawn(member.until(leaves.clone().cancelled_owned()).into_future());
         Member { leaves, killed, task }
     }
@@ -175,6 +185,73 @@ fn a_join_and_a_leave_move_one_share_and_only_delay_requests() {
         assert_eq!((fourth.task.await.unwrap(), pool.shares().await.len()), (Ok(()), 3));
         assert!(joining.max(leaving) <= SAVE + Duration::from_millis(250), "{joining:?}, {leaving:?}");
         assert!((8..=24).contains(&moved_in) && pool.starts() == moved_in, "{moved_in} of 64 moved");
+    });
+}
+
+#[test]
+fn a_slow_save_within_the_default_fails_no_request() {
+    Pool::test(SHARDS, async |mut pool| {
+        let members = [(); 2].map(|()| pool.start());
+        sleep(SECOND).await;
+        lock(&pool.ledger.0).save_delay = 9 * SECOND;
+        members[0].leaves.cancel();
+        assert!(pool.load(2 * SECOND).await > 8 * SECOND);
+    });
+}
+
+#[test]
+fn a_rolling_restart_of_the_nodes_fails_no_request() {
+    finds(Mutation::ShardQueuesNotDrained, || {
+        let mut run = small_swarm();
+        run.start_program("answered", async |rpc, _, closing| {
+            let mut pool = Pool::new(rpc, SHARDS);
+            let _members = [(); 2].map(|()| pool.start());
+            while !closing.is_cancelled() {
+                pool.load(SECOND).await;
+            }
+            pool.ledger.verdict()
+        });
+        for node in run.world.up() {
+            run.run_for(SECOND).unwrap();
+            run.run_task(boxed(run.library.rpc().drain(node).map(Ok))).unwrap();
+            run.world.crash(node, false);
+            run.world.restart_in(node, SECOND / 10);
+        }
+        run.end_programs().unwrap();
+    });
+}
+
+#[test]
+fn a_broken_member_steps_out_and_its_tries_fail_no_request() {
+    finds(Mutation::FailingShardKept, || {
+        Pool::test(12, async |mut pool| {
+            let _members = [pool.start(), pool.start(), pool.start_failing_at(|_| true)];
+            sleep(4 * SECOND).await;
+            let members = pool.client.shards(POOL).members().await.unwrap();
+            let out: Vec<_> = members.iter().filter(|member| member.is_out).collect();
+            assert!(
+                out.len() == 1 && out[0].error.as_ref().unwrap().ends_with("no price list"),
+                "{members:?}"
+            );
+            assert_eq!(pool.shares().await.len(), 2);
+            pool.starts();
+            assert!(pool.load(4 * SECOND).await < 2 * SECOND);
+            assert!(pool.starts() > 0, "it tries again");
+        });
+    });
+}
+
+#[test]
+fn a_shard_that_fails_everywhere_moves_no_other() {
+    Pool::test(SHARDS, async |mut pool| {
+        let _members = [(); 3].map(|()| pool.start_failing_at(|shard| shard == 0));
+        let carts = pool.client.shards(POOL);
+        sleep(SECOND).await;
+        let before = carts.owners().await.unwrap();
+        sleep(20 * SECOND).await;
+        assert_eq!(carts.owners().await.unwrap()[1..], before[1..]);
+        let members = carts.members().await.unwrap();
+        assert!(members.iter().all(|member| member.failing == [0] && !member.is_out), "{members:?}");
     });
 }
 

@@ -7,7 +7,7 @@ use roundtable::{Client, Connection, Shard, ShardResult};
 async fn keep_carts(client: Client, mut shard: Shard) -> ShardResult {
     let mut carts = HashMap::new();
     while let Some(request) = shard.next().await {
-        let key = [b"cart/", request.key()].concat();
+        let key = [b"carts/saved/", request.key()].concat();
         let mut cart = match carts.remove(&key) {
             Some(cart) => cart,
             None => client.get(key.clone()).await?.map(|saved| saved.value).unwrap_or_default(),

@@ -132,7 +132,7 @@ impl ProcessGroup {
     }
 
     /// Sends SIGTERM, and waits until the command and its children have ended. Can be cancelled.
-    pub(super) async fn ask_to_end(&mut self, guard: &LockGuard) -> io::Result<()> {
+    pub(super) async fn ask_to_end(&mut self, guard: &LockGuard) -> io::Result<Option<ExitStatus>> {
         // Without a watchdog, the command is still stopped at its gate.
         if self.watchdog.is_some() {
             let mut family = Family::of(self.id, &self.mark);
@@ -142,7 +142,7 @@ impl ProcessGroup {
                 tokio::time::sleep(END_CHECK).await;
             }
         }
-        Ok(())
+        self.child.try_wait()
     }
 
     /// Ends the command and its children.

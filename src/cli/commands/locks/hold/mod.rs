@@ -20,7 +20,7 @@ use std::time::Duration;
 use clap::Args;
 pub(crate) use {
     family::Family,
-    shard::{ShardCommand, cannot_start},
+    shard::{ShardCommand, cannot_start, has_failed},
     terminal::held_terminal,
     watchdog::{helper, run_helper},
 };

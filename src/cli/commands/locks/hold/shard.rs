@@ -30,7 +30,8 @@ impl ShardCommand {
     }
 
     /// Runs the command. At `closing` it gets SIGTERM, and time to save; when `cancelled`, or when the lock is lost, it is
-    /// ended as that of `lock` is. Returns its status if it has ended by itself. None of its children is left afterwards.
+    /// ended as that of `lock` is. Returns its status if it has ended by itself, or has failed to save. None of its
+    /// children is left afterwards.
     pub(crate) async fn run(
         &self,
         shard: u32,
@@ -45,7 +46,7 @@ impl ShardCommand {
             loop {
                 tokio::select! {
                     biased;
-                    () = &mut closing => return group.ask_to_end(lock).await.map(|()| None),
+                    () = &mut closing => return group.ask_to_end(lock).await.map(|it| it.filter(|it| has_failed(*it))),
                     status = group.attend(lock) => if let Some(status) = status? {
                         return Ok(Some(status));
                     },
@@ -61,6 +62,11 @@ impl ShardCommand {
         group.end().await;
         ended
     }
+}
+
+/// Whether a command that got SIGTERM reports an error. A shell reports a signal with a code from 128.
+pub(crate) fn has_failed(status: ExitStatus) -> bool {
+    matches!(status.code(), Some(1..128))
 }
 
 /// The exit code, if it says that the command doesn't exist or cannot be run.
