@@ -66,6 +66,8 @@ pub enum Mutation {
     EachAtItsOwnMoment,
     /// In a large swarm, a member suspects another one whose link was closed because nobody used it.
     IdleCloseIsBreak,
+    /// A member believes a reported death, even of a member that it is linked with.
+    ReportedDeathBelieved,
     /// A leader appends writes behind a split that it has not applied yet.
     WriteBehindSplit,
     /// A leader keeps its leader lease while the others may have applied its split.

@@ -1,6 +1,6 @@
 //! The encoding of gossip: foca's packets in our codec, and our own exchange of lists.
 
-use foca::{Header, Message};
+use foca::{Codec as _, Header, Message};
 use serde::{Deserialize, Serialize};
 use sha1::{Digest, Sha1};
 
@@ -201,28 +201,34 @@ impl Gossip {
 /// A SWIM packet that is well-formed and within the limits.
 #[derive(Debug)]
 pub(super) struct Packet {
-    pub(super) sender: Identity,
-    /// The receiver's incarnation in the packet.
-    pub(super) addressed_to: u64,
-    /// All members in the packet, including the sender.
-    pub(super) named: Vec<Identity>,
+    pub(super) header: Header<Identity>,
+    pub(super) updates: Vec<foca::Member<Identity>>,
 }
 
-/// Decodes a SWIM packet as foca will, to check it first.
-pub(super) fn inspect(mut packet: &[u8]) -> Result<Packet, MembershipError> {
-    let mut codec = PacketCodec;
-    let header = foca::Codec::decode_header(&mut codec, &mut packet)?;
-    let mut named = vec![header.src.clone()];
-    if packet.len() >= 2 {
-        for _ in 0..packet.get_u16() {
-            let member = foca::Codec::<Identity>::decode_member(&mut codec, &mut packet)?;
-            named.push(member.id().clone());
+impl Packet {
+    /// Decodes a packet as foca will, to check it first.
+    pub(super) fn decode(mut bytes: &[u8]) -> Result<Self, MembershipError> {
+        let header = PacketCodec.decode_header(&mut bytes)?;
+        let count = if bytes.len() >= 2 { bytes.get_u16() } else { 0 };
+        let updates = (0..count).map(|_| PacketCodec.decode_member(&mut bytes)).collect::<Result<_, _>>()?;
+        if !bytes.is_empty() {
+            return Err(DecodeError::TrailingBytes(bytes.len()).into());
         }
+        Ok(Self { header, updates })
     }
-    if !packet.is_empty() {
-        return Err(DecodeError::TrailingBytes(packet.len()).into());
+
+    pub(super) fn encode(&self) -> Result<Vec<u8>, PacketError> {
+        let mut bytes = Vec::new();
+        PacketCodec.encode_header(&self.header, &mut bytes)?;
+        bytes.put_u16(u16::try_from(self.updates.len()).map_err(|_| PacketError::Full)?);
+        self.updates.iter().try_for_each(|update| PacketCodec.encode_member(update, &mut bytes))?;
+        Ok(bytes)
     }
-    Ok(Packet { sender: header.src, addressed_to: header.dst.incarnation, named })
+
+    /// All members in the packet, including the sender.
+    pub(super) fn named(&self) -> Vec<Identity> {
+        std::iter::once(&self.header.src).chain(self.updates.iter().map(foca::Member::id)).cloned().collect()
+    }
 }
 
 /// Encodes each item as its length in two bytes, followed by our codec's bytes.

@@ -14,6 +14,7 @@
 //!   node that is not known as alive. So new nodes join, and those wrongly declared dead learn of it and refute it.
 //! - *Links*: a member whose link breaks and is not soon restored becomes suspect, as if a probe had failed. A crash
 //!   breaks the links to all peers at once, so it is detected no matter which member is probed next.
+//! - *Evidence*: a reported death is only a suspicion, and refused connections shorten one (`evidence`).
 //! - *Neighbours*: in a large swarm, a member gossips with a few others and watches only their links (`sparse`).
 //! - *Identity*: members gossip (node, incarnation) with addresses, weight, and whether the node is draining or has
 //!   left. A member that changes any of it takes a new incarnation, and the highest one wins. So does a member that
@@ -22,7 +23,7 @@
 //!   down.
 //! - *Source*: a node refuses a message that names another sender, has another version or exceeds a limit. It believes
 //!   what members say about *others* until that is refuted: members know the swarm's secret and are trusted, so a lying
-//!   one can make others look dead.
+//!   one can make others look gone.
 //! - *Memory*: a node remembers departed members for an hour, so that late gossip cannot revive them, and at most 1024
 //!   of them. The remaining time is part of the gossip; otherwise nodes would remind each other for ever. A member without
 //!   data is forgotten after 20 s.

@@ -76,8 +76,15 @@ impl Membership {
         if claimed != from {
             return Err(MembershipError::NotTheSender { claimed, from });
         }
+        let is_new = theirs.count() == 0 && !self.is_present(from);
         if !self.learn(from, std::slice::from_ref(sender), now)? {
             return Ok(());
+        }
+        if is_new && self.sparse.is_none() {
+            // A joiner knows only this node. Rounds of gossip would take a second to tell all members of it.
+            for node in self.links.clone().into_iter().filter(|node| *node != from) {
+                self.send_exchange(node, std::slice::from_ref(sender), false);
+            }
         }
         let ours = self.fingerprint_without(from);
         if self.is_listening() {
@@ -108,7 +115,12 @@ impl Membership {
         self.refute(entries);
         self.contradict(from, entries, now);
         self.correct(from, entries, now);
-        let entries: Vec<&Entry> = entries.iter().filter(|entry| self.is_news(entry)).collect();
+        let news = entries.iter().filter(|entry| self.is_news(entry));
+        let (hearsay, entries): (Vec<&Entry>, Vec<&Entry>) =
+            news.partition(|entry| self.is_hearsay(from, &entry.to_update()));
+        for report in hearsay {
+            self.doubt(&report.to_update(), now);
+        }
         if entries.is_empty() && self.foca.identity().incarnation == incarnation {
             return Ok(true);
         }

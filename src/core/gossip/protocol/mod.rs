@@ -1,5 +1,6 @@
 //! The membership state machine.
 
+mod evidence;
 mod exchange;
 mod listening;
 mod sparse;
@@ -14,13 +15,14 @@ use foca::{Foca, NoCustomBroadcast, Notification, PeriodicParams, Runtime, Timer
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::identity::{self, Fingerprint, Gossip, Identity, PacketCodec};
+use super::identity::{self, Fingerprint, Gossip, Identity, Packet, PacketCodec};
 use super::{Change, Me, Member, MemberState, MembershipConfig, MembershipError, Output};
 use super::{MAX_DEPARTED, MAX_GOSSIP_BYTES, MAX_MEMBERS};
 use crate::codec;
 use crate::id::NodeId;
 use crate::mutation::{Mutation, planted};
 use crate::time::Timestamp;
+use evidence::Refusals;
 use exchange::{MAX_COMPARISONS, MAX_OFFERS};
 use listening::Listening;
 use sparse::Sparse;
@@ -66,8 +68,10 @@ pub struct Membership {
     offers: usize,
     /// Members whose link broke, and when to suspect them if it is not restored.
     lost: BTreeMap<NodeId, Timestamp>,
-    /// Members suspected for a broken link: when to declare them dead, and their incarnation and refutation then.
+    /// Members that this node suspects: when to declare them dead, and their incarnation and refutation then.
     suspected: BTreeMap<NodeId, (Timestamp, u64, u16)>,
+    /// Members whose link has just broken.
+    refusals: BTreeMap<NodeId, Refusals>,
     /// foca's timers, in order. The number distinguishes equal times.
     timers: BTreeMap<(Timestamp, u64), Timer<Identity>>,
     timers_set: u64,
@@ -129,6 +133,7 @@ impl Membership {
             offers: MAX_OFFERS,
             lost: BTreeMap::new(),
             suspected: BTreeMap::new(),
+            refusals: BTreeMap::new(),
             timers: BTreeMap::new(),
             timers_set: 0,
             next_announce: now + config.announce_period,
@@ -206,6 +211,7 @@ impl Membership {
             return;
         }
         self.links.insert(node);
+        self.refusals.remove(&node);
         self.lost.remove(&node);
         if self.sparse.is_some() {
             self.suspected.remove(&node);
@@ -225,6 +231,7 @@ impl Membership {
         };
         if let Some(at) = suspect_at.filter(|_| self.is_present(node) && node != self.me) {
             self.lost.entry(node).or_insert(at);
+            self.refusals.insert(node, Refusals::until(now + self.config.suspect_after));
         }
     }
 
@@ -309,6 +316,7 @@ impl Membership {
         if self.next_announce <= now {
             self.next_announce = now + self.config.announce_period;
             self.forget_departed(now);
+            self.refusals.retain(|_, refusals| now < refusals.until);
             self.offers = MAX_OFFERS;
             let unknown = self.links.iter().copied().filter(|node| !self.is_present(*node));
             let neighbours: BTreeSet<NodeId> = unknown.chain(self.differing.keys().copied()).collect();
@@ -355,14 +363,7 @@ impl Membership {
                 Some(again) => self.lost.insert(node, again),
                 None => self.lost.remove(&node),
             };
-            let member = self.foca.iter_members().find(|member| member.id().node == node);
-            if let Some((identity, refutation)) =
-                member.map(|member| (member.id().clone(), member.incarnation()))
-            {
-                let notice = (now + self.config.suspect_after, identity.incarnation, refutation);
-                self.suspected.insert(node, notice);
-                self.apply_update(foca::Member::new(identity, refutation, foca::State::Suspect), now);
-            }
+            self.suspect(node, now + self.config.suspect_after, now);
         }
         let due: Vec<NodeId> =
             self.suspected.iter().filter(|(_, (at, _, _))| *at <= now).map(|(node, _)| *node).collect();
@@ -404,22 +405,27 @@ impl Membership {
         self.settle(&BTreeMap::new(), now);
     }
 
-    fn handle_packet(&mut self, from: NodeId, packet: &[u8], now: Timestamp) -> Result<(), MembershipError> {
-        let packet_read = identity::inspect(packet)?;
-        let claimed = packet_read.sender.node;
+    fn handle_packet(&mut self, from: NodeId, bytes: &[u8], now: Timestamp) -> Result<(), MembershipError> {
+        let mut packet = Packet::decode(bytes)?;
+        let (claimed, named) = (packet.header.src.node, packet.named());
         if claimed != from {
             return Err(MembershipError::NotTheSender { claimed, from });
         }
-        self.check_member_limit(&packet_read.named)?;
+        self.check_member_limit(&named)?;
         if self.has_left() {
             return Ok(());
         }
-        if packet_read.addressed_to > self.foca.identity().incarnation {
-            self.outbid(packet_read.addressed_to);
+        if packet.header.dst.incarnation > self.foca.identity().incarnation {
+            self.outbid(packet.header.dst.incarnation);
         }
-        self.outbid_rumours(&packet_read.named);
-        let result = self.foca.handle_data(packet, &mut self.effects);
+        self.outbid_rumours(&named);
+        let hearsay: Vec<_> = packet.updates.extract_if(.., |update| self.is_hearsay(from, update)).collect();
+        let rest = if hearsay.is_empty() { bytes } else { &packet.encode()? };
+        let result = self.foca.handle_data(rest, &mut self.effects);
         self.settle(&BTreeMap::new(), now);
+        for report in &hearsay {
+            self.doubt(report, now);
+        }
         result.map_err(|error| MembershipError::Protocol(error.to_string()))
     }
 

@@ -24,7 +24,7 @@ fn a_false_report_of_death_is_refuted() {
         let now = swarm.now;
         for at in 2..5 {
             swarm.node(at).handle_message(liar, &rumour, now).expect("accepted");
-            assert!(!swarm.state(at, 1).expect("known").is_present());
+            assert_eq!(swarm.state(at, 1), Some(if left { MemberState::Left } else { MemberState::Alive }));
         }
         swarm.time_until(secs(5), "refuted", Swarm::agree);
         swarm.run(secs(60));

@@ -2,6 +2,7 @@
 
 #![expect(clippy::print_stdout, reason = "measurements, shown by --nocapture")]
 
+mod evidence;
 mod hostile;
 
 use std::collections::BTreeMap;

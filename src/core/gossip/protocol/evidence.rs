@@ -1,0 +1,100 @@
+//! What it takes to declare a member dead.
+//!
+//! **Problem.** In SWIM, a reported death is final. A node that was cut off takes all others for dead, and when it
+//! returns, they would believe that of each other.
+//!
+//! **Method.** A node declares a member dead only when it has suspected that member itself for long enough. A reported
+//! death is at most a suspicion, and a working link outranks it.
+//!
+//! A machine refuses connections to a process that has ended. So the suspicion is short if a link has just broken, and
+//! both this node and another one are refused. One refusal is not enough: a firewall between two nodes looks the same.
+
+use std::time::Duration;
+
+use super::Membership;
+use crate::gossip::MemberState;
+use crate::gossip::identity::Identity;
+use crate::id::NodeId;
+use crate::mutation::{Mutation, planted};
+use crate::time::Timestamp;
+
+/// Time to refute a suspicion, for a member whose machine refuses connections.
+const REFUSED_GRACE: Duration = Duration::from_secs(1);
+
+/// Who was refused by a member since its link with this node broke.
+#[derive(Debug)]
+pub(super) struct Refusals {
+    /// Later refusals say nothing about that break.
+    pub(super) until: Timestamp,
+    this_node: bool,
+    another: bool,
+}
+
+impl Refusals {
+    pub(super) fn until(until: Timestamp) -> Self {
+        Self { until, this_node: false, another: false }
+    }
+}
+
+impl Membership {
+    /// The machine of `node` has refused a connection from `witness`, which may be this node. Returns whether that counts
+    /// as evidence.
+    #[doc(hidden)]
+    pub fn refused(&mut self, witness: NodeId, node: NodeId, now: Timestamp) -> bool {
+        let may_accuse = self.is_present(node) && !self.is_listening() && !self.has_left();
+        let Some(refusals) = self.refusals.get_mut(&node).filter(|_| may_accuse) else { return false };
+        let seen = if witness == self.me { &mut refusals.this_node } else { &mut refusals.another };
+        if !std::mem::replace(seen, true) && refusals.this_node && refusals.another {
+            self.suspect(node, now + REFUSED_GRACE, now);
+        }
+        true
+    }
+
+    /// Whether `from` reports the death of a third member that is present here. Such an update goes to
+    /// [`doubt`](Self::doubt) instead of foca. A node that only listens accuses nobody, so it must believe the members.
+    pub(super) fn is_hearsay(&self, from: NodeId, update: &foca::Member<Identity>) -> bool {
+        let said = update.id();
+        update.state() == foca::State::Down
+            && !said.left
+            && ![from, self.me].contains(&said.node)
+            && self.is_present(said.node)
+            && !self.is_listening()
+            && !planted(Mutation::ReportedDeathBelieved)
+    }
+
+    /// Handles a reported death.
+    pub(super) fn doubt(&mut self, report: &foca::Member<Identity>, now: Timestamp) {
+        let said = report.id();
+        let Some(known) = self.member(said.node).filter(|it| it.incarnation <= said.incarnation) else {
+            return;
+        };
+        let is_suspect = known.state == MemberState::Suspect && known.incarnation == said.incarnation;
+        let since = if is_suspect { known.since } else { now };
+        let is_linked = self.links.contains(&said.node);
+        if is_linked {
+            // Only a new incarnation convinces the reporter, which may have no link to ask for one.
+            self.send_exchange(said.node, &[self.entry_of(report, now)], false);
+        }
+        if is_suspect || !is_linked {
+            self.apply_update(
+                foca::Member::new(said.clone(), report.incarnation(), foca::State::Suspect),
+                now,
+            );
+            self.suspect(said.node, now.max(since + self.config.suspect_after), now);
+        }
+    }
+
+    /// Suspects a member, which is dead unless it refutes that by `deadline`. A running suspicion is never extended.
+    pub(super) fn suspect(&mut self, node: NodeId, deadline: Timestamp, now: Timestamp) {
+        let Some(member) = self.foca.iter_members().find(|member| member.id().node == node) else { return };
+        let (identity, refutation) = (member.id().clone(), member.incarnation());
+        let deadline = match self.suspected.get(&node) {
+            Some(&(at, of, refuted)) if (of, refuted) == (identity.incarnation, refutation) => {
+                at.min(deadline)
+            }
+            _ => deadline,
+        };
+        self.suspected.insert(node, (deadline, identity.incarnation, refutation));
+        self.apply_update(foca::Member::new(identity, refutation, foca::State::Suspect), now);
+    }
+}
