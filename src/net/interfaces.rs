@@ -109,6 +109,11 @@ impl Interfaces {
             || self.0.iter().any(|ours| ours.kind == InterfaceKind::Bridge && ours.contains(ip))
     }
 
+    /// The IPv4 addresses, without loopback.
+    pub(crate) fn ipv4(&self) -> impl Iterator<Item = IpAddr> {
+        self.0.iter().map(|interface| interface.ip).filter(|ip| ip.is_ipv4() && !ip.is_loopback())
+    }
+
     /// Whether IPv6 leads to other machines, and IPv4 doesn't.
     pub fn is_ipv6_only(&self) -> bool {
         let mut outward =

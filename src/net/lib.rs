@@ -57,7 +57,7 @@ pub use link::batching::{Batching, stand_back};
 pub use link::spare::UNUSED_AFTER;
 pub use link::{Heartbeat, Responder, Unhandled};
 pub use roundtable_core::access::{Secret, SecretError};
-pub use transport::cause::STRANGER;
+pub use transport::cause::{Cause, STRANGER};
 pub use transport::guest::{GuestStream, Guests, visit};
 pub use transport::names::UnknownHost;
 #[doc(hidden)]
@@ -289,6 +289,11 @@ pub enum NetEvent {
         /// The IP address of its end of the link.
         host: String,
     },
+    /// A dial of this node failed, and its machine said that no program listens on the port. Reported each time.
+    PortClosed {
+        /// The node.
+        node: NodeId,
+    },
 }
 
 /// Why a [`Net`] did not start. No task is left running.
@@ -398,6 +403,8 @@ struct NetState {
     events: mpsc::Sender<NetEvent>,
     /// The last report about each address, so that it is not repeated.
     reported: Mutex<HashMap<String, String>>,
+    /// The most helpful cause of all failed dials.
+    cause: Mutex<Option<Cause>>,
     /// Set when a member says that this process's ticket was revoked.
     revoked: OnceLock<()>,
     /// Close everything gracefully.
@@ -451,6 +458,7 @@ impl Net {
             events,
             revoked: OnceLock::new(),
             reported: Mutex::default(),
+            cause: Mutex::default(),
             stop: CancellationToken::new(),
             kill,
             tasks: TaskTracker::new(),
@@ -573,6 +581,18 @@ impl Net {
     #[doc(hidden)]
     pub fn take_suspected_twin(&self) -> Option<String> {
         lock(&self.shared.own_id_at).take()
+    }
+
+    /// Why dials have failed: the most helpful cause since the start.
+    #[doc(hidden)]
+    pub fn dial_failure(&self) -> Option<Cause> {
+        lock(&self.shared.cause).clone()
+    }
+
+    /// Whether discovery has found a node that no dial has linked or ruled out yet.
+    #[doc(hidden)]
+    pub fn has_untried(&self) -> bool {
+        lock(&self.shared.book).has_untried()
     }
 
     /// Whether `node` is linked.
@@ -774,6 +794,11 @@ impl NetState {
         reported.insert(address.to_owned(), reason.to_owned());
         drop(reported);
         self.emit(event(address.to_owned(), reason.to_owned()));
+    }
+
+    fn note_cause(&self, cause: Cause) {
+        let mut best = lock(&self.cause);
+        *best = best.take().into_iter().chain([cause]).min();
     }
 
     fn forget_report(&self, address: &str) {

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 use super::address::{ip_of, parse_listen, port_of, tcp as tcp_address, without_peer};
 use super::discovery::book::{DialFailure, DialTarget};
-use super::discovery::mdns::{by_ipv4, by_ipv6};
+use super::discovery::mdns::{Questions, ask, by_ipv4, by_ipv6};
 use super::identity::{prologue, prologue_with};
 use super::link::connection::{ADMISSION_LIMIT, Connection, host, serve};
 use super::transport::arrivals::{Arrivals, Guarded};
@@ -110,6 +110,8 @@ pub(crate) async fn start(config: &NetConfig, shared: Arc<NetState>) -> Result<(
             .secret
             .as_ref()
             .map(|secret| prologue_with(&config.swarm_name, Some(secret.as_bytes()))),
+        has_secret: config.secret.is_some(),
+        questions: config.mdns.then(Questions::default),
         dials: HashMap::new(),
         lookups: FuturesUnordered::new(),
         connections: HashMap::new(),
@@ -161,6 +163,7 @@ fn transport(
             && let Some(Protocol::P2p(peer)) = address.iter().last()
             && let Some(node) = NodeId::from_peer_id_bytes(&peer.to_bytes())
         {
+            lock(&shared.book).answered(node);
             shared.emit(NetEvent::Answered { node });
         }
         socket
@@ -195,6 +198,9 @@ struct SwarmTask {
     network_check: Option<(Instant, bool)>,
     /// The Noise prologue of protocol 6, if it differs from ours.
     old_prologue: Option<Vec<u8>>,
+    has_secret: bool,
+    /// `None`: multicast DNS is off.
+    questions: Option<Questions>,
     dials: HashMap<ConnectionId, Dial>,
     lookups: FuturesUnordered<BoxFuture<'static, Lookup>>,
     /// Connections without substreams yet.
@@ -242,6 +248,7 @@ impl SwarmTask {
             self.report_copies();
             self.report_strangers();
             self.check_network();
+            self.ask_again();
             let deadline = self.next_deadline();
             tokio::select! {
                 event = self.swarm.select_next_some() => self.handle(event),
@@ -259,7 +266,14 @@ impl SwarmTask {
         let now = Instant::now();
         let dial = lock(&self.shared.book).next_deadline();
         let dial = dial.map(|at| if at > now { at } else { now + DIALS_CHECK });
-        copies.into_iter().chain(strangers).chain(dial).chain(self.network_check.map(|(at, _)| at)).min()
+        let question = self.questions.as_ref().and_then(Questions::next_deadline);
+        copies
+            .into_iter()
+            .chain(strangers)
+            .chain(dial)
+            .chain(question)
+            .chain(self.network_check.map(|(at, _)| at))
+            .min()
     }
 
     /// Listens on all `addresses`, and returns when the system has reported the actual ones.
@@ -397,7 +411,7 @@ impl SwarmTask {
     /// nothing about a node elsewhere.
     fn wave_failed(&mut self, Dial { target, later, earlier }: Dial, error: DialError) {
         if let DialError::Transport(errors) = &error {
-            self.note_own_answers(errors);
+            self.note_other_nodes(errors);
         }
         if later.is_empty() {
             self.dial_failed(&target, &earlier.unwrap_or(error));
@@ -406,13 +420,31 @@ impl SwarmTask {
         }
     }
 
-    /// The address of another node may lead to this one, which must not take itself for a copy.
-    fn note_own_answers(&mut self, errors: &[(Multiaddr, TransportError<io::Error>)]) {
-        let us = Some(*self.swarm.local_peer_id());
+    /// The address of a node may lead to another one, since machines swap addresses. It may also lead to this node, which
+    /// must not take itself for a copy.
+    fn note_other_nodes(&mut self, errors: &[(Multiaddr, TransportError<io::Error>)]) {
         for (address, error) in errors {
-            if matches!(error, TransportError::Other(error) if other_node(error) == us) {
+            let TransportError::Other(error) = error else { continue };
+            let Some(node) = other_node(error).and_then(|peer| NodeId::from_peer_id_bytes(&peer.to_bytes()))
+            else {
+                continue;
+            };
+            if node == self.shared.us.node {
                 self.reached_ourselves(&without_peer(address));
+            } else {
+                // Without a secret, or at an address that every machine has, it may well be in another swarm.
+                let is_ours = self.has_secret && !Interfaces::read().is_own(address);
+                lock(&self.shared.book).met(node, without_peer(address), is_ours, Instant::now());
             }
+        }
+    }
+
+    /// Repeats the question by multicast, if members are missing and it is time.
+    fn ask_again(&mut self) {
+        let Some(questions) = &mut self.questions else { return };
+        let company = lock(&self.shared.book).company();
+        if questions.is_due(company, Instant::now()) {
+            ask(self.swarm.behaviour().mdns6.is_enabled());
         }
     }
 
@@ -428,6 +460,7 @@ impl SwarmTask {
                 lock(&self.shared.book).resolved(&name, &found, Instant::now());
             }
             Err(error) => {
+                self.shared.note_cause(cause_of(&error));
                 self.shared.failed(&DialTarget::Address(name.clone()), DialFailure::Unreachable);
                 self.shared.dial_failed(&name, DialFailure::Unreachable, &error.to_string());
             }
@@ -479,7 +512,7 @@ impl SwarmTask {
                 concurrent_dial_errors,
                 ..
             } => {
-                self.note_own_answers(&concurrent_dial_errors.unwrap_or_default());
+                self.note_other_nodes(&concurrent_dial_errors.unwrap_or_default());
                 let (address, inbound) = match endpoint {
                     ConnectedPoint::Dialer { address, .. } => (without_peer(&address), false),
                     ConnectedPoint::Listener { send_back_addr, .. } => {
@@ -546,6 +579,7 @@ impl SwarmTask {
                 self.shared.tasks.spawn(boxed(served));
             }
             Err(NotOpened::Stranger) => {
+                self.shared.note_cause(Cause::NotRoundtable);
                 self.shared.refuse(&connection, "it is a libp2p program, but not Roundtable");
             }
             Err(NotOpened::Busy(reason)) => self.shared.busy(&connection, &reason),
@@ -585,7 +619,7 @@ impl SwarmTask {
             DialError::NoAddresses => {
                 match target {
                     DialTarget::Address(_) => self.shared.dialled_ourselves(target),
-                    DialTarget::Node(_) => self.shared.failed(target, DialFailure::Unreachable),
+                    DialTarget::Node(_) => self.shared.failed(target, DialFailure::NoAnswer),
                 }
                 return;
             }
@@ -598,6 +632,10 @@ impl SwarmTask {
                         let reason = cause.to_string();
                         self.shared.emit(NetEvent::Busy { node: *node, address, reason, is_proven: false });
                     }
+                    if let (DialTarget::Node(node), Cause::PortClosed) = (target, &cause) {
+                        self.shared.emit(NetEvent::PortClosed { node: *node });
+                    }
+                    self.shared.note_cause(cause.clone());
                     may_be_old = matches!(cause, Cause::Stranger);
                     (cause.failure(), Some(address), cause.to_string())
                 }
@@ -636,7 +674,7 @@ impl SwarmTask {
                 Cause::HungUp if self.is_first_hang_up(from) => {}
                 Cause::Stranger | Cause::HungUp => self.note_stranger(from, STRANGER),
                 Cause::NotRoundtable => self.note_stranger(from, "it does not speak Roundtable"),
-                cause @ (Cause::Cut | Cause::Slow | Cause::Unreachable(_)) => {
+                cause => {
                     roundtable_core::log::debug!(%from, %cause, "an incoming handshake failed");
                 }
             },

@@ -142,7 +142,10 @@ impl Peer {
             let event = self.any_event().await;
             if !matches!(
                 event,
-                NetEvent::Answered { .. } | NetEvent::NotLinked { .. } | NetEvent::Rival { .. }
+                NetEvent::PortClosed { .. }
+                    | NetEvent::Answered { .. }
+                    | NetEvent::NotLinked { .. }
+                    | NetEvent::Rival { .. }
             ) {
                 return event;
             }
@@ -409,7 +412,10 @@ async fn dial_a_foreign_program_then_a_closed_port(mut a: Peer) {
     }
     drop(listener);
     match a.event().await {
-        NetEvent::DialFailed { reason, .. } => assert!(reason.contains("connection refused"), "{reason}"),
+        NetEvent::DialFailed { reason, .. } => {
+            assert!(reason.contains("connection refused"), "{reason}");
+            assert_eq!(a.net.dial_failure(), Some(Cause::NotRoundtable), "the more helpful of the two");
+        }
         other => panic!("{other:?}"),
     }
 }

@@ -33,8 +33,10 @@ const BACKOFF_DIVISOR: u32 = 30;
 const MAX_KEPT_BACKOFF: Duration = Duration::from_secs(30);
 /// Maximum wait between two dials of an address that doesn't answer, while any member is linked.
 const MAX_ADDRESS_BACKOFF: Duration = Duration::from_secs(30);
-/// Maximum wait between two dials of a node that is known only from discovery and belongs to another swarm.
+/// Maximum wait between two dials of a node that is known only from discovery, and is foreign or doesn't answer.
 const MAX_STRANGER_BACKOFF: Duration = Duration::from_secs(60);
+/// First wait after such a node has proved to be foreign.
+const FIRST_STRANGER_BACKOFF: Duration = Duration::from_secs(4);
 /// Of two nodes, the one with the larger id dials this much later, so that their dials rarely cross.
 const LARGER_WAITS: Duration = Duration::from_millis(500);
 /// In a large swarm, a discovered node is dialled this much later: by then, gossip says whether its link is needed.
@@ -44,6 +46,8 @@ const WANT_LIMIT: Duration = Duration::from_secs(10);
 /// A dial that lasts longer than this leaves its slot to others: a node that hangs must not delay the dials of all
 /// others until its handshake times out.
 const SLOW_DIAL: Duration = Duration::from_secs(3);
+/// The same for a discovered node that has not even accepted the connection: a firewall probably drops it.
+const UNANSWERED_DIAL: Duration = Duration::from_millis(200);
 /// Dials that last longer are limited as well: together with the others, to this many times their number.
 const SLOW_DIALS: usize = 4;
 /// A process that has waited so long for its second link may be behind a tunnel, where dials only time out.
@@ -67,11 +71,23 @@ pub(crate) enum DialTarget {
 /// Why a dial failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DialFailure {
-    /// There was no answer, or the connection broke: retry soon.
+    /// The node is busy, or the connection broke: retry soon.
     Unreachable,
+    /// No program accepted the connection.
+    NoAnswer,
     /// The program that answered doesn't belong to our swarm. If the node is known only from discovery, it probably
     /// never will.
     Stranger,
+}
+
+/// The members that a node has around it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Company {
+    pub(crate) linked: usize,
+    /// Discovered nodes without a link, such as those of other swarms.
+    pub(crate) strangers: usize,
+    /// Whether it fails to dial a member with which it should keep a link.
+    pub(crate) misses_member: bool,
 }
 
 #[derive(Debug, Default)]
@@ -95,10 +111,18 @@ struct DialRequest {
     failures: u32,
     /// Time of the first of these failures.
     failing_since: Option<Instant>,
-    is_stranger: bool,
+    /// Whether it was ever linked, foreign or silent. A dial that crosses with another one, or breaks, shows nothing.
+    is_tried: bool,
     next_dial: Option<Instant>,
-    /// Since when it is being dialled.
-    dialling: Option<Instant>,
+    dialling: Option<Dialling>,
+}
+
+/// A dial in progress.
+#[derive(Debug, Clone, Copy)]
+struct Dialling {
+    since: Instant,
+    /// After this time, it leaves its slot to others.
+    patience: Duration,
 }
 
 impl DialRequest {
@@ -278,6 +302,46 @@ impl Book {
         }
     }
 
+    /// `node` has answered at the address of another one. It is dialled there if it is kept, or if it `is_ours` and no
+    /// member is linked.
+    pub(crate) fn met(&mut self, node: NodeId, address: Multiaddr, is_ours: bool, now: Instant) {
+        let is_kept = self.requests.get(&DialTarget::Node(node)).is_some_and(|request| request.kept);
+        if (is_kept && !self.linked.contains(&node) || is_ours && self.is_isolated())
+            && let Some(request) = self.request(DialTarget::Node(node))
+            && !request.addresses.contains(&address)
+        {
+            request.set_addresses([&[address], &request.addresses[..]].concat());
+            request.wanted_until = Some(now + WANT_LIMIT);
+            request.dial_by(now);
+        }
+    }
+
+    /// `node` has accepted the connection, and the handshake begins.
+    pub(crate) fn answered(&mut self, node: NodeId) {
+        if let Some(dial) = self.requests.get_mut(&DialTarget::Node(node)).and_then(|it| it.dialling.as_mut())
+        {
+            dial.patience = SLOW_DIAL;
+        }
+    }
+
+    /// The requests for nodes without a link.
+    fn unlinked(&self) -> impl Iterator<Item = &DialRequest> {
+        let is_unlinked =
+            |target: &DialTarget| matches!(target, DialTarget::Node(node) if !self.linked.contains(node));
+        self.requests.iter().filter(move |(target, _)| is_unlinked(target)).map(|(_, request)| request)
+    }
+
+    /// Whether discovery has found a node that no dial has linked or ruled out yet.
+    pub(crate) fn has_untried(&self) -> bool {
+        self.unlinked().any(|request| !request.hints.is_empty() && !request.is_tried)
+    }
+
+    pub(crate) fn company(&self) -> Company {
+        let misses_member = self.unlinked().any(|request| request.kept && request.failures > 0);
+        let strangers = self.unlinked().filter(|request| !request.hints.is_empty()).count();
+        Company { linked: self.linked.len(), strangers, misses_member }
+    }
+
     /// Removes an address that discovery reports as expired.
     pub(crate) fn unhint(&mut self, node: NodeId, address: &Multiaddr) {
         if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
@@ -294,7 +358,7 @@ impl Book {
         if let Some(request) = self.requests.get_mut(&DialTarget::Node(node)) {
             is_return = is_member && request.kept && request.max_backoff(now) > MAX_BACKOFF;
             request.reset_failures();
-            request.is_stranger = false;
+            request.is_tried = true;
             request.wanted_since = None;
             request.next_dial = None;
         }
@@ -379,15 +443,20 @@ impl Book {
             if request.is_forgotten {
                 request.hints.clear();
             }
-            request.is_stranger = failure == DialFailure::Stranger;
-            request.failing_since.get_or_insert(now);
+            request.is_tried |= failure != DialFailure::Unreachable;
+            let failing = now.duration_since(*request.failing_since.get_or_insert(now));
+            let (is_stranger, is_discovered) = (failure == DialFailure::Stranger, !request.is_requested(now));
             let most = match target {
                 DialTarget::Address(_) if !is_isolated => MAX_ADDRESS_BACKOFF,
-                DialTarget::Node(_) if request.is_stranger && !request.kept => MAX_STRANGER_BACKOFF,
+                DialTarget::Node(_) if is_stranger && !request.kept => MAX_STRANGER_BACKOFF,
                 DialTarget::Node(_) if request.kept => request.max_backoff(now),
+                _ if is_discovered && failure == DialFailure::NoAnswer => {
+                    (failing / 2).clamp(MAX_BACKOFF, MAX_STRANGER_BACKOFF)
+                }
                 _ => MAX_BACKOFF,
             };
-            let backoff = (FIRST_BACKOFF * 2u32.saturating_pow(request.failures.min(16))).min(most);
+            let first = if is_stranger && is_discovered { FIRST_STRANGER_BACKOFF } else { FIRST_BACKOFF };
+            let backoff = (first * 2u32.saturating_pow(request.failures.min(16))).min(most);
             request.failures += 1;
             request.next_dial = Some(now + backoff.mul_f64(jitter));
         }
@@ -415,8 +484,8 @@ impl Book {
                 Some((request.next_dial.filter(|at| *at <= now)?, target, request))
             })
             .collect();
-        // The dials that have waited longest go first.
-        waiting.sort_by_key(|(at, ..)| *at);
+        // The dials that have waited longest go first, but discovered nodes get a second try only after all others.
+        waiting.sort_by_key(|(at, _, request)| (request.failures > 0 && !request.is_requested(now), *at));
         let mut due = Vec::new();
         for (_, target, request) in waiting {
             let is_discovered = !request.is_requested(now);
@@ -429,7 +498,8 @@ impl Book {
             if !addresses.is_empty() {
                 free -= 1;
                 free_for_discovered -= usize::from(is_discovered);
-                request.dialling = Some(now);
+                let patience = if is_discovered { UNANSWERED_DIAL } else { SLOW_DIAL };
+                request.dialling = Some(Dialling { since: now, patience });
                 due.push((target.clone(), addresses));
             }
         }
@@ -439,9 +509,9 @@ impl Book {
     /// How many more of these requests may be dialled, if `most` may be at the same time.
     fn free_slots(&self, most: usize, now: Instant, which: impl Fn(&DialRequest) -> bool) -> usize {
         let dialling = self.requests.values().filter(|request| which(request));
-        let since: Vec<Instant> = dialling.filter_map(|request| request.dialling).collect();
-        let recent = since.iter().filter(|since| now < **since + SLOW_DIAL).count();
-        most.saturating_sub(recent).min((most * SLOW_DIALS).saturating_sub(since.len()))
+        let dials: Vec<Dialling> = dialling.filter_map(|request| request.dialling).collect();
+        let recent = dials.iter().filter(|dial| now < dial.since + dial.patience).count();
+        most.saturating_sub(recent).min((most * SLOW_DIALS).saturating_sub(dials.len()))
     }
 
     /// When the next dial is due.
@@ -795,19 +865,21 @@ mod tests {
 
     #[test]
     fn strangers_found_by_discovery_are_dialled_rarely() {
-        let mut now = start();
-        let end = now + Duration::from_secs(600);
-        let mut book = Book::new(node(1), 0);
-        let mut dials = 0;
-        book.hint(node(2), address(1), now);
-        while now < end {
-            let (target, _) = book.due(now, 100).remove(0);
-            dials += 1;
+        for (failure, most) in [(DialFailure::Stranger, 17), (DialFailure::NoAnswer, 26)] {
+            let mut now = start();
+            let end = now + Duration::from_secs(600);
+            let mut book = Book::new(node(1), 0);
+            let mut dials = 0;
             book.hint(node(2), address(1), now);
-            book.failed(&target, DialFailure::Stranger, now);
-            now = book.next_deadline().unwrap();
+            while now < end {
+                let (target, _) = book.due(now, 100).remove(0);
+                dials += 1;
+                book.hint(node(2), address(1), now);
+                book.failed(&target, failure, now);
+                now = book.next_deadline().unwrap();
+            }
+            assert!(dials < most, "{dials} dials in 10 min");
         }
-        assert!(dials < 30, "{dials} dials in 10 min");
     }
 
     #[test]
@@ -877,5 +949,38 @@ mod tests {
         assert_eq!(first, [4, 3, 2].map(|port| DialTarget::Address(address(port))));
         assert_eq!(book.due(now + millis(9), 3), []);
         assert_eq!(book.due(now + millis(9), 4).len(), 1);
+    }
+
+    #[test]
+    fn discovered_nodes_behind_firewalls_delay_others_only_for_a_moment() {
+        let now = start();
+        let mut book = Book::new(node(0), 0);
+        for peer in 1..=13 {
+            book.hint(node(peer), address(peer.into()), now);
+        }
+        let mut dials = book.due(now, 8);
+        book.answered(node(1));
+        for round in 1..=3 {
+            dials.extend(book.due(now + UNANSWERED_DIAL * round, 8));
+            assert_eq!(dials.len(), 4 + 3 * round as usize, "only the handshake keeps its slot");
+        }
+        for (target, _) in dials {
+            book.failed(&target, DialFailure::Unreachable, now);
+            assert!(book.has_untried());
+            book.failed(&target, DialFailure::NoAnswer, now);
+        }
+        assert!(!book.has_untried());
+    }
+
+    #[test]
+    fn a_member_is_dialled_where_it_has_answered_for_another() {
+        let now = start();
+        let mut book = Book::new(node(1), 0);
+        book.keep(node(2), vec![address(2)], now);
+        for (peer, is_ours) in [(2, false), (3, false), (4, true)] {
+            book.met(node(peer), address(9), is_ours, now);
+        }
+        let expected = [(2, vec![address(9), address(2)]), (4, vec![address(9)])];
+        assert_eq!(book.due(now, 8), expected.map(|(peer, at)| (DialTarget::Node(node(peer)), at)));
     }
 }

@@ -17,6 +17,7 @@ use crate::identity::NO_PEER;
 use crate::link;
 use crate::transport::arrivals::{Arrival, REPLACED};
 use crate::transport::behaviour::Opened;
+use crate::transport::cause::Cause;
 use crate::{BLOCKED, NetEvent, NetState, Role};
 use roundtable_core::access::{AccessList, Rights};
 use roundtable_core::id::NodeId;
@@ -193,8 +194,8 @@ impl NetState {
         let typed = lock(&self.book).typed(address).to_string();
         match failure {
             DialFailure::Stranger => self.refused(&typed, reason),
-            DialFailure::Unreachable if !lock(&self.book).is_worth_reporting(address) => {}
-            DialFailure::Unreachable => {
+            _ if !lock(&self.book).is_worth_reporting(address) => {}
+            DialFailure::Unreachable | DialFailure::NoAnswer => {
                 self.emit_once(&typed, reason, |address, reason| NetEvent::DialFailed { address, reason });
             }
         }
@@ -250,6 +251,13 @@ impl NetState {
     }
 
     fn denied(&self, connection: &Connection, node: NodeId, denial: Denial) {
+        if let Denial::Verdict { ours, theirs } = denial
+            && [ours, theirs]
+                .iter()
+                .any(|it| matches!(it, Verdict::WrongSecret | Verdict::Outdated | Verdict::Revoked))
+        {
+            self.note_cause(Cause::Stranger);
+        }
         match denial {
             Denial::Stranger(reason) => self.refuse(connection, &reason),
             Denial::Broken(reason) => {

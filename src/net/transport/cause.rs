@@ -7,8 +7,8 @@ use libp2p::core::transport::TransportError;
 use libp2p::core::upgrade::NegotiationError;
 use libp2p::{Multiaddr, noise};
 
-use crate::DIAL_LIMIT;
 use crate::discovery::book::DialFailure;
+use crate::{DIAL_LIMIT, UnknownHost};
 
 #[doc(hidden)]
 pub const STRANGER: &str = "it has another secret or swarm name, or is not Roundtable";
@@ -16,11 +16,17 @@ pub(crate) const HUNG_UP: &str = "it closed the connection in the handshake";
 pub(crate) const SLOW: &str = "it accepted the connection, but is too busy or hangs";
 use crate::identity::NO_PEER;
 
-/// The cause of a failed connection.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Cause {
+/// The cause of a failed connection. Of several, the first in this order helps a user most.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[doc(hidden)]
+pub enum Cause {
+    UnknownHost,
     /// The other end uses Noise, but with another name or secret.
     Stranger,
+    NotRoundtable,
+    NoRoute,
+    /// The machine answers, but no program listens on the port.
+    PortClosed,
     /// The other end closed the connection during the Noise handshake. A dialer does that if the names or secrets
     /// differ.
     HungUp,
@@ -28,7 +34,6 @@ pub(crate) enum Cause {
     Cut,
     /// The other end accepted the connection, but didn't finish the handshake in time.
     Slow,
-    NotRoundtable,
     Unreachable(String),
 }
 
@@ -62,7 +67,10 @@ impl Cause {
     pub(crate) fn failure(&self) -> DialFailure {
         match self {
             Self::Stranger | Self::NotRoundtable => DialFailure::Stranger,
-            Self::HungUp | Self::Cut | Self::Slow | Self::Unreachable(_) => DialFailure::Unreachable,
+            Self::HungUp | Self::Cut | Self::Slow => DialFailure::Unreachable,
+            Self::UnknownHost | Self::NoRoute | Self::PortClosed | Self::Unreachable(_) => {
+                DialFailure::NoAnswer
+            }
         }
     }
 
@@ -80,6 +88,9 @@ impl std::fmt::Display for Cause {
             Self::NotRoundtable => f.write_str(NO_PEER),
             Self::HungUp | Self::Cut => f.write_str(HUNG_UP),
             Self::Slow => f.write_str(SLOW),
+            Self::UnknownHost => UnknownHost.fmt(f),
+            Self::NoRoute => f.write_str("there is no route to it"),
+            Self::PortClosed => f.write_str("no program listens there (connection refused)"),
             Self::Unreachable(reason) => f.write_str(reason),
         }
     }
@@ -99,7 +110,9 @@ pub(crate) fn most_informative(
         };
         (address, cause)
     });
-    causes.min_by_key(|(_, cause)| (!cause.is_busy(), cause.failure() != DialFailure::Stranger))
+    causes.min_by_key(|(_, cause)| {
+        (!cause.is_busy(), cause.failure() != DialFailure::Stranger, *cause != Cause::PortClosed)
+    })
 }
 
 /// Finds the cause in nested errors, some of which are visible only in their text.
@@ -113,6 +126,9 @@ pub(crate) fn cause_of(error: &io::Error) -> Cause {
     while let Some(error) = next {
         if error.is::<SlowHandshake>() {
             return Cause::Slow;
+        }
+        if error.is::<UnknownHost>() {
+            return Cause::UnknownHost;
         }
         is_noise |= error.is::<noise::Error>();
         // This one is transparent: its source would skip it.
@@ -149,12 +165,8 @@ pub(crate) fn cause_of(error: &io::Error) -> Cause {
         // A client reads the answer to its negotiation within the Noise handshake.
         _ if is_negotiation || is_noise => Cause::NotRoundtable,
         _ if is_timeout => Cause::Unreachable(format!("no answer within {DIAL_LIMIT:?}")),
-        Some(io::ErrorKind::ConnectionRefused) => {
-            Cause::Unreachable("no program listens there (connection refused)".to_owned())
-        }
-        Some(io::ErrorKind::HostUnreachable | io::ErrorKind::NetworkUnreachable) => {
-            Cause::Unreachable("there is no route to it".to_owned())
-        }
+        Some(io::ErrorKind::ConnectionRefused) => Cause::PortClosed,
+        Some(io::ErrorKind::HostUnreachable | io::ErrorKind::NetworkUnreachable) => Cause::NoRoute,
         _ => Cause::Unreachable(texts.pop().unwrap_or_default()),
     }
 }
