@@ -46,6 +46,7 @@ mod handle;
 mod kv;
 mod legacy;
 mod locks;
+mod members;
 mod routing;
 mod shards;
 mod transactions;
@@ -128,6 +129,7 @@ pub mod api {
         DEFAULT_JOB_MEMORY, FailedRecord, Job, JobError, JobProgress, JobStage, JobSummary, MIN_JOB_MEMORY,
         ProgramsError, Sort, SortError, SortProgress, SortStage, SortSummary, UploadError,
     };
+    pub use crate::members::{MemberEvent, MemberEvents, Members};
     pub use crate::net::{Net, Ticket, TicketError};
     pub use roundtable_core::access::{Rights, Secret, SecretError, TicketId};
     pub use roundtable_core::compute::{
@@ -143,6 +145,7 @@ pub mod api {
     pub use roundtable_core::state_machine::{MAX_KEY_BYTES, MAX_VALUE_BYTES, SealedDataset};
     pub use roundtable_core::storage::DataError;
     pub use roundtable_core::storage::Progress as LoadProgress;
+    pub use roundtable_core::wire::{LabelError, Labels, MAX_LABELS_BYTES, MemberInfo, Presence};
     pub use roundtable_core::wire::{
         MemberView, MemoryStatus, NodeStatus, PartitionStatus, ProgramRef, Rpc, StorageStatus, SwarmState,
         SwarmView,

@@ -17,7 +17,7 @@ use super::local_nodes::LocalNodes;
 use super::machine::{self, MIN_MEMORY_LIMIT, Machine, Shares};
 use super::runtime::{NodeSignals, Runtime};
 use super::{DEFAULT_SWARM, MAX_SWARM_NAME_BYTES, Node, Parts, StartError};
-use crate::protocol::{Core, CoreConfig, Creation, TakesData};
+use crate::protocol::{Core, CoreConfig, Creation, Seeds, TakesData};
 use roundtable_client::blocks::Blocks;
 use roundtable_client::connection::rendezvous::{
     Registered, RegisteredStage, Registration, Rendezvous, may_create,
@@ -39,7 +39,7 @@ use roundtable_core::replication::DriverConfig;
 use roundtable_core::ring::{DomainName, MAX_WEIGHT, PartitionCount, ReplicaCount, ZoneError};
 use roundtable_core::storage::{BlockLocation, BlockStore, DEFAULT_BLOCK_BUDGET, Progress, StoreConfig};
 use roundtable_core::time::Clock;
-use roundtable_core::wire::NodeName;
+use roundtable_core::wire::{LabelError, Labels, NodeName};
 
 /// The default number of partitions: few enough for simultaneous requests to share batches and disk writes, and
 /// enough to balance ten members.
@@ -71,6 +71,7 @@ pub enum Reach {
 pub struct NodeBuilder {
     swarm: String,
     name: Option<String>,
+    labels: Vec<(String, String)>,
     reach: Option<Reach>,
     port: Option<u16>,
     open: bool,
@@ -121,6 +122,7 @@ impl Default for NodeBuilder {
         Self {
             swarm: DEFAULT_SWARM.to_owned(),
             name: None,
+            labels: Vec::new(),
             reach: None,
             port: None,
             open: false,
@@ -165,6 +167,13 @@ impl NodeBuilder {
         self
     }
 
+    /// Adds a label, by which [`Client::members`](crate::Client::members) finds this node; repeatable. [`Labels`] says what
+    /// is allowed. Labels hold until the node stops.
+    pub fn label(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.labels.push((name.into(), value.into()));
+        self
+    }
+
     /// Which processes can reach the node. Default: as at the last start, if a [`data_dir`](Self::data_dir) records it,
     /// else [`Reach::ThisMachine`].
     pub fn reach(mut self, reach: Reach) -> Self {
@@ -195,6 +204,9 @@ impl NodeBuilder {
 
     /// Joins through these addresses (`192.168.1.7:7400`, multiaddresses) or tickets (`rt1...`), and creates no
     /// swarm, except with [`expect`](Self::expect). A name stands for all its addresses.
+    ///
+    /// Without `expect`, the node waits for the swarm there, whatever else it discovers. If it has a secret, any swarm with
+    /// that secret will do after about 10 s.
     pub fn join(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.join = addresses.into_iter().map(|address| Hidden(address.into())).collect();
         self
@@ -424,6 +436,8 @@ impl NodeBuilder {
         let core_config = CoreConfig {
             name: swarm.clone(),
             node_name,
+            labels: self.checked_labels()?,
+            seeds: self.meant_swarms(&tickets, secret.is_some()),
             partitions: PartitionCount::new(self.partitions)?,
             replicas: self.replicas,
             // The weight ignores what else runs in the control group now, so that a restart moves no replicas.
@@ -494,6 +508,14 @@ impl NodeBuilder {
             true => Creation::WhenAllowed,
             false => Creation::Free,
         }
+    }
+
+    /// Which swarms the node may join. One that expects others may have only its own address, so it takes any.
+    fn meant_swarms(&self, tickets: &[Ticket], has_secret: bool) -> Seeds {
+        if self.join.is_empty() || self.creation(tickets, false) != Creation::Never {
+            return Seeds::default();
+        }
+        Seeds::given(tickets.iter().filter_map(|ticket| ticket.swarm).collect(), has_secret, Clock.now())
     }
 
     /// Whether the node creates the swarm if no other node of this machine does.
@@ -718,11 +740,16 @@ impl NodeBuilder {
             return Err(StartError::Address(format!("a node announces at most {MAX_ADDRESSES} addresses")));
         }
         self.zone_name()?;
+        self.checked_labels()?;
         Ok(())
     }
 
     fn all_programs(&self, is_open: bool) -> Result<Arc<Programs>, StartError> {
         Ok(Arc::new(Programs::new(&self.programs)?.offering(self.offers.clone(), is_open)?))
+    }
+
+    fn checked_labels(&self) -> Result<Labels, LabelError> {
+        Labels::new(self.labels.iter().map(|(name, value)| (name.as_str(), value.as_str())))
     }
 
     fn zone_name(&self) -> Result<Option<DomainName>, ZoneError> {

@@ -182,8 +182,11 @@ impl Node {
         };
         tasks.spawn(boxed(worker.run()));
         let twins = boxed(twins::watch(parts.rpc.clone(), parts.swarm.clone(), parts.has_mdns));
-        let twins = parts.signals.stop.clone().run_until_cancelled_owned(twins);
-        tasks.spawn(boxed(async { twins.await.unwrap_or_default() }));
+        let dial_back = boxed(runtime::dial_back::watch(parts.rpc.clone(), Arc::clone(&parts.signals)));
+        for check in [twins, dial_back] {
+            let check = parts.signals.stop.clone().run_until_cancelled_owned(check);
+            tasks.spawn(boxed(async { check.await.unwrap_or_default() }));
+        }
         Self {
             rpc: parts.rpc,
             own_swarm: OwnSwarm::default(),

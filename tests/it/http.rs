@@ -539,3 +539,49 @@ async fn conditions_have_the_statuses_of_rfc_9110() {
     let writes = (0..8).map(|_| ask(&server, "PUT /v1/kv/k", &["If-Match: *"], "new"));
     assert!(futures::future::join_all(writes).await.iter().all(|answer| answer.status == 200));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_are_listed_and_watched_by_their_labels() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(1).label("note", r#"a\"b"#)).await;
+    let server = serve(&node).await;
+    assert_eq!(
+        ask(&server, "GET /v1/members", &[], "").await.json()["members"][0]["labels"]["note"],
+        r#"a\"b"#
+    );
+    assert_eq!(ask(&server, "GET /v1/members?label=web", &[], "").await.status, 400);
+    let metrics = bare(&server, "GET /metrics", &[], "").await.body;
+    assert!(metrics.contains(r#"roundtable_label_info{name="note",value="a\\\"b"} 1"#), "{metrics}");
+
+    let mut lines =
+        connect(&server, "GET /v1/members/events?label=role=web", &[&token(&server)], "").await.lines();
+    let mut next = async || loop {
+        if let Some(data) =
+            within("an event", lines.next_line()).await.unwrap().unwrap().strip_prefix("data: ")
+        {
+            return serde_json::from_str::<Value>(data).unwrap();
+        }
+    };
+    assert_eq!(next().await, serde_json::json!({"event": "listed", "members": []}));
+    let web = start(on(&machine).label("role", "web")).await;
+    assert_eq!(next().await["member"]["node"], web.id().to_string());
+    web.leave().await;
+    assert_eq!(next().await["event"], "left");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prometheus_gets_its_targets_as_json() {
+    let machine = machine();
+    let node = start(on(&machine).partitions(1)).await;
+    let server = serve(&node).await;
+    let targets = r#"[{"targets":["127.0.0.1:7480"]}]"#;
+    for (value, accepted, expected) in [
+        (targets, "Accept: application/json", "application/json"),
+        (targets, "Accept: application/json, */*", "application/octet-stream"),
+        ("<p>", "Accept: application/json", "application/octet-stream"),
+    ] {
+        ask(&server, "PUT /v1/kv/targets", &[], value).await;
+        let answer = ask(&server, "GET /v1/kv/targets", &[accepted], "").await;
+        assert_eq!((answer.header("content-type"), answer.body.as_str()), (Some(expected), value));
+    }
+}

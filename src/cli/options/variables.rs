@@ -20,6 +20,12 @@ const OTHERS: &[&str] = &[
     "LOCK_TOKEN",
     "LOCK_MARKS",
     "SHARD",
+    "EVENT",
+    "HOSTS",
+    "MEMBER",
+    "MEMBER_NAME",
+    "MEMBER_HOST",
+    "MEMBER_LABELS",
     "STARTED_IN_BACKGROUND",
 ];
 /// What 0.1.1 has instead of `ROUNDTABLE_NAME`. It wins if both are set.

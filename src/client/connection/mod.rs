@@ -18,8 +18,8 @@ use tokio::time::Instant;
 use crate::client::{Client, Erasable};
 pub use crate::net::rendezvous;
 use crate::net::{
-    Identity, Inbound, LinkInfo, Net, NetConfig, NetError, NetEvent, Responder, Role, STRANGER, Secret,
-    Ticket, Unhandled, canonical,
+    Cause, Identity, Inbound, LinkInfo, Net, NetConfig, NetError, NetEvent, Responder, Role, STRANGER,
+    Secret, Ticket, Unhandled, canonical,
 };
 use crate::report::view::plain_address;
 pub use crate::routing::own_swarm::OwnSwarm;
@@ -113,7 +113,13 @@ impl ConnectionBuilder {
     ///
     /// # Errors
     /// If no node of the swarm can be reached.
-    pub async fn connect(mut self) -> Result<Connection, ConnectError> {
+    pub async fn connect(self) -> Result<Connection, ConnectError> {
+        self.connect_noting(&mut None).await
+    }
+
+    /// As [`connect`](Self::connect). With [`ConnectError::Unreachable`], it sets the `cause`, if one is known.
+    #[doc(hidden)]
+    pub async fn connect_noting(mut self, cause: &mut Option<Cause>) -> Result<Connection, ConnectError> {
         let began = Instant::now();
         let followed = self.apply_login().await;
         let limit = self.timeout.saturating_sub(began.elapsed());
@@ -186,6 +192,7 @@ impl ConnectionBuilder {
             for reason in reasons.iter_mut().filter(|_| !has_secret) {
                 *reason = reason.replace(STRANGER, NEEDS_SECRET);
             }
+            *cause = net.dial_failure();
             reasons.dedup();
             reasons.truncate(MAX_REASONS);
             return Err(ConnectError::Unreachable { swarm, reasons });

@@ -93,4 +93,7 @@ pub enum StartError {
          let it leave first, or use another directory"
     )]
     HoldsData,
+    /// Labels that are not allowed.
+    #[error(transparent)]
+    Label(#[from] roundtable_core::wire::LabelError),
 }

@@ -1,10 +1,12 @@
 //! What people and programs read about a swarm: words, numbers with units, and JSON, for `cli` and `http`.
 
 pub mod health;
+pub mod inbound;
 pub mod json;
 pub mod layout;
 pub mod location;
 pub mod may_stop;
+pub mod members;
 pub mod missing;
 pub mod names;
 pub mod peers;

@@ -87,6 +87,7 @@ impl Rights {
                 | NodeRequest::Metrics(_)
                 | NodeRequest::ListPeers(_)
                 | NodeRequest::Names(_)
+                | NodeRequest::ListMembers(_)
                 | NodeRequest::Diagnose(_)
                 | NodeRequest::Describe(_),
             ) => Need::Nothing,

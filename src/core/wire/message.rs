@@ -5,7 +5,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::access::{AccessRequest, AccessResponse};
-use super::asks::{Facts, MAX_SHOWN_MEMBERS, MemberView, NodeName, NodeRequest, NodeResponse, Ping};
+use super::asks::{
+    Facts, MAX_PROFILES, MAX_SHOWN_MEMBERS, MemberView, NodeName, NodeRequest, NodeResponse, Ping, Profile,
+};
 use super::blocks::{BlockRequest, BlockResponse};
 use super::channels::{ChannelRequest, ChannelResponse};
 use super::invite::{InvitationView, InviteRequest};
@@ -664,6 +666,21 @@ pub enum Message {
         /// The question or its answer.
         ping: Ping,
     },
+    /// The labels and stops of members that have any. It precedes [`Message::Facts`] and [`Message::Hosts`].
+    Profiles {
+        /// Members of other swarms ignore the message.
+        swarm: SwarmId,
+        /// At most [`MAX_PROFILES`].
+        #[serde(deserialize_with = "at_most::<_, _, MAX_PROFILES>")]
+        profiles: Vec<(NodeId, Profile)>,
+    },
+    /// The sender has lost its link with a member, whose machine now refuses connections.
+    PortClosed {
+        /// Members of other swarms ignore the message.
+        swarm: SwarmId,
+        /// The member.
+        node: NodeId,
+    },
 }
 
 /// Checksums of the leaders and hosts that a member knows. Two members compare them to find out whether they differ.
@@ -789,7 +806,7 @@ impl Message {
             | Self::Spare { .. }
             | Self::CallBack { .. } => Level::TWO,
             Self::OtherSwarm { .. } | Self::GoesOn { .. } | Self::Policy { .. } => Level::THREE,
-            Self::Ping { .. } => Level::FIVE,
+            Self::Ping { .. } | Self::Profiles { .. } | Self::PortClosed { .. } => Level::FIVE,
         }
     }
 
@@ -811,6 +828,8 @@ impl Message {
             | Self::Facts { .. }
             | Self::Compare { .. }
             | Self::Spare { .. }
+            | Self::Profiles { .. }
+            | Self::PortClosed { .. }
             | Self::CallBack { .. }
             | Self::Policy { .. }
             | Self::GoesOn { .. } => 0,

@@ -169,6 +169,15 @@ pub enum NodeEvent {
     /// An operator has removed this node while it was away. It has handed over what it held, and serves no more. The
     /// program should stop it and start it again: with the same data directory, it joins its swarm as a new node.
     Removed,
+    /// A member is missing because of an orderly stop, not a crash. This precedes the [`Member`](Self::Member) events that
+    /// report it as suspected and as dead.
+    MemberStopped {
+        /// The member.
+        node: NodeId,
+    },
+    /// Members on other machines cannot dial this node, so clients there can't either. It needs an open or forwarded
+    /// port, and perhaps [`NodeBuilder::announce`](crate::NodeBuilder::announce).
+    OnlyDialsOut,
 }
 
 /// How a member's state changed.

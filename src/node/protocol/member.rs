@@ -9,8 +9,8 @@ use roundtable_core::level::Level;
 use roundtable_core::ring::{Growth, PlacementPolicy, PolicyChange};
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{
-    Description, Diagnosis, ExportCopy, MAX_SHOWN_MEMBERS, Member, MemoryStatus, NodeMetrics, NodeName,
-    NodeStatus, PeerView, Refusal, ReplicaCopies, StorageStatus, SwarmState, SwarmView,
+    Description, Diagnosis, ExportCopy, MAX_SHOWN_MEMBERS, Member, MemberList, MemoryStatus, NodeMetrics,
+    NodeName, NodeStatus, PeerView, Refusal, ReplicaCopies, StorageStatus, SwarmState, SwarmView,
 };
 
 impl Member for Core {
@@ -152,6 +152,13 @@ impl Member for Core {
         match &self.stage {
             Stage::Serving(swarm) => swarm.peer_report(now),
             Stage::Searching(_) | Stage::Left => Vec::new(),
+        }
+    }
+
+    fn members(&self, now: Timestamp) -> Result<MemberList, Refusal> {
+        match &self.stage {
+            Stage::Serving(swarm) if !swarm.is_undecided() => Ok(swarm.member_list(now)),
+            _ => Err(Refusal::NotServing),
         }
     }
 

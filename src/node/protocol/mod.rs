@@ -6,10 +6,12 @@
 
 mod event;
 mod member;
+mod member_waits;
 mod older;
 mod other_swarms;
 mod rivals;
 mod search;
+mod seeds;
 mod swarm;
 mod warnings;
 
@@ -22,9 +24,11 @@ use rand::{Rng, RngExt, SeedableRng};
 pub use event::{MemberChange, NodeEvent};
 pub(super) use other_swarms::SealPurpose;
 pub(super) use search::Creation;
+pub(super) use seeds::Seeds;
 pub(super) use swarm::{RememberedMember, TakesData};
 pub(super) use warnings::WarningLimiter;
 
+use member_waits::MemberWaits;
 use rivals::Rivals;
 use roundtable_core::hidden::Hidden;
 use roundtable_core::id::{NodeId, PartitionId, SwarmId, Version};
@@ -36,8 +40,8 @@ use roundtable_core::ring::{
 use roundtable_core::time::Timestamp;
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{
-    Hello, JobMetrics, Message, PartitionStatus, Refusal, Request, RequestMetrics, Response, StorageStatus,
-    SwarmState,
+    Hello, JobMetrics, Labels, ListMembers, Member as _, Message, NodeRequest, PartitionStatus, Refusal,
+    Request, RequestMetrics, Response, StorageStatus, SwarmState,
 };
 use search::{SearchDecision, SwarmSearch};
 use swarm::{JoinedSwarm, LastCopies, LeaveProgress};
@@ -58,6 +62,9 @@ pub(super) struct CoreConfig {
     pub(super) name: String,
     /// The node's own name, for people.
     pub(super) node_name: Option<roundtable_core::wire::NodeName>,
+    pub(super) labels: Labels,
+    /// Which swarms the node may join.
+    pub(super) seeds: Seeds,
     /// Number of partitions, if this node creates the swarm.
     pub(super) partitions: PartitionCount,
     /// Replicas of each partition, if this node creates the swarm.
@@ -215,6 +222,7 @@ pub(super) struct Core {
     /// Swarms of the same name that also hold data, and were reported to the user.
     reported_apart: BTreeSet<SwarmId>,
     rivals: Rivals,
+    member_waits: MemberWaits,
     /// The last reported date, in milliseconds of Unix time.
     unix_ms: u64,
     /// Dissolved swarms that this node was a member of, and what they dissolved into. The node never joins them
@@ -242,7 +250,8 @@ impl Core {
         if config.weight == 0 {
             config.creation = Creation::Never;
         }
-        let search = SwarmSearch::by_rule(me, config.creation, config.discovery_window, now);
+        let mut search = SwarmSearch::by_rule(me, config.creation, config.discovery_window, now);
+        search.seeds = config.seeds.clone();
         let mut core = Self {
             me,
             config,
@@ -259,6 +268,7 @@ impl Core {
             deserted: false,
             reported_apart: BTreeSet::new(),
             rivals: Rivals::default(),
+            member_waits: MemberWaits::default(),
             unix_ms: 0,
             dissolved: VecMap::new(),
             expelled: BTreeSet::new(),
@@ -308,6 +318,32 @@ impl Core {
         {
             search.set_may_create(may_create);
             self.say_hello();
+        }
+    }
+
+    /// A node has answered at an address that the user gave.
+    pub(super) fn reached(&mut self, node: NodeId) {
+        self.config.seeds.add_node(node);
+        if let Stage::Searching(search) = &mut self.stage {
+            search.seeds.add_node(node);
+        }
+    }
+
+    /// While the node has no swarm, asks whether the network is about to report a node, beside so many linked ones.
+    pub(super) fn note_untried(&mut self, has_untried: impl FnOnce(usize) -> bool) {
+        if let Stage::Searching(search) = &mut self.stage {
+            search.has_untried = has_untried(self.peers.len());
+        }
+    }
+
+    /// The machine of a node has refused a connection. The other members hear of it, if it is evidence of a crash.
+    pub(super) fn port_closed(&mut self, node: NodeId, now: Timestamp) {
+        let Stage::Serving(ours) = &mut self.stage else { return };
+        if ours.port_closed(self.me, node, now) {
+            let swarm = ours.id();
+            for to in self.linked_members(swarm) {
+                self.outputs.push_back(Output::Send { to, message: Message::PortClosed { swarm, node } });
+            }
         }
     }
 
@@ -396,6 +432,10 @@ impl Core {
             }
             Message::Facts { swarm: id, facts } if id == swarm.id() => swarm.hear_facts(from, facts, now),
             Message::Policy { swarm: id, policy } if id == swarm.id() => swarm.hear_policy(&policy, now),
+            Message::Profiles { swarm: id, profiles } if id == swarm.id() => swarm.hear_profiles(profiles),
+            Message::PortClosed { swarm: id, node } if id == swarm.id() => {
+                swarm.port_closed(from, node, now);
+            }
             Message::Hosts { swarm: id, hosts } if id == swarm.id() => swarm.hear_hosts(hosts),
             Message::Leaders { swarm: id, leaders } if id == swarm.id() => swarm.hear_leaders(leaders),
             Message::Compare { swarm: id, checksums, reply } if id == swarm.id() => {
@@ -405,7 +445,10 @@ impl Core {
             Message::CallBack { swarm: id, caller, called } if id == swarm.id() => {
                 swarm.call_back(from, caller, called, now);
             }
-            Message::Stopping { swarm: id } if id == swarm.id() => swarm.other_stopping(from, now),
+            Message::Stopping { swarm: id } if id == swarm.id() => {
+                swarm.hear_stop(from);
+                swarm.other_stopping(from, now);
+            }
             Message::GoesOn { swarm: id } if id == swarm.id() => swarm.released_by(from),
             _ => {}
         }
@@ -414,6 +457,10 @@ impl Core {
     /// A request; [`Output::Respond`] (or [`Output::Forward`]) with the same request id follows.
     pub(super) fn request(&mut self, request_id: u64, request: Box<Request>, now: Timestamp) {
         let response = match *request {
+            Request::Node(NodeRequest::ListMembers(ListMembers { known: Some(known) })) => {
+                let Err(refusal) = self.member_waits.add(request_id, known, now) else { return };
+                Response::Refused(refusal)
+            }
             Request::Node(request) => request.answer(self, now),
             _ => match &mut self.stage {
                 Stage::Serving(swarm) => return swarm.request(request_id, request, now),
@@ -587,11 +634,15 @@ impl Core {
         if let Stage::Serving(swarm) = &mut self.stage {
             swarm.handle_deadline(now);
         }
+        if self.member_waits.next_deadline() <= now {
+            let list = self.members(now);
+            self.member_waits.look(&list, &mut self.outputs, now);
+        }
     }
 
     /// When [`Core::handle_deadline`] is due.
     pub(super) fn next_deadline(&self, now: Timestamp) -> Timestamp {
-        match &self.stage {
+        let of_stage = match &self.stage {
             Stage::Searching(search) => match search.decide(now) {
                 SearchDecision::Wait(until) => until.min(self.next_hello),
                 SearchDecision::Create | SearchDecision::Join { .. } => now,
@@ -601,7 +652,8 @@ impl Core {
                 swarm.next_deadline().min(attempt).min(self.next_hello)
             }
             Stage::Left => Timestamp::NEVER,
-        }
+        };
+        of_stage.min(self.member_waits.next_deadline())
     }
 
     /// The next output; `None`: wait for an input.
@@ -800,6 +852,7 @@ impl Core {
         self.outputs.push_back(Output::Require(Level::ONE));
         let window = self.config.discovery_window.max(SECOND_WINDOW);
         let mut search = SwarmSearch::by_rule(self.me, self.config.creation, window, now);
+        search.seeds = self.config.seeds.clone();
         for (node, hello) in &self.peers {
             search.peer_up(*node, now);
             if let Some(hello) = hello {

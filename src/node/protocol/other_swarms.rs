@@ -68,7 +68,9 @@ impl Core {
     pub(super) fn swarm_to_give_way_to(&self) -> Option<SwarmId> {
         let ours = self.swarm_id().filter(|_| self.empty)?;
         let (theirs, their_empty) = self.other_swarm()?;
-        (!their_empty || ours > theirs).then_some(theirs)
+        let may_follow = |peer| self.config.seeds.allowed_from(peer, theirs) < Timestamp::NEVER;
+        ((!their_empty || ours > theirs) && self.linked_members(theirs).into_iter().any(may_follow))
+            .then_some(theirs)
     }
 
     pub(super) fn consider_dissolving(&mut self, now: Timestamp) {
@@ -135,6 +137,7 @@ impl Core {
             self.dissolved.pop_first();
         }
         self.dissolved.insert(from, into);
+        self.config.seeds.add_swarm(into);
         for hello in self.peers.values_mut() {
             // The other members will dissolve as well and say so; until then, this node must not join the old swarm
             // again.

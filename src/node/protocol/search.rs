@@ -1,11 +1,13 @@
 //! Finds a swarm to join or creates one, and avoids creating two.
 //!
-//! A node joins the swarm of any member that it is linked with. Otherwise it listens until it has met no new node for a
-//! while (the *discovery window*). If it has then met only nodes that have no swarm either, the one with the smallest id
-//! creates a swarm and the others wait for it. If it has met no node, it creates a swarm alone.
+//! A node joins the swarm of any member that it is linked with, if its [`Seeds`] allow that.
+//!
+//! Otherwise it listens until it has met no new node for a while (the *discovery window*). If it has then met only nodes
+//! that have no swarm either, the one with the smallest id creates a swarm and the others wait for it. If it has met no
+//! node, it creates a swarm alone.
 //!
 //! A node never creates a swarm if it was told to join or that its secret is outdated, while another node on its machine
-//! does, during a handshake that it has begun, or while a node answers but doesn't let it in: the other node may be in a
+//! does, before it has tried each discovered node, or while a node answers but doesn't let it in: that node may be in a
 //! swarm. If two nodes meet too late and both have created a swarm, `other_swarms` dissolves one of them.
 //!
 //! A node that *expects* others may create a swarm only while it is linked with enough new nodes. Its hello says so, and
@@ -13,6 +15,7 @@
 
 use std::time::Duration;
 
+use super::Seeds;
 use roundtable_core::id::{NodeId, SwarmId};
 use roundtable_core::ring::PartitionCount;
 use roundtable_core::time::Timestamp;
@@ -67,6 +70,9 @@ pub(super) struct SwarmSearch {
     unproven_until: Timestamp,
     /// Whether such a node was reported.
     reported_busy: bool,
+    /// Whether discovery has found a node that no dial has linked or ruled out yet.
+    pub(super) has_untried: bool,
+    pub(super) seeds: Seeds,
     /// Linked nodes, since when, and their last hello.
     peers: VecMap<NodeId, (Timestamp, Option<Hello>)>,
 }
@@ -95,6 +101,8 @@ impl SwarmSearch {
             answered: VecMap::new(),
             unproven_until: now + UNPROVEN_LIMIT,
             reported_busy: false,
+            has_untried: false,
+            seeds: Seeds::default(),
             peers: VecMap::new(),
         }
     }
@@ -180,13 +188,17 @@ impl SwarmSearch {
     }
 
     pub(super) fn decide(&self, now: Timestamp) -> SearchDecision {
-        if let Some((swarm, partitions)) = self.swarm_to_join() {
+        if let Some((swarm, partitions)) = self.swarm_to_join(now) {
             return SearchDecision::Join { swarm, partitions };
         }
         if !self.may_create {
             return SearchDecision::Wait(Timestamp::NEVER);
         }
-        let others = self.busy.values().chain(self.answered.values());
+        let others = self
+            .busy
+            .values()
+            .chain(self.answered.values())
+            .chain(self.has_untried.then_some(&self.unproven_until));
         let quiet_from = others.copied().fold(self.listen_until, Timestamp::max);
         if now < quiet_from {
             return SearchDecision::Wait(quiet_from);
@@ -210,11 +222,13 @@ impl SwarmSearch {
 
     /// The swarm to join among those met: preferably one known to hold data, then the smallest id, so that nodes with
     /// the same view choose the same.
-    fn swarm_to_join(&self) -> Option<(SwarmId, PartitionCount)> {
+    fn swarm_to_join(&self, now: Timestamp) -> Option<(SwarmId, PartitionCount)> {
         self.peers
-            .values()
-            .filter_map(|(_, hello)| match hello {
-                Some(Hello { state: SwarmState::Created { swarm, partitions }, empty, .. }) => {
+            .iter()
+            .filter_map(|(peer, (_, hello))| match hello {
+                Some(Hello { state: SwarmState::Created { swarm, partitions }, empty, .. })
+                    if self.seeds.allowed_from(*peer, *swarm) <= now =>
+                {
                     let partitions = PartitionCount::new(*partitions).ok()?;
                     Some((*empty, *swarm, partitions))
                 }
@@ -421,5 +435,31 @@ mod tests {
             search.decide(Timestamp::ZERO),
             SearchDecision::Join { swarm: SwarmId(10), partitions: eight() }
         );
+    }
+
+    #[test]
+    fn a_discovered_node_is_tried_before_a_swarm_is_created() {
+        let mut search = SwarmSearch::new(node(1), true, WINDOW, Timestamp::ZERO);
+        search.has_untried = true;
+        assert_eq!(search.decide(after(WINDOW)), SearchDecision::Wait(after(UNPROVEN_LIMIT)));
+        search.has_untried = false;
+        assert_eq!(search.decide(after(WINDOW)), SearchDecision::Create);
+    }
+
+    #[test]
+    fn a_node_joins_the_swarm_that_its_user_has_named() {
+        let join = |id| SearchDecision::Join { swarm: SwarmId(id), partitions: eight() };
+        for has_secret in [false, true] {
+            let mut search = SwarmSearch::new(node(1), false, WINDOW, Timestamp::ZERO);
+            search.seeds = Seeds::given([SwarmId(8)].into(), has_secret, Timestamp::ZERO);
+            search.hello(node(2), created(7, false), Timestamp::ZERO);
+            search.hello(node(3), created(9, true), Timestamp::ZERO);
+            assert_eq!(search.decide(after(WINDOW)), SearchDecision::Wait(Timestamp::NEVER));
+            assert_eq!(search.decide(after(WINDOW * 100)) == join(7), has_secret);
+            search.seeds.add_node(node(3));
+            assert_eq!(search.decide(after(WINDOW)), join(9));
+            search.hello(node(4), created(8, true), Timestamp::ZERO);
+            assert_eq!(search.decide(after(WINDOW)), join(8), "a ticket names it");
+        }
     }
 }

@@ -15,6 +15,7 @@
 mod access;
 mod audit;
 pub(super) mod background;
+pub(super) mod dial_back;
 mod renewals;
 
 use std::pin::Pin;
@@ -47,7 +48,8 @@ use roundtable_core::state_machine::Operation;
 use roundtable_core::storage;
 use roundtable_core::time::{Clock, Timestamp};
 use roundtable_core::wire::{
-    Listed, MAX_RENEWALS, MAX_WAIT_MS, NodeRequest, Refusal, Request, Response, RpcError, Status,
+    DialBack, Listed, MAX_RENEWALS, MAX_WAIT_MS, Member as _, NodeRequest, NodeResponse, Refusal, Request,
+    Response, Rpc as _, RpcError, Status,
 };
 
 /// The longest pause between two iterations of the task. If far more time has passed, the machine was suspended.
@@ -58,6 +60,8 @@ const TIMER_STEP: Duration = Duration::from_millis(1);
 const MAX_INPUTS_AT_ONCE: usize = 1024;
 /// The most requests that are being forwarded, per node.
 const MAX_FORWARDS: usize = 4096;
+/// The most members that are dialled back at the same time, per node.
+const MAX_DIAL_BACKS: usize = 4;
 /// How long a forwarded request may take, beyond the time that it asks to wait by itself.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
 /// How much longer it may take while it or its response is on the way through a slow link.
@@ -144,6 +148,7 @@ pub(super) struct Runtime {
     encoded: Vec<u8>,
     forwards: JoinSet<()>,
     relays: JoinSet<()>,
+    dial_backs: JoinSet<()>,
     attempts: JoinSet<()>,
     /// The swarm that the last of the attempts was to seal.
     sealing: Option<SwarmId>,
@@ -181,6 +186,7 @@ impl Runtime {
             encoded: Vec::new(),
             forwards: JoinSet::new(),
             relays: JoinSet::new(),
+            dial_backs: JoinSet::new(),
             attempts: JoinSet::new(),
             sealing: None,
         }
@@ -428,6 +434,7 @@ impl Runtime {
                     );
                 }
             }
+            Request::Node(NodeRequest::DialBack(DialBack { node })) => self.dial_back(node, respond, now),
             Request::Access(request) => self.serve_access(*request, respond),
             _ => self.ask_core(request, respond, arrived, now),
         }
@@ -481,6 +488,7 @@ impl Runtime {
     fn carry_out(&mut self) -> Result<(), String> {
         let now = self.clock.now();
         self.core.note_blocks(self.rpc.blocks.store().count());
+        self.core.note_untried(|known| self.net.has_untried() || self.net.linked().len() > known);
         while let Some(output) = self.core.poll_output(now) {
             match output {
                 Output::SendIfUnused { to, .. } if !self.net.is_unused(to) => {}
@@ -606,6 +614,21 @@ impl Runtime {
         }));
     }
 
+    fn dial_back(&mut self, node: NodeId, respond: Respond, now: Timestamp) {
+        while self.dial_backs.try_join_next().is_some() {}
+        if self.dial_backs.len() >= MAX_DIAL_BACKS {
+            return respond.send(Response::Refused(Refusal::Overloaded));
+        }
+        let mut members = self.core.view(now).into_iter().flat_map(|view| view.members);
+        let Some(member) = members.find(|member| member.node == node) else {
+            return respond.send(Response::Refused(Refusal::BadRequest(format!("{node} is no member"))));
+        };
+        self.dial_backs.spawn(boxed(async move {
+            let answers = dial_back::answers(node, &member.addresses).await;
+            respond.send(Response::Node(NodeResponse::DialBack(answers)));
+        }));
+    }
+
     fn ask_for_disk(&mut self, node: NodeId) {
         let (net, inputs) = (self.net.clone(), self.rpc.inputs.clone());
         self.forwards.spawn(boxed(async move {
@@ -660,6 +683,8 @@ impl Runtime {
             }
             NetEvent::Answered { node } => self.core.answered(node, self.clock.now()),
             NetEvent::Rival { peer, rival } => self.core.note_rival(rival, Some(peer), self.clock.now()),
+            NetEvent::Reached { node, .. } => self.core.reached(node),
+            NetEvent::PortClosed { node } => self.core.port_closed(node, self.clock.now()),
             NetEvent::Expelled => self.event(NodeEvent::Expelled),
             NetEvent::NotLinked { node } => self.core.not_linked(node, self.clock.now()),
             NetEvent::Busy { node, address, reason, is_proven } => {

@@ -32,6 +32,8 @@ fn config_of_a_node() -> CoreConfig {
     CoreConfig {
         name: "test".to_owned(),
         node_name: None,
+        labels: roundtable_core::wire::Labels::default(),
+        seeds: crate::protocol::Seeds::default(),
         partitions: PartitionCount::new(8).unwrap(),
         replicas: roundtable_core::ring::ReplicaCount::Three,
         weight: 1,

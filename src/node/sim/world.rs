@@ -302,6 +302,12 @@ impl World {
         let config = CoreConfig {
             name: "sim".to_owned(),
             node_name: None,
+            labels: machine
+                .spot
+                .zone
+                .and_then(|zone| format!("zone={zone}").parse().ok())
+                .unwrap_or_default(),
+            seeds: crate::protocol::Seeds::default(),
             partitions,
             replicas: self.replicas,
             weight: machine.size.weight,

@@ -10,6 +10,7 @@ use super::{Scenario, keys};
 use crate::protocol::{MemberChange, NodeEvent};
 use roundtable_client::net::UNUSED_AFTER;
 use roundtable_core::id::NodeId;
+use roundtable_core::mutation::{Mutation, finds};
 use roundtable_core::seeds::seeds;
 use roundtable_core::wire::{Consistency, Member};
 
@@ -226,4 +227,38 @@ fn two_members_that_cannot_dial_each_other_give_up() {
     scenario.run(Duration::from_secs(5));
     let dials = scenario.world.counts["dials on need"];
     assert!((2..=4).contains(&dials), "{dials}");
+}
+
+#[test]
+fn labels_and_stops_reach_members_without_a_link() {
+    let (mut scenario, nodes) = Scenario::large(1, 24);
+    scenario.world.with(nodes[0], crate::protocol::Core::hand_over);
+    scenario.run(Duration::from_secs(1));
+    scenario.kill(nodes[0]);
+    scenario.kill(nodes[1]);
+    scenario.run(Duration::from_secs(10));
+    scenario.world.joins = Some(nodes[2]);
+    scenario.join();
+    scenario.run(Duration::from_secs(2));
+    for machine in scenario.world.machines.values() {
+        let Some(core) = &machine.core else { continue };
+        let members = core.members(machine.clock.show(scenario.now())).unwrap().members;
+        assert_eq!(members.iter().filter(|member| member.labels.get("zone").is_some()).count(), 25);
+        let presence = |at: usize| members.iter().find(|it| it.node == nodes[at]).unwrap().presence.name();
+        assert_eq!([0, 1, 2].map(presence), ["stopped", "dead", "alive"]);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_member_that_returns_makes_no_other_one_look_dead() {
+    finds(Mutation::ReportedDeathBelieved, || {
+        let (mut scenario, nodes) = Scenario::large(1, 24);
+        scenario.cut(&nodes[..1], &nodes[1..]);
+        scenario.run(Duration::from_secs(12));
+        scenario.world.heal();
+        scenario.run(Duration::from_secs(20));
+        scenario.world.events.remove(&nodes[0]);
+        assert_eq!(scenario.declared_dead(), nodes[..1]);
+    });
 }

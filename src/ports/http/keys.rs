@@ -4,7 +4,7 @@ use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use futures::StreamExt;
 use hyper::StatusCode;
 use hyper::body::Incoming;
-use hyper::header::HeaderMap;
+use hyper::header::{ACCEPT, HeaderMap};
 use serde_json::json;
 
 use super::conditions::Conditions;
@@ -49,6 +49,9 @@ pub(super) async fn get(
         return Ok(with_entity_tag(whole(StatusCode::NOT_MODIFIED, "application/octet-stream", ""), version));
     }
     let answer = match entry.kind {
+        Kind::String if is_wanted_as_json(headers, &entry.value) => {
+            whole(StatusCode::OK, "application/json", entry.value)
+        }
         Kind::String => whole(StatusCode::OK, "application/octet-stream", entry.value),
         _ => whole(StatusCode::OK, "application/json", readable(&entry).into_owned()),
     };
@@ -57,6 +60,12 @@ pub(super) async fn get(
         .headers_mut()
         .extend(ttl_ms.map(|ttl_ms| (hyper::header::HeaderName::from_static(TTL), ttl_ms.into())));
     Ok(answer)
+}
+
+/// Whether a value is JSON, and the caller takes nothing else, as Prometheus does for its targets.
+fn is_wanted_as_json(headers: &HeaderMap, value: &[u8]) -> bool {
+    headers.get(ACCEPT).is_some_and(|accepted| accepted.as_bytes().eq_ignore_ascii_case(b"application/json"))
+        && serde_json::from_slice::<serde::de::IgnoredAny>(value).is_ok()
 }
 
 /// When a key may be changed.

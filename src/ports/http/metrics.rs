@@ -9,7 +9,7 @@ use roundtable_client::net::ClientPort;
 use roundtable_client::report::health::Health;
 use roundtable_client::report::view::standing;
 use roundtable_core::wire::{
-    Handicap, LATENCY_BOUNDS_US, MemberView, NodeMetrics, PartitionStatus, PeerView, RequestMetrics,
+    Handicap, LATENCY_BOUNDS_US, Labels, MemberView, NodeMetrics, PartitionStatus, PeerView, RequestMetrics,
     RequestOutcome,
 };
 
@@ -225,6 +225,17 @@ pub(super) fn of_peers(peers: &[PeerView], members: &[MemberView]) -> String {
             Handicap::Far => "far",
         };
         page.sample(name, &format!("{{peer=\"{node}\",reason=\"{reason}\"}}"), 1);
+    }
+    page.0
+}
+
+/// The labels of a node.
+pub(super) fn of_labels(labels: &Labels) -> String {
+    let mut page = MetricsText::default();
+    page.describe("roundtable_label_info", "gauge", "1 for each label of the node.");
+    for (name, value) in labels.iter() {
+        let value = value.replace('\\', r"\\").replace('"', "\\\"");
+        page.sample("roundtable_label_info", &format!("{{name=\"{name}\",value=\"{value}\"}}"), 1);
     }
     page.0
 }

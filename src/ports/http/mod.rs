@@ -29,6 +29,7 @@ mod health;
 mod keys;
 mod live;
 mod locks;
+mod members;
 mod metrics;
 mod registrations;
 mod request;

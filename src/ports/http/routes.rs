@@ -11,9 +11,12 @@ use super::access::{Denied, given_token};
 use super::connections::Connection;
 use super::request::{Parameters, decoded};
 use super::response::{Answer, Body, Problem, whole};
-use super::{HttpState, health, keys, live, locks, metrics, registrations, shards, transactions, watch};
+use super::{
+    HttpState, health, keys, live, locks, members, metrics, registrations, shards, transactions, watch,
+};
 use roundtable_client::client::{Bearer, Error};
 use roundtable_client::report::health::Health;
+use roundtable_client::report::members::MemberDetails;
 use roundtable_client::report::view::is_small;
 use roundtable_core::access::Need;
 use roundtable_core::wire::{ListPeers, Metrics, Rpc, SwarmState, SwarmView};
@@ -31,6 +34,8 @@ pub(super) enum Resource {
     Metrics,
     Swarm,
     Feed,
+    Members,
+    MemberEvents,
     Keys,
     Key(Vec<u8>),
     Registration(Vec<u8>),
@@ -69,6 +74,8 @@ impl Resource {
             "/metrics" => Self::Metrics,
             "/v1/swarm" => Self::Swarm,
             "/v1/swarm/events" => Self::Feed,
+            "/v1/members" => Self::Members,
+            "/v1/members/events" => Self::MemberEvents,
             "/v1/kv" => Self::Keys,
             "/v1/txn" => Self::Transaction,
             "/v1/watch" => Self::Watch,
@@ -177,6 +184,8 @@ async fn routed(
         Resource::Metrics => counted(site).await,
         Resource::Swarm => site.feed.once().await,
         Resource::Feed => Ok(site.feed.follow(site, connection.lasting()?)),
+        Resource::Members => members::list(client, parameters).await,
+        Resource::MemberEvents => members::follow(site, connection.lasting()?, parameters),
         Resource::Keys => {
             // Each holds a page of every partition.
             let _permit = site.lists.acquire().await;
@@ -231,7 +240,8 @@ async fn counted(site: &HttpState) -> Result<Answer, Problem> {
             } else {
                 metrics::of_node(&metrics, cache)
             };
-            own + &metrics::of_peers(&peers.0, &view.members)
+            let labels = MemberDetails::look(&site.client, node).await.labels(node);
+            own + &metrics::of_peers(&peers.0, &view.members) + &metrics::of_labels(&labels)
         }
         SwarmState::Searching { .. } | SwarmState::Client => metrics::text(&metrics, cache, None),
     };
@@ -255,7 +265,7 @@ mod tests {
     use super::*;
 
     /// All paths, as the description writes them.
-    const PATHS: [&str; 17] = [
+    const PATHS: [&str; 19] = [
         "/",
         "/livez",
         "/metrics",
@@ -265,6 +275,8 @@ mod tests {
         "/v1/kv/{key}",
         "/v1/locks",
         "/v1/locks/{name}",
+        "/v1/members",
+        "/v1/members/events",
         "/v1/openapi.json",
         "/v1/registrations/{key}",
         "/v1/shards/{pool}/{key}",

@@ -28,7 +28,7 @@ fn a_firewall_is_found_from_both_sides() {
     };
     for host in [0, 1] {
         let said = ask(&lab, host, "5m", &[]);
-        for check in ["mdns", "reach", "links", "version"] {
+        for check in ["mdns", "reach", "links", "inbound", "version"] {
             assert_eq!(finding(&said, check).0, "ok", "{said:?}");
         }
     }
@@ -39,9 +39,22 @@ fn a_firewall_is_found_from_both_sides() {
     let behind = ask(&lab, 0, "5m", &[]);
     assert_eq!((behind.code, finding(&behind, "mdns").0.as_str()), (Some(1), "problem"), "{behind:?}");
     assert_eq!(finding(&behind, "links").0, "ok");
+    assert_eq!(finding(&behind, "inbound").0, "problem");
     let before = ask(&lab, 1, "20s", &[]);
     let (level, text) = finding(&before, "reach");
     assert!(before.code == Some(1) && level == "problem" && text.contains("192.168.77.1"), "{before:?}");
     let outside = ask(&lab, client, "4s", &["--server", "192.168.77.1:7400"]);
     assert_eq!((outside.code, finding(&outside, "swarm").0.as_str()), (Some(1), "problem"), "{outside:?}");
+}
+
+#[test]
+#[ignore = "long"]
+fn a_node_that_only_dials_out_says_so() {
+    let Some(mut lab) = Lab::bridge(2) else { return };
+    lab.network().firewall(1, &["ct state new tcp dport 7400 reject"]);
+    for node in 0..2 {
+        lab.up(node, &["--lan", "--open", "--partitions", "1"]);
+    }
+    assert!(lab.says(1, "cannot dial this node").contains("--announce"));
+    assert!(!lab.node(0).output().contains("cannot dial"));
 }

@@ -34,7 +34,7 @@ impl Browser {
 fn the_page_shows_a_crash_and_finds_a_key() {
     let mut lab = Lab::this_machine();
     let Some(mut browser) = Browser::start(&lab.file("browser")) else { return };
-    lab.up_with(0, &["--http", "127.0.0.1:0", "--name", "first"]);
+    lab.up_with(0, &["--http", "127.0.0.1:0", "--name", "first", "--label", "role=<b>web"]);
     let said = lab.says(0, "see the swarm at");
     for node in 1..3 {
         lab.up_with(node, &[]);
@@ -52,6 +52,9 @@ fn the_page_shows_a_crash_and_finds_a_key() {
     });
     let about = "document.getElementById('about').textContent";
     browser.says(about, "the page names its node", |text| text.contains(", as first.."));
+    let cards = "document.getElementById('members').textContent";
+    browser.says(cards, "a label stays text", |text| text.contains("role=<b>web"));
+    browser.says(cards, "the others have a round trip", |text| text.matches(" msmemory").count() == 2);
     browser.value("document.getElementById('key').value = 'gr'");
     browser.value("document.getElementById('list').click()");
     let found = "document.getElementById('found').textContent";

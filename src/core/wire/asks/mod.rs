@@ -6,7 +6,9 @@
 mod copies;
 mod diagnose;
 mod grow;
+mod labels;
 mod leave;
+mod members;
 mod metrics;
 mod names;
 mod peers;
@@ -25,6 +27,8 @@ use serde::{Deserialize, Serialize};
 
 pub use copies::ReplicaCopies;
 pub use diagnose::{Diagnosis, MAX_RIVALS, Rival, RivalKind};
+pub use labels::{LabelError, Labels, MAX_LABELS_BYTES};
+pub use members::{MAX_PROFILES, MemberInfo, MemberList, Presence, Profile};
 pub use metrics::{
     JobMetrics, LATENCY_BOUNDS_US, Latency, NodeMetrics, RequestKind, RequestMetrics, RequestOutcome,
 };
@@ -134,6 +138,14 @@ pub trait Member {
     /// What the node has seen of other members.
     fn peers(&self, _now: Timestamp) -> Vec<PeerView> {
         Vec::new()
+    }
+
+    /// The members, with their names and labels.
+    ///
+    /// # Errors
+    /// If the node has no swarm.
+    fn members(&self, _now: Timestamp) -> Result<MemberList, Refusal> {
+        Err(Refusal::NotServing)
     }
 
     /// The members that have a name.
@@ -295,4 +307,8 @@ requests! {
     policy::ChangePolicy,
     /// What the node has seen of other members.
     peers::ListPeers,
+    /// The members with their labels, now or after a change.
+    members::ListMembers,
+    /// Whether the node can dial a member.
+    members::DialBack,
 }

@@ -17,6 +17,12 @@ const MAX_NAME_BYTES: usize = 63;
 #[serde(try_from = "String")]
 pub struct NodeName(String);
 
+impl NodeName {
+    pub(super) fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
 impl TryFrom<String> for NodeName {
     type Error = String;
 

@@ -46,6 +46,7 @@ impl JoinedSwarm {
             return;
         }
         self.placement.is_stale |= self.hosts.of.get(&node) != Some(&host);
+        self.profiles.note_run(node, host.start);
         self.hosts.of.insert(node, host);
         match name {
             Some(name) => self.hosts.names.insert(node, name),
@@ -82,15 +83,19 @@ impl JoinedSwarm {
         }
     }
 
-    pub(super) fn about_hosts(&self, nodes: impl Iterator<Item = NodeId>) -> Message {
+    /// The messages with the profiles and hosts of these members.
+    pub(super) fn about_hosts(&self, nodes: impl Iterator<Item = NodeId>) -> Vec<Message> {
         let known = |node| self.host_of(node).map(|(host, name)| (node, host.clone(), name.cloned()));
         let nodes = nodes.filter(|node| *node != self.me || !self.is_listening());
-        Message::Hosts { swarm: self.id, hosts: nodes.filter_map(known).take(MAX_SHOWN_MEMBERS).collect() }
+        let hosts: Vec<_> = nodes.filter_map(known).take(MAX_SHOWN_MEMBERS).collect();
+        let mut messages = self.profiles.about(self.id, hosts.iter().map(|(node, ..)| *node));
+        messages.push(Message::Hosts { swarm: self.id, hosts });
+        messages
     }
 
     pub(super) fn tell_hosts(&mut self, to: NodeId) {
-        let message = self.about_hosts(std::iter::once(self.me).chain(self.hosts.of.keys().copied()));
-        self.outputs.push_back(Output::Send { to, message });
+        let messages = self.about_hosts(std::iter::once(self.me).chain(self.hosts.of.keys().copied()));
+        self.outputs.extend(messages.into_iter().map(|message| Output::Send { to, message }));
     }
 
     /// Sends a member all known hosts. In a large swarm, it sends checksums first, and the hosts only if those differ.
@@ -105,6 +110,8 @@ impl JoinedSwarm {
         self.hosts
             .names
             .retain(|node, _| self.hosts.of.contains_key(node) || self.membership.member(*node).is_some());
+        self.profiles
+            .retain(|node| self.hosts.of.contains_key(&node) || self.membership.member(node).is_some());
         let later = self.peers.linked().find(|node| *node > self.hosts.told_to.unwrap_or(self.me));
         let next = later.or(self.peers.linked().next());
         if let Some(to) = next {

@@ -22,6 +22,7 @@ mod older;
 mod peers;
 mod placement;
 mod policy;
+mod profiles;
 mod reconcile;
 mod room;
 mod routing;
@@ -53,6 +54,7 @@ use links::NeededLinks;
 use news::PendingNews;
 use peers::Peers;
 use placement::{ReplicaPlacement, SETTLE, STEP_INTERVAL};
+use profiles::Profiles;
 use roundtable_core::gossip::{Me, MemberState, Membership, MembershipConfig};
 use roundtable_core::id::{NodeId, PartitionId, SwarmId, Version};
 use roundtable_core::invariant::Checked;
@@ -97,6 +99,7 @@ pub(crate) struct JoinedSwarm {
     membership: Membership,
     placement: ReplicaPlacement,
     hosts: KnownHosts,
+    profiles: Profiles,
     absent: AbsentMembers,
     successors: Successors,
     /// Whether the node keeps its data across a restart.
@@ -187,6 +190,7 @@ impl JoinedSwarm {
             membership,
             placement: ReplicaPlacement::alone(me, partitions, config, now),
             hosts: KnownHosts::default(),
+            profiles: Profiles::new(me, config.incarnation, &config.labels),
             absent: AbsentMembers::default(),
             successors: Successors::new(config),
             durable: config.durable,
@@ -320,6 +324,11 @@ impl JoinedSwarm {
         {
             roundtable_core::log::warn!(peer = %from, %error, suppressed, "gossip refused");
         }
+    }
+
+    /// See [`Membership::refused`].
+    pub(crate) fn port_closed(&mut self, witness: NodeId, node: NodeId, now: Timestamp) -> bool {
+        self.membership.refused(witness, node, now)
     }
 
     pub(crate) fn receive_groups(&mut self, from: NodeId, messages: Vec<GroupMessage>, now: Timestamp) {

@@ -11,6 +11,7 @@ use super::JoinedSwarm;
 use crate::protocol::Output;
 use roundtable_core::gossip::MemberState;
 use roundtable_core::id::{NodeId, PartitionId};
+use roundtable_core::level::Level;
 use roundtable_core::time::Timestamp;
 use roundtable_core::wire::{Checksums, Message};
 
@@ -44,7 +45,7 @@ impl JoinedSwarm {
         let leaders = (!leaders.is_empty()).then(|| self.about_leaders(leaders.into_iter()));
         let hosts = (!hosts.is_empty()).then(|| self.about_hosts(hosts.into_iter()));
         for to in self.membership.listeners() {
-            let messages = leaders.iter().chain(&hosts).cloned();
+            let messages = leaders.iter().chain(hosts.iter().flatten()).cloned();
             self.outputs.extend(messages.map(|message| Output::Send { to, message }));
         }
     }
@@ -76,7 +77,13 @@ impl JoinedSwarm {
         let staying = self.membership.members().filter(|member| member.state != MemberState::Left);
         let hosts = staying.filter_map(|member| Some((member.node, self.host_of(member.node)?)));
         let hosts = hosts.fold(0, |sum, (node, (host, name))| {
-            add(add(crc32c::crc32c_append(sum, &node.public_key()[..8]), host.start), name.is_some().into())
+            let sum = add(
+                add(crc32c::crc32c_append(sum, &node.public_key()[..8]), host.start),
+                name.is_some().into(),
+            );
+            // Below level 5, some members may know no profiles, and must still get the same sum.
+            let profile = self.profiles.get(node).filter(|_| self.level() >= Level::FIVE);
+            profile.map_or(sum, |it| add(add(sum, it.stops.into()), it.labels.is_empty().into()))
         });
         Checksums { leaders, hosts }
     }

@@ -154,6 +154,11 @@ impl JoinedSwarm {
         if member.node != self.me
             && let Some(event) = self.member_event(change)
         {
+            if matches!(member.state, MemberState::Suspect | MemberState::Dead)
+                && self.profiles.stops(member.node)
+            {
+                self.outputs.push_back(Output::Event(NodeEvent::MemberStopped { node: member.node }));
+            }
             self.outputs.push_back(Output::Event(event));
         }
         self.placement.is_stale = true;

@@ -72,6 +72,8 @@ impl JoinedSwarm {
     pub(super) fn tell_facts(&mut self, to: NodeId) {
         if !self.is_listening() {
             self.tell_policy(to);
+            let profile = self.profiles.about(self.id, [self.me]);
+            self.outputs.extend(profile.into_iter().map(|message| Output::Send { to, message }));
             let message = Message::Facts { swarm: self.id, facts: self.facts.clone() };
             self.outputs.push_back(Output::Send { to, message });
         }

@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 
 use serde::Serialize;
 
-use roundtable_client::report::view::{name, plain_address, standing};
+use roundtable_client::report::members::MemberDetails;
+use roundtable_client::report::view::{name, plain_address};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{LATENCY_BOUNDS_US, NodeMetrics, RequestKind, RequestOutcome, SwarmView};
@@ -91,7 +92,7 @@ impl Counts {
 
 impl History {
     /// Notes who is a member, and tells what has changed.
-    pub(super) fn note_members(&mut self, view: &SwarmView, now_ms: u64) {
+    pub(super) fn note_members(&mut self, view: &SwarmView, details: &MemberDetails, now_ms: u64) {
         let is_first = self.members.is_empty();
         if std::mem::replace(&mut self.partitions, view.partitions) != view.partitions && !is_first {
             // The numbers mean other partitions now.
@@ -99,7 +100,7 @@ impl History {
             self.tell(&format!("the swarm has grown to {} partitions", view.partitions), now_ms);
         }
         for member in &view.members {
-            let state = standing(member);
+            let state = details.standing(member);
             let known = self.members.iter_mut().find(|(node, _)| *node == member.node);
             let before = if let Some((_, known)) = known {
                 Some(std::mem::replace(known, state))
@@ -114,7 +115,7 @@ impl History {
                 (None, "alive") => "joined".to_owned(),
                 (Some(_), "alive") => "is back".to_owned(),
                 (_, "suspect") => "does not answer".to_owned(),
-                (_, "left") => "left".to_owned(),
+                (_, "left" | "stopped") => state.to_owned(),
                 (_, state) => format!("is {state}"),
             };
             let at =
@@ -220,14 +221,14 @@ mod tests {
     fn events_tell_who_came_and_went_since_the_first_look() {
         let mut history = History::default();
         let mut swarm = view(3);
-        history.note_members(&swarm, 1);
+        history.note_members(&swarm, &MemberDetails::default(), 1);
         assert!(history.events().is_empty());
         swarm.members.push(member(4));
         swarm.members[1].state = MemberState::Suspect;
-        history.note_members(&swarm, 2);
+        history.note_members(&swarm, &MemberDetails::default(), 2);
         swarm.members[1].state = MemberState::Alive;
-        history.note_members(&swarm, 3);
-        history.note_members(&swarm, 4);
+        history.note_members(&swarm, &MemberDetails::default(), 3);
+        history.note_members(&swarm, &MemberDetails::default(), 4);
         let texts: Vec<_> = history.events().iter().map(|event| event.text.as_str()).collect();
         let at = |number: u8, what: &str| format!("{} at 10.0.0.{number}:7400 {what}", name(node(number)));
         assert_eq!(texts, [at(2, "is back"), at(4, "joined"), at(2, "does not answer")]);
@@ -249,7 +250,7 @@ mod tests {
         let (mut history, mut swarm) = (History::default(), view(3));
         for (partitions, leader) in [(1, 1), (2, 2)] {
             swarm.partitions = partitions;
-            history.note_members(&swarm, 1);
+            history.note_members(&swarm, &MemberDetails::default(), 1);
             history.note_leaders([(PartitionId(0), node(leader))].into_iter().collect(), 1);
         }
         assert_eq!(

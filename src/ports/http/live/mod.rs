@@ -22,7 +22,9 @@ use history::History;
 use roundtable_client::client::{Client, Error};
 use roundtable_client::report::json::{summary_json, with_bytes};
 use roundtable_client::report::layout::Layout;
+use roundtable_client::report::members::MemberDetails;
 use roundtable_client::report::names::named_view;
+use roundtable_client::report::peers::PeerHealth;
 use roundtable_core::future::join_all;
 use roundtable_core::id::PartitionId;
 use roundtable_core::time::Clock;
@@ -79,7 +81,8 @@ impl Feed {
             } else {
                 self.latest.send_replace(None);
                 if let Ok(view) = named_view(&self.client).await {
-                    history.note_members(&view, Clock::unix_ms());
+                    let details = MemberDetails::look(&self.client, view.node).await;
+                    history.note_members(&view, &details, Clock::unix_ms());
                     let leaders = (0..).map(PartitionId).zip(&view.leaders);
                     let known = leaders.filter_map(|(partition, leader)| Some((partition, (*leader)?)));
                     history.note_leaders(known.collect(), Clock::unix_ms());
@@ -97,7 +100,11 @@ impl Feed {
             Ok(view) => view,
             Err(error) => return json!({"at": Clock::unix_ms(), "error": error.to_string()}),
         };
-        let (metrics, layout) = tokio::join!(metrics(&client, &view), Layout::look(&client, &view));
+        let (metrics, layout, details) = tokio::join!(
+            metrics(&client, &view),
+            Layout::look(&client, &view),
+            MemberDetails::look(&client, view.node)
+        );
         // Only leaders count locks, so the count is complete only if all leaders have answered.
         let all_count = view.leaders.iter().flatten().count() == view.partitions as usize
             && metrics.len() == view.members.iter().filter(|member| member.state.is_present()).count();
@@ -105,7 +112,12 @@ impl Feed {
         // Read stale copies, so that the page also works without a quorum.
         let stale = client.stale();
         let contents = contents(&stale, has_locks);
-        let contents = tokio::time::timeout(ANSWER_LIMIT, contents).await.unwrap_or_default();
+        let statuses: Vec<_> = metrics.iter().map(|metrics| metrics.status.clone()).collect();
+        let (contents, peers) = tokio::join!(
+            tokio::time::timeout(ANSWER_LIMIT, contents),
+            PeerHealth::look(&client, &view, &statuses)
+        );
+        let contents = Contents { details, peers, ..contents.unwrap_or_default() };
         snapshot(&view, &layout, &metrics, &contents, history, Clock::unix_ms())
     }
 
@@ -163,5 +175,5 @@ async fn contents(client: &Client, has_locks: bool) -> Contents {
         .datasets()
         .take(MAX_LISTED)
         .map_ok(|(name, dataset)| with_bytes(&summary_json(&dataset.summary), "name", &name));
-    Contents { locks, datasets: datasets.try_collect().await.ok() }
+    Contents { locks, datasets: datasets.try_collect().await.ok(), ..Contents::default() }
 }

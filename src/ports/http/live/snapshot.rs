@@ -10,15 +10,19 @@ use roundtable_client::report::health::Health;
 use roundtable_client::report::json::ids;
 use roundtable_client::report::layout::Layout;
 use roundtable_client::report::may_stop::{MayStop, Obstacle, one_or_two};
+use roundtable_client::report::members::{MemberDetails, labels_json};
+use roundtable_client::report::peers::{MemberHealth, PeerHealth};
 use roundtable_client::report::units::{self, partitions};
 use roundtable_client::report::view::{name, plain_address, standing};
 use roundtable_core::id::{NodeId, PartitionId};
 use roundtable_core::vec_map::VecMap;
 use roundtable_core::wire::{MemoryStatus, NodeMetrics, NodeStatus, PartitionStatus, SwarmView};
 
-/// What the swarm holds beside keys; `None`: not known at the moment.
+/// What the page shows beside view and metrics; `None`: not known at the moment.
 #[derive(Debug, Default)]
 pub(super) struct Contents {
+    pub(super) details: MemberDetails,
+    pub(super) peers: PeerHealth,
     pub(super) locks: Option<Vec<Value>>,
     pub(super) datasets: Option<Vec<Value>>,
 }
@@ -53,6 +57,10 @@ struct MemberJson<'a> {
     name: String,
     order: Option<usize>,
     state: &'static str,
+    stopped: bool,
+    labels: Value,
+    #[serde(flatten)]
+    health: MemberHealth,
     answers: bool,
     since_ms: Option<u64>,
     address: Option<String>,
@@ -101,7 +109,7 @@ pub(super) fn snapshot(
     let statuses: Vec<NodeStatus> = metrics.iter().map(|metrics| metrics.status.clone()).collect();
     let groups = groups(view, &statuses);
     let leaders = groups.iter().filter_map(|(partition, group)| Some((*partition, group.leader?)));
-    history.note_members(view, now_ms);
+    history.note_members(view, &contents.details, now_ms);
     history.note_leaders(leaders.collect(), now_ms);
     history.note_requests(metrics, now_ms);
     let health = Health::judge(view, &statuses, layout);
@@ -112,7 +120,7 @@ pub(super) fn snapshot(
         answered_by: view.node.to_string(),
         level,
         sentence,
-        members: members(view, metrics, &groups, history),
+        members: members(view, metrics, contents, &groups, history),
         ring: ring(view, layout, &groups),
         jobs: jobs(metrics),
         locks: contents.locks.as_deref(),
@@ -257,6 +265,7 @@ fn named(nodes: &BTreeSet<NodeId>) -> String {
 fn members<'a>(
     view: &'a SwarmView,
     metrics: &'a [NodeMetrics],
+    contents: &Contents,
     groups: &VecMap<PartitionId, PartitionState>,
     history: &History,
 ) -> Vec<MemberJson<'a>> {
@@ -275,6 +284,9 @@ fn members<'a>(
             name: name(member.node),
             order: history.order(member.node),
             state: standing(member),
+            stopped: contents.details.has_stopped(member.node),
+            labels: labels_json(&contents.details.labels(member.node)),
+            health: contents.peers.of(member.node),
             answers: status.is_some(),
             since_ms: member.since_ms,
             address: member.addresses.first().map(|address| plain_address(address)),

@@ -223,8 +223,19 @@ impl Reader {
         assert_eq!((said.matches("sending").count(), said.matches("sent by").count()), (1, 2), "{said}");
     }
 
+    /// Waits until the load balancer has loaded a list of so many servers.
+    fn balances(&self, servers: usize) {
+        let loaded = || fs::read_to_string(self.home(OAK).join("loaded")).ok();
+        within(LIMIT, "nginx has the list", || loaded().filter(|it| it.matches(":8000;").count() == servers));
+    }
+
     fn servers(&mut self) {
         self.follows();
+        let script = self.text.block("sh");
+        self.saves(OAK, "balance.sh", script);
+        self.saves(OAK, "../nginx", "#!/bin/sh\ncp shop.conf loaded");
+        self.follows();
+        self.balances(3);
         self.follows();
         let change = self.text.block("text");
         self.last_terminal_shows(change);
@@ -241,6 +252,7 @@ impl Reader {
         self.text.reads("`elm` loses power");
         self.loses_power(ELM);
         self.follows();
+        self.balances(2);
         self.text.reads("its shards have new owners");
         let have_moved = || !self.types(OAK, "roundtable shards carts").contains("elm");
         within(LIMIT, "the shards have left the dead machine", || have_moved().then_some(()));

@@ -6,8 +6,9 @@ use std::time::Duration;
 use super::Finding;
 use crate::connect::{Target, connection};
 use roundtable_client::client::{Client, Error};
-use roundtable_client::net::{Interfaces, Ticket, is_loopback};
+use roundtable_client::net::{Cause, Interfaces, Ticket, is_loopback};
 use roundtable_client::report::health::Health;
+use roundtable_client::report::inbound::{CURE, can_be_dialled};
 use roundtable_client::report::layout::Layout;
 use roundtable_client::report::may_stop::{MayStop, Obstacle, statuses};
 use roundtable_client::report::missing::QuorumLoss;
@@ -26,24 +27,16 @@ const MAX_DIALLED: usize = 32;
 /// Pause between two checks of a connection.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
+const SECRET_FILE: &str = "give the right --secret-file";
 const OPEN_PORT: &str = "see that the node runs, and that the firewall there allows its TCP port from here";
 const ANNOUNCE: &str = "its addresses lead to this machine: start it with --lan or, behind a forwarded port, with --announce \
                         and the address at which others reach it";
-/// A part of the reason why a node was not reached, and what to do then.
-const FIXES: [(&str, &str); 6] = [
-    ("no host of this name", "`getent hosts NAME` shows what this machine knows of a name"),
-    (
-        "secret",
-        "`roundtable invite` there and `roundtable login CODE` here bring name and secret of the swarm",
-    ),
-    ("not Roundtable", "give the port that `roundtable up` shows there"),
-    ("no route", "see that the machine runs, and that this one has a route to its network"),
-    (
-        "connection refused",
-        "see that the node runs with --lan and on this port, and that no firewall rejects it",
-    ),
-    ("answers at its address", ANNOUNCE),
-];
+
+/// Why a member was not reached, and what to do.
+struct NotReached {
+    reason: String,
+    fix: &'static str,
+}
 
 /// The answers of a swarm.
 struct SwarmReading {
@@ -52,7 +45,7 @@ struct SwarmReading {
     /// The nodes of this user on this machine.
     here: Vec<NodeId>,
     /// Each member that was dialled from here, and why it was not reached.
-    dialled: Vec<(NodeId, Result<(), String>)>,
+    dialled: Vec<(NodeId, Result<(), NotReached>)>,
     /// Members elsewhere whose addresses all lead to this machine or its containers.
     misleading: Vec<NodeId>,
 }
@@ -63,10 +56,11 @@ pub(super) async fn check(target: &Target) -> Vec<Finding> {
     let builder = match connection(&target) {
         Ok(builder) => builder,
         Err(failure) => {
-            return vec![Finding::problem("swarm", failure.message, "give the right --secret-file")];
+            return vec![Finding::problem("swarm", failure.message, SECRET_FILE)];
         }
     };
-    let connection = match builder.connect().await {
+    let mut cause = None;
+    let connection = match builder.connect_noting(&mut cause).await {
         Ok(connection) => connection,
         Err(error @ ConnectError::NoNode { .. }) => {
             let fix =
@@ -76,7 +70,7 @@ pub(super) async fn check(target: &Target) -> Vec<Finding> {
         Err(error @ ConnectError::SeveralSwarms { .. }) => {
             return vec![Finding::problem("swarm", error.to_string(), "choose one with --server ADDRESS")];
         }
-        Err(error) => return vec![Finding::problem("swarm", error.to_string(), fix_for(&error.to_string()))],
+        Err(error) => return vec![Finding::problem("swarm", error.to_string(), fix_for(cause.as_ref()))],
     };
     let client = connection.client().erased().with_deadline(target.timeout);
     let reading = read(&connection, &client, &target).await;
@@ -88,7 +82,9 @@ pub(super) async fn check(target: &Target) -> Vec<Finding> {
     let mut findings: Vec<Finding> = diagnosis.rivals.iter().map(rival).collect();
     match &reading {
         Ok(reading) => {
-            findings.extend([reach(reading), links(reading), version(&reading.statuses)]);
+            findings.extend([reach(reading), links(reading)]);
+            findings.extend(inbound(&client, reading).await);
+            findings.push(version(&reading.statuses));
             findings.extend(quorum(reading, &Layout::look(&client, &reading.view).await, &diagnosis));
         }
         Err(error) => {
@@ -113,8 +109,33 @@ fn quorum(
     (!loss.missing().is_empty()).then(|| Finding::problem("quorum", text, loss.advice()))
 }
 
-fn fix_for(reason: &str) -> &'static str {
-    FIXES.iter().find(|(part, _)| reason.contains(part)).map_or(OPEN_PORT, |(_, fix)| fix)
+fn fix_for(cause: Option<&Cause>) -> &'static str {
+    match cause {
+        Some(Cause::UnknownHost) => "`getent hosts NAME` shows what this machine knows of a name",
+        Some(Cause::Stranger) => {
+            "`roundtable invite` there and `roundtable login CODE` here bring name and secret of the swarm"
+        }
+        Some(Cause::NotRoundtable) => "give the port that `roundtable up` shows there",
+        Some(Cause::NoRoute) => "see that the machine runs, and that this one has a route to its network",
+        Some(Cause::PortClosed) => {
+            "see that the node runs with --lan and on this port, and that no firewall rejects it"
+        }
+        Some(Cause::HungUp | Cause::Cut | Cause::Slow | Cause::Unreachable(_)) | None => OPEN_PORT,
+    }
+}
+
+/// Whether members elsewhere can dial the nodes of this machine; nothing if none can tell.
+async fn inbound(client: &Client, SwarmReading { view, statuses, here, .. }: &SwarmReading) -> Vec<Finding> {
+    let checks = statuses.iter().filter(|status| here.contains(&status.node)).map(|status| async {
+        let elsewhere: Vec<_> = status.links.iter().copied().filter(|node| !here.contains(node)).collect();
+        let node = name(status.node);
+        Some(if can_be_dialled(client, view, status.node, &elsewhere).await? {
+            Finding::ok("inbound", format!("other machines can dial {node}"))
+        } else {
+            Finding::problem("inbound", format!("other machines cannot dial {node}: it only dials out"), CURE)
+        })
+    });
+    join_all(MAX_DIALLED, checks).await.into_iter().flatten().collect()
 }
 
 async fn read(connection: &Connection, client: &Client, target: &Target) -> Result<SwarmReading, Error> {
@@ -124,7 +145,13 @@ async fn read(connection: &Connection, client: &Client, target: &Target) -> Resu
         (member.node, dial(member, ticket, target).await)
     });
     let dialled = join_all(MAX_DIALLED, dials).await;
-    let statuses = statuses(client, &view).await;
+    let mut statuses = statuses(client, &view).await;
+    for node in connection.local_nodes() {
+        let is_without_data = view.members.iter().any(|member| member.node == *node && !member.holds_data());
+        if is_without_data && statuses.iter().all(|status| status.node != *node) {
+            statuses.extend(client.status(*node).await);
+        }
+    }
     let (here, interfaces) = (connection.local_nodes().to_vec(), Interfaces::read());
     let elsewhere = view.members.iter().filter(|member| !here.contains(&member.node));
     let misleading = elsewhere.filter(|member| member.addresses.iter().all(|it| interfaces.is_inward(it)));
@@ -133,12 +160,17 @@ async fn read(connection: &Connection, client: &Client, target: &Target) -> Resu
 }
 
 /// Connects to a member by its own addresses only. At a loopback address, another node may answer.
-async fn dial(member: &MemberView, ticket: Ticket, target: &Target) -> Result<(), String> {
+async fn dial(member: &MemberView, ticket: Ticket, target: &Target) -> Result<(), NotReached> {
     let alone = Target { server: vec![ticket.to_string().into()], ..target.clone() };
-    let connection = connection(&alone).map_err(|failure| failure.message)?;
-    let connection = connection.connect().await.map_err(|error| match error {
-        ConnectError::Unreachable { reasons, .. } if !reasons.is_empty() => reasons.join("; "),
-        error => error.to_string(),
+    let builder =
+        connection(&alone).map_err(|failure| NotReached { reason: failure.message, fix: SECRET_FILE })?;
+    let mut cause = None;
+    let connection = builder.connect_noting(&mut cause).await.map_err(|error| {
+        let reason = match error {
+            ConnectError::Unreachable { reasons, .. } if !reasons.is_empty() => reasons.join("; "),
+            error => error.to_string(),
+        };
+        NotReached { reason, fix: fix_for(cause.as_ref()) }
     })?;
     // Another node may answer first: a container bridge has the same address on every machine.
     let linked = async {
@@ -149,11 +181,12 @@ async fn dial(member: &MemberView, ticket: Ticket, target: &Target) -> Result<()
     if tokio::time::timeout(target.timeout, linked).await.is_ok() {
         return Ok(());
     }
-    let other = connection.linked_node();
-    Err(other.map_or_else(
-        || "the connection broke".to_owned(),
-        |node| format!("{} answers at its address", name(node)),
-    ))
+    Err(match connection.linked_node() {
+        Some(other) => {
+            NotReached { reason: format!("{} answers at its address", name(other)), fix: ANNOUNCE }
+        }
+        None => NotReached { reason: "the connection broke".to_owned(), fix: OPEN_PORT },
+    })
 }
 
 /// Whether this machine reaches the members.
@@ -161,11 +194,11 @@ fn reach(SwarmReading { dialled, misleading, statuses, here, .. }: &SwarmReading
     let failed: Vec<String> = dialled
         .iter()
         .filter_map(|(node, reached)| Some((node, reached.as_ref().err()?)))
-        .map(|(node, why)| format!("{} ({why})", name(*node)))
+        .map(|(node, why)| format!("{} ({})", name(*node), why.reason))
         .collect();
-    if failed.is_empty() {
+    let Some(first) = dialled.iter().find_map(|(_, reached)| reached.as_ref().err()) else {
         return Finding::ok("reach", format!("this machine reaches {}", counted(dialled.len(), "member")));
-    }
+    };
     let answers = |node: &NodeId| statuses.iter().any(|status| status.node == *node);
     if here.is_empty() && dialled.iter().all(|(node, reached)| reached.is_ok() || answers(node)) {
         let fix = "that is enough for commands, as behind a tunnel; a node on this machine would need to reach them";
@@ -176,7 +209,7 @@ fn reach(SwarmReading { dialled, misleading, statuses, here, .. }: &SwarmReading
         );
     }
     let is_misled = dialled.iter().any(|(node, reached)| reached.is_err() && misleading.contains(node));
-    let fix = if is_misled { ANNOUNCE } else { fix_for(&failed[0]) };
+    let fix = if is_misled { ANNOUNCE } else { first.fix };
     Finding::problem("reach", format!("not reached from here: {}", named(&failed)), fix)
 }
 
@@ -184,7 +217,9 @@ fn reach(SwarmReading { dialled, misleading, statuses, here, .. }: &SwarmReading
 fn links(SwarmReading { view, statuses, here, misleading, .. }: &SwarmReading) -> Finding {
     let status = |node: NodeId| statuses.iter().find(|status| status.node == node);
     let links = |from: NodeId, to: NodeId| status(from).is_some_and(|status| status.links.contains(&to));
-    let (ours, others): (Vec<_>, Vec<_>) = view.holders().partition(|member| here.contains(&member.node));
+    let ours: Vec<_> =
+        view.members.iter().filter(|it| it.state.is_present() && here.contains(&it.node)).collect();
+    let others: Vec<_> = view.holders().filter(|member| !here.contains(&member.node)).collect();
     if ours.is_empty() {
         let fix = "to check the way back, run `roundtable doctor` where a node runs";
         return Finding::note("links", "no node of this swarm runs on this machine", fix);
@@ -271,7 +306,7 @@ mod tests {
     fn members_that_are_not_reached_are_named_with_the_reason() {
         let mut reading = reading([&[2, 3], &[1, 3], &[1, 2]]);
         assert_eq!(reach(&reading).level, Severity::Ok);
-        reading.dialled[2].1 = Err("no answer".to_owned());
+        reading.dialled[2].1 = Err(NotReached { reason: "no answer".to_owned(), fix: OPEN_PORT });
         let finding = reach(&reading);
         assert_eq!(finding.level, Severity::Problem);
         assert!(finding.text.contains(&name(node(3))) && finding.text.contains("no answer"), "{finding:?}");
@@ -280,12 +315,13 @@ mod tests {
     #[test]
     fn the_fix_fits_the_cause() {
         let mut reading = reading([&[2], &[1, 3], &[2]]);
-        let unknown = roundtable_client::net::UnknownHost.to_string();
-        for (reason, part) in
-            [(&*unknown, "getent"), (roundtable_client::net::STRANGER, "login"), ("no answer", "firewall")]
+        for (cause, part) in
+            [(Cause::UnknownHost, "getent"), (Cause::Stranger, "login"), (Cause::Slow, "firewall")]
         {
-            reading.dialled[2].1 = Err(reason.to_owned());
-            assert!(reach(&reading).fix.unwrap().contains(part), "{reason}");
+            // The name of a host must not choose the advice.
+            reading.dialled[2].1 =
+                Err(NotReached { reason: "secret-db:7400".to_owned(), fix: fix_for(Some(&cause)) });
+            assert!(reach(&reading).fix.unwrap().contains(part), "{cause}");
         }
         reading.misleading.push(node(3));
         for finding in [reach(&reading), links(&reading)] {
@@ -321,5 +357,14 @@ mod tests {
         statuses[1].version = "9.9.9".to_owned();
         let finding = version(&statuses);
         assert!(finding.level == Severity::Note && finding.text.contains("9.9.9"), "{finding:?}");
+    }
+
+    #[test]
+    fn the_links_of_a_node_without_data_are_checked() {
+        for (linked, expected) in [(&[2, 3][..], Severity::Ok), (&[2], Severity::Problem)] {
+            let mut reading = reading([linked, &[], &[]]);
+            reading.view.members[0].weight = 0;
+            assert_eq!(links(&reading).level, expected);
+        }
     }
 }

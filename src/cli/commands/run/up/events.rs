@@ -1,5 +1,6 @@
 //! A node's events, as text and as JSON.
 
+use std::cell::Cell;
 use std::io;
 
 use serde_json::Value;
@@ -7,10 +8,12 @@ use serde_json::Value;
 use crate::output::event::EventJson;
 use crate::output::exit::unlisted;
 use crate::output::render::Output;
+use roundtable_client::report::inbound::CURE;
 use roundtable_client::report::json::ids;
 use roundtable_client::report::plural::counted;
 use roundtable_client::report::units;
 use roundtable_client::report::view::{name, plain_address};
+use roundtable_core::id::NodeId;
 use roundtable_node::{DEFAULT_SWARM, MemberChange, NodeEvent};
 
 /// Prints events; knows what they do not say.
@@ -19,12 +22,24 @@ pub(crate) struct EventPrinter {
     pub(crate) swarm: String,
     /// Whether other machines can join.
     pub(crate) is_on_network: bool,
+    /// The member of which the previous event said that it has stopped.
+    stopped: Cell<Option<NodeId>>,
 }
 
 impl EventPrinter {
+    pub(crate) fn new(swarm: &str, is_on_network: bool) -> Self {
+        Self { swarm: swarm.to_owned(), is_on_network, stopped: Cell::new(None) }
+    }
+
     /// Prints an event.
     pub(crate) fn print(&self, event: &NodeEvent, output: Output) -> io::Result<()> {
-        output.answer(|| self.text(event), || self.json(event))
+        if let NodeEvent::MemberStopped { node } = event {
+            self.stopped.set(Some(*node));
+            return Ok(());
+        }
+        let printed = output.answer(|| self.text(event), || self.json(event));
+        self.stopped.set(None);
+        printed
     }
 
     #[deny(clippy::wildcard_enum_match_arm)]
@@ -47,7 +62,7 @@ impl EventPrinter {
                 format!("joined the swarm `{}` {swarm}{}", self.swarm, self.invitation())
             }
             NodeEvent::Member { node, change, address, alive } => {
-                let (sign, what) = words(*change);
+                let (sign, what) = words(*change, self.stopped.get() == Some(*node));
                 let at = match (change, address) {
                     (MemberChange::Joined | MemberChange::Recovered, Some(address)) => {
                         format!(" at {}", plain_address(address))
@@ -121,7 +136,9 @@ impl EventPrinter {
             NodeEvent::NotLeft { reason } => format!("not left: {reason}"),
             NodeEvent::Lost { what } => format!("lost: no other node could take over {what}"),
             NodeEvent::Left => "left".to_owned(),
-_ => unlisted(),
+            NodeEvent::OnlyDialsOut => format!("WARNING: other machines cannot dial this node: {CURE}"),
+            NodeEvent::MemberStopped { .. } => unreachable!("it is a part of the next line"),
+            _ => unlisted(),
         }
     }
 
@@ -150,6 +167,7 @@ _ => unlisted(),
                 change: change_name(*change),
                 address: address.as_deref(),
                 alive: *alive,
+                stopped: self.stopped.get() == Some(*node),
             },
             NodeEvent::DialFailed { address, reason } => EventJson::DialFailed { address, reason },
             NodeEvent::Busy { address, reason } => EventJson::Busy { address, reason },
@@ -185,6 +203,8 @@ _ => unlisted(),
             NodeEvent::NotLeft { reason } => EventJson::NotLeft { reason },
             NodeEvent::Lost { what } => EventJson::Lost { what },
             NodeEvent::Left => EventJson::Left,
+            NodeEvent::OnlyDialsOut => EventJson::OnlyDialsOut,
+            NodeEvent::MemberStopped { .. } => unreachable!("it is a part of the next line"),
             _ => unlisted(),
         };
         event.json()
@@ -193,8 +213,10 @@ _ => unlisted(),
 
 /// A sign, and the words after the node's name.
 #[deny(clippy::wildcard_enum_match_arm)]
-fn words(change: MemberChange) -> (char, &'static str) {
+fn words(change: MemberChange, has_stopped: bool) -> (char, &'static str) {
     match change {
+        MemberChange::Suspected if has_stopped => ('~', " is stopping"),
+        MemberChange::Died if has_stopped => ('-', " stopped"),
         MemberChange::Joined => ('+', ""),
         MemberChange::Recovered => ('+', " is back"),
         MemberChange::Suspected => ('?', " does not answer"),
@@ -221,10 +243,10 @@ fn change_name(change: MemberChange) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use roundtable_core::id::{NodeId, SwarmId};
+    use roundtable_core::id::SwarmId;
 
     fn printer(is_on_network: bool) -> EventPrinter {
-        EventPrinter { swarm: "default".to_owned(), is_on_network }
+        EventPrinter::new("default", is_on_network)
     }
 
     fn member(change: MemberChange, alive: usize) -> NodeEvent {
@@ -256,7 +278,7 @@ mod tests {
         let created = NodeEvent::Created(SwarmId(7));
         assert!(!printer(false).text(&created).contains("invite"));
         assert!(printer(true).text(&created).ends_with("run `roundtable invite` here"));
-        let printer = EventPrinter { swarm: "prod".to_owned(), is_on_network: true };
+        let printer = EventPrinter::new("prod", true);
         assert!(printer.text(&created).ends_with("run `roundtable invite --swarm prod` here"));
     }
 

@@ -54,6 +54,7 @@ use roundtable_client::report::view::{name, plain_address};
 use roundtable_core::hidden::Hidden;
 use roundtable_core::ring::{DomainName, ReplicaCount, ZoneError};
 use roundtable_core::storage::DataDir;
+use roundtable_core::wire::Labels;
 use roundtable_node::{
     DataError, KeptNode, MIN_JOB_MEMORY, MIN_MEMORY_LIMIT, Node, NodeBuilder, NodeEvent, Reach, StartError,
     machine_id,
@@ -177,6 +178,9 @@ pub(crate) struct Up {
     /// The rack or availability zone of this machine: if all nodes name one, replicas go to different zones
     #[arg(long, value_name = "NAME", env = "ROUNDTABLE_ZONE", hide_env_values = true, value_parser = parse_zone)]
     zone: Option<DomainName>,
+    /// A label by which `roundtable members` finds this node, such as role=web; repeatable, up to 512 bytes in all
+    #[arg(long, value_name = "NAME=VALUE", env = "ROUNDTABLE_LABEL", hide_env_values = true, value_parser = Labels::of_user)]
+    label: Vec<Labels>,
     /// Be a member of this pool of shards, and answer each request with its body. For `benches/peers`
     #[arg(long, env = "ROUNDTABLE_ECHO", hide = true)]
     echo: Option<String>,
@@ -234,6 +238,7 @@ const OPEN_TO_NOBODY: &str =
 
 impl Command for Up {
     fn check(&self, matches: &ArgMatches) -> Result<(), String> {
+        Labels::new(self.label.iter().flat_map(Labels::iter)).map_err(|error| error.to_string())?;
         // Exported, `--server` is for other commands. Typed here, it would create a second swarm.
         if matches.value_source("server") == Some(ValueSource::CommandLine) {
             return Err("--server is for clients: to join the swarm of a node, give --join".to_owned());
@@ -359,8 +364,7 @@ impl Up {
         if let Some(server) = &http {
             introduce_http(server, has_new_token, output)?;
         }
-        let printer =
-            EventPrinter { swarm: node.swarm_name().to_owned(), is_on_network: is_on_network(&node) };
+        let printer = EventPrinter::new(node.swarm_name(), is_on_network(&node));
         let mut screen = Screen::new(node.client().erased(), output);
         let notes = join(note_other_count(&node, self.replicas), warn_if_out_of_reach(&node));
         let mut notes = std::pin::pin!(notes.fuse());
@@ -777,6 +781,11 @@ impl Up {
         if let Some(weight) = self.weight {
             node = node.weight(weight);
         }
+        node = self
+            .label
+            .iter()
+            .flat_map(Labels::iter)
+            .fold(node, |node, (name, value)| node.label(name, value));
         if let Some(zone) = &self.zone {
             node = node.zone(zone.to_string());
         }
@@ -937,6 +946,8 @@ mod tests {
             ("--announce 0.0.0.0:7400", "cannot be dialled"),
             ("--replicas 4", "3 or 5"),
             ("--zone a,b", "letters, digits"),
+            ("--label web", "NAME=VALUE"),
+            ("--label a=1 --label a=2", "two values"),
             ("--job-memory 64MiB", "128 MiB"),
             ("--server 10.0.0.5:7400", "--join"),
         ] {

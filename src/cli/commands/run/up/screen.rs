@@ -10,8 +10,9 @@ use crate::output::progress::Live;
 use crate::output::render::Output;
 use roundtable_client::client::Client;
 use roundtable_client::report::may_stop::{MayStop, MayStopWatch, Obstacle};
+use roundtable_client::report::members::MemberDetails;
 use roundtable_client::report::names::named_view;
-use roundtable_client::report::view::{alive, name, plain_address, standing};
+use roundtable_client::report::view::{alive, name, plain_address};
 use roundtable_core::id::NodeId;
 use roundtable_core::wire::{MemberView, SwarmView};
 use roundtable_node::DEFAULT_SWARM;
@@ -94,21 +95,22 @@ impl View {
         self.looks.tick().await;
         // There is none before the node is in a swarm.
         let Ok(view) = named_view(&self.client).await else { return };
-        let members = view.members.iter().map(|member| (member.node, standing(member))).collect();
+        let details = MemberDetails::look(&self.client, view.node).await;
+        let members = view.members.iter().map(|member| (member.node, details.standing(member))).collect();
         if self.members != members {
             // The last answer may be wrong now, and the next one takes a second if a node does not answer.
-            self.live.show(text(&view, "checking whether a node may stop now", self.output));
+            self.live.show(text(&view, &details, "checking whether a node may stop now", self.output));
             self.members = members;
         }
         let verdict = MayStop::look_briefly(&self.client, &view).await;
-        self.live.show(text(&view, &verdict.short(), self.output));
+        self.live.show(text(&view, &details, &verdict.short(), self.output));
     }
 }
 
-fn text(view: &SwarmView, may_stop: &str, output: Output) -> String {
+fn text(view: &SwarmView, details: &MemberDetails, may_stop: &str, output: Output) -> String {
     let mut members: Vec<&MemberView> = view.members.iter().collect();
     // Those that need attention first, then this node.
-    members.sort_by_key(|member| (standing(member) == "alive", member.node != view.node));
+    members.sort_by_key(|member| (details.standing(member) == "alive", member.node != view.node));
     let nodes = match alive(view) {
         1 => "1 node".to_owned(),
         count => format!("{count} nodes"),
@@ -119,7 +121,11 @@ fn text(view: &SwarmView, may_stop: &str, output: Output) -> String {
     for member in members.iter().take(MAX_SHOWN) {
         let here = if member.node == view.node { " (this node)" } else { "" };
         let address = member.addresses.first().map_or_else(String::new, |address| plain_address(address));
-        lines.push(format!("  {:width$}  {:<7}  {address}{here}", name(member.node), standing(member)));
+        lines.push(format!(
+            "  {:width$}  {:<7}  {address}{here}",
+            name(member.node),
+            details.standing(member)
+        ));
     }
     if members.len() > MAX_SHOWN {
         lines.push(format!("  and {} more", members.len() - MAX_SHOWN));
@@ -143,7 +149,7 @@ mod tests {
         view.members[2].state = MemberState::Dead;
         let [first, second, third] = [1, 2, 3].map(|number| name(node(number)));
         assert_eq!(
-            text(&view, "any one may", Output::plain(Format::Text)),
+            text(&view, &MemberDetails::default(), "any one may", Output::plain(Format::Text)),
             format!(
                 "\nswarm `default`: 2 nodes\n  \
                  {third}  dead     10.0.0.3:7400\n  \
@@ -159,7 +165,7 @@ mod tests {
     fn a_large_swarm_does_not_fill_the_screen() {
         let mut view = view(50);
         view.name = "party".to_owned();
-        let text = text(&view, "any one may", Output::plain(Format::Text));
+        let text = text(&view, &MemberDetails::default(), "any one may", Output::plain(Format::Text));
         assert!(text.lines().count() <= 16, "{text}");
         assert!(text.contains("and 40 more") && text.contains("members --swarm party,"), "{text}");
     }

@@ -1,8 +1,11 @@
 //! `members`: shows the swarm's members as one node sees them.
 
-use std::collections::BTreeSet;
+mod watch;
 
-use clap::Args;
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+
+use clap::{ArgMatches, Args};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -16,6 +19,7 @@ use roundtable_client::report::health::Health;
 use roundtable_client::report::json::ids;
 use roundtable_client::report::layout::Layout;
 use roundtable_client::report::may_stop::statuses;
+use roundtable_client::report::members::{MemberDetails, labels_json};
 use roundtable_client::report::names::{self, named_view};
 use roundtable_client::report::peers::{MemberHealth, PeerHealth};
 use roundtable_client::report::plural::some_of;
@@ -27,16 +31,68 @@ use roundtable_core::gossip::MemberState;
 use roundtable_core::id::NodeId;
 use roundtable_core::level::Level;
 use roundtable_core::ring::{DEFAULT_REPLICAS, Domain, DomainName, MAX_PARTITIONS};
-use roundtable_core::wire::{MemoryStatus, NodeStatus, SwarmView};
+use roundtable_core::wire::{Labels, MemberView, MemoryStatus, NodeStatus, SwarmView};
 
 /// Show the swarm's members
 #[derive(Debug, Args)]
-pub(crate) struct Members {}
+#[command(after_help = "\
+With --watch, each line has an event, a member, its state, its address and its labels, separated by tabs. The events \
+are `listed` at the start, then `joined`, `stopped`, `died`, `returned`, `left`, and `updated` for new addresses or \
+labels. A watch needs no quorum, and goes on through another node when its own is gone.
+
+The command runs once for the list, then for each change, one at a time. If it fails, the watch goes on. It gets these \
+variables:
+  ROUNDTABLE_EVENT           the event
+  ROUNDTABLE_HOSTS           the hosts of all living members, separated by spaces
+  ROUNDTABLE_MEMBER          the id of the member that has changed
+  ROUNDTABLE_MEMBER_NAME     its name
+  ROUNDTABLE_MEMBER_HOST     its IP address or host name
+  ROUNDTABLE_MEMBER_LABELS   its labels, as in rack=7,role=web")]
+pub(crate) struct Members {
+    /// Only the members with this label; if repeated, only those with all
+    #[arg(long, value_name = "NAME=VALUE", value_parser = Labels::of_user)]
+    label: Vec<Labels>,
+    /// Print the members, then each change
+    #[arg(long)]
+    watch: bool,
+    /// With --watch: run this command instead of printing
+    #[arg(value_name = "COMMAND", last = true, requires = "watch")]
+    command: Vec<OsString>,
+}
+
+/// The members to show.
+#[derive(Default)]
+struct Shown {
+    details: MemberDetails,
+    /// Whether labels have chosen them. Then `details` has only those.
+    is_chosen: bool,
+}
+
+impl Shown {
+    fn of<'a>(&self, view: &'a SwarmView) -> impl Iterator<Item = &'a MemberView> {
+        view.members.iter().filter(|member| !self.is_chosen || !self.details.labels(member.node).is_empty())
+    }
+}
 
 impl Command for Members {
+    fn check(&self, _: &ArgMatches) -> Result<(), String> {
+        Labels::new(self.label.iter().flat_map(Labels::iter)).map(drop).map_err(|error| error.to_string())
+    }
+
     async fn run(self, target: &Target, output: Output) -> Result<(), Failure> {
         let session = connect(target).await?;
+        let labels = self.label.iter().flat_map(Labels::iter);
+        let members =
+            labels.fold(session.client.members(), |members, (name, value)| members.label(name, value));
+        if self.watch {
+            return watch::run(members.watch(), &self.command, output).await;
+        }
         let mut view = named_view(&session.client).await?;
+        let shown = if self.label.is_empty() {
+            Shown { details: MemberDetails::look(&session.client, view.node).await, is_chosen: false }
+        } else {
+            Shown { details: MemberDetails::of(members.list().await?), is_chosen: true }
+        };
         let (statuses, layout) =
             tokio::join!(statuses(&session.client, &view), Layout::look(&session.client, &view));
         confirm_leaders(&mut view, &statuses);
@@ -48,7 +104,7 @@ impl Command for Members {
         let diagnosis = rivals::diagnose(&session.client, view.node).await;
         output.answer(
             || {
-                let listing = listing(&view, &statuses, Some((&upgrade, &peers)), output);
+                let listing = listing(&view, &shown, &statuses, Some((&upgrade, &peers)), output);
                 let notes = unlinked_text(&view, &statuses)
                     + &peers.lines(&view)
                     + &crowded_text(&view)
@@ -58,7 +114,7 @@ impl Command for Members {
             || {
                 rivals::beside(
                     &diagnosis,
-                    health.beside(members_json(&view, &statuses, &upgrade, &layout, &peers)),
+                    health.beside(members_json(&view, &shown, &statuses, &upgrade, &layout, &peers)),
                 )
             },
         )?;
@@ -68,25 +124,34 @@ impl Command for Members {
 
 /// The members as a table.
 pub(crate) fn members_text(view: &SwarmView, statuses: &[NodeStatus], output: Output) -> String {
-    listing(view, statuses, None, output)
+    listing(view, &Shown::default(), statuses, None, output)
 }
 
 /// The table of members, with round trips, programs and the level if they are known.
 fn listing(
     view: &SwarmView,
+    shown: &Shown,
     statuses: &[NodeStatus],
     details: Option<(&UpgradeStatus, &PeerHealth)>,
     output: Output,
 ) -> String {
     let leads = leads(view);
     let columns = ["NODE", "STATE", "ADDRESS", "WEIGHT", "LEADS", "MEMORY"];
-    let mut table = Table::new(&[&columns[..], details.map_or(&[], |_| &["PING", "PROGRAM"])].concat());
-    for member in &view.members {
+    let has_labels = shown.of(view).any(|member| !shown.details.labels(member.node).is_empty());
+    let mut table = Table::new(
+        &[
+            &columns[..],
+            details.map_or(&[], |_| &["PING", "PROGRAM"]),
+            has_labels.then_some("LABELS").as_slice(),
+        ]
+        .concat(),
+    );
+    for member in shown.of(view) {
         let memory = memory_of(member.node, statuses);
         let here = if member.node == view.node { " *" } else { "" };
         let cells = [
             name(member.node) + here,
-            standing(member).to_owned(),
+            shown.details.standing(member).to_owned(),
             member.addresses.first().map_or_else(|| "-".to_owned(), |address| plain_address(address)),
             member.weight.to_string(),
             leads.get(&member.node).copied().unwrap_or(0).to_string(),
@@ -95,7 +160,12 @@ fn listing(
         let more = details.map(|(upgrade, peers)| {
             [peers.of(member.node).round_trip_text(), program_text(upgrade, member.node)]
         });
-        table.row(cells.into_iter().chain(more.into_iter().flatten()));
+        table.row(
+            cells
+                .into_iter()
+                .chain(more.into_iter().flatten())
+                .chain([shown.details.labels(member.node).to_string()]),
+        );
     }
     let alive = alive(view);
     let led = view.leaders.iter().flatten().count();
@@ -182,6 +252,8 @@ struct MemberJson<'a> {
     node: String,
     name: Option<String>,
     state: &'a str,
+    stopped: bool,
+    labels: Value,
     addresses: &'a [String],
     weight: u32,
     on_ring: bool,
@@ -196,19 +268,21 @@ struct MemberJson<'a> {
 
 fn members_json(
     view: &SwarmView,
+    shown: &Shown,
     statuses: &[NodeStatus],
     upgrade: &UpgradeStatus,
     layout: &Layout,
     peers: &PeerHealth,
 ) -> Value {
     let leads = leads(view);
-    let members = view
-        .members
-        .iter()
+    let members = shown
+        .of(view)
         .map(|member| MemberJson {
             node: member.node.to_string(),
             name: names::of(member.node),
             state: standing(member),
+            stopped: shown.details.has_stopped(member.node),
+            labels: labels_json(&shown.details.labels(member.node)),
             addresses: &member.addresses,
             weight: member.weight,
             on_ring: member.on_ring,

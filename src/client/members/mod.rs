@@ -1,0 +1,163 @@
+//! The swarm's members for other programs: a list, and its changes as a stream.
+//!
+//! A watch leaves a request with one node, which answers when its list differs. The client computes the events from two
+//! lists. So it can go on through any other node, and no node keeps anything for it.
+
+mod events;
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures::stream::{self, BoxStream, Stream, StreamExt as _};
+
+pub use events::MemberEvent;
+
+use crate::handle::{Client, Error};
+use events::KnownMembers;
+use roundtable_core::id::NodeId;
+use roundtable_core::wire::{ListMembers, MemberInfo, MemberList, NodeResponse, Refusal, Response, Rpc};
+
+/// Time for a node to answer, beyond its wait for a change.
+const ANSWER_LIMIT: Duration = Duration::from_secs(2);
+/// Pause before the next node is asked.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+impl<R: Rpc> Client<R> {
+    /// The swarm's members, to list or to watch. They come from gossip, so they need no quorum.
+    ///
+    /// ```no_run
+    /// # async fn example(client: roundtable_client::Client) -> Result<(), roundtable_client::Error> {
+    /// let mut events = client.members().label("role", "web").watch();
+    /// while let Some(event) = events.next().await {
+    ///     println!("{:?}", event?);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn members(&self) -> Members {
+        Members { client: self.erased(), labels: Vec::new() }
+    }
+}
+
+/// A choice of members; see [`Client::members`].
+#[derive(Debug, Clone)]
+#[must_use]
+pub struct Members {
+    client: Client,
+    labels: Vec<(String, String)>,
+}
+
+impl Members {
+    /// Only the members with this label. If repeated, only those with all.
+    pub fn label(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.labels.push((name.into(), value.into()));
+        self
+    }
+
+    /// The members as one node sees them, including those that have stopped, died or left recently.
+    ///
+    /// # Errors
+    /// If no node answered before the deadline. [`Error::Refused`] if the nodes run programs before 0.1.4.
+    pub async fn list(&self) -> Result<Vec<MemberInfo>, Error> {
+        let list = ListSource::default().next(&self.client).await?;
+        Ok(list.members.into_iter().filter(|member| self.wants(member)).collect())
+    }
+
+    /// The list, then its changes. Changes between two reads of the stream may appear as one.
+    ///
+    /// The stream shows what one node sees: if that node is cut off, the others die. When a connection loses its node, it
+    /// goes on through another. The stream never ends: it yields an error after each deadline without an answer.
+    pub fn watch(self) -> MemberEvents {
+        let start = (self, ListSource::default(), KnownMembers::default());
+        let batches = stream::unfold(start, |(choice, mut source, mut known)| async move {
+            let events = match source.next(&choice.client).await {
+                Ok(list) => known.update(list, |it| choice.wants(it)).into_iter().map(Ok).collect(),
+                Err(error) => vec![Err(error)],
+            };
+            Some((stream::iter(events), (choice, source, known)))
+        });
+        MemberEvents(batches.flatten().boxed())
+    }
+
+    fn wants(&self, member: &MemberInfo) -> bool {
+        self.labels.iter().all(|(name, value)| member.labels.get(name) == Some(value))
+    }
+}
+
+/// The stream of [`Members::watch`].
+#[must_use]
+pub struct MemberEvents(BoxStream<'static, Result<MemberEvent, Error>>);
+
+impl MemberEvents {
+    /// Waits for the next event. Nothing is lost if this is cancelled.
+    pub async fn next(&mut self) -> Option<Result<MemberEvent, Error>> {
+        self.0.next().await
+    }
+}
+
+impl Stream for MemberEvents {
+    type Item = Result<MemberEvent, Error>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.0.poll_next_unpin(context)
+    }
+}
+
+impl std::fmt::Debug for MemberEvents {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("MemberEvents")
+    }
+}
+
+/// Fetches lists from one node for as long as it answers: two nodes see a change at different times.
+#[derive(Default)]
+struct ListSource {
+    /// The node that sent the last list, and the checksum of that.
+    last: Option<(NodeId, u64)>,
+    attempts: usize,
+}
+
+impl ListSource {
+    /// Waits for a change at the same node, or else takes the list of another.
+    async fn next(&mut self, client: &Client) -> Result<MemberList, Error> {
+        let router = &client.shared.router;
+        let mut failing_since = None;
+        loop {
+            let (node, known) = match self.last.take() {
+                Some((node, checksum)) => (Some(node), Some(checksum)),
+                None => (router.reach(None, self.attempts).await, None),
+            };
+            let limit = ANSWER_LIMIT + known.map_or(Duration::ZERO, |_| ListMembers::WAIT);
+            let response = match node {
+                Some(node) => router.rpc.call(node, ListMembers { known }.into(), limit).await.ok(),
+                None => None,
+            };
+            let error = match response {
+                Some(Response::Node(NodeResponse::ListMembers(list))) => {
+                    self.last = node.map(|node| (node, list.checksum()));
+                    // The router needs the new addresses, to find another node when this one is gone.
+                    router.fetch().await;
+                    return Ok(list);
+                }
+                Some(Response::Unchanged) if known.is_some() => {
+                    self.last = node.zip(known);
+                    continue;
+                }
+                Some(Response::Refused(Refusal::Unfinished)) => {
+                    router.fetch().await;
+                    client.options.unfinished()
+                }
+                Some(Response::Refused(Refusal::Overloaded)) => Error::Overloaded,
+                Some(_) => Error::NotServing,
+                None => client.unreachable(),
+            };
+            self.attempts += 1;
+            router.dial_more();
+            tokio::time::sleep(RETRY_PAUSE).await;
+            if client.now().since(*failing_since.get_or_insert(client.now())) >= client.deadline() {
+                return Err(error);
+            }
+        }
+    }
+}

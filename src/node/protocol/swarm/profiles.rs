@@ -1,0 +1,116 @@
+//! The members' labels, and which members have stopped rather than crashed.
+//!
+//! A [`Profile`] holds for one run of a member, and travels just ahead of that member's host. So a node that knows the
+//! host knows the labels, and a restart ends the profile. A running member without labels has none, and costs nothing.
+
+use std::time::Duration;
+
+use super::JoinedSwarm;
+use roundtable_core::gossip::MemberState;
+use roundtable_core::id::{NodeId, SwarmId};
+use roundtable_core::ring::Hosts;
+use roundtable_core::time::Timestamp;
+use roundtable_core::vec_map::VecMap;
+use roundtable_core::wire::{
+    Labels, MAX_PROFILES, MAX_SHOWN_MEMBERS, MemberInfo, MemberList, Message, Presence, Profile,
+};
+
+/// Time for a node to hear of all members after its start, and of the host of a new member.
+const LEARNING: Duration = Duration::from_secs(5);
+
+/// The known profiles, this node's included.
+#[derive(Debug)]
+pub(super) struct Profiles(VecMap<NodeId, Profile>);
+
+impl Profiles {
+    pub(super) fn new(me: NodeId, start: u64, labels: &Labels) -> Self {
+        let own = (!labels.is_empty()).then(|| (me, Profile { start, labels: labels.clone(), stops: false }));
+        Self(own.into_iter().collect())
+    }
+
+    pub(super) fn get(&self, node: NodeId) -> Option<&Profile> {
+        self.0.get(&node)
+    }
+
+    pub(super) fn stops(&self, node: NodeId) -> bool {
+        self.get(node).is_some_and(|profile| profile.stops)
+    }
+
+    /// Adds what a member has passed on. Returns whether it is news.
+    fn merge(&mut self, node: NodeId, mut heard: Profile, hosts: &Hosts) -> bool {
+        match self.get(node) {
+            _ if hosts.get(&node).is_some_and(|host| heard.start < host.start) => return false,
+            Some(known) if heard.start < known.start => return false,
+            Some(known) if heard.start == known.start => {
+                heard.stops |= known.stops;
+                if !known.labels.is_empty() {
+                    heard.labels = known.labels.clone();
+                }
+            }
+            None if self.0.len() >= MAX_SHOWN_MEMBERS => return false,
+            _ => {}
+        }
+        self.0.insert(node, heard.clone()) != Some(heard)
+    }
+
+    /// A member's host says that it is in this run.
+    pub(super) fn note_run(&mut self, node: NodeId, start: u64) {
+        if self.get(node).is_some_and(|profile| profile.start != start) {
+            self.0.remove(&node);
+        }
+    }
+
+    pub(super) fn retain(&mut self, keep: impl Fn(NodeId) -> bool) {
+        self.0.retain(|node, _| keep(*node));
+    }
+
+    /// The messages with the profiles of these members.
+    pub(super) fn about(&self, swarm: SwarmId, nodes: impl IntoIterator<Item = NodeId>) -> Vec<Message> {
+        let known: Vec<_> =
+            nodes.into_iter().filter_map(|node| Some((node, self.get(node)?.clone()))).collect();
+        known.chunks(MAX_PROFILES).map(|part| Message::Profiles { swarm, profiles: part.to_vec() }).collect()
+    }
+}
+
+impl JoinedSwarm {
+    pub(crate) fn hear_profiles(&mut self, profiles: Vec<(NodeId, Profile)>) {
+        for (node, profile) in profiles {
+            if node != self.me && self.profiles.merge(node, profile, &self.hosts.of) {
+                self.pass_host_on(node);
+            }
+        }
+    }
+
+    /// A linked member has announced its stop.
+    pub(crate) fn hear_stop(&mut self, node: NodeId) {
+        if let Some(start) = self.hosts.of.get(&node).map(|host| host.start) {
+            self.hear_profiles(vec![(node, Profile { start, labels: Labels::default(), stops: true })]);
+        }
+    }
+
+    /// The members for other programs. A new one is listed as soon as its name and labels are known.
+    pub(crate) fn member_list(&self, now: Timestamp) -> MemberList {
+        let is_new = |node| self.membership.member(node).is_some_and(|it| now < it.since + LEARNING);
+        let mut list = MemberList { members: Vec::new(), is_complete: !is_new(self.me) };
+        for member in self.view(now).members {
+            let node = member.node;
+            let is_unheard = member.since_ms.is_none() && is_new(self.me);
+            if is_unheard || member.state.is_present() && is_new(node) && self.host_of(node).is_none() {
+                list.is_complete = false;
+                continue;
+            }
+            let presence = match member.state {
+                MemberState::Left => Presence::Left,
+                _ if self.profiles.stops(node) || node == self.me && self.stops.since.is_some() => {
+                    Presence::Stopped
+                }
+                MemberState::Dead => Presence::Dead,
+                MemberState::Alive | MemberState::Suspect => Presence::Alive,
+            };
+            let name = if node == self.me { self.facts.name.as_ref() } else { self.hosts.names.get(&node) };
+            let labels = self.profiles.get(node).map(|profile| profile.labels.clone()).unwrap_or_default();
+            list.members.push(MemberInfo::new(node, name.cloned(), member.addresses, labels, presence));
+        }
+        list
+    }
+}

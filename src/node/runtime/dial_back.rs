@@ -1,0 +1,62 @@
+//! Finds out whether other machines can dial this node. Behind NAT or a firewall, its own dials work, and hide that.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use tokio::time::sleep;
+
+use super::NodeSignals;
+use crate::protocol::NodeEvent;
+use crate::rpc::NodeRpc;
+use roundtable_client::client::Client;
+use roundtable_client::connection::new_client;
+use roundtable_client::net::{Identity, visit};
+use roundtable_client::report::inbound::can_be_dialled;
+use roundtable_core::id::NodeId;
+use roundtable_core::wire::Rpc as _;
+
+/// Pause between two checks, until the answer is known.
+const CHECK_INTERVAL: Duration = Duration::from_secs(4);
+/// Pause between two looks at the node's addresses afterwards.
+const ADDRESS_INTERVAL: Duration = Duration::from_secs(60);
+/// So many checks must fail: one may fail only because a machine is busy.
+const FAILURES: usize = 2;
+
+/// Reports it if this node can only dial out, once for each set of its addresses. Doesn't end.
+pub(crate) async fn watch(rpc: NodeRpc, signals: Arc<NodeSignals>) {
+    let client = new_client(rpc.clone()).into();
+    loop {
+        if only_dials_out(&rpc, &client).await {
+            // There may be no listener.
+            drop(signals.events.send(NodeEvent::OnlyDialsOut));
+        }
+        let checked = rpc.net.announced_addresses();
+        while rpc.net.announced_addresses() == checked {
+            sleep(ADDRESS_INTERVAL).await;
+        }
+    }
+}
+
+/// Waits until members on other machines can tell.
+async fn only_dials_out(rpc: &NodeRpc, client: &Client) -> bool {
+    let mut failures = 0;
+    while failures < FAILURES {
+        sleep(CHECK_INTERVAL).await;
+        let Ok(view) = client.view().await else { continue };
+        match can_be_dialled(client, &view, rpc.me, &rpc.net.linked()).await {
+            Some(true) => return false,
+            Some(false) => failures += 1,
+            None => {}
+        }
+    }
+    true
+}
+
+/// Whether `node` answers at one of these addresses. A guest's handshake proves its id, and leaves its links alone.
+pub(super) async fn answers(node: NodeId, addresses: &[String]) -> bool {
+    let guest = Identity::generate();
+    let visits: FuturesUnordered<_> = addresses.iter().map(|address| visit(&guest, address)).collect();
+    visits.any(|visited| std::future::ready(visited.is_ok_and(|it| it.them == node))).await
+}
