@@ -19,15 +19,17 @@ use super::first_format::copy;
 use super::redis::{Redis, serve};
 use super::swarm::{client_of, machine, on, start};
 
-const RELEASED: [&str; 4] = ["898ac0d", "e20d971", "abab7b5", "acdeed99"];
+const RELEASED: [&str; 5] = ["898ac0d", "e20d971", "abab7b5", "acdeed99", "afd3fe5c"];
 /// The folders with a data directory, each with its level and its number of partitions.
-const DIRECTORIES: [(&str, u8, usize); 6] = [
+const DIRECTORIES: [(&str, u8, usize); 8] = [
     ("898ac0d", 1, 2),
     ("e20d971", 1, 2),
     ("abab7b5", 2, 2),
     ("abab7b5/grown", 2, 4),
     ("acdeed99", 3, 2),
     ("acdeed99/grown", 3, 4),
+    ("afd3fe5c", 4, 2),
+    ("afd3fe5c/grown", 4, 4),
 ];
 /// How the entry of a collection begins.
 const ENVELOPE: [u8; 5] = [u8::MAX; 5];

@@ -336,6 +336,17 @@ async fn registrations(writer: &mut Writer) {
         .await;
 }
 
+/// Replaces a string and a list with a list, by actions.
+async fn replacements(writer: &mut Writer) {
+    writer.put("renamed", "a string", LONG).await;
+    for elements in [["a", "b"], ["c", "d"]] {
+        let edits = collection::Collection::from_flat(Kind::List, &joined(elements)).replacing();
+        let changes = vec![(key("renamed").into(), Change::Edit { edits, sets_ttl: true, ttl_ms: None })];
+        let reply = writer.send(Operation::Transact { part: Part { conditions: Vec::new(), changes } }).await;
+        assert!(matches!(reply, Reply::Transaction(Transacted::Committed { .. })), "{reply:?}");
+    }
+}
+
 async fn policy(node: &Node) {
     let removed = NodeId::from_public_key([3; 32]);
     for change in [PolicyChange::Replicas(ReplicaCount::Five), PolicyChange::Remove(removed)] {
@@ -410,6 +421,7 @@ async fn main() {
     let open = transactions(&mut writer).await;
     staged_transactions(&mut writer).await;
     registrations(&mut writer).await;
+    replacements(&mut writer).await;
     policy(&node).await;
     redis(&node, WRITES).await;
     let answers = redis(&node, READS).await;

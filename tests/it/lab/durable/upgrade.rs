@@ -158,6 +158,16 @@ fn from_level_3_nodes_are_replaced_put_back_replaced_and_finished_without_a_fail
     );
 }
 
+#[test]
+#[ignore = "slow"]
+fn from_level_4_nodes_are_replaced_put_back_replaced_and_finished_without_a_failed_operation() {
+    replace_put_back_replace_and_finish(
+        "afd3fe5c",
+        4,
+        &format!("one has level 4, and the other's swarm is at level {NEW}"),
+    );
+}
+
 /// The program of this commit has this level. If that is lower than the new one, the finished swarm keeps the program
 /// out, and it says `refusal`.
 fn replace_put_back_replace_and_finish(commit: &str, level: u64, refusal: &str) {
@@ -241,9 +251,15 @@ fn from_level_2_an_upgrade_survives_killed_leaders_snapshots_in_both_directions_
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "long"]
 fn from_level_3_an_upgrade_survives_killed_leaders_snapshots_in_both_directions_and_a_crash_in_the_finish() {
     upgrade_with_faults("acdeed99", 3);
+}
+
+#[test]
+#[ignore = "slow"]
+fn from_level_4_an_upgrade_survives_killed_leaders_snapshots_in_both_directions_and_a_crash_in_the_finish() {
+    upgrade_with_faults("afd3fe5c", 4);
 }
 
 fn upgrade_with_faults(commit: &str, level: u64) {
